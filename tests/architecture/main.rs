@@ -53,7 +53,7 @@ const CRATES: &[Crate] = &[
     entry("script", Kind::Driver, &["types", "commands"]),
     entry("status", Kind::Pure, &["types", "ring", "wire", "membership"]),
     entry("transport", Kind::Driver, &["types", "wire"]),
-    entry("http", Kind::Driver, &["types", "wire", "auth", "status", "transport"]),
+    entry("http", Kind::Driver, &["types", "wire", "auth", "interchange", "status", "transport"]),
     entry("store", Kind::Disk, &["types", "wal"]),
     entry("coordinator", Kind::Pure, &["types", "ring", "wire", "membership", "commands"]),
     entry("antientropy", Kind::Pure, &["types", "wire"]),

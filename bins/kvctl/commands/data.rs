@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use quorate_client::{Bytes, CausalContext, Command, Condition, Options, Read, Reply, Written};
+use quorate_interchange::json::JsonCollection;
 use quorate_server::config::InputLimit;
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{Receipt, Record, Version};
@@ -17,7 +18,7 @@ use crate::output::answer::Answer;
 use crate::output::exit::Exit;
 use crate::output::failure::RequestInfo;
 use crate::output::receipt;
-use crate::output::text::{Names, age, bytes, elapsed, json_bytes, micros, plain, time, wall_ms};
+use crate::output::text::{Names, age, bytes, elapsed, json_bytes, json_value, micros, plain, time, wall_ms};
 
 /// No cluster accepts a larger value; its own `value_bytes_max` may be lower.
 const VALUE_LIMIT: InputLimit =
@@ -106,10 +107,13 @@ pub fn got(key: &[u8], reply: &Reply<Read>, names: &Names, us: u64) -> Answer {
 
 fn found(key: &[u8], record: &Record, names: &Names, mut fields: Value) -> Answer {
     let value = record.value.as_deref().unwrap_or_default();
-    fields["value"] = json_bytes(value);
+    fields["value"] = json_value(value);
     fields["value_bytes"] = json!(value.len());
     fields["version"] = names.version_json(record.version);
     fields["expires_at"] = record.expiry.at_ms.map(time).into();
+    if let Some(collection) = JsonCollection::of(value) {
+        return Answer::new(Exit::Ok, format!("{collection}\n"), fields).with_raw(value);
+    }
     let is_printable = |c: char| !c.is_control() || matches!(c, '\n' | '\t');
     let (text, note) = match std::str::from_utf8(value) {
         Ok("") => {

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use quorate_client::{ClientError, Options, Refusal};
 use quorate_interchange::{Entry, Event};
 use quorate_types::KeyspaceId;
+use quorate_types::collection::has_mark;
 use quorate_types::limits::{SIBLINGS_MAX, VALUE_BYTES_MAX};
 use serde_json::json;
 
@@ -170,6 +171,8 @@ impl Importer<'_> {
             Err(format!("its value has {bytes} bytes, and value_bytes_max is {bytes_max}"))
         } else if siblings > 1 && !self.destination.has_siblings {
             Err(format!("it has {siblings} siblings; import it into a keyspace with conflict = \"siblings\""))
+        } else if self.destination.has_siblings && entry.values.iter().any(|value| has_mark(&value.bytes)) {
+            Err("it is a collection; import it into a keyspace without siblings".to_owned())
         } else if siblings > SIBLINGS_MAX {
             Err(format!(
                 "it has {siblings} siblings, and a key takes {SIBLINGS_MAX}; resolve them in the source"

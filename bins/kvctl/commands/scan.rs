@@ -15,7 +15,7 @@ use crate::output::answer::{Answer, Ended, SCHEMA, Screen};
 use crate::output::exit::Exit;
 use crate::output::failure::RequestInfo;
 use crate::output::terminal::{Terminal, begin, width};
-use crate::output::text::{Names, bytes, json_bytes, plain, time};
+use crate::output::text::{Names, bytes, json_bytes, json_value, plain_value, time};
 
 /// `-o json` is one object. It is written entry by entry, so that `--all` needs no more memory than a page.
 const JSON_START: &str = "{\n  \"entries\": [";
@@ -126,7 +126,7 @@ impl<'a> Listing<'a> {
         match screen.format {
             Format::Table if self.args.keys_only => writeln!(screen.out, "{}", key::to_text(key)),
             Format::Table => match screen.terminal() {
-                None => writeln!(screen.out, "{}\t{}", key::to_text(key), plain(value)),
+                None => writeln!(screen.out, "{}\t{}", key::to_text(key), plain_value(value)),
                 Some(terminal) => {
                     let (line, is_cut) = entry_line(key, value, terminal);
                     self.is_cut |= is_cut;
@@ -152,7 +152,7 @@ impl<'a> Listing<'a> {
             "expires_at": record.expiry.at_ms.map(time),
         });
         if !self.args.keys_only {
-            entry["value"] = json_bytes(record.value.as_deref().unwrap_or_default());
+            entry["value"] = json_value(record.value.as_deref().unwrap_or_default());
         }
         if let Some(values) = self.siblings.get(key) {
             siblings::add_fields(&mut entry, values, self.names);
@@ -188,7 +188,7 @@ fn entry_line(key: &[u8], value: &[u8], terminal: Terminal) -> (String, bool) {
     const VALUE_COLUMNS_MIN: usize = 20;
     let (key, size) = (key::to_text(key), format!(" ... {}", bytes(value.len() as u64)));
     let room = terminal.columns.saturating_sub(width(&key) + 2).max(VALUE_COLUMNS_MIN);
-    let text = plain(value);
+    let text = plain_value(value);
     if width(&text) <= room {
         return (format!("{key}  {text}"), false);
     }

@@ -5,6 +5,7 @@ use std::error::Error;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use quorate_interchange::json::JsonCollection;
 use quorate_server::config::Config;
 pub use quorate_status::text::{age, bytes, count, counted};
 use quorate_types::{KeyspaceId, NodeId, TruncationMark, Version};
@@ -55,7 +56,7 @@ pub fn quoted(bytes: &[u8]) -> String {
     format!("\"{}\"", plain(bytes))
 }
 
-/// A value as printable text; other bytes are escaped. Keys: see `key.rs`.
+/// Bytes as printable text; other bytes are escaped. Keys: see `key.rs`.
 pub fn plain(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) if !text.chars().any(char::is_control) => text.to_owned(),
@@ -63,12 +64,22 @@ pub fn plain(bytes: &[u8]) -> String {
     }
 }
 
-/// A key or value in JSON: `{"utf8": …}`, or `{"base64": …}` if it is not UTF-8.
+/// A key or string in JSON: `{"utf8": …}`, or `{"base64": …}` if it is not UTF-8.
 pub fn json_bytes(bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) => json!({ "utf8": text }),
         Err(_) => json!({ "base64": BASE64_STANDARD.encode(bytes) }),
     }
+}
+
+/// A stored value as one line of text. A collection is shown as JSON.
+pub fn plain_value(value: &[u8]) -> String {
+    JsonCollection::of(value).map_or_else(|| plain(value), |collection| collection.to_string())
+}
+
+/// A stored value in JSON: a collection with `type` and `elements`, or a string as in [`json_bytes`].
+pub fn json_value(value: &[u8]) -> Value {
+    JsonCollection::of(value).map_or_else(|| json_bytes(value), |collection| json!(collection))
 }
 
 /// The names of nodes and keyspaces by their numbers.

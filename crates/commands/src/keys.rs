@@ -1,7 +1,7 @@
 //! Commands on a key as a whole, whatever its value is.
 
 use quorate_interchange::rdb;
-use quorate_types::collection::type_name;
+use quorate_types::collection::{has_mark, type_name};
 use quorate_wire::{Command, CommandResult, Condition, ExpiryRequest};
 
 use crate::args::{Args, SYNTAX_ERROR};
@@ -9,6 +9,8 @@ use crate::expiry::{MILLISECONDS, ttl};
 use crate::reply::Reply;
 use crate::spec::Spec;
 use crate::statement::{Context, Parse, Parsed, Part, Statement, first};
+
+const KEY_EXISTS: &str = "BUSYKEY Target key name already exists.";
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "del" -2 Write WRITE ALL Generic "1.0.0" |_, _| Ok(Statement::Delete);
@@ -22,7 +24,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "Returns how many of the keys exist.";
     "restore" -4 Write READ_WRITE ONE Generic "2.6.0" restore;
         "RESTORE key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME seconds | FREQ frequency]"
-        "Sets a key to the string that DUMP returned. IDLETIME and FREQ have no effect.";
+        "Sets a key to the value that DUMP returned. IDLETIME and FREQ have no effect.";
     "restore-asking" -4 Write READ_WRITE ONE Server "3.0.0" restore;
         "RESTORE-ASKING key milliseconds payload [REPLACE] [ABSTTL]"
         "RESTORE, as the MIGRATE of a Redis Cluster sends it.";
@@ -54,7 +56,7 @@ fn dump(_: &Args<'_>, _: Context) -> Parsed {
     }))
 }
 
-/// `RESTORE` becomes a `SET` once its payload is checked and decoded.
+/// `RESTORE` of a string becomes a `SET` once its payload is checked and decoded.
 fn restore(args: &Args<'_>, context: Context) -> Parsed {
     let (mut condition, mut is_absolute, mut rest) = (Condition::Absent, false, 4..args.len());
     while let Some(at) = rest.next() {
@@ -75,8 +77,17 @@ fn restore(args: &Args<'_>, context: Context) -> Parsed {
         _ => ttl(args, 2, MILLISECONDS, context.wall_ms)?,
     };
     let value = rdb::from_payload(args.at(3), context.value_bytes_max).map_err(|why| format!("ERR {why}"))?;
+    if has_mark(&value) {
+        return Ok(Statement::write(move |key| {
+            if !key.meets(&condition) {
+                return Err(KEY_EXISTS.into());
+            }
+            key.write(Some(value.clone()), expiry);
+            Ok(Reply::OK)
+        }));
+    }
     Ok(Statement::atomic([Command::Set { value, expiry, condition }], |results| match results {
-        [CommandResult::Unmet] => Reply::Error("BUSYKEY Target key name already exists.".into()),
+        [CommandResult::Unmet] => Reply::Error(KEY_EXISTS.into()),
         _ => first(results),
     }))
 }

@@ -41,6 +41,3 @@ export const toBase64Url = (bytes) => btoa(latin1(bytes)).replaceAll("+", "-").r
 /** Decodes base64 or base64url. @param {string} text */
 export const fromBase64 = (text) =>
   Uint8Array.from(atob(text.replaceAll("-", "+").replaceAll("_", "/")), (character) => character.charCodeAt(0));
-
-/** @param {JsonValue} json */
-export const bytesOf = ({ value, encoding }) => (encoding ? fromBase64(value) : utf8(value));

@@ -2,7 +2,7 @@
 
 import { byId, field, render } from "./dom.js";
 import { dateTime, ttlText } from "./format.js";
-import { formatsOf, preview, toBytes, toText } from "./values.js";
+import { formatsOf, parseCollection, preview, toBytes, toText } from "./values.js";
 
 /** @typedef {import("./values.js").ValueFormat} ValueFormat */
 /** The parameters of a put. @typedef {{ttl?: string, "expires-at-ms"?: string}} Expiry */
@@ -15,6 +15,7 @@ const FORMAT_NOTES = {
   text: "",
   json: "If you edit the JSON, it is stored without indentation.",
   bytes: "\\xFF stands for one byte.",
+  collection: "Put replaces the whole collection. To write a string, press Clear first.",
 };
 
 /** The value that was read, and the text that shows it. @type {{bytes: Bytes, text: string, formats: string[]} | undefined} */
@@ -58,9 +59,9 @@ export function updateEditor(serverMs) {
   refresh();
 }
 
-/** @param {Bytes} bytes @param {string | null} expiry wall milliseconds */
-export function openValue(bytes, expiry) {
-  showValue(bytes);
+/** @param {Value} value @param {string | null} expiry wall milliseconds */
+export function openValue({ bytes, collection }, expiry) {
+  showValue(bytes, collection && "collection");
   showExpiry(expiry);
   refresh();
 }
@@ -72,22 +73,25 @@ export function closeValue() {
   refresh();
 }
 
-/** What a put writes. Throws if the fields are not valid. @returns {{body: Bytes, expiry: Expiry}} */
+/** What a put writes. Throws if the fields are not valid. @returns {{value: Value, expiry: Expiry}} */
 export function editorContent() {
   if (hasExpired()) throw new Error("The value has expired. Enter a new time to live, or empty that field.");
+  const bytes = unedited()?.bytes ?? toBytes(field("value").value, chosenFormat());
   return {
-    body: unedited()?.bytes ?? toBytes(field("value").value, chosenFormat()),
+    value: chosenFormat() === "collection" ? { bytes, collection: parseCollection(bytes) } : { bytes },
     expiry: expiresAtMs === null ? { ttl: field("ttl").value.trim() } : { "expires-at-ms": expiresAtMs },
   };
 }
 
-const clear = () => openValue(new Uint8Array(), null);
+const clear = () => openValue({ bytes: new Uint8Array() }, null);
 
 /** @param {Bytes} bytes @param {ValueFormat} [format] */
 function showValue(bytes, format) {
-  const [input, formats] = [field("value"), formatsOf(bytes)];
+  const [input, formats] = [field("value"), format === "collection" ? [format] : formatsOf(bytes)];
   field("format").value = format ?? formats[0];
-  input.readOnly = field("format").disabled = bytes.length > EDITABLE_BYTES_MAX;
+  input.readOnly = bytes.length > EDITABLE_BYTES_MAX;
+  // In another format, Put would replace the collection by a string of its JSON.
+  field("format").disabled = input.readOnly || format === "collection";
   input.value = input.readOnly ? preview(bytes, PREVIEW_LENGTH) : toText(bytes, chosenFormat());
   opened = bytes.length ? { bytes, text: input.value, formats } : undefined;
 }

@@ -1,13 +1,13 @@
 // The form that gets, puts and deletes keys.
 
 import { RequestError, request } from "./api.js";
-import { bytesOf, escapeBytes, textOf, toBase64Url, unescapeBytes } from "./bytes.js";
+import { escapeBytes, textOf, toBase64Url, unescapeBytes } from "./bytes.js";
 import { confirmed } from "./dialog.js";
 import { badge, byId, element, field, onButton, render } from "./dom.js";
 import { closeValue, editorContent, enableEditor, openValue, PREVIEW_LENGTH, updateEditor } from "./editor.js";
 import { messageOf, shorten, size } from "./format.js";
 import { enableListing, updateListedKey, updateListing } from "./listing.js";
-import { preview } from "./values.js";
+import { decodeValue, preview } from "./values.js";
 
 /**
  * @typedef {object} Operation
@@ -15,12 +15,13 @@ import { preview } from "./values.js";
  * @property {string} keyspace
  * @property {Bytes} key
  * @property {string} level
- * @property {Bytes} [body]
+ * @property {Value} [value]
  * @property {import("./editor.js").Expiry} [expiry]
  * @property {string} [version] of an earlier attempt whose outcome is unknown
  */
 
 const BINARY = "application/octet-stream";
+const JSON_TYPE = "application/json";
 
 /** Answers to earlier operations are not shown. @type {Operation} */
 let latest;
@@ -79,7 +80,7 @@ export function enableKeys(select) {
 
 /** @param {Operation} operation @param {import("./selection.js").Select} select */
 async function send(operation, select) {
-  const { method, keyspace, key, level, body, expiry, version } = operation;
+  const { method, keyspace, key, level, value, expiry, version } = operation;
   const query = {
     keyspace,
     level,
@@ -97,11 +98,16 @@ async function send(operation, select) {
   try {
     const response = await request("store", query, {
       method,
-      body,
-      headers: { accept: BINARY, "content-type": BINARY, ...(replaces && { "x-kv-context": seen.context }) },
+      body: value?.collection ? `{"encoding":"collection","value":${textOf(value.bytes)}}` : value?.bytes,
+      headers: {
+        // A string comes as bytes, and a collection as JSON.
+        accept: `${BINARY}, ${JSON_TYPE};q=0.5`,
+        "content-type": value?.collection ? JSON_TYPE : BINARY,
+        ...(replaces && { "x-kv-context": seen.context }),
+      },
     });
-    const value = new Uint8Array(await response.arrayBuffer());
-    const values = method === "GET" ? valuesOf(response.headers, value) : body ? [body] : [];
+    const body = new Uint8Array(await response.arrayBuffer());
+    const values = method === "GET" ? valuesOf(response.headers, body) : value ? [value] : [];
     const expiresAtMs = response.headers.get("x-kv-expires-at-ms");
     updateListedKey(keyspace, key, values, expiresAtMs === null ? undefined : Number(expiresAtMs));
     if (latest !== operation) return;
@@ -121,13 +127,15 @@ async function send(operation, select) {
   if (latest === operation) select(keyspace, key);
 }
 
-/** The values that a get has found, the newest first. @param {Headers} headers @param {Bytes} body @returns {Bytes[]} */
+/** The values that a get has found, the newest first. @param {Headers} headers @param {Bytes} body @returns {Value[]} */
 function valuesOf(headers, body) {
   if (headers.has("x-kv-absent")) return [];
-  return Number(headers.get("x-kv-siblings")) > 1 ? JSON.parse(textOf(body) ?? "").siblings.map(bytesOf) : [body];
+  if (!headers.get("content-type")?.includes("json")) return [{ bytes: body }];
+  const json = JSON.parse(textOf(body) ?? "");
+  return (json.siblings ?? [json]).map(decodeValue);
 }
 
-/** @param {string} method @param {Headers} headers @param {Bytes[]} values */
+/** @param {string} method @param {Headers} headers @param {Value[]} values */
 function success(method, headers, values) {
   const [replicas, absent] = [headers.get("x-kv-replicas")?.replace("/", " of "), headers.get("x-kv-absent")];
   const receipt = replicas && ` Answered after ${replicas} replicas.`;
@@ -135,19 +143,19 @@ function success(method, headers, values) {
   if (method !== "GET") return [badge("good", method === "PUT" ? "written" : "deleted"), receipt];
   if (values.length === 1) return [badge("good", "found"), receipt, " ", downloadLink(values[0])];
   const siblings = values.flatMap((value) => [
-    element("pre", { tabindex: 0 }, preview(value, PREVIEW_LENGTH)),
+    element("pre", { tabindex: 0 }, preview(value.bytes, PREVIEW_LENGTH)),
     downloadLink(value),
   ]);
   const advice = " The editor has the newest. Put replaces them all.";
   return [badge("warn", `${values.length} siblings`), receipt, advice, ...siblings];
 }
 
-/** @param {Bytes} value */
-function downloadLink(value) {
-  if (!value.length) return "The value is empty.";
-  const href = URL.createObjectURL(new Blob([value], { type: BINARY }));
+/** @param {Value} value */
+function downloadLink({ bytes, collection }) {
+  if (!bytes.length) return "The value is empty.";
+  const href = URL.createObjectURL(new Blob([bytes], { type: BINARY }));
   downloadUrls.push(href);
-  return element("a", { href, download: "value" }, `Download ${size(value.length)}`);
+  return element("a", { href, download: collection ? "value.json" : "value" }, `Download ${size(bytes.length)}`);
 }
 
 /** @param {Operation} operation @param {string | undefined} outcome as the server states it @param {string} message */

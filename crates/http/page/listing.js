@@ -1,10 +1,10 @@
 // Lists keys with their values, by prefix. A scan reads all partitions, so each page is requested by the user.
 
 import { request } from "./api.js";
-import { bytesOf, escapeBytes, fromBase64, utf8 } from "./bytes.js";
+import { escapeBytes, fromBase64, utf8 } from "./bytes.js";
 import { badge, byId, dataTable, element, onButton, render } from "./dom.js";
 import { byName, duration, messageOf, plural, shorten, size } from "./format.js";
-import { preview } from "./values.js";
+import { decodeValue, preview } from "./values.js";
 
 /** @typedef {{keyspace: string, level: string, prefix: Bytes}} Scan */
 /** @typedef {ReturnType<typeof rowOf>} Row */
@@ -50,7 +50,7 @@ async function loadPage(listing) {
     const rows = lines.map((line) =>
       rowOf(
         line.key64 ? fromBase64(line.key64) : utf8(line.key),
-        (line.siblings ?? [line]).map(bytesOf),
+        (line.siblings ?? [line]).map(decodeValue),
         line.expires_at_ms,
       ),
     );
@@ -81,7 +81,7 @@ export function updateListing(serverMs) {
 
 /**
  * Shows what was just read or written, if the key is listed.
- * @param {string} keyspace @param {Bytes} key @param {Bytes[]} values none if it is deleted @param {number} [expiresAtMs]
+ * @param {string} keyspace @param {Bytes} key @param {Value[]} values none if it is deleted @param {number} [expiresAtMs]
  */
 export function updateListedKey(keyspace, key, values, expiresAtMs) {
   if (shown?.scan.keyspace !== keyspace) return;
@@ -90,14 +90,21 @@ export function updateListedKey(keyspace, key, values, expiresAtMs) {
   drawRows(shown);
 }
 
-/** @param {Bytes} key @param {Bytes[]} values the newest first @param {number} [expiresAtMs] */
+/** @param {Bytes} key @param {Value[]} values the newest first @param {number} [expiresAtMs] */
 const rowOf = (key, values, expiresAtMs) => ({
   name: escapeBytes(key),
   values: values.length,
-  beginning: values.length ? preview(values[0], VALUE_LENGTH_MAX) : "",
-  bytes: values.at(0)?.length,
+  ...(values.length ? summaryOf(values[0]) : { type: "", beginning: "", extent: size(undefined) }),
   expiresAtMs,
 });
+
+/** @param {Value} value */
+function summaryOf({ bytes, collection }) {
+  if (!collection) return { type: "", beginning: preview(bytes, VALUE_LENGTH_MAX), extent: size(bytes.length) };
+  const { type, elements } = collection;
+  const beginning = preview(utf8(JSON.stringify(elements)), VALUE_LENGTH_MAX);
+  return { type, beginning, extent: plural(elements.length, "element") };
+}
 
 /** @param {Listing} listing */
 function drawRows({ rows }) {
@@ -108,16 +115,16 @@ function drawRows({ rows }) {
       ({ name }) => element("button", { type: "button", class: "plain", "data-name": name }, shorten(name)),
     ],
     ["Value", "value", valueCell],
-    ["Size", "number", ({ bytes }) => size(bytes)],
+    ["Size", "number", ({ extent }) => extent],
     ["Time to live", "number ttl", timeToLive],
   ]);
   render("list-rows", rows.length > 0 && table);
 }
 
 /** @param {Row} row */
-function valueCell({ values, beginning }) {
+function valueCell({ values, type, beginning }) {
   if (!values) return badge("muted", "not found");
-  return [values > 1 && badge("warn", `${values} siblings`), element("code", {}, beginning)];
+  return [values > 1 && badge("warn", `${values} siblings`), type && badge("muted", type), element("code", {}, beginning)];
 }
 
 /** @param {Row} row */

@@ -99,9 +99,17 @@ interface KeyspaceSettings {
 }
 
 /** A value in a JSON answer. */
-interface JsonValue {
-  value: string;
-  encoding?: "base64";
+type JsonValue = { value: string; encoding?: "base64" } | { value: Collection; encoding: "collection" };
+
+interface Collection {
+  type: string;
+  elements: unknown[];
+}
+
+/** The value of a key. The bytes of a collection are its JSON. */
+interface Value {
+  bytes: Bytes;
+  collection?: Collection;
 }
 
 interface KeyspaceRepair {

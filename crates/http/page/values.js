@@ -1,15 +1,33 @@
 // Converts values to text for editing, and back. JSON is never rebuilt from parsed data, which would round large
 // numbers, reorder members and drop duplicates: only the white space between its tokens changes.
 
-import { escapeBytes, textOf, unescapeBytes, utf8 } from "./bytes.js";
+import { escapeBytes, fromBase64, textOf, unescapeBytes, utf8 } from "./bytes.js";
 
-/** @typedef {"text" | "json" | "bytes"} ValueFormat */
+/** @typedef {"text" | "json" | "bytes" | "collection"} ValueFormat */
 
 const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\],:]|[^\s"{}[\],:]+/g;
 /** Without a limit, the formatted text would grow with the square of the depth. */
 const INDENT_LEVELS_MAX = 16;
 /** A text area hides control characters, and replaces carriage returns. */
 const NOT_EDITABLE = /(?![\t\n])\p{Cc}/u;
+
+/** @param {JsonValue} json @returns {Value} */
+export function decodeValue({ value, encoding }) {
+  if (encoding === "collection") return { bytes: utf8(collectionText(value)), collection: value };
+  return { bytes: encoding ? fromBase64(value) : utf8(value) };
+}
+
+/** One line for each element. The server sends no numbers in a collection, so none is rounded. @param {Collection} collection */
+const collectionText = ({ type, elements }) =>
+  `{"type": "${type}", "elements": [\n${elements.map((one) => `  ${JSON.stringify(one)}`).join(",\n")}\n]}`;
+
+/** Throws if the bytes do not have the form of a collection; the server checks the elements. @param {Bytes} bytes @returns {Collection} */
+export function parseCollection(bytes) {
+  const text = textOf(bytes) ?? "";
+  const parsed = isJson(text) && JSON.parse(text);
+  if (Array.isArray(parsed?.elements)) return parsed;
+  throw new Error('A collection must be JSON with "type" and "elements". To write a string, press Clear first.');
+}
 
 /** The formats that can show a value without loss, the most suitable first. @param {Bytes} bytes @returns {ValueFormat[]} */
 export function formatsOf(bytes) {
@@ -30,7 +48,7 @@ export function toText(bytes, format) {
 /** Throws if the text is not valid in this format. @param {string} text @param {ValueFormat} format */
 export function toBytes(text, format) {
   if (format === "bytes") return unescapeBytes(text);
-  if (format === "text") return utf8(text);
+  if (format === "text" || format === "collection") return utf8(text);
   if (!isJson(text)) throw new Error("The value is not valid JSON. Correct it, or choose the format Text.");
   return utf8(tokensOf(text).join(""));
 }

@@ -30,6 +30,15 @@ pub(crate) fn format(headers: &HeaderMap) -> Result<Format, Problem> {
     }
 }
 
+/// The format of a collection for a client that prefers bytes, which a collection does not have.
+pub(crate) fn collection_format(headers: &HeaderMap, type_name: &str) -> Result<Format, Problem> {
+    if preference(headers, "application/json").is_some_and(|(_, quality)| quality > 0) {
+        return Ok(Format::Json);
+    }
+    let detail = format!("the key has the type {type_name}, which is available only as application/json");
+    Err(Problem::rejected(StatusCode::NOT_ACCEPTABLE, "not-acceptable", detail))
+}
+
 /// Whether to send metrics as OpenMetrics: only if `Accept` names it, as readers of the classic format send `*/*` too.
 pub(crate) fn prefers_openmetrics(headers: &HeaderMap) -> bool {
     let classic = preference(headers, "text/plain").map_or(0, |(_, quality)| quality);

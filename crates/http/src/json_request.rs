@@ -4,8 +4,6 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use base64::Engine as _;
-use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
 use quorate_types::{NotText, decode_text, lookalike};
 use serde::de::{Error as _, IgnoredAny, MapAccess, Visitor};
@@ -13,12 +11,7 @@ use serde::{Deserialize, Deserializer};
 
 use crate::key;
 use crate::problem::Problem;
-
-/// base64 in the standard alphabet, with or without padding.
-const BASE64: GeneralPurpose = GeneralPurpose::new(
-    &base64::alphabet::STANDARD,
-    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
-);
+use crate::value::{Encoding, JsonValue};
 
 /// The members that such an object can have.
 #[derive(Debug, Default)]
@@ -26,7 +19,7 @@ pub(crate) struct JsonRequest {
     pub(crate) op: Option<Op>,
     key: Option<LenientKey>,
     key64: Option<String>,
-    pub(crate) value: Option<String>,
+    pub(crate) value: Option<JsonValue>,
     pub(crate) encoding: Option<Encoding>,
     pub(crate) ttl_ms: Option<u64>,
 }
@@ -40,17 +33,6 @@ pub(crate) enum Op {
     Delete,
 }
 
-/// The encoding of a value in JSON.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "String")]
-pub(crate) enum Encoding {
-    /// Plain text.
-    #[default]
-    Utf8,
-    /// base64.
-    Base64,
-}
-
 impl TryFrom<String> for Op {
     type Error = String;
 
@@ -60,32 +42,6 @@ impl TryFrom<String> for Op {
             "put" => Ok(Op::Put),
             "delete" => Ok(Op::Delete),
             _ => Err(format!("unknown op {text:?}: use get, put or delete")),
-        }
-    }
-}
-
-impl TryFrom<String> for Encoding {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Encoding, String> {
-        match text.trim().to_ascii_lowercase().as_str() {
-            "utf8" | "utf-8" => Ok(Encoding::Utf8),
-            "base64" => Ok(Encoding::Base64),
-            _ => Err(format!("unknown encoding {text:?}: use utf8 or base64")),
-        }
-    }
-}
-
-impl Encoding {
-    /// Decodes `value`. Base64 may contain white space: some programs break it into lines.
-    pub(crate) fn decoded(self, mut value: String) -> Result<Bytes, Problem> {
-        match self {
-            Encoding::Utf8 => Ok(value.into()),
-            Encoding::Base64 => {
-                let invalid = |why| Problem::bad("bad-base64", format!("value: invalid base64: {why}"));
-                value.retain(|c| !c.is_ascii_whitespace());
-                BASE64.decode(value).map(Bytes::from).map_err(invalid)
-            }
         }
     }
 }

@@ -72,6 +72,7 @@ mod store;
 mod topology;
 mod trace;
 mod truncate;
+mod value;
 mod view_cache;
 mod views;
 mod write_timeout;

@@ -6,6 +6,7 @@ use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use quorate_interchange::json::JsonCollection;
 use quorate_types::{KeyspaceId, Receipt, Version};
 use serde::Serialize;
 
@@ -45,11 +46,12 @@ pub(crate) struct WriteBody<'a> {
     pub(crate) superseded: bool,
 }
 
-/// A value: as text if it is UTF-8, else as base64 with `"encoding":"base64"`.
+/// A value: as text if it is UTF-8, and otherwise with the `encoding` `collection` or `base64`.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 pub(crate) enum Text<'a> {
     Plain { value: &'a str },
+    Collection { value: JsonCollection<'a>, encoding: &'static str },
     Base64 { value: String, encoding: &'static str },
 }
 
@@ -63,6 +65,9 @@ pub(crate) enum KeyText<'a> {
 
 impl<'a> Text<'a> {
     pub(crate) fn of(bytes: &'a [u8]) -> Text<'a> {
+        if let Some(value) = JsonCollection::of(bytes) {
+            return Text::Collection { value, encoding: "collection" };
+        }
         match std::str::from_utf8(bytes) {
             Ok(value) => Text::Plain { value },
             Err(_) => Text::Base64 { value: STANDARD.encode(bytes), encoding: "base64" },

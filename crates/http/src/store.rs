@@ -7,6 +7,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header, request};
 use axum::response::Response;
 use bytes::Bytes;
+use quorate_types::collection::{has_mark, type_name};
 use quorate_types::{CausalContext, KeyspaceId, Level, Record, Refusal, Version};
 use quorate_wire::{Command, RequestBody, ResponseBody};
 
@@ -19,6 +20,7 @@ use crate::outcome::{self, Read, Written};
 use crate::params::{self, Params};
 use crate::problem::Problem;
 use crate::reply::{self, KeyText, ReadBody, Text, WriteBody};
+use crate::value::{Encoding, JsonValue, checked_string};
 use crate::{condition, key, siblings};
 
 /// The path before a key.
@@ -104,6 +106,12 @@ fn read_response(
     format: Format,
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
+    let format = match read {
+        Read::Found(Record { value: Some(value), .. }) if format == Format::Raw && has_mark(value) => {
+            accept::collection_format(headers, type_name(value))?
+        }
+        _ => format,
+    };
     let mut response = match read {
         Read::Found(record) => found(record, format, headers)?,
         Read::Deleted(_) => reply::absent("deleted"),
@@ -175,16 +183,23 @@ fn put_media(headers: &HeaderMap, named: Option<&Bytes>) -> Result<Media, Proble
 
 fn put_parts(body: &BufferedBody, named: Option<Bytes>, media: Media) -> Result<(Bytes, Bytes), Problem> {
     if media != Media::Json {
-        return Ok((named.ok_or_else(no_key)?, body.bytes.clone()));
+        return Ok((named.ok_or_else(no_key)?, checked_string(body.bytes.clone())?));
     }
-    json_parts(body, named).map_err(|problem| problem.with_advice(DOCUMENT_ADVICE))
+    let advised = |problem: Problem| problem.with_advice(DOCUMENT_ADVICE);
+    match json_parts(body, named).map_err(advised)? {
+        (key, value, Some(encoding)) => Ok((key, encoding.decoded(value)?)),
+        (key, value, None) => Ok((key, Encoding::Utf8.decoded(value).map_err(advised)?)),
+    }
 }
 
-fn json_parts(body: &BufferedBody, named: Option<Bytes>) -> Result<(Bytes, Bytes), Problem> {
+fn json_parts(
+    body: &BufferedBody,
+    named: Option<Bytes>,
+) -> Result<(Bytes, JsonValue, Option<Encoding>), Problem> {
     let request = JsonRequest::of_body(&body.bytes, PUT_EXPECTED, &["value", "encoding"])?;
     let key = one_key(named, request.key()?)?.ok_or_else(no_key)?;
     let value = request.value.ok_or_else(|| json_request::bad(PUT_EXPECTED, "value is missing"))?;
-    Ok((key, request.encoding.unwrap_or_default().decoded(value)?))
+    Ok((key, value, request.encoding))
 }
 
 /// `DELETE`: 204, or 200 with `return=representation`.

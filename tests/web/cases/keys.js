@@ -167,3 +167,31 @@ export async function all_siblings_are_shown_and_a_put_replaces_them() {
   await submit(page, "get", /^found/);
   await showsValue(page, "ab");
 }
+
+export async function a_collection_is_shown_and_stays_a_collection_until_the_editor_is_cleared() {
+  const { url } = await replica();
+  const page = await open(url);
+  const value = { type: "zset", elements: [[{ base64: "/w==" }, "inf"]] };
+  const read = async () => (await (await fetch(`${url}api/v1/store/k`)).json()).value;
+  await page.selectOption("#format", "collection");
+  await put(page, "k", JSON.stringify(value));
+  await page.click("#clear");
+  await list(page, "k");
+  await shows(page, "#key-list tbody tr", /zset.*"inf".*1 element/s);
+  await submit(page, "get", /^found/);
+  await showsValue(page, '{"type": "zset", "elements": [\n  [{"base64":"/w=="},"inf"]\n]}');
+  await submit(page, "put", /^written/);
+  assert.deepEqual(await read(), value);
+
+  await page.fill("#value", "text");
+  assert.ok(await page.isDisabled("#format"));
+  await submit(page, "put", /^not sent.*Clear/);
+  await put(page, "k", '{"type": "list", "elements": [66110734225681139]}');
+  assert.deepEqual(await read(), { type: "list", elements: ["66110734225681139"] });
+
+  await page.click("#clear");
+  await put(page, "k", JSON.stringify(value));
+  await submit(page, "get", /^found/);
+  await submit(page, "put", /^written/);
+  assert.equal(await read(), JSON.stringify(value));
+}

@@ -13,7 +13,7 @@ use super::{Link, Problem, all};
 use crate::cli::storage::Dump;
 use crate::output::answer::{Ended, Screen};
 use crate::output::exit::Exit;
-use crate::output::text::{json_bytes, time};
+use crate::output::text::{json_bytes, json_value, time};
 
 /// Prints the snapshot on `links`, or the directory that `args` name.
 pub fn dump(links: &[Arc<Link>], args: &Dump, screen: &mut Screen<'_>) -> Ended {
@@ -75,7 +75,7 @@ fn lines(entry: &Entry, keyspaces: &[KeyspaceSpec], wall_ms: u64) -> Vec<Value> 
         json!({
             "keyspace": keyspace,
             "key": json_bytes(&entry.key),
-            "value": record.value.as_deref().map(json_bytes),
+            "value": record.value.as_deref().map(json_value),
             "timestamp": time(record.version.timestamp.wall_ms()),
             "version": record.version.to_string(),
             "expires_at": record.expiry.at_ms.map(time),

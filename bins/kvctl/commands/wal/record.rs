@@ -11,7 +11,7 @@ use crate::cli::Format;
 use crate::cli::key::quoted_key;
 use crate::cli::wal::Payloads;
 use crate::output::answer::Screen;
-use crate::output::text::{Names, bytes, counted, json_bytes, quoted, time};
+use crate::output::text::{Names, bytes, counted, json_bytes, json_value, quoted, time};
 
 /// Of a payload that nobody can read for us, a line shows so many bytes; JSON has all of them.
 const SHOWN_BYTES: usize = 200;
@@ -154,7 +154,7 @@ fn add_record(fields: &mut Value, record: RecordRef<'_>) {
     if let Some(siblings) = record.siblings() {
         fields["siblings"] = siblings.values.iter().map(|one| json_bytes(&one.value)).collect();
     } else {
-        fields["value"] = record.value.map_or(Value::Null, json_bytes);
+        fields["value"] = record.value.map_or(Value::Null, json_value);
     }
     fields["expires_at"] = record.expiry.at_ms.map(time).into();
 }

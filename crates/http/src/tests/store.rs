@@ -289,3 +289,31 @@ async fn a_list_of_tags_is_split_only_outside_quotes_and_may_have_empty_elements
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_collection_is_written_and_read_only_as_json() {
+    let server = TestServer::new();
+    let members = r#""value":{"type":"zset","elements":[["a","0.1"],[{"base64":"/w=="},"inf"]]},"encoding":"collection""#;
+    assert_eq!(server.send("PUT /api/v1/store/k", JSON, format!("{{{members}}}")).await.status, 201);
+    for accept in ["", "accept: application/octet-stream, */*;q=0.1"] {
+        let found = server.send("GET /api/v1/store/k", accept, "").await;
+        assert_eq!(found.text(), format!(r#"{{"message":"found",{members}}}"#));
+        assert!(found.header("etag").unwrap().ends_with(".json\""));
+    }
+    let raw = server.send("GET /api/v1/store/k", "accept: application/octet-stream", "").await;
+    assert_eq!((raw.status, &*raw.problem().0), (406, "not-acceptable"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn neither_a_string_nor_a_document_becomes_a_collection() {
+    let server = TestServer::new();
+    for (headers, body, problem) in [
+        ("", &b"\xc1\x51\x7e\x9b\x03\xe8\x5a\xd4\x04\x01\x01\x00"[..], "reserved-prefix"),
+        (JSON, br#"{"value":"wVF+mwPoWtQEAQEA","encoding":"base64"}"#, "reserved-prefix"),
+        (JSON, br#"{"value":{"type":"list","elements":["a"]}}"#, "bad-json"),
+        (JSON, br#"{"value":{"type":"set","elements":["a","a"]},"encoding":"collection"}"#, "bad-collection"),
+    ] {
+        assert_eq!(server.send("PUT /api/v1/store/k", headers, body).await.problem().0, problem);
+    }
+    assert_eq!(server.send("GET /api/v1/store/k", "", "").await.status, 404);
+}
