@@ -17,8 +17,25 @@ const PARTS: &[(&str, &str)] = &[
     ("status", "ShardStatus"),
     ("shard", "Shard"),
 ];
-/// These only group other values, so their fields are not private.
-const GROUPS: &[&str] = &["Context", "Jobs", "ShardStatus"];
+/// The parts of `LocalReplica` and of `Requests`.
+const INNER_PARTS: &[(&str, &str)] = &[
+    ("replica/backlog", "Backlog"),
+    ("replica/damage", "Damage"),
+    ("replica/dots", "Dots"),
+    ("replica/incoming", "Incoming"),
+    ("replica/log_queue", "LogQueue"),
+    ("replica/memory", "Memory"),
+    ("replica/reads", "Reads"),
+    ("replica/seals", "Seals"),
+    ("replica/truncation", "Marks"),
+    ("replica/voting", "Votes"),
+    ("requests/read_first", "InternalRequests"),
+    ("requests/sessions", "Sessions"),
+    ("requests/siblings", "SiblingWrites"),
+    ("requests/stamping", "Stamps"),
+];
+/// These group other values, so their fields are not private.
+const GROUPS: &[&str] = &["Context", "Jobs", "LocalReplica", "ShardStatus"];
 
 /// The module of each line that contains `text`, unless that line plants a bug.
 fn places_of(text: &str) -> Vec<String> {
@@ -30,6 +47,22 @@ fn places_of(text: &str) -> Vec<String> {
 #[test]
 fn the_shard_is_implemented_in_three_files() {
     assert_eq!(places_of("impl Shard {"), ["shard", "shard/access", "shard/dispatch"]);
+}
+
+#[test]
+fn the_replica_is_implemented_in_three_files_and_its_parts_do_not_see_it() {
+    let mut places = places_of("LocalReplica");
+    places.retain(|module| module.starts_with("replica"));
+    places.dedup();
+    assert_eq!(places, ["replica", "replica/peer_requests", "replica/writes"]);
+    assert_eq!(places_of("impl LocalReplica {"), places);
+}
+
+#[test]
+fn only_the_replica_reaches_into_its_storage() {
+    for field in ["pub(super) store: Store,", "pub(super) log: LogQueue,"] {
+        assert_eq!(places_of(field), ["replica/storage"]);
+    }
 }
 
 #[test]
@@ -52,7 +85,9 @@ fn the_fields_of_parts_and_jobs_are_private() {
     });
     let jobs: Vec<_> = jobs.collect();
     assert!(!jobs.is_empty());
-    for (module, name) in PARTS.iter().chain(&jobs).filter(|(_, name)| !GROUPS.contains(name)) {
+    for (module, name) in
+        PARTS.iter().chain(INNER_PARTS).chain(&jobs).filter(|(_, name)| !GROUPS.contains(name))
+    {
         let (_, rest) = modules[*module].split_once(&format!("struct {name} {{")).unwrap();
         let (fields, _) = rest.split_once('}').unwrap();
         assert!(!fields.contains("pub ") && !fields.contains("pub("), "{name} exposes a field:{fields}");

@@ -127,7 +127,7 @@ impl Deferred {
 /// Whether all of them are loaded; the others are loaded next.
 fn load(replica: &mut LocalReplica, partitions: &[PartitionId]) -> bool {
     let valid = partitions.iter().filter(|partition| usize::from(partition.0) < PARTITIONS);
-    valid.filter(|partition| !replica.load_partition(**partition)).count() == 0
+    valid.filter(|partition| !replica.storage.load_partition(**partition)).count() == 0
 }
 
 fn needs_of_message(topology: &ShardTopology, message: &PeerMessage) -> Option<Needs> {

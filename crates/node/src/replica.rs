@@ -5,43 +5,42 @@
 //! the old value until `Logged { through: 41 }` arrives; then [`LocalReplica::apply_next`] merges the record and returns
 //! its waiter, and the peer gets its acknowledgement.
 //!
-//! The other parts can read the store and the log, but change them only through the methods here.
+//! Each part of the replica keeps its state private, and borrows the [`Storage`] or the store when it needs them.
 
+mod backlog;
 pub(crate) mod damage;
-mod disk_room;
 mod dots;
 pub(crate) mod headroom;
 pub(crate) mod incoming;
-mod latest_seal;
 pub(crate) mod log_queue;
-mod memory;
+pub(crate) mod memory;
 mod order;
 pub(crate) mod outline;
 mod peer_requests;
 pub(crate) mod reads;
 pub(crate) mod seals;
 mod siblings;
+mod storage;
 pub(crate) mod truncation;
 pub(crate) mod voting;
 mod writes;
 
-use quorate_store::disk::Runs;
-use quorate_store::{Access, Hint, Store, Ticket};
-use quorate_types::{BucketId, Merge, Mono, NodeId, PartitionId, crash_point};
+use quorate_store::{Access, Fetched, Store, Ticket};
+use quorate_types::{Merge, Mono, crash_point};
 
+use self::backlog::Backlog;
+use self::damage::Damage;
 use self::dots::Dots;
-use self::headroom::Headroom;
 use self::incoming::Incoming;
-use self::latest_seal::LatestSeal;
 use self::log_queue::{Entry, LogQueue};
-use self::memory::MemoryState;
-use self::reads::Reads;
+use self::memory::Memory;
+use self::reads::{Reader, Reads, Waiting};
+use self::seals::Seals;
+use self::storage::Storage;
 use self::truncation::Marks;
-use self::voting::Votes;
+use self::voting::{Acceptor, Votes};
 use crate::config::ShardConfig;
 use crate::context::Context;
-use crate::counters::NodeCounters;
-use crate::effects::{Effects, HintCommand};
 use crate::event::Drain;
 use crate::outcome::JobResult;
 use crate::waiter::Waiter;
@@ -58,32 +57,23 @@ enum Stall {
     Value(Ticket),
 }
 
-/// The store of this shard, and the operations that wait for it.
+/// The parts of the replica. Its own methods are the steps that involve several of them.
 pub(crate) struct LocalReplica {
-    store: Store,
-    log: LogQueue,
+    pub(crate) storage: Storage,
+    pub(crate) backlog: Backlog,
+    pub(crate) memory: Memory,
+    pub(crate) seals: Seals,
+    pub(crate) marks: Marks,
+    pub(crate) reads: Reads,
+    pub(crate) votes: Votes,
+    pub(crate) dots: Dots,
+    pub(crate) damage: Damage,
+    pub(crate) incoming: Incoming,
     /// Why durable records are not being applied.
     stall: Option<Stall>,
-    backlog: Backlog,
-    reads: Reads,
-    memory: MemoryState,
-    votes: Votes,
-    marks: Marks,
-    dots: Dots,
-    latest_seal: LatestSeal,
-    incoming: Incoming,
-    draining: Option<Drain>,
-}
-
-/// What was handed to the disk and is not done yet.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Backlog {
-    pub(crate) peer_writes: usize,
-    peer_bytes: usize,
-    pub(crate) hints: u64,
-    pub(crate) purges: usize,
     /// The last log record that was accepted under an older topology.
     older_writes: u64,
+    draining: Option<Drain>,
 }
 
 /// What [`LocalReplica::apply_next`] did.
@@ -99,43 +89,39 @@ pub(crate) enum Applied {
 impl LocalReplica {
     pub(crate) fn new(config: &ShardConfig, store: Store) -> LocalReplica {
         LocalReplica {
-            log: LogQueue::new(),
+            older_writes: 0,
             stall: None,
             backlog: Backlog::default(),
             reads: Reads::default(),
-            memory: MemoryState::new(config, &store),
+            memory: Memory::new(config, &store),
             votes: Votes::default(),
             marks: Marks::new(&store),
             dots: Dots::new(config.node, config.generation),
-            latest_seal: LatestSeal::new(store.latest_seal()),
+            seals: Seals::new(store.latest_seal()),
+            damage: Damage::default(),
             incoming: Incoming::default(),
             draining: None,
-            store,
+            storage: Storage { store, log: LogQueue::new() },
         }
     }
 
     pub(crate) fn store(&self) -> &Store {
-        &self.store
+        &self.storage.store
     }
 
     pub(crate) fn log(&self) -> &LogQueue {
-        &self.log
+        &self.storage.log
     }
 
-    pub(crate) fn backlog(&self) -> Backlog {
-        self.backlog
+    #[inline]
+    pub(crate) fn reader(&mut self) -> Reader<'_> {
+        let LocalReplica { reads, storage, marks, votes, .. } = self;
+        Reader { reads, store: &mut storage.store, marks, uses_votes: votes.are_used() }
     }
 
-    pub(crate) fn headroom(&self) -> &Headroom {
-        &self.memory.own
-    }
-
-    pub(crate) fn incoming(&self) -> &Incoming {
-        &self.incoming
-    }
-
-    pub(crate) fn incoming_mut(&mut self) -> &mut Incoming {
-        &mut self.incoming
+    pub(crate) fn acceptor(&mut self) -> Acceptor<'_> {
+        let LocalReplica { votes, storage, backlog, reads, memory, damage, .. } = self;
+        Acceptor { votes, storage, backlog, reads, headroom: memory.headroom(), damage }
     }
 
     pub(crate) fn draining(&self) -> Option<Drain> {
@@ -149,68 +135,30 @@ impl LocalReplica {
 
     /// Whether every write that was accepted under an older topology is in the store.
     pub(crate) fn has_applied_older_writes(&self) -> bool {
-        self.log.applied_through() >= self.backlog.older_writes
-    }
-
-    pub(crate) fn append_hint(&mut self, cx: &mut Context, target: NodeId, hint: Hint) {
-        cx.counters.hints_appended += 1;
-        self.backlog.hints += 1;
-        cx.out.hints.push(HintCommand::Append { target, hint });
-        crash_point!("hint.taken");
-    }
-
-    pub(crate) fn on_hints_stored(&mut self, counters: &mut NodeCounters, settled: u64, refused: u64) {
-        self.backlog.hints = self.backlog.hints.saturating_sub(settled);
-        counters.hints_refused += refused;
+        self.storage.log.applied_through() >= self.older_writes
     }
 
     pub(crate) fn drain(&mut self, drain: Drain) {
         self.draining = self.draining.max(Some(drain));
     }
 
-    /// Whether a partition is loaded. If not, it is loaded next.
-    pub(crate) fn load_partition(&mut self, partition: PartitionId) -> bool {
-        self.store.load(partition)
-    }
-
-    pub(crate) fn set_runs(&mut self, runs: Runs) {
-        self.store.set_runs(runs);
-    }
-
     pub(crate) fn on_new_epoch(&mut self, cx: &mut Context) {
-        self.backlog.older_writes = self.log.next_sequence() - 1;
-        self.clear_recreated(cx);
-    }
-
-    /// Logs the next ceiling of the clock, if one is needed.
-    pub(crate) fn log_ceiling(&mut self, cx: &mut Context) {
-        if let Some(ceiling) = cx.clock.ceiling_to_log(cx.now, self.log.next_sequence()) {
-            self.log.append_ceiling(ceiling, &mut cx.out.log);
-            crash_point!("clock.ceiling_logged");
-        }
-    }
-
-    pub(crate) fn append_drop(&mut self, bucket: BucketId, out: &mut Effects) {
-        self.log.append_drop(bucket, &mut out.log);
-    }
-
-    pub(crate) fn on_logged(&mut self, through: u64) {
-        self.log.on_logged(through);
-        crash_point!("log.durable");
+        self.older_writes = self.storage.log.next_sequence() - 1;
+        self.marks.clear_recreated(cx, &mut self.storage);
     }
 
     /// Discards all that waits for the log, which has failed. Returns the waiters of the writes.
     pub(crate) fn fail_log(&mut self) -> Vec<Waiter> {
-        self.forget_pending_marks();
-        self.log.fail()
+        self.marks.forget_pending();
+        self.storage.log.fail()
     }
 
     /// Whether durable entries may be waiting to be applied. If there are several, prefetches the next [`READ_AHEAD`].
     #[inline]
     pub(crate) fn prefetch_durable(&self) -> bool {
-        let may_apply = self.log.has_durable() && !matches!(self.stall, Some(Stall::Value(_)));
-        if may_apply && self.log.len() > 1 {
-            self.store.read_ahead(self.log.places_ahead(READ_AHEAD));
+        let may_apply = self.storage.log.has_durable() && !matches!(self.stall, Some(Stall::Value(_)));
+        if may_apply && self.storage.log.len() > 1 {
+            self.storage.store.read_ahead(self.storage.log.places_ahead(READ_AHEAD));
         }
         may_apply
     }
@@ -223,18 +171,18 @@ impl LocalReplica {
     /// Applies the next durable entry. Every record of the log enters the store here, in the order of the log.
     #[inline]
     pub(crate) fn apply_next(&mut self, cx: &mut Context) -> Applied {
-        let Some(entry) = self.log.peek_durable() else { return Applied::Nothing };
-        if self.store.needs_checkpoint() {
+        let Storage { store, log } = &mut self.storage;
+        let Some(entry) = log.peek_durable() else { return Applied::Nothing };
+        if store.needs_checkpoint() {
             self.stall = Some(Stall::Checkpoint);
             return Applied::Nothing;
         }
-        let merged =
-            entry.record().map(|(of, record)| self.store.apply(of.keyspace, of.token, &of.key, record));
+        let merged = entry.record().map(|(of, record)| store.apply(of.keyspace, of.token, &of.key, record));
         if let Some(Access::Pending(ticket)) = merged {
             self.stall = Some(Stall::Value(ticket));
             return Applied::Nothing;
         }
-        match self.log.next_durable().expect("it was durable above") {
+        match log.next_durable().expect("it was durable above") {
             Entry::Mutation(mutation) => {
                 cx.counters.applied += 1;
                 cx.counters.applied_changed +=
@@ -242,13 +190,20 @@ impl LocalReplica {
                 crash_point!("write.applied");
                 return Applied::Write(mutation.waiter);
             }
-            Entry::Truncation(keyspace, mark) => self.apply_truncation(cx, keyspace, mark),
-            Entry::Vote(vote) => self.apply_vote(cx, vote),
+            Entry::Truncation(keyspace, mark) => {
+                if self.marks.apply(cx, store, keyspace, mark) == Merge::Changed {
+                    if cx.topology.has_siblings(keyspace) {
+                        self.dots.on_truncated();
+                    }
+                    self.reader().read_held_back(cx);
+                }
+            }
+            Entry::Vote(vote) => self.acceptor().apply_vote(cx, vote),
             Entry::Seal(ticket) => cx.notify_jobs(JobResult::Sealed(ticket)),
-            Entry::Purge(mark) => self.apply_purge(cx, mark),
+            Entry::Purge(mark) => self.seals.apply_purge(cx, store, mark),
             Entry::Transferred(bucket) => cx.notify_jobs(JobResult::Transferred(bucket)),
             Entry::Drop(bucket) => {
-                cx.counters.records_dropped += self.store.drop_bucket(bucket) as u64;
+                cx.counters.records_dropped += store.drop_bucket(bucket) as u64;
                 self.dots.forget(bucket.partition);
                 crash_point!("handover.dropped");
                 cx.notify_jobs(JobResult::Dropped(bucket));
@@ -264,13 +219,29 @@ impl LocalReplica {
 
     /// Does the work that is due about every half ping interval.
     pub(crate) fn run_periodic(&mut self, cx: &mut Context) {
-        self.trim_store(cx.counters, cx.now.mono);
-        let lost = cx.topology.current().members().iter().filter(|member| member.state.is_lost());
-        self.memory.own.measure(cx.now, &self.store, lost.count());
-        self.clear_recreated(cx);
+        self.memory.run_periodic(cx, &mut self.storage.store);
+        self.marks.clear_recreated(cx, &mut self.storage);
     }
 
     pub(crate) fn next_timer(&self) -> Option<Mono> {
-        if self.memory.has_work { Some(Mono(0)) } else { self.marks.sweep_due }
+        if self.memory.has_work() { Some(Mono(0)) } else { self.marks.next_timer() }
+    }
+
+    /// Whether nothing waits for the log or for a value from disk.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.storage.log.len() == 0 && !self.reads.waits_for_disk()
+    }
+
+    /// A read from disk is done, and its values are in memory until [`Storage::release_fetched`]. Retries the read that waited for
+    /// them, and returns whether the next durable entry did.
+    pub(crate) fn on_fetched(&mut self, cx: &mut Context, fetched: Fetched) -> bool {
+        let ticket = fetched.ticket();
+        self.storage.store.on_fetched(fetched);
+        match self.reads.take_waiting(ticket) {
+            Some(Waiting::Read(read)) => self.reader().retry(cx, read),
+            Some(Waiting::Promise(pending)) => self.acceptor().answer_promise_again(cx, pending),
+            None => {}
+        }
+        self.stall.take_if(|stall| *stall == Stall::Value(ticket)).is_some()
     }
 }

@@ -16,7 +16,6 @@ mod truncation;
 mod truncation_tasks;
 mod writes;
 
-use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,22 +25,22 @@ use quorate_coordinator::{
 };
 use quorate_membership::Topology;
 use quorate_store::Store;
-use quorate_types::{
-    CausalContext, Dot, KeyspaceId, Mono, NodeId, Now, Refusal, SessionId, Sibling, Siblings, Version, mutant,
-};
-use quorate_wire::{ExpiryRequest, Request, RequestBody, Response, ResponseBody, Target};
+use quorate_types::{CausalContext, Dot, KeyspaceId, Mono, NodeId, Now, Refusal, Sibling, Siblings, Version};
+use quorate_wire::{ExpiryRequest, Request, RequestBody, Response, Target};
 
 use self::causal::check_context;
-use self::sessions::{Admission, Sessions};
+use self::read_first::InternalRequests;
+use self::sessions::Sessions;
 use self::siblings::SiblingWrites;
-use self::stamping::Parked;
-use self::truncation::TruncateRequest;
+use self::stamping::Stamps;
+use self::truncation::{TruncateRequest, Truncator};
 use self::truncation_tasks::Truncations;
 use crate::checks::{overloaded, wrong_shard};
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::outcome::Outcome;
 use crate::replica::LocalReplica;
+use crate::replica::outline::outline_of;
 use crate::slow::WaitedFor;
 use crate::timers::earliest;
 
@@ -90,11 +89,8 @@ pub(crate) struct Requests {
     /// What the coordinator has asked for and the shard has not dispatched yet.
     effects: Vec<Effect>,
     sessions: Sessions,
-    /// Writes that wait for a clock ceiling.
-    parked: VecDeque<Parked>,
-    /// Writes that read their key first, by the number of that read.
-    reading_first: BTreeMap<u64, PendingWrite>,
-    last_internal_number: u64,
+    stamps: Stamps,
+    internal: InternalRequests,
     siblings: SiblingWrites,
     truncations: Truncations,
 }
@@ -131,9 +127,8 @@ impl Requests {
             coordinator,
             effects: Vec::new(),
             sessions: Sessions::new(limits.session_numbers, limits.session_slots_max, limits.session_grace),
-            parked: VecDeque::new(),
-            reading_first: BTreeMap::new(),
-            last_internal_number: 0,
+            stamps: Stamps::default(),
+            internal: InternalRequests::default(),
             siblings: SiblingWrites::default(),
             truncations: Truncations::default(),
         }
@@ -151,8 +146,17 @@ impl Requests {
         &self.sessions
     }
 
+    pub(crate) fn sessions_mut(&mut self) -> &mut Sessions {
+        &mut self.sessions
+    }
+
+    pub(crate) fn truncator(&mut self) -> Truncator<'_> {
+        let Requests { truncations, coordinator, sessions, stamps, .. } = self;
+        Truncator { truncations, coordinator, sessions, stamps }
+    }
+
     pub(crate) fn parked(&self) -> usize {
-        self.parked.len()
+        self.stamps.parked()
     }
 
     pub(crate) fn on_request(
@@ -176,7 +180,7 @@ impl Requests {
             self.begin(cx, replica, origin, request)
         };
         if let Err(refusal) = started {
-            self.refuse(cx, origin, refusal);
+            self.sessions.refuse(cx, origin, refusal);
         }
     }
 
@@ -229,15 +233,12 @@ impl Requests {
             RequestBody::Truncate { keyspace, level, version, force } => {
                 let request =
                     TruncateRequest { origin, keyspace, version, is_forced: force, level, deadline };
-                self.on_truncate_request(cx, replica, &request);
+                self.truncator().on_request(cx, replica, &request);
             }
             RequestBody::Outline { bucket, as_of, outline } => {
-                let body = replica.outline_of(cx, bucket, as_of, &outline)?;
-                cx.report.send_response(
-                    origin,
-                    Response { number: origin.number, body, receipt: None },
-                    cx.out,
-                );
+                let body = outline_of(cx, replica.store(), bucket, as_of, &outline)?;
+                let response = Response { number: origin.number, body, receipt: None };
+                cx.report.send_response(origin, response, cx.out);
             }
             RequestBody::Admin(admin) => cx.emit(Outcome::Admin(origin, admin, deadline)),
             RequestBody::Status | RequestBody::Ring | RequestBody::Repair { .. } => {
@@ -247,57 +248,6 @@ impl Requests {
             }
         }
         Ok(())
-    }
-
-    /// Answers or drops a write that its session has seen before. Returns whether it is new, and must be executed.
-    fn deduplicate(&mut self, cx: &mut Context, origin: Origin, version: Option<Version>) -> bool {
-        mutant!(DuplicateRestamped => return true);
-        let admission = match origin.session {
-            SessionId::NONE => Admission::Execute,
-            _ => self.sessions.admit(cx.now.mono, origin, version),
-        };
-        match admission {
-            Admission::Execute => return true,
-            Admission::InFlight => {
-                cx.counters.duplicates_in_flight += 1;
-                cx.report.drop_duplicate(origin, cx.out);
-            }
-            Admission::TooOld => {
-                cx.counters.duplicates_too_old += 1;
-                cx.report.drop_duplicate(origin, cx.out);
-            }
-            Admission::Answered(response) => {
-                cx.counters.duplicates_answered += 1;
-                cx.report.send_response(origin, *response, cx.out);
-            }
-        }
-        false
-    }
-
-    /// Refuses a request; nothing of it was sent.
-    pub(crate) fn refuse(&mut self, cx: &mut Context, origin: Origin, refusal: Refusal) {
-        cx.counters.requests_refused += 1;
-        match refusal {
-            Refusal::ValueTooLarge { .. } => cx.counters.limit_value_bytes += 1,
-            Refusal::KeyLength { .. } => cx.counters.limit_key_bytes += 1,
-            _ => {}
-        }
-        self.respond(cx, origin, ResponseBody::Refused(refusal));
-    }
-
-    /// Answers a write or truncation, and remembers the answer for duplicates.
-    fn respond(&mut self, cx: &mut Context, mut origin: Origin, body: ResponseBody) {
-        let response = Response { number: origin.number, body, receipt: None };
-        self.sessions.settle(&mut origin, &response);
-        cx.report.send_response(origin, response, cx.out);
-    }
-
-    pub(crate) fn on_session_closed(&mut self, now: Now, session: SessionId) {
-        self.sessions.on_closed(now.mono, session);
-    }
-
-    pub(crate) fn expire_sessions(&mut self, now: Now) {
-        self.sessions.on_tick(now.mono);
     }
 
     /// Ends the requests whose deadlines have passed.
@@ -317,14 +267,13 @@ impl Requests {
     }
 
     pub(crate) fn next_timer(&self) -> Option<Mono> {
-        let dots = self.siblings.unanswered.first().map(|_| Mono(0));
-        earliest(&[self.coordinator.next_timer(), self.truncations.next_timer(), dots])
+        earliest(&[self.coordinator.next_timer(), self.truncations.next_timer(), self.siblings.next_timer()])
     }
 
     /// Whether no request is in flight.
     pub(crate) fn is_idle(&self) -> bool {
-        self.parked.is_empty()
-            && self.siblings.waiting.is_empty()
+        self.parked() == 0
+            && self.siblings.is_empty()
             && self.coordinator.in_flight().is_idle()
             && self.truncations.len() == 0
     }

@@ -163,22 +163,22 @@ impl Shard {
                 cx.report.begin_trace(traced.origin, traced.trace);
                 self.requests.on_request(cx, replica, traced.origin, traced.request);
             }
-            Event::SessionClosed { session } => self.requests.on_session_closed(now, session),
+            Event::SessionClosed { session } => self.requests.sessions_mut().on_closed(now.mono, session),
             Event::LinkUp { link, peer, direction } => self.on_link_up(now, link, peer, direction, out),
             Event::LinkDown { link, why } => self.on_link_down(now, link, why, out),
             Event::DialFailed { peer, why } => cx.peers.detector_mut().on_dial_failed(now.mono, peer, why),
             Event::Peer { link, message } => self.on_peer(now, link, message, out),
             Event::Logged { through } => self.on_logged(now, through, out),
             Event::CrossShard { shard, message } => {
-                self.requests.on_other_shard(cx, replica, shard, *message);
+                self.requests.truncator().on_other_shard(cx, replica, shard, *message);
             }
             Event::TopologyUpdate(update) => self.on_topology_update(now, update, out),
             Event::TopologySaved { number } => self.cluster.on_topology_saved(number),
             Event::LogFailed => self.on_log_failed(now, out),
-            Event::DiskFull(true) => replica.set_disk_level(SpaceLevel::Exhausted),
-            Event::DiskFull(false) => replica.set_disk_level(SpaceLevel::Ample),
+            Event::DiskFull(true) => replica.storage.set_disk_level(SpaceLevel::Exhausted),
+            Event::DiskFull(false) => replica.storage.set_disk_level(SpaceLevel::Ample),
             Event::HintsStored { target, settled, refused, backlog } => {
-                replica.on_hints_stored(cx.counters, settled, refused);
+                replica.backlog.on_hints_stored(cx.counters, settled, refused);
                 self.jobs.hints.handoff_mut().on_backlog(now.mono, target, backlog);
             }
             Event::HintsFound { target, backlog } => {
@@ -190,7 +190,7 @@ impl Shard {
                 self.jobs.hints.handoff_mut().on_page_failed(now.mono, target);
             }
             Event::Fetched(fetched) => self.on_fetched(now, *fetched, out),
-            Event::Runs(runs) => replica.set_runs(*runs),
+            Event::Runs(runs) => replica.storage.set_runs(*runs),
             Event::Tick => {}
             Event::Drain(drain) => replica.drain(drain),
         }
@@ -215,8 +215,8 @@ impl Shard {
         self.on_liveness_changes(now, out);
         self.requests.on_tick(&self.shared.context(now, out));
         self.dispatch_effects(now, out);
-        self.requests.continue_truncations(&mut self.shared.context(now, out), &mut self.replica);
-        self.replica.sweep(now);
+        self.requests.truncator().poll(&mut self.shared.context(now, out), &mut self.replica);
+        self.replica.marks.sweep(&mut self.replica.storage, now);
         let decided = self.cluster.poll(&mut self.shared.context(now, out), &self.replica);
         self.dispatch_outcomes(now, out);
         if let Some(active) = decided {
@@ -236,9 +236,9 @@ impl Shard {
         // That may have refused writes which the coordinator answers.
         self.answer_reads(now, out);
         let cx = &mut self.shared.context(now, out);
-        self.replica.flush_latest_seal(cx);
-        cx.peers.flush(now, self.replica.credit_bytes(cx.config), cx.out);
-        self.replica.maintain_store(cx);
+        self.replica.seals.flush_latest(cx);
+        cx.peers.flush(now, self.replica.backlog.credit_bytes(cx.config), cx.out);
+        self.replica.memory.maintain_store(cx, &mut self.replica.storage);
         cx.report.flush_spans(cx.out);
     }
 
@@ -284,9 +284,9 @@ impl Shard {
             self.close_link(now, link, out);
         }
         let cx = &mut self.shared.context(now, out);
-        self.requests.expire_sessions(now);
+        self.requests.sessions_mut().on_tick(now.mono);
         self.jobs.repair.measure_load(cx.counters, now.mono);
-        self.replica.expire_dots(now);
+        self.replica.dots.expire_dots(&self.replica.storage, now);
         self.poll_jobs(now, Schedule::Periodic, out);
         self.replica.run_periodic(&mut self.shared.context(now, out));
         self.cluster.request_report();
@@ -351,7 +351,7 @@ impl Shard {
             self.cluster.request_report();
         }
         self.notify(now, JobResult::TopologyReplaced(old), out);
-        self.replica.read_held_back(&mut self.shared.context(now, out));
+        self.replica.reader().read_held_back(&mut self.shared.context(now, out));
         self.dispatch_outcomes(now, out);
     }
 }

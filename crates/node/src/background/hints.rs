@@ -113,7 +113,11 @@ impl Hints {
         if !self.handoff.is_within_window(cx.now.wall_ms, target) {
             return cx.counters.hints_beyond_window += 1;
         }
-        replica.append_hint(cx, target, Hint { keyspace, key, record, created_wall_ms: cx.now.wall_ms });
+        replica.backlog.append_hint(
+            cx,
+            target,
+            Hint { keyspace, key, record, created_wall_ms: cx.now.wall_ms },
+        );
     }
 
     pub(crate) fn on_page(
@@ -151,7 +155,7 @@ impl Hints {
             if cx.peers.is_alive(owner) {
                 self.send_copy(cx, replica, slot, owner, write.clone());
             } else {
-                replica.append_hint(cx, owner, hint.clone());
+                replica.backlog.append_hint(cx, owner, hint.clone());
             }
         }
     }

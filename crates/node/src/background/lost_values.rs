@@ -60,7 +60,7 @@ impl Job for LostValueFetches {
 
     /// Rewrites a damaged bucket, and asks for the next lost values.
     fn poll(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
-        replica.check_damage();
+        replica.damage.check(&mut replica.storage);
         let store = replica.store();
         if !self.open.is_empty() {
             return;
@@ -146,14 +146,14 @@ impl LostValueFetches {
         };
         let theirs = answer.record.as_ref().map(|record| record.version);
         if let Some(fetch) = self.open.get(&number) {
-            replica.restore_value(cx.counters, &fetch.lost, fetch.version, answer);
+            replica.damage.restore(&mut replica.storage, cx.counters, &fetch.lost, fetch.version, answer);
         }
         let store = replica.store();
         if let Some(ValueFetch { lost, version, .. }) = self.on_answered(number, |ours| theirs < Some(ours))
             && store.held(lost.keyspace, lost.token, &lost.key).is_some_and(|held| held.version() == version)
             && !cx.topology.is_only_copy(&lost)
         {
-            replica.give_up_value(cx.counters, &lost);
+            replica.storage.give_up_value(cx.counters, &lost);
         }
     }
 }

@@ -39,8 +39,8 @@ impl Job for Promises {
     }
 
     fn next_timer(&self, _: &ShardTopology, _: &Peers, replica: &LocalReplica) -> Option<Mono> {
-        let due = replica.oldest_promise().map_or(self.purge_due, |first| first.due + CHECK_EVERY);
-        (replica.uses_votes() && replica.draining().is_none() && !replica.store().is_loading())
+        let due = replica.votes.oldest_promise().map_or(self.purge_due, |first| first.due + CHECK_EVERY);
+        (replica.votes.are_used() && replica.draining().is_none() && !replica.store().is_loading())
             .then(|| due.min(self.purge_due))
     }
 
@@ -48,7 +48,7 @@ impl Job for Promises {
         if self.next_timer(cx.topology, cx.peers, replica).is_none() {
             return;
         }
-        while let Some(watched) = replica.take_due_promise(cx.now) {
+        while let Some(watched) = replica.votes.take_due_promise(cx.now) {
             close_promise(cx, replica, watched);
         }
         if self.purge_due <= cx.now.mono {
@@ -58,7 +58,7 @@ impl Job for Promises {
 
     fn on_result(&mut self, cx: &mut Context, replica: &mut LocalReplica, result: &JobResult) {
         if matches!(result, JobResult::Started | JobResult::Loaded) {
-            replica.find_promises(cx.topology);
+            replica.votes.find_promises(&replica.storage, cx.topology);
         }
     }
 }
@@ -88,12 +88,14 @@ fn close_promise(cx: &mut Context, replica: &mut LocalReplica, watched: Watched)
     }
     let is_overwritten = store.held(keyspace, token, &key).is_some_and(|held| held.version() >= ballot);
     let closed = KeyedRecord { keyspace, token, key, record: KeyVote::closed(ballot, None) };
-    replica.watch_promise(cx.now, &closed);
-    if replica.check_log().is_err() || !cx.topology.current().is_held_by(closed.bucket(), cx.config.node) {
+    replica.votes.watch_promise(cx.now, &closed);
+    if replica.storage.check_log().is_err()
+        || !cx.topology.current().is_held_by(closed.bucket(), cx.config.node)
+    {
         return;
     }
     if is_overwritten {
-        return replica.append_vote(closed, None, VoteWaiter::Nobody, cx.out);
+        return replica.acceptor().append_vote(closed, None, VoteWaiter::Nobody, cx.out);
     }
     cx.counters.promises_recovered += 1;
     cx.emit(Outcome::RoundAbandoned(keyspace, token, closed.key));

@@ -21,7 +21,7 @@ use crate::context::Context;
 use crate::outcome::JobResult;
 use crate::peers::Peers;
 use crate::replica::LocalReplica;
-use crate::replica::seals::{BACKLOG_DELAY, before};
+use crate::replica::seals::{BACKLOG_DELAY, before, dead_records};
 use crate::topology::ShardTopology;
 
 /// The time between two steps of a round.
@@ -75,7 +75,7 @@ impl Job for Purges {
     /// When the next purge may be due; `None`: never.
     fn next_timer(&self, topology: &ShardTopology, _: &Peers, replica: &LocalReplica) -> Option<Mono> {
         // Open purges end when the log reports them durable.
-        if replica.backlog().purges > 0 || replica.log().has_failed() || replica.is_ending() {
+        if replica.seals.is_purging() || replica.log().has_failed() || replica.is_ending() {
             return None;
         }
         let layouts = &topology.current().view().layouts;
@@ -95,7 +95,7 @@ impl Job for Purges {
             return;
         }
         self.step_due = cx.now.mono + STEP;
-        if replica.check_log().is_err() || cx.clock.refusal_if_ahead(cx.now, cx.peers).is_some() {
+        if replica.storage.check_log().is_err() || cx.clock.refusal_if_ahead(cx.now, cx.peers).is_some() {
             self.step_due = cx.now.mono + ROUND;
             return;
         }
@@ -117,7 +117,7 @@ impl Job for Purges {
         }
         self.dropped = 0;
         for mark in marks {
-            replica.append_purge(mark, cx.out);
+            replica.seals.append_purge(&mut replica.storage, mark, cx.out);
         }
     }
 
@@ -130,7 +130,7 @@ impl Job for Purges {
             JobResult::MovedAway(bucket) => drop(self.agreed.remove(&(bucket.keyspace, bucket.partition))),
             JobResult::Purged(dropped) => {
                 self.dropped += dropped;
-                if replica.backlog().purges == 0 {
+                if !replica.seals.is_purging() {
                     let wanted = if self.dropped > DROPPED_PER_STEP {
                         self.partitions / 2
                     } else {
@@ -191,7 +191,7 @@ impl Purges {
 fn has_backlog(now: Now, replica: &LocalReplica, keyspace: KeyspaceId) -> bool {
     let totals = replica.store().stats().find(|(id, _)| *id == keyspace);
     let records = totals.map_or(0, |(_, totals)| totals.keys + totals.tombstones);
-    replica.dead_records(now, keyspace) > BACKLOG_RECORDS.max(records / 10)
+    dead_records(replica.store(), now, keyspace) > BACKLOG_RECORDS.max(records / 10)
 }
 
 /// The keyspaces with one replica, in order.

@@ -38,7 +38,8 @@ use crate::peers::links::Links;
 use crate::peers::{Peers, RemoteRead};
 use crate::replica::LocalReplica;
 use crate::replica::incoming::Incoming;
-use crate::replica::outline::PAGE_BYTES_MAX;
+use crate::replica::outline::{PAGE_BYTES_MAX, outlined};
+use crate::replica::truncation::{send_held_marks, send_mark};
 use crate::topology::ShardTopology;
 use crate::topology::inventories::{self, placed};
 use crate::waiter::{PendingRead, ReadKind, Waiter};
@@ -341,7 +342,7 @@ impl Repair {
             return cx.out.sends.push((link, PeerMessage::Compared { id: compare.id, result }));
         }
         if matches!(compare.stage, Stage::Written(_)) {
-            replica.send_held_marks(cx, link);
+            send_held_marks(cx, replica.store(), link);
         }
         let inventory = inventories::answer(replica.store(), topology, compare.id, buckets);
         self.last_request += 1;
@@ -395,16 +396,17 @@ impl Repair {
             Err(why) => Outlined::Refused(why),
             Ok(()) => match inventories::answer(replica.store(), topology, id, [bucket].into_iter()) {
                 Some(inventory) => return cx.out.sends.push((link, PeerMessage::Inventory(inventory))),
-                None => replica.outlined(bucket, as_of, outline, ENTRIES_MAX as usize),
+                None => outlined(replica.store(), bucket, as_of, outline, ENTRIES_MAX as usize),
             },
         };
         // The copy is not complete without the truncation of its keyspace.
         if matches!(result, Outlined::Ranges { .. }) {
-            replica.send_mark(cx, link, bucket.keyspace);
+            send_mark(cx, replica.store(), link, bucket.keyspace);
         }
         let result = match result {
             Outlined::Ranges { digests, sealed }
-                if replica.has_votes(bucket) && cx.peers.links().inbound_speaks(link, PROTOCOL_CHANGES) =>
+                if replica.votes.has_votes(replica.store(), bucket)
+                    && cx.peers.links().inbound_speaks(link, PROTOCOL_CHANGES) =>
             {
                 Outlined::RangesWithVotes { digests, sealed }
             }
@@ -427,7 +429,7 @@ impl Repair {
             store: replica.store(),
             links: cx.peers.links(),
             transfers: &self.transfers,
-            incoming: replica.incoming(),
+            incoming: &replica.incoming,
             is_clock_ahead,
             is_busy: self.is_busy,
         };
@@ -449,7 +451,7 @@ impl Repair {
                 if matches!(request, Request::Compare { stage: Stage::Written(_), .. })
                     && let Some(link) = cx.peers.links().speaking_to(to, partition, PROTOCOL_REPAIR)
                 {
-                    replica.send_held_marks(cx, link);
+                    send_held_marks(cx, replica.store(), link);
                 }
                 let read = RemoteRead { to, partition, if_behind, sent, trace: None };
                 if !cx.peers.ask(read, |id, ring_hash| message(id, ring_hash, request), cx.out) {
@@ -467,8 +469,8 @@ impl Repair {
             }
             Effect::Seal { ticket, bucket, through } => {
                 let mark = PartitionMark { keyspace: bucket.keyspace, partition: bucket.partition, through };
-                match replica.check_log() {
-                    Ok(()) => replica.append_seal(mark, ticket, cx.out),
+                match replica.storage.check_log() {
+                    Ok(()) => replica.seals.append_seal(&mut replica.storage, mark, ticket, cx.out),
                     Err(why) => self.with_machine(cx, replica, |machine, _, _, effects| {
                         machine.on_unsealed(ticket, why, effects);
                     }),

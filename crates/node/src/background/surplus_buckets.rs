@@ -288,10 +288,12 @@ impl SurplusBuckets {
             Phase::Sending(start) if records > 0 => {
                 let Some(owners) = owners_if_ready(cx, bucket, keyspace) else { return 0 };
                 let limit = records_max.min(*page_records_max);
-                return match replica.get_page(bucket, start.as_deref(), limit, records_max << 10) {
+                return match replica.storage.get_page(bucket, start.as_deref(), limit, records_max << 10) {
                     Access::Ready(Ok(page)) => self.send_page(cx, replica, (bucket, keyspace), &owners, page),
                     // This node is no replica, so it has no use for a record that it can't send.
-                    Access::Ready(Err(lost)) => usize::from(replica.give_up_value(cx.counters, &lost)),
+                    Access::Ready(Err(lost)) => {
+                        usize::from(replica.storage.give_up_value(cx.counters, &lost))
+                    }
                     Access::Pending(ticket) => {
                         self.fetching = Some((ticket, bucket, records_max));
                         records_max
@@ -300,7 +302,7 @@ impl SurplusBuckets {
             }
             _ if is_in_use(replica, bucket) => {
                 self.buckets.entry(bucket).and_modify(|surplus| surplus.phase = Phase::Dropping);
-                replica.append_drop(bucket, cx.out);
+                replica.storage.append_drop(bucket, cx.out);
                 crash_point!("handover.drop_queued");
             }
             _ => self.forget_surplus(cx, bucket),
@@ -318,7 +320,9 @@ impl SurplusBuckets {
     ) -> usize {
         self.buckets.entry(bucket).and_modify(|surplus| surplus.on_page_sent(&page));
         // If a majority accepted such a record, the replicas have it; if not, it must not spread without its chain.
-        page.entries.retain(|(key, record)| !replica.is_of_change(cx.topology, bucket.keyspace, key, record));
+        page.entries.retain(|(key, record)| {
+            !replica.reader().is_of_change(cx.topology, bucket.keyspace, key, record)
+        });
         self.open += page.entries.len() * owners.len();
         cx.counters.handed_over += page.entries.len() as u64;
         let mut records = 1;
@@ -358,7 +362,7 @@ impl SurplusBuckets {
 fn is_in_use(replica: &LocalReplica, bucket: BucketId) -> bool {
     let store = replica.store();
     !store.is_loaded(bucket.partition)
-        || replica.has_votes(bucket)
+        || replica.votes.has_votes(replica.store(), bucket)
         || store.records_in(bucket) > 0
         || store.sealed(bucket.keyspace, bucket.partition) > Timestamp(0)
 }

@@ -261,7 +261,11 @@ fn check_capacity(
 ) -> Result<(), ChangeRefused> {
     let store = replica.store();
     let room = |node| {
-        if node == cx.config.node { Some(replica.headroom().room()) } else { cx.peers.rooms().of(node) }
+        if node == cx.config.node {
+            Some(replica.memory.headroom().room())
+        } else {
+            cx.peers.rooms().of(node)
+        }
     };
     let disk = Resource {
         name: "disk space",

@@ -43,7 +43,7 @@ fn measure_progress(cx: &Context, replica: &LocalReplica, surplus: &SurplusBucke
     let mut pulled = Vec::new();
     for layout in cx.topology.inventories().layouts(topology) {
         let own = layout.exchanges().filter(|(_, exchange)| exchange.pulling.contains(&cx.config.node));
-        let complete = own.filter(|(partition, _)| replica.incoming().is_complete(layout, *partition));
+        let complete = own.filter(|(partition, _)| replica.incoming.is_complete(layout, *partition));
         pulled.extend(complete.map(|(partition, _)| layout.place_id(partition)));
     }
     let accepted = oldest_for_stand_in(cx);
@@ -55,7 +55,7 @@ fn measure_progress(cx: &Context, replica: &LocalReplica, surplus: &SurplusBucke
         pulled,
         outdated: surplus.outdated().map(|bucket| bucket.partition).collect(),
         has_surplus: surplus.len() > 0,
-        is_writable: replica.check_disk_below(quorate_store::disk::SpaceLevel::Full).is_ok(),
+        is_writable: replica.storage.check_disk_below(quorate_store::disk::SpaceLevel::Full).is_ok(),
         // Rounded down, for fewer reports.
         handed_over: if has_stand_ins {
             Timestamp::from_parts(handed_over.wall_ms() / 500 * 500, 0)

@@ -85,73 +85,71 @@ impl LogQueue {
         self.first + self.entries.len() as u64
     }
 
-    /// Appends a mutation. Not after a failure.
-    pub(crate) fn append(&mut self, mutation: Mutation, log: &mut LogBuffer) {
+    /// The number of a record that is appended now. The log must not have failed.
+    fn new_sequence(&self) -> u64 {
         debug_assert!(!self.has_failed(), "checked by the caller");
+        self.next_sequence()
+    }
+
+    /// Appends a mutation.
+    pub(crate) fn append(&mut self, mutation: Mutation, log: &mut LogBuffer) {
         let KeyedRecord { keyspace, key, record, .. } = &mutation.write;
-        log.push(self.next_sequence(), KIND_MUTATION, |out| {
+        log.push(self.new_sequence(), KIND_MUTATION, |out| {
             log::encode_mutation(out, *keyspace, key, record);
         });
         self.bytes += mutation.write.bytes();
         self.entries.push_back(Entry::Mutation(mutation));
     }
 
-    /// Appends a vote, durable under every policy. Not after a failure.
+    /// Appends a vote, durable under every policy.
     pub(crate) fn append_vote(&mut self, pending: Box<PendingVote>, log: &mut LogBuffer) {
-        debug_assert!(!self.has_failed(), "checked by the caller");
         let KeyedRecord { keyspace, key, record: vote, .. } = &pending.vote;
-        log.push_durable(self.next_sequence(), KIND_VOTE, |out| {
+        log.push_durable(self.new_sequence(), KIND_VOTE, |out| {
             log::encode_vote(out, *keyspace, key, vote, pending.record.as_ref());
         });
         self.bytes += pending.bytes();
         self.entries.push_back(Entry::Vote(pending));
     }
 
-    /// Appends the seal of a partition. Not after a failure.
+    /// Appends the seal of a partition.
     pub(crate) fn append_seal(&mut self, mark: PartitionMark, ticket: u64, log: &mut LogBuffer) {
-        debug_assert!(!self.has_failed(), "checked by the caller");
-        log.push(self.next_sequence(), KIND_SEAL, |out| log::encode_partition_mark(out, mark));
+        log.push(self.new_sequence(), KIND_SEAL, |out| log::encode_partition_mark(out, mark));
         self.entries.push_back(Entry::Seal(ticket));
     }
 
-    /// Appends the purge of a partition. Not after a failure.
+    /// Appends the purge of a partition.
     pub(crate) fn append_purge(&mut self, mark: PartitionMark, log: &mut LogBuffer) {
-        debug_assert!(!self.has_failed(), "checked by the caller");
-        log.push(self.next_sequence(), KIND_PURGE, |out| log::encode_partition_mark(out, mark));
+        log.push(self.new_sequence(), KIND_PURGE, |out| log::encode_partition_mark(out, mark));
         self.entries.push_back(Entry::Purge(mark));
     }
 
-    /// Appends the seal that ends a transfer, durable under every policy. Not after a failure.
+    /// Appends the seal that ends a transfer, durable under every policy.
     pub(crate) fn append_transferred(&mut self, mark: PartitionMark, log: &mut LogBuffer) {
-        debug_assert!(!self.has_failed(), "checked by the caller");
-        log.push_durable(self.next_sequence(), KIND_SEAL, |out| log::encode_partition_mark(out, mark));
+        log.push_durable(self.new_sequence(), KIND_SEAL, |out| log::encode_partition_mark(out, mark));
         self.entries
             .push_back(Entry::Transferred(BucketId { keyspace: mark.keyspace, partition: mark.partition }));
     }
 
-    /// Appends the drop of a bucket, durable under every policy. Not after a failure.
+    /// Appends the drop of a bucket, durable under every policy.
     pub(crate) fn append_drop(&mut self, bucket: BucketId, log: &mut LogBuffer) {
-        debug_assert!(!self.has_failed(), "checked by the caller");
-        log.push_durable(self.next_sequence(), KIND_DROP, |out| log::encode_drop(out, bucket));
+        log.push_durable(self.new_sequence(), KIND_DROP, |out| log::encode_drop(out, bucket));
         self.entries.push_back(Entry::Drop(bucket));
     }
 
-    /// Appends a ceiling of the clock, durable under every policy. Not after a failure.
+    /// Appends a ceiling of the clock, durable under every policy.
     pub(crate) fn append_ceiling(&mut self, ceiling: Timestamp, log: &mut LogBuffer) {
-        debug_assert!(!self.has_failed(), "checked by the caller");
-        log.push_durable(self.next_sequence(), KIND_CLOCK_CEILING, |out| log::encode_ceiling(out, ceiling));
+        log.push_durable(self.new_sequence(), KIND_CLOCK_CEILING, |out| log::encode_ceiling(out, ceiling));
         self.entries.push_back(Entry::Ceiling);
     }
 
-    /// Appends the truncation of a keyspace. Not after a failure.
+    /// Appends the truncation of a keyspace.
     pub(crate) fn append_truncation(
         &mut self,
         keyspace: KeyspaceId,
         mark: TruncationMark,
         log: &mut LogBuffer,
     ) {
-        debug_assert!(!self.has_failed(), "checked by the caller");
-        log.push(self.next_sequence(), KIND_TRUNCATION, |out| log::encode_truncation(out, keyspace, mark));
+        log.push(self.new_sequence(), KIND_TRUNCATION, |out| log::encode_truncation(out, keyspace, mark));
         self.entries.push_back(Entry::Truncation(keyspace, mark));
     }
 

@@ -13,10 +13,10 @@
 //! Only applied records count: one that waits for a sync is not acknowledged yet, so it is concurrent. A refusal logs
 //! nothing. Hints and repairs are not judged here. Source: docs/adr/0018-a-later-write-wins.md.
 
+use quorate_store::Store;
 use quorate_types::{KeyedRecord, Refusal, Version, mutant};
 use quorate_wire::Purpose;
 
-use super::LocalReplica;
 use crate::context::Context;
 
 /// The release of a write's coordinator.
@@ -36,58 +36,56 @@ struct Newer {
     hides_it: bool,
 }
 
-impl LocalReplica {
-    /// Whether a write must be logged, or why it is refused: what the other checks have `admitted`, unless the key has
-    /// something newer.
-    #[inline]
-    pub(super) fn check_order(
-        &self,
-        cx: &Context,
-        write: &KeyedRecord,
-        purpose: Purpose,
-        sender: Sender,
-        admitted: Result<bool, Refusal>,
-    ) -> Result<bool, Refusal> {
-        let may_be_older = purpose == Purpose::Write
-            && write.record.newest().timestamp <= self.store.newest_in(write.bucket());
-        let Some(Newer { version, hides_it }) = may_be_older.then(|| self.newer_than(write)).flatten() else {
-            return admitted;
-        };
-        match admitted {
-            Err(Refusal::Promised { version: promise }) => {
-                mutant!(order::WitnessIgnoresPromise => return Err(Refusal::Superseded { version }));
-                mutant!(order::PromiseHidesRecord => return admitted);
-                Err(Refusal::Promised { version: promise.max(version) })
-            }
-            Err(Refusal::BelowSeal { sealed_ms }) => {
-                mutant!(order::WitnessIgnoresPurge => return Err(Refusal::Superseded { version }));
-                Err(Refusal::BelowSeal { sealed_ms: sealed_ms.max(version.timestamp.wall_ms()) })
-            }
-            Ok(_) if sender == Sender::Older => {
-                let is_future = cx.clock.is_future(cx.now, cx.peers, version.timestamp);
-                if is_future { Err(cx.clock.refusal_as_behind(cx.now, version.timestamp)) } else { admitted }
-            }
-            Ok(_) => {
-                mutant!(order::NoReport => return admitted);
-                let is_witness = hides_it && cx.topology.is_complete(write.token.partition());
-                Err(if is_witness { Refusal::Superseded { version } } else { Refusal::Promised { version } })
-            }
-            Err(_) => admitted,
+/// Whether a write must be logged, or why it is refused: what the other checks have `admitted`, unless the key has
+/// something newer.
+#[inline]
+pub(super) fn check_order(
+    cx: &Context,
+    store: &Store,
+    write: &KeyedRecord,
+    purpose: Purpose,
+    sender: Sender,
+    admitted: Result<bool, Refusal>,
+) -> Result<bool, Refusal> {
+    let may_be_older =
+        purpose == Purpose::Write && write.record.newest().timestamp <= store.newest_in(write.bucket());
+    let Some(Newer { version, hides_it }) = may_be_older.then(|| newer_than(store, write)).flatten() else {
+        return admitted;
+    };
+    match admitted {
+        Err(Refusal::Promised { version: promise }) => {
+            mutant!(order::WitnessIgnoresPromise => return Err(Refusal::Superseded { version }));
+            mutant!(order::PromiseHidesRecord => return admitted);
+            Err(Refusal::Promised { version: promise.max(version) })
         }
+        Err(Refusal::BelowSeal { sealed_ms }) => {
+            mutant!(order::WitnessIgnoresPurge => return Err(Refusal::Superseded { version }));
+            Err(Refusal::BelowSeal { sealed_ms: sealed_ms.max(version.timestamp.wall_ms()) })
+        }
+        Ok(_) if sender == Sender::Older => {
+            let is_future = cx.clock.is_future(cx.now, cx.peers, version.timestamp);
+            if is_future { Err(cx.clock.refusal_as_behind(cx.now, version.timestamp)) } else { admitted }
+        }
+        Ok(_) => {
+            mutant!(order::NoReport => return admitted);
+            let is_witness = hides_it && cx.topology.is_complete(write.token.partition());
+            Err(if is_witness { Refusal::Superseded { version } } else { Refusal::Promised { version } })
+        }
+        Err(_) => admitted,
     }
+}
 
-    /// The record or truncation that is newer than a part which `write` changes.
-    fn newer_than(&self, KeyedRecord { keyspace, token, key, record }: &KeyedRecord) -> Option<Newer> {
-        let (store, stamp) = (&self.store, record.newest());
-        if !record.kind().merges_by_version() {
-            // Siblings don't overwrite each other by their versions.
-            let mark = store.truncation(*keyspace).filter(|mark| mark.0 >= stamp.timestamp)?;
-            return Some(Newer { version: mark.version(), hides_it: true });
-        }
-        let held = store.held(*keyspace, *token, key)?;
-        let parts = [(record.version, held.version()), (record.expiry.version, held.expiry().version)];
-        let changed = || parts.iter().filter(|(part, _)| *part == stamp).map(|(_, held)| *held > stamp);
-        let hides_it = changed().all(|is_newer| is_newer);
-        changed().any(|is_newer| is_newer).then(|| Newer { version: held.newest(), hides_it })
+/// The record or truncation that is newer than a part which `write` changes.
+fn newer_than(store: &Store, KeyedRecord { keyspace, token, key, record }: &KeyedRecord) -> Option<Newer> {
+    let stamp = record.newest();
+    if !record.kind().merges_by_version() {
+        // Siblings don't overwrite each other by their versions.
+        let mark = store.truncation(*keyspace).filter(|mark| mark.0 >= stamp.timestamp)?;
+        return Some(Newer { version: mark.version(), hides_it: true });
     }
+    let held = store.held(*keyspace, *token, key)?;
+    let parts = [(record.version, held.version()), (record.expiry.version, held.expiry().version)];
+    let changed = || parts.iter().filter(|(part, _)| *part == stamp).map(|(_, held)| *held > stamp);
+    let hides_it = changed().all(|is_newer| is_newer);
+    changed().any(|is_newer| is_newer).then(|| Newer { version: held.newest(), hides_it })
 }

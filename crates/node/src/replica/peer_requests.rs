@@ -6,18 +6,21 @@
 //! - hints and repairs are never refused for their timestamp and never advance the clock;
 //! - work for other coordinators has its own limits, so that neither side starves the other.
 
-use quorate_coordinator::{PageAsk, WriteResult};
+use quorate_coordinator::PageAsk;
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{
-    BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, RecordKind, Refusal, crash_point, mutant,
-    rarely,
+    BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, RecordKind, Refusal, TruncationMark,
+    Version, crash_point, mutant,
 };
 use quorate_wire::{PROTOCOL_ORDER, PageResult, PeerMessage, Purpose, ReadResult, WriteBatch};
 
 use super::LocalReplica;
-use super::order::Sender;
+use super::log_queue::value_bytes;
+use super::order::{Sender, check_order};
 use super::reads::{LocalPage, LocalRead};
-use crate::checks::{check_key, check_value, has_value, overloaded, wrong_shard};
+use super::truncation::check_mark;
+use super::voting::reply_vote;
+use crate::checks::{check_key, check_value, has_value, wrong_shard};
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::event::LinkId;
@@ -31,7 +34,7 @@ use crate::waiter::{Mutation, PeerWrite, ReplyTo, Waiter};
 
 impl LocalReplica {
     /// A peer's [`PeerMessage::ReadPage`].
-    pub(crate) fn on_page_request(
+    pub(crate) fn on_read_page(
         &mut self,
         cx: &mut Context,
         link: LinkId,
@@ -56,16 +59,14 @@ impl LocalReplica {
         let span = cx.report.peer_span(peer, 0, SpanKind::Page, keyspace, partition.first_token());
         if let Err(why) = self.check_peer_request(cx.topology, tag, keyspace, partition, time_left_ms) {
             cx.report.refuse_span(span, &why);
-            return cx
-                .out
-                .sends
-                .push((link, PeerMessage::PageReply { id, result: PageResult::Refused(why) }));
+            let result = PageResult::Refused(why);
+            return cx.out.sends.push((link, PeerMessage::PageReply { id, result }));
         }
         let (config, reply) = (&cx.config.coordinator, ReplyTo::Link(link, id));
         let (limit, bytes_max) = (limit.min(config.page_entries_max), bytes_max.min(config.page_bytes_max));
         let ask = PageAsk { keyspace, partition, start, limit, bytes_max, if_behind, deadline: Mono(0) };
         cx.report.begin_span(cx.now, SpanKey::Page(reply), span);
-        self.read_page(cx, LocalPage { ask, reply });
+        self.reader().read_page(cx, LocalPage { ask, reply });
     }
 
     /// Executes a batch of writes, unless it arrived before. Returns whether it did.
@@ -97,12 +98,11 @@ impl LocalReplica {
             match self.check_write(cx, (peer, sender), ring_hash, &mutation, time_left_ms) {
                 Ok(false) => acknowledge(cx.peers),
                 Ok(true) => {
-                    self.backlog.peer_writes += 1;
-                    self.backlog.peer_bytes += bytes;
+                    self.backlog.add_peer_write(bytes);
                     cx.report.begin_span(cx.now, SpanKey::Write(waiter), span);
                     let KeyedRecord { keyspace, key, record, .. } = &mutation.write;
-                    mutant!(MemoryBeforeLog => self.store.apply(*keyspace, token, key, record).ready());
-                    self.log.append(mutation, &mut cx.out.log);
+                    mutant!(MemoryBeforeLog => self.storage.store.apply(*keyspace, token, key, record).ready());
+                    self.storage.log.append(mutation, &mut cx.out.log);
                     crash_point!("peer.queued");
                     mutant!(AckBeforeDurable => acknowledge(cx.peers));
                 }
@@ -120,18 +120,6 @@ impl LocalReplica {
         true
     }
 
-    /// A peer's write has a result.
-    pub(crate) fn on_peer_write_settled(&mut self, peers: &mut Peers, write: PeerWrite, result: WriteResult) {
-        self.backlog.peer_writes -= 1;
-        self.backlog.peer_bytes -= write.bytes as usize;
-        let Some(inbound) = peers.inbound(write.link) else { return };
-        match result {
-            WriteResult::Acked => inbound.on_applied(write.epoch, write.batch),
-            WriteResult::Refused(why) => inbound.on_refused(write.epoch, write.batch, write.index, why),
-            WriteResult::Lost => {}
-        }
-    }
-
     fn check_write(
         &mut self,
         cx: &mut Context,
@@ -141,31 +129,20 @@ impl LocalReplica {
         time_left_ms: u32,
     ) -> Result<bool, Refusal> {
         let Mutation { write, purpose, .. } = mutation;
-        self.check_disk(cx.counters, || has_value(&write.record))?;
+        self.storage.check_disk(cx.counters, || has_value(&write.record))?;
         cx.counters.peer_writes_expired += u64::from(time_left_ms == 0);
         self.check_peer_request(cx.topology, tag, write.keyspace, write.token.partition(), time_left_ms)?;
         check_key(write.key.len())?;
         check_size(cx.config, mutation)?;
-        self.check_peer_limits(cx, write_bytes(write))?;
+        self.backlog.check_peer_limits(cx, write_bytes(write))?;
         if matches!(purpose, Purpose::Write | Purpose::StandIn) {
             cx.clock.check_stamp(cx.now, cx.peers, cx.counters, peer, write.record.version)?;
         }
-        let admitted =
-            self.check_promise(write, *purpose).and_then(|()| self.should_log(cx, write, *purpose));
-        self.check_order(cx, write, *purpose, sender, admitted)
-    }
-
-    pub(super) fn check_peer_limits(&self, cx: &mut Context, bytes: usize) -> Result<(), Refusal> {
-        let limits = &cx.config.limits;
-        if self.backlog.peer_writes >= limits.peer_requests_max || rarely!("peer.overloaded") {
-            cx.counters.limit_peer_requests += 1;
-            return Err(overloaded("peer_requests_max"));
-        }
-        if self.backlog.peer_writes > 0 && self.backlog.peer_bytes + bytes > limits.peer_bytes_max {
-            cx.counters.limit_peer_bytes += 1;
-            return Err(overloaded("peer_bytes_max"));
-        }
-        Ok(())
+        let admitted = self
+            .votes
+            .check_promise(&self.storage.store, write, *purpose)
+            .and_then(|()| self.should_log(cx, write, *purpose));
+        check_order(cx, &self.storage.store, write, *purpose, sender, admitted)
     }
 
     /// Refuses a request that this shard may not answer, or not in time.
@@ -189,20 +166,8 @@ impl LocalReplica {
         topology.check_tag(tag, BucketId { keyspace, partition })
     }
 
-    /// The credit of each sender of hints: an eighth of the free bytes.
-    pub(crate) fn credit_bytes(&self, config: &ShardConfig) -> u32 {
-        let free = config.limits.peer_bytes_max.saturating_sub(self.backlog.peer_bytes);
-        u32::try_from(free / 8).unwrap_or(u32::MAX)
-    }
-
     /// A peer's [`PeerMessage::Read`].
-    pub(crate) fn on_read_request(
-        &mut self,
-        cx: &mut Context,
-        link: LinkId,
-        peer: NodeId,
-        message: PeerMessage,
-    ) {
+    pub(crate) fn on_read(&mut self, cx: &mut Context, link: LinkId, peer: NodeId, message: PeerMessage) {
         let PeerMessage::Read { id, ring_hash, keyspace, key, full, time_left_ms } = message else { return };
         cx.counters.peer_reads += 1;
         let (tag, if_behind) = cx.topology.decode_tag(ring_hash);
@@ -211,13 +176,53 @@ impl LocalReplica {
         let checked = self.check_peer_request(cx.topology, tag, keyspace, token.partition(), time_left_ms);
         if let Err(why) = check_key(key.len()).and(checked) {
             cx.report.refuse_span(span, &why);
-            return cx
-                .out
-                .sends
-                .push((link, PeerMessage::ReadReply { id, result: ReadResult::Refused(why) }));
+            let result = ReadResult::Refused(why);
+            return cx.out.sends.push((link, PeerMessage::ReadReply { id, result }));
         }
         cx.report.begin_span(cx.now, SpanKey::Read(reply), span);
-        self.queue_read(LocalRead { keyspace, token, key, full, if_behind, reply });
+        self.reads.queue(LocalRead { keyspace, token, key, full, if_behind, reply });
+    }
+
+    /// A peer's [`PeerMessage::Propose`].
+    pub(crate) fn on_propose(&mut self, cx: &mut Context, link: LinkId, peer: NodeId, message: PeerMessage) {
+        let PeerMessage::Propose { id, tag, proposal, time_left_ms } = message else { return };
+        let (token, reply) = (cx.topology.ring().token(&proposal.key), ReplyTo::Link(link, id));
+        let bytes = value_bytes(proposal.accept.as_ref().and_then(|accept| accept.record.as_ref()));
+        let checked = check_key(proposal.key.len())
+            .and_then(|()| {
+                self.check_peer_request(cx.topology, tag, proposal.keyspace, token.partition(), time_left_ms)
+            })
+            .and_then(|()| self.backlog.check_peer_limits(cx, bytes))
+            .and_then(|()| cx.clock.check_stamp(cx.now, cx.peers, cx.counters, peer, proposal.ballot));
+        match checked {
+            Ok(()) => self.acceptor().vote(cx, token, *proposal, reply),
+            Err(why) => reply_vote(cx, reply, Err(why)),
+        }
+    }
+
+    /// A peer coordinates a truncation.
+    pub(crate) fn on_truncate(
+        &mut self,
+        cx: &mut Context,
+        link: LinkId,
+        keyspace: KeyspaceId,
+        mark: TruncationMark,
+        time_left_ms: u32,
+    ) {
+        let Some(peer) = cx.peers.links().inbound_peer(link) else { return };
+        let checked = if self.is_ending() {
+            Err(Refusal::ShuttingDown)
+        } else if time_left_ms == 0 {
+            Err(Refusal::DeadlinePassed)
+        } else {
+            cx.clock.check_stamp(cx.now, cx.peers, cx.counters, peer, Version::new(mark.0, peer))
+        };
+        let has_asked = cx.peers.links().inbound_speaks(link, PROTOCOL_ORDER);
+        let checked = checked.and_then(|()| {
+            if has_asked { Ok(()) } else { check_mark(cx, &self.storage.store, keyspace, mark) }
+        });
+        let reply = self.marks.accept(cx, &mut self.storage, keyspace, mark, checked);
+        cx.out.sends.extend(reply.map(|reply| (link, reply)));
     }
 }
 

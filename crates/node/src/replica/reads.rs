@@ -7,20 +7,22 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_coordinator::{IfBehind, PageAsk, PageHandle, PageReply, ReadHandle, ReadReply};
-use quorate_store::{Access, Fetched, LostValue, Page, Ticket};
-use quorate_types::{BucketId, KeyVote, KeyspaceId, PageStart, Record, Refusal, Token, crash_point, mutant};
+use quorate_store::{Access, Page, Store, Ticket};
+use quorate_types::{BucketId, KeyVote, KeyspaceId, Record, Refusal, Token, crash_point, mutant};
 use quorate_wire::{
     ChainedRecord, FullIf, PROTOCOL_CHANGES, PROTOCOL_TOPOLOGY, PageResult, PeerMessage, ReadDigest,
     ReadResult,
 };
 
+use super::READ_AHEAD;
 use super::log_queue::PendingVote;
-use super::{LocalReplica, READ_AHEAD, Stall};
+use super::truncation::{Marks, send_mark};
 use crate::checks::overloaded;
 use crate::context::Context;
 use crate::counters::NodeCounters;
 use crate::outcome::Outcome;
 use crate::report::traces::SpanKey;
+use crate::topology::ShardTopology;
 use crate::waiter::ReplyTo;
 
 /// Most reads of a shard that wait for the disk.
@@ -47,36 +49,68 @@ pub(crate) struct LocalPage {
     pub(crate) reply: ReplyTo<PageHandle>,
 }
 
-/// An operation that waits for the store.
+/// A read that must begin again later.
+#[derive(Debug)]
+pub(super) enum DelayedRead {
+    Key(LocalRead),
+    Page(LocalPage),
+}
+
+/// An operation that waits for a value from disk.
 #[derive(Debug)]
 pub(super) enum Waiting {
-    Read(LocalRead),
-    Page(LocalPage),
+    Read(DelayedRead),
     Promise(Box<PendingVote>),
 }
 
 /// The reads that are not answered yet.
 #[derive(Debug, Default)]
-pub(super) struct Reads {
+pub(crate) struct Reads {
     /// The reads of this tick.
     queued: Vec<LocalRead>,
-    /// Operations that wait for a value from disk.
-    pub(super) waiting: BTreeMap<Ticket, Waiting>,
+    waiting: BTreeMap<Ticket, Waiting>,
     /// Reads that wait for a missed truncation, or until this node's disk is verified.
-    held_back: Vec<Waiting>,
+    held_back: Vec<DelayedRead>,
 }
 
-impl LocalReplica {
+impl Reads {
     /// Queues a read until the end of the tick.
-    pub(crate) fn queue_read(&mut self, read: LocalRead) {
-        self.reads.queued.push(read);
+    pub(crate) fn queue(&mut self, read: LocalRead) {
+        self.queued.push(read);
     }
 
+    pub(crate) fn has_queued(&self) -> bool {
+        !self.queued.is_empty()
+    }
+
+    pub(super) fn wait_for(&mut self, ticket: Ticket, waiting: Waiting) {
+        self.waiting.insert(ticket, waiting);
+    }
+
+    pub(super) fn take_waiting(&mut self, ticket: Ticket) -> Option<Waiting> {
+        self.waiting.remove(&ticket)
+    }
+
+    pub(super) fn waits_for_disk(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+}
+
+/// What a read needs of the replica, borrowed for one step.
+pub(crate) struct Reader<'a> {
+    pub(super) reads: &'a mut Reads,
+    pub(super) store: &'a mut Store,
+    pub(super) marks: &'a Marks,
+    pub(super) uses_votes: bool,
+}
+
+impl Reader<'_> {
     /// The result of a read, or `None` if it waits.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "the borrows of the reader then stay in registers")]
+    #[inline(always)]
     fn read(&mut self, cx: &mut Context, read: &LocalRead) -> Option<ReadResult> {
-        if self.is_mark_missed(read.keyspace) || must_hold_reads(cx) {
-            self.reads.held_back.push(Waiting::Read(read.clone()));
+        if self.marks.is_missed(read.keyspace) || must_hold_reads(cx) {
+            self.reads.held_back.push(DelayedRead::Key(read.clone()));
             return None;
         }
         if let Err(why) = cx.topology.check_readable(read.token.partition(), read.if_behind) {
@@ -94,7 +128,7 @@ impl LocalReplica {
                 Some(self.result_of(read, record))
             }
             Ok(Access::Pending(ticket)) => {
-                self.reads.waiting.insert(ticket, Waiting::Read(read.clone()));
+                self.reads.wait_for(ticket, Waiting::Read(DelayedRead::Key(read.clone())));
                 None
             }
             Ok(Access::Ready(Err(_))) => Some(ReadResult::Refused(unreadable(cx.counters))),
@@ -128,7 +162,7 @@ impl LocalReplica {
     }
 
     fn result_of(&self, read: &LocalRead, record: Option<Record>) -> ReadResult {
-        let vote = self.uses_votes().then(|| self.store.vote(read.keyspace, read.token, &read.key));
+        let vote = self.uses_votes.then(|| self.store.vote(read.keyspace, read.token, &read.key));
         match (ReadResult::of(record, read.full), vote.flatten().and_then(KeyVote::chain)) {
             (ReadResult::Record(record), chain) if read.full == FullIf::Session => {
                 let purged = self.store.purged(read.keyspace, read.token.partition());
@@ -142,8 +176,8 @@ impl LocalReplica {
     }
 
     pub(crate) fn read_page(&mut self, cx: &mut Context, read: LocalPage) {
-        if self.is_mark_missed(read.ask.keyspace) || must_hold_reads(cx) {
-            return self.reads.held_back.push(Waiting::Page(read));
+        if self.marks.is_missed(read.ask.keyspace) || must_hold_reads(cx) {
+            return self.reads.held_back.push(DelayedRead::Page(read));
         }
         if let Err(why) = cx
             .topology
@@ -159,7 +193,7 @@ impl LocalReplica {
             Access::Ready(Ok(Page { entries, done })) => PageResult::Page { entries, done },
             Access::Ready(Err(_)) => PageResult::Refused(unreadable(cx.counters)),
             Access::Pending(ticket) => {
-                return drop(self.reads.waiting.insert(ticket, Waiting::Page(read)));
+                return self.reads.wait_for(ticket, Waiting::Read(DelayedRead::Page(read)));
             }
         };
         self.reply_page(cx, &read, result);
@@ -169,7 +203,7 @@ impl LocalReplica {
         cx.report.end_span(cx.now, SpanKey::Page(read.reply));
         match read.reply {
             ReplyTo::Link(link, id) => {
-                self.send_mark(cx, link, read.ask.keyspace);
+                send_mark(cx, self.store, link, read.ask.keyspace);
                 let result = match result {
                     PageResult::Refused(why) => PageResult::Refused(cx.peers.refusal_for(link, why)),
                     page if cx.peers.links().inbound_speaks(link, PROTOCOL_CHANGES) => {
@@ -192,15 +226,15 @@ impl LocalReplica {
         }
     }
 
-    /// Begins an operation again. Its partition may have moved meanwhile.
-    fn retry(&mut self, cx: &mut Context, waiting: Waiting) {
+    /// Begins a read again. Its partition may have moved meanwhile.
+    pub(super) fn retry(&mut self, cx: &mut Context, waiting: DelayedRead) {
         let (topology, node) = (cx.topology.current(), cx.config.node);
         let has_moved = |keyspace, partition| {
             topology.keyspace(keyspace).is_some_and(|it| !it.is_held_by(partition, node))
         };
         let moved = || Refusal::RingMismatch { theirs: 0, ours: topology.tag() };
         match waiting {
-            Waiting::Read(read) => {
+            DelayedRead::Key(read) => {
                 let refused =
                     has_moved(read.keyspace, read.token.partition()).then(moved).map(ReadResult::Refused);
                 if let Some(result) = refused.or_else(|| self.read(cx, &read))
@@ -209,25 +243,15 @@ impl LocalReplica {
                     cx.emit(Outcome::Read(reply));
                 }
             }
-            Waiting::Page(read) if has_moved(read.ask.keyspace, read.ask.partition) => {
+            DelayedRead::Page(read) if has_moved(read.ask.keyspace, read.ask.partition) => {
                 self.reply_page(cx, &read, PageResult::Refused(moved()));
             }
-
-            Waiting::Page(read) => self.read_page(cx, read),
-            Waiting::Promise(pending) => self.answer_promise_again(cx, pending),
+            DelayedRead::Page(read) => self.read_page(cx, read),
         }
     }
 
-    pub(crate) fn has_queued_reads(&self) -> bool {
-        !self.reads.queued.is_empty()
-    }
-
-    /// Whether nothing waits for the log or for a value from disk.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.log.len() == 0 && self.reads.waiting.is_empty()
-    }
-
     /// Answers the queued reads. The answers for this shard's coordinator go to `on_reply`.
+    #[inline]
     pub(crate) fn answer_queued(&mut self, cx: &mut Context, mut on_reply: impl FnMut(&Context, ReadReply)) {
         let mut queued = std::mem::take(&mut self.reads.queued);
         for reads in queued.chunks(READ_AHEAD) {
@@ -245,30 +269,31 @@ impl LocalReplica {
         self.reads.queued = queued;
     }
 
-    /// A read from disk is done, and its values are in memory until [`Self::release_fetched`]. Retries the read that waited for
-    /// them, and returns whether the next durable entry did.
-    pub(crate) fn on_fetched(&mut self, cx: &mut Context, fetched: Fetched) -> bool {
-        let ticket = fetched.ticket();
-        self.store.on_fetched(fetched);
-        if let Some(waiting) = self.reads.waiting.remove(&ticket) {
-            self.retry(cx, waiting);
+    /// A page for a peer, which may be pulling it.
+    fn with_changes(&self, topology: &ShardTopology, keyspace: KeyspaceId, page: PageResult) -> PageResult {
+        let PageResult::Page { entries, done } = page else { return page };
+        let changed = (0..)
+            .zip(&entries)
+            .filter(|(_, (key, record))| self.is_of_change(topology, keyspace, key, record));
+        let changed: Box<[u32]> = changed.map(|(index, _)| index).collect();
+        if changed.is_empty() {
+            PageResult::Page { entries, done }
+        } else {
+            PageResult::WithChanges { entries, done, changed }
         }
-        self.stall.take_if(|stall| *stall == Stall::Value(ticket)).is_some()
     }
 
-    pub(crate) fn release_fetched(&mut self) {
-        self.store.release_fetched();
-    }
-
-    /// A page of a bucket for a background job. If it is pending, the job gets its ticket when the values are in memory.
-    pub(crate) fn get_page(
-        &mut self,
-        bucket: BucketId,
-        start: PageStart<&[u8]>,
-        limit: usize,
-        bytes_max: usize,
-    ) -> Access<Result<Page, LostValue>> {
-        self.store.get_page(bucket, start, limit, bytes_max)
+    /// Whether a recent change made this record of the store.
+    pub(crate) fn is_of_change(
+        &self,
+        topology: &ShardTopology,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        record: &Record,
+    ) -> bool {
+        self.uses_votes
+            && self.store.vote(keyspace, topology.ring().token(key), key).and_then(KeyVote::ballot)
+                == Some(record.version)
     }
 }
 

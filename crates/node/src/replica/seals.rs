@@ -3,15 +3,22 @@
 //! Once a tombstone is purged, nothing shows that an older write of its key is obsolete. So the partition is sealed first,
 //! and from then on the replica does not log unknown writes from before the seal. A seal takes effect when it is appended
 //! to the log, not when it is durable, so that every later entry was checked against it.
+//!
+//! A copy that doesn't know the seal of its own partition needs a bound on the seals of all nodes.
+//! The clock usually gives such a bound, but not after clocks were ahead during a purge. So each shard sends the latest
+//! seal that it has heard of first on each new link, and on all links when it rises.
 
 use std::time::Duration;
 
+use quorate_store::Store;
 use quorate_store::log::PartitionMark;
 use quorate_types::limits::REPLICAS_MAX;
 use quorate_types::{KeyedRecord, KeyspaceId, Now, RecordKind, Refusal, Timestamp, mutant};
-use quorate_wire::{PROTOCOL_ORDER, Purpose};
+use quorate_wire::{PROTOCOL_ORDER, PeerMessage, Purpose};
 
-use super::LocalReplica;
+use super::incoming::Incoming;
+use super::siblings::are_siblings_late;
+use super::storage::Storage;
 use crate::context::Context;
 use crate::effects::Effects;
 use crate::event::LinkId;
@@ -19,41 +26,57 @@ use crate::outcome::JobResult;
 
 /// How long a keyspace with one replica keeps dead records if it has many. There the seal alone keeps them from coming back.
 pub(crate) const BACKLOG_DELAY: Duration = Duration::from_secs(2);
+/// The latest seal rises in steps of this many milliseconds, which limits the number of messages.
+const STEP_MS: u64 = 1_000;
 
-impl LocalReplica {
+/// What the replica knows of seals beside the store.
+#[derive(Debug, Default)]
+pub(crate) struct Seals {
+    /// The latest seal that this shard has made or heard of, rounded up.
+    latest: Timestamp,
+    has_risen: bool,
+    /// The purges that wait for the log.
+    purges: usize,
+}
+
+impl Seals {
+    /// `sealed`: the latest seal of the store.
+    pub(super) fn new(sealed: Timestamp) -> Seals {
+        let mut seals = Seals::default();
+        seals.raise_latest(sealed);
+        Seals { has_risen: false, ..seals }
+    }
+
     /// Whether a write must be logged. `false`: its partition is sealed, and it counts as delivered: a hint whose
     /// write all replicas had when they were compared, or a repair of a purged record.
     ///
     /// # Errors
     /// The write is older than the seal: a purged tombstone may have deleted its key.
+    #[inline]
     pub(super) fn should_log(
-        &mut self,
+        &self,
         cx: &mut Context,
+        store: &Store,
+        incoming: &Incoming,
         write: &KeyedRecord,
         purpose: Purpose,
     ) -> Result<bool, Refusal> {
-        self.check_fits_log(cx, write)?;
-        self.check_room(cx.counters, write)?;
-        if purpose == Purpose::StandIn {
-            return self.stand_in(cx, write).map(|()| true);
-        }
-        if !self.incoming.is_empty() || !cx.topology.are_all_readable() {
-            self.check_unsealed(cx, write, purpose)?;
+        if !incoming.is_empty() || !cx.topology.are_all_readable() {
+            self.check_unsealed(cx, incoming, write, purpose)?;
         }
         let KeyedRecord { keyspace, token, key, record } = write;
         let is_late = if record.kind() == RecordKind::Siblings {
-            self.are_siblings_late(write, purpose)
+            are_siblings_late(store, write, purpose)
         } else {
-            record.version.timestamp <= self.latest_seal.through()
-                && self.store.is_sealed(*keyspace, *token, key, record.version)
+            record.version.timestamp <= self.latest && store.is_sealed(*keyspace, *token, key, record.version)
         };
-        let sealed = || self.store.sealed(*keyspace, token.partition());
+        let sealed = || store.sealed(*keyspace, token.partition());
         let is_dead_by = |time| record.view().dead_from().is_some_and(|from| from <= time);
         mutant!(PurgeUnsealed => return Ok(true));
         match purpose {
             _ if !is_late => Ok(true),
             Purpose::Hint => Ok(false),
-            Purpose::Repair if is_dead_by(self.store.purged(*keyspace, token.partition())) => Ok(false),
+            Purpose::Repair if is_dead_by(store.purged(*keyspace, token.partition())) => Ok(false),
             // It brings nothing back, and the proof may have failed because this replica lacks it.
             Purpose::Repair if is_dead_by(sealed()) => Ok(true),
             // Also a new write, if clocks were ahead at the seal. A larger version does not help the expiry of an old value.
@@ -67,11 +90,17 @@ impl LocalReplica {
     /// Refuses, for now, a write that may be below the seal which an incomplete bucket has yet to get. Repairs and changes of
     /// an expiry pass: their value was read just before.
     #[cold]
-    fn check_unsealed(&self, cx: &Context, write: &KeyedRecord, purpose: Purpose) -> Result<(), Refusal> {
+    fn check_unsealed(
+        &self,
+        cx: &Context,
+        incoming: &Incoming,
+        write: &KeyedRecord,
+        purpose: Purpose,
+    ) -> Result<(), Refusal> {
         let bucket = write.bucket();
         let version = if purpose == Purpose::Hint { write.record.version } else { write.record.newest() };
         let is_incomplete =
-            self.incoming.is_pending(bucket) || cx.topology.active().behind.contains(bucket.partition);
+            incoming.is_pending(bucket) || cx.topology.active().behind.contains(bucket.partition);
         if purpose == Purpose::Repair || !is_incomplete {
             return Ok(());
         }
@@ -79,70 +108,109 @@ impl LocalReplica {
         if version.timestamp <= seal_bound_by_clock(cx, replicas) {
             return Err(Refusal::CatchingUp.for_older());
         }
-        self.check_latest_seal(version.timestamp)
+        self.check_latest(version.timestamp)
             .map_err(|why| if purpose == Purpose::Write { why } else { Refusal::CatchingUp.for_older() })
     }
 
     /// Refuses a write that may be below a seal which this copy does not have. Its coordinator gives it a new version.
-    pub(super) fn check_latest_seal(&self, stamp: Timestamp) -> Result<(), Refusal> {
-        let sealed = self.latest_seal.through();
+    fn check_latest(&self, stamp: Timestamp) -> Result<(), Refusal> {
+        let sealed = self.latest;
         if stamp <= sealed { Err(Refusal::BelowSeal { sealed_ms: sealed.wall_ms() }) } else { Ok(()) }
     }
 
     /// Seals a partition. Its seal or purge must be appended to the log in the same tick.
-    fn seal(&mut self, mark: PartitionMark) {
-        self.store.seal(mark.keyspace, mark.partition, mark.through);
-        self.latest_seal.raise(mark.through);
+    fn seal(&mut self, storage: &mut Storage, mark: PartitionMark) {
+        storage.store.seal(mark.keyspace, mark.partition, mark.through);
+        self.raise_latest(mark.through);
     }
 
-    pub(crate) fn append_purge(&mut self, mark: PartitionMark, out: &mut Effects) {
-        self.backlog.purges += 1;
-        self.seal(mark);
-        self.log.append_purge(mark, &mut out.log);
+    pub(crate) fn append_purge(&mut self, storage: &mut Storage, mark: PartitionMark, out: &mut Effects) {
+        self.purges += 1;
+        self.seal(storage, mark);
+        storage.log.append_purge(mark, &mut out.log);
     }
 
-    /// The tombstones and expired values of a keyspace in this shard.
-    pub(crate) fn dead_records(&self, now: Now, keyspace: KeyspaceId) -> u64 {
-        let store = &self.store;
-        let tombstones = store.stats().map(|(id, totals)| (id, totals.tombstones));
-        let dead = tombstones.chain(store.expired(now.wall_ms)).filter(|(id, _)| *id == keyspace);
-        dead.map(|(_, records)| records).sum()
+    pub(crate) fn append_seal(
+        &mut self,
+        storage: &mut Storage,
+        mark: PartitionMark,
+        ticket: u64,
+        out: &mut Effects,
+    ) {
+        self.seal(storage, mark);
+        storage.log.append_seal(mark, ticket, &mut out.log);
     }
 
-    pub(crate) fn append_seal(&mut self, mark: PartitionMark, ticket: u64, out: &mut Effects) {
-        self.seal(mark);
-        self.log.append_seal(mark, ticket, &mut out.log);
+    pub(crate) fn append_transferred(
+        &mut self,
+        storage: &mut Storage,
+        mark: PartitionMark,
+        out: &mut Effects,
+    ) {
+        self.seal(storage, mark);
+        storage.log.append_transferred(mark, &mut out.log);
     }
 
-    pub(crate) fn append_transferred(&mut self, mark: PartitionMark, out: &mut Effects) {
-        self.seal(mark);
-        self.log.append_transferred(mark, &mut out.log);
-    }
-
-    pub(super) fn apply_purge(&mut self, cx: &mut Context, mark: PartitionMark) {
-        let dropped = self.store.purge(mark.keyspace, mark.partition, mark.through);
+    pub(super) fn apply_purge(&mut self, cx: &mut Context, store: &mut Store, mark: PartitionMark) {
+        let dropped = store.purge(mark.keyspace, mark.partition, mark.through);
         if cx.topology.keyspace_of_votes(mark.keyspace).is_none() {
             cx.counters.purged += dropped as u64;
         }
-        self.backlog.purges -= 1;
+        self.purges -= 1;
         cx.notify_jobs(JobResult::Purged(dropped));
     }
 
-    pub(crate) fn on_latest_seal(&mut self, through: Timestamp) {
-        self.latest_seal.raise(through);
-    }
-
     /// Sends the latest seal on a new link.
-    pub(crate) fn send_latest_seal(&self, link: LinkId, protocol: u16, out: &mut Effects) {
-        let message = self.latest_seal.message().filter(|_| protocol >= PROTOCOL_ORDER);
+    pub(crate) fn send_latest(&self, link: LinkId, protocol: u16, out: &mut Effects) {
+        let message = self.message().filter(|_| protocol >= PROTOCOL_ORDER);
         out.sends.extend(message.map(|message| (link, message)));
     }
 
     /// Sends the latest seal on all links if it has risen.
-    pub(crate) fn flush_latest_seal(&mut self, cx: &mut Context) {
-        if let Some(update) = self.latest_seal.take_update() {
+    pub(crate) fn flush_latest(&mut self, cx: &mut Context) {
+        if let Some(update) = self.take_update() {
             cx.out.sends.extend(cx.peers.links().speaking(PROTOCOL_ORDER).map(|link| (link, update.clone())));
         }
+    }
+
+    /// Accepts a write as a stand-in. It must become record `sequence` of the log.
+    pub(super) fn stand_in(
+        &self,
+        cx: &mut Context,
+        write: &KeyedRecord,
+        sequence: u64,
+    ) -> Result<(), Refusal> {
+        let (bucket, stamp) = (write.bucket(), write.record.newest().timestamp);
+        if stamp < oldest_for_stand_in(cx) || !cx.topology.may_stand_in(write.keyspace) {
+            return Err(Refusal::NotReplica);
+        }
+        self.check_latest(stamp)?;
+        cx.notify_jobs(JobResult::StoodIn { bucket, stamp, sequence });
+        cx.counters.stand_in_writes += 1;
+        Ok(())
+    }
+
+    /// Whether a purge waits for the log.
+    pub(crate) fn is_purging(&self) -> bool {
+        self.purges > 0
+    }
+
+    pub(crate) fn raise_latest(&mut self, sealed: Timestamp) {
+        if sealed > self.latest {
+            let step = Timestamp::from_parts(STEP_MS, 0).0;
+            self.latest = Timestamp(sealed.0.checked_next_multiple_of(step).unwrap_or(u64::MAX));
+            self.has_risen = true;
+        }
+    }
+
+    /// The message for a new link, if anything was sealed.
+    fn message(&self) -> Option<PeerMessage> {
+        (self.latest > Timestamp(0)).then_some(PeerMessage::LatestSeal { through: self.latest })
+    }
+
+    /// The message for all links, if the bound has risen since the last call.
+    fn take_update(&mut self) -> Option<PeerMessage> {
+        if std::mem::take(&mut self.has_risen) { self.message() } else { None }
     }
 }
 
@@ -159,4 +227,27 @@ pub(crate) fn oldest_for_stand_in(cx: &Context) -> Timestamp {
 
 pub(crate) fn before(now: Now, time: Duration) -> Timestamp {
     Timestamp::from_parts(now.wall_ms.saturating_sub(time.as_millis() as u64), 0)
+}
+
+/// The tombstones and expired values of a keyspace in this shard.
+pub(crate) fn dead_records(store: &Store, now: Now, keyspace: KeyspaceId) -> u64 {
+    let tombstones = store.stats().map(|(id, totals)| (id, totals.tombstones));
+    let dead = tombstones.chain(store.expired(now.wall_ms)).filter(|(id, _)| *id == keyspace);
+    dead.map(|(_, records)| records).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bound_is_sent_once_and_does_not_rise_when_it_comes_back() {
+        let mut seals = Seals::new(Timestamp(0));
+        assert_eq!(seals.message(), None);
+        seals.raise_latest(Timestamp::from_parts(4_000, 1));
+        let through = Timestamp::from_parts(5_000, 0);
+        assert_eq!(seals.take_update(), Some(PeerMessage::LatestSeal { through }));
+        seals.raise_latest(Seals::new(through).latest);
+        assert_eq!(seals.take_update(), None);
+    }
 }

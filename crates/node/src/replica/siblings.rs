@@ -8,17 +8,23 @@ use quorate_types::{
 };
 use quorate_wire::{DotRequest, IssuedDot, Purpose};
 
-use super::LocalReplica;
+use super::dots::Dots;
+use super::storage::Storage;
 use crate::context::Context;
 
-impl LocalReplica {
+impl Dots {
     /// Issues a dot for this node's or a peer's write.
-    pub(crate) fn issue_dot(&mut self, cx: &mut Context, request: DotRequest) -> Result<IssuedDot, Refusal> {
+    pub(crate) fn issue_dot(
+        &mut self,
+        cx: &mut Context,
+        storage: &Storage,
+        request: DotRequest,
+    ) -> Result<IssuedDot, Refusal> {
         let DotRequest { keyspace, key, mut context, value_bytes, version } = request;
         let token = cx.topology.checked_key(&key)?;
         let n = cx.topology.current().keyspace(keyspace).ok_or(Refusal::UnknownKeyspace)?.policy().n;
         let [own, stood_in] =
-            [keyspace, keyspace.for_stand_ins()].map(|id| stored_siblings(&self.store, id, token, &key));
+            [keyspace, keyspace.for_stand_ins()].map(|id| stored_siblings(&storage.store, id, token, &key));
         let values = || own.values.iter().chain(&stood_in.values);
         if let Some(first) = values().find(|sibling| Some(sibling.version) == version) {
             context.extend([first.dot.into()]);
@@ -35,40 +41,24 @@ impl LocalReplica {
             stored.merge(&stood_in.context);
             let kept = values().filter(|one| !context.contains(one.dot)).map(|one| one.value.len());
             let all: Vec<usize> =
-                kept.chain(self.dots.unseen(&key, [&stored, &context])).chain([bytes as usize]).collect();
+                kept.chain(self.unseen(&key, [&stored, &context])).chain([bytes as usize]).collect();
             check_siblings(cx, &all, n)?;
         }
-        let mark = self.store.truncation(keyspace).map(TruncationMark::version);
+        let mark = storage.store.truncation(keyspace).map(TruncationMark::version);
         let above = mark.max(context.version()).map(|version| version.timestamp).unwrap_or_default();
-        let (dots, contexts) = (&mut self.dots, [&own.context, &context]);
+        let contexts = [&own.context, &context];
         let range = match version {
-            Some(version) => dots.issue_again(cx.now.mono, (key, version), contexts, value_bytes),
-            None => dots.issue(cx.now, (key, above), contexts, value_bytes),
+            Some(version) => self.issue_again(cx.now.mono, (key, version), contexts, value_bytes),
+            None => self.issue(cx.now, (key, above), contexts, value_bytes),
         };
         context.extend([range]);
         Ok(IssuedDot { dot: range.last(), context })
     }
 
-    pub(crate) fn expire_dots(&mut self, now: Now) {
-        let store = &self.store;
-        self.dots.expire(now.mono, |(token, keyspace, key)| {
-            stored_siblings(store, *keyspace, *token, key).context
+    pub(crate) fn expire_dots(&mut self, storage: &Storage, now: Now) {
+        self.expire(now.mono, |(token, keyspace, key)| {
+            stored_siblings(&storage.store, *keyspace, *token, key).context
         });
-    }
-
-    /// Whether a record with siblings is too late: it has a value from before the seal that this replica has not seen, or
-    /// has purged. Unlike under last write wins, a newer record of the key does not make that harmless.
-    pub(super) fn are_siblings_late(&self, write: &KeyedRecord, purpose: Purpose) -> bool {
-        let (KeyedRecord { keyspace, token, key, record }, store) = (write, &self.store);
-        let (sealed, mark) = (store.sealed(*keyspace, token.partition()), store.truncation(*keyspace));
-        if purpose != Purpose::Repair && record.version.timestamp > sealed {
-            return false;
-        }
-        let (seen, incoming) =
-            (stored_siblings(store, *keyspace, *token, key).context, Siblings::of(record.view()));
-        let visible = incoming.visible(sealed.wall_ms(), mark).values;
-        store.is_sealed(*keyspace, *token, key, record.version)
-            || visible.iter().any(|one| one.version.timestamp <= sealed && !seen.contains(one.dot))
     }
 }
 
@@ -94,4 +84,19 @@ fn stored_siblings(store: &Store, keyspace: KeyspaceId, token: Token, key: &[u8]
         Siblings::of(held.resident().unwrap_or(without_value))
     };
     store.held(keyspace, token, key).map(of).unwrap_or_default()
+}
+
+/// Whether a record with siblings is too late: it has a value from before the seal that this replica has not seen, or
+/// has purged. Unlike under last write wins, a newer record of the key does not make that harmless.
+pub(super) fn are_siblings_late(store: &Store, write: &KeyedRecord, purpose: Purpose) -> bool {
+    let KeyedRecord { keyspace, token, key, record } = write;
+    let (sealed, mark) = (store.sealed(*keyspace, token.partition()), store.truncation(*keyspace));
+    if purpose != Purpose::Repair && record.version.timestamp > sealed {
+        return false;
+    }
+    let (seen, incoming) =
+        (stored_siblings(store, *keyspace, *token, key).context, Siblings::of(record.view()));
+    let visible = incoming.visible(sealed.wall_ms(), mark).values;
+    store.is_sealed(*keyspace, *token, key, record.version)
+        || visible.iter().any(|one| one.version.timestamp <= sealed && !seen.contains(one.dot))
 }

@@ -7,12 +7,10 @@ use std::collections::BTreeMap;
 
 use quorate_membership::EPOCH_FIRST;
 use quorate_store::Store;
-use quorate_types::{
-    KeyspaceId, Merge, Mono, Now, Refusal, Timestamp, TruncationMark, Version, crash_point, mutant,
-};
-use quorate_wire::{PROTOCOL_ORDER, PROTOCOL_REPAIR, PeerMessage};
+use quorate_types::{KeyspaceId, Merge, Mono, Now, Refusal, Timestamp, TruncationMark, crash_point, mutant};
+use quorate_wire::{PROTOCOL_REPAIR, PeerMessage};
 
-use super::LocalReplica;
+use super::storage::Storage;
 use crate::clock::Clock;
 use crate::context::Context;
 use crate::effects::Effects;
@@ -34,164 +32,109 @@ pub(crate) enum Missed {
 
 /// The truncations that are not finished in the store.
 #[derive(Debug)]
-pub(super) struct Marks {
+pub(crate) struct Marks {
     /// The largest mark of each keyspace that waits for the log.
     pending: BTreeMap<KeyspaceId, (TruncationMark, Missed)>,
     /// When to free more deleted records, if any are left.
-    pub(super) sweep_due: Option<Mono>,
+    sweep_due: Option<Mono>,
 }
 
 impl Marks {
     pub(super) fn new(store: &Store) -> Marks {
         Marks { pending: BTreeMap::new(), sweep_due: store.is_sweeping().then_some(Mono(0)) }
     }
-}
-
-impl LocalReplica {
-    /// A timestamp that no record of this shard in `keyspace` exceeds.
-    pub(crate) fn newest_of(&self, clock: &Clock, keyspace: KeyspaceId) -> Timestamp {
-        let store = &self.store;
-        // The clock has followed the writes in the part of the log that is not replayed yet.
-        store.newest_of(keyspace).max(if store.is_loading() { clock.latest() } else { Timestamp(0) })
-    }
-
-    pub(crate) fn newest_reply(&self, clock: &Clock, id: u64, keyspace: KeyspaceId) -> PeerMessage {
-        PeerMessage::Newest { id, newest: self.newest_of(clock, keyspace) }
-    }
-
-    pub(crate) fn send_held_marks(&self, cx: &mut Context, link: LinkId) {
-        mutant!(TruncationNotSent => return);
-        let held = self.store.truncations();
-        let held = held.map(|(keyspace, mark)| confirmation(cx.topology, keyspace, mark));
-        cx.out.sends.extend(held.map(|message| (link, message)));
-    }
-
-    /// Sends the mark of a keyspace, if it has one, before a page: that omits the records which the mark hides.
-    pub(crate) fn send_mark(&self, cx: &mut Context, link: LinkId, keyspace: KeyspaceId) {
-        mutant!(TruncationNotSent => return);
-        if let Some(mark) = self.store.truncation(keyspace)
-            && cx.peers.links().inbound_speaks(link, PROTOCOL_REPAIR)
-        {
-            cx.out.sends.push((link, confirmation(cx.topology, keyspace, mark)));
-        }
-    }
-
-    /// A peer coordinates a truncation.
-    pub(crate) fn on_truncate(
-        &mut self,
-        cx: &mut Context,
-        link: LinkId,
-        keyspace: KeyspaceId,
-        mark: TruncationMark,
-        time_left_ms: u32,
-    ) {
-        let Some(peer) = cx.peers.links().inbound_peer(link) else { return };
-        let checked = if self.is_ending() {
-            Err(Refusal::ShuttingDown)
-        } else if time_left_ms == 0 {
-            Err(Refusal::DeadlinePassed)
-        } else {
-            cx.clock.check_stamp(cx.now, cx.peers, cx.counters, peer, Version::new(mark.0, peer))
-        };
-        let has_asked = cx.peers.links().inbound_speaks(link, PROTOCOL_ORDER);
-        let checked =
-            checked.and_then(|()| if has_asked { Ok(()) } else { self.check_mark(cx, keyspace, mark) });
-        let reply = self.accept_mark(cx, keyspace, mark, checked);
-        cx.out.sends.extend(reply.map(|reply| (link, reply)));
-    }
-
-    /// Refuses the mark of an older release if this shard holds a newer version from the future.
-    fn check_mark(&self, cx: &Context, keyspace: KeyspaceId, mark: TruncationMark) -> Result<(), Refusal> {
-        let newest = self.store.newest_of(keyspace);
-        let is_held = self.store.truncation(keyspace) >= Some(mark);
-        if !is_held && newest > mark.0 && cx.clock.is_future(cx.now, cx.peers, newest) {
-            return Err(cx.clock.refusal_as_behind(cx.now, newest));
-        }
-        Ok(())
-    }
 
     /// Appends a mark to the log, unless it is applied or pending.
-    pub(crate) fn append_mark(
+    pub(crate) fn append(
         &mut self,
+        storage: &mut Storage,
         keyspace: KeyspaceId,
         mark: TruncationMark,
         missed: Missed,
         out: &mut Effects,
     ) {
-        let pending = self.marks.pending.get(&keyspace).map(|(pending, _)| *pending);
-        if Some(mark) > pending.max(self.store.truncation(keyspace)) && !self.log.has_failed() {
-            self.marks.pending.insert(keyspace, (mark, missed));
-            self.log.append_truncation(keyspace, mark, &mut out.log);
+        let pending = self.pending.get(&keyspace).map(|(pending, _)| *pending);
+        if Some(mark) > pending.max(storage.store.truncation(keyspace)) && !storage.log.has_failed() {
+            self.pending.insert(keyspace, (mark, missed));
+            storage.log.append_truncation(keyspace, mark, &mut out.log);
             crash_point!("truncation.queued");
         }
     }
 
     /// A mark is durable: applies it and sends it to all peers and shards.
-    pub(super) fn apply_truncation(&mut self, cx: &mut Context, keyspace: KeyspaceId, mark: TruncationMark) {
-        self.marks.pending.retain(|id, (pending, _)| *id != keyspace || *pending > mark);
-        if self.store.truncate(keyspace, mark) == Merge::Unchanged {
-            return;
+    pub(super) fn apply(
+        &mut self,
+        cx: &mut Context,
+        store: &mut Store,
+        keyspace: KeyspaceId,
+        mark: TruncationMark,
+    ) -> Merge {
+        self.pending.retain(|id, (pending, _)| *id != keyspace || *pending > mark);
+        if store.truncate(keyspace, mark) == Merge::Unchanged {
+            return Merge::Unchanged;
         }
         crash_point!("truncation.applied");
-        if cx.topology.has_siblings(keyspace) {
-            self.dots.on_truncated();
-        }
         // An error means that the mark is too far ahead for our clock: then each write gets a timestamp above it.
         let _ = cx.clock.observe(cx.now, mark.0);
-        self.marks.sweep_due.get_or_insert(cx.now.mono);
+        self.sweep_due.get_or_insert(cx.now.mono);
         cx.emit(Outcome::Truncated(keyspace, mark));
         let message = confirmation(cx.topology, keyspace, mark);
         cx.out.sends.extend(cx.peers.links().speaking(PROTOCOL_REPAIR).map(|link| (link, message.clone())));
         cx.out.cross_shard.push(message);
-        self.read_held_back(cx);
+        Merge::Changed
     }
 
     /// Truncates keyspaces that were created under the name of a dropped one, of which records and hints may be left.
-    pub(super) fn clear_recreated(&mut self, cx: &mut Context) {
+    pub(super) fn clear_recreated(&mut self, cx: &mut Context, storage: &mut Storage) {
         let keyspaces = cx.topology.current().keyspaces();
         let marks: Vec<_> =
             keyspaces.filter_map(|keyspace| Some((keyspace.id(), keyspace.entry.cleared?))).collect();
         for (keyspace, mark) in marks {
-            self.append_mark(keyspace, mark, Missed::Yes, cx.out);
+            self.append(storage, keyspace, mark, Missed::Yes, cx.out);
         }
     }
 
     /// Logs the mark that a coordinator sent, if it was `checked`. Returns the reply if the mark is refused or was applied before;
     /// otherwise the reply follows when it is durable.
-    pub(crate) fn accept_mark(
+    pub(crate) fn accept(
         &mut self,
         cx: &mut Context,
+        storage: &mut Storage,
         keyspace: KeyspaceId,
         mark: TruncationMark,
         checked: Result<(), Refusal>,
     ) -> Option<PeerMessage> {
-        if let Some(held) = self.store.truncation(keyspace).filter(|held| *held >= mark) {
+        if let Some(held) = storage.store.truncation(keyspace).filter(|held| *held >= mark) {
             return Some(confirmation(cx.topology, keyspace, held));
         }
-        if let Err(why) = checked.and(self.log.check_running()) {
+        if let Err(why) = checked.and(storage.log.check_running()) {
             return Some(PeerMessage::Truncated { keyspace, mark, refused: Some(why), epoch: None });
         }
-        self.append_mark(keyspace, mark, Missed::No, cx.out);
+        self.append(storage, keyspace, mark, Missed::No, cx.out);
         None
     }
 
-    pub(crate) fn is_mark_pending(&self, keyspace: KeyspaceId) -> bool {
-        self.marks.pending.contains_key(&keyspace)
+    pub(crate) fn is_pending(&self, keyspace: KeyspaceId) -> bool {
+        self.pending.contains_key(&keyspace)
     }
 
-    pub(super) fn is_mark_missed(&self, keyspace: KeyspaceId) -> bool {
-        matches!(self.marks.pending.get(&keyspace), Some((_, Missed::Yes)))
+    pub(super) fn is_missed(&self, keyspace: KeyspaceId) -> bool {
+        matches!(self.pending.get(&keyspace), Some((_, Missed::Yes)))
     }
 
-    pub(super) fn forget_pending_marks(&mut self) {
-        self.marks.pending.clear();
+    pub(super) fn forget_pending(&mut self) {
+        self.pending.clear();
     }
 
     /// Frees some of the records that truncations have deleted.
-    pub(crate) fn sweep(&mut self, now: Now) {
-        if self.marks.sweep_due.is_some_and(|due| due <= now.mono) {
-            self.marks.sweep_due = self.store.sweep(SWEEP_RECORDS).then(|| now.mono + SWEEP_EVERY);
+    pub(crate) fn sweep(&mut self, storage: &mut Storage, now: Now) {
+        if self.sweep_due.is_some_and(|due| due <= now.mono) {
+            self.sweep_due = storage.store.sweep(SWEEP_RECORDS).then(|| now.mono + SWEEP_EVERY);
         }
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Mono> {
+        self.sweep_due
     }
 }
 
@@ -199,4 +142,46 @@ impl LocalReplica {
 fn confirmation(topology: &ShardTopology, keyspace: KeyspaceId, mark: TruncationMark) -> PeerMessage {
     let epoch = Some(topology.current().epoch()).filter(|epoch| *epoch > EPOCH_FIRST + 1);
     PeerMessage::Truncated { keyspace, mark, refused: None, epoch }
+}
+
+/// A timestamp that no record of this shard in `keyspace` exceeds.
+pub(crate) fn newest_of(store: &Store, clock: &Clock, keyspace: KeyspaceId) -> Timestamp {
+    // The clock has followed the writes in the part of the log that is not replayed yet.
+    store.newest_of(keyspace).max(if store.is_loading() { clock.latest() } else { Timestamp(0) })
+}
+
+pub(crate) fn newest_reply(store: &Store, clock: &Clock, id: u64, keyspace: KeyspaceId) -> PeerMessage {
+    PeerMessage::Newest { id, newest: newest_of(store, clock, keyspace) }
+}
+
+pub(crate) fn send_held_marks(cx: &mut Context, store: &Store, link: LinkId) {
+    mutant!(TruncationNotSent => return);
+    let held = store.truncations();
+    let held = held.map(|(keyspace, mark)| confirmation(cx.topology, keyspace, mark));
+    cx.out.sends.extend(held.map(|message| (link, message)));
+}
+
+/// Sends the mark of a keyspace, if it has one, before a page: that omits the records which the mark hides.
+pub(crate) fn send_mark(cx: &mut Context, store: &Store, link: LinkId, keyspace: KeyspaceId) {
+    mutant!(TruncationNotSent => return);
+    if let Some(mark) = store.truncation(keyspace)
+        && cx.peers.links().inbound_speaks(link, PROTOCOL_REPAIR)
+    {
+        cx.out.sends.push((link, confirmation(cx.topology, keyspace, mark)));
+    }
+}
+
+/// Refuses the mark of an older release if this shard holds a newer version from the future.
+pub(super) fn check_mark(
+    cx: &Context,
+    store: &Store,
+    keyspace: KeyspaceId,
+    mark: TruncationMark,
+) -> Result<(), Refusal> {
+    let newest = store.newest_of(keyspace);
+    let is_held = store.truncation(keyspace) >= Some(mark);
+    if !is_held && newest > mark.0 && cx.clock.is_future(cx.now, cx.peers, newest) {
+        return Err(cx.clock.refusal_as_behind(cx.now, newest));
+    }
+    Ok(())
 }

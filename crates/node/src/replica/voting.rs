@@ -18,29 +18,31 @@
 //! - purged votes count as a promise of their partition;
 //! - an incomplete replica does not vote: it may have lost a promise.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{ReadHandle, WriteResult};
 use quorate_membership::Placement;
-use quorate_store::log::PartitionMark;
-use quorate_store::{Access, Held, LostValue};
+use quorate_store::{Access, Held, Store};
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{
     BucketId, EncodedChain, KeyVote, KeyedRecord, KeyspaceId, Merge, Mono, NodeId, Now, PageStart, Record,
     Refusal, Timestamp, Token, Version, crash_point, mutant,
 };
-use quorate_wire::{CHAIN_BYTES_MAX, ChainedRecord, PageResult, PeerMessage, Promise, Proposal, Purpose};
+use quorate_wire::{CHAIN_BYTES_MAX, ChainedRecord, PeerMessage, Promise, Proposal, Purpose};
 
-use super::LocalReplica;
+use super::backlog::Backlog;
+use super::damage::Damage;
+use super::headroom::Headroom;
 use super::log_queue::{PendingVote, VoteWaiter, value_bytes};
-use super::reads::{Waiting, unreadable};
-use crate::checks::{check_key, has_value};
+use super::memory::check_has_value;
+use super::reads::{Reads, Waiting, unreadable};
+use super::storage::Storage;
+use crate::checks::has_value;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::effects::Effects;
-use crate::event::LinkId;
 use crate::outcome::{JobResult, Outcome};
 use crate::topology::ShardTopology;
 use crate::waiter::{ReplyTo, Waiter};
@@ -60,33 +62,24 @@ pub(crate) struct Watched {
 
 /// What the replica knows of its votes beside the store.
 #[derive(Debug, Default)]
-pub(super) struct Votes {
+pub(crate) struct Votes {
     /// Whether the store has or had any vote. If not, no request looks for one.
     are_used: bool,
     /// Promises that may be open, oldest first.
     watched: VecDeque<Watched>,
-    /// For lost values with an open promise: a newer record of another replica.
-    pub(super) newer: BTreeMap<LostValue, ChainedRecord>,
 }
 
-impl LocalReplica {
-    /// A peer's [`PeerMessage::Propose`].
-    pub(crate) fn on_propose(&mut self, cx: &mut Context, link: LinkId, peer: NodeId, message: PeerMessage) {
-        let PeerMessage::Propose { id, tag, proposal, time_left_ms } = message else { return };
-        let (token, reply) = (cx.topology.ring().token(&proposal.key), ReplyTo::Link(link, id));
-        let bytes = value_bytes(proposal.accept.as_ref().and_then(|accept| accept.record.as_ref()));
-        let checked = check_key(proposal.key.len())
-            .and_then(|()| {
-                self.check_peer_request(cx.topology, tag, proposal.keyspace, token.partition(), time_left_ms)
-            })
-            .and_then(|()| self.check_peer_limits(cx, bytes))
-            .and_then(|()| cx.clock.check_stamp(cx.now, cx.peers, cx.counters, peer, proposal.ballot));
-        match checked {
-            Ok(()) => self.vote(cx, token, *proposal, reply),
-            Err(why) => reply_vote(cx, reply, Err(why)),
-        }
-    }
+/// What a vote needs of the replica, borrowed for one step.
+pub(crate) struct Acceptor<'a> {
+    pub(super) votes: &'a mut Votes,
+    pub(super) storage: &'a mut Storage,
+    pub(super) backlog: &'a mut Backlog,
+    pub(super) reads: &'a mut Reads,
+    pub(super) headroom: &'a Headroom,
+    pub(super) damage: &'a Damage,
+}
 
+impl Acceptor<'_> {
     pub(crate) fn vote(
         &mut self,
         cx: &mut Context,
@@ -95,7 +88,7 @@ impl LocalReplica {
         reply: ReplyTo<ReadHandle>,
     ) {
         let writes_value = || proposal.accept.iter().flat_map(|accept| &accept.record).any(has_value);
-        let disk_has_room = self.check_disk(cx.counters, writes_value);
+        let disk_has_room = self.storage.check_disk(cx.counters, writes_value);
         let fits = proposal.accept.iter().try_for_each(|ChainedRecord { record, chain }| {
             check_vote_size(cx.config, &proposal.key, record.as_ref(), chain.as_ref())
         });
@@ -104,17 +97,17 @@ impl LocalReplica {
         }
         let Proposal { keyspace, key, ballot, accept } = proposal;
         let promise = KeyedRecord { keyspace, token, key, record: KeyVote::open(ballot) };
-        let has_room = if accept.is_none() && self.memory.own.is_memory_full() {
-            self.check_has_value(cx.counters, keyspace, token, &promise.key)
+        let has_room = if accept.is_none() && self.headroom.is_memory_full() {
+            check_has_value(&self.storage.store, cx.counters, keyspace, token, &promise.key)
         } else {
             Ok(())
         };
-        match has_room.and_then(|()| self.check_ballot(cx.topology, &promise, ballot)) {
+        match has_room.and_then(|()| check_ballot(&self.storage.store, cx.topology, &promise, ballot)) {
             Err(why) => return reply_vote(cx, reply, Err(why)),
             Ok(Merge::Unchanged) => {}
             Ok(Merge::Changed) => {
-                self.store.apply_vote(keyspace, token, &promise.key, promise.record.view());
-                self.watch_promise(cx.now, &promise);
+                self.storage.store.apply_vote(keyspace, token, &promise.key, promise.record.view());
+                self.votes.watch_promise(cx.now, &promise);
             }
         }
         let (vote, record) = match accept {
@@ -126,28 +119,6 @@ impl LocalReplica {
         self.append_vote(vote, record, VoteWaiter::Proposer(reply), cx.out);
     }
 
-    /// Whether `ballot` raises the promise. Two ballots never have one timestamp: a round uses other versions of it too.
-    fn check_ballot(
-        &self,
-        topology: &ShardTopology,
-        of: &KeyedRecord,
-        ballot: Version,
-    ) -> Result<Merge, Refusal> {
-        let (store, partition) = (&self.store, of.token.partition());
-        let mut is_complete = topology.is_complete(partition);
-        mutant!(LostDiskPromises => is_complete = true);
-        if !is_complete {
-            return Err(Refusal::CatchingUp);
-        }
-        let sealed = store.sealed(of.keyspace, partition).max(self.votes_purged(of.bucket()));
-        let promise = store.vote(of.keyspace, of.token, &of.key).map(KeyVote::promise);
-        match promise.unwrap_or(last_of(sealed)).max(last_of(sealed)) {
-            version if version == ballot => Ok(Merge::Unchanged),
-            version if version.timestamp < ballot.timestamp => Ok(Merge::Changed),
-            version => Err(Refusal::Promised { version }),
-        }
-    }
-
     pub(crate) fn append_vote(
         &mut self,
         vote: KeyedRecord,
@@ -157,11 +128,10 @@ impl LocalReplica {
     ) {
         let pending = Box::new(PendingVote { vote, record, waiter });
         if let VoteWaiter::Proposer(ReplyTo::Link(..)) = waiter {
-            self.backlog.peer_writes += 1;
-            self.backlog.peer_bytes += pending.bytes();
+            self.backlog.add_peer_write(pending.bytes());
         }
         self.votes.are_used = true;
-        self.log.append_vote(pending, &mut out.log);
+        self.storage.log.append_vote(pending, &mut out.log);
     }
 
     /// A vote is durable, and the record that it accepts is applied.
@@ -171,7 +141,7 @@ impl LocalReplica {
             crash_point!("change.promised");
             return self.answer_promise(cx, pending);
         }
-        self.store.apply_vote(keyspace, token, key, vote.view());
+        self.storage.store.apply_vote(keyspace, token, key, vote.view());
         crash_point!("change.accepted");
         self.end_vote(cx, &pending, Ok(Promise::default()));
     }
@@ -179,25 +149,26 @@ impl LocalReplica {
     /// Answers a durable promise with the key's record, once its value is in memory.
     fn answer_promise(&mut self, cx: &mut Context, pending: Box<PendingVote>) {
         let KeyedRecord { keyspace, token, ref key, record: ref vote } = pending.vote;
-        let held = match self.store.get(keyspace, token, key) {
+        let held = match self.storage.store.get(keyspace, token, key) {
             Access::Pending(ticket) => {
-                return drop(self.reads.waiting.insert(ticket, Waiting::Promise(pending)));
+                return self.reads.wait_for(ticket, Waiting::Promise(pending));
             }
             Access::Ready(Ok(record)) => Ok(ChainedRecord { record, chain: None }),
-            Access::Ready(Err(_)) => {
-                self.newer_than_lost(&pending.vote).ok_or_else(|| unreadable(cx.counters))
-            }
+            Access::Ready(Err(_)) => self
+                .damage
+                .newer_than_lost(&self.storage.store, &pending.vote)
+                .ok_or_else(|| unreadable(cx.counters)),
         };
         let result = held.and_then(|ChainedRecord { record, chain }| match record {
             Some(record) if record.newest().timestamp >= vote.newest().timestamp => {
                 Err(Refusal::Promised { version: record.newest() })
             }
             record => {
-                let own = self.store.vote(keyspace, token, key).and_then(KeyVote::chain);
+                let own = self.storage.store.vote(keyspace, token, key).and_then(KeyVote::chain);
                 let chain = chain.into_iter().chain(own).max_by_key(|chain| chain.ballot);
                 Ok(Promise {
                     held: ChainedRecord { record, chain },
-                    purged: self.votes_purged(pending.vote.bucket()),
+                    purged: votes_purged(&self.storage.store, pending.vote.bucket()),
                 })
             }
         });
@@ -206,7 +177,7 @@ impl LocalReplica {
 
     /// The value is read. The answer is that to a repeated prepare, if the promise still stands.
     pub(super) fn answer_promise_again(&mut self, cx: &mut Context, pending: Box<PendingVote>) {
-        match self.check_ballot(cx.topology, &pending.vote, pending.vote.record.newest()) {
+        match check_ballot(&self.storage.store, cx.topology, &pending.vote, pending.vote.record.newest()) {
             Ok(Merge::Unchanged) => self.answer_promise(cx, pending),
             // Its bucket was dropped.
             Ok(Merge::Changed) => self.end_vote(cx, &pending, Err(Refusal::NotReplica)),
@@ -216,8 +187,7 @@ impl LocalReplica {
 
     fn end_vote(&mut self, cx: &mut Context, pending: &PendingVote, result: Result<Promise, Refusal>) {
         if let VoteWaiter::Proposer(ReplyTo::Link(..)) = pending.waiter {
-            self.backlog.peer_writes -= 1;
-            self.backlog.peer_bytes -= pending.bytes();
+            self.backlog.remove_peer_write(pending.bytes());
         }
         match pending.waiter {
             VoteWaiter::Proposer(reply) => reply_vote(cx, reply, result),
@@ -227,107 +197,46 @@ impl LocalReplica {
             VoteWaiter::Nobody => {}
         }
     }
+}
 
+impl Votes {
     /// Refuses a write that a round may not have seen, and would overwrite.
     #[inline]
-    pub(super) fn check_promise(&self, write: &KeyedRecord, purpose: Purpose) -> Result<(), Refusal> {
+    pub(super) fn check_promise(
+        &self,
+        store: &Store,
+        write: &KeyedRecord,
+        purpose: Purpose,
+    ) -> Result<(), Refusal> {
         mutant!(PutIgnoresPromise if purpose != Purpose::Hint => return Ok(()));
         mutant!(HintIgnoresPromise if purpose == Purpose::Hint => return Ok(()));
-        let may_be_below = self.votes.are_used
-            && Some(write.record.version.timestamp) <= self.store.newest_promise(write.keyspace);
-        if may_be_below { self.check_votes(write, purpose) } else { Ok(()) }
-    }
-
-    fn check_votes(&self, write: &KeyedRecord, purpose: Purpose) -> Result<(), Refusal> {
-        let (KeyedRecord { keyspace, token, key, record }, store) = (write, &self.store);
-        let (mut vote, purged) =
-            (store.vote(*keyspace, *token, key), last_of(self.votes_purged(write.bucket())));
-        mutant!(PromiseForgotten => vote.take_if(|vote| !vote.is_open()));
-        let promise = vote.map(KeyVote::promise);
-        if Some(record.version) >= promise.max(Some(purged)) {
-            return Ok(());
-        }
-        let held = store.held(*keyspace, *token, key);
-        let newest = held.map(Held::newest);
-        // A new expiry carries its value, under the old version.
-        let version =
-            if Some(record.version) == held.map(Held::version) { record.newest() } else { record.version };
-        match (purpose, promise.filter(|promise| version < *promise)) {
-            _ if held.is_some_and(|held| held.is(record.view())) => Ok(()),
-            (Purpose::Hint, _)
-                if Some(version) <= held.map(Held::version)
-                    || newest >= promise
-                    || !vote.is_some_and(KeyVote::is_open) =>
-            {
-                Ok(())
-            }
-            (_, Some(version)) => Err(Refusal::Promised { version }),
-            // The record may be that of a change whose vote is purged.
-            _ if purpose == Purpose::Hint || Some(record.newest()) >= newest.min(Some(purged)) => Ok(()),
-            (Purpose::Write, None) => Err(Refusal::BelowSeal { sealed_ms: purged.timestamp.wall_ms() }),
-            (_, None) => Err(Refusal::Promised { version: purged }),
-        }
-    }
-
-    /// Up to when the votes of a bucket are purged.
-    fn votes_purged(&self, bucket: BucketId) -> Timestamp {
-        self.store.sealed(bucket.keyspace.for_votes(), bucket.partition)
+        let may_be_below =
+            self.are_used && Some(write.record.version.timestamp) <= store.newest_promise(write.keyspace);
+        if may_be_below { check_votes(store, write, purpose) } else { Ok(()) }
     }
 
     /// Whether a bucket has or had votes.
-    pub(crate) fn has_votes(&self, bucket: BucketId) -> bool {
-        self.votes.are_used
-            && (self.votes_purged(bucket) > Timestamp(0)
-                || self.store.records_in(BucketId { keyspace: bucket.keyspace.for_votes(), ..bucket }) > 0)
-    }
-
-    /// Whether a recent change made this record of the store.
-    pub(crate) fn is_of_change(
-        &self,
-        topology: &ShardTopology,
-        keyspace: KeyspaceId,
-        key: &[u8],
-        record: &Record,
-    ) -> bool {
-        self.votes.are_used
-            && self.store.vote(keyspace, topology.ring().token(key), key).and_then(KeyVote::ballot)
-                == Some(record.version)
-    }
-
-    /// A page for a peer, which may be pulling it.
-    pub(super) fn with_changes(
-        &self,
-        topology: &ShardTopology,
-        keyspace: KeyspaceId,
-        page: PageResult,
-    ) -> PageResult {
-        let PageResult::Page { entries, done } = page else { return page };
-        let changed = (0..)
-            .zip(&entries)
-            .filter(|(_, (key, record))| self.is_of_change(topology, keyspace, key, record));
-        let changed: Box<[u32]> = changed.map(|(index, _)| index).collect();
-        if changed.is_empty() {
-            PageResult::Page { entries, done }
-        } else {
-            PageResult::WithChanges { entries, done, changed }
-        }
+    pub(crate) fn has_votes(&self, store: &Store, bucket: BucketId) -> bool {
+        self.are_used
+            && (votes_purged(store, bucket) > Timestamp(0)
+                || store.records_in(BucketId { keyspace: bucket.keyspace.for_votes(), ..bucket }) > 0)
     }
 
     pub(crate) fn watch_promise(&mut self, now: Now, promise: &KeyedRecord) {
         let KeyedRecord { keyspace, token, ref key, ref record } = *promise;
         // A client's key is a part of its frame, which it would keep in memory.
         let (due, key) = (now.mono + RECOVER_AFTER, Bytes::copy_from_slice(key));
-        self.votes.watched.push_back(Watched { due, keyspace, token, key, ballot: record.newest() });
+        self.watched.push_back(Watched { due, keyspace, token, key, ballot: record.newest() });
     }
 
     /// Finds the votes of the store at a start, and the open ones once it is loaded.
-    pub(crate) fn find_promises(&mut self, topology: &ShardTopology) {
-        let store = &self.store;
+    pub(crate) fn find_promises(&mut self, storage: &Storage, topology: &ShardTopology) {
+        let store = &storage.store;
         for keyspace in topology.current().keyspaces().map(Placement::id) {
             if store.stats().all(|(id, _)| id != keyspace.for_votes()) {
                 continue;
             }
-            self.votes.are_used = true;
+            self.are_used = true;
             if store.is_loading() {
                 return;
             }
@@ -337,30 +246,25 @@ impl LocalReplica {
             for (key, vote) in topology.partitions().filter_map(page).flat_map(|page| page.entries) {
                 let (vote, token) = (KeyVote(vote.view()), topology.ring().token(&key));
                 let watched = Watched { due: Mono(0), keyspace, token, key, ballot: vote.promise() };
-                self.votes.watched.extend(vote.is_open().then_some(watched));
+                self.watched.extend(vote.is_open().then_some(watched));
             }
         }
     }
 
-    pub(crate) fn uses_votes(&self) -> bool {
-        self.votes.are_used
+    pub(crate) fn are_used(&self) -> bool {
+        self.are_used
     }
 
     pub(crate) fn oldest_promise(&self) -> Option<&Watched> {
-        self.votes.watched.front()
+        self.watched.front()
     }
 
     pub(crate) fn take_due_promise(&mut self, now: Now) -> Option<Watched> {
-        self.votes.watched.pop_front_if(|first| first.due <= now.mono)
+        self.watched.pop_front_if(|first| first.due <= now.mono)
     }
 
-    /// Purges the votes of a pulled bucket as far as its sources have.
-    pub(crate) fn purge_votes_of(&mut self, bucket: BucketId, through: Timestamp, out: &mut Effects) {
-        if through > self.votes_purged(bucket) {
-            self.votes.are_used = true;
-            let (keyspace, partition) = (bucket.keyspace.for_votes(), bucket.partition);
-            self.append_purge(PartitionMark { keyspace, partition, through }, out);
-        }
+    pub(super) fn set_used(&mut self) {
+        self.are_used = true;
     }
 }
 
@@ -384,7 +288,7 @@ pub(super) fn check_vote_size(
     }
 }
 
-fn reply_vote(cx: &mut Context, to: ReplyTo<ReadHandle>, result: Result<Promise, Refusal>) {
+pub(super) fn reply_vote(cx: &mut Context, to: ReplyTo<ReadHandle>, result: Result<Promise, Refusal>) {
     match to {
         ReplyTo::Link(link, id) if cx.peers.links().inbound_peer(link).is_some() => {
             cx.out.sends.push((link, PeerMessage::ProposeReply { id, result: Box::new(result) }));
@@ -392,4 +296,62 @@ fn reply_vote(cx: &mut Context, to: ReplyTo<ReadHandle>, result: Result<Promise,
         ReplyTo::Link(..) => {}
         ReplyTo::Coordinator(handle) => cx.emit(Outcome::Voted(handle, result)),
     }
+}
+
+/// Whether `ballot` raises the promise. Two ballots never have one timestamp: a round uses other versions of it too.
+fn check_ballot(
+    store: &Store,
+    topology: &ShardTopology,
+    of: &KeyedRecord,
+    ballot: Version,
+) -> Result<Merge, Refusal> {
+    let partition = of.token.partition();
+    let mut is_complete = topology.is_complete(partition);
+    mutant!(LostDiskPromises => is_complete = true);
+    if !is_complete {
+        return Err(Refusal::CatchingUp);
+    }
+    let sealed = store.sealed(of.keyspace, partition).max(votes_purged(store, of.bucket()));
+    let promise = store.vote(of.keyspace, of.token, &of.key).map(KeyVote::promise);
+    match promise.unwrap_or(last_of(sealed)).max(last_of(sealed)) {
+        version if version == ballot => Ok(Merge::Unchanged),
+        version if version.timestamp < ballot.timestamp => Ok(Merge::Changed),
+        version => Err(Refusal::Promised { version }),
+    }
+}
+
+fn check_votes(store: &Store, write: &KeyedRecord, purpose: Purpose) -> Result<(), Refusal> {
+    let KeyedRecord { keyspace, token, key, record } = write;
+    let (mut vote, purged) =
+        (store.vote(*keyspace, *token, key), last_of(votes_purged(store, write.bucket())));
+    mutant!(PromiseForgotten => vote.take_if(|vote| !vote.is_open()));
+    let promise = vote.map(KeyVote::promise);
+    if Some(record.version) >= promise.max(Some(purged)) {
+        return Ok(());
+    }
+    let held = store.held(*keyspace, *token, key);
+    let newest = held.map(Held::newest);
+    // A new expiry carries its value, under the old version.
+    let version =
+        if Some(record.version) == held.map(Held::version) { record.newest() } else { record.version };
+    match (purpose, promise.filter(|promise| version < *promise)) {
+        _ if held.is_some_and(|held| held.is(record.view())) => Ok(()),
+        (Purpose::Hint, _)
+            if Some(version) <= held.map(Held::version)
+                || newest >= promise
+                || !vote.is_some_and(KeyVote::is_open) =>
+        {
+            Ok(())
+        }
+        (_, Some(version)) => Err(Refusal::Promised { version }),
+        // The record may be that of a change whose vote is purged.
+        _ if purpose == Purpose::Hint || Some(record.newest()) >= newest.min(Some(purged)) => Ok(()),
+        (Purpose::Write, None) => Err(Refusal::BelowSeal { sealed_ms: purged.timestamp.wall_ms() }),
+        (_, None) => Err(Refusal::Promised { version: purged }),
+    }
+}
+
+/// Up to when the votes of a bucket are purged.
+pub(super) fn votes_purged(store: &Store, bucket: BucketId) -> Timestamp {
+    store.sealed(bucket.keyspace.for_votes(), bucket.partition)
 }

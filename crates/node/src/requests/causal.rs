@@ -4,10 +4,9 @@
 //! - for a delete of siblings without their context, which deletes those that the read finds;
 //! - if the context's version is too far ahead for the clock to follow: an invented one must not put the key there.
 
-use quorate_types::{CausalContext, KeyspaceId, ReadOutcome, Refusal, Siblings, Version, mutant};
-use quorate_wire::{ExpiryRequest, ResponseBody};
+use quorate_types::{CausalContext, KeyspaceId, Refusal, Siblings, Version, mutant};
+use quorate_wire::ExpiryRequest;
 
-use super::read_first::failed_put;
 use super::{PendingWrite, Requests};
 use crate::context::Context;
 use crate::replica::LocalReplica;
@@ -27,7 +26,7 @@ impl PendingWrite {
         !self.is_looked_up && (self.causal.is_none() || self.expiry == ExpiryRequest::Keep)
     }
 
-    fn deletes_all(&self) -> bool {
+    pub(super) fn deletes_all(&self) -> bool {
         self.write.value.is_none()
             && self.causal.as_ref().is_none_or(|causal| !causal.context.is_of_siblings())
     }
@@ -52,31 +51,7 @@ impl Requests {
         self.write_after_context(cx, replica, pending)
     }
 
-    pub(super) fn on_context_read(
-        &mut self,
-        cx: &mut Context,
-        replica: &mut LocalReplica,
-        mut pending: PendingWrite,
-        body: ResponseBody,
-    ) {
-        let origin = pending.write.origin;
-        match body {
-            ResponseBody::Siblings(found) if pending.deletes_all() => {
-                pending.causal.get_or_insert_default().context = deleted_by(pending.version, *found);
-            }
-            ResponseBody::Siblings(_)
-            | ResponseBody::Read(
-                ReadOutcome::Found { .. } | ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. },
-            ) => {}
-            ResponseBody::Read(outcome) => return self.respond(cx, origin, failed_put(outcome)),
-            other => return self.respond(cx, origin, other),
-        }
-        if let Err(why) = self.write_after_context(cx, replica, pending) {
-            self.refuse(cx, origin, why);
-        }
-    }
-
-    fn write_after_context(
+    pub(super) fn write_after_context(
         &mut self,
         cx: &mut Context,
         replica: &mut LocalReplica,
@@ -108,7 +83,7 @@ pub(super) fn check_context(
 }
 
 /// The context of a delete of all that was `found`. A retry leaves what was written after its first attempt.
-fn deleted_by(retry: Option<Version>, found: Siblings) -> CausalContext {
+pub(super) fn deleted_by(retry: Option<Version>, found: Siblings) -> CausalContext {
     let Some(retry) = retry.filter(|retry| Some(*retry) < found.context.version()) else {
         return found.context;
     };

@@ -37,12 +37,12 @@ impl Requests {
                 check_new_value(cx, keyspace, value)?;
             }
         }
-        if !self.deduplicate(cx, origin, id) {
+        if !self.sessions.deduplicate(cx, origin, id) {
             return Ok(());
         }
         cx.peers.check_protocol(cx.topology, "compare-and-set")?;
         if may_write_value(&commands) {
-            replica.check_disk(cx.counters, || true)?;
+            replica.storage.check_disk(cx.counters, || true)?;
         }
         check_hints(cx, replica)?;
         // The ballot must be above the id, so an invented one could put the key far into the future.
@@ -86,13 +86,13 @@ impl Requests {
         let Some(key) = key else {
             let seed = cx.now.mono.0 ^ cx.counters.requests.rotate_left(32);
             let executed = self.coordinator.run_without_key(cx.now, &program, seed);
-            self.respond(cx, origin, ResponseBody::Executed(Box::new(executed)));
+            self.sessions.respond(cx, origin, ResponseBody::Executed(Box::new(executed)));
             return Ok(());
         };
         let token = cx.topology.checked_key(&key)?;
         cx.peers.check_protocol(cx.topology, "compare-and-set")?;
         if program.writes > Writes::OnlyDeletes {
-            replica.check_disk(cx.counters, || true)?;
+            replica.storage.check_disk(cx.counters, || true)?;
         }
         check_hints(cx, replica)?;
         let change = ClientChange {
@@ -140,7 +140,7 @@ impl Requests {
     /// Starts a round without commands, which ends open promises and gives all replicas the newest record with its chain.
     pub(crate) fn start_empty_round(&mut self, cx: &Context, keyspace: KeyspaceId, token: Token, key: Bytes) {
         let change = ClientChange {
-            origin: self.internal_origin(Tag::new(cx.now.mono, 0)),
+            origin: self.internal.next_origin(Tag::new(cx.now.mono, 0)),
             keyspace,
             key,
             token,
@@ -156,7 +156,7 @@ impl Requests {
 }
 
 fn check_hints(cx: &mut Context, replica: &LocalReplica) -> Result<(), Refusal> {
-    if replica.backlog().hints >= cx.config.limits.hints_pending_max {
+    if replica.backlog.hints() >= cx.config.limits.hints_pending_max {
         cx.counters.limit_hints_pending += 1;
         return Err(overloaded("hints_pending_max"));
     }

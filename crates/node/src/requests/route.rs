@@ -76,7 +76,7 @@ impl Requests {
                 let reply = ReplyTo::Coordinator(handle);
                 let span = span(trace, SpanKind::Read, keyspace, token);
                 cx.report.begin_span(cx.now, SpanKey::Read(reply), span);
-                replica.queue_read(LocalRead { keyspace, token, key, full, if_behind, reply });
+                replica.reads.queue(LocalRead { keyspace, token, key, full, if_behind, reply });
             }
             Effect::ReadPage { to, handle, ask } => {
                 let trace = self.trace_of(cx.report, handle.raw());
@@ -91,14 +91,14 @@ impl Requests {
                 let reply = ReplyTo::Coordinator(handle);
                 let span = span(trace, SpanKind::Page, ask.keyspace, ask.partition.first_token());
                 cx.report.begin_span(cx.now, SpanKey::Page(reply), span);
-                replica.read_page(cx, LocalPage { ask, reply });
+                replica.reader().read_page(cx, LocalPage { ask, reply });
             }
             Effect::Answer { origin, response } if is_internal(origin) => {
                 self.on_read_first(cx, replica, origin.number, response.body);
             }
             Effect::Stamp { handle, above } => self.stamp(cx, replica, handle, above),
             Effect::Answer { origin, response } => self.answer(cx, hints, origin, response),
-            Effect::Slow(slow) => self.record_slow(cx, *slow),
+            Effect::Slow(slow) => self.internal.record_slow(cx, *slow),
             Effect::Hint { target, hint } => hints.keep(cx, replica, target, hint),
         }
     }
@@ -112,7 +112,7 @@ impl Requests {
     ) {
         match effect {
             ChangeEffect::Propose { to, handle, token, proposal, .. } if to == cx.config.node => {
-                replica.vote(cx, token, *proposal, ReplyTo::Coordinator(handle));
+                replica.acceptor().vote(cx, token, *proposal, ReplyTo::Coordinator(handle));
             }
             ChangeEffect::Propose { to, handle, token, proposal, deadline } => {
                 let sent = PendingRead { deadline, kind: ReadKind::Proposal(handle) };
@@ -153,7 +153,7 @@ impl Requests {
                 let result = PageResult::Refused(Refusal::Unreachable);
                 self.on_page_reply(cx, PageReply { from, handle, result });
             }
-            ReadKind::Dot(number) => self.siblings.unanswered.push(number),
+            ReadKind::Dot(number) => self.siblings.on_unanswered(number),
             _ => cx.notify_jobs(JobResult::Unanswered(read.kind)),
         }
     }

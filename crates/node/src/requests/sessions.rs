@@ -15,8 +15,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use quorate_coordinator::Origin;
-use quorate_types::{Mono, Receipt, SessionId, Version, WriteOutcome};
+use quorate_types::{Mono, Receipt, Refusal, SessionId, Version, WriteOutcome, mutant};
 use quorate_wire::{Changed, CommandResult, Response, ResponseBody};
+
+use crate::context::Context;
 
 /// What to do with an incoming write.
 #[derive(Debug, PartialEq, Eq)]
@@ -173,6 +175,49 @@ impl Sessions {
             let gone = self.known.remove(&id).expect("it was found just now");
             self.slots -= gone.slots.len();
         }
+    }
+
+    /// Answers or drops a write that its session has seen before. Returns whether it is new, and must be executed.
+    pub(super) fn deduplicate(&mut self, cx: &mut Context, origin: Origin, version: Option<Version>) -> bool {
+        mutant!(DuplicateRestamped => return true);
+        let admission = match origin.session {
+            SessionId::NONE => Admission::Execute,
+            _ => self.admit(cx.now.mono, origin, version),
+        };
+        match admission {
+            Admission::Execute => return true,
+            Admission::InFlight => {
+                cx.counters.duplicates_in_flight += 1;
+                cx.report.drop_duplicate(origin, cx.out);
+            }
+            Admission::TooOld => {
+                cx.counters.duplicates_too_old += 1;
+                cx.report.drop_duplicate(origin, cx.out);
+            }
+            Admission::Answered(response) => {
+                cx.counters.duplicates_answered += 1;
+                cx.report.send_response(origin, *response, cx.out);
+            }
+        }
+        false
+    }
+
+    /// Refuses a request; nothing of it was sent.
+    pub(crate) fn refuse(&mut self, cx: &mut Context, origin: Origin, refusal: Refusal) {
+        cx.counters.requests_refused += 1;
+        match refusal {
+            Refusal::ValueTooLarge { .. } => cx.counters.limit_value_bytes += 1,
+            Refusal::KeyLength { .. } => cx.counters.limit_key_bytes += 1,
+            _ => {}
+        }
+        self.respond(cx, origin, ResponseBody::Refused(refusal));
+    }
+
+    /// Answers a write or truncation, and remembers the answer for duplicates.
+    pub(super) fn respond(&mut self, cx: &mut Context, mut origin: Origin, body: ResponseBody) {
+        let response = Response { number: origin.number, body, receipt: None };
+        self.settle(&mut origin, &response);
+        cx.report.send_response(origin, response, cx.out);
     }
 }
 

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_coordinator::IfBehind;
-use quorate_types::{BucketId, NodeId, Refusal};
+use quorate_types::{BucketId, Mono, NodeId, Refusal};
 use quorate_wire::{DotRequest, IssuedDot, PROTOCOL_CHANGES, PeerMessage};
 
 use super::{PendingWrite, Requests};
@@ -28,11 +28,25 @@ const DOT_WAIT: Duration = Duration::from_millis(250);
 /// The writes that wait for a dot from another node.
 #[derive(Debug, Default)]
 pub(super) struct SiblingWrites {
-    pub(super) waiting: BTreeMap<u64, PendingWrite>,
+    waiting: BTreeMap<u64, PendingWrite>,
     waiting_bytes: u64,
     last_number: u64,
     /// Those of `waiting` whose replica will not answer.
-    pub(super) unanswered: Vec<u64>,
+    unanswered: Vec<u64>,
+}
+
+impl SiblingWrites {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    pub(super) fn on_unanswered(&mut self, number: u64) {
+        self.unanswered.push(number);
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Mono> {
+        self.unanswered.first().map(|_| Mono(0))
+    }
 }
 
 impl Requests {
@@ -44,7 +58,7 @@ impl Requests {
         pending: PendingWrite,
     ) -> Result<(), Refusal> {
         cx.peers.check_protocol(cx.topology, "siblings")?;
-        replica.check_disk(cx.counters, || pending.write.value.is_some())?;
+        replica.storage.check_disk(cx.counters, || pending.write.value.is_some())?;
         if pending.version.is_some_and(|version| version.node == NodeId(0)) {
             return Err(Refusal::Unsupported {
                 what: "a retry with a version that no node has issued".to_owned(),
@@ -56,7 +70,7 @@ impl Requests {
         }
         let (request, partition) = (dot_request(&pending), pending.write.token.partition());
         let Some(to) = remote_issuer(cx, BucketId { keyspace: request.keyspace, partition }) else {
-            let issued = replica.issue_dot(cx, request)?;
+            let issued = replica.dots.issue_dot(cx, &replica.storage, request)?;
             return self.write_with_dot(cx, replica, pending, issued);
         };
         let (writes, limits) = (&mut self.siblings, &cx.config.coordinator);
@@ -89,11 +103,13 @@ impl Requests {
         pending.record_if_slow(cx, None, WaitedFor::Earlier);
         let origin = pending.write.origin;
         let issued = match result {
-            Err(why) if !why.is_too_many_siblings() => replica.issue_dot(cx, dot_request(&pending)),
+            Err(why) if !why.is_too_many_siblings() => {
+                replica.dots.issue_dot(cx, &replica.storage, dot_request(&pending))
+            }
             answer => answer,
         };
         if let Err(why) = issued.and_then(|issued| self.write_with_dot(cx, replica, pending, issued)) {
-            self.refuse(cx, origin, why);
+            self.sessions.refuse(cx, origin, why);
         }
     }
 

@@ -1,5 +1,7 @@
 //! Gives writes their versions. A write is parked while the clock has no durable ceiling above its timestamp.
 
+use std::collections::VecDeque;
+
 use quorate_coordinator::{Attempt, RequestTarget, StampHandle, UnstampedWrite};
 use quorate_store::Held;
 use quorate_types::{Now, Refusal, Timestamp, Version};
@@ -16,7 +18,7 @@ use crate::slow::WaitedFor;
 /// Its timestamp is taken from the wall time at which it arrived: a slow disk may make a ceiling durable only after
 /// the clock has passed it.
 #[derive(Debug)]
-pub(super) struct Parked {
+struct Parked {
     what: ParkedWrite,
     since: Now,
 }
@@ -31,7 +33,17 @@ pub(super) enum ParkedWrite {
     Truncation(Box<Unstamped>),
 }
 
-impl Requests {
+/// Issues versions in the order in which the writes arrived.
+#[derive(Debug, Default)]
+pub(super) struct Stamps {
+    parked: VecDeque<Parked>,
+}
+
+impl Stamps {
+    pub(super) fn parked(&self) -> usize {
+        self.parked.len()
+    }
+
     /// Issues a version larger than `above`. `None`: the write must wait for a clock ceiling, behind earlier ones, so
     /// that a client's writes keep their order.
     pub(super) fn issue(&self, cx: &mut Context, above: Option<Version>) -> Result<Option<Version>, Refusal> {
@@ -54,6 +66,18 @@ impl Requests {
         Ok(cx.clock.issue(cx.now).ok().and_then(version))
     }
 
+    pub(super) fn park(&mut self, cx: &mut Context, what: ParkedWrite) -> Result<(), Refusal> {
+        if self.parked.len() >= cx.config.limits.clock_parked_max {
+            cx.counters.limit_clock_parked += 1;
+            return Err(overloaded("clock_ceiling"));
+        }
+        cx.counters.clock_parked += 1;
+        self.parked.push_back(Parked { what, since: cx.now });
+        Ok(())
+    }
+}
+
+impl Requests {
     /// Issues a timestamp above the versions that the replicas reported.
     pub(super) fn stamp(
         &mut self,
@@ -62,11 +86,11 @@ impl Requests {
         handle: StampHandle,
         above: Option<Version>,
     ) {
-        let issued = replica.check_log().and_then(|()| self.issue(cx, above));
+        let issued = replica.storage.check_log().and_then(|()| self.stamps.issue(cx, above));
         match issued.transpose() {
             Some(stamp) => self.on_stamp(cx, handle, stamp),
             None => {
-                if let Err(refusal) = self.park(cx, ParkedWrite::Stamp(handle)) {
+                if let Err(refusal) = self.stamps.park(cx, ParkedWrite::Stamp(handle)) {
                     self.on_stamp(cx, handle, Err(refusal));
                 }
             }
@@ -77,24 +101,14 @@ impl Requests {
         self.coordinator.on_stamp(cx.now, cx.peers, (handle, stamp), &mut self.effects);
     }
 
-    pub(super) fn park(&mut self, cx: &mut Context, what: ParkedWrite) -> Result<(), Refusal> {
-        if self.parked.len() >= cx.config.limits.clock_parked_max {
-            cx.counters.limit_clock_parked += 1;
-            return Err(overloaded("clock_ceiling"));
-        }
-        cx.counters.clock_parked += 1;
-        self.parked.push_back(Parked { what, since: cx.now });
-        Ok(())
-    }
-
     /// A clock ceiling is durable: starts the writes that waited for it. The coordinator rejects those whose deadline
     /// has passed.
     pub(crate) fn unpark(&mut self, cx: &mut Context) {
-        while let Some(parked) = self.parked.pop_front() {
+        while let Some(parked) = self.stamps.parked.pop_front() {
             // At most the current wall time: if the clock was ahead and is right again, no ceiling above the old time
             // will come.
             let then = Now { wall_ms: parked.since.wall_ms.min(cx.now.wall_ms), ..cx.now };
-            let Ok(stamp) = cx.clock.issue(then) else { return self.parked.push_front(parked) };
+            let Ok(stamp) = cx.clock.issue(then) else { return self.stamps.parked.push_front(parked) };
             let version = Version::new(stamp, cx.config.node);
             match parked.what {
                 ParkedWrite::Write(pending) => {
@@ -111,17 +125,17 @@ impl Requests {
 
     /// Refuses all writes that wait for a clock ceiling, because none can be logged. Nothing of them was written.
     pub(crate) fn refuse_parked(&mut self, cx: &mut Context, why: &Refusal) {
-        for parked in std::mem::take(&mut self.parked) {
+        for parked in std::mem::take(&mut self.stamps.parked) {
             match parked.what {
                 ParkedWrite::Write(pending) => {
                     pending.record_if_slow(cx, Some(parked.since.mono), WaitedFor::ClockCeiling);
-                    self.refuse(cx, pending.write.origin, why.clone());
+                    self.sessions.refuse(cx, pending.write.origin, why.clone());
                 }
                 ParkedWrite::Stamp(handle) => self.on_stamp(cx, handle, Err(why.clone())),
                 ParkedWrite::Truncation(unstamped) => {
                     let wait = (unstamped.keyspace, RequestTarget::Truncation, WaitedFor::ClockCeiling);
                     cx.record_if_slow(unstamped.origin, Some(parked.since.mono), || Some(wait));
-                    self.refuse(cx, unstamped.origin, why.clone());
+                    self.sessions.refuse(cx, unstamped.origin, why.clone());
                 }
             }
         }
@@ -134,12 +148,12 @@ impl Requests {
         }
         // A ceiling that far ahead would keep timestamps there after the clock is corrected.
         if let Some(why) = cx.clock.refusal_if_ahead(cx.now, cx.peers) {
-            let refused = self.parked.len() as u64;
+            let refused = self.stamps.parked.len() as u64;
             cx.counters.clock_ahead_refused += refused;
             cx.counters.clock_skew_refused += refused;
             return self.refuse_parked(cx, &why);
         }
-        replica.log_ceiling(cx);
+        replica.storage.log_ceiling(cx);
     }
 }
 

@@ -13,23 +13,23 @@
 //! - older releases don't ask first. Between them and this one, a replica that holds a version from the future refuses
 //!   a mark below it, and the coordinator retries with a larger timestamp.
 
-use quorate_coordinator::{Origin, Replies, RequestTarget, Truncation};
+use quorate_coordinator::{Coordinator, Origin, Replies, RequestTarget, Truncation};
 use quorate_membership::EPOCH_FIRST;
 use quorate_types::{
     KeyspaceId, Level, Mono, NodeId, Receipt, Refusal, Timestamp, TruncationMark, Version, WriteOutcome,
 };
 use quorate_wire::{PROTOCOL_ORDER, PROTOCOL_REPAIR, PeerMessage, ResponseBody};
 
-use super::Requests;
-use super::stamping::ParkedWrite;
+use super::sessions::Sessions;
+use super::stamping::{ParkedWrite, Stamps};
 use super::truncation_tasks::query::Query;
-use super::truncation_tasks::{Task, Unstamped};
+use super::truncation_tasks::{Task, Truncations, Unstamped};
 use crate::checks::overloaded;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::event::{LinkId, LinkPeer};
 use crate::replica::LocalReplica;
-use crate::replica::truncation::Missed;
+use crate::replica::truncation::{Missed, newest_of, newest_reply, send_held_marks};
 use crate::slow::WaitedFor;
 use crate::timers::time_left_ms;
 
@@ -44,21 +44,24 @@ pub(super) struct TruncateRequest {
     pub(super) deadline: Mono,
 }
 
-impl Requests {
-    pub(super) fn on_truncate_request(
-        &mut self,
-        cx: &mut Context,
-        replica: &LocalReplica,
-        request: &TruncateRequest,
-    ) {
+/// What the coordination of a truncation needs, borrowed for one step.
+pub(crate) struct Truncator<'a> {
+    pub(super) truncations: &'a mut Truncations,
+    pub(super) coordinator: &'a mut Coordinator,
+    pub(super) sessions: &'a mut Sessions,
+    pub(super) stamps: &'a mut Stamps,
+}
+
+impl Truncator<'_> {
+    pub(super) fn on_request(&mut self, cx: &mut Context, replica: &LocalReplica, request: &TruncateRequest) {
         let origin = request.origin;
-        if !self.deduplicate(cx, origin, request.version) {
+        if !self.sessions.deduplicate(cx, origin, request.version) {
             return;
         }
         match self.try_truncate(cx, replica, request) {
             Ok(()) => {}
-            Err(ResponseBody::Refused(refusal)) => self.refuse(cx, origin, refusal),
-            Err(body) => self.respond(cx, origin, body),
+            Err(ResponseBody::Refused(refusal)) => self.sessions.refuse(cx, origin, refusal),
+            Err(body) => self.sessions.respond(cx, origin, body),
         }
     }
 
@@ -94,10 +97,10 @@ impl Requests {
         let (id, request) = self.truncations.queries.begin(cx.now.mono, unstamped, older);
         cx.out.sends.extend(cx.peers.links().asking(PROTOCOL_ORDER).map(|link| (link, request.clone())));
         cx.out.cross_shard.push(request);
-        self.truncations.queries.on_answer(
+        self.on_newest(
             own_shard(cx.config, cx.config.shard),
             id,
-            replica.newest_of(cx.clock, keyspace),
+            newest_of(replica.store(), cx.clock, keyspace),
         );
         Ok(())
     }
@@ -106,24 +109,25 @@ impl Requests {
     fn end_query(&mut self, cx: &mut Context, replica: &LocalReplica, query: Query) {
         let (origin, above) = (query.unstamped.origin, Version::new(query.newest, NodeId(u32::MAX)));
         let request = (origin, query.unstamped.keyspace);
-        self.record_if_truncation_slow(cx, request, query.started, || (query.answered(), &[]));
+        self.record_if_slow(cx, request, query.started, || (query.answered(), &[]));
         if let Err(why) = query.result() {
-            return self.respond(cx, origin, rejected(why));
+            return self.sessions.respond(cx, origin, rejected(why));
         }
-        let begun = replica.log().check_running().and_then(|()| match self.issue(cx, Some(above))? {
-            Some(stamp) => {
-                self.truncations.begin(Task::new(cx.now.mono, query.unstamped, stamp));
-                Ok(())
-            }
-            None => self.park(cx, ParkedWrite::Truncation(Box::new(query.unstamped))),
-        });
+        let begun =
+            replica.log().check_running().and_then(|()| match self.stamps.issue(cx, Some(above))? {
+                Some(stamp) => {
+                    self.truncations.begin(Task::new(cx.now.mono, query.unstamped, stamp));
+                    Ok(())
+                }
+                None => self.stamps.park(cx, ParkedWrite::Truncation(Box::new(query.unstamped))),
+            });
         if let Err(why) = begun {
-            self.refuse(cx, origin, why);
+            self.sessions.refuse(cx, origin, why);
         }
     }
 
     /// Sends new truncations and answers finished ones, at the end of a tick.
-    pub(crate) fn continue_truncations(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
+    pub(crate) fn poll(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
         for query in self.truncations.queries.take_ended(cx.now.mono) {
             self.end_query(cx, replica, query);
         }
@@ -138,23 +142,19 @@ impl Requests {
                 self.confirm_own(cx, keyspace, held);
             }
             match replica.log().check_running() {
-                Ok(()) => replica.append_mark(keyspace, mark, Missed::No, cx.out),
+                Ok(()) => replica.marks.append(&mut replica.storage, keyspace, mark, Missed::No, cx.out),
                 Err(why) => self.truncations.on_refused(cx.config.node, keyspace, mark, &why),
             }
         }
         for (task, outcome) in self.truncations.take_ended(cx.now.mono, cx.config.node) {
-            self.end_truncation(cx, &task, outcome);
+            self.record_if_slow(cx, (task.origin, task.keyspace), task.started, || task.replies());
+            cx.counters.truncations += u64::from(matches!(outcome, WriteOutcome::Written { .. }));
+            self.sessions.respond(cx, task.origin, ResponseBody::Write(outcome));
         }
     }
 
-    fn end_truncation(&mut self, cx: &mut Context, task: &Task, outcome: WriteOutcome) {
-        self.record_if_truncation_slow(cx, (task.origin, task.keyspace), task.started, || task.replies());
-        cx.counters.truncations += u64::from(matches!(outcome, WriteOutcome::Written { .. }));
-        self.respond(cx, task.origin, ResponseBody::Write(outcome));
-    }
-
     /// Records the wait for other nodes, if the request is slow. `replies`: those that answered, and the refusals.
-    fn record_if_truncation_slow<'a>(
+    fn record_if_slow<'a>(
         &self,
         cx: &mut Context,
         (origin, keyspace): (Origin, KeyspaceId),
@@ -185,7 +185,7 @@ impl Requests {
         if protocol < PROTOCOL_REPAIR {
             return;
         }
-        replica.send_held_marks(cx, link);
+        send_held_marks(cx, replica.store(), link);
         let queries = self.truncations.queries.requests().filter(|_| protocol >= PROTOCOL_ORDER);
         cx.out.sends.extend(queries.map(|request| (link, request)));
         let open = self.truncations.sent().map(|(keyspace, mark, deadline)| {
@@ -205,18 +205,16 @@ impl Requests {
     ) {
         match message {
             PeerMessage::Truncate { keyspace, mark, .. } => {
-                let reply = replica.accept_mark(cx, keyspace, mark, Ok(()));
+                let reply = replica.marks.accept(cx, &mut replica.storage, keyspace, mark, Ok(()));
                 cx.out.cross_shard.extend(reply);
             }
             PeerMessage::Truncated { .. } => {
                 self.on_truncated(cx, replica, Some(own_shard(cx.config, shard)), message);
             }
             PeerMessage::AskNewest { id, keyspace } => {
-                cx.out.cross_shard.push(replica.newest_reply(cx.clock, id, keyspace));
+                cx.out.cross_shard.push(newest_reply(replica.store(), cx.clock, id, keyspace));
             }
-            PeerMessage::Newest { id, newest } => {
-                self.truncations.queries.on_answer(own_shard(cx.config, shard), id, newest);
-            }
+            PeerMessage::Newest { id, newest } => self.on_newest(own_shard(cx.config, shard), id, newest),
             _ => cx.counters.messages_unexpected += 1,
         }
     }
@@ -232,7 +230,7 @@ impl Requests {
         let PeerMessage::Truncated { keyspace, mark, refused, epoch } = message else { return };
         let Some(why) = refused else {
             self.coordinator.on_truncated(keyspace, mark);
-            replica.append_mark(keyspace, mark, Missed::Yes, cx.out);
+            replica.marks.append(&mut replica.storage, keyspace, mark, Missed::Yes, cx.out);
             if let Some(from) = from {
                 self.truncations.on_held(from, epoch.unwrap_or(EPOCH_FIRST), keyspace, mark);
             }
@@ -243,7 +241,7 @@ impl Requests {
             && self.truncations.may_restamp(keyspace, mark)
         {
             let above = Version::new(Timestamp::from_parts(newest_ms, u16::MAX), NodeId(u32::MAX));
-            if let Ok(Some(stamp)) = self.issue(cx, Some(above)) {
+            if let Ok(Some(stamp)) = self.stamps.issue(cx, Some(above)) {
                 return self.truncations.restamp(keyspace, mark, stamp);
             }
         }

@@ -12,6 +12,7 @@ use super::{Causal, PendingWrite, Requests};
 use crate::checks::{check_value, overloaded};
 use crate::context::Context;
 use crate::replica::LocalReplica;
+use crate::replica::memory::check_has_value;
 
 impl Requests {
     pub(super) fn begin_write(
@@ -53,7 +54,7 @@ impl Requests {
         };
         let token = cx.topology.checked_key(&key)?;
         check_new_value(cx, keyspace, value.as_deref().unwrap_or_default())?;
-        if !self.deduplicate(cx, origin, version) {
+        if !self.sessions.deduplicate(cx, origin, version) {
             return Ok(());
         }
         let write = UnstampedWrite {
@@ -89,13 +90,13 @@ impl Requests {
         replica: &LocalReplica,
         mut pending: PendingWrite,
     ) -> Result<(), Refusal> {
-        replica.check_disk(cx.counters, || pending.write.value.is_some())?;
-        if replica.backlog().hints >= cx.config.limits.hints_pending_max || rarely!("write.overloaded") {
+        replica.storage.check_disk(cx.counters, || pending.write.value.is_some())?;
+        if replica.backlog.hints() >= cx.config.limits.hints_pending_max || rarely!("write.overloaded") {
             cx.counters.limit_hints_pending += 1;
             return Err(overloaded("hints_pending_max"));
         }
         // If the other replicas took a new key that a full one refuses, the outcome would be indeterminate.
-        if (replica.headroom().is_memory_full() || cx.peers.rooms().is_any_full())
+        if (replica.memory.headroom().is_memory_full() || cx.peers.rooms().is_any_full())
             && pending.may_add_key()
             && self.needs_full_replica(cx, replica, &pending.write)
         {
@@ -107,7 +108,7 @@ impl Requests {
                 self.read_first(cx, PendingWrite { is_looked_up: true, ..pending }, Some(Level::One));
                 return Ok(());
             }
-            replica.check_has_value(cx.counters, keyspace, token, key)?;
+            check_has_value(replica.store(), cx.counters, keyspace, token, key)?;
         }
         mutant!(RetryRestamped => pending.version = None);
         match pending.version {
@@ -120,9 +121,12 @@ impl Requests {
                 self.coordinator.start_unstamped_write(cx.now, cx.peers, write, effects);
             }
             None => {
-                match self.issue(cx, pending.above.max(stored_future_version(cx, replica, &pending.write)))? {
+                match self
+                    .stamps
+                    .issue(cx, pending.above.max(stored_future_version(cx, replica, &pending.write)))?
+                {
                     Some(version) => self.start_write(cx, pending, version, Attempt::First),
-                    None => self.park(cx, ParkedWrite::Write(Box::new(pending)))?,
+                    None => self.stamps.park(cx, ParkedWrite::Write(Box::new(pending)))?,
                 }
             }
         }
@@ -151,7 +155,7 @@ impl Requests {
         self.coordinator.depends_on(cx.now, cx.peers, write, |node| {
             let link = cx.peers.links().speaking_to(node, write.token.partition(), PROTOCOL_ORDER);
             if node == cx.config.node {
-                replica.headroom().is_memory_full()
+                replica.memory.headroom().is_memory_full()
             } else {
                 link.is_some_and(|link| cx.peers.rooms().is_full(link))
             }

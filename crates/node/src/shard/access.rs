@@ -5,7 +5,7 @@ use quorate_store::{Changes, LostValue, MemoryLimits, Store};
 use quorate_types::{KeyspaceId, Mono, Now, PartitionId, Timestamp};
 use quorate_wire::{GossipRow, RepairView};
 
-use super::Shard;
+use super::{Shard, Shared};
 use crate::counters::NodeCounters;
 use crate::cross_shard::{ActiveTopology, TopologyUpdate};
 use crate::effects::Effects;
@@ -38,7 +38,7 @@ impl Shard {
     /// [`Drain::All`], no log record either.
     pub fn quiescent(&self) -> bool {
         let clients_idle =
-            self.requests.is_idle() && self.deferred.is_empty() && self.replica.backlog().hints == 0;
+            self.requests.is_idle() && self.deferred.is_empty() && self.replica.backlog.hints() == 0;
         match self.replica.draining() {
             None => false,
             Some(Drain::Clients) => clients_idle,
@@ -73,14 +73,13 @@ impl Shard {
             surplus_buckets: self.jobs.surplus_buckets.len() as u64,
             peers: peers.collect(),
             hints: self.jobs.hints.handoff().backlogs().collect(),
-            hints_pending: self.replica.backlog().hints,
+            hints_pending: self.replica.backlog.hints(),
             in_flight: self.requests.coordinator().in_flight(),
             log_pending: self.replica.log().len() as u64,
             sessions: self.requests.sessions().len() as u64,
             log_failed: self.replica.log().has_failed(),
             counters: self
-                .shared
-                .counters
+                .counters()
                 .entries()
                 .chain(self.requests.coordinator().counters().entries())
                 .collect(),
@@ -109,7 +108,7 @@ impl Shard {
             queue("stragglers_max", in_flight.stragglers, coordinator.stragglers_max),
             queue("background_max", in_flight.load.background, coordinator.background_max),
             queue("clock_parked_max", self.requests.parked(), limits.clock_parked_max),
-            queue("peer_requests_max", self.replica.backlog().peer_writes, limits.peer_requests_max),
+            queue("peer_requests_max", self.replica.backlog.peer_writes(), limits.peer_requests_max),
             queue("session_slots_max", self.requests.sessions().slots(), limits.session_slots_max),
         ]
     }
@@ -121,7 +120,7 @@ impl Shard {
 
     /// How full it was at the end of the last tick.
     pub fn fullness(&self) -> Fullness {
-        self.replica.headroom().fullness()
+        self.replica.memory.headroom().fullness()
     }
 
     /// `partition` was pulled from all other replicas and is durable. It is read again once shard 0 has confirmed that.
@@ -151,7 +150,7 @@ impl Shard {
     /// Removes a record at an operator's request, if its value is still lost and is the only copy. Returns whether it did.
     /// The next checkpoint makes that durable.
     pub fn give_up_only_copy(&mut self, lost: &LostValue) -> bool {
-        self.replica.give_up_only_copy(&self.shared.topology, &mut self.shared.counters, lost)
+        self.replica.storage.give_up_only_copy(&self.shared.topology, &mut self.shared.counters, lost)
     }
 
     /// How far this node's clock is ahead of most others, milliseconds, if that is too far to accept new writes.
@@ -161,13 +160,8 @@ impl Shard {
 
     /// Compares this shard's replicas with the others. O(partitions × keyspaces in use).
     pub fn repair_view(&self, now: Now) -> RepairView {
-        self.jobs.repair.view(
-            now,
-            &self.shared.config,
-            &self.shared.topology,
-            &self.shared.peers,
-            &self.replica,
-        )
+        let Shared { config, topology, peers, .. } = &self.shared;
+        self.jobs.repair.view(now, config, topology, peers, &self.replica)
     }
 
     /// Starts a round of comparisons now, or after the current one.
@@ -187,16 +181,16 @@ impl Shard {
 
     /// Sets what the node's disk has room for.
     pub fn set_disk_room(&mut self, room: DiskRoom) {
-        self.replica.set_disk_room(room);
+        self.replica.storage.set_disk_room(room);
     }
 
     /// Sets the limits of the store's memory.
     pub fn set_memory_limits(&mut self, limits: MemoryLimits) {
-        self.replica.set_memory_limits(limits);
+        self.replica.storage.set_memory_limits(limits);
     }
 
     /// What has changed through [`Shard::applied_through`], for a checkpoint. End a tick afterwards: writes may have waited for this.
     pub fn take_changes(&mut self, spare: Changes) -> Changes {
-        self.replica.take_changes(spare)
+        self.replica.storage.take_changes(spare)
     }
 }

@@ -13,6 +13,7 @@ use crate::cross_shard::Update;
 use crate::effects::Effects;
 use crate::event::{Direction, LinkId, LinkLoss, LinkPeer};
 use crate::outcome::{JobResult, Outcome};
+use crate::replica::truncation::newest_reply;
 use crate::replica::{Applied, READ_AHEAD};
 use crate::waiter::{ReadKind, Waiter};
 
@@ -51,9 +52,9 @@ impl Shard {
     /// Does the same as [`Shard::dispatch_effects`], and also answers all local reads.
     pub(super) fn answer_reads(&mut self, now: Now, out: &mut Effects) {
         self.dispatch_effects(now, out);
-        while self.replica.has_queued_reads() {
+        while self.replica.reads.has_queued() {
             let cx = &mut self.shared.context(now, out);
-            self.replica.answer_queued(cx, |cx, reply| self.requests.on_read_reply(cx, reply));
+            self.replica.reader().answer_queued(cx, |cx, reply| self.requests.on_read_reply(cx, reply));
             self.dispatch_effects(now, out);
         }
     }
@@ -73,13 +74,15 @@ impl Shard {
             Outcome::Read(reply) => self.requests.on_read_reply(cx, reply),
             Outcome::Page(reply) => self.requests.on_page_reply(cx, reply),
             Outcome::Voted(handle, result) => self.requests.on_vote(cx, (cx.config.node, handle), result),
-            Outcome::Truncated(keyspace, mark) => self.requests.on_mark_applied(cx, keyspace, mark),
+            Outcome::Truncated(keyspace, mark) => {
+                self.requests.truncator().on_mark_applied(cx, keyspace, mark);
+            }
             Outcome::RoundAbandoned(keyspace, token, key) => {
                 self.requests.start_empty_round(cx, keyspace, token, key);
             }
             Outcome::Admin(origin, admin, deadline) => {
                 if let Err(why) = self.cluster.on_admin(cx.counters, origin, *admin, deadline) {
-                    self.requests.refuse(cx, origin, why);
+                    self.requests.sessions_mut().refuse(cx, origin, why);
                 }
             }
             Outcome::Pulled(partition) => self.on_pulled(partition, out),
@@ -116,14 +119,16 @@ impl Shard {
         }
         match waiter {
             Waiter::Coordinator(handle) => self.requests.on_write_result(now, from, handle, result),
-            Waiter::Peer(write) => self.replica.on_peer_write_settled(&mut self.shared.peers, write, result),
+            Waiter::Peer(write) => {
+                self.replica.backlog.on_peer_write_settled(&mut self.shared.peers, write, result);
+            }
             _ => self.notify(now, JobResult::Written(waiter, result), out),
         }
     }
 
     pub(super) fn on_logged(&mut self, now: Now, through: u64, out: &mut Effects) {
         let cx = &mut self.shared.context(now, out);
-        self.replica.on_logged(through);
+        self.replica.storage.on_logged(through);
         if cx.clock.on_logged(through).is_some() {
             cx.counters.clock_ceilings += 1;
             crash_point!("clock.ceiling_durable");
@@ -164,7 +169,7 @@ impl Shard {
             self.apply_durable(now, out);
         }
         self.notify(now, JobResult::Fetched(ticket), out);
-        self.replica.release_fetched();
+        self.replica.storage.release_fetched();
         if was_loading {
             if !self.replica.store().is_loading() {
                 self.notify(now, JobResult::Loaded, out);
@@ -192,7 +197,7 @@ impl Shard {
         }
         let cx = &mut self.shared.context(now, out);
         self.requests.refuse_parked(cx, &Refusal::LogFailed);
-        self.replica.read_held_back(cx);
+        self.replica.reader().read_held_back(cx);
     }
 
     pub(super) fn on_link_up(
@@ -208,9 +213,9 @@ impl Shard {
             return out.close.push(link);
         };
         let protocol = direction.protocol();
-        self.replica.send_latest_seal(link, protocol, cx.out);
+        self.replica.seals.send_latest(link, protocol, cx.out);
         self.cluster.send_disk_report(cx, link, protocol, &peer);
-        self.requests.send_marks(cx, &self.replica, link, protocol);
+        self.requests.truncator().send_marks(cx, &self.replica, link, protocol);
         cx.peers.on_inbound(now, link, cx.out);
         for old in replaced {
             self.close_link(now, old, out);
@@ -246,7 +251,7 @@ impl Shard {
 
     pub(super) fn on_peer(&mut self, now: Now, link: LinkId, message: PeerMessage, out: &mut Effects) {
         if let PeerMessage::LatestSeal { through } = message {
-            self.replica.on_latest_seal(through);
+            self.replica.seals.raise_latest(through);
         } else if let Some(peer) = self.shared.peers.outbound(link).map(|outbound| outbound.peer) {
             // Members send topology messages unasked: these don't prove that our requests reach them.
             if matches!(message, PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_)) {
@@ -303,8 +308,10 @@ impl Shard {
                     self.requests.on_dot(cx, replica, number, *result);
                 }
             }
-            PeerMessage::Truncated { .. } => self.requests.on_truncated(cx, replica, Some(peer), message),
-            PeerMessage::Newest { id, newest } => self.requests.on_newest(peer, id, newest),
+            PeerMessage::Truncated { .. } => {
+                self.requests.truncator().on_truncated(cx, replica, Some(peer), message);
+            }
+            PeerMessage::Newest { id, newest } => self.requests.truncator().on_newest(peer, id, newest),
             _ => cx.counters.messages_unexpected += 1,
         }
     }
@@ -341,7 +348,7 @@ impl Shard {
         match message {
             PeerMessage::Ping { number, wall_ms } => {
                 cx.peers.on_ping(now, link, (number, wall_ms), cx.out);
-                replica.report_room(cx, link);
+                replica.memory.report_room(cx, link);
             }
             PeerMessage::Writes(batch) => {
                 let is_executed = replica.on_writes(cx, link, batch);
@@ -350,11 +357,11 @@ impl Shard {
                     self.close_link(now, link, out);
                 }
             }
-            PeerMessage::Read { .. } => replica.on_read_request(cx, link, peer, message),
-            PeerMessage::ReadPage { .. } => replica.on_page_request(cx, link, peer, message),
+            PeerMessage::Read { .. } => replica.on_read(cx, link, peer, message),
+            PeerMessage::ReadPage { .. } => replica.on_read_page(cx, link, peer, message),
             PeerMessage::Propose { .. } => replica.on_propose(cx, link, peer, message),
             PeerMessage::IssueDot { id, request } => {
-                let result = Box::new(replica.issue_dot(cx, *request));
+                let result = Box::new(replica.dots.issue_dot(cx, &replica.storage, *request));
                 out.sends.push((link, PeerMessage::DotIssued { id, result }));
             }
             PeerMessage::Compare(compare) => self.jobs.repair.on_compare(cx, replica, link, &compare),
@@ -362,9 +369,11 @@ impl Shard {
             PeerMessage::Truncate { keyspace, mark, time_left_ms } => {
                 replica.on_truncate(cx, link, keyspace, mark, time_left_ms);
             }
-            PeerMessage::Truncated { .. } => self.requests.on_truncated(cx, replica, None, message),
+            PeerMessage::Truncated { .. } => {
+                self.requests.truncator().on_truncated(cx, replica, None, message);
+            }
             PeerMessage::AskNewest { id, keyspace } => {
-                cx.out.sends.push((link, replica.newest_reply(cx.clock, id, keyspace)));
+                cx.out.sends.push((link, newest_reply(replica.store(), cx.clock, id, keyspace)));
             }
             PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_) => {
                 self.cluster.on_message(cx, link, message);

@@ -123,7 +123,7 @@ impl Transfers {
         let (topology, node) = (cx.topology.current(), cx.config.node);
         let (roots, inventories) = (roots_to_pull(cx, topology), cx.topology.inventories());
         self.due = Mono(0);
-        let are_inventories_valid = replica.incoming_mut().reset(inventories);
+        let are_inventories_valid = replica.incoming.reset(inventories);
         for (bucket, transfer) in std::mem::take(&mut self.buckets) {
             let layout = roots.get(&inventories.root(bucket.keyspace, bucket.partition));
             if layout.is_some_and(|layout| layout.changed(bucket.partition) == transfer.changed)
@@ -133,7 +133,7 @@ impl Transfers {
             } else {
                 machine.cancel_pulls(bucket);
                 if transfer.phase != Phase::Complete {
-                    replica.resume_moves();
+                    replica.memory.resume_moves();
                 }
             }
         }
@@ -155,7 +155,7 @@ impl Transfers {
         let topology = cx.topology.current();
         for bucket in buckets {
             if self.phase(bucket).is_none()
-                && replica.incoming().is_pending(bucket)
+                && replica.incoming.is_pending(bucket)
                 && let Some(keyspace) = topology.keyspace(bucket.keyspace)
             {
                 let mut transfer = Transfer::new(topology, keyspace, bucket.partition, cx.config.node);
@@ -168,7 +168,7 @@ impl Transfers {
     /// When the next pulls are due.
     pub(super) fn next_timer(&self, topology: &ShardTopology, replica: &LocalReplica) -> Option<Mono> {
         let has_work =
-            !replica.incoming().is_empty() || (!topology.are_all_readable() && !self.buckets.is_empty());
+            !replica.incoming.is_empty() || (!topology.are_all_readable() && !self.buckets.is_empty());
         (has_work && !replica.is_ending()).then_some(self.due)
     }
 
@@ -188,7 +188,7 @@ impl Transfers {
                 transfer.sources.clear();
             }
             let is_move = || !topology.replicas(placed(topology, bucket)).contains(&cx.config.node);
-            if !(replica.headroom().are_moves_paused() && is_move()) {
+            if !(replica.memory.headroom().are_moves_paused() && is_move()) {
                 transfer.pull(bucket, machine);
             }
             pulled.extend(transfer.sources.is_empty().then_some(bucket));
@@ -239,7 +239,7 @@ impl Transfers {
         machine: &mut AntiEntropy,
         bucket: BucketId,
     ) {
-        let Some(transfer) = self.buckets.get(&bucket).filter(|_| replica.check_log().is_ok()) else {
+        let Some(transfer) = self.buckets.get(&bucket).filter(|_| replica.storage.check_log().is_ok()) else {
             return;
         };
         let (BucketId { keyspace, partition }, &Transfer { phase, sealed, purged, votes_purged, .. }) =
@@ -251,22 +251,26 @@ impl Transfers {
             Phase::Complete => report_if_caught_up(cx, replica, partition),
             _ if !transfer.sources.is_empty() => {
                 if needs_seal {
-                    replica.append_seal(mark, NOBODY, cx.out);
+                    replica.seals.append_seal(&mut replica.storage, mark, NOBODY, cx.out);
                 }
             }
             _ if sealed.max(votes_purged) == Timestamp(0)
                 && store.records_in(bucket) == 0
-                && !replica.is_mark_pending(keyspace) =>
+                && !replica.marks.is_pending(keyspace) =>
             {
                 self.complete(cx, replica, machine, bucket);
             }
             _ => {
                 if purged > store.purged(keyspace, partition) {
-                    replica.append_purge(PartitionMark { through: purged, ..mark }, cx.out);
+                    replica.seals.append_purge(
+                        &mut replica.storage,
+                        PartitionMark { through: purged, ..mark },
+                        cx.out,
+                    );
                 }
                 replica.purge_votes_of(bucket, votes_purged, cx.out);
                 self.set_phase(bucket, Phase::Syncing(replica.log().next_sequence()));
-                replica.append_transferred(mark, cx.out);
+                replica.seals.append_transferred(&mut replica.storage, mark, cx.out);
             }
         }
     }
@@ -299,17 +303,17 @@ impl Transfers {
             self.add(cx, replica, machine, own.into_iter().map(|keyspace| BucketId { keyspace, ..bucket }));
         }
         self.set_phase(bucket, Phase::Complete);
-        replica.incoming_mut().complete(bucket);
-        if replica.incoming().is_empty() {
+        replica.incoming.complete(bucket);
+        if replica.incoming.is_empty() {
             cx.emit(Outcome::Progressed);
         }
         report_if_caught_up(cx, replica, bucket.partition);
     }
 
     fn insert(&mut self, replica: &mut LocalReplica, bucket: BucketId, transfer: Transfer) {
-        replica.incoming_mut().insert(bucket);
+        replica.incoming.insert(bucket);
         if transfer.phase == Phase::Complete {
-            replica.incoming_mut().complete(bucket);
+            replica.incoming.complete(bucket);
         }
         self.buckets.insert(bucket, transfer);
     }
@@ -334,7 +338,7 @@ fn roots_to_pull<'a>(cx: &Context, topology: &'a Topology) -> BTreeMap<BucketId,
 fn report_if_caught_up(cx: &mut Context, replica: &LocalReplica, partition: PartitionId) {
     let is_lacking = |layout: Placement<'_>| {
         layout.replicas(partition).contains(&cx.config.node)
-            && !replica.incoming().is_complete(layout, partition)
+            && !replica.incoming.is_complete(layout, partition)
     };
     if cx.topology.active().behind.contains(partition)
         && !cx.topology.inventories().layouts(cx.topology.current()).any(is_lacking)

@@ -11,6 +11,7 @@ use super::Repair;
 use crate::config::ShardConfig;
 use crate::peers::Peers;
 use crate::replica::LocalReplica;
+use crate::replica::seals::dead_records;
 use crate::topology::ShardTopology;
 use crate::topology::inventories::placed;
 
@@ -93,7 +94,7 @@ fn with_dead(now: Now, replica: &LocalReplica, compared: KeyspaceRepair) -> Keys
     let (store, keyspace) = (replica.store(), compared.keyspace);
     let since_ms = store.dead_since(keyspace).wall_ms();
     KeyspaceRepair {
-        dead: replica.dead_records(now, keyspace),
+        dead: dead_records(replica.store(), now, keyspace),
         dead_since_ms: (since_ms <= now.wall_ms).then_some(since_ms),
         ..compared
     }

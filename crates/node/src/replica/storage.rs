@@ -1,0 +1,141 @@
+//! The store and its log. A nearly full disk limits what is logged:
+//!
+//! | record | refused |
+//! |---|---|
+//! | a value | from [`SpaceLevel::Full`] on |
+//! | a deletion, an expiry, a promise, a seal, a purge | at [`SpaceLevel::Exhausted`] |
+//! | a truncation, the drop of a bucket, a clock ceiling | never: they are few and small, and they are the way out |
+
+use quorate_store::disk::{DiskRoom, Runs, SpaceLevel};
+use quorate_store::{Access, Changes, LostValue, MemoryLimits, Page, Store};
+use quorate_types::{BucketId, PageStart, PartitionId, Refusal, crash_point};
+
+use super::log_queue::LogQueue;
+use crate::checks::overloaded;
+use crate::context::Context;
+use crate::counters::NodeCounters;
+use crate::effects::Effects;
+use crate::topology::ShardTopology;
+
+/// What the parts of the replica work on. Code outside the replica can change it only through methods.
+pub(crate) struct Storage {
+    pub(super) store: Store,
+    pub(super) log: LogQueue,
+}
+
+impl Storage {
+    /// Refuses if the log has failed, or the disk has reached `level`.
+    #[inline]
+    pub(crate) fn check_disk_below(&self, level: SpaceLevel) -> Result<(), Refusal> {
+        self.log.check_running()?;
+        if self.store.disk_room().level < level { Ok(()) } else { Err(Refusal::disk_full()) }
+    }
+
+    /// Refuses a write for which the disk has no room. `has_value` is called only if the disk is full.
+    #[inline]
+    pub(crate) fn check_disk(
+        &self,
+        counters: &mut NodeCounters,
+        has_value: impl FnOnce() -> bool,
+    ) -> Result<(), Refusal> {
+        self.check_disk_below(SpaceLevel::Exhausted)?;
+        if self.store.disk_room().level == SpaceLevel::Full && has_value() {
+            return Err(Refusal::disk_full());
+        }
+        if self.store.exceeds_disk_room(self.log.bytes()) {
+            counters.limit_disk_backlog += 1;
+            return Err(overloaded("disk_backlog"));
+        }
+        Ok(())
+    }
+
+    /// For a driver that only knows whether the disk is full.
+    pub(crate) fn set_disk_level(&mut self, level: SpaceLevel) {
+        let mut room = DiskRoom::default();
+        room.level = level;
+        self.store.set_disk_room(room);
+    }
+
+    /// Sets what the node's disk has room for.
+    pub(crate) fn set_disk_room(&mut self, room: DiskRoom) {
+        self.store.set_disk_room(room);
+    }
+
+    /// Refuses if the log has failed, or the disk has no room even for deletions.
+    pub(crate) fn check_log(&self) -> Result<(), Refusal> {
+        self.check_disk_below(SpaceLevel::Exhausted)
+    }
+
+    /// Whether a partition is loaded. If not, it is loaded next.
+    pub(crate) fn load_partition(&mut self, partition: PartitionId) -> bool {
+        self.store.load(partition)
+    }
+
+    pub(crate) fn set_runs(&mut self, runs: Runs) {
+        self.store.set_runs(runs);
+    }
+
+    /// Logs the next ceiling of the clock, if one is needed.
+    pub(crate) fn log_ceiling(&mut self, cx: &mut Context) {
+        if let Some(ceiling) = cx.clock.ceiling_to_log(cx.now, self.log.next_sequence()) {
+            self.log.append_ceiling(ceiling, &mut cx.out.log);
+            crash_point!("clock.ceiling_logged");
+        }
+    }
+
+    pub(crate) fn on_logged(&mut self, through: u64) {
+        self.log.on_logged(through);
+        crash_point!("log.durable");
+    }
+
+    /// Sets the limits of the store's memory.
+    pub(crate) fn set_memory_limits(&mut self, limits: MemoryLimits) {
+        self.store.set_limits(limits);
+    }
+
+    /// What has changed since the last checkpoint began.
+    pub(crate) fn take_changes(&mut self, spare: Changes) -> Changes {
+        self.store.take_changes(spare)
+    }
+
+    pub(crate) fn release_fetched(&mut self) {
+        self.store.release_fetched();
+    }
+
+    /// A page of a bucket for a background job. If it is pending, the job gets its ticket when the values are in memory.
+    pub(crate) fn get_page(
+        &mut self,
+        bucket: BucketId,
+        start: PageStart<&[u8]>,
+        limit: usize,
+        bytes_max: usize,
+    ) -> Access<Result<Page, LostValue>> {
+        self.store.get_page(bucket, start, limit, bytes_max)
+    }
+
+    /// Removes a record at an operator's request, if its value is still lost and is the only copy. Returns whether it did.
+    pub(crate) fn give_up_only_copy(
+        &mut self,
+        topology: &ShardTopology,
+        counters: &mut NodeCounters,
+        lost: &LostValue,
+    ) -> bool {
+        let is_removed = self.store.lost_values().contains_key(lost)
+            && topology.is_only_copy(lost)
+            && self.store.is_loaded(lost.token.partition())
+            && self.store.remove_lost_value(lost);
+        counters.values_given_up += u64::from(is_removed);
+        is_removed
+    }
+
+    /// Removes the record of a corrupt value; whether there was one.
+    pub(crate) fn give_up_value(&mut self, counters: &mut NodeCounters, lost: &LostValue) -> bool {
+        let is_removed = self.store.give_up_value(lost);
+        counters.values_given_up += u64::from(is_removed);
+        is_removed
+    }
+
+    pub(crate) fn append_drop(&mut self, bucket: BucketId, out: &mut Effects) {
+        self.log.append_drop(bucket, &mut out.log);
+    }
+}
