@@ -88,7 +88,7 @@ const CRATES: &[Crate] = &[
     entry(
         "sim",
         Kind::Disk,
-        &["types", "wal", "ring", "wire", "store", "coordinator", "node", "transport", "checker"],
+        &["types", "wal", "ring", "wire", "store", "coordinator", "node", "transport", "checker", "commands"],
     ),
 ];
 

@@ -1,6 +1,7 @@
 //! The arguments of a command, as slices of the buffer in which they arrived.
 
 use bytes::Bytes;
+use quorate_wire::Instruction;
 
 /// The reply to an unknown or incomplete option.
 pub const SYNTAX_ERROR: &str = "ERR syntax error";
@@ -78,10 +79,13 @@ impl<'a> Args<'a> {
         OwnedArgs { frame: self.frame.clone(), base: self.base, spans: self.spans.into() }
     }
 
-    /// A copy of the command, and the positions of its arguments there. It does not keep the whole buffer alive.
-    pub fn copied(&self) -> (Bytes, &'a [Span]) {
+    /// A copy of the command for a program. It does not keep the whole buffer alive.
+    pub fn to_instruction(&self) -> Instruction {
         let end = self.spans.last().map_or(0, |(_, to)| *to as usize);
-        (Bytes::copy_from_slice(&self.frame[self.base..self.base + end]), self.spans)
+        Instruction::Command(
+            Bytes::copy_from_slice(&self.frame[self.base..self.base + end]),
+            self.spans.into(),
+        )
     }
 
     /// The arguments after the first `count`.

@@ -18,12 +18,7 @@ impl Step {
 
     /// A command that uses no key.
     pub(crate) fn without_key(args: &Args<'_>) -> Step {
-        let (buffer, spans) = args.copied();
-        Step {
-            instruction: Instruction::Command(buffer, spans.into()),
-            writes: Writes::Never,
-            needs_upgrade: false,
-        }
+        Step { instruction: args.to_instruction(), writes: Writes::Never, needs_upgrade: false }
     }
 
     /// The command `args`, which was parsed as `statement`.

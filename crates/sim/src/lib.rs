@@ -42,6 +42,7 @@ pub mod cluster;
 pub mod cuts;
 mod deprecated;
 pub mod events;
+mod interpreter;
 pub mod kernel;
 #[cfg(feature = "mutants")]
 pub mod mutants;

@@ -7,6 +7,7 @@
 use std::fmt;
 
 use quorate_types::mutants as cluster;
+use quorate_types::mutants::programs;
 use quorate_wal::mutants as log;
 
 #[doc(hidden)]
@@ -24,6 +25,8 @@ const RANGE: u64 = 1_000_000;
 pub enum Mutant {
     /// Of the coordinator, the node or the store.
     Cluster(cluster::Mutant),
+    /// Of the execution of programs.
+    Programs(programs::Mutant),
     /// Of the log.
     Log(log::Mutant),
 }
@@ -45,16 +48,18 @@ const OF_THE_LOG: &[log::Mutant] = &[
 ];
 
 impl Mutant {
-    /// All of the cluster, and [`OF_THE_LOG`].
+    /// All of the cluster and of programs, and [`OF_THE_LOG`].
     pub fn all() -> Vec<Mutant> {
         let of_the_cluster = cluster::Mutant::ALL.iter().copied().map(Mutant::Cluster);
-        of_the_cluster.chain(OF_THE_LOG.iter().copied().map(Mutant::Log)).collect()
+        let of_programs = programs::Mutant::ALL.iter().copied().map(Mutant::Programs);
+        of_the_cluster.chain(of_programs).chain(OF_THE_LOG.iter().copied().map(Mutant::Log)).collect()
     }
 
     /// Runs `plan` with only this bug.
     pub fn run(self, plan: &Plan) -> Report {
         match self {
             Mutant::Cluster(mutant) => cluster::with(Some(mutant), || run(plan)),
+            Mutant::Programs(mutant) => programs::with(Some(mutant), || run(plan)),
             Mutant::Log(mutant) => log::with(Some(mutant), || run(plan)),
         }
     }
@@ -64,6 +69,7 @@ impl fmt::Display for Mutant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Mutant::Cluster(mutant) => write!(f, "{mutant:?}"),
+            Mutant::Programs(mutant) => write!(f, "{mutant:?}"),
             Mutant::Log(mutant) => write!(f, "wal::{mutant:?}"),
         }
     }

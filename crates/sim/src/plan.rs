@@ -16,6 +16,7 @@ mod fault;
 mod inspections;
 mod limits;
 mod load;
+mod programs;
 mod references;
 mod relays;
 mod restores;
@@ -38,6 +39,7 @@ pub use expect::{Condition, Expect};
 pub use fault::{Fault, LinkConditions, Restart};
 pub use limits::{RUN_MS_MAX, STEPS_MAX, VALUE_BYTES_MAX};
 pub use load::{Grid, Load};
+pub use programs::ListProgram;
 pub use sessions::SessionRequest;
 
 /// The names of the arrays of tables in a file.
@@ -218,12 +220,22 @@ pub enum RequestKind {
     DeleteIfExists,
     /// Add a number.
     Increment,
+    /// Run a program on a list.
+    Program(ListProgram),
 }
 
 impl RequestKind {
     /// Whether it reads and writes in one step.
     pub fn is_atomic(&self) -> bool {
-        matches!(self, Self::Create | Self::Update | Self::Swap | Self::DeleteIfExists | Self::Increment)
+        matches!(
+            self,
+            Self::Create
+                | Self::Update
+                | Self::Swap
+                | Self::DeleteIfExists
+                | Self::Increment
+                | Self::Program(_)
+        )
     }
 }
 
@@ -279,6 +291,7 @@ impl Plan {
             toml::from_str(text).map_err(|error| PlanInvalid::Syntax(syntax_error(text, &error)))?;
         plan.check_limits()?;
         plan.check()?;
+        plan.check_programs()?;
         Ok(plan)
     }
 

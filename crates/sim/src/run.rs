@@ -19,6 +19,7 @@ mod full_memory;
 mod liveness;
 mod operator;
 mod processes;
+mod programs;
 mod quiesce;
 mod recorder;
 mod relays;
@@ -37,13 +38,14 @@ use quorate_types::Mono;
 use quorate_wire::{PageOutcome, Response, ResponseBody};
 
 use crate::observe::{Observer, RunEvent};
-use crate::plan::{Action, ClientRequest, Condition, FIRST_RELAY_CLIENT, Plan};
+use crate::plan::{Action, ClientRequest, Condition, FIRST_RELAY_CLIENT, Plan, RequestKind};
 use atomic::AtomicKeys;
 use conditions::unmet;
 use context::Context;
 use faults::Faults;
 use operator::Operator;
 use processes::Processes;
+use programs::Programs;
 pub use recorder::{Key, history_header};
 use relays::Relays;
 pub use report::{Ending, Report, Tally, Violation};
@@ -60,6 +62,7 @@ struct Run<'a> {
     processes: Processes,
     requests: Requests,
     atomic: AtomicKeys,
+    programs: Programs,
     sessions: Sessions,
     relays: Relays,
     operator: Operator,
@@ -115,8 +118,8 @@ pub fn silence_panics() {
 impl<'a> Run<'a> {
     fn new(cx: Context<'a>) -> Run<'a> {
         let (atomic, operator) = (AtomicKeys::new(&cx), Operator::new(Arc::clone(cx.cluster.topology())));
-        let (faults, processes, requests, sessions, relays) = Default::default();
-        Run { cx, faults, processes, requests, atomic, sessions, relays, operator }
+        let (faults, processes, requests, programs, sessions, relays) = Default::default();
+        Run { cx, faults, processes, requests, atomic, programs, sessions, relays, operator }
     }
 
     fn run(&mut self) {
@@ -170,6 +173,8 @@ impl<'a> Run<'a> {
     fn dispatch(&mut self, request: &ClientRequest) {
         if !self.cx.cluster.is_up(request.by) {
             self.cx.count("asked a node that was down");
+        } else if let RequestKind::Program(kind) = request.what {
+            self.programs.request(&mut self.cx, request, kind);
         } else if !self.atomic.request(&mut self.cx, request) {
             self.requests.request(&mut self.cx, request);
         }
@@ -192,11 +197,13 @@ impl<'a> Run<'a> {
                 &mut answer.response
             {
                 // The history does not know the keys that have checks of their own.
-                let omitted = || self.atomic.names().chain(self.sessions.names());
+                let omitted =
+                    || self.atomic.names().chain(self.programs.names()).chain(self.sessions.names());
                 entries.retain(|(listed, _)| omitted().all(|key| key.name != *listed));
             }
             if !(self.operator.on_answer(&mut self.cx, &answer)
                 || self.atomic.on_answer(&mut self.cx, &answer)
+                || self.programs.on_answer(&mut self.cx, &answer)
                 || self.sessions.on_answer(&mut self.cx, &answer))
             {
                 self.requests.on_answer(&mut self.cx, &answer);

@@ -60,6 +60,8 @@ const COUNTERS: &[&str] = &[
     "key with changes and quorum puts checked",
     "written with a replica down",
     "repeated change found",
+    "elements of lists checked",
+    "watched list changed",
     "change_retries",
     "changes_unmet",
     "reads_as_changes",

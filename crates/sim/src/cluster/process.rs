@@ -25,6 +25,7 @@ use super::machine::{DIR, DiskEvent, Host, Machine};
 use super::run_files::{RETRY_AFTER, RunFiles};
 use super::tasks::Work;
 use super::{ClusterSpec, Membership};
+use crate::interpreter::ListScripts;
 
 /// How long after a failure the state of the agreement is saved again.
 const SAVE_AGAIN_AFTER: Duration = Duration::from_millis(20);
@@ -110,7 +111,9 @@ impl Process {
         let shard = |(shard, store)| {
             let config = spec.shard_config(node, opened.generation, shard, shards);
             let config = ShardConfig { membership: membership.config(), ..config };
-            Shard::with_agreement(config, &agreement, store, opened.clock_start)
+            let mut shard = Shard::with_agreement(config, &agreement, store, opened.clock_start);
+            shard.set_interpreter(Box::new(ListScripts));
+            shard
         };
         let process = Process {
             shards: opened.stores.into_iter().enumerate().map(shard).collect(),

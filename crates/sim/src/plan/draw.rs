@@ -67,6 +67,7 @@ const STAGES: &[(&str, Stage)] = &[
     ("plan: full disks", disks::full_disks),
     ("plan: full memory", super::storage::full_memory),
     ("plan: rotten hints", disks::rotten_hints),
+    ("plan: programs", super::programs::requests),
 ];
 
 impl Plan {

@@ -57,7 +57,10 @@ pub(super) fn value_of(request: u64) -> i64 {
 
 impl AtomicKeys {
     pub fn new(cx: &Context<'_>) -> AtomicKeys {
-        let requests = cx.plan.requests().filter(|request| request.what.is_atomic());
+        let requests = cx
+            .plan
+            .requests()
+            .filter(|request| request.what.is_atomic() && !matches!(request.what, RequestKind::Program(_)));
         let keys = requests.map(|request| (cx.key(request.space, &request.key), AtomicKey::default()));
         AtomicKeys { keys: keys.collect(), sent: BTreeMap::new() }
     }
@@ -185,14 +188,19 @@ fn ordered_reads(cx: &Context<'_>, key: &Key) -> &'static [Level] {
 
 /// Changes survive the loss of one disk. Puts and older copies of disks are promised less, and truncations are not atomic.
 fn must_be_linearizable(cx: &Context<'_>, key: &Key, known: &AtomicKey) -> bool {
-    let count = |what| cx.recorder.history.observed().nodes.iter().filter(|event| event.what == what).count();
     let mut puts =
         known.requests.iter().filter(|one| matches!(one.operation.action, Action::Put(_))).peekable();
+    keeps_changes(cx, key, puts.peek().is_none().into())
+        && puts.all(|put| majorities(cx, key).contains(&put.request.level))
+}
+
+/// Whether no acknowledged change of the key may be lost, if a key with several replicas survives `lost_disks_max`.
+pub(super) fn keeps_changes(cx: &Context<'_>, key: &Key, lost_disks_max: usize) -> bool {
+    let count = |what| cx.recorder.history.observed().nodes.iter().filter(|event| event.what == what).count();
     let bucket = cx.bucket_of(key);
     let is_replicated = cx.topologies().after(0).all(|topology| topology.replicas(bucket).len() > 1);
-    count(NodeEventKind::Wipe) <= usize::from(is_replicated && puts.peek().is_none())
+    count(NodeEventKind::Wipe) <= lost_disks_max * usize::from(is_replicated)
         && count(NodeEventKind::OldDisk) == 0
-        && puts.all(|put| majorities(cx, key).contains(&put.request.level))
         && !cx
             .plan
             .requests()

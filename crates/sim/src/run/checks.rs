@@ -29,6 +29,7 @@ impl Run<'_> {
     pub(super) fn check(&mut self) {
         self.requests.check_expectations(&mut self.cx, &self.atomic);
         self.check_atomic_keys();
+        self.programs.check(&mut self.cx);
         self.wait_for_repair();
         let has_handoff = |space: &KeyspaceSpec| space.hinted_handoff;
         if self.cx.plan.converges_by_hints() {
