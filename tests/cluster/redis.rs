@@ -2,6 +2,7 @@
 
 mod channels;
 mod databases;
+mod transactions;
 
 use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_test_support::connection::Connection;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::limits::VALUE_BYTES_MAX;
-use quorate_wire::{Program, Publication, Reply, Script};
+use quorate_wire::{ChannelRequest, Program, Publication, Reply, Script};
 
 use crate::args::{Args, wrong_arity};
 use crate::spec::Access;
@@ -140,6 +140,13 @@ impl<'a> Host<'a> {
         }
         if !self.program.may_publish {
             return Ok(no_permission(args));
+        }
+        let limits = [
+            ("channel_bytes_max", ChannelRequest::NAME_BYTES_MAX),
+            ("value_bytes_max", self.state.value_bytes_max as usize),
+        ];
+        if let Some((_, (name, max))) = (1..).zip(limits).find(|(at, (_, max))| args.at(*at).len() > *max) {
+            return Err(Aborted(format!("UNSUPPORTED PUBLISH exceeds {name} = {max}; nothing was written")));
         }
         let [channel, message] = [1, 2].map(|at| Bytes::copy_from_slice(args.at(at)));
         self.published_bytes += size_of::<Publication>() + channel.len() + message.len();

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use quorate_types::mutant;
+use quorate_types::{Mono, mutant};
 use quorate_wire::{CommandError, Instruction, Output, Program, Reply};
 
 use crate::args::Args;
@@ -16,14 +16,35 @@ use crate::table::find;
 
 /// Replies up to this size, such as `OK` and errors, are returned even beyond [`RESULT_BYTES_MAX`].
 const SMALL_REPLY_BYTES: usize = 256;
+/// How far slow programs may exceed their share of a shard's time, which is four fifths.
+const BURST: Duration = Duration::from_millis(10);
+/// A transaction with up to this many commands never waits for time.
+const FEW_INSTRUCTIONS: usize = 16;
 
 /// What the programs of one shard share.
 #[derive(Debug, Default)]
 pub struct Environment {
     /// The interpreter. Without one, scripts are refused.
     pub interpreter: Option<Box<dyn Interpreter>>,
-    /// The time that all scripts have taken so far.
-    pub script_time: Duration,
+    /// When the programs that have run will have used up their share of the time.
+    busy_until: Mono,
+}
+
+impl Environment {
+    /// How long `program` must wait, so that many slow programs in a row leave time for other requests.
+    pub fn delay(&self, now: Mono, program: &Program) -> Option<Duration> {
+        let delay = self.busy_until.since(now + BURST);
+        (!delay.is_zero() && may_be_slow(program)).then_some(delay)
+    }
+
+    /// Counts the time of the following programs from `now`, unless earlier ones are still being paid for.
+    pub fn advance(&mut self, now: Mono) {
+        self.busy_until = self.busy_until.max(now);
+    }
+}
+
+fn may_be_slow(program: &Program) -> bool {
+    program.has_script() || program.instructions.len() > FEW_INSTRUCTIONS
 }
 
 /// Runs `program` on the `state` of `key`. The caller has checked its `watch`.
@@ -36,9 +57,13 @@ pub fn run_program(
     // A single command that fails has written nothing, so it needs no copy.
     let mut before = (!matches!(program.instructions[..], [Instruction::Command(..)])).then(|| state.clone());
     mutant!(programs::AbortedScriptWrites => before = None);
+    // Only the interpreter has a clock. A command is estimated at a nanosecond for each byte of the value.
+    let command_time = Duration::from_nanos((state.bytes().len() * program.instructions.len()) as u64);
     let mut host = Host::new(program, key, state);
     let replies = run_instructions(&program.instructions, &mut host, environment);
-    environment.script_time += host.time_used;
+    if may_be_slow(program) {
+        environment.busy_until = environment.busy_until + (host.time_used + command_time) * 5 / 4;
+    }
     match replies {
         Ok(replies) => Output::Finished { replies, publications: host.into_publications() },
         Err(Aborted(error)) => {

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_commands::{Environment, Interpreter, KeyState, run_program};
+use quorate_commands::{Environment, Interpreter};
 use quorate_membership::Topology;
 use quorate_ring::Ring;
 use quorate_types::{
     BucketId, CausalContext, KeyspaceId, Level, Mono, NodeId, Now, ReadOutcome, Record, Refusal,
     TruncationMark, Version, WriteOutcome, mutant,
 };
-use quorate_wire::{ChainedRecord, Executed, PageOutcome, Program, Promise, ReadResult, ResponseBody};
+use quorate_wire::{ChainedRecord, PageOutcome, Promise, ReadResult, ResponseBody};
 
 use crate::answer::{NotServed, PlanError};
 use crate::change::Changes;
@@ -21,6 +21,7 @@ use crate::counters::Counters;
 use crate::deadlines::Deadlines;
 use crate::effect::{ChangeEffect, Effect, RoundEnd};
 use crate::explain::Explains;
+use crate::keyless::{KeylessProgram, KeylessPrograms};
 use crate::latency::Latencies;
 use crate::limits::{HedgeBudget, Load};
 use crate::page::Pages;
@@ -70,6 +71,7 @@ pub struct Coordinator {
     shared: Shared,
     writes: Writes,
     changes: Changes,
+    keyless: KeylessPrograms,
     queries: Queries,
     reads: Reads,
     pages: Pages,
@@ -104,6 +106,7 @@ impl Coordinator {
             shared,
             writes: Writes::new(),
             changes: Changes::new(),
+            keyless: KeylessPrograms::new(),
             queries: Queries::new(Kind::Query),
             reads: Reads::new(Kind::Read),
             pages: Pages::new(Kind::Page),
@@ -161,11 +164,8 @@ impl Coordinator {
     }
 
     /// Runs a program that has no key, and so needs no round.
-    pub fn run_without_key(&mut self, now: Now, program: &Program, seed: u64) -> Executed {
-        let value_bytes_max = self.shared.config.value_bytes_max;
-        let mut state = KeyState { wall_ms: now.wall_ms, value_bytes_max, seed, ..KeyState::default() };
-        let output = run_program(program, None, &mut state, &mut self.shared.programs);
-        Executed { output, is_written: false, version: None }
+    pub fn start_keyless(&mut self, now: Now, request: KeylessProgram, out: &mut Vec<Effect>) {
+        self.keyless.start(&mut Context { now, shared: &mut self.shared, out }, request);
     }
 
     /// Carries out [`ChangeEffect::Continue`].
@@ -420,7 +420,7 @@ impl Coordinator {
             Kind::Read => self.reads.get(slot).map(|task| task.tracker.origin),
             Kind::Explain => self.explains.get(slot).map(|task| task.tracker.origin),
             Kind::Page => self.pages.get(slot).map(|task| task.tracker.origin),
-            Kind::Change | Kind::ChangePhase => None,
+            Kind::Change | Kind::ChangePhase | Kind::Program => None,
             Kind::Query => self.queries.get(slot).map(|task| task.tracker.origin),
         }
     }
@@ -516,6 +516,7 @@ impl Coordinator {
                 Some(Kind::Page) => self.pages.on_timer(&mut context, live, slot),
                 Some(Kind::Query) => self.queries.on_timer(&mut context, slot),
                 Some(Kind::Change) => self.changes.on_timer(&mut context, live, slot),
+                Some(Kind::Program) => self.keyless.proceed(&mut context, slot),
                 Some(Kind::ChangePhase) | None => {}
             }
         }

@@ -9,6 +9,11 @@ pub(crate) const REQUESTS_MAX: &str = "requests_max";
 /// The name of the limit on their bytes.
 pub(crate) const REQUEST_BYTES_MAX: &str = "request_bytes_max";
 
+/// The refusal of a program that has waited until its deadline because others were slow.
+pub(crate) fn no_time_for_programs() -> Refusal {
+    Refusal::Overloaded { limit: "script_time_max".to_owned() }
+}
+
 /// Unanswered requests and the bytes that all requests in flight hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Load {

@@ -15,6 +15,7 @@ pub(crate) enum Kind {
     Query = 5,
     Change = 6,
     ChangePhase = 7,
+    Program = 8,
 }
 
 /// `generation << 32 | kind << 28 | index`.
@@ -39,6 +40,7 @@ impl Slot {
             5 => Some(Kind::Query),
             6 => Some(Kind::Change),
             7 => Some(Kind::ChangePhase),
+            8 => Some(Kind::Program),
             _ => None,
         }
     }

@@ -18,6 +18,7 @@ use crate::effects::Counts;
 use crate::encode::Writer;
 use crate::order::Mode;
 use crate::outcome;
+use crate::rename::Rename;
 use crate::settings::ServerInfo;
 
 /// The operation, and with it the format of the reply.
@@ -50,6 +51,8 @@ pub(crate) enum Operation {
     Transaction,
     /// A read of the state that `EXEC` will compare.
     Watch,
+    /// A rename to the key of the request.
+    Rename(Box<Rename>),
     GetMeta,
     Explain,
     /// A read from as many replicas as should have the key, then an explanation to count those that do.
@@ -73,7 +76,7 @@ impl Operation {
 
     /// Whether no later command may start until it has finished.
     pub(crate) fn is_barrier(&self) -> bool {
-        matches!(self, Operation::Watch)
+        matches!(self, Operation::Watch | Operation::Rename(_))
     }
 
     /// Whether a second request on the key may follow.
@@ -202,6 +205,7 @@ impl KeyRequest {
             | Operation::Persist { .. }
             | Operation::Program
             | Operation::Transaction
+            | Operation::Rename(_)
             | Operation::Change(_) => Mode::Write,
         };
         let sent_bytes = match body {
@@ -289,6 +293,11 @@ impl KeyRequest {
                 siblings.values.first().map(|newest| ReadOutcome::Found { record: newest.to_record() });
             body = ResponseBody::Read(newest.unwrap_or(ReadOutcome::NotFound { expired: None }));
         }
+        if let Operation::Rename(rename) = &mut self.operation
+            && let next @ Some(_) = rename.on_response(&body, &self.key, self.options)
+        {
+            return next;
+        }
         if let Operation::Del(deletion) = &mut self.operation
             && let next @ Some(_) = deletion.on_response(&mut body, self.key.clone(), self.options)
         {
@@ -335,6 +344,7 @@ impl KeyRequest {
     pub(crate) fn error(&self) -> Option<String> {
         let answer = self.answer.as_ref()?;
         match (&self.operation, answer) {
+            (Operation::Rename(rename), _) => rename.error(answer),
             (Operation::Change(change), _) => change.error(answer),
             (Operation::Program, ResponseBody::Executed(executed)) => executed.errors().next().cloned(),
             (_, ResponseBody::Executed(executed)) => match &executed.output {
@@ -450,7 +460,7 @@ impl KeyRequest {
                     _ => w.reply(&Reply::NullArray),
                 }
             }
-            Operation::Set | Operation::Watch => w.status("OK"),
+            Operation::Set | Operation::Watch | Operation::Rename(_) => w.status("OK"),
             Operation::CountReplicas { .. } => w.count(self.acked().unwrap_or(0).into()),
             Operation::Expire | Operation::Persist { .. } => w.integer(i64::from(self.acked().is_some())),
             Operation::PutMeta | Operation::GetMeta | Operation::Explain => self.reply_kv(about, w),

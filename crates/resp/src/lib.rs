@@ -73,6 +73,7 @@ mod pending;
 mod pipeline;
 mod program;
 mod push;
+mod rename;
 mod scan;
 mod script_cache;
 mod sections;

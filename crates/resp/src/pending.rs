@@ -55,6 +55,8 @@ pub(crate) enum Work {
     MultiKey(Box<MultiKey>),
     /// A scan or status request that waits for earlier commands.
     Deferred(Box<Work>),
+    /// An operation and its first request, which wait for all earlier commands.
+    DeferredOne(Box<(KeyRequest, quorate_wire::RequestBody)>),
     /// A scan.
     Scan(Box<Scan>),
     /// A request for the node's status, on a node that replaces `taken_over` others.
@@ -132,7 +134,7 @@ impl Work {
     pub(crate) fn is_done(&self) -> bool {
         match self {
             Work::Ready(_) | Work::Receipt | Work::Count(_) => true,
-            Work::Wait(_) | Work::Deferred(_) | Work::DeferredDriver(..) => false,
+            Work::Wait(_) | Work::Deferred(_) | Work::DeferredOne(_) | Work::DeferredDriver(..) => false,
             Work::Flush(flush) => matches!(flush, Flush::Answered(_)),
             Work::One(request) => request.is_done(),
             Work::MultiKey(command) => command.is_done(),

@@ -117,6 +117,20 @@ impl Pipeline {
         effects.asks.extend(self.order.admit(token, mode, first));
     }
 
+    /// Starts the oldest command if it is a [`Work::DeferredOne`].
+    fn begin_deferred_request(&mut self, context: &Context, effects: &mut Effects) {
+        let Some((position, Work::DeferredOne(_))) = self.pending.oldest() else { return };
+        if let Some(entry) = self.pending.at(position)
+            && let Work::DeferredOne(deferred) = std::mem::replace(&mut entry.work, Work::Count(0))
+        {
+            let (request, body) = *deferred;
+            self.flow.remove_barrier();
+            self.flow.start(&request);
+            context.submit(number(position, 0), body, effects);
+            entry.work = Work::One(request);
+        }
+    }
+
     /// Starts the current command, or lets it wait until it is the oldest.
     pub(crate) fn start(&mut self, work: Work, context: &Context, effects: &mut Effects) {
         let position = self.pending.next_position();
@@ -137,6 +151,7 @@ impl Pipeline {
             Work::MultiKey(_)
             | Work::Scan(_)
             | Work::Deferred(_)
+            | Work::DeferredOne(_)
             | Work::DeferredDriver(..)
             | Work::Status { .. }
             | Work::Driver(..)

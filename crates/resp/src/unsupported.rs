@@ -63,7 +63,7 @@ impl RefusalReason {
 pub(crate) const UNSUPPORTED: [(RefusalReason, &str); 10] = [
     (
         RefusalReason::SeveralKeys,
-        "bitop copy msetex msetnx rename renamenx sdiffstore sintercard sinterstore smove sunionstore zdiff \
+        "bitop copy msetex msetnx renamenx sdiffstore sintercard sinterstore smove sunionstore zdiff \
          zdiffstore zinter zintercard zinterstore zrangestore zunion zunionstore",
     ),
     (RefusalReason::Function, "fcall fcall_ro function"),

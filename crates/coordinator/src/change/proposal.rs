@@ -1,7 +1,6 @@
 //! Computes what a round proposes, from what the replicas hold and the requests that wait.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use quorate_commands::{Environment, KeyState, run_program};
 use quorate_types::{Expiry, NodeId, Record, Timestamp, Version, mutant};
@@ -17,8 +16,6 @@ use crate::request::{ChangeKind, SentPut};
 const CHANGES_MAX: usize = 32;
 /// The puts that a chain lists.
 const BASES_MAX: usize = 8;
-/// Once the scripts of a round have taken this long, further requests wait for the next round, so that other keys are served.
-const SCRIPT_TIME_PER_ROUND: Duration = Duration::from_millis(10);
 
 /// Adds the answer of a replica to those of the others.
 pub(super) fn merge(newest: &mut Promise, Promise { held, purged }: Promise) {
@@ -80,11 +77,11 @@ impl Draft {
         let mut draft =
             Draft { state, chain, base, has_other_expiry, already_applied: 0, writers: 0, requests: 0 };
         let environment = &mut context.shared.programs;
-        let script_time_max = environment.script_time + SCRIPT_TIME_PER_ROUND;
+        environment.advance(context.now.mono);
         // A request that was proposed can't skip a round, because the chain keeps only the last ballot of each node.
         let last_proposed = batch.iter().rposition(|waiter| !waiter.attempts.is_empty());
         for (index, waiter) in batch.iter_mut().enumerate() {
-            if environment.script_time > script_time_max && Some(index) > last_proposed {
+            if waiter.delay(context.now.mono, environment).is_some() && Some(index) > last_proposed {
                 break;
             }
             draft.requests += 1;

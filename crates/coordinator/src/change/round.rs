@@ -14,7 +14,7 @@ use super::waiter::Waiter;
 use crate::answer::NotServed;
 use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
 use crate::effect::{ChangeEffect, Effect, IfBehind};
-use crate::limits::Load;
+use crate::limits::{Load, no_time_for_programs};
 use crate::plan::{Operation, Plan, choose_replicas};
 use crate::replicas::ReplicaMask;
 use crate::request::{ChangeKind, Liveness, ReadHandle, StampHandle};
@@ -361,24 +361,32 @@ impl Rounds {
         self.wait(step, 2 * step.phases.round_time.max(ROUND_MIN));
     }
 
-    /// Runs the batch on the newest record. Requests for which no time is left return to the queue.
-    fn draft(&mut self, context: &mut Context, seed: u64) -> Draft {
-        let draft = Draft::new(context, &self.newest, &mut self.batch, seed ^ self.token.0);
+    /// Runs the batch on the newest record. Requests for which no time is left return to the queue. If there is none to begin
+    /// with, the phase is prolonged instead.
+    fn draft(&mut self, step: &mut Step, seed: u64) -> Option<Draft> {
+        let Context { now, shared, .. } = &*step.context;
+        if let Some(delay) = self.batch.iter().find_map(|waiter| waiter.delay(now.mono, &shared.programs)) {
+            (self.until, self.failures.1) = (Mono(u64::MAX), Some(no_time_for_programs()));
+            self.wait(step, delay);
+            return None;
+        }
+        let draft = Draft::new(step.context, &self.newest, &mut self.batch, seed ^ self.token.0);
         self.batch.drain(draft.requests..).rev().for_each(|waiter| self.queue.push_front(waiter));
-        draft
+        Some(draft)
     }
 
     /// A majority holds one record: answers if no request would write.
     fn judge(&mut self, step: &mut Step) {
         let seed = step.context.now.mono.0 ^ self.batch[0].change.origin.number.rotate_left(32);
-        if self.draft(step.context, seed).writes() {
+        let Some(draft) = self.draft(step, seed) else { return };
+        if draft.writes() {
             return self.stamp(step);
         }
         self.succeed(step);
     }
 
     fn accept(&mut self, step: &mut Step, ballot: Version) {
-        let draft = self.draft(step.context, ballot.timestamp.0);
+        let Some(draft) = self.draft(step, ballot.timestamp.0) else { return };
         mutant!(MadeWithoutMajority if draft.has_already_applied() && !draft.writes() => return self.succeed(step));
         let all = self.plan.quorum.replicas.all();
         // Rather than give the same value another version, which fails conditions on the old one some time later.

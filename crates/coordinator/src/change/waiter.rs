@@ -1,8 +1,9 @@
 //! A request that waits for a round, and its answer.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use quorate_commands::is_unconditional;
+use quorate_commands::{Environment, is_unconditional};
 use quorate_types::{Mono, ReadOutcome, Record, Refusal, Version, WriteOutcome, mutant};
 use quorate_wire::{Changed, Command, CommandResult, Executed, Output, Program, ResponseBody, Writes};
 
@@ -76,6 +77,11 @@ impl Waiter {
             }
         };
         self.id.is_none() && self.attempts.is_empty() && may_write_nothing
+    }
+
+    /// How long its program must wait for time to run.
+    pub(super) fn delay(&self, now: Mono, environment: &Environment) -> Option<Duration> {
+        environment.delay(now, self.change.program.as_ref().filter(|_| self.aborted.is_none())?)
     }
 
     /// Its round is decided, and the key has `record`.

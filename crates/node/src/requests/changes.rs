@@ -1,11 +1,9 @@
 //! Checks the changes of clients, such as a compare-and-set, and passes them to the coordinator.
 
 use bytes::Bytes;
-use quorate_coordinator::{ChangeKind, ClientChange, Origin, SentPut, Tag};
+use quorate_coordinator::{ChangeKind, ClientChange, KeylessProgram, Origin, SentPut, Tag};
 use quorate_types::{KeyspaceId, Level, Mono, Refusal, Token};
-use quorate_wire::{
-    Command, Condition, ExpiryRequest, PROTOCOL_PROGRAMS, Request, RequestBody, ResponseBody, Writes,
-};
+use quorate_wire::{Command, Condition, ExpiryRequest, PROTOCOL_PROGRAMS, Request, RequestBody, Writes};
 
 use super::writes::check_new_value;
 use super::{PendingWrite, Requests};
@@ -85,8 +83,11 @@ impl Requests {
         }
         let Some(key) = key else {
             let seed = cx.now.mono.0 ^ cx.counters.requests.rotate_left(32);
-            let executed = self.coordinator.run_without_key(cx.now, &program, seed);
-            self.sessions.respond(cx, origin, ResponseBody::Executed(Box::new(executed)));
+            self.coordinator.start_keyless(
+                cx.now,
+                KeylessProgram { origin, program, seed, deadline },
+                &mut self.effects,
+            );
             return Ok(());
         };
         let token = cx.topology.checked_key(&key)?;

@@ -10,6 +10,7 @@ mod handoff;
 mod harness;
 mod linearizable;
 mod network;
+mod programs;
 mod purging;
 mod repair_view;
 mod repairing;

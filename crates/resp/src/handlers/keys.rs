@@ -1,14 +1,17 @@
 //! Chooses the requests for commands on keys. What the commands mean is defined in `quorate-commands`.
 
 use bytes::Bytes;
-use quorate_commands::{Args, Part, Reply, SYNTAX_ERROR, Statement};
+use quorate_commands::{Args, Part, Reply, SYNTAX_ERROR, Statement, unsupported};
+use quorate_types::{Level, Token};
 
 use crate::call::{Call, Handled};
 use crate::change::Change;
 use crate::deletion::AtomicPlan;
-use crate::key_request::Operation;
+use crate::key_request::{KeyRequest, Operation, RequestOptions};
+use crate::limits::Split;
 use crate::multi_key::{ForEach, MultiKey};
 use crate::pending::Work;
+use crate::rename::Rename;
 use crate::wait::Wait;
 
 /// Starts a parsed command outside a transaction.
@@ -63,6 +66,22 @@ fn begin_change(call: &mut Call<'_>, key: Bytes, change: Change) -> Handled {
     let body = options.change(key.clone(), &change, None);
     call.login.authorize_change(&key, &body, &call.context.settings, call.effects)?;
     call.begin(Operation::Change(Box::new(change)), key, options, |_| body)
+}
+
+/// Runs alone on its connection, because it must keep its order with the commands on two keys.
+pub(super) fn rename(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    if call.context.settings.limits.split != Split::All {
+        call.effects.counts.refused += 1;
+        let why = "it would not be atomic, as each key has its own replicas. With resp.split = \"all\", it copies and then deletes";
+        return Err(unsupported("RENAME", why));
+    }
+    call.effects.counts.splits += 1;
+    let (from, to, level) = (args.bytes(1), args.bytes(2), Some(Level::Linearizable));
+    let options =
+        RequestOptions { read: level, write: level, is_in_session: false, ..call.context.request_options() };
+    let (token, read) = (Token::of(&to, call.context.settings.hash_seed).0, options.get(from.clone()));
+    let request = KeyRequest::new(Operation::Rename(Box::new(Rename::new(from))), token, to, &read, options);
+    call.start(Work::DeferredOne(Box::new((request, read))))
 }
 
 /// Estimates the memory of key, value, record header, hash table slot and allocation.

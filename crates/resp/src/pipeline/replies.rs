@@ -25,6 +25,7 @@ impl Pipeline {
             self.begin_wait(context, effects);
             self.begin_flush(context, effects);
             self.begin_deferred(context, effects);
+            self.begin_deferred_request(context, effects);
             if let Some((position, Work::DeferredDriver(..))) = self.pending.oldest() {
                 self.send_deferred(position, effects);
             }
@@ -87,6 +88,7 @@ impl Replies<'_> {
             | Work::Wait(_)
             | Work::Flush(_)
             | Work::Deferred(_)
+            | Work::DeferredOne(_)
             | Work::DeferredDriver(..) => {}
         }
     }

@@ -105,7 +105,7 @@ impl Programs {
                 list.taken.extend_from_slice(&sent.watched);
             }
             (kind, output, _) => {
-                cx.fail_key(&sent.key, format!("#{id}: {output:?} is no answer to {kind:?}"))
+                cx.fail_key(&sent.key, format!("#{id}: {output:?} is no answer to {kind:?}"));
             }
         }
         let published: Vec<_> = executed.publications().iter().map(|one| text(&one.message)).collect();

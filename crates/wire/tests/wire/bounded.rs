@@ -99,6 +99,17 @@ fn a_change_of_very_many_commands_is_refused_before_it_is_decoded() {
     assert!(matches!(decode(frame).next(), Some(Err(WireError::Body { .. }))));
 }
 
+/// A shard trusts the permissions in a program, so no client may be able to send one.
+#[test]
+fn a_program_can_be_neither_encoded_nor_decoded() {
+    let body = RequestBody::Program { keyspace: KeyspaceId(1), key: None, program: Box::default() };
+    assert!(frame_of(&Request { number: 1, time_left_ms: 1, want_receipt: false, body }).is_err());
+    let decoded = |body: &[u8]| decode(framed(&message(Kind::Request, body))).next().unwrap();
+    // Request 6 asks for the status, and 15 would be a program.
+    assert!(decoded(&[1, 1, 0, 6]).is_ok());
+    assert!(matches!(decoded(&[1, 1, 0, 15, 1, 0, 0, 0, 0, 1, 1, 0]), Err(WireError::Body { .. })));
+}
+
 proptest! {
     #[test]
     fn any_body_costs_at_most_its_weight(kind in kinds(), body in vec(any::<u8>(), 0..2000)) {

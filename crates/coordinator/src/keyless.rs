@@ -1,0 +1,65 @@
+//! Programs without a key. They need no replicas, and wait only while slow programs have used up their time.
+
+use quorate_commands::{KeyState, run_program};
+use quorate_types::Mono;
+use quorate_wire::{Executed, Program, ResponseBody};
+
+use crate::context::Context;
+use crate::limits::no_time_for_programs;
+use crate::plan::admit;
+use crate::request::Origin;
+use crate::slab::{Kind, Slab, Slot};
+
+/// A request to run a program that has no key.
+#[derive(Debug)]
+pub struct KeylessProgram {
+    /// Where the answer goes.
+    pub origin: Origin,
+    /// The program.
+    pub program: Box<Program>,
+    /// The seed of its random numbers.
+    pub seed: u64,
+    /// When to stop waiting.
+    pub deadline: Mono,
+}
+
+/// The programs that wait.
+#[derive(Debug)]
+pub(crate) struct KeylessPrograms(Slab<KeylessProgram>);
+
+impl KeylessPrograms {
+    pub(crate) fn new() -> KeylessPrograms {
+        KeylessPrograms(Slab::new(Kind::Program))
+    }
+
+    pub(crate) fn start(&mut self, context: &mut Context, request: KeylessProgram) {
+        let bytes = request.program.bytes() as u64;
+        if let Err(why) = admit(context, request.deadline, bytes) {
+            return context.refuse(request.origin, why);
+        }
+        context.shared.load.enter(bytes);
+        let slot = self.0.insert(request);
+        self.proceed(context, slot);
+    }
+
+    /// Runs the program in `slot` if there is time for it.
+    pub(crate) fn proceed(&mut self, context: &mut Context, slot: Slot) {
+        let Some(&KeylessProgram { origin, ref program, seed, deadline }) = self.0.get(slot) else { return };
+        let (now, environment) = (context.now, &mut context.shared.programs);
+        if now.mono >= deadline {
+            context.refuse(origin, no_time_for_programs());
+        } else if let Some(delay) = environment.delay(now.mono, program) {
+            return context.wake(deadline.min(now.mono + delay), slot);
+        } else {
+            let value_bytes_max = context.shared.config.value_bytes_max;
+            let mut state = KeyState { wall_ms: now.wall_ms, value_bytes_max, seed, ..KeyState::default() };
+            environment.advance(now.mono);
+            let output = run_program(program, None, &mut state, environment);
+            let executed = Executed { output, is_written: false, version: None };
+            context.answer(origin, ResponseBody::Executed(Box::new(executed)), None);
+        }
+        context.shared.load.unanswered -= 1;
+        context.shared.load.bytes -= program.bytes() as u64;
+        self.0.end(slot);
+    }
+}

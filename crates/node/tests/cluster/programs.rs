@@ -1,0 +1,90 @@
+//! Programs: when they are refused, what `WATCH` notices, and their hints. The simulator runs them under faults.
+
+use std::time::Duration;
+
+use quorate_commands::OwnedArgs;
+use quorate_types::{Level, Refusal};
+use quorate_wire::{
+    ExpiryRequest, Output, PROTOCOL_CHANGES, Program, RequestBody, ResponseBody, Watch, Writes,
+};
+
+use crate::expiring::expire_body;
+use crate::harness::{Cluster, Plan, keyspace};
+
+fn program(line: &str) -> Program {
+    let instructions = vec![line.split(' ').collect::<OwnedArgs>().args().to_instruction()];
+    Program { instructions, writes: Writes::Usually, ..Program::default() }
+}
+
+fn ask(cluster: &mut Cluster, body: RequestBody) -> ResponseBody {
+    let asked = cluster.ask(cluster.replicas("k")[0], "k", body);
+    cluster.answer(asked).body
+}
+
+fn run(cluster: &mut Cluster, program: Program) -> ResponseBody {
+    ask(
+        cluster,
+        RequestBody::Program { keyspace: keyspace(), key: Some("k".into()), program: Box::new(program) },
+    )
+}
+
+#[test]
+fn beside_older_members_only_the_transactions_of_their_release_run() {
+    let mut cluster = Cluster::new(Plan { protocol: PROTOCOL_CHANGES, has_agreement: true, ..Plan::new(1) });
+    let refused = run(&mut cluster, Program { needs_upgrade: true, ..program("HSET k f v") });
+    assert!(
+        matches!(&refused, ResponseBody::Refused(Refusal::Unsupported { what }) if what.contains("upgrade"))
+    );
+    assert_eq!(cluster.copies("k"), [None, None, None]);
+    run(&mut cluster, program("INCR k"));
+    assert_eq!(cluster.value(0, "k", Level::Quorum), "1");
+}
+
+/// The cases with an expiry are those of redis/redis#9068 and #9194.
+#[test]
+fn watch_notices_every_change_of_its_key_and_nothing_else() {
+    type Event = fn(&mut Cluster);
+    let cases: [(&str, Event, bool); 9] = [
+        ("GET k", |_| (), false),
+        ("SET k v", |cluster| drop(run(cluster, program("SET k w NX"))), false),
+        ("SET k v PX 1", |_| (), false),
+        ("SET k v PX 500", |cluster| cluster.run(Duration::from_secs(1)), true),
+        ("SET k v", |cluster| drop(cluster.put(1, "k", "v", Level::Quorum)), true),
+        ("SET k v", |cluster| drop(ask(cluster, expire_body("k", ExpiryRequest::TtlMs(9_000)))), true),
+        ("SET k v", |cluster| drop(cluster.truncate(0, Level::All)), true),
+        ("GET k", |_| (), false),
+        ("DEL k", |cluster| drop(["SET k v", "DEL k"].map(|line| run(cluster, program(line)))), true),
+    ];
+    let mut cluster = Cluster::new(Plan::new(1));
+    for (case, (before, event, fails)) in cases.into_iter().enumerate() {
+        run(&mut cluster, program(before));
+        cluster.run(Duration::from_millis(10));
+        let watch = Watch::of(&cluster.get(0, "k", Level::Linearizable));
+        event(&mut cluster);
+        let ResponseBody::Executed(executed) = run(&mut cluster, Program { watch, ..program("SET k new") })
+        else {
+            panic!("case {case} was not decided")
+        };
+        assert_eq!(
+            (executed.output == Output::WatchFailed, executed.is_written),
+            (fails, !fails),
+            "case {case}"
+        );
+    }
+}
+
+#[test]
+fn a_change_of_a_large_value_leaves_no_hint() {
+    let mut cluster = Cluster::new(Plan { has_agreement: true, ..Plan::new(1) });
+    let replicas = cluster.replicas("k");
+    cluster.run(Duration::from_secs(1));
+    cluster.kill(replicas[1]);
+    cluster.run(Duration::from_secs(5));
+    for line in ["SETRANGE k 16383 v", "APPEND k v"] {
+        assert!(
+            matches!(run(&mut cluster, program(line)), ResponseBody::Executed(executed) if executed.is_written)
+        );
+        cluster.run(Duration::from_secs(1));
+        assert_eq!(cluster.hints_for(replicas[0], replicas[1]), 1);
+    }
+}

@@ -1,0 +1,41 @@
+//! Transactions through several nodes.
+
+use super::{Client, prepare, start};
+
+#[test]
+fn transactions_watch_one_key_or_are_split() {
+    let cluster = start(3, "[limits]\nrequest_deadline = \"30s\"\n[resp]\nsplit = \"all\"\n");
+    let [mut client, mut other] = [1, 2].map(|k| Client::at(&cluster, k));
+    client
+        .check("WATCH k; MULTI; HSET k f 1; EVAL return(7) 0; EXEC", "+OK; +OK; +QUEUED; +QUEUED; *[:1 :7]");
+    client.check("WATCH k; HGET k f", "+OK; 1");
+    other.check("HINCRBY k f 1", ":2");
+    client.check("MULTI; HSET k f 9; EXEC; HGET k f", "+OK; +QUEUED; …; 2");
+
+    let half = "v".repeat(600_000);
+    client.check(
+        &format!("MULTI; HSET k f {half}; HSET k g {half}; EXEC; HGET k f"),
+        "+OK; +QUEUED; +QUEUED; -EXECABORT…; 2",
+    );
+
+    client.check("MULTI; SADD s a b; HLEN k; EXEC; RENAME k new", "+OK; +QUEUED; +QUEUED; *[:2 :1]; +OK");
+    other.check("EXISTS k; HGET new f; SCARD s", ":0; 2; :2");
+    assert_eq!(cluster.counter(1, "resp_splits"), Some(2));
+}
+
+#[test]
+fn new_commands_wait_until_all_members_are_upgraded() {
+    let mut cluster = prepare(2, "[limits]\nrequest_deadline = \"30s\"\n");
+    cluster.edit_config(|text| text.replace("[cluster]\n", "[cluster]\nprotocol_max = 5\n"));
+    cluster.spawn(2);
+    cluster.edit_config(|text| text.replace("protocol_max = 5\n", ""));
+    cluster.spawn(1);
+    let mut client = Client::at(&cluster, 1);
+    cluster.await_that("the nodes are linked", || client.0.redis("KV.PUT n 1 LEVEL ALL").unwrap() == "+OK");
+    client.check("HSET k f v; EVAL return(7) 0; EXISTS k", "-UNSUPPORTED…; -UNSUPPORTED…; :0");
+    client.check("MULTI; INCR n; EXEC; GETDEL n", "+OK; +QUEUED; *[:2]; 2");
+
+    cluster.kill(2);
+    cluster.spawn(2);
+    cluster.await_that("hashes work", || client.0.redis("HSET k f v").unwrap().starts_with(':'));
+}
