@@ -59,11 +59,8 @@ impl Context<'_> {
             && let Some((keyspace, target, what)) = wait()
         {
             let from = since.map_or(Duration::ZERO, |since| origin.tag.elapsed(since));
-            self.report.slow_answer(origin, keyspace, target).waited(
-                what,
-                from,
-                origin.tag.elapsed(self.now.mono),
-            );
+            let to = origin.tag.elapsed(self.now.mono);
+            self.report.slow_answer(origin, keyspace, target).waited(what, from, to);
         }
     }
 

@@ -113,11 +113,8 @@ impl Hints {
         if !self.handoff.is_within_window(cx.now.wall_ms, target) {
             return cx.counters.hints_beyond_window += 1;
         }
-        replica.backlog.append_hint(
-            cx,
-            target,
-            Hint { keyspace, key, record, created_wall_ms: cx.now.wall_ms },
-        );
+        let hint = Hint { keyspace, key, record, created_wall_ms: cx.now.wall_ms };
+        replica.backlog.append_hint(cx, target, hint);
     }
 
     pub(crate) fn on_page(

@@ -115,10 +115,8 @@ impl LostValueFetches {
         self.last_number = self.last_number.wrapping_add(1);
         let sent =
             PendingRead { deadline: cx.now.mono + ANSWER_WAIT, kind: ReadKind::LostValue(self.last_number) };
-        self.open.insert(
-            self.last_number,
-            ValueFetch { lost, version, unanswered: others.len(), are_all_older: true },
-        );
+        let fetch = ValueFetch { lost, version, unanswered: others.len(), are_all_older: true };
+        self.open.insert(self.last_number, fetch);
         for to in others {
             let (key, full, time_left_ms) = (key.clone(), FullIf::Always, ANSWER_WAIT.as_millis() as u32);
             // An incomplete replica may be unable to catch up until this value is restored or given up.

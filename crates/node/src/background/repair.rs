@@ -320,22 +320,17 @@ impl Repair {
         let Some(from) = cx.peers.links().inbound_peer(link) else { return };
         let (topology, buckets) =
             (cx.topology.current(), compare.buckets.iter().map(|summary| summary.bucket));
+        let Compare { ring_hash, time_left_ms, .. } = *compare;
         let checked = buckets
             .clone()
             .map(|bucket| {
                 let BucketId { keyspace, partition } = placed(topology, bucket);
-                replica.check_peer_request(
-                    cx.topology,
-                    compare.ring_hash,
-                    keyspace,
-                    partition,
-                    compare.time_left_ms,
-                )
+                replica.check_peer_request(cx.topology, ring_hash, keyspace, partition, time_left_ms)
             })
             // Buckets without a replica here are refused one by one.
             .find(|checked| !matches!(checked, Ok(()) | Err(Refusal::UnknownKeyspace | Refusal::NotReplica)))
             .unwrap_or(Ok(()))
-            .and_then(|()| cx.topology.check_not_older(compare.ring_hash))
+            .and_then(|()| cx.topology.check_not_older(ring_hash))
             .and_then(|()| replica.log().check_running());
         if let Err(why) = checked {
             let result = Err(why);
@@ -424,7 +419,6 @@ impl Repair {
         let is_clock_ahead = cx.clock.refusal_if_ahead(cx.now, cx.peers).is_some();
         let view = ShardReplica {
             node: cx.config.node,
-
             topology: cx.topology,
             store: replica.store(),
             links: cx.peers.links(),

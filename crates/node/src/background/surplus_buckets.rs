@@ -225,13 +225,8 @@ impl SurplusBuckets {
                 if is_in_use(replica, bucket) || unapplied.contains(&bucket) {
                     let is_sent = before.is_some()
                         && trusted.is_some_and(|old| was_pulled(old, topology, bucket, node));
-                    self.add_surplus(
-                        cx,
-                        replica,
-                        bucket,
-                        if is_sent { Phase::Sent } else { Phase::Sending(PageStart::First) },
-                        None,
-                    );
+                    let phase = if is_sent { Phase::Sent } else { Phase::Sending(PageStart::First) };
+                    self.add_surplus(cx, replica, bucket, phase, None);
                 } else {
                     cx.notify_jobs(JobResult::MovedAway(bucket));
                 }

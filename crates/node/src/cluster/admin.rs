@@ -95,11 +95,8 @@ impl AgreementDriver {
         let topology = Arc::clone(&self.active);
         let (id, change) = match &request.admin {
             Admin::Show => {
-                return Ok(Some(AdminReply::Cluster(Box::new(self.cluster_report(
-                    cx,
-                    replica,
-                    cx.now.mono,
-                )))));
+                let report = self.cluster_report(cx, replica, cx.now.mono);
+                return Ok(Some(AdminReply::Cluster(Box::new(report))));
             }
             Admin::DryRun(change) | Admin::ForcedDryRun(change) => (None, change),
             Admin::Apply { id, change } | Admin::ForcedApply { id, change } => (Some(*id), change),

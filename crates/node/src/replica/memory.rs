@@ -1,4 +1,4 @@
-//! The shard's memory: eviction, the refusal of records that there is no room for, and the changes that a checkpoint takes.
+//! The shard's memory: eviction, and the refusal of records that there is no room for.
 
 use quorate_store::{Changes, Store};
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, RecordKind, Refusal, Timestamp, Token};
@@ -23,7 +23,7 @@ pub(crate) struct Memory {
     has_work: bool,
     /// [`Store::is_full`] at the end of the last tick.
     is_index_full: bool,
-    own: Headroom,
+    headroom: Headroom,
     /// Whether memory or disk ever had a limit. Until then peers need no reports.
     is_limited: bool,
     /// The records applied so far, and since when.
@@ -35,7 +35,7 @@ impl Memory {
         Memory {
             has_work: store.is_loading(),
             is_index_full: false,
-            own: Headroom::new(config),
+            headroom: Headroom::new(config),
             is_limited: false,
             applied: (0, Mono(0)),
         }
@@ -43,7 +43,7 @@ impl Memory {
 
     /// Tells the peers on inbound `links` how much room this shard has.
     fn report(&mut self, links: impl Iterator<Item = LinkId>, out: &mut Effects) {
-        let room = self.own.room();
+        let room = self.headroom.room();
         self.is_limited |= room.memory_bytes.or(room.disk_bytes).is_some();
         out.sends.extend(links.filter(|_| self.is_limited).map(|link| (link, PeerMessage::Room(room))));
     }
@@ -54,7 +54,7 @@ impl Memory {
         self.has_work = store.evict(EVICTION_RECORDS);
         let index_bytes = store.memory().index_bytes;
         self.is_index_full = index_bytes >= store.limits().index_bytes_max;
-        if self.own.measure_keys(store, index_bytes) {
+        if self.headroom.measure_keys(store, index_bytes) {
             self.report(cx.peers.links().answering(PROTOCOL_ORDER), cx.out);
         }
         store.take_fetches(&mut cx.out.fetches);
@@ -69,7 +69,7 @@ impl Memory {
             store.trim();
         }
         let lost = cx.topology.current().members().iter().filter(|member| member.state.is_lost());
-        self.own.measure(cx.now, store, lost.count());
+        self.headroom.measure(cx.now, store, lost.count());
     }
 
     /// Refuses a value for a new key while the index is full.
@@ -93,7 +93,7 @@ impl Memory {
         store: &Store,
         write: &KeyedRecord,
     ) -> Result<(), Refusal> {
-        let (replicas, headroom) = (cx.topology.current().replicas(write.bucket()), &mut self.own);
+        let (replicas, headroom) = (cx.topology.current().replicas(write.bucket()), &mut self.headroom);
         if !replicas.contains(&cx.config.node) {
             let fits = headroom.admit_moved(write.bytes() as u64);
             return if fits { Ok(()) } else { Err(overloaded("room for moves")) };
@@ -119,7 +119,7 @@ impl Memory {
             return Ok(());
         };
         cx.counters.limit_segment_bytes += 1;
-        self.own.on_oversized(cx.now.mono, bytes as u64);
+        self.headroom.on_oversized(cx.now.mono, bytes as u64);
         Err(if record.kind() == RecordKind::Siblings {
             Refusal::too_many_siblings("half of segment_bytes", bytes_max)
         } else {
@@ -135,11 +135,11 @@ impl Memory {
     }
 
     pub(crate) fn resume_moves(&mut self) {
-        self.own.resume_moves();
+        self.headroom.resume_moves();
     }
 
     pub(crate) fn headroom(&self) -> &Headroom {
-        &self.own
+        &self.headroom
     }
 
     pub(super) fn has_work(&self) -> bool {

@@ -138,11 +138,9 @@ impl LocalReplica {
         if matches!(purpose, Purpose::Write | Purpose::StandIn) {
             cx.clock.check_stamp(cx.now, cx.peers, cx.counters, peer, write.record.version)?;
         }
-        let admitted = self
-            .votes
-            .check_promise(&self.storage.store, write, *purpose)
-            .and_then(|()| self.should_log(cx, write, *purpose));
-        check_order(cx, &self.storage.store, write, *purpose, sender, admitted)
+        let promised = self.votes.check_promise(self.store(), write, *purpose);
+        let admitted = promised.and_then(|()| self.should_log(cx, write, *purpose));
+        check_order(cx, self.store(), write, *purpose, sender, admitted)
     }
 
     /// Refuses a request that this shard may not answer, or not in time.
@@ -218,9 +216,8 @@ impl LocalReplica {
             cx.clock.check_stamp(cx.now, cx.peers, cx.counters, peer, Version::new(mark.0, peer))
         };
         let has_asked = cx.peers.links().inbound_speaks(link, PROTOCOL_ORDER);
-        let checked = checked.and_then(|()| {
-            if has_asked { Ok(()) } else { check_mark(cx, &self.storage.store, keyspace, mark) }
-        });
+        let checked = checked
+            .and_then(|()| if has_asked { Ok(()) } else { check_mark(cx, self.store(), keyspace, mark) });
         let reply = self.marks.accept(cx, &mut self.storage, keyspace, mark, checked);
         cx.out.sends.extend(reply.map(|reply| (link, reply)));
     }

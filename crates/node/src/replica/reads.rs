@@ -119,10 +119,8 @@ impl Reader<'_> {
         if let Some(digest) = self.cold_digest(read) {
             return Some(ReadResult::Digest(digest));
         }
-        match self
-            .check_disk_reads(cx.counters)
-            .map(|()| self.store.get(read.keyspace, read.token, &read.key))
-        {
+        let may_wait = self.check_disk_reads(cx.counters);
+        match may_wait.map(|()| self.store.get(read.keyspace, read.token, &read.key)) {
             Ok(Access::Ready(Ok(mut record))) => {
                 mutant!(ReplicaJudgesExpiry => record.take_if(|record| record.is_expired(cx.now.wall_ms)));
                 Some(self.result_of(read, record))
@@ -179,11 +177,8 @@ impl Reader<'_> {
         if self.marks.is_missed(read.ask.keyspace) || must_hold_reads(cx) {
             return self.reads.held_back.push(DelayedRead::Page(read));
         }
-        if let Err(why) = cx
-            .topology
-            .check_readable(read.ask.partition, read.ask.if_behind)
-            .and_then(|()| self.check_disk_reads(cx.counters))
-        {
+        let readable = cx.topology.check_readable(read.ask.partition, read.ask.if_behind);
+        if let Err(why) = readable.and_then(|()| self.check_disk_reads(cx.counters)) {
             return self.reply_page(cx, &read, PageResult::Refused(why));
         }
         let PageAsk { keyspace, partition, ref start, limit, bytes_max, .. } = read.ask;

@@ -55,7 +55,7 @@ impl Seals {
     #[inline]
     pub(super) fn should_log(
         &self,
-        cx: &mut Context,
+        cx: &Context,
         store: &Store,
         incoming: &Incoming,
         write: &KeyedRecord,
@@ -114,8 +114,11 @@ impl Seals {
 
     /// Refuses a write that may be below a seal which this copy does not have. Its coordinator gives it a new version.
     fn check_latest(&self, stamp: Timestamp) -> Result<(), Refusal> {
-        let sealed = self.latest;
-        if stamp <= sealed { Err(Refusal::BelowSeal { sealed_ms: sealed.wall_ms() }) } else { Ok(()) }
+        if stamp <= self.latest {
+            Err(Refusal::BelowSeal { sealed_ms: self.latest.wall_ms() })
+        } else {
+            Ok(())
+        }
     }
 
     /// Seals a partition. Its seal or purge must be appended to the log in the same tick.

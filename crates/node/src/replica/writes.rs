@@ -24,11 +24,11 @@ impl LocalReplica {
             return Some(WriteResult::Refused(Refusal::CatchingUp.for_older()));
         }
         let Mutation { write, purpose, .. } = &mutation;
-        let mut promised = self.votes.check_promise(&self.storage.store, write, *purpose);
+        let mut promised = self.votes.check_promise(self.store(), write, *purpose);
         mutant!(OwnCopyIgnoresPromise => promised = Ok(()));
         let has_room = self.storage.check_disk(cx.counters, || has_value(&write.record));
         let admitted = has_room.and(promised).and_then(|()| self.should_log(cx, write, *purpose));
-        let should_log = check_order(cx, &self.storage.store, write, *purpose, Sender::Current, admitted);
+        let should_log = check_order(cx, self.store(), write, *purpose, Sender::Current, admitted);
         match should_log {
             Ok(true) => {
                 self.storage.log.append(mutation, &mut cx.out.log);
@@ -52,11 +52,10 @@ impl LocalReplica {
         if !cx.topology.current().is_held_by(write.bucket(), cx.config.node) {
             return Err(Refusal::NotReplica);
         }
-        let ballot =
-            || self.storage.store.vote(write.keyspace, write.token, &write.key).and_then(KeyVote::ballot);
+        let ballot = || self.store().vote(write.keyspace, write.token, &write.key).and_then(KeyVote::ballot);
         let chain = chain.filter(|chain| Some(chain.ballot) > ballot());
         if chain.is_none()
-            && let Some(held) = self.storage.store.held(write.keyspace, write.token, &write.key)
+            && let Some(held) = self.store().held(write.keyspace, write.token, &write.key)
             && held.includes(write.record.view())
         {
             return Ok(false);
@@ -71,7 +70,7 @@ impl LocalReplica {
         let is_incomplete = self.incoming.is_pending(write.bucket())
             && cx.topology.active().behind.contains(write.token.partition());
         if !is_incomplete {
-            self.votes.check_promise(&self.storage.store, &write, Purpose::Hint)?;
+            self.votes.check_promise(self.store(), &write, Purpose::Hint)?;
         }
         if let Some(chain) = chain {
             let vote = KeyedRecord { record: KeyVote::closed(chain.ballot, Some(chain)), ..write };
@@ -119,7 +118,7 @@ impl LocalReplica {
 
     /// Purges the votes of a pulled bucket as far as its sources have.
     pub(crate) fn purge_votes_of(&mut self, bucket: BucketId, through: Timestamp, out: &mut Effects) {
-        if through > votes_purged(&self.storage.store, bucket) {
+        if through > votes_purged(self.store(), bucket) {
             self.votes.set_used();
             let (keyspace, partition) = (bucket.keyspace.for_votes(), bucket.partition);
             self.seals.append_purge(&mut self.storage, PartitionMark { keyspace, partition, through }, out);

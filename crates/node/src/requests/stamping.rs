@@ -53,11 +53,8 @@ impl Stamps {
             && above > cx.clock.latest()
             && cx.clock.observe(cx.now, above).is_err()
         {
-            return cx
-                .clock
-                .issue_future(above)
-                .map(version)
-                .ok_or_else(|| cx.clock.refusal_as_behind(cx.now, above));
+            let issued = cx.clock.issue_future(above).map(version);
+            return issued.ok_or_else(|| cx.clock.refusal_as_behind(cx.now, above));
         }
         if !self.parked.is_empty() {
             return Ok(None);

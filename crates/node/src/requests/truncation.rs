@@ -97,11 +97,8 @@ impl Truncator<'_> {
         let (id, request) = self.truncations.queries.begin(cx.now.mono, unstamped, older);
         cx.out.sends.extend(cx.peers.links().asking(PROTOCOL_ORDER).map(|link| (link, request.clone())));
         cx.out.cross_shard.push(request);
-        self.on_newest(
-            own_shard(cx.config, cx.config.shard),
-            id,
-            newest_of(replica.store(), cx.clock, keyspace),
-        );
+        let newest = newest_of(replica.store(), cx.clock, keyspace);
+        self.on_newest(own_shard(cx.config, cx.config.shard), id, newest);
         Ok(())
     }
 

@@ -262,11 +262,8 @@ impl Transfers {
             }
             _ => {
                 if purged > store.purged(keyspace, partition) {
-                    replica.seals.append_purge(
-                        &mut replica.storage,
-                        PartitionMark { through: purged, ..mark },
-                        cx.out,
-                    );
+                    let purge = PartitionMark { through: purged, ..mark };
+                    replica.seals.append_purge(&mut replica.storage, purge, cx.out);
                 }
                 replica.purge_votes_of(bucket, votes_purged, cx.out);
                 self.set_phase(bucket, Phase::Syncing(replica.log().next_sequence()));
