@@ -25,6 +25,7 @@ mod released;
 mod repairing;
 mod rolling;
 mod room;
+mod scripts;
 mod security;
 mod service;
 mod storage;

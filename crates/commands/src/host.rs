@@ -74,7 +74,7 @@ impl<'a> Host<'a> {
             None if args.is(0, "TIME") || args.is(0, "PUBLISH") => {}
             None => {
                 return error(&format!(
-                    "ERR Unknown Redis command called from script: '{:.128}'",
+                    "UNSUPPORTED Unknown Redis command called from script: '{:.128}'",
                     args.text(0)
                 ));
             }

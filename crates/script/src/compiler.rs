@@ -72,5 +72,5 @@ impl Compiler {
 }
 
 fn unavailable(reason: &str) -> Stop {
-    Stop::Aborted(Aborted(format!("BUSY {reason}; nothing was written. Try again.")))
+    Stop::Aborted(Aborted(format!("TRYAGAIN {reason}; nothing was written")))
 }

@@ -63,7 +63,13 @@ impl Luau {
             return Ok(Reply::Bulk(name(script).into()));
         }
         let (key, deadline) = (host.key(), thread_time() + time_max.saturating_sub(host.time_used));
-        running::enter(host, deadline, memory_bytes_max, || sandbox.run(script, key))?.map_err(failure)
+        match running::enter(host, deadline, memory_bytes_max, || sandbox.run(script, key))?
+            .map_err(failure)?
+        {
+            // A script may test whether something is offered. But to a client, this code means that nothing was written.
+            Reply::Error(error) if error.starts_with("UNSUPPORTED ") => Err(Stop::Aborted(Aborted(error))),
+            reply => Ok(reply),
+        }
     }
 }
 

@@ -20,7 +20,8 @@ fn run_within(memory_bytes_max: usize, source: &str) -> String {
     let program =
         Program { instructions: vec![Instruction::Script(script)], may_write: true, ..Program::default() };
     let interpreter = Luau::new(Limits::new(Duration::from_mins(1), memory_bytes_max), |_| {});
-    let mut environment = Environment { interpreter: Some(Box::new(interpreter)), ..Environment::default() };
+    let mut environment = Environment::default();
+    environment.interpreter = Some(Box::new(interpreter));
     let mut state = KeyState { value_bytes_max: 1 << 20, wall_ms: 1_500, ..KeyState::default() };
     match run_program(&program, Some(b"k"), &mut state, &mut environment) {
         Output::Finished { replies, .. } => shown(&replies[0]),
