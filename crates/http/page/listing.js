@@ -124,7 +124,11 @@ function drawRows({ rows }) {
 /** @param {Row} row */
 function valueCell({ values, type, beginning }) {
   if (!values) return badge("muted", "not found");
-  return [values > 1 && badge("warn", `${values} siblings`), type && badge("muted", type), element("code", {}, beginning)];
+  return [
+    values > 1 && badge("warn", `${values} siblings`),
+    type && badge("muted", type),
+    element("code", {}, beginning),
+  ];
 }
 
 /** @param {Row} row */
