@@ -31,7 +31,7 @@ const REPLY_BYTES_MAX: usize = 32 << 20;
 const REPLY_ELEMENT_BYTES: usize = 32;
 /// The reply to a command that asks for too many repeated elements.
 pub const REPLY_TOO_LARGE: &str =
-    "ERR the reply would exceed 32 MiB (collection_reply_bytes_max): request fewer elements";
+    "UNSUPPORTED the reply would exceed 32 MiB (collection_reply_bytes_max): request fewer elements";
 
 /// A reply, or the text of an error. After an error nothing was written.
 pub(crate) type Outcome = Result<Reply, String>;

@@ -152,7 +152,7 @@ impl<'a> Host<'a> {
         self.published_bytes += size_of::<Publication>() + channel.len() + message.len();
         if self.published_bytes > RESULT_BYTES_MAX {
             return Err(Aborted(format!(
-                "ERR a script or transaction publishes at most {RESULT_BYTES_MAX} bytes (change_result_bytes_max); nothing was written"
+                "UNSUPPORTED a script or transaction publishes at most {RESULT_BYTES_MAX} bytes (change_result_bytes_max); nothing was written"
             )));
         }
         self.publications.push(Publication { channel, message });

@@ -60,6 +60,8 @@ impl AtomicPlan {
 #[derive(Debug)]
 enum Step {
     Counting,
+    /// The read of `UNLINK`, which deletes even if that fails.
+    CountingIfPossible,
     Deleting,
     Reading(AtomicPlan),
     /// With the unknown outcome of the first attempt, if this is the second.
@@ -76,6 +78,14 @@ pub(crate) struct Deletion {
 }
 
 impl Deletion {
+    /// An `UNLINK`, whose first request is a plain read.
+    pub(crate) const UNLINK: Deletion = Deletion { step: Step::CountingIfPossible, existed: false };
+
+    /// Whether its read must have no influence on what is deleted.
+    pub(crate) fn only_counts(&self) -> bool {
+        matches!(self.step, Step::CountingIfPossible)
+    }
+
     /// A deletion and its first request.
     pub(crate) fn begin(
         plan: Option<AtomicPlan>,
@@ -102,6 +112,10 @@ impl Deletion {
         match std::mem::replace(&mut self.step, Step::Deleting) {
             Step::Counting if !has_failed => {
                 self.existed = is_found;
+                Some(options.delete(key))
+            }
+            Step::CountingIfPossible => {
+                self.existed = is_found || has_failed;
                 Some(options.delete(key))
             }
             Step::Reading(mut plan) => {

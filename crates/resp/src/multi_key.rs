@@ -31,6 +31,7 @@ pub(crate) enum ForEach {
     Get,
     Exists,
     Del(Option<AtomicPlan>),
+    Unlink,
     /// Every second argument is a value.
     Set,
     /// Counts the replicas that have the key.
@@ -57,6 +58,7 @@ impl ForEach {
         match self {
             ForEach::Get => (Operation::Get, options.get(key)),
             ForEach::Exists => (Operation::Exists, options.get(key)),
+            ForEach::Unlink => (Operation::Del(Box::new(Deletion::UNLINK)), options.get(key)),
             ForEach::Del(plan) => {
                 let (deletion, request) = Deletion::begin(plan, key, options);
                 (Operation::Del(Box::new(deletion)), request)
@@ -271,7 +273,7 @@ impl MultiKey {
                     w.bulk_or_null(value.as_deref().filter(|value| !has_mark(value)));
                 }
             }
-            ForEach::Exists | ForEach::Del(_) => w.integer(self.results.count),
+            ForEach::Exists | ForEach::Del(_) | ForEach::Unlink => w.integer(self.results.count),
             ForEach::Set => w.status("OK"),
             ForEach::CountReplicas(wait) => w.count(wait.with_acked(self.results.acked).reply()),
         }

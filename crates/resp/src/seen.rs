@@ -42,6 +42,7 @@ impl SeenKeys {
             return;
         }
         match (body, &request.operation) {
+            (_, Operation::Del(deletion)) if deletion.only_counts() => {}
             (ResponseBody::Siblings(siblings), operation) => {
                 let seen = self.entry(request, counts);
                 if matches!(

@@ -21,6 +21,8 @@ pub(crate) const CHANNELS_MAX: usize = 1_000_000;
 pub(crate) const PATTERNS_MAX: usize = 10_000;
 /// `channels_listed_max`: the names that a node lists or counts for one command. That many fit into a frame.
 pub(crate) const CHANNELS_LISTED_MAX: usize = 10_000;
+/// The bytes of its pattern that such a command compares at most.
+const LISTING_STEPS_MAX: usize = 1 << 25;
 
 /// A command that changes the subscriptions of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +53,10 @@ pub struct Subscriptions {
 #[derive(Debug, Default)]
 struct Index {
     by_name: BTreeMap<Bytes, BTreeSet<u64>>,
-    subscriptions: usize,
+    /// The sum of [`weight`] over all subscriptions.
+    weight: usize,
+    /// The sum of [`backtracking_bytes`] over all names.
+    backtracking_bytes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -65,11 +70,10 @@ struct Subscriber {
 impl Subscriptions {
     /// Changes the subscriptions of `client`. Returns `None` and changes nothing above `subscriptions_max`.
     pub fn change(&mut self, client: u64, change: SubscriptionChange) -> Option<Confirmation> {
-        if let SubscriptionChange::Add(kind, names) = &change {
-            let max = if *kind == ChannelKind::Pattern { PATTERNS_MAX } else { CHANNELS_MAX };
-            if self.by_kind[*kind as usize].subscriptions + names.len() > max {
-                return None;
-            }
+        if let SubscriptionChange::Add(kind, names) = &change
+            && !self.by_kind[*kind as usize].has_room(*kind, names)
+        {
+            return None;
         }
         let subscriber = self.subscribers.entry(client).or_default();
         let mut pushes = subscriber.take(usize::MAX);
@@ -77,7 +81,7 @@ impl Subscriptions {
             SubscriptionChange::Add(kind, names) => {
                 for name in names {
                     subscriber.names_by_kind[kind as usize].insert(name.clone());
-                    self.by_kind[kind as usize].add(name.clone(), client);
+                    self.by_kind[kind as usize].add(&name, client);
                     pushes.push(Push::Subscribed(kind, name, subscriber.count(kind)));
                 }
             }
@@ -149,12 +153,10 @@ impl Subscriptions {
                     .counts
                     .extend(names.iter().map(|name| by_name.get(name).map_or(0, BTreeSet::len) as u64));
             }
-            ChannelRequest::List(kind, pattern) => {
-                let mut names =
-                    self.by_kind[*kind as usize].by_name.keys().filter(|name| glob::matches(pattern, name));
-                reply.names.extend(names.by_ref().take(CHANNELS_LISTED_MAX).cloned());
-                reply.is_truncated = names.next().is_some();
-            }
+            ChannelRequest::List(kind, pattern) => match self.by_kind[*kind as usize].list(pattern) {
+                Some(names) => reply.names = names,
+                None => reply.is_truncated = true,
+            },
         }
         reply
     }
@@ -182,17 +184,61 @@ fn matching<'a>(
     })
 }
 
+/// How many subscriptions one to `name` counts as, for its memory.
+fn weight(name: &[u8]) -> usize {
+    1 + name.len() / 256
+}
+
+/// The bytes of a pattern after its first star. Each of them may be compared with every byte of a channel.
+fn backtracking_bytes(pattern: &[u8]) -> usize {
+    pattern.iter().skip_while(|byte| **byte != b'*').skip(1).count()
+}
+
 impl Index {
-    fn add(&mut self, name: Bytes, client: u64) {
-        self.subscriptions += usize::from(self.by_name.entry(name).or_default().insert(client));
+    /// Whether subscriptions to `names` stay within `subscriptions_max`, which bounds memory and the time to match a message.
+    fn has_room(&self, kind: ChannelKind, names: &[Bytes]) -> bool {
+        let total = self.weight + names.iter().map(|name| weight(name)).sum::<usize>();
+        if kind != ChannelKind::Pattern {
+            return total <= CHANNELS_MAX;
+        }
+        let new = names.iter().filter(|name| !self.by_name.contains_key(*name));
+        total + self.backtracking_bytes + new.map(|name| backtracking_bytes(name)).sum::<usize>()
+            <= PATTERNS_MAX
+    }
+
+    fn add(&mut self, name: &Bytes, client: u64) {
+        let clients = self.by_name.entry(name.clone()).or_default();
+        if clients.is_empty() {
+            self.backtracking_bytes += backtracking_bytes(name);
+        }
+        if clients.insert(client) {
+            self.weight += weight(name);
+        }
     }
 
     fn remove(&mut self, name: &[u8], client: u64) {
         let Some(clients) = self.by_name.get_mut(name) else { return };
-        self.subscriptions -= usize::from(clients.remove(&client));
+        if clients.remove(&client) {
+            self.weight -= weight(name);
+        }
         if clients.is_empty() {
             self.by_name.remove(name);
+            self.backtracking_bytes -= backtracking_bytes(name);
         }
+    }
+
+    /// The names that match `pattern`, or `None` above `channels_listed_max`.
+    fn list(&self, pattern: &[u8]) -> Option<Vec<Bytes>> {
+        let (mut names, mut steps) = (Vec::new(), LISTING_STEPS_MAX);
+        for name in self.by_name.keys() {
+            if glob::matches_within(pattern, name, &mut steps)? {
+                names.push(name.clone());
+            }
+            if names.len() > CHANNELS_LISTED_MAX {
+                return None;
+            }
+        }
+        Some(names)
     }
 }
 

@@ -98,7 +98,7 @@ fn a_slow_subscriber_is_closed_and_each_limit_is_counted() {
 
     for (command, limit) in [
         (format!("PUBLISH {} m", "c".repeat(1025)), "channel_bytes_max"),
-        (format!("PSUBSCRIBE{}", " p".repeat(10_001)), "subscriptions_max"),
+        (format!("PSUBSCRIBE{}", format!(" *{}", "p".repeat(500)).repeat(20)), "subscriptions_max"),
         (format!("PUBSUB NUMSUB{}", " c".repeat(10_001)), "channels_listed_max"),
     ] {
         publisher.check(&format!("{command}; PING"), &format!("-…({limit})…; +PONG"));

@@ -11,7 +11,7 @@ use crate::state::KeyState;
 /// Bounds the time of a call, in which a long pattern could be tried at each byte of a long member.
 const MATCH_STEPS_MAX: usize = 1 << 25;
 /// The reply to a pattern that takes too long to match.
-pub const PATTERN_TOO_SLOW: &str = "ERR matching takes more than 33554432 steps (match_steps_max): use a shorter pattern, or filter in the client";
+pub const PATTERN_TOO_SLOW: &str = "UNSUPPORTED matching takes more than 33554432 steps (match_steps_max): use a shorter pattern, or filter in the client";
 
 pub(super) fn matching(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
     // Like Redis 7.2, this accepts a negative or empty cursor: some clients send an empty one first.

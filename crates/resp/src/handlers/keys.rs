@@ -34,7 +34,7 @@ pub(super) fn start(call: &mut Call<'_>, statement: Statement, args: &Args<'_>) 
         Statement::GetEach(_) => on_each(call, ForEach::Get, args),
         Statement::PutEach(_) => on_each(call, ForEach::Set, args),
         Statement::CountExisting(_) => on_each(call, ForEach::Exists, args),
-        Statement::Unlink => on_each(call, ForEach::Del(None), args),
+        Statement::Unlink => on_each(call, ForEach::Unlink, args),
         Statement::Delete => {
             let plan = call.context.policy.and_then(|policy| AtomicPlan::of(policy, options.write));
             on_each(call, ForEach::Del(plan), args)

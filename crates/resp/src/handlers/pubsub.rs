@@ -1,7 +1,7 @@
 //! The commands for publishing and subscribing.
 
 use bytes::Bytes;
-use quorate_commands::{Args, commands, unsupported, wrong_arity};
+use quorate_commands::{Args, commands, unsupported};
 use quorate_wire::ChannelKind::{self, Pattern, Plain, Sharded};
 use quorate_wire::{Broadcast, ChannelRequest};
 
@@ -102,7 +102,10 @@ fn publish(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
 
 fn list(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
     if args.len() > 3 {
-        return Err(wrong_arity(&format!("pubsub|{}", args.text(1).to_lowercase())));
+        return Err(format!(
+            "ERR unknown subcommand or wrong number of arguments for '{}'. Try PUBSUB HELP.",
+            args.text(1)
+        ));
     }
     let pattern = names(call, args, 2)?.pop().unwrap_or("*".into());
     ask(call, ChannelRequest::List(kind, pattern), ReplyFormat::AsIs)

@@ -118,14 +118,15 @@ fn error(reply: &DriverReply, format: &ReplyFormat, counts: &mut Counts) -> Opti
             counts.too_many_subscriptions += 1;
             format!(
                 "TRYAGAIN a node has at most {CHANNELS_MAX} subscriptions to channels and {PATTERNS_MAX} to patterns \
-                 (subscriptions_max): none was added. Use another node"
+                 (subscriptions_max), and long ones count as several: none was added. Use another node"
             )
         }
         (DriverReply::Broadcast(BroadcastReply { is_truncated: true, .. }), _) => {
             counts.too_many_channels += 1;
-            let what =
-                format!("listing more than {CHANNELS_LISTED_MAX} channels of a node (channels_listed_max)");
-            unsupported(&what, "use a narrower pattern")
+            let what = format!(
+                "listing more than {CHANNELS_LISTED_MAX} channels of a node, or with so slow a pattern (channels_listed_max)"
+            );
+            unsupported(&what, "use a narrower or simpler pattern")
         }
         _ => return None,
     })

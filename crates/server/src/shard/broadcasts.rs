@@ -12,7 +12,7 @@ use std::sync::Arc;
 use quorate_node::{Direction, LinkId, LinkPeer};
 use quorate_resp::DriverReply;
 use quorate_types::{KeyspaceId, Mono, NodeId};
-use quorate_wire::{Broadcast, BroadcastReply, PROTOCOL_ORDER, PeerMessage};
+use quorate_wire::{Broadcast, BroadcastReply, PROTOCOL_PROGRAMS, PeerMessage};
 
 use crate::connection_id::ConnectionId;
 use crate::shard::connections::ConnectionTable;
@@ -62,7 +62,7 @@ impl Broadcasts {
         else {
             return;
         };
-        if peer.shard == 0 && protocol >= PROTOCOL_ORDER {
+        if peer.shard == 0 && protocol >= PROTOCOL_PROGRAMS {
             self.forget_closed_links(connections);
             self.links.entry(peer.node).or_default().push(Link { id, is_late: false });
         }

@@ -138,3 +138,12 @@ fn several_keys_are_a_change_each_and_wait_counts_their_replicas() {
     assert_eq!(client.call("WAIT 2 0"), ":2\r\n");
     assert_eq!(client.asked, 7, "a read and an explanation of both keys");
 }
+
+#[test]
+fn unlink_deletes_even_if_it_cannot_count() {
+    let mut client = TestClient::new();
+    client.call("SET k v");
+    client.sends("UNLINK k\r\n".into());
+    client.answer_with(ResponseBody::Read(ReadOutcome::Unavailable { required: 2, alive: 1 }));
+    assert_eq!(client.call("GET k"), ":1\r\n$-1\r\n");
+}
