@@ -185,7 +185,8 @@ export async function a_collection_is_shown_and_stays_a_collection_until_the_edi
 
   await page.fill("#value", "text");
   assert.ok(await page.isDisabled("#format"));
-  await submit(page, "put", /^not sent.*Clear/);
+  await page.click("#put");
+  await shows(page, "#answer", /^not sent.*Clear/);
   await put(page, "k", '{"type": "list", "elements": [66110734225681139]}');
   assert.deepEqual(await read(), { type: "list", elements: ["66110734225681139"] });
 
