@@ -158,7 +158,8 @@ impl<T> Write<T> {
     }
 }
 
-/// Sends plain puts together. Those that fail, and all other writes, are then made one by one, with retries.
+/// Sends plain puts together, through the client that all destinations share. Those that fail, and all other writes, are
+/// then made one by one, with retries.
 async fn write_batch<T>(batch: Vec<Write<T>>) -> Vec<Finished<T>> {
     let acknowledged = if batch.iter().all(Write::is_plain_put) {
         batch[0].destination.client.try_puts(batch.iter().map(Write::put)).await
