@@ -18,6 +18,8 @@ use crate::table::find;
 const SMALL_REPLY_BYTES: usize = 256;
 /// How far slow programs may exceed their share of a shard's time, which is four fifths.
 const BURST: Duration = Duration::from_millis(10);
+/// The time that other requests get at least after a program that took longer than [`BURST`].
+const PAUSE: Duration = Duration::from_millis(10);
 /// A transaction with up to this many commands never waits for time.
 const FEW_INSTRUCTIONS: usize = 16;
 
@@ -28,6 +30,10 @@ pub struct Environment {
     pub interpreter: Option<Box<dyn Interpreter>>,
     /// When the programs that have run will have used up their share of the time.
     busy_until: Mono,
+    /// The time of the last call of [`Environment::advance`].
+    now: Mono,
+    /// Whether a program has taken longer than [`BURST`] since then.
+    owes_pause: bool,
 }
 
 impl Environment {
@@ -37,9 +43,15 @@ impl Environment {
         (!delay.is_zero() && may_be_slow(program)).then_some(delay)
     }
 
-    /// Counts the time of the following programs from `now`, unless earlier ones are still being paid for.
+    /// Counts the time of the following programs from `now`, unless earlier ones are still being paid for. Call it before
+    /// [`Environment::delay`].
     pub fn advance(&mut self, now: Mono) {
+        // Programs report processor time. On a busy machine they end later than that suggests, so the pause begins only now.
+        if now > self.now && std::mem::take(&mut self.owes_pause) {
+            self.busy_until = self.busy_until.max(now + BURST + PAUSE);
+        }
         self.busy_until = self.busy_until.max(now);
+        self.now = now;
     }
 }
 
@@ -63,6 +75,7 @@ pub fn run_program(
     let replies = run_instructions(&program.instructions, &mut host, environment);
     if may_be_slow(program) {
         environment.busy_until = environment.busy_until + (host.time_used + command_time) * 5 / 4;
+        environment.owes_pause |= host.time_used > BURST;
     }
     match replies {
         Ok(replies) => Output::Finished { replies, publications: host.into_publications() },

@@ -46,6 +46,7 @@ impl KeylessPrograms {
     pub(crate) fn proceed(&mut self, context: &mut Context, slot: Slot) {
         let Some(&KeylessProgram { origin, ref program, seed, deadline }) = self.0.get(slot) else { return };
         let (now, environment) = (context.now, &mut context.shared.programs);
+        environment.advance(now.mono);
         if now.mono >= deadline {
             context.refuse(origin, no_time_for_programs());
         } else if let Some(delay) = environment.delay(now.mono, program) {
@@ -53,7 +54,6 @@ impl KeylessPrograms {
         } else {
             let value_bytes_max = context.shared.config.value_bytes_max;
             let mut state = KeyState { wall_ms: now.wall_ms, value_bytes_max, seed, ..KeyState::default() };
-            environment.advance(now.mono);
             let output = run_program(program, None, &mut state, environment);
             let executed = Executed { output, is_written: false, version: None };
             context.answer(origin, ResponseBody::Executed(Box::new(executed)), None);

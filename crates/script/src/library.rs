@@ -172,13 +172,13 @@ fn randomseed(_: &Lua, original: &Function, args: MultiValue) -> Result<MultiVal
 
 /// Searches for plain text in linear time. Luau's search is quadratic, and can't be interrupted.
 fn find(lua: &Lua, original: &Function, args: MultiValue) -> Result<MultiValue> {
-    let (text, pattern, start, is_plain): (LuaString, LuaString, Option<i64>, bool) =
+    let (text, pattern, start, is_plain): (LuaString, LuaString, Option<f64>, bool) =
         lua.unpack_multi(args.clone())?;
     let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
     if !is_plain && SPECIAL_IN_PATTERNS.iter().any(|special| pattern.contains(special)) {
         return match_pattern(lua, original, args);
     }
-    let skipped = match start.unwrap_or(1) {
+    let skipped = match start.map_or(1, |start| start as i64) {
         from_end @ ..0 => text.len().saturating_sub(from_end.unsigned_abs() as usize),
         start => (start as usize).saturating_sub(1).min(text.len()),
     };

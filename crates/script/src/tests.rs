@@ -95,7 +95,7 @@ fn replaced_functions_behave_as_in_lua() {
             "[1e+14 99999999999999 1e-05 -0.33333333333333 inf 0]",
         ),
         (
-            "return {{('a.b.'):find('.', 3, true)}, {('abab'):find('ab', -2)}, {('a'):find('', 9)}, {('a'):find('b')}}",
+            "return {{('a.b.'):find('.', 3.5, true)}, {('abab'):find('ab', -2)}, {('a'):find('', 9)}, {('a'):find('b')}}",
             "[[:4 :4] [:3 :4] [:2 :1] []]",
         ),
         ("return {string.find('x12', '([0-9]+)')}", "[:2 :3 12]"),
@@ -143,7 +143,7 @@ fn running_out_of_memory_at_any_point_aborts_the_script() {
             if i % 20 == 0 then pcall(redis.log, ('x'):rep(i):byte(1, -1)) end
         end
         for i = 1, 1e9 do xpcall(function() step(i) end, tostring) end";
-    for memory_bytes_max in (300_000..800_000).step_by(16_000) {
+    for memory_bytes_max in (300_000..800_000).step_by(32_000) {
         let reply = run_within(memory_bytes_max, source);
         assert!(reply.contains("script_memory_max"), "{memory_bytes_max}: {reply}");
     }

@@ -77,7 +77,6 @@ impl Draft {
         let mut draft =
             Draft { state, chain, base, has_other_expiry, already_applied: 0, writers: 0, requests: 0 };
         let environment = &mut context.shared.programs;
-        environment.advance(context.now.mono);
         // A request that was proposed can't skip a round, because the chain keeps only the last ballot of each node.
         let last_proposed = batch.iter().rposition(|waiter| !waiter.attempts.is_empty());
         for (index, waiter) in batch.iter_mut().enumerate() {

@@ -364,6 +364,7 @@ impl Rounds {
     /// Runs the batch on the newest record. Requests for which no time is left return to the queue. If there is none to begin
     /// with, the phase is prolonged instead.
     fn draft(&mut self, step: &mut Step, seed: u64) -> Option<Draft> {
+        step.context.shared.programs.advance(step.context.now.mono);
         let Context { now, shared, .. } = &*step.context;
         if let Some(delay) = self.batch.iter().find_map(|waiter| waiter.delay(now.mono, &shared.programs)) {
             (self.until, self.failures.1) = (Mono(u64::MAX), Some(no_time_for_programs()));
