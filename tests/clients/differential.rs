@@ -7,7 +7,7 @@ mod generator;
 mod peer;
 mod templates;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
@@ -15,7 +15,7 @@ use libtest_mimic::Failed;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
 
 use self::connection::{Command, Connection};
-use self::differences::{AS_IN_7_2, DIFFERENCES, Difference, LONG_NAME, is_our_own, reason};
+use self::differences::{AS_IN_7_2, DIFFERENCES, Difference, LONG_NAME, OTHER_PRECISION, is_our_own, reason};
 use self::generator::{KEYS, Sequence, Step, called_by, generated, sequence};
 use self::peer::{NOT_INSTALLED, Peer};
 use crate::reply::Reply;
@@ -41,7 +41,7 @@ pub fn sequences(endpoint: &str, settings: &Settings) -> Result<Option<String>, 
     let config = Config { cases: settings.sequences, failure_persistence: None, ..Config::default() };
     let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &seed));
     let ran = runner.run(&sequence(&peer), |sequence| {
-        let both = Both { endpoint, peer: &peer, tally: &tally };
+        let both = Both { endpoint, peer: &peer, tally: &tally, has_diverged: Cell::new(false) };
         both.agree_on(&sequence).map_err(TestCaseError::fail)
     });
     ran.map_err(|why| format!("CLIENTS_SEED={}: {why}", settings.seed))?;
@@ -62,6 +62,7 @@ struct Both<'a> {
     endpoint: &'a str,
     peer: &'a Peer,
     tally: &'a RefCell<Tally>,
+    has_diverged: Cell<bool>,
 }
 
 impl Both<'_> {
@@ -93,13 +94,17 @@ impl Both<'_> {
     }
 
     fn compare(&self, command: &Command, ours: &Reply, theirs: &Reply) -> Result<(), String> {
+        if self.has_diverged.get() {
+            return Ok(());
+        }
         if ours == theirs {
             self.tally.borrow_mut().same += 1;
             return Ok(());
         }
-        let found = reason(&called_by(command), ours, theirs);
+        let found = reason(&called_by(command), ours, theirs).or_else(|| reason(command, ours, theirs));
         match found.filter(|reason| !reason.ends_with(AS_IN_7_2) || self.peer.is_before(7, 2)) {
             Some(reason) => {
+                self.has_diverged.set(reason == OTHER_PRECISION);
                 *self.tally.borrow_mut().differing.entry(reason).or_default() += 1;
                 Ok(())
             }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_client::{Bytes, ClientError, CommandError, Condition, Conditional, Level, Options, Refusal};
 use quorate_test_support::cluster::{Cluster, NO_COMPARISONS, Spec, node_id};
+use quorate_types::collection::{self, Element, Kind};
 
 use crate::founding::status_field;
 use crate::transcript::replay_on;
@@ -68,6 +69,24 @@ fn conditions_have_typed_outcomes_and_go_to_the_first_live_replica() {
         assert!(matches!(delete().await, Conditional::Applied { .. }));
         assert_eq!(delete().await, Conditional::Unmet { present: None });
         assert_eq!(client.increment("k", -2, &options).await.unwrap().value, Ok(-2));
+    });
+}
+
+#[test]
+fn a_native_client_can_write_only_a_valid_collection_and_cannot_use_it_as_a_string() {
+    let cluster = three_nodes(Spec::default());
+    let (client, options) = (cluster.client_of(&[1]).unwrap(), Options::default());
+    let list = collection::encode(Kind::List, [Element::new(b"1")]).unwrap();
+    cluster.block_on(async {
+        let cut = list.slice(..list.len() - 1);
+        let put = client.put("k", cut.clone(), &options).await.unwrap_err();
+        for error in [put, client.create("k", cut, &options).await.unwrap_err()] {
+            assert!(error.to_string().contains("does not match its elements"), "{error}");
+        }
+        client.put("k", list, &options).await.unwrap();
+        assert_eq!(client.increment("k", 1, &options).await.unwrap().value, Err(CommandError::WrongType));
+        let deleted = client.delete_if("k", Condition::Differs("v".into()), &options).await.unwrap().value;
+        assert!(matches!(deleted, Conditional::Unmet { present: Some(_) }), "{deleted:?}");
     });
 }
 

@@ -11,6 +11,7 @@ use crate::args::{Args, wrong_arity};
 use crate::spec::Access;
 use crate::state::KeyState;
 use crate::table::{call, find};
+use crate::{PATTERN_TOO_SLOW, REPLY_TOO_LARGE};
 
 /// The limit `change_result_bytes_max`, for the replies of a program and for its messages.
 pub(crate) const RESULT_BYTES_MAX: usize = VALUE_BYTES_MAX;
@@ -108,6 +109,10 @@ impl<'a> Host<'a> {
         self.state.is_oversized = false;
         match call(args, self.state) {
             Reply::Error(error) if self.state.is_oversized => Err(Aborted(error)),
+            // It takes long to reach these limits, so a transaction must not do it with each of its commands.
+            Reply::Error(error) if error == PATTERN_TOO_SLOW || error == REPLY_TOO_LARGE => {
+                Err(Aborted(error))
+            }
             reply => Ok(reply),
         }
     }

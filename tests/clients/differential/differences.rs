@@ -37,6 +37,10 @@ pub const AS_IN_7_2: &str = "as in Redis 7.2, unlike older versions";
 
 const SCORES_AS_IN_7_2: &str = "scores have the fewest digits, as in Redis 7.2, unlike older versions";
 
+/// After this difference the servers have different values, so the rest of the sequence is not compared.
+pub const OTHER_PRECISION: &str =
+    "exact to 17 decimal places below 10^21 and a 64-bit float above, without hexadecimal numbers";
+
 /// In `shown_by`: a name that is too long.
 pub const LONG_NAME: &str = "LONG-NAME";
 
@@ -60,6 +64,21 @@ pub const DIFFERENCES: &[Difference] = &[
         same_members,
     ),
     difference(&["HRANDFIELD", "SRANDMEMBER", "ZRANDMEMBER"], "the choice is random", &[], same_count),
+    difference(
+        &["EVAL", "EVAL_RO"],
+        "a number from 2^63 up is returned as the largest integer",
+        &[],
+        |_, ours, theirs| {
+            ours.to_string().replace(&format!(":{}", i64::MAX), &format!(":{}", i64::MIN))
+                == theirs.to_string()
+        },
+    ),
+    difference(&["SELECT"], "a word is the name of a keyspace", &["SELECT x"], |_, ours, theirs| {
+        is_error(ours, "no keyspace") && is_error(theirs, "not an integer")
+    }),
+    difference(&["RENAME"], "refused unless `resp.split` is `all`", &["RENAME nobody b"], |_, ours, _| {
+        is_error(ours, "resp.split")
+    }),
     difference(&[], SCORES_AS_IN_7_2, &["ZINCRBY scores 0.1 m"], same_scores),
     difference(
         &["HELLO"],
@@ -83,11 +102,11 @@ pub const DIFFERENCES: &[Difference] = &[
     difference(&[], "errors do not quote unprintable bytes", &["EXPIRE a 100 \x01"], repeats_no_text),
     difference(
         &["GETEX"],
-        "a wrong expiry is an error even if the key does not exist",
+        "a wrong expiry is reported even if the key does not exist or has another type",
         &["DEL a", "GETEX a EX abc"],
         |_, ours, theirs| {
             let wrong = is_error(ours, "expire time") || is_error(ours, "not an integer");
-            wrong && matches!(theirs, Reply::Null | Reply::NullBulk)
+            wrong && (matches!(theirs, Reply::Null | Reply::NullBulk) || is_error(theirs, "WRONGTYPE"))
         },
     ),
     difference(
@@ -130,18 +149,22 @@ pub const DIFFERENCES: &[Difference] = &[
     ),
     difference(
         &["APPEND", "BITFIELD", "SETBIT", "SETRANGE"],
-        "the error for too large a value names `value_bytes_max`",
+        "the error for too large a value names `value_bytes_max`, and a wrong type is reported first",
         &["SETRANGE a 2000000 v"],
         |_, ours, theirs| {
-            is_error(ours, "value_bytes_max")
+            (is_error(ours, "value_bytes_max") || is_error(ours, "WRONGTYPE"))
                 && (is_error(theirs, "maximum allowed size") || is_error(theirs, "bit offset"))
         },
     ),
     difference(
-        &["INCRBYFLOAT"],
-        "exact to 17 decimal places below 10^21 and a 64-bit float above, without hexadecimal numbers",
+        &["INCRBYFLOAT", "HINCRBYFLOAT"],
+        OTHER_PRECISION,
         &["DEL a", "INCRBYFLOAT a 0x10"],
-        |command, ours, _| command.word(2).starts_with("0X") && is_error(ours, "not a valid float"),
+        |command, ours, theirs| {
+            let large = |reply: &Reply| reply.text()?.parse().ok().filter(|sum: &f64| sum.abs() > 9e18);
+            command.word(2).starts_with("0X") && is_error(ours, "not a valid float")
+                || large(ours).is_some() && large(ours) == large(theirs)
+        },
     ),
     difference(
         &["SET", "DELEX"],

@@ -147,9 +147,9 @@ fn data(family: &'static [Weighted], is_wanted: impl Fn(&str) -> bool) -> BoxedS
 /// A command on data with something wrong: an argument less or more, or another one.
 fn mutated(family: &'static [Weighted]) -> impl Strategy<Value = Words> {
     // The result would depend on Redis' limits, rounding or version, on chance, on a second key, or on unequal scores.
-    const EXCLUDED: [&str; 14] = [
-        "BIT", "FLOAT", "DELEX", " IF", "ZRANK", "SCAN", "RAND", "SPOP", "SUNION", "SORT", "MPOP", " a a",
-        "ZADD C 0", "ZADD K 0",
+    const EXCLUDED: [&str; 15] = [
+        "BIT", "FLOAT", "DELEX", " IF", "ZRANK", "LSET", "SCAN", "RAND", "SPOP", "SUNION", "SORT", "MPOP",
+        " a a", "ZADD C 0", "ZADD K 0",
     ];
     let other = prop_oneof![
         select(OPTIONS).prop_map(|option| option.as_bytes().to_vec()),
@@ -184,15 +184,14 @@ fn script(commands: BoxedStrategy<Words>) -> BoxedStrategy<Words> {
     (word("EVAL/EVAL/EVAL/EVAL_RO"), word("C"), call).prop_map(eval).boxed()
 }
 
-/// `MULTI`, some of `commands` on one key, and `EXEC` or `DISCARD`. Sometimes the key is watched and then used before it.
-fn transaction(commands: BoxedStrategy<Words>) -> impl Strategy<Value = Step> {
+/// `MULTI`, some of `commands` on one key, and `EXEC` or `DISCARD`. Sometimes `WATCH` and some of `watched` come first.
+fn transaction(commands: BoxedStrategy<Words>, watched: BoxedStrategy<Words>) -> impl Strategy<Value = Step> {
     let commands = prop_oneof![
         2 => script(commands.clone()),
         15 => commands,
         1 => select(vec!["PING", "ECHO V", "SELECT 0", "NOSUCH", "INCR", "UNWATCH"]).prop_flat_map(words),
     ];
-    let watch = (words("WATCH K"), vec(commands.clone(), 0..3))
-        .prop_map(|(watch, then)| [vec![watch], then].concat());
+    let watch = (words("WATCH K"), vec(watched, 0..3)).prop_map(|(watch, then)| [vec![watch], then].concat());
     let parts =
         (word("C"), proptest::option::of(watch), vec(commands, 0..6), words("EXEC/EXEC/EXEC/DISCARD"));
     parts.prop_map(|(key, watch, queued, end)| {
@@ -213,6 +212,10 @@ fn step(peer: &Peer, family: &'static [Weighted]) -> impl Strategy<Value = Step>
     });
     let series = Union::new(SERIES.iter().map(|series| series.split("; ").map(words).collect::<Vec<_>>()));
     let in_program = data(family, |line| peer.knows(line) && !line.starts_with("MEMORY"));
+    // These can write without changing the key. Redis does not abort a transaction for that, and Quorate does.
+    let rewrites =
+        |line: &str| ["SETBIT", "BITFIELD", "UNLINK", "XAT", "ABSTTL"].iter().any(|word| line.contains(word));
+    let watched = data(family, |line| peer.knows(line) && !rewrites(line));
     prop_oneof![
         20 => one(data(family, |line| peer.knows(line))),
         4 => one(mutated(family).boxed()),
@@ -220,7 +223,7 @@ fn step(peer: &Peer, family: &'static [Weighted]) -> impl Strategy<Value = Step>
         1 => silent,
         1 => series.prop_map(Step::of),
         4 => one(script(in_program.clone())),
-        3 => transaction(in_program),
+        3 => transaction(in_program, watched),
     ]
 }
 

@@ -11,12 +11,12 @@ use crate::state::KeyState;
 use crate::statement::{Context, Parse, Parsed, Part, Statement};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
-    "sort" -2 Read READ ONE Generic "1.0.0" parse;
+    "sort" -2 Write READ_WRITE ONE Generic "1.0.0" parse;
         "SORT key [BY nosort] [LIMIT offset count] [GET #] [ASC | DESC] [ALPHA]"
         "Returns the elements of a list, set or sorted set, ordered as numbers or, with ALPHA, by their bytes.";
     "sort_ro" -2 Read READ ONE Generic "7.0.0" parse;
         "SORT_RO key [BY nosort] [LIMIT offset count] [GET #] [ASC | DESC] [ALPHA]"
-        "The same as SORT.";
+        "SORT, for users and scripts that may only read.";
 };
 
 struct Sort {

@@ -122,13 +122,18 @@ fn invalid_arguments_are_refused_with_the_errors_of_redis_and_not_sent() {
 #[test]
 fn unsupported_commands_are_refused_with_a_reason() {
     let mut client = TestClient::new();
-    for said in ["MSETNX a 1 b 2", "RENAME a b", "RENAMENX a b", "COPY a b", "BITOP NOT a b"] {
+    for said in ["MSETNX a 1 b 2", "SMOVE a b m", "RENAMENX a b", "COPY a b", "BITOP NOT a b"] {
         let reply = client.call(said);
         assert!(reply.starts_with("-UNSUPPORTED ") && reply.contains("MULTI per key"), "{said}: {reply}");
     }
-    for said in ["BITPOS k 1", "LCS a b", "DIGEST k"] {
+    for said in ["LCS a b", "DIGEST k"] {
         assert!(client.call(said).contains("GET and process it in the client"), "{said}");
     }
+    assert!(
+        client
+            .call("CONFIG SET list-compress-depth 1 maxmemory 1")
+            .starts_with("-UNSUPPORTED CONFIG SET maxmemory")
+    );
     assert!(client.call("SLOWLOG GET").contains("log.slow_request"));
     assert!(client.call("FCALL x 0").contains("Use EVAL"));
     assert_eq!((client.asked, client.counts.refused), (0, 10));
@@ -266,7 +271,7 @@ fn command_describes_the_table() {
     let help = client.call("CONFIG HELP");
     assert!(
         help.starts_with(
-            "*5\r\n+CONFIG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:\r\n+GET pattern"
+            "*7\r\n+CONFIG <subcommand> [<arg> [value] [opt] ...]. Subcommands are:\r\n+GET pattern"
         ),
         "{help}"
     );

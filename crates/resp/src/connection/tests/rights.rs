@@ -11,14 +11,14 @@ use crate::handlers::table::COMMANDS;
 const READ: &str = "bitcount bitfield_ro bitpos dbsize dump exists expiretime get getbit getrange hexists hget hgetall hkeys \
     hlen hmget hrandfield hscan hstrlen hvals keys kv.explain kv.get lindex llen lpos lrange memory|usage \
     mget pexpiretime psubscribe pttl pubsub|channels pubsub|numpat pubsub|numsub pubsub|shardchannels \
-    pubsub|shardnumsub scan scard sdiff sinter sismember smembers smismember sort sort_ro srandmember sscan \
+    pubsub|shardnumsub scan scard sdiff sinter sismember smembers smismember sort_ro srandmember sscan \
     ssubscribe strlen subscribe substr sunion touch ttl type watch zcard zcount zlexcount zmscore zrandmember \
     zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore \
     eval eval_ro evalsha evalsha_ro script|exists script|load";
 const WRITE: &str = "del expire expireat flushall flushdb kv.del kv.put mset persist pexpire pexpireat psetex set setex unlink publish spublish script|flush";
 const BOTH: &str = "append bitfield decr decrby delex getdel getex getset hdel hincrby hincrbyfloat hmset hset hsetnx incr \
     incrby incrbyfloat linsert lmove lmpop lpop lpush lpushx lrem lset ltrim rename restore restore-asking rpop \
-    rpoplpush rpush rpushx sadd setbit setnx setrange spop srem zadd zincrby zmpop zpopmax zpopmin zrem \
+    rpoplpush rpush rpushx sadd setbit setnx setrange sort spop srem zadd zincrby zmpop zpopmax zpopmin zrem \
     zremrangebylex zremrangebyrank zremrangebyscore";
 const OBSERVE: &str = "client|list";
 const OPERATE: &str = "acl|getuser acl|list acl|users client|kill";

@@ -48,3 +48,18 @@ fn a_change_above_a_limit_writes_nothing_and_is_counted() {
     let counters = ["changes_too_large", "change_commands_max_hit", "change_result_bytes_max_hit"];
     assert_eq!(counters.map(|name| cluster.client("n1").counter(name)), [4, 1, 1]);
 }
+
+#[test]
+fn a_limit_of_collections_undoes_its_transaction_and_is_counted() {
+    let cluster = Cluster::start(1, ONE);
+    let mut client = Client::new(cluster.resp_addr("n1"));
+    client.assert_reply("SADD k a\r\nSRANDMEMBER k -9000000", ":1\r\n-UNSUPPORTED ");
+    assert!(client.until("\r\n").contains("collection_reply_bytes_max"));
+    client.assert_reply(
+        "MULTI\r\nSADD k b\r\nSRANDMEMBER k -9000000\r\nEXEC",
+        "+OK\r\n+QUEUED\r\n+QUEUED\r\n-EXECABORT ",
+    );
+    assert!(client.until("\r\n").contains("collection_reply_bytes_max"));
+    client.assert_reply("SCARD k", ":1\r\n");
+    assert_eq!(cluster.client("n1").counter("resp_collection_reply_bytes_max_hit"), 2);
+}
