@@ -100,8 +100,8 @@ fn a_durable_record_enters_the_store_in_one_place() {
 }
 
 #[test]
-fn only_repair_and_operators_requests_use_trait_objects() {
+fn only_repair_operators_requests_and_the_interpreter_use_trait_objects() {
     let mut places = places_of("dyn ");
     places.dedup();
-    assert_eq!(places, ["background/repair", "cluster/admin/capacity"]);
+    assert_eq!(places, ["background/repair", "cluster/admin/capacity", "requests", "shard"]);
 }

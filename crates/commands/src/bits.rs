@@ -2,11 +2,10 @@
 
 use std::ops::Range;
 
-use quorate_wire::{BitField, Command, CommandError, CommandResult, Overflow};
+use quorate_wire::{BitField, Command, CommandError, CommandResult, Overflow, Reply};
 
 use crate::args::{Args, SYNTAX_ERROR, integer};
 use crate::collections::{self, Outcome};
-use crate::reply::Reply;
 use crate::spec::Spec;
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Parsed, Part, Statement, array, first};

@@ -10,9 +10,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_types::collection::{Builder, Collection, Element, Kind, score_text};
+use quorate_wire::Reply;
 
 use crate::args::{Args, SYNTAX_ERROR, unsupported};
-use crate::reply::Reply;
 use crate::state::KeyState;
 use crate::statement::{Parsed, Part, Statement};
 

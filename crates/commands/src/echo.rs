@@ -1,7 +1,8 @@
 //! Commands that need no key, and can still be a part of a transaction.
 
+use quorate_wire::Reply;
+
 use crate::args::{Args, wrong_arity};
-use crate::reply::Reply;
 use crate::spec::Spec;
 use crate::statement::{Context, Parse, Parsed, Statement};
 

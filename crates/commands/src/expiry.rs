@@ -1,9 +1,8 @@
 //! Commands that read and set when a key expires, and the options of other commands for that.
 
-use quorate_wire::{Command, ExpiryCondition, ExpiryRequest};
+use quorate_wire::{Command, ExpiryCondition, ExpiryRequest, Reply};
 
 use crate::args::{Args, SYNTAX_ERROR};
-use crate::reply::Reply;
 use crate::spec::Spec;
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Parsed, Part, Statement, count};

@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_types::collection::has_mark;
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_wire::{ChannelRequest, Program, Publication, Reply, Script};
 
@@ -20,6 +21,11 @@ pub(crate) const RESULT_BYTES_MAX: usize = VALUE_BYTES_MAX;
 pub trait Interpreter: Debug + Send {
     /// The reply of `script`. An ordinary error is a [`Reply::Error`], and the writes before it stay, as in Redis.
     fn run(&mut self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Aborted>;
+
+    /// Runs a command of a transaction by [`Host::run_command`], within the limit on time that its scripts have.
+    fn run_timed(&mut self, args: &Args<'_>, host: &mut Host<'_>) -> Result<Reply, Aborted> {
+        host.run_command(args)
+    }
 }
 
 /// An error that a script can't catch, such as a limit. Its program writes nothing, publishes nothing, and is not run again.
@@ -99,7 +105,7 @@ impl<'a> Host<'a> {
     }
 
     /// Runs a command whose keys and permissions on them have been checked.
-    pub(crate) fn run_command(&mut self, args: &Args<'_>) -> Result<Reply, Aborted> {
+    pub fn run_command(&mut self, args: &Args<'_>) -> Result<Reply, Aborted> {
         if args.is(0, "PUBLISH") {
             return self.publish(args);
         }
@@ -124,6 +130,12 @@ impl<'a> Host<'a> {
     ) -> Result<Reply, Aborted> {
         self.is_read_only = script.is_read_only;
         interpreter.run(script, self)
+    }
+
+    /// Whether the key holds a collection on which a command can take long enough to be worth reading the clock.
+    pub(crate) fn has_large_collection(&self) -> bool {
+        const SMALL_BYTES: usize = 1 << 10;
+        self.state.bytes().len() > SMALL_BYTES && has_mark(self.state.bytes())
     }
 
     pub(crate) fn into_publications(self) -> Vec<Publication> {

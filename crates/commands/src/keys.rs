@@ -2,11 +2,10 @@
 
 use quorate_interchange::rdb;
 use quorate_types::collection::{has_mark, type_name};
-use quorate_wire::{Command, CommandResult, Condition, ExpiryRequest};
+use quorate_wire::{Command, CommandResult, Condition, ExpiryRequest, Reply};
 
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::expiry::{MILLISECONDS, ttl};
-use crate::reply::Reply;
 use crate::spec::Spec;
 use crate::statement::{Context, Parse, Parsed, Part, Statement, first};
 

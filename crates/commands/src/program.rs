@@ -21,7 +21,7 @@ const BURST: Duration = Duration::from_millis(10);
 /// The time that other requests get at least after a program that took longer than [`BURST`].
 const PAUSE: Duration = Duration::from_millis(10);
 /// A transaction with up to this many commands never waits for time.
-const FEW_INSTRUCTIONS: usize = 16;
+const FEW_INSTRUCTIONS: usize = 2;
 
 /// What the programs of one shard share.
 #[derive(Debug, Default)]
@@ -69,12 +69,10 @@ pub fn run_program(
     // A single command that fails has written nothing, so it needs no copy.
     let mut before = (!matches!(program.instructions[..], [Instruction::Command(..)])).then(|| state.clone());
     mutant!(programs::AbortedScriptWrites => before = None);
-    // Only the interpreter has a clock. A command is estimated at a nanosecond for each byte of the value.
-    let command_time = Duration::from_nanos((state.bytes().len() * program.instructions.len()) as u64);
     let mut host = Host::new(program, key, state);
     let replies = run_instructions(&program.instructions, &mut host, environment);
     if may_be_slow(program) {
-        environment.busy_until = environment.busy_until + (host.time_used + command_time) * 5 / 4;
+        environment.busy_until = environment.busy_until + host.time_used * 5 / 4;
         environment.owes_pause |= host.time_used > BURST;
     }
     match replies {
@@ -101,7 +99,13 @@ fn run_instructions(
             Instruction::Command(buffer, spans) => {
                 let args = Args::new(buffer, 0, spans);
                 let only_reads = || find(args.at(0)).is_some_and(|command| command.access == Access::Read);
-                if returned > RESULT_BYTES_MAX && only_reads() { omitted() } else { host.run_command(&args)? }
+                match &mut environment.interpreter {
+                    _ if returned > RESULT_BYTES_MAX && only_reads() => omitted(),
+                    Some(interpreter) if instructions.len() > 1 && host.has_large_collection() => {
+                        interpreter.run_timed(&args, host)?
+                    }
+                    _ => host.run_command(&args)?,
+                }
             }
             Instruction::Script(script) => {
                 let refused =

@@ -24,7 +24,7 @@ pub struct KeyState {
     pub wall_ms: u64,
     /// The size of the largest value that may be written.
     pub value_bytes_max: u32,
-    /// Whether a collection was refused for its size, which aborts the program.
+    /// Whether a value was refused for its size, which aborts the program.
     pub is_oversized: bool,
     /// Whether a command has just encoded the value as a collection, so that the next one need not validate it.
     pub is_validated: bool,
@@ -100,7 +100,6 @@ impl KeyState {
         let bytes = value.as_ref().map_or(0, Bytes::len);
         // A collection from before the limit was lowered can still shrink.
         if bytes > self.bytes().len() && self.check_size(bytes).is_err() {
-            self.is_oversized = true;
             return Err(format!(
                 "UNSUPPORTED the collection exceeds maximum allowed size (value_bytes_max = {}); nothing was written. \
                  Remove elements, or spread them over several keys",
@@ -112,8 +111,10 @@ impl KeyState {
         Ok(())
     }
 
-    pub(crate) fn check_size(&self, bytes: usize) -> Result<(), CommandError> {
+    pub(crate) fn check_size(&mut self, bytes: usize) -> Result<(), CommandError> {
         let max = self.value_bytes_max;
+        // Above 512 MiB, Redis refuses too, and continues with the next command.
+        self.is_oversized = bytes > max as usize && bytes <= 512 << 20;
         if bytes > max as usize { Err(CommandError::TooLarge(max)) } else { Ok(()) }
     }
 

@@ -4,11 +4,12 @@ use std::fmt;
 
 use bytes::Bytes;
 use quorate_types::collection::has_mark;
-use quorate_wire::{Command, CommandError, CommandResult, Condition, ExpiryCondition, ExpiryRequest, Writes};
+use quorate_wire::{
+    Command, CommandError, CommandResult, Condition, ExpiryCondition, ExpiryRequest, Reply, Writes,
+};
 
 use crate::apply::is_unconditional;
 use crate::args::Args;
-use crate::reply::Reply;
 use crate::state::KeyState;
 use crate::strings::WRONG_TYPE;
 

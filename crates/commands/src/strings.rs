@@ -2,11 +2,10 @@
 
 use bytes::Bytes;
 use quorate_types::collection::has_mark;
-use quorate_wire::{Command, CommandError, Condition, ExpiryRequest};
+use quorate_wire::{Command, CommandError, Condition, ExpiryRequest, Reply};
 
 use crate::args::{Args, SYNTAX_ERROR, wrong_arity};
 use crate::expiry::{EXPIRIES, MILLISECONDS, SECONDS, expiry_option, ttl};
-use crate::reply::Reply;
 use crate::spec::Spec;
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Parsed, Part, Statement, count, error_text, first};

@@ -2,9 +2,10 @@
 
 use std::sync::LazyLock;
 
+use quorate_wire::Reply;
+
 use crate::args::{Args, wrong_arity};
 use crate::collections::{hashes, lists, sets, sort, sorted_sets};
-use crate::reply::Reply;
 use crate::spec::Spec;
 use crate::state::KeyState;
 use crate::statement::{Context, Parse};

@@ -78,7 +78,7 @@ impl Context {
         if self.has_outdated_slots && !matches!(wanted.reply, ScanReply::Count { .. }) {
             wanted.cursor.get_or_insert(Cursor { from: Token(0), rest: sections.count - 1, is_long: false });
         }
-        let RequestOptions { keyspace, read, .. } = self.request_options();
+        let (keyspace, read) = (self.settings.keyspace, self.session.read.or(self.settings.read));
         Work::Scan(Box::new(Scan::new(keyspace, self.settings.hash_seed, read, wanted, sections)))
     }
 

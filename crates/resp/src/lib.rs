@@ -94,6 +94,7 @@ pub use encode::{Proto, Writer};
 pub use info::{expired_counter, expiring_counter};
 pub use limits::{Limits, Split};
 pub use parse::ProtocolError;
+pub use program::broadcast_of;
 pub use push::Push;
 pub use script_cache::ScriptCache;
 pub use settings::{ClientInfo, Peer, REDIS_VERSION, ServerInfo, Settings};

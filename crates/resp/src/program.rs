@@ -1,7 +1,8 @@
-//! Builds programs from commands and scripts.
+//! Builds programs from commands and scripts, and broadcasts from their messages.
 
 use quorate_commands::{Args, Group, Reply, Script, Statement, find};
-use quorate_wire::{Instruction, Program, Writes};
+use quorate_types::KeyspaceId;
+use quorate_wire::{Broadcast, ChannelKind, ChannelRequest, Instruction, Program, Publication, Writes};
 
 /// An instruction, and what it means for the program that includes it.
 #[derive(Debug)]
@@ -42,4 +43,10 @@ impl Step {
         program.writes = program.writes.max(self.writes);
         program.needs_upgrade |= self.needs_upgrade;
     }
+}
+
+/// The broadcast that delivers the message of a committed program to the channels of `keyspace`.
+pub fn broadcast_of(publication: &Publication, keyspace: KeyspaceId) -> Broadcast {
+    let Publication { channel, message } = publication.clone();
+    Broadcast::Channels(keyspace, ChannelRequest::Publish { kind: ChannelKind::Plain, channel, message })
 }

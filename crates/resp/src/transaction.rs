@@ -67,6 +67,8 @@ pub(crate) enum NotQueued {
     NotWatchedKey,
     #[error("it follows a WATCH that failed")]
     WatchFailed,
+    #[error("value is too large (value_bytes_max = {0})")]
+    ValueTooLarge(usize),
     #[error("{0} is not offered in MULTI. Send it on its own")]
     Unsupported(String),
     #[error(

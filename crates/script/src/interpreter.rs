@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use quorate_commands::{Aborted, Host, Interpreter, Reply, Script};
+use quorate_commands::{Aborted, Args, Host, Interpreter, Reply, Script};
 
 use crate::clock::thread_time;
 use crate::compiler::Compiler;
@@ -74,6 +74,17 @@ impl Luau {
 }
 
 impl Interpreter for Luau {
+    fn run_timed(&mut self, args: &Args<'_>, host: &mut Host<'_>) -> Result<Reply, Aborted> {
+        if host.time_used > self.limits.time_max {
+            (self.on_limit)(Limit::Time);
+            return Err(self.limits.error(Limit::Time));
+        }
+        let start = thread_time();
+        let reply = host.run_command(args);
+        host.time_used += thread_time().saturating_sub(start);
+        reply
+    }
+
     fn run(&mut self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Aborted> {
         let start = thread_time();
         // mlua panics if its stack can't grow. The sandbox is then dropped, and the caller restores the key.

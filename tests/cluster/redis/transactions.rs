@@ -8,9 +8,9 @@ fn transactions_watch_one_key_or_are_split() {
     let [mut client, mut other] = [1, 2].map(|k| Client::at(&cluster, k));
     client
         .check("WATCH k; MULTI; HSET k f 1; EVAL return(7) 0; EXEC", "+OK; +OK; +QUEUED; +QUEUED; *[:1 :7]");
-    client.check("WATCH k; HGET k f", "+OK; 1");
+    client.check("WATCH k; HGET k f; KEYS *", "+OK; 1; *[k]");
     other.check("HINCRBY k f 1", ":2");
-    client.check("MULTI; HSET k f 9; EXEC; HGET k f", "+OK; +QUEUED; …; 2");
+    client.check("MULTI; HSET k f 9; EXEC; HGET k f", "+OK; +QUEUED; *-1; 2");
 
     let half = "v".repeat(600_000);
     client.check(
@@ -18,9 +18,31 @@ fn transactions_watch_one_key_or_are_split() {
         "+OK; +QUEUED; +QUEUED; -EXECABORT…; 2",
     );
 
+    client.check(
+        "MULTI; SET a 1; SETRANGE a 2000000 v; EXEC; EXISTS a",
+        "+OK; +QUEUED; +QUEUED; -EXECABORT…; :0",
+    );
+    let above = "v".repeat((1 << 20) + 1);
+    client.check(
+        &format!("MULTI; SET a 1; SET b {above}; EXEC; EXISTS a"),
+        "+OK; +QUEUED; -UNSUPPORTED…; -EXECABORT…; :0",
+    );
+
     client.check("MULTI; SADD s a b; HLEN k; EXEC; RENAME k new", "+OK; +QUEUED; +QUEUED; *[:2 :1]; +OK");
     other.check("EXISTS k; HGET new f; SCARD s", ":0; 2; :2");
     assert_eq!(cluster.counter(1, "resp_splits"), Some(2));
+
+    // A transaction is limited in time like a script. This one would take many seconds.
+    client.check(&format!("RPUSH l{}", " 2 1".repeat(25_000)), ":50000");
+    client.check(
+        &format!("MULTI; LPOP l; {}EXEC; LLEN l", "SORT l LIMIT 0 1; ".repeat(999)),
+        &format!("+OK; {}-EXECABORT…script_time_max…; :50000", "+QUEUED; ".repeat(1_000)),
+    );
+
+    other.check("SUBSCRIBE news", "*[subscribe news :1]");
+    client.send("MULTI; INCR n; PUBLISH news gone; EXEC");
+    drop(client);
+    other.expect("*[message news gone]");
 }
 
 #[test]
@@ -32,7 +54,8 @@ fn new_commands_wait_until_all_members_are_upgraded() {
     cluster.spawn(1);
     let mut client = Client::at(&cluster, 1);
     cluster.await_that("the nodes are linked", || client.0.redis("KV.PUT n 1 LEVEL ALL").unwrap() == "+OK");
-    client.check("HSET k f v; EVAL return(7) 0; EXISTS k", "-UNSUPPORTED…; -UNSUPPORTED…; :0");
+    client
+        .check("HSET k f v; EVAL return(7) 0; EXISTS k", "-TRYAGAIN…upgrade n2…; -TRYAGAIN…upgrade n2…; :0");
     client.check("MULTI; INCR n; EXEC; GETDEL n", "+OK; +QUEUED; *[:2]; 2");
 
     cluster.kill(2);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_types::collection::Kind::Hash;
 use quorate_types::collection::{Builder, Element};
-use quorate_wire::CommandError;
+use quorate_wire::{CommandError, Reply};
 
 use super::{
     Outcome, find, length, member, presence, random, read, removal, remove_members, reply_for_each, scan,
@@ -12,7 +12,6 @@ use super::{
 };
 use crate::args::{Args, integer, wrong_arity};
 use crate::numbers;
-use crate::reply::Reply;
 use crate::spec::Spec;
 use crate::state::KeyState;
 use crate::statement::{Parse, error_text};

@@ -2,6 +2,7 @@
 
 use quorate_types::collection::Kind::List;
 use quorate_types::collection::{Builder, Element};
+use quorate_wire::Reply;
 
 use super::End::{self, Back, Front};
 use super::{
@@ -9,7 +10,6 @@ use super::{
     removal, remove_where, signed_count, slice, splice, write,
 };
 use crate::args::{Args, SYNTAX_ERROR, wrong_arity};
-use crate::reply::Reply;
 use crate::spec::Spec;
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Parsed, Statement};

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use quorate_types::collection::{Collection, Element, Kind};
+use quorate_wire::Reply;
 
 use super::{
     Outcome, REPLY_BYTES_MAX, REPLY_ELEMENT_BYTES, REPLY_TOO_LARGE, check_reply_size, magnitude, member,
     signed_count, with_score, with_value,
 };
 use crate::args::{Args, SYNTAX_ERROR};
-use crate::reply::Reply;
 use crate::state::KeyState;
 
 /// `HRANDFIELD`, `SRANDMEMBER` and `ZRANDMEMBER`.

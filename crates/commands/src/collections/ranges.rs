@@ -4,10 +4,10 @@ use std::ops::Range;
 
 use quorate_types::collection::Kind::SortedSet;
 use quorate_types::collection::{Collection, Element};
+use quorate_wire::Reply;
 
 use super::{End, Outcome, member, positions, slice, splice, with_score};
 use crate::args::{Args, SYNTAX_ERROR};
-use crate::reply::Reply;
 use crate::state::KeyState;
 
 /// What the bounds of a range are compared with.

@@ -1,11 +1,11 @@
 //! `HSCAN`, `SSCAN` and `ZSCAN`. They return everything in one call, as Redis does for small collections.
 
 use quorate_types::collection::{Kind, score_text};
+use quorate_wire::Reply;
 
 use super::{Outcome, bulk, member, value};
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::glob;
-use crate::reply::Reply;
 use crate::state::KeyState;
 
 /// Bounds the time of a call, in which a long pattern could be tried at each byte of a long member.

@@ -2,13 +2,13 @@
 
 use quorate_types::collection::Kind::Set;
 use quorate_types::collection::{Builder, Element};
+use quorate_wire::Reply;
 
 use super::{
     Outcome, check_one_key, find, length, member, pop_count, presence, random, read, removal, remove_members,
     remove_where, reply_for_each, scan, write,
 };
 use crate::args::Args;
-use crate::reply::Reply;
 use crate::spec::Spec;
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Parsed, Part, Statement};

@@ -1,11 +1,11 @@
 //! `SORT`, without the options that read or write other keys.
 
 use quorate_types::collection::{Element, Kind, type_name};
+use quorate_wire::Reply;
 
 use super::ranges::{lenient_float, page};
 use super::{End, Outcome, check_reply_size, member};
 use crate::args::{Args, SYNTAX_ERROR, unsupported};
-use crate::reply::Reply;
 use crate::spec::Spec;
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Parsed, Part, Statement};

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_types::collection::Kind::SortedSet;
 use quorate_types::collection::{Builder, Collection, Element, parse_score};
+use quorate_wire::Reply;
 
 use super::End::{self, Back, Front};
 use super::ranges::{self, By};
@@ -12,7 +13,6 @@ use super::{
     remove_members, reply_for_each, scan, score, with_score, write,
 };
 use crate::args::{Args, SYNTAX_ERROR, wrong_arity};
-use crate::reply::Reply;
 use crate::spec::Spec;
 use crate::state::KeyState;
 use crate::statement::Parse;

@@ -30,6 +30,7 @@ pub(super) fn merge(newest: &mut Promise, Promise { held, purged }: Promise) {
 }
 
 /// A round after its commands have run.
+#[derive(Debug)]
 pub(super) struct Draft {
     state: KeyState,
     chain: Chain,

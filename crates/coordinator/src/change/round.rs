@@ -77,6 +77,8 @@ pub(super) struct Rounds {
     pub(super) tracker: Tracker,
     /// The merged answers; while confirming and accepting, the proposal.
     newest: Promise,
+    /// A draft without writes that waits for the last promises. It is kept so that its programs do not run twice.
+    waiting_draft: Option<Box<Draft>>,
     /// The replicas that hold exactly that record.
     holders: ReplicaMask,
     /// The highest version that a replica reported.
@@ -115,6 +117,7 @@ impl Rounds {
             handle: None,
             until: context.now.mono,
             newest: Promise::default(),
+            waiting_draft: None,
             holders: ReplicaMask::NONE,
             above: None,
             failures: (0, None),
@@ -184,7 +187,7 @@ impl Rounds {
 
     fn end_phase(&mut self, step: &mut Step) {
         self.handle.take().into_iter().for_each(|handle| step.phases.handles.end(handle));
-        self.phase = Phase::Waiting;
+        (self.phase, self.waiting_draft) = (Phase::Waiting, None);
     }
 
     fn begin_phase(&mut self, step: &mut Step, phase: Phase) -> Slot {
@@ -285,6 +288,7 @@ impl Rounds {
                     promise.held.record.as_ref().map(|record| (record.version, record.expiry))
                 };
                 let (before, theirs) = (versions(&self.newest), versions(&promise));
+                self.waiting_draft.take_if(|_| promise != self.newest);
                 merge(&mut self.newest, promise);
                 if versions(&self.newest) != before {
                     self.holders = ReplicaMask::NONE;
@@ -365,6 +369,10 @@ impl Rounds {
     /// with, the phase is prolonged instead.
     fn draft(&mut self, step: &mut Step, seed: u64) -> Option<Draft> {
         step.context.shared.programs.advance(step.context.now.mono);
+        // A request that has reached its deadline has left the batch.
+        if let Some(draft) = self.waiting_draft.take().filter(|draft| draft.requests == self.batch.len()) {
+            return Some(*draft);
+        }
         let Context { now, shared, .. } = &*step.context;
         if let Some(delay) = self.batch.iter().find_map(|waiter| waiter.delay(now.mono, &shared.programs)) {
             (self.until, self.failures.1) = (Mono(u64::MAX), Some(no_time_for_programs()));
@@ -403,6 +411,8 @@ impl Rounds {
             // No replica has or will get an unfinished round above this record, so it keeps its version.
             std::mem::take(&mut self.newest.held)
         } else {
+            let has_programs = self.batch.iter().any(|waiter| waiter.change.program.is_some());
+            self.waiting_draft = has_programs.then(|| Box::new(draft));
             return self.wait(step, ROUND_MAX / 2);
         };
         if is_confirmed {

@@ -117,6 +117,11 @@ pub(super) fn queue(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> 
                 open.add_reply(Reply::Bulk(Bytes::copy_from_slice(&echo)))
             }
             Ok(Statement::Reply(reply)) => open.add_reply(reply),
+            Ok(Statement::Put(..) | Statement::PutEach(_))
+                if (2..args.len()).any(|at| args.at(at).len() > context.value_bytes_max) =>
+            {
+                Err(NotQueued::ValueTooLarge(context.value_bytes_max))
+            }
             Ok(statement) => open.add_command(command, &statement, args),
             // As in Redis, an invalid argument fails only its own command, in the reply to `EXEC`.
             Err(error) => open.add_reply(Reply::Error(error)),

@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use quorate_commands::{PATTERN_TOO_SLOW, REPLY_TOO_LARGE};
 use quorate_types::Now;
-use quorate_wire::{Broadcast, ChannelKind, ChannelRequest, NodeStatus, Publication, ResponseBody};
+use quorate_wire::{NodeStatus, ResponseBody};
 
 use crate::cluster::ClusterMap;
 use crate::context::Context;
@@ -12,6 +12,7 @@ use crate::encode::Writer;
 use crate::key_request::KeyRequest;
 use crate::pending::{Flush, PendingCommand, StatusReply, Work};
 use crate::pipeline::Pipeline;
+use crate::program::broadcast_of;
 use crate::sections::RingSections;
 use crate::session::LastResults;
 use crate::settings::Settings;
@@ -38,9 +39,8 @@ impl Pipeline {
         while output.len() < settings.limits.output_pause_bytes {
             let Some(entry) = pending.oldest_done() else { return };
             effects.counts.add(&entry.work);
-            for Publication { channel, message } in entry.work.publications().iter().cloned() {
-                let publish = ChannelRequest::Publish { kind: ChannelKind::Plain, channel, message };
-                effects.broadcasts.push(Broadcast::Channels(settings.about.channels_keyspace(), publish));
+            for publication in entry.work.publications() {
+                effects.broadcasts.push(broadcast_of(publication, settings.about.channels_keyspace()));
             }
             if !entry.muted {
                 replies.write(entry, &mut effects.counts, output);

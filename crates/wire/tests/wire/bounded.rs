@@ -104,8 +104,12 @@ fn a_change_of_very_many_commands_is_refused_before_it_is_decoded() {
 fn a_program_can_be_neither_encoded_nor_decoded() {
     let body = RequestBody::Program { keyspace: KeyspaceId(1), key: None, program: Box::default() };
     assert!(frame_of(&Request { number: 1, time_left_ms: 1, want_receipt: false, body }).is_err());
-    let decoded = |body: &[u8]| decode(framed(&message(Kind::Request, body))).next().unwrap();
-    // Request 6 asks for the status, and 15 would be a program.
+    let decoded = |body: &[u8]| {
+        let mut request = message(Kind::Request, body);
+        request[1] = Kind::Request.version();
+        decode(framed(&request)).next().unwrap()
+    };
+    // Request 6 asks for the ring, and 15 would be a program.
     assert!(decoded(&[1, 1, 0, 6]).is_ok());
     assert!(matches!(decoded(&[1, 1, 0, 15, 1, 0, 0, 0, 0, 1, 1, 0]), Err(WireError::Body { .. })));
 }

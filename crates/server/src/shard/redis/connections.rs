@@ -188,7 +188,7 @@ impl RedisConnections {
     }
 
     pub(crate) fn on_response(&mut self, id: ConnectionId, response: Response) {
-        let Some(client) = self.open.get_mut(&id.0) else { return };
+        let Some(client) = self.open.get_mut(&id.0) else { return self.publish_for_closed(&response) };
         if let Some(name) = client.creating.take() {
             return self.on_created(id, &name, &response);
         }
@@ -199,6 +199,16 @@ impl RedisConnections {
         } else {
             self.carry_out(id);
         }
+    }
+
+    /// Publishes the messages of a program that was committed after its client had gone.
+    #[cold]
+    fn publish_for_closed(&mut self, response: &Response) {
+        let quorate_wire::ResponseBody::Executed(executed) = &response.body else { return };
+        let keyspace = quorate_types::KeyspaceId::of_name(&self.state.info.config.resp.keyspace);
+        self.broadcasts.extend(
+            executed.publications().iter().map(|one| (None, quorate_resp::broadcast_of(one, keyspace))),
+        );
     }
 
     /// Passes on a reply that was not known at once.

@@ -1,3 +1,0 @@
-//! The replies to commands.
-
-pub use quorate_wire::Reply;
