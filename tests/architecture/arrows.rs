@@ -18,6 +18,7 @@ const PURE_PACKAGES: &[&str] = &[
     "encoding_rs",
     "hashbrown",
     "lzf",
+    "memchr",
     "postcard",
     "serde",
     "serde_bytes",
