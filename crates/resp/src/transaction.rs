@@ -41,14 +41,23 @@ pub(crate) struct Block {
     pub(crate) commands: Vec<Vec<Position>>,
 }
 
+/// The kind of all commands of a transaction, which decides whether it is split by default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Content {
+    UnconditionalWrites,
+    /// Only `EXISTS`. Keyv's `hasMany` sends this, and takes a refusal to mean that no key exists.
+    ExistenceChecks,
+    Other,
+}
+
 /// The commands that were queued since `MULTI`, or the reason why `EXEC` will fail.
 #[derive(Debug, Default)]
 pub(crate) struct Transaction {
     block: Block,
     programs_by_key: BTreeMap<Bytes, usize>,
     split: Split,
-    /// Whether it has a command that is no unconditional write.
-    has_other_commands: bool,
+    /// `None` until it has a command.
+    content: Option<Content>,
     is_watched: bool,
     bytes: usize,
     /// The reply to `EXEC` after a command was refused.
@@ -96,7 +105,7 @@ impl Transaction {
 
     /// Adds a script, or a command without a key.
     pub(crate) fn add_step(&mut self, key: Option<&[u8]>, step: Step) -> Result<(), NotQueued> {
-        self.has_other_commands = true;
+        self.content = Some(Content::Other);
         self.add([(key, step)])
     }
 
@@ -108,7 +117,14 @@ impl Transaction {
         args: &Args<'_>,
     ) -> Result<(), NotQueued> {
         use Statement::{CountExisting, Delete, Expire, GetEach, Put, PutEach, Unlink};
-        self.has_other_commands |= !matches!(statement, Put(..) | PutEach(_) | Expire(_) | Delete | Unlink);
+        let content = match statement {
+            Put(..) | PutEach(_) | Expire(_) | Delete | Unlink => Content::UnconditionalWrites,
+            _ if command.name == "exists" => Content::ExistenceChecks,
+            _ => Content::Other,
+        };
+        if self.content.replace(content).is_some_and(|earlier| earlier != content) {
+            self.content = Some(Content::Other);
+        }
         let mut keys = command.key_positions(args.len()).map(|at| args.at(at));
         let first = keys.next();
         if keys.all(|key| Some(key) == first) {
@@ -170,7 +186,7 @@ impl Transaction {
             _ if self.block.programs.len() == 1 => Ok(()),
             _ if self.is_watched => Err(NotQueued::NotWatchedKey),
             Split::All => Ok(()),
-            Split::Writes if !self.has_other_commands => Ok(()),
+            Split::Writes if self.content != Some(Content::Other) => Ok(()),
             Split::Writes | Split::None => Err(NotQueued::SecondKey),
         }
     }

@@ -56,6 +56,14 @@ fn nothing_of_a_transaction_runs_if_a_command_is_refused() {
 }
 
 #[test]
+fn a_transaction_of_only_exists_is_split_by_default() {
+    let mut client = TestClient::new();
+    assert_eq!(client.call("SET b v"), "+OK\r\n");
+    assert!(client.call("MULTI\r\nEXISTS a\r\nEXISTS b\r\nEXEC").ends_with("*2\r\n:0\r\n:1\r\n"));
+    assert!(client.call("MULTI\r\nEXISTS a\r\nEXISTS b\r\nDEL b\r\nEXEC").contains("-EXECABORT "));
+}
+
+#[test]
 fn the_transaction_after_a_refused_watch_does_not_run() {
     let mut client = TestClient::new();
     let replies = client.call("WATCH k other\r\nMULTI\r\nSET k v\r\nEXEC");
