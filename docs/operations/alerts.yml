@@ -227,7 +227,7 @@ groups:
           summary: "{{ $labels.instance }}: 1 % of the requests take longer than 250 ms."
           action: "The log lines \"slow request\" show what the requests waited for, and the slow replica."
       - alert: QuorateLimitHit
-        expr: "sum by (instance, limit) (rate(quorate_limit_hits_total{limit!~\"key_bytes_max|value_bytes_max|value_bytes_warn|sibling.*|change_.*|transaction_size_max|keys_listed_max|session_keys_max|clock_skew_.*|hint_window|hints_bytes_per_target_max|hedge_percent_max|stragglers_max|background_max|failed_logins_max|tls_handshake_timeout\"}[5m])) > 0"
+        expr: "sum by (instance, limit) (rate(quorate_limit_hits_total{limit!~\"key_bytes_max|value_bytes_max|value_bytes_warn|sibling.*|change_.*|transaction_size_max|keys_listed_max|collection_reply_bytes_max|match_steps_max|argument_bytes_max|channel.*|session_keys_max|clock_skew_.*|hint_window|hints_bytes_per_target_max|hedge_percent_max|stragglers_max|background_max|failed_logins_max|tls_handshake_timeout\"}[5m])) > 0"
         for: 5m
         labels:
           severity: warning
