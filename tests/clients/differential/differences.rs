@@ -79,6 +79,12 @@ pub const DIFFERENCES: &[Difference] = &[
     difference(&["RENAME"], "refused unless `resp.split` is `all`", &["RENAME nobody b"], |_, ours, _| {
         is_error(ours, "resp.split")
     }),
+    difference(
+        &["DELEX"],
+        "a condition on a collection gets `WRONGTYPE`",
+        &["SADD set m", "DELEX set IFEQ m"],
+        |_, ours, theirs| is_error(ours, "WRONGTYPE") && is_error(theirs, "should be of string type"),
+    ),
     difference(&[], SCORES_AS_IN_7_2, &["ZINCRBY scores 0.1 m"], same_scores),
     difference(
         &["HELLO"],

@@ -120,7 +120,7 @@ pub const STRINGS: &[Weighted] = &[
     (4, "DELEX K IFEQ/IFNE 1/2"),
     (2, "SETNX K V"),
     (2, "RESTORE K 0/3000000000000 P ABSTTL"),
-    (1, "RESTORE K 0/5/-1/x P REPLACE ABSTTL/x"),
+    (1, "RESTORE K 0/5000000/-1/x P REPLACE ABSTTL/x"),
     (1, "RESTORE K 0 V REPLACE"),
     (1, "RESTORE-ASKING K 0 P"),
     (2, "GETSET K 1/2"),
