@@ -19,7 +19,7 @@ const NODES: usize = 4;
 /// The number of rows, so that none can drop out of the tests unnoticed.
 const ROWS: usize = 42;
 
-/// The cases that run unless `CLIENTS` is set.
+/// The cases that run unless `CLIENTS` is set. They cover each use, and each language but Go, which takes too long to compile.
 const DEFAULT_CASES: &[&str] = &[
     "symfony_lock",
     "laravel_ratelimiter",

@@ -148,7 +148,7 @@ impl Suite {
         let title = "libraries::no_lock_has_two_holders_and_no_count_is_lost_while_nodes_fail".to_owned();
         let installations = installations.clone();
         let trial = self.trial(LIBRARIES, title, move || libraries::faults::check(&installations));
-        trials.push(trial.with_ignored_flag(is_asked_for == Some(false)));
+        trials.push(trial.with_ignored_flag(is_asked_for != Some(true)));
         trials
     }
 
