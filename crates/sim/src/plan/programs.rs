@@ -44,8 +44,8 @@ impl Plan {
     }
 }
 
-/// In most plans with atomic requests: bursts of programs through all nodes. Each begins with one of those requests, so that
-/// it meets the faults that were drawn for it.
+/// In most plans with atomic requests: bursts of programs through all nodes. Some begin with one of those requests, so that
+/// they meet the faults that were drawn for it.
 pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
     use ListProgram::{AbortedScript, Drain, Pop, Push, Script};
     let atomic = |step: &Step| match &step.act {
@@ -57,8 +57,9 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
         return;
     };
     let mut ids = IDS..;
-    for burst in 0..=plan.run_ms.isqrt() / 12 {
+    for burst in 0..=plan.run_ms.isqrt() / 8 {
         let ((from_ms, space, _), within_ms) = (pick(draw, &others), pick(draw, &[5, 40, 300]));
+        let from_ms = if draw.one_in(4) { from_ms } else { draw.below(plan.run_ms) };
         for id in ids.by_ref().take(8 + draw.below(16) as usize) {
             // Some come after a move, the loss of a disk, or the purge of the empty list.
             let at_ms =

@@ -14,6 +14,7 @@ mod keyspaces;
 mod linearizable;
 mod memory;
 mod points;
+mod programs;
 mod recordings;
 mod released;
 mod reports;
