@@ -208,7 +208,7 @@ impl ShardLoop {
             taken += 1;
             match message {
                 PeerMessage::Broadcast { id, request } => {
-                    self.broadcasts.on_request(link, id, &request, &mut self.connections)
+                    self.broadcasts.on_request(link, id, &request, &mut self.connections);
                 }
                 PeerMessage::BroadcastReply { id, reply } => self.broadcasts.on_reply(link, id, *reply),
                 PeerMessage::Reasons(names) => self.on_peer_reasons(now, link, &names),
