@@ -77,6 +77,8 @@ impl Call<'_> {
     }
 
     /// Starts an operation on one key, whose first request `body` makes.
+    #[expect(clippy::inline_always, reason = "the callers know the operation")]
+    #[inline(always)]
     pub(crate) fn begin(
         &mut self,
         operation: Operation,

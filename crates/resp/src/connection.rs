@@ -345,19 +345,24 @@ impl Connection {
     }
 
     /// Executes received commands, as far as flow control allows. Every event that causes requests ends here.
+    #[inline]
     fn execute(&mut self, effects: &mut Effects) {
-        self.start_commands(effects);
+        if !self.input.is_empty() || self.context.eof {
+            self.start_commands(effects);
+        }
         self.pipeline.add_causal_contexts(&self.context, effects);
     }
 
     fn start_commands(&mut self, effects: &mut Effects) {
         while self.closing == Closing::No && self.pipeline.can_start_command(self.limits()) {
+            let restricted;
             let (limits, auth) = if self.login.is_authenticated() {
-                (*self.limits(), AuthState::Authenticated)
+                (&self.context.settings.limits, AuthState::Authenticated)
             } else {
-                (self.limits().unauthenticated(), AuthState::Unauthenticated)
+                restricted = self.limits().unauthenticated();
+                (&restricted, AuthState::Unauthenticated)
             };
-            match self.input.next(&limits, auth) {
+            match self.input.next(limits, auth) {
                 Ok(None) => {
                     if self.context.eof {
                         self.closing = Closing::Close;

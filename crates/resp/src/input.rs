@@ -73,6 +73,11 @@ impl Input {
         }
     }
 
+    /// Whether it holds no bytes at all, not even those of commands that were taken.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.chunk.is_empty() && self.backlog.is_empty() && self.tail.is_empty()
+    }
+
     /// Whether there is input that was not parsed.
     pub(crate) fn has_unparsed(&self) -> bool {
         self.at < self.chunk.len() || !self.backlog.is_empty()

@@ -182,6 +182,8 @@ pub(crate) struct KeyRequest {
 
 impl KeyRequest {
     /// An operation whose first request is `body`.
+    #[expect(clippy::inline_always, reason = "the callers know the operation")]
+    #[inline(always)]
     pub(crate) fn new(
         operation: Operation,
         token: u64,
@@ -238,7 +240,14 @@ impl KeyRequest {
     }
 
     /// Bytes of the value for the reply.
+    #[inline]
     pub(crate) fn value_bytes(&self) -> usize {
+        self.value().map_or_else(|| self.result_bytes(), Bytes::len)
+    }
+
+    /// The size of an answer that is not a single value.
+    #[inline(never)]
+    fn result_bytes(&self) -> usize {
         if let Some(ResponseBody::Siblings(siblings)) = &self.answer {
             return siblings.values.iter().map(|sibling| sibling.value.len()).sum();
         }
@@ -246,7 +255,7 @@ impl KeyRequest {
             return executed.bytes();
         }
         let bytes = |result: &_| if let CommandResult::Value(Some(value)) = result { value.len() } else { 0 };
-        self.value().map_or_else(|| self.results().iter().map(bytes).sum(), Bytes::len)
+        self.results().iter().map(bytes).sum()
     }
 
     /// The result of its program, if that was decided.
@@ -341,8 +350,17 @@ impl KeyRequest {
     }
 
     /// The error, if it failed.
+    #[inline]
     pub(crate) fn error(&self) -> Option<String> {
-        let answer = self.answer.as_ref()?;
+        match (&self.operation, self.answer.as_ref()?) {
+            (Operation::Get, ResponseBody::Read(ReadOutcome::Found { .. }))
+            | (Operation::Set, ResponseBody::Write(WriteOutcome::Written { .. })) => None,
+            (_, answer) => self.error_of(answer),
+        }
+    }
+
+    #[inline(never)]
+    fn error_of(&self, answer: &ResponseBody) -> Option<String> {
         match (&self.operation, answer) {
             (Operation::Rename(rename), _) => rename.error(answer),
             (Operation::Change(change), _) => change.error(answer),

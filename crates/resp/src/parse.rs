@@ -253,22 +253,32 @@ fn too_many(max: u32, auth: AuthState) -> ProtocolError {
 }
 
 /// The number in the line at `from` (`None` if invalid), and the start of the next line; `None` if the line is incomplete.
-#[inline]
+#[expect(clippy::inline_always, reason = "the call costs more than reading a short number")]
+#[inline(always)]
 fn number_line(
     input: &[u8],
     from: usize,
     what: &'static str,
 ) -> Result<Option<(Option<i64>, usize)>, ProtocolError> {
-    let line = &input[from.min(input.len())..];
     // Most lengths are short, and need neither a search nor a check for overflow.
     let digit = |byte: u8| i64::from(byte - b'0');
-    match *line {
-        [a @ b'0'..=b'9', b'\r', b'\n', ..] => return Ok(Some((Some(digit(a)), from + 3))),
-        [a @ b'1'..=b'9', b @ b'0'..=b'9', b'\r', b'\n', ..] => {
-            return Ok(Some((Some(10 * digit(a) + digit(b)), from + 4)));
+    let (number, digits) = match input[from.min(input.len())..] {
+        [a @ b'0'..=b'9', b'\r', b'\n', ..] => (digit(a), 1),
+        [a @ b'1'..=b'9', b @ b'0'..=b'9', b'\r', b'\n', ..] => (10 * digit(a) + digit(b), 2),
+        [a @ b'1'..=b'9', b @ b'0'..=b'9', c @ b'0'..=b'9', b'\r', b'\n', ..] => {
+            (100 * digit(a) + 10 * digit(b) + digit(c), 3)
         }
-        _ => {}
-    }
+        ref line => return long_number_line(line, from, what),
+    };
+    Ok(Some((Some(number), from + digits + 2)))
+}
+
+/// The same for any `line`, which begins at position `from` of the input.
+fn long_number_line(
+    line: &[u8],
+    from: usize,
+    what: &'static str,
+) -> Result<Option<(Option<i64>, usize)>, ProtocolError> {
     let line = &line[..line.len().min(NUMBER_BYTES_MAX)];
     match line.iter().position(|byte| *byte == b'\r') {
         Some(end) if line.get(end + 1) == Some(&b'\n') => Ok(Some((integer(&line[..end]), from + end + 2))),

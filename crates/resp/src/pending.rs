@@ -182,6 +182,7 @@ impl Pending {
     }
 
     /// The oldest command, if it is finished.
+    #[inline]
     pub(crate) fn oldest_done(&self) -> Option<&PendingCommand> {
         self.entries.front().filter(|entry| entry.work.is_done())
     }

@@ -19,7 +19,7 @@ pub(super) fn start(call: &mut Call<'_>, statement: Statement, args: &Args<'_>) 
     let options = call.context.request_options();
     match statement {
         Statement::Reply(reply) => call.reply(|w| w.reply(&reply)),
-        Statement::Get => get(call, Operation::Get, args.bytes(1)),
+        Statement::Get => call.begin(Operation::Get, args.bytes(1), options, |key| options.get(key)),
         Statement::Read(read) => get(call, Operation::Read(read), args.bytes(1)),
         Statement::GetEx(expiry) => get(call, Operation::GetEx { expiry, found: None }, args.bytes(1)),
         Statement::Persist => get(call, Operation::Persist { expires: false }, args.bytes(1)),

@@ -88,6 +88,7 @@ pub(crate) fn authorize(state: &NodeState, client: &NativeClient, body: &Request
 }
 
 /// Counts the limits that the commands of a change or a program have hit.
+#[inline(never)]
 pub(crate) fn count_limits(body: &ResponseBody, counters: &Counters) {
     if let ResponseBody::Executed(executed) = body {
         // The error of a limit names it.

@@ -352,6 +352,7 @@ pub(crate) fn shard_for(body: &RequestBody, state: &NodeState) -> usize {
 /// The shard that answers a request; `None` if the driver answers for the whole node.
 fn owner(body: &RequestBody, state: &NodeState) -> Option<usize> {
     let partition = match body.target() {
+        Target::Key(..) if state.inboxes.len() == 1 => return Some(0),
         // The cluster's id is the seed of the token hash in every topology, so requests need no snapshot.
         Target::Key(_, key) => Token::of(key, state.identity.cluster.0).partition(),
         Target::Partition(_, partition) => partition,

@@ -141,7 +141,9 @@ impl ShardLoop {
 
     /// Sends a response to a connection of this shard.
     pub(super) fn respond_here(&mut self, origin: Origin, response: Response) {
-        count_limits(&response.body, &self.state.counters);
+        if matches!(response.body, ResponseBody::Executed(_) | ResponseBody::Changed(_)) {
+            count_limits(&response.body, &self.state.counters);
+        }
         self.meter.answered(self.now.mono, &origin, &response.body);
         let connection = ConnectionId(origin.connection);
         if connection.is_http() {
