@@ -355,15 +355,16 @@ impl KeyRequest {
         match (&self.operation, self.answer.as_ref()?) {
             (Operation::Get, ResponseBody::Read(ReadOutcome::Found { .. }))
             | (Operation::Set, ResponseBody::Write(WriteOutcome::Written { .. })) => None,
+            (Operation::Change(change), answer) => change.error(answer),
             (_, answer) => self.error_of(answer),
         }
     }
 
+    /// The less frequent cases of [`KeyRequest::error`].
     #[inline(never)]
     fn error_of(&self, answer: &ResponseBody) -> Option<String> {
         match (&self.operation, answer) {
             (Operation::Rename(rename), _) => rename.error(answer),
-            (Operation::Change(change), _) => change.error(answer),
             (Operation::Program, ResponseBody::Executed(executed)) => executed.errors().next().cloned(),
             (_, ResponseBody::Executed(executed)) => match &executed.output {
                 Output::Aborted(error) => {

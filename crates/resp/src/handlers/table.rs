@@ -27,11 +27,12 @@ pub(crate) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
 
 /// The supported command of this name, in any case.
 pub(crate) fn command(name: &[u8]) -> Option<&'static Command> {
-    static GET: LazyLock<Option<&Command>> = LazyLock::new(|| Spec::find(&COMMANDS, b"get"));
-    static SET: LazyLock<Option<&Command>> = LazyLock::new(|| Spec::find(&COMMANDS, b"set"));
+    static FREQUENT: LazyLock<[Option<&Command>; 3]> =
+        LazyLock::new(|| ["get", "set", "incr"].map(|name| Spec::find(&COMMANDS, name.as_bytes())));
     match name {
-        b"GET" | b"get" => *GET,
-        b"SET" | b"set" => *SET,
+        b"GET" | b"get" => FREQUENT[0],
+        b"SET" | b"set" => FREQUENT[1],
+        b"INCR" | b"incr" => FREQUENT[2],
         _ => Spec::find(&COMMANDS, name),
     }
 }
