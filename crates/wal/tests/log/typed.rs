@@ -48,7 +48,7 @@ fn values_come_back_in_order_after_a_crash_and_other_kinds_are_passed_over() {
 
 #[test]
 fn the_payload_is_a_version_byte_and_postcard() {
-    let (disk, wal) = new_log(2);
+    let (_, wal) = new_log(2);
     TypedWal::new(wal.clone()).append(&moved("ann", 300)).unwrap().wait().unwrap();
     let mut tail = wal.tail(Lsn::ZERO).unwrap();
     let record = tail.try_next().unwrap().unwrap();
