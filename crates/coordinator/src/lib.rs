@@ -15,7 +15,7 @@
 //! use std::time::Duration;
 //!
 //! use quorate_coordinator::{
-//! ChangeKind, ClientChange, SentPut, WriteResult, Attempt, ClientWrite, Coordinator, CoordinatorConfig, Effect, KeyspacePolicy, Liveness, Origin, RecordPart,
+//!     Attempt, ClientWrite, Coordinator, CoordinatorConfig, Effect, KeyspacePolicy, Liveness, Origin, RecordPart,
 //!     Tag,
 //! };
 //! use quorate_ring::{Member, Ring};
