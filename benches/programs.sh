@@ -106,7 +106,7 @@ for _ in 1 2 3; do
     done
 done
 
-printf '| | requests/s | ratio (aim: 0.8) | CPU us/request | ratio by CPU time | Redis, requests/s |\n|---|---|---|---|---|---|\n'
+printf '| | requests/s | ratio | CPU us/request | ratio by CPU time | Redis, requests/s |\n|---|---|---|---|---|---|\n'
 report INCR INCR INCR
 for row in HSET SADD ZADD; do report "$row on 10 elements" $row INCR; done
 report "a script that extends a lock" script INCR
