@@ -8,6 +8,7 @@ use quorate_wire::{Request, RequestBody, ResponseBody};
 use tokio::time::Instant;
 
 use crate::client::{Client, keyspace};
+use crate::connection::time_left_ms;
 use crate::options::Options;
 
 impl Client {
@@ -32,12 +33,8 @@ impl Client {
             let connection =
                 connections[usable.iter().position(|other| Arc::ptr_eq(other, node))?].as_ref()?;
             let deadline = deadline.unwrap_or(self.inner.config().deadline);
-            let mut request = Request {
-                number: 0,
-                time_left_ms: u32::try_from(deadline.as_millis()).unwrap_or(u32::MAX).max(1),
-                want_receipt: false,
-                body,
-            };
+            let mut request =
+                Request { number: 0, time_left_ms: time_left_ms(deadline), want_receipt: false, body };
             Some((node, connection.submit(&mut request, now + deadline).ok()?))
         };
         let sent: Vec<_> = puts.map(send).collect();

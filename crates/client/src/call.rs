@@ -14,7 +14,7 @@ use quorate_wire::{ChangeRefusedKind, PROTOCOL_CHANGES, Request, RequestBody, Re
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::Reply;
-use crate::connection::CallError;
+use crate::connection::{CallError, time_left_ms};
 use crate::error::{Attempt, ClientError, Failure, Trail};
 use crate::inner::Inner;
 use crate::node::Node;
@@ -135,7 +135,7 @@ impl<'a> Call<'a> {
         }
         let attempt_until = self.attempt_until(routing.nodes().len());
         let left = attempt_until.saturating_duration_since(Instant::now());
-        self.request.time_left_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1);
+        self.request.time_left_ms = time_left_ms(left);
         match connection.call(&mut self.request, attempt_until).await {
             Ok(response) => self.on_response(&node, connection.node, response),
             Err(CallError::Unencodable(error)) => Step::Failed(ClientError::Unencodable(error)),

@@ -162,6 +162,11 @@ impl Shared {
     }
 }
 
+/// The time that a request has left, as it is sent. It is at least 1, because 0 asks for the node's default.
+pub(crate) fn time_left_ms(left: Duration) -> u32 {
+    u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1)
+}
+
 fn payload_bytes(body: &RequestBody) -> usize {
     match body {
         RequestBody::Change { commands, .. } => commands.iter().map(Command::bytes).sum(),

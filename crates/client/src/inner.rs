@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use crate::ClientConfig;
-use crate::connection::Connection;
+use crate::connection::{Connection, time_left_ms};
 use crate::discovery::Discovery;
 use crate::error::Failure;
 use crate::lineage::KnownLineage;
@@ -105,7 +105,7 @@ impl Inner {
     /// Fetches the ring and uses it for routing.
     pub(crate) async fn fetch_ring(&self, node: &Arc<Node>, connection: &Connection) -> Option<()> {
         let timeout = self.config().connect_timeout;
-        let time_left_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
+        let time_left_ms = time_left_ms(timeout);
         let mut request = Request { number: 0, time_left_ms, want_receipt: false, body: RequestBody::Ring };
         let response = connection.call(&mut request, Instant::now() + timeout).await.ok()?;
         let ResponseBody::Ring(view) = response.body else { return None };
