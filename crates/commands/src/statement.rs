@@ -58,7 +58,7 @@ pub enum Statement {
     CountExisting(usize),
     /// Deletes keys, and counts those that existed.
     Delete,
-    /// Deletes keys, if possible without reading them.
+    /// Deletes keys without a round of consensus, and counts those that a read found.
     Unlink,
 }
 

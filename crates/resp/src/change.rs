@@ -2,7 +2,7 @@
 //!
 //! Suppose that `INCR` times out after one replica has accepted it. Sending it anew could count twice, so it is sent once more
 //! with the id from the first response, by which the coordinator recognises a change that was already made. If that fails too,
-//! the client is told that the outcome is unknown, even if the second failure says that nothing was written.
+//! the reply says that the outcome is unknown, even if the second failure says that nothing was written.
 
 use quorate_commands::{Atomic, failure};
 use quorate_types::{Refusal, Version, WriteOutcome};

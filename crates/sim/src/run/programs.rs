@@ -31,7 +31,7 @@ pub(super) struct Programs {
     unknown: BTreeMap<u64, Sent>,
 }
 
-/// What clients were told about one list.
+/// The replies that clients received for one list.
 #[derive(Default)]
 struct List {
     pushed: BTreeSet<String>,

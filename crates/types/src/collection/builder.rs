@@ -67,7 +67,7 @@ impl Builder {
         header.put_slice(&MARK);
         header.put_slice(&[self.kind as u8, FORMAT]);
         put_varint(&mut header, self.len);
-        // Whoever keeps the value counts only its length as memory.
+        // Memory limits count only the length of a value, so release its unused capacity.
         self.bytes.shrink_to(self.bytes.len() + 2 * SPARE_BYTES);
         let mut value = Bytes::from(self.bytes);
         value.advance(start);
