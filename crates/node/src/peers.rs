@@ -71,6 +71,17 @@ impl Peers {
         self.detector.is_alive(node)
     }
 
+    /// The smoothed round trip of the pings to `node`; `None` until one is answered.
+    pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.detector.round_trip(node)
+    }
+
+    /// The longest round trip to a live peer. O(members).
+    pub(crate) fn round_trip_max(&self) -> Duration {
+        let alive = self.detector.views().filter(|peer| peer.alive);
+        Duration::from_micros(alive.map(|peer| peer.rtt_us).max().unwrap_or(0).into())
+    }
+
     pub(crate) fn links(&self) -> &Links {
         &self.links
     }

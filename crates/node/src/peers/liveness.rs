@@ -67,6 +67,14 @@ impl FailureDetector {
         node == self.me || self.known.get(&node).is_some_and(|peer| peer.alive)
     }
 
+    pub(crate) fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        if node == self.me {
+            return Some(Duration::ZERO);
+        }
+        let peer = self.known.get(&node).filter(|peer| peer.rtt_us > 0)?;
+        Some(Duration::from_micros(peer.rtt_us.into()))
+    }
+
     /// All `members` except `me`, down.
     pub(crate) fn new(
         me: NodeId,
