@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use quorate_types::{KeyspaceId, Level, NodeId, Version};
+use quorate_types::{Consistency, KeyspaceId, Level, NodeId, Version};
 use quorate_wire::ExpiryRequest;
 
 /// Options of a request. The default: levels of the keyspace, no receipt, any coordinator, safe retries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Options {
     pub(crate) keyspace: Option<KeyspaceId>,
-    pub(crate) level: Option<Level>,
+    pub(crate) level: Option<Consistency>,
     pub(crate) deadline: Option<Duration>,
     pub(crate) coordinator: Option<NodeId>,
     pub(crate) receipt: Receipts,
@@ -49,7 +49,13 @@ impl Options {
 
     /// Sets the consistency level; the default is that of the keyspace.
     #[must_use]
-    pub fn level(mut self, level: Level) -> Options {
+    pub fn level(self, level: Level) -> Options {
+        self.consistency(level.into())
+    }
+
+    /// Like [`Options::level`], but also takes the levels for several data centres.
+    #[must_use]
+    pub fn consistency(mut self, level: Consistency) -> Options {
         self.level = Some(level);
         self
     }

@@ -8,7 +8,7 @@ use quorate_commands::{Environment, Interpreter};
 use quorate_membership::Topology;
 use quorate_ring::Ring;
 use quorate_types::{
-    BucketId, CausalContext, KeyspaceId, Level, Mono, NodeId, Now, ReadOutcome, Record, Refusal,
+    BucketId, CausalContext, Consistency, KeyspaceId, Mono, NodeId, Now, ReadOutcome, Record, Refusal,
     TruncationMark, Version, WriteOutcome, mutant,
 };
 use quorate_wire::{ChainedRecord, PageOutcome, Promise, ReadResult, ResponseBody};
@@ -241,11 +241,11 @@ impl Coordinator {
 
     /// Whether a write at `level` (`None`: the keyspace's default) is LINEARIZABLE: it begins with
     /// [`Self::start_unstamped_write`], unless it is a retry that carries its version.
-    pub fn stamps_later(&self, keyspace: KeyspaceId, level: Option<Level>) -> bool {
+    pub fn stamps_later(&self, keyspace: KeyspaceId, level: Option<Consistency>) -> bool {
         mutant!(StampWithoutAsking => return false);
         let default =
-            || self.shared.topology.keyspace(keyspace).map(|keyspace| keyspace.policy().write_level);
-        level.or_else(default) == Some(Level::Linearizable)
+            || self.shared.topology.keyspace(keyspace).map(|keyspace| keyspace.policy().write_level.into());
+        level.or_else(default) == Some(Consistency::Linearizable)
     }
 
     /// Whether enough replicas are alive for `write`, but only if those for which `predicate` is true accept it.
@@ -253,7 +253,7 @@ impl Coordinator {
         &mut self,
         now: Now,
         live: &impl Liveness,
-        write: &UnstampedWrite,
+        write: &UnstampedWrite<Consistency>,
         predicate: impl Fn(NodeId) -> bool,
     ) -> bool {
         let context = Context { now, shared: &mut self.shared, out: &mut Vec::new() };
@@ -272,9 +272,10 @@ impl Coordinator {
         &mut self,
         now: Now,
         live: &impl Liveness,
-        write: UnstampedWrite,
+        write: UnstampedWrite<impl Into<Consistency>>,
         out: &mut Vec<Effect>,
     ) {
+        let write = write.with_consistency();
         let request = PlanRequest::of_write(&write);
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.evict_stragglers(&mut context, request.bytes);
@@ -295,7 +296,7 @@ impl Coordinator {
         &mut self,
         now: Now,
         live: &impl Liveness,
-        write: &UnstampedWrite,
+        write: &UnstampedWrite<Consistency>,
         out: &mut Vec<Effect>,
     ) -> bool {
         let mut context = Context { now, shared: &mut self.shared, out };
@@ -324,7 +325,17 @@ impl Coordinator {
     /// Starts a read: asks as many replicas as the level needs, the nearest one for the value itself.
     ///
     /// Answered at once, with nothing sent: as [`Self::start_write`].
-    pub fn start_read(&mut self, now: Now, live: &impl Liveness, read: ClientRead, out: &mut Vec<Effect>) {
+    #[inline]
+    pub fn start_read(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        read: ClientRead<impl Into<Consistency>>,
+        out: &mut Vec<Effect>,
+    ) {
+        let ClientRead { origin, keyspace, key, token, level, deadline, want_receipt } = read;
+        let read =
+            ClientRead { origin, keyspace, key, token, level: level.map(Into::into), deadline, want_receipt };
         self.start_causal_read(now, live, read, None, out);
     }
 
@@ -377,7 +388,7 @@ impl Coordinator {
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.evict_stragglers(&mut context, request.bytes);
         let planned = match page.level {
-            Some(Level::Linearizable) => {
+            Some(Consistency::Linearizable) => {
                 Err(PlanError::unsupported("a page at LINEARIZABLE; read it at QUORUM"))
             }
             _ => plan(&context, live, &request),

@@ -8,7 +8,7 @@
 //!
 //! Source: CASSANDRA-8933 (short reads).
 
-use quorate_types::{BucketId, Level, Mono, NodeId};
+use quorate_types::{BucketId, Consistency, Mono, NodeId};
 use quorate_wire::{PageOutcome, PageResult, ResponseBody};
 
 use self::merge::{Bounds, ReplicaPage, entry_bytes, merge};
@@ -28,7 +28,7 @@ mod merge;
 pub(crate) struct PageTask {
     pub(crate) tracker: Tracker,
     ask: PageAsk,
-    level: Level,
+    level: Consistency,
     pages: Vec<ReplicaPage>,
     held_bytes: u64,
     asked_at: [Mono; MEMBERS_MAX],

@@ -1,7 +1,7 @@
 //! Plans a request before anything is sent: its replicas, how many must answer, and whether enough are alive.
 
 use quorate_types::limits::REPLICAS_MAX;
-use quorate_types::{BucketId, KeyspaceId, KeyspacePolicy, Level, Mono, NodeId, PartitionId, Refusal};
+use quorate_types::{BucketId, Consistency, KeyspaceId, KeyspacePolicy, Mono, NodeId, PartitionId, Refusal};
 
 use crate::answer::{NotServed, PlanError};
 use crate::context::Context;
@@ -20,7 +20,7 @@ pub(crate) enum Operation {
 pub(crate) struct PlanRequest {
     pub(crate) keyspace: KeyspaceId,
     pub(crate) partition: PartitionId,
-    pub(crate) level: Option<Level>,
+    pub(crate) level: Option<Consistency>,
     pub(crate) operation: Operation,
     pub(crate) deadline: Mono,
     /// Bytes of key and value.
@@ -28,7 +28,7 @@ pub(crate) struct PlanRequest {
 }
 
 impl PlanRequest {
-    pub(crate) fn of_write(write: &UnstampedWrite) -> PlanRequest {
+    pub(crate) fn of_write(write: &UnstampedWrite<Consistency>) -> PlanRequest {
         let UnstampedWrite { keyspace, token, level, deadline, .. } = *write;
         let (partition, bytes) = (token.partition(), write.bytes());
         PlanRequest { keyspace, partition, level, operation: Operation::Write, deadline, bytes }
@@ -40,7 +40,7 @@ impl PlanRequest {
 pub(crate) struct Plan {
     pub(crate) bucket: BucketId,
     pub(crate) policy: KeyspacePolicy,
-    pub(crate) level: Level,
+    pub(crate) level: Consistency,
     pub(crate) quorum: Quorum,
     pub(crate) alive: ReplicaMask,
 }
@@ -64,7 +64,7 @@ pub(crate) fn choose_replicas(
     context: &Context,
     live: &dyn Liveness,
     bucket: BucketId,
-    level: Option<Level>,
+    level: Option<Consistency>,
     operation: Operation,
 ) -> Result<Plan, Refusal> {
     let Some(keyspace) = context.shared.topology.keyspace(bucket.keyspace) else {
@@ -72,12 +72,12 @@ pub(crate) fn choose_replicas(
     };
     let policy = keyspace.policy();
     let level = level.unwrap_or_else(|| match operation {
-        Operation::Write => policy.write_level,
-        Operation::Read => policy.read_level,
-        Operation::Page => policy.page_level(),
+        Operation::Write => policy.write_level.into(),
+        Operation::Read => policy.read_level.into(),
+        Operation::Page => policy.page_level().into(),
     });
     level.required(policy.n)?;
-    if level == Level::Linearizable && policy.has_siblings() {
+    if level == Consistency::Linearizable && policy.has_siblings() {
         let what =
             "LINEARIZABLE and compare-and-set in a keyspace with siblings; use one with conflict = lww";
         return Err(Refusal::Unsupported { what: what.to_owned() });
@@ -85,7 +85,7 @@ pub(crate) fn choose_replicas(
     let quorum = Quorum::new(keyspace.replica_sets(bucket.partition), level);
     let mut plan =
         Plan { bucket, policy, level, quorum, alive: context.shared.alive(live, &quorum.replicas) };
-    if policy.is_sloppy_at(level) {
+    if policy.is_sloppy_at(level.level()) {
         add_stand_ins(context, live, &mut plan, operation);
     }
     Ok(plan)
@@ -120,7 +120,7 @@ fn add_stand_ins(context: &Context, live: &dyn Liveness, plan: &mut Plan, operat
 pub(crate) fn plan_explain(context: &Context, explain: &ClientExplain) -> Result<Quorum, Refusal> {
     let keyspace = context.shared.topology.keyspace(explain.keyspace).ok_or(Refusal::UnknownKeyspace)?;
     admit(context, explain.deadline, explain.key.len() as u64)?;
-    Ok(Quorum::new(keyspace.replica_sets(explain.token.partition()), Level::All))
+    Ok(Quorum::new(keyspace.replica_sets(explain.token.partition()), Consistency::All))
 }
 
 pub(crate) fn admit(context: &Context, deadline: Mono, bytes: u64) -> Result<(), Refusal> {

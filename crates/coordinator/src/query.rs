@@ -23,7 +23,9 @@
 //! Sources: Attiya, Bar-Noy, Dolev, Sharing Memory Robustly in Message-Passing Systems (JACM 1995); Lynch and
 //! Shvartsman (FTCS 1997) for several writers.
 
-use quorate_types::{BucketId, NodeId, Record, Refusal, Version, WriteOutcome, crash_point, mutant, rarely};
+use quorate_types::{
+    BucketId, Consistency, NodeId, Record, Refusal, Version, WriteOutcome, crash_point, mutant, rarely,
+};
 use quorate_wire::{FullIf, ReadResult, ResponseBody};
 
 use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
@@ -48,7 +50,7 @@ enum Phase {
 #[derive(Debug)]
 pub(crate) struct QueryTask {
     pub(crate) tracker: Tracker,
-    write: UnstampedWrite,
+    write: UnstampedWrite<Consistency>,
     plan: Plan,
     phase: Phase,
     newest: Option<Version>,
@@ -61,7 +63,7 @@ impl Queries {
     pub(crate) fn start(
         &mut self,
         context: &mut Context,
-        write: UnstampedWrite,
+        write: UnstampedWrite<Consistency>,
         plan: &Plan,
         tracker: Tracker,
     ) {
@@ -146,7 +148,7 @@ impl Queries {
         &mut self,
         context: &mut Context,
         has_changed: impl Fn(BucketId) -> bool,
-    ) -> Vec<UnstampedWrite> {
+    ) -> Vec<UnstampedWrite<Consistency>> {
         let slots = self.slots_where(|task| task.phase == Phase::Asking && has_changed(task.plan.bucket));
         let withdraw = |slot| {
             let QueryTask { tracker, write, plan, .. } = self.release(context, slot)?;

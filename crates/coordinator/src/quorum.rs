@@ -3,7 +3,7 @@
 //! A partition that moves has two replica sets, and a request must reach its level in both.
 
 use quorate_membership::ReplicaSets;
-use quorate_types::{Level, NodeId, mutant};
+use quorate_types::{Consistency, NodeId, mutant};
 
 use crate::replicas::{ReplicaMask, Replicas};
 
@@ -23,13 +23,13 @@ pub(crate) struct Quorum {
 }
 
 /// The answers that `level` needs from a set of this size: more than it has if the level is a larger number.
-pub(crate) fn required_of(level: Level, replicas: usize) -> u8 {
+pub(crate) fn required_of(level: Consistency, replicas: usize) -> u8 {
     level.required(replicas).unwrap_or_else(|unmeetable| unmeetable.required) as u8
 }
 
 impl Quorum {
     #[inline]
-    pub(crate) fn new(sets: ReplicaSets, level: Level) -> Quorum {
+    pub(crate) fn new(sets: ReplicaSets, level: Consistency) -> Quorum {
         let stand_ins = ReplicaMask::NONE;
         match sets {
             ReplicaSets::Settled(set) => {
@@ -108,8 +108,10 @@ mod tests {
 
     #[test]
     fn a_moving_partition_needs_the_level_in_both_sets_in_any_order_of_asking() {
-        let mut quorum =
-            Quorum::new(ReplicaSets::Joint(&[1, 2, 3].map(NodeId), &[4, 2, 3].map(NodeId)), Level::Quorum);
+        let mut quorum = Quorum::new(
+            ReplicaSets::Joint(&[1, 2, 3].map(NodeId), &[4, 2, 3].map(NodeId)),
+            Consistency::Quorum,
+        );
         for order in [[1, 2, 3, 4], [3, 2, 1, 4]] {
             assert_eq!(quorum.replicas.as_slice(), order.map(NodeId));
             let is_met =
@@ -124,7 +126,7 @@ mod tests {
     fn while_n_changes_each_set_needs_the_level_of_its_own_size() {
         let nodes = [0, 1, 2, 3, 4].map(NodeId);
         for (old, new) in [(1, 2), (3, 4), (5, 1), (5, 3), (4, 2)] {
-            for level in [Level::One, Level::Two, Level::Quorum, Level::All] {
+            for level in [Consistency::One, Consistency::Two, Consistency::Quorum, Consistency::All] {
                 let quorum = Quorum::new(ReplicaSets::Joint(&nodes[..old], &nodes[..new]), level);
                 for bits in 0..32u32 {
                     let among_first = |size: usize| (bits % (1 << size)).count_ones() as usize;
@@ -140,7 +142,7 @@ mod tests {
     #[test]
     fn the_largest_sets_fit_together() {
         let nodes: Vec<NodeId> = (0..8).map(NodeId).collect();
-        let quorum = Quorum::new(ReplicaSets::Joint(&nodes[..7], &nodes[1..]), Level::All);
+        let quorum = Quorum::new(ReplicaSets::Joint(&nodes[..7], &nodes[1..]), Consistency::All);
         assert!(quorum.is_met_by(quorum.replicas.all()));
         assert!(!quorum.is_met_by((0..7).collect()));
     }

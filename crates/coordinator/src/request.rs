@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use quorate_types::{
-    Expiry, KeyspaceId, Level, Mono, NodeId, PageStart, PartitionId, Record, Refusal, SessionId, Token,
-    Version,
+    Consistency, Expiry, KeyspaceId, Level, Mono, NodeId, PageStart, PartitionId, Record, Refusal, SessionId,
+    Token, Version,
 };
 use quorate_wire::{Command, PageResult, Program, ReadResult};
 
@@ -139,7 +139,7 @@ pub struct ClientWrite {
     /// When the value expires, wall milliseconds. Ignored if only the value changes.
     pub expires_at_ms: Option<u64>,
     /// How many replicas must have it on disk; `None` = the keyspace's default.
-    pub level: Option<Level>,
+    pub level: Option<Consistency>,
     /// When to stop waiting.
     pub deadline: Mono,
     /// Whether the answer includes a receipt.
@@ -165,8 +165,10 @@ impl ClientWrite {
 
 /// A validated put, delete or change of the expiry without a version, which at LINEARIZABLE is issued after the first
 /// phase.
+///
+/// `L` is [`Level`] or [`Consistency`].
 #[derive(Clone, Debug)]
-pub struct UnstampedWrite {
+pub struct UnstampedWrite<L = Level> {
     /// Where the answer goes.
     pub origin: Origin,
     /// The keyspace.
@@ -182,14 +184,33 @@ pub struct UnstampedWrite {
     /// When the value expires, wall milliseconds.
     pub expires_at_ms: Option<u64>,
     /// How many replicas must have it on disk; `None` = the keyspace's default.
-    pub level: Option<Level>,
+    pub level: Option<L>,
     /// When to stop waiting, for both phases.
     pub deadline: Mono,
     /// Whether the answer includes a receipt.
     pub want_receipt: bool,
 }
 
-impl UnstampedWrite {
+impl<L: Into<Consistency>> UnstampedWrite<L> {
+    #[inline]
+    pub(crate) fn with_consistency(self) -> UnstampedWrite<Consistency> {
+        let Self { origin, keyspace, key, token, value, part, expires_at_ms, deadline, want_receipt, .. } =
+            self;
+        let level = self.level.map(L::into);
+        UnstampedWrite {
+            origin,
+            keyspace,
+            key,
+            token,
+            value,
+            part,
+            expires_at_ms,
+            level,
+            deadline,
+            want_receipt,
+        }
+    }
+
     /// The write with its version.
     pub fn stamped(self, version: Version, attempt: Attempt) -> ClientWrite {
         let UnstampedWrite {
@@ -214,7 +235,7 @@ impl UnstampedWrite {
             part,
             attempt,
             expires_at_ms,
-            level,
+            level: level.map(L::into),
             deadline,
             want_receipt,
         }
@@ -227,8 +248,10 @@ impl UnstampedWrite {
 }
 
 /// A get.
+///
+/// `L` is [`Level`] or [`Consistency`].
 #[derive(Clone, Debug)]
-pub struct ClientRead {
+pub struct ClientRead<L = Consistency> {
     /// Where the answer goes.
     pub origin: Origin,
     /// The keyspace.
@@ -238,7 +261,7 @@ pub struct ClientRead {
     /// The key's token.
     pub token: Token,
     /// How many replicas must answer; `None` = the keyspace's default.
-    pub level: Option<Level>,
+    pub level: Option<L>,
     /// When to stop waiting.
     pub deadline: Mono,
     /// Whether the answer includes a receipt.
@@ -259,7 +282,7 @@ pub struct ClientPage {
     /// Most entries; 0 counts as 1.
     pub limit: u32,
     /// How many replicas must answer; `None` = the keyspace's default for reads.
-    pub level: Option<Level>,
+    pub level: Option<Consistency>,
     /// When to stop waiting.
     pub deadline: Mono,
 }
@@ -330,7 +353,7 @@ pub struct ClientChange {
     /// What the client asked for.
     pub kind: ChangeKind,
     /// A round needs this level, and a majority at least.
-    pub level: Level,
+    pub level: Consistency,
     /// When to stop waiting.
     pub deadline: Mono,
     /// Whether the answer includes a receipt.

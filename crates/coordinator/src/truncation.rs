@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use quorate_membership::{Placement, Topology};
-use quorate_types::{Level, NodeId, PartitionId, mutant};
+use quorate_types::{Consistency, NodeId, PartitionId, mutant};
 
 use crate::context::lost_members;
 use crate::quorum::required_of;
@@ -13,7 +13,7 @@ use crate::quorum::required_of;
 /// The state of one truncation. It sends nothing: the caller asks the nodes and passes in their answers.
 #[derive(Clone, Debug)]
 pub struct Truncation {
-    level: Level,
+    level: Consistency,
     required: u8,
     /// The replicas of the partitions, each set once.
     sets: BTreeSet<BTreeSet<NodeId>>,
@@ -25,7 +25,7 @@ pub struct Truncation {
 
 impl Truncation {
     /// A truncation of `keyspace` at `level`. O(partitions).
-    pub fn new(topology: &Topology, keyspace: Placement<'_>, level: Level) -> Truncation {
+    pub fn new(topology: &Topology, keyspace: Placement<'_>, level: Consistency) -> Truncation {
         let (required, sets) = (required_of(level, keyspace.policy().n), sets_of(keyspace));
         Truncation {
             level,
@@ -111,7 +111,7 @@ mod tests {
         let members = NODES.map(|node| Member::new(node, 1.0, None));
         let ring = Ring::build(3, &members, &[(KeyspaceId(1), 3)]).unwrap();
         let topology = Topology::unnamed(ring.into(), &[(KeyspaceId(1), KeyspacePolicy::default())].into());
-        Truncation::new(&topology, topology.keyspace(KeyspaceId(1)).unwrap(), Level::Quorum)
+        Truncation::new(&topology, topology.keyspace(KeyspaceId(1)).unwrap(), Consistency::Quorum)
     }
 
     #[test]

@@ -13,7 +13,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use base64::Engine as _;
 use bytes::Bytes;
-use quorate_types::{KeyspaceId, Level, PARTITIONS, PageStart, PartitionId, Record};
+use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PageStart, PartitionId, Record};
 use quorate_wire::{PageOutcome, RequestBody, ResponseBody};
 use serde::Serialize;
 use tokio::time::Instant;
@@ -48,7 +48,7 @@ struct Cursor {
 /// The records to return.
 struct Selection {
     keyspace: KeyspaceId,
-    level: Option<Level>,
+    level: Option<Consistency>,
     deadline_ms: u32,
     prefix: Vec<u8>,
 }
@@ -102,9 +102,9 @@ pub(crate) async fn scan(State(frontend): Shared, request: Request) -> Result<Re
 }
 
 /// `linearizable` is refused: it holds for single keys, not for a scan.
-fn level(params: &Params) -> Result<Option<Level>, Problem> {
+fn level(params: &Params) -> Result<Option<Consistency>, Problem> {
     match params.level()? {
-        Some(Level::Linearizable) => {
+        Some(Consistency::Linearizable) => {
             Err(params::bad("level", "linearizable is not supported for scans; use quorum"))
         }
         level => Ok(level),

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, StatusCode, header, request};
 use axum::response::Response;
 use bytes::Bytes;
 use quorate_types::collection::{has_mark, type_name};
-use quorate_types::{CausalContext, KeyspaceId, Level, Record, Refusal, Version};
+use quorate_types::{CausalContext, Consistency, KeyspaceId, Record, Refusal, Version};
 use quorate_wire::{Command, RequestBody, ResponseBody};
 
 use crate::accept::{self, Format};
@@ -141,7 +141,7 @@ fn found(record: &Record, format: Format, headers: &HeaderMap) -> Result<Respons
 /// Reads once more, without the context, to say which version a replica has.
 async fn stale(frontend: &Frontend, KeyRef { keyspace, key }: KeyRef, seen: &Seen) -> Problem {
     const DEADLINE_MS: u32 = 100;
-    let body = RequestBody::Get { keyspace, key, level: Some(Level::One) };
+    let body = RequestBody::Get { keyspace, key, level: Some(Consistency::One) };
     let reply = frontend.call(body, RequestOptions::without_receipt(DEADLINE_MS)).await;
     let held = reply.and_then(|reply| outcome::read(reply.body)).ok().and_then(|read| read.version());
     let detail = "the replicas that answer have an older version than the context: try again, or without it";

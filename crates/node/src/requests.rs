@@ -25,7 +25,9 @@ use quorate_coordinator::{
 };
 use quorate_membership::Topology;
 use quorate_store::Store;
-use quorate_types::{CausalContext, Dot, KeyspaceId, Mono, NodeId, Now, Refusal, Sibling, Siblings, Version};
+use quorate_types::{
+    CausalContext, Consistency, Dot, KeyspaceId, Mono, NodeId, Now, Refusal, Sibling, Siblings, Version,
+};
 use quorate_wire::{ExpiryRequest, Request, RequestBody, Response, Target};
 
 use self::causal::check_context;
@@ -47,7 +49,7 @@ use crate::timers::earliest;
 /// A write, and what decides its version and its expiry.
 #[derive(Debug)]
 struct PendingWrite {
-    write: UnstampedWrite,
+    write: UnstampedWrite<Consistency>,
     expiry: ExpiryRequest,
     /// The version of the first attempt, if this is a retry.
     version: Option<Version>,
@@ -73,7 +75,7 @@ impl PendingWrite {
     }
 
     /// The write as it starts now, from when a time to live counts.
-    fn started(self, now: Now) -> UnstampedWrite {
+    fn started(self, now: Now) -> UnstampedWrite<Consistency> {
         let expires_at_ms = match self.expiry {
             ExpiryRequest::Never | ExpiryRequest::Keep => None,
             ExpiryRequest::TtlMs(ttl) => Some(now.wall_ms.saturating_add(ttl)),

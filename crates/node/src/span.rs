@@ -60,7 +60,7 @@ impl From<Purpose> for SpanKind {
     fn from(purpose: Purpose) -> SpanKind {
         match purpose {
             Purpose::Repair => SpanKind::Repair,
-            Purpose::Write | Purpose::Hint | Purpose::StandIn => SpanKind::Write,
+            Purpose::Write | Purpose::Hint | Purpose::Forward | Purpose::StandIn => SpanKind::Write,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_types::{KeyspacePolicy, Level, Now, Token};
+use quorate_types::{Consistency, KeyspacePolicy, Now, Token};
 use quorate_wire::{Request, RequestBody};
 
 use crate::cluster::ClusterMap;
@@ -58,7 +58,7 @@ impl Context {
         RequestOptions {
             keyspace: self.settings.keyspace,
             read: if is_watching {
-                Some(Level::Linearizable)
+                Some(Consistency::Linearizable)
             } else {
                 self.session.read.or(self.settings.read)
             },

@@ -16,7 +16,9 @@
 //! - once the change may have written, every failure is an unknown outcome.
 
 use bytes::Bytes;
-use quorate_types::{KeyspacePolicy, Level, ReadOutcome, ReadRepairPolicy, Refusal, Version, WriteOutcome};
+use quorate_types::{
+    Consistency, KeyspacePolicy, ReadOutcome, ReadRepairPolicy, Refusal, Version, WriteOutcome,
+};
 use quorate_wire::{Command, Condition, RequestBody, ResponseBody};
 
 use crate::key_request::RequestOptions;
@@ -25,7 +27,7 @@ use crate::outcome;
 /// How keys are deleted by a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AtomicPlan {
-    level: Level,
+    level: Consistency,
     required: u8,
     majority: u8,
     /// Whether a read at `level` repairs before it answers.
@@ -34,10 +36,10 @@ pub(crate) struct AtomicPlan {
 
 impl AtomicPlan {
     /// `None` if a `DEL` at `level` is a read and a delete.
-    pub(crate) fn of(policy: KeyspacePolicy, level: Option<Level>) -> Option<AtomicPlan> {
-        let level = level.unwrap_or(policy.write_level);
+    pub(crate) fn of(policy: KeyspacePolicy, level: Option<Consistency>) -> Option<AtomicPlan> {
+        let level = level.unwrap_or(policy.write_level.into());
         let (required, majority) = (level.required(policy.n).ok()? as u8, policy.n as u8 / 2 + 1);
-        let is_repaired = policy.read_repair_at(level) == ReadRepairPolicy::Blocking;
+        let is_repaired = policy.read_repair_at(level.level()) == ReadRepairPolicy::Blocking;
         (required >= majority && !policy.sloppy && !policy.has_siblings()).then_some(AtomicPlan {
             level,
             required,

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use quorate_commands::{KeyState, Part, Read, Reply, WRONG_TYPE};
 use quorate_types::collection::has_mark;
-use quorate_types::{CausalContext, KeyspaceId, Level, ReadOutcome, Record, Version, WriteOutcome};
+use quorate_types::{CausalContext, Consistency, KeyspaceId, ReadOutcome, Record, Version, WriteOutcome};
 use quorate_wire::{
     Command, CommandResult, CopyView, Executed, ExpiryRequest, Explanation, Output, Program, RequestBody,
     ResponseBody, Watch,
@@ -96,8 +96,8 @@ impl Operation {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestOptions {
     pub(crate) keyspace: KeyspaceId,
-    pub(crate) read: Option<Level>,
-    pub(crate) write: Option<Level>,
+    pub(crate) read: Option<Consistency>,
+    pub(crate) write: Option<Consistency>,
     /// The version of the first attempt, if this repeats a write.
     pub(crate) version: Option<Version>,
     /// Whether requests get the contexts of the session.

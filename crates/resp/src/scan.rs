@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::glob;
 use quorate_types::collection::type_name;
-use quorate_types::{KeyspaceId, Level, Mono, PageStart, PartitionId, Record, Token};
+use quorate_types::{Consistency, KeyspaceId, Mono, PageStart, PartitionId, Record, Token};
 use quorate_wire::{PageOutcome, RequestBody, ResponseBody};
 
 use crate::cursor::Cursor;
@@ -36,7 +36,7 @@ const FOUND_BYTES_MAX: usize = 64 << 20;
 #[derive(Debug)]
 pub(crate) struct Scan {
     keyspace: KeyspaceId,
-    level: Option<Level>,
+    level: Option<Consistency>,
     hash_seed: u64,
     wanted: ScanOptions,
     sections: RingSections,
@@ -94,7 +94,7 @@ impl Scan {
     pub(crate) fn new(
         keyspace: KeyspaceId,
         hash_seed: u64,
-        level: Option<Level>,
+        level: Option<Consistency>,
         wanted: ScanOptions,
         sections: RingSections,
     ) -> Scan {

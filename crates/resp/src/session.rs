@@ -1,6 +1,6 @@
 //! Settings of a connection that commands change. Changes apply to later commands only.
 
-use quorate_types::{Level, Receipt};
+use quorate_types::{Consistency, Receipt};
 use quorate_wire::Watch;
 
 use crate::Proto;
@@ -26,9 +26,9 @@ pub(crate) struct Session {
     pub(crate) lib_name: String,
     pub(crate) lib_version: String,
     /// The level of reads, if it was set by `KV.CONSISTENCY`.
-    pub(crate) read: Option<Level>,
+    pub(crate) read: Option<Consistency>,
     /// The same for writes.
-    pub(crate) write: Option<Level>,
+    pub(crate) write: Option<Consistency>,
     /// Set by `KV.SESSION`.
     pub(crate) is_causal: bool,
     pub(crate) receipts: bool,

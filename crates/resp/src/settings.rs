@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::{KeyspaceId, Level, NodeId};
+use quorate_types::{Consistency, KeyspaceId, NodeId};
 
 use crate::Limits;
 use crate::cluster::ClusterMap;
@@ -20,9 +20,9 @@ pub struct Settings {
     /// The seed of the token hash.
     pub hash_seed: u64,
     /// The level of reads; `None`: that of the keyspace.
-    pub read: Option<Level>,
+    pub read: Option<Consistency>,
     /// The level of writes; `None`: that of the keyspace.
-    pub write: Option<Level>,
+    pub write: Option<Consistency>,
     /// The password of `AUTH` for [`Connection::new`](crate::Connection::new); `None`: no authentication.
     pub password: Option<Vec<u8>>,
     /// The nodes for cluster clients; `None`: cluster support is disabled.

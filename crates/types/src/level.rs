@@ -8,7 +8,7 @@ use thiserror::Error;
 
 use crate::limits::REPLICAS_MAX;
 
-/// A consistency level, chosen per request.
+/// A consistency level, chosen per request. [`Consistency`](crate::Consistency) adds the levels for several data centres.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Level {
     /// One replica.
@@ -47,12 +47,14 @@ pub struct LevelUnmeetable {
 /// An unknown level name.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error(
-    "unknown level {0:?}; levels are one, two, three, quorum, all, linearizable, or a number from 1 to {REPLICAS_MAX}"
+    "unknown level {0:?}; levels are one, two, three, quorum, all, linearizable, or a number from 1 to {REPLICAS_MAX}; \
+     with data centres also local_one, local_quorum and each_quorum"
 )]
 pub struct LevelInvalid(pub String);
 
 impl Level {
     /// The number of replicas that must answer when a key has `n`.
+    #[inline]
     pub fn required(self, n: usize) -> Result<usize, LevelUnmeetable> {
         let required = match self {
             Level::One => 1,

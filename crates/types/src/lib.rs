@@ -30,6 +30,7 @@
 mod causal;
 mod clock;
 pub mod collection;
+mod consistency;
 pub mod failpoints;
 mod ident;
 mod key;
@@ -58,6 +59,7 @@ mod vote;
 
 pub use causal::{Actor, CausalContext, ContextInvalid, Dot, DotRange};
 pub use clock::{ClockSkew, FutureStamps, Hlc, HlcExhausted};
+pub use consistency::Consistency;
 pub use ident::{
     ClusterId, DiskId, Generation, KeyspaceId, NAME_BYTES_MAX, NodeId, NumberInvalid, SessionId, is_name,
 };

@@ -6,8 +6,10 @@ pub const KEY_BYTES_MAX: usize = 32_768;
 pub const VALUE_BYTES_MAX: usize = 8 << 20;
 /// Default of `value_bytes_max`, bytes.
 pub const VALUE_BYTES_DEFAULT: usize = 1 << 20;
-/// Most replicas of a key (`n`).
+/// Most replicas of a key in one data centre.
 pub const REPLICAS_MAX: usize = 7;
+/// Most replicas of a key in all data centres together.
+pub const COPIES_MAX: usize = 15;
 /// Most shards of a replica; the low three bits of a timestamp's counter tell them apart.
 pub const SHARDS_MAX: usize = 8;
 /// Largest frame on a link between nodes or from a client, bytes.

@@ -197,6 +197,30 @@ pub mod order {
     }
 }
 
+/// Bugs in the rules for several data centres.
+pub mod datacenters {
+    mutants! {
+        #[non_exhaustive]
+        EmptySetIsMet: "a local level needs no answer from a replica set that has no local replica",
+        LocalOfOldSetOnly: "while a partition moves, a local level counts only the old replica set",
+        LocalOfNewSetOnly: "while a partition moves, a local level counts only the new replica set",
+        EachSkipsNewDatacenter: "while a partition moves, EACH_QUORUM counts only the old replica set",
+        PullFromOwnDatacenter: "a move pulls only from the old replicas in its own data centre",
+        HomeWithoutPull: "the home of a partition changes although its replicas have not pulled from each other",
+        ShrinkWithoutPull: "a replica set shrinks although the remaining replicas have not pulled from the others",
+        HedgeGoesFar: "a local read that needs another replica asks one in another data centre",
+        FarHintsRefuseWrites: "local writes are refused while they can't be forwarded to another data centre",
+        ForwardedAgain: "a replica passes a forwarded write on to the replicas of all data centres",
+        ForwarderKeepsNoHint: "a replica that passes a forwarded write on keeps no hint for those that miss it",
+        DropResetsLag: "the replication lag forgets writes whose hints were dropped",
+        ForwardCounts: "a copy for another data centre counts as an acknowledgement of a local write",
+        IncompleteAnswersLocally: "incomplete replicas answer a local read although other data centres were not asked",
+        RoundAtLocalLevel: "a round of compare-and-set uses a majority of the coordinator's data centre",
+        ForwardBeforeMayExist: "a write is forwarded before any replica has accepted it",
+        AbsentByFarVotes: "a member is declared absent without a majority of its own data centre",
+    }
+}
+
 /// Bugs in the execution of programs.
 pub mod programs {
     mutants! {

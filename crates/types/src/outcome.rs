@@ -195,6 +195,9 @@ const SUPERSEDED: &str = "superseded";
 /// The `limit` of [`Refusal::behind_session`].
 const BEHIND_SESSION: &str = "session";
 
+/// How the `limit` of [`Refusal::datacenter_unavailable`] begins.
+const DATACENTER: &str = "datacenter ";
+
 /// How the `what` of [`Refusal::too_many_siblings`] ends.
 const RESOLVE: &str =
     "nothing was written. Write with the context of a read (`kvctl resolve`), or delete the key";
@@ -240,6 +243,11 @@ impl Refusal {
         Refusal::Overloaded { limit: BEHIND_SESSION.to_owned() }
     }
 
+    /// The entry of a receipt that [`Receipt::unavailable_datacenter`] returns.
+    pub fn datacenter_unavailable(name: &str, advice: &str) -> Refusal {
+        Refusal::Overloaded { limit: format!("{DATACENTER}{name}; {advice}") }
+    }
+
     /// A put would leave its key with more siblings, or bytes of them, than the `limit` of this name.
     pub fn too_many_siblings(limit: &str, max: usize) -> Refusal {
         Refusal::Unsupported { what: format!("values of one key beyond {limit} = {max}; {RESOLVE}") }
@@ -283,7 +291,10 @@ fn overloaded(limit: &str) -> String {
         NEWER_VERSION => "the replica has a newer version of the key".to_owned(),
         SUPERSEDED => "the repeated write is superseded by a newer version of the key; it may never have been visible".to_owned(),
         BEHIND_SESSION => "no replica that answers has what this session has seen of the key; try again, or without the session or context".to_owned(),
-        _ => format!("overloaded: {limit} is exhausted"),
+        _ => match limit.strip_prefix(DATACENTER) {
+            Some(name_and_advice) => format!("too few replicas answer in data centre {name_and_advice}"),
+            None => format!("overloaded: {limit} is exhausted"),
+        },
     }
 }
 
@@ -414,6 +425,13 @@ impl Receipt {
         self.refused
             .iter()
             .any(|(_, why)| matches!(why, Refusal::Overloaded { limit } if limit == SUPERSEDED))
+    }
+
+    /// If the request failed for lack of replicas in a cluster with several data centres, the entry that names the data
+    /// centre and says what to do. Such an answer has a receipt even if the request asked for none.
+    pub fn unavailable_datacenter(&self) -> Option<&Refusal> {
+        let mut refusals = self.refused.iter().map(|(_, why)| why);
+        refusals.find(|why| matches!(why, Refusal::Overloaded { limit } if limit.starts_with(DATACENTER)))
     }
 
     /// The nodes that answered in place of replicas that were down (sloppy quorum).

@@ -105,8 +105,8 @@ pub use frame::{
 pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
     HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, MAGIC, PROTOCOL_CHANGES,
-    PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY,
-    PROTOCOL_TRACED, Role, Welcome,
+    PROTOCOL_DATACENTERS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR,
+    PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role, Welcome,
 };
 pub use lineage::Lineage;
 pub use login::Login;

@@ -9,7 +9,9 @@
 pub(crate) mod description;
 
 use bytes::Bytes;
-use quorate_types::{AsOf, BucketId, CausalContext, KeyspaceId, Level, PageStart, PartitionId, Version};
+use quorate_types::{
+    AsOf, BucketId, CausalContext, Consistency, KeyspaceId, PageStart, PartitionId, Version,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{Admin, Command, Outline, Program};
@@ -53,7 +55,7 @@ pub enum RequestBody<B = Bytes> {
         /// The key.
         key: B,
         /// How many replicas must answer.
-        level: Option<Level>,
+        level: Option<Consistency>,
     },
     /// Set the value of a key, and its expiry.
     Put {
@@ -64,7 +66,7 @@ pub enum RequestBody<B = Bytes> {
         /// The value.
         value: B,
         /// How many replicas must have it on disk.
-        level: Option<Level>,
+        level: Option<Consistency>,
         /// When it expires.
         expiry: ExpiryRequest,
         /// The version of the first attempt, if this is a retry.
@@ -77,7 +79,7 @@ pub enum RequestBody<B = Bytes> {
         /// The key.
         key: B,
         /// How many replicas must have it on disk.
-        level: Option<Level>,
+        level: Option<Consistency>,
         /// The version of the first attempt, if this is a retry.
         version: Option<Version>,
     },
@@ -92,7 +94,7 @@ pub enum RequestBody<B = Bytes> {
         /// The maximum number of entries.
         limit: u32,
         /// How many replicas must answer.
-        level: Option<Level>,
+        level: Option<Consistency>,
     },
     /// A key's replicas and their copies.
     Explain {
@@ -116,9 +118,9 @@ pub enum RequestBody<B = Bytes> {
         /// The new expiry. Not [`ExpiryRequest::Keep`].
         expiry: ExpiryRequest,
         /// How many replicas must answer the read.
-        read: Option<Level>,
+        read: Option<Consistency>,
         /// How many replicas must have it on disk.
-        write: Option<Level>,
+        write: Option<Consistency>,
         /// The version of the first attempt, if this is a retry.
         version: Option<Version>,
     },
@@ -128,7 +130,7 @@ pub enum RequestBody<B = Bytes> {
         /// The keyspace.
         keyspace: KeyspaceId,
         /// How many replicas of each key must have it on disk.
-        level: Option<Level>,
+        level: Option<Consistency>,
         /// The version of the first attempt, if this is a retry.
         version: Option<Version>,
         /// Whether a keyspace that is protected against it is truncated, too.
@@ -168,7 +170,7 @@ pub enum RequestBody<B = Bytes> {
         /// The key.
         key: B,
         /// How many replicas must answer.
-        level: Option<Level>,
+        level: Option<Consistency>,
         /// What the client has seen of the key.
         context: Box<CausalContext>,
     },
@@ -181,7 +183,7 @@ pub enum RequestBody<B = Bytes> {
         /// The value; `None` deletes. Boxed, so that all requests stay small.
         value: Option<Box<B>>,
         /// How many replicas must have it on disk.
-        level: Option<Level>,
+        level: Option<Consistency>,
         /// When the value expires.
         expiry: ExpiryRequest,
         /// The version of the first attempt, if this is a retry.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{
-    BucketId, KeyedRecord, Level, Mono, NodeId, Record, Refusal, Token, Version, crash_point, mutant,
+    BucketId, Consistency, KeyedRecord, Mono, NodeId, Record, Refusal, Token, Version, crash_point, mutant,
 };
 use quorate_wire::{ChainedRecord, FullIf, Promise, Proposal};
 
@@ -94,10 +94,12 @@ pub(super) fn plan_round(
     context: &Context,
     live: &dyn Liveness,
     bucket: BucketId,
-    level: Level,
+    level: Consistency,
 ) -> Result<Plan, Refusal> {
-    let majority = choose_replicas(context, live, bucket, Some(Level::Linearizable), Operation::Page)?;
-    if level.required(majority.policy.n)? <= usize::from(majority.quorum.required) && level != Level::All {
+    let majority = choose_replicas(context, live, bucket, Some(Consistency::Linearizable), Operation::Page)?;
+    if level.required(majority.policy.n)? <= usize::from(majority.quorum.required)
+        && level != Consistency::All
+    {
         return Ok(majority);
     }
     choose_replicas(context, live, bucket, Some(level), Operation::Page)
@@ -171,8 +173,9 @@ impl Rounds {
     fn fill_batch(&mut self) {
         let fits = |batch: &[Waiter], next: &Waiter| {
             let needs = |waiter: &Waiter| {
-                Some(waiter.change.level)
-                    .filter(|level| !matches!(level, Level::One | Level::Quorum | Level::Linearizable))
+                Some(waiter.change.level).filter(|level| {
+                    !matches!(level, Consistency::One | Consistency::Quorum | Consistency::Linearizable)
+                })
             };
             // Of two requests with one id, the second finds the first in the chain.
             batch.len() < BATCH_MAX

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{
-    CausalContext, KeyspaceId, Level, Mono, NodeId, ReadOutcome, ReadRepairPolicy, Record, RecordKind,
+    CausalContext, Consistency, KeyspaceId, Mono, NodeId, ReadOutcome, ReadRepairPolicy, Record, RecordKind,
     Refusal, Token, crash_point, mutant, rarely,
 };
 use quorate_wire::{ChainedRecord, FullIf, ReadResult, ResponseBody};
@@ -54,7 +54,7 @@ pub(crate) struct ReadTask {
     pub(super) keyspace: KeyspaceId,
     pub(super) key: Bytes,
     pub(super) token: Token,
-    level: Level,
+    level: Consistency,
     policy: ReadRepairPolicy,
     pub(super) phase: Phase,
     pub(super) timing: Timing,
@@ -87,7 +87,7 @@ impl ReadTask {
             level: plan.level,
             // Stand-ins keep new writes only.
             policy: if plan.quorum.stand_ins.is_empty() {
-                plan.policy.read_repair_at(plan.level)
+                plan.policy.read_repair_at(plan.level.level())
             } else {
                 ReadRepairPolicy::Off
             },

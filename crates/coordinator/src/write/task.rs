@@ -1,7 +1,8 @@
 //! One write, from its version to the last replica's result.
 
 use quorate_types::{
-    BucketId, KeyedRecord, Level, Mono, NodeId, RecordKind, Refusal, Siblings, Version, WriteOutcome, mutant,
+    BucketId, Consistency, KeyedRecord, Mono, NodeId, RecordKind, Refusal, Siblings, Version, WriteOutcome,
+    mutant,
 };
 use quorate_wire::{Command, Condition, ExpiryRequest, Purpose, ResponseBody};
 
@@ -43,7 +44,7 @@ pub(crate) struct WriteTask {
     stamp: Version,
     write: KeyedRecord,
     pub(super) deadline: Mono,
-    level: Level,
+    level: Consistency,
     hinted_handoff: bool,
     phase: Phase,
     chosen: Stamp,
@@ -63,8 +64,8 @@ impl WriteTask {
     pub(super) fn new(write: ClientWrite, plan: &Plan, tracker: Tracker) -> WriteTask {
         let (keyspace, token, record) = (write.keyspace, write.token, write.record());
         let chosen = match (plan.level, write.attempt) {
-            (Level::Linearizable, Attempt::First) => Stamp::Queried,
-            (Level::Linearizable, Attempt::Retry) => Stamp::RepeatedQueried,
+            (Consistency::Linearizable, Attempt::First) => Stamp::Queried,
+            (Consistency::Linearizable, Attempt::Retry) => Stamp::RepeatedQueried,
             (_, Attempt::First) => Stamp::Clock,
             (_, Attempt::Retry) => Stamp::Repeated,
         };

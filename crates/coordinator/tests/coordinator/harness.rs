@@ -144,7 +144,7 @@ impl Harness {
             part: RecordPart::Both,
             attempt: Attempt::First,
             expires_at_ms: None,
-            level: Some(level),
+            level: Some(level.into()),
             deadline: self.deadline(),
             want_receipt: true,
         }
@@ -203,7 +203,7 @@ impl Harness {
             keyspace: KEYSPACE,
             key: Bytes::from_static(KEY),
             token: self.token(),
-            level: Some(level),
+            level: Some(level.into()),
             deadline: self.deadline(),
             want_receipt: true,
         }
@@ -227,7 +227,7 @@ impl Harness {
             partition: self.token().partition(),
             start: PageStart::First,
             limit,
-            level: Some(level),
+            level: Some(level.into()),
             deadline: self.deadline(),
         };
         let mut out = Vec::new();
@@ -382,7 +382,7 @@ impl Harness {
                 let verb = match purpose {
                     Purpose::Write => "write",
                     Purpose::Repair => "repair",
-                    Purpose::Hint => "hint to",
+                    Purpose::Hint | Purpose::Forward => "hint to",
                     Purpose::StandIn => "stand-in",
                 };
                 format!("{verb} {} {}", self.name(to), text(&write.record))

@@ -235,7 +235,7 @@ impl World {
             part: RecordPart::Both,
             attempt,
             expires_at_ms: None,
-            level: Some(Level::Exactly(written.required as u8)),
+            level: Some(Level::Exactly(written.required as u8).into()),
             deadline: self.now.mono + Duration::from_millis(700),
             want_receipt: false,
         };

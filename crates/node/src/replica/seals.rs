@@ -75,7 +75,7 @@ impl Seals {
         mutant!(PurgeUnsealed => return Ok(true));
         match purpose {
             _ if !is_late => Ok(true),
-            Purpose::Hint => Ok(false),
+            Purpose::Hint | Purpose::Forward => Ok(false),
             Purpose::Repair if is_dead_by(store.purged(*keyspace, token.partition())) => Ok(false),
             // It brings nothing back, and the proof may have failed because this replica lacks it.
             Purpose::Repair if is_dead_by(sealed()) => Ok(true),

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_coordinator::{ChangeKind, ClientChange, KeylessProgram, Origin, SentPut, Tag};
-use quorate_types::{KeyspaceId, Level, Mono, Refusal, Token};
+use quorate_types::{Consistency, KeyspaceId, Mono, Refusal, Token};
 use quorate_wire::{Command, Condition, ExpiryRequest, PROTOCOL_PROGRAMS, Request, RequestBody, Writes};
 
 use super::writes::check_new_value;
@@ -49,7 +49,8 @@ impl Requests {
         {
             cx.clock.advance_clock(cx.now, cx.counters, id)?;
         }
-        let (kind, level, want_receipt) = (ChangeKind::Change(id), Level::Linearizable, request.want_receipt);
+        let (kind, level, want_receipt) =
+            (ChangeKind::Change(id), Consistency::Linearizable, request.want_receipt);
         let change = ClientChange {
             origin,
             keyspace,
@@ -104,7 +105,7 @@ impl Requests {
             commands: Vec::new(),
             program: Some(program),
             kind: ChangeKind::Change(None),
-            level: Level::Linearizable,
+            level: Consistency::Linearizable,
             deadline,
             want_receipt: request.want_receipt,
         };
@@ -122,7 +123,7 @@ impl Requests {
             ),
             None => (Command::Expire(expiry), None),
         };
-        let default = || Some(cx.topology.current().keyspace(write.keyspace)?.policy().write_level);
+        let default = || Some(cx.topology.current().keyspace(write.keyspace)?.policy().write_level.into());
         let change = ClientChange {
             origin: write.origin,
             keyspace: write.keyspace,
@@ -131,7 +132,7 @@ impl Requests {
             commands: vec![command],
             program: None,
             kind: kind.unwrap_or(ChangeKind::Part(version)),
-            level: write.level.or_else(default).unwrap_or(Level::Quorum),
+            level: write.level.or_else(default).unwrap_or(Consistency::Quorum),
             deadline: write.deadline,
             want_receipt: write.want_receipt,
         };
@@ -148,7 +149,7 @@ impl Requests {
             commands: Vec::new(),
             program: None,
             kind: ChangeKind::Change(None),
-            level: Level::Linearizable,
+            level: Consistency::Linearizable,
             deadline: cx.now.mono + RECOVER_AFTER,
             want_receipt: false,
         };

@@ -17,7 +17,7 @@
 use std::collections::BTreeMap;
 
 use quorate_coordinator::{ClientRead, Origin, ReadReply, RecordPart, SlowRequest, Tag};
-use quorate_types::{Level, ReadOutcome, Record, Refusal, SessionId, Trace, WriteOutcome};
+use quorate_types::{Consistency, ReadOutcome, Record, Refusal, SessionId, Trace, WriteOutcome};
 use quorate_wire::{ExpiryRequest, ReadResult, ResponseBody};
 
 use super::causal::deleted_by;
@@ -62,7 +62,7 @@ impl InternalRequests {
 
 impl Requests {
     /// Reads the key of a write, which continues when the read is answered.
-    pub(super) fn read_first(&mut self, cx: &mut Context, pending: PendingWrite, level: Option<Level>) {
+    pub(super) fn read_first(&mut self, cx: &mut Context, pending: PendingWrite, level: Option<Consistency>) {
         let write = &pending.write;
         cx.counters.reads_first += 1;
         let origin = self.internal.next_origin(write.origin.tag);

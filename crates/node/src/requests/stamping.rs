@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use quorate_coordinator::{Attempt, RequestTarget, StampHandle, UnstampedWrite};
 use quorate_store::Held;
-use quorate_types::{Now, Refusal, Timestamp, Version};
+use quorate_types::{Consistency, Now, Refusal, Timestamp, Version};
 
 use super::truncation_tasks::{Task, Unstamped};
 use super::{PendingWrite, Requests};
@@ -158,7 +158,7 @@ impl Requests {
 pub(super) fn stored_future_version(
     cx: &Context,
     replica: &LocalReplica,
-    write: &UnstampedWrite,
+    write: &UnstampedWrite<Consistency>,
 ) -> Option<Version> {
     let newest = replica.store().newest();
     if newest.wall_ms() <= cx.now.wall_ms || newest <= cx.clock.latest() {
@@ -167,7 +167,7 @@ pub(super) fn stored_future_version(
     newest_held(replica, write)
 }
 
-fn newest_held(replica: &LocalReplica, write: &UnstampedWrite) -> Option<Version> {
+fn newest_held(replica: &LocalReplica, write: &UnstampedWrite<Consistency>) -> Option<Version> {
     replica.store().held(write.keyspace, write.token, &write.key).map(Held::newest)
 }
 
@@ -176,7 +176,7 @@ fn newest_held(replica: &LocalReplica, write: &UnstampedWrite) -> Option<Version
 pub(super) fn check_retry(
     cx: &mut Context,
     replica: &LocalReplica,
-    write: &UnstampedWrite,
+    write: &UnstampedWrite<Consistency>,
     version: Version,
 ) -> Result<(), Refusal> {
     let known =

@@ -16,7 +16,7 @@
 use quorate_coordinator::{Coordinator, Origin, Replies, RequestTarget, Truncation};
 use quorate_membership::EPOCH_FIRST;
 use quorate_types::{
-    KeyspaceId, Level, Mono, NodeId, Receipt, Refusal, Timestamp, TruncationMark, Version, WriteOutcome,
+    Consistency, KeyspaceId, Mono, NodeId, Receipt, Refusal, Timestamp, TruncationMark, Version, WriteOutcome,
 };
 use quorate_wire::{PROTOCOL_ORDER, PROTOCOL_REPAIR, PeerMessage, ResponseBody};
 
@@ -40,7 +40,7 @@ pub(super) struct TruncateRequest {
     pub(super) keyspace: KeyspaceId,
     pub(super) version: Option<Version>,
     pub(super) is_forced: bool,
-    pub(super) level: Option<Level>,
+    pub(super) level: Option<Consistency>,
     pub(super) deadline: Mono,
 }
 
@@ -272,7 +272,7 @@ fn plan_truncation(cx: &Context, request: &TruncateRequest) -> Result<Truncation
     if let Some(node) = cx.peers.links().older_than(PROTOCOL_REPAIR, cx.topology.current()) {
         return Err(Refusal::PeerTooOld { node: node.to_string() });
     }
-    let level = request.level.unwrap_or(policy.write_level);
+    let level = request.level.unwrap_or(policy.write_level.into());
     level.required(policy.n)?;
     Ok(Truncation::new(cx.topology.current(), keyspace, level))
 }

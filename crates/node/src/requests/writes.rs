@@ -2,7 +2,7 @@
 
 use quorate_coordinator::{Attempt, Origin, RecordPart, UnstampedWrite};
 use quorate_types::{
-    BucketId, KeyspaceId, Level, Mono, Refusal, Version, collection, crash_point, mutant, rarely,
+    BucketId, Consistency, KeyspaceId, Mono, Refusal, Version, collection, crash_point, mutant, rarely,
 };
 use quorate_wire::{ExpiryRequest, PROTOCOL_ORDER, PROTOCOL_PROGRAMS, Request, RequestBody};
 
@@ -105,7 +105,7 @@ impl Requests {
             if !cx.topology.current().replicas(bucket).contains(&cx.config.node)
                 || !cx.topology.is_complete(bucket.partition)
             {
-                self.read_first(cx, PendingWrite { is_looked_up: true, ..pending }, Some(Level::One));
+                self.read_first(cx, PendingWrite { is_looked_up: true, ..pending }, Some(Consistency::One));
                 return Ok(());
             }
             check_has_value(replica.store(), cx.counters, keyspace, token, key)?;
@@ -151,7 +151,12 @@ impl Requests {
 
     /// Whether a client's write can reach its level only with a replica whose memory is full.
     #[cold]
-    fn needs_full_replica(&mut self, cx: &Context, replica: &LocalReplica, write: &UnstampedWrite) -> bool {
+    fn needs_full_replica(
+        &mut self,
+        cx: &Context,
+        replica: &LocalReplica,
+        write: &UnstampedWrite<Consistency>,
+    ) -> bool {
         self.coordinator.depends_on(cx.now, cx.peers, write, |node| {
             let link = cx.peers.links().speaking_to(node, write.token.partition(), PROTOCOL_ORDER);
             if node == cx.config.node {

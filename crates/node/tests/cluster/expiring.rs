@@ -11,7 +11,7 @@ use crate::harness::{Cluster, Plan, WALL_START_MS, is_written, keyspace, version
 const MS: Duration = Duration::from_millis(1);
 
 pub fn expire_body(key: &str, expiry: ExpiryRequest) -> RequestBody {
-    let (key, level) = (Bytes::copy_from_slice(key.as_bytes()), Some(Level::Quorum));
+    let (key, level) = (Bytes::copy_from_slice(key.as_bytes()), Some(Level::Quorum.into()));
     RequestBody::Expire { keyspace: keyspace(), key, expiry, read: level, write: level, version: None }
 }
 

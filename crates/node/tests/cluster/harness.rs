@@ -432,7 +432,7 @@ impl Cluster {
                 for write in &batch.writes {
                     let purpose = match write.purpose {
                         Purpose::Write => "write",
-                        Purpose::Hint => "hint",
+                        Purpose::Hint | Purpose::Forward => "hint",
                         Purpose::Repair => "repair",
                         Purpose::StandIn => "stand-in",
                     };

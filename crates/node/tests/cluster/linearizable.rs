@@ -166,7 +166,7 @@ fn a_page_at_linearizable_is_rejected_by_name() {
         partition,
         start: quorate_types::PageStart::First,
         limit: 10,
-        level: Some(Level::Linearizable),
+        level: Some(Level::Linearizable.into()),
     };
     let asked = cluster.ask(0, "k", body);
     let answer = cluster.answer(asked).body;

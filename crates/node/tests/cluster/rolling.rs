@@ -58,7 +58,7 @@ fn put_order(cluster: &mut Cluster, node: usize, key: &str) -> WriteOutcome {
 
 fn get_order(cluster: &mut Cluster, node: usize, key: &str) -> ReadOutcome {
     let key_bytes = bytes::Bytes::copy_from_slice(key.as_bytes());
-    let body = RequestBody::Get { keyspace: orders(), key: key_bytes, level: Some(Level::Quorum) };
+    let body = RequestBody::Get { keyspace: orders(), key: key_bytes, level: Some(Level::Quorum.into()) };
     let asked = cluster.ask(node, key, body);
     match cluster.answer(asked).body {
         ResponseBody::Read(outcome) => outcome,

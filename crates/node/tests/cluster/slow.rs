@@ -50,11 +50,11 @@ fn ask_late(cluster: &mut Cluster, body: RequestBody, after: Duration) -> ReadKi
 }
 
 fn get_body(level: Level) -> RequestBody {
-    RequestBody::Get { keyspace: keyspace(), key: "k".into(), level: Some(level) }
+    RequestBody::Get { keyspace: keyspace(), key: "k".into(), level: Some(level.into()) }
 }
 
 fn expire_body() -> RequestBody {
-    let (level, expiry) = (Some(Level::Quorum), ExpiryRequest::TtlMs(60_000));
+    let (level, expiry) = (Some(Level::Quorum.into()), ExpiryRequest::TtlMs(60_000));
     RequestBody::Expire {
         keyspace: keyspace(),
         key: "k".into(),
@@ -94,9 +94,14 @@ fn one_that_waited_in_its_shards_queue_is_told_so_and_what_it_asked_for_though_n
     let mut cluster = cluster();
     let key = Bytes::from_static(b"k");
     let bodies = [
-        RequestBody::Get { keyspace: keyspace(), key: key.clone(), level: Some(Level::Exactly(5)) },
+        RequestBody::Get { keyspace: keyspace(), key: key.clone(), level: Some(Level::Exactly(5).into()) },
         Cluster::put_body("k", &"v".repeat(2 << 20), Level::One, None),
-        RequestBody::Delete { keyspace: keyspace(), key, level: Some(Level::Exactly(5)), version: None },
+        RequestBody::Delete {
+            keyspace: keyspace(),
+            key,
+            level: Some(Level::Exactly(5).into()),
+            version: None,
+        },
         RequestBody::Expire {
             keyspace: keyspace(),
             key: "k".into(),
@@ -238,7 +243,7 @@ fn a_page_and_an_explain_that_waited_for_replicas_are_told_with_those_that_answe
         let body = if explains {
             RequestBody::Explain { keyspace: keyspace(), key: "k".into() }
         } else {
-            let (start, level) = (PageStart::After("a".into()), Some(Level::All));
+            let (start, level) = (PageStart::After("a".into()), Some(Level::All.into()));
             RequestBody::Page { keyspace: keyspace(), partition, start, limit: 10, level }
         };
         pause_others(&mut cluster);

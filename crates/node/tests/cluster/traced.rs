@@ -18,7 +18,11 @@ fn trace(span: u8) -> Trace {
 }
 
 fn get_body(key: &str, level: Level) -> RequestBody {
-    RequestBody::Get { keyspace: keyspace(), key: Bytes::copy_from_slice(key.as_bytes()), level: Some(level) }
+    RequestBody::Get {
+        keyspace: keyspace(),
+        key: Bytes::copy_from_slice(key.as_bytes()),
+        level: Some(level.into()),
+    }
 }
 
 /// Runs until the request and its repairs have ended. Returns the spans, sorted.
@@ -84,8 +88,8 @@ fn requests_that_read_first_and_linearizable_ones_are_traced_in_all_their_phases
         keyspace: keyspace(),
         key: "k".into(),
         expiry: ExpiryRequest::TtlMs(60_000),
-        read: Some(Level::All),
-        write: Some(Level::All),
+        read: Some(Level::All.into()),
+        write: Some(Level::All.into()),
         version: None,
     };
     let asked = cluster.ask_traced(0, "k", expire, trace(2));
@@ -102,7 +106,7 @@ fn a_page_and_an_explanation_are_traced() {
         partition,
         start: PageStart::First,
         limit: 10,
-        level: Some(Level::All),
+        level: Some(Level::All.into()),
     };
     let asked = cluster.ask_traced(0, "k", page, trace(1));
     cluster.answer(asked);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_commands::{Args, Part, Reply, SYNTAX_ERROR, Statement, unsupported};
-use quorate_types::{Level, Token};
+use quorate_types::{Consistency, Token};
 
 use crate::call::{Call, Handled};
 use crate::change::Change;
@@ -76,7 +76,7 @@ pub(super) fn rename(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         return Err(unsupported("RENAME", why));
     }
     call.effects.counts.splits += 1;
-    let (from, to, level) = (args.bytes(1), args.bytes(2), Some(Level::Linearizable));
+    let (from, to, level) = (args.bytes(1), args.bytes(2), Some(Consistency::Linearizable));
     let options =
         RequestOptions { read: level, write: level, is_in_session: false, ..call.context.request_options() };
     let (token, read) = (Token::of(&to, call.context.settings.hash_seed).0, options.get(from.clone()));

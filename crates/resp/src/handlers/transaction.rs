@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_commands::{Args, Reply, Statement};
-use quorate_types::Level;
+use quorate_types::Consistency;
 use quorate_wire::{Instruction, RequestBody};
 
 use super::program;
@@ -96,7 +96,7 @@ pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if earlier.is_some() {
         return call.ok();
     }
-    let read = |key| RequestBody::Get { keyspace, key, level: Some(Level::Linearizable) };
+    let read = |key| RequestBody::Get { keyspace, key, level: Some(Consistency::Linearizable) };
     call.begin(Operation::Watch, key, call.context.request_options(), read)
 }
 

@@ -4,7 +4,7 @@
 //! replicas, with read repair, and then explained to count the replicas that have it. This is repeated with pauses until there
 //! are enough or the timeout ends, as replicas may become available.
 
-use quorate_types::Level;
+use quorate_types::Consistency;
 
 use crate::context::Context;
 use crate::effects::Effects;
@@ -36,7 +36,7 @@ impl Pipeline {
             self.forget_writes(wait);
             return self.advance(context, effects);
         };
-        let read = Some(Level::Exactly(wait.wanted()));
+        let read = Some(Consistency::Exactly(wait.wanted()));
         let options = RequestOptions {
             keyspace: context.settings.keyspace,
             read,

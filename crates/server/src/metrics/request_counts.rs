@@ -10,7 +10,7 @@
 
 use quorate_coordinator::{Origin, Tag};
 use quorate_status::Requests;
-use quorate_types::{KeyspaceId, Level, Mono};
+use quorate_types::{Consistency, KeyspaceId, Mono};
 use quorate_wire::{RequestBody, ResponseBody, RingKeyspace, Verb};
 
 use super::latency::LatencyHistogram;
@@ -108,13 +108,16 @@ impl RequestCounts {
 #[derive(Debug)]
 pub(crate) struct Meter {
     /// The default levels of each keyspace, for reads and writes.
-    keyspaces: Vec<(KeyspaceId, Level, Level)>,
+    keyspaces: Vec<(KeyspaceId, Consistency, Consistency)>,
     counts: RequestCounts,
 }
 
 impl Meter {
     /// For these keyspaces, and listeners with levels of their own.
-    pub(crate) fn new(keyspaces: &[RingKeyspace], listeners: &[(Option<Level>, Option<Level>)]) -> Meter {
+    pub(crate) fn new(
+        keyspaces: &[RingKeyspace],
+        listeners: &[(Option<Consistency>, Option<Consistency>)],
+    ) -> Meter {
         let mut meter = Meter { keyspaces: Vec::new(), counts: RequestCounts::new() };
         meter.counts.usual = [Verb::Change, Verb::Explain, Verb::Status, Verb::Ring]
             .map(|verb| Labels::new(verb, None))
@@ -126,13 +129,17 @@ impl Meter {
 
     /// Replaces the keyspaces. The counts stay.
     pub(crate) fn set_keyspaces(&mut self, keyspaces: &[RingKeyspace]) {
-        self.keyspaces =
-            keyspaces.iter().map(|keyspace| (keyspace.id, keyspace.read, keyspace.write)).collect();
-        self.show_levels(keyspaces.iter().map(|keyspace| (Some(keyspace.read), Some(keyspace.write))));
+        self.keyspaces = keyspaces
+            .iter()
+            .map(|keyspace| (keyspace.id, keyspace.read.into(), keyspace.write.into()))
+            .collect();
+        self.show_levels(
+            keyspaces.iter().map(|keyspace| (Some(keyspace.read.into()), Some(keyspace.write.into()))),
+        );
     }
 
     /// Shows the counts of these read and write levels before their first request.
-    fn show_levels(&mut self, levels: impl Iterator<Item = (Option<Level>, Option<Level>)>) {
+    fn show_levels(&mut self, levels: impl Iterator<Item = (Option<Consistency>, Option<Consistency>)>) {
         let verbs = [Verb::Get, Verb::Page, Verb::Put, Verb::Delete, Verb::Expire];
         for (verb, level) in
             levels.flat_map(|(read, write)| verbs.into_iter().zip([read, read, write, write, write]))
@@ -180,7 +187,7 @@ impl Meter {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use quorate_types::{Refusal, SessionId};
+    use quorate_types::{Level, Refusal, SessionId};
 
     use super::*;
 
@@ -188,10 +195,10 @@ mod tests {
         let id = KeyspaceId(1);
         let (read, write) = (Level::One, Level::Quorum);
         let keyspace = RingKeyspace { id, name: "default".into(), n: 3, read, write };
-        Meter::new(&[keyspace], &[(None, None), (Some(Level::Two), None)])
+        Meter::new(&[keyspace], &[(None, None), (Some(Consistency::Two), None)])
     }
 
-    fn get(level: Option<Level>) -> RequestBody {
+    fn get(level: Option<Consistency>) -> RequestBody {
         RequestBody::Get { keyspace: KeyspaceId(1), key: Bytes::from_static(b"k"), level }
     }
 
@@ -203,13 +210,20 @@ mod tests {
     fn verb_and_level_survive_the_tag() {
         let meter = meter();
         let word = |level| LEVELS[Labels::of(meter.tag(Mono(u64::MAX), &get(level))).level()];
-        let named = [Level::One, Level::Two, Level::Three, Level::Quorum, Level::All, Level::Linearizable];
-        for level in named.into_iter().chain((1..=7).map(Level::Exactly)) {
+        let named = [
+            Consistency::One,
+            Consistency::Two,
+            Consistency::Three,
+            Consistency::Quorum,
+            Consistency::All,
+            Consistency::Linearizable,
+        ];
+        for level in named.into_iter().chain((1..=7).map(Consistency::Exactly)) {
             assert_eq!(word(Some(level)), level.to_string());
         }
-        assert_eq!((word(Some(Level::Exactly(200))), word(None)), ("other", "ONE"));
+        assert_eq!((word(Some(Consistency::Exactly(200))), word(None)), ("other", "ONE"));
         for &verb in Verb::ALL {
-            let labels = Labels::new(verb, Some(Level::Exactly(200)));
+            let labels = Labels::new(verb, Some(Consistency::Exactly(200)));
             let tag = Tag::new(Mono(77), labels.0);
             assert_eq!((Labels::of(tag), labels.verb()), (labels, verb as usize));
         }
@@ -223,7 +237,7 @@ mod tests {
         let connections = [ConnectionId::new(1, 0), ConnectionId::redis(2, 0), ConnectionId::http(0)];
         for (at, protocol) in connections.into_iter().enumerate() {
             for shard in &mut shards {
-                let tag = shard.tag(Mono(1_000), &get(Some(Level::All)));
+                let tag = shard.tag(Mono(1_000), &get(Some(Consistency::All)));
                 let took = shard.answered(Mono(31_000), &origin(protocol, tag), &refused);
                 assert_eq!(took, 30_000);
                 (0..at).for_each(|_| shard.unanswered(&origin(protocol, tag)));

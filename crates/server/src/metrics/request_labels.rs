@@ -1,7 +1,7 @@
 //! The labels of requests in metrics and log lines.
 
 use quorate_coordinator::Tag;
-use quorate_types::{Level, ReadOutcome, Refusal, WriteOutcome, labels};
+use quorate_types::{Consistency, ReadOutcome, Refusal, WriteOutcome, labels};
 use quorate_wire::{PageOutcome, ResponseBody, Verb};
 
 use crate::connection_id::ConnectionId;
@@ -25,7 +25,7 @@ labels! {
 }
 
 /// The label values of consistency levels; `none`: the verb has no level.
-pub(crate) const LEVELS: [&str; 15] = [
+pub(crate) const LEVELS: [&str; 18] = [
     "none",
     "ONE",
     "TWO",
@@ -40,20 +40,26 @@ pub(crate) const LEVELS: [&str; 15] = [
     "5",
     "6",
     "7",
+    "LOCAL_ONE",
+    "LOCAL_QUORUM",
+    "EACH_QUORUM",
     "other",
 ];
 
-fn level_at(level: Option<Level>) -> u8 {
+fn level_at(level: Option<Consistency>) -> u8 {
     match level {
         None => 0,
-        Some(Level::One) => 1,
-        Some(Level::Two) => 2,
-        Some(Level::Three) => 3,
-        Some(Level::Quorum) => 4,
-        Some(Level::All) => 5,
-        Some(Level::Linearizable) => 6,
-        Some(Level::Exactly(k @ 1..=7)) => 6 + k,
-        Some(Level::Exactly(_)) => 14,
+        Some(Consistency::One) => 1,
+        Some(Consistency::Two) => 2,
+        Some(Consistency::Three) => 3,
+        Some(Consistency::Quorum) => 4,
+        Some(Consistency::All) => 5,
+        Some(Consistency::Linearizable) => 6,
+        Some(Consistency::Exactly(k @ 1..=7)) => 6 + k,
+        Some(Consistency::LocalOne) => 14,
+        Some(Consistency::LocalQuorum) => 15,
+        Some(Consistency::EachQuorum) => 16,
+        Some(_) => 17,
     }
 }
 
@@ -138,11 +144,11 @@ impl Outcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Labels(pub(crate) u8);
 
-const _: () = assert!(Verb::ALL.len() <= 16, "`Labels` has four bits for the verb");
+const _: () = assert!(Verb::ALL.len() * LEVELS.len() <= 256, "`Labels` has one byte");
 
 impl Labels {
-    pub(crate) fn new(verb: Verb, level: Option<Level>) -> Labels {
-        Labels((verb as u8) << 4 | level_at(level))
+    pub(crate) fn new(verb: Verb, level: Option<Consistency>) -> Labels {
+        Labels(verb as u8 * LEVELS.len() as u8 + level_at(level))
     }
 
     pub(crate) fn of(tag: Tag) -> Labels {
@@ -150,10 +156,10 @@ impl Labels {
     }
 
     pub(crate) fn verb(self) -> usize {
-        usize::from(self.0 >> 4)
+        usize::from(self.0) / LEVELS.len()
     }
 
     pub(crate) fn level(self) -> usize {
-        usize::from(self.0 & 0xf)
+        usize::from(self.0) % LEVELS.len()
     }
 }

@@ -63,7 +63,9 @@ impl ShardThread {
         let shard = super::scripts::with_interpreter(shard, &state);
         let config = &state.info.config;
         let listeners = config.nodes.iter().flat_map(|node| &node.resp_addr.0);
-        let levels: Vec<_> = listeners.map(|listener| (listener.read, listener.write)).collect();
+        let levels: Vec<_> = listeners
+            .map(|listener| (listener.read.map(Into::into), listener.write.map(Into::into)))
+            .collect();
         ShardLoop {
             index,
             log: ShardLog::new(&state, index),

@@ -10,7 +10,7 @@ use crate::config::Config;
 use crate::{Replica, ShutDown, StartOptions};
 use bytes::Bytes;
 use quorate_transport::{Connection, Tcp, Transport, TransportError, handshake};
-use quorate_types::{ClusterId, KeyspaceId, Level};
+use quorate_types::{ClusterId, Consistency, KeyspaceId};
 use quorate_wire::{
     ExpiryRequest, FrameWriter, HandshakeRefusal, Hello, NodeStatus, PROTOCOL_MAX, PROTOCOL_MIN, Request,
     RequestBody, Response, ResponseBody, Role, decode,
@@ -163,11 +163,11 @@ pub(super) fn put(key: &str, value: &str) -> RequestBody {
 }
 
 /// A put at `level`.
-pub(super) fn put_at(key: &str, value: &str, level: Level) -> RequestBody {
+pub(super) fn put_at(key: &str, value: &str, level: Consistency) -> RequestBody {
     put_with(key, value, Some(level))
 }
 
-fn put_with(key: &str, value: &str, level: Option<Level>) -> RequestBody {
+fn put_with(key: &str, value: &str, level: Option<Consistency>) -> RequestBody {
     RequestBody::Put {
         keyspace: keyspace(),
         key: Bytes::copy_from_slice(key.as_bytes()),

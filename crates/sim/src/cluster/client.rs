@@ -91,5 +91,12 @@ impl Clients {
 
 /// A put of a value that never expires.
 pub(crate) fn put_body(keyspace: KeyspaceId, key: Bytes, value: Bytes, level: Level) -> RequestBody {
-    RequestBody::Put { keyspace, key, value, level: Some(level), expiry: ExpiryRequest::Never, version: None }
+    RequestBody::Put {
+        keyspace,
+        key,
+        value,
+        level: Some(level.into()),
+        expiry: ExpiryRequest::Never,
+        version: None,
+    }
 }

@@ -43,7 +43,8 @@ impl Cluster {
     /// Deletes through replica `k`, and waits for the response.
     pub fn delete(&mut self, k: usize, key: &str, level: Level) -> WriteResult {
         let key = Bytes::copy_from_slice(key.as_bytes());
-        let body = RequestBody::Delete { keyspace: self.keyspace(), key, level: Some(level), version: None };
+        let body =
+            RequestBody::Delete { keyspace: self.keyspace(), key, level: Some(level.into()), version: None };
         let request = self.request(body);
         self.write(k, request)
     }
@@ -59,7 +60,7 @@ impl Cluster {
     /// Reads through replica `k`, and waits for the response.
     pub fn get(&mut self, k: usize, key: &str, level: Level) -> ReadOutcome {
         let key = Bytes::copy_from_slice(key.as_bytes());
-        match self.call(k, RequestBody::Get { keyspace: self.keyspace(), key, level: Some(level) }) {
+        match self.call(k, RequestBody::Get { keyspace: self.keyspace(), key, level: Some(level.into()) }) {
             ResponseBody::Read(outcome) => outcome,
             other => panic!("{other:?} answers a get"),
         }

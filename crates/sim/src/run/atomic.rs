@@ -83,7 +83,8 @@ impl AtomicKeys {
         let name = cx.key(request.space, &request.key);
         let Some(known) = self.keys.get_mut(&name) else { return false };
         let (keyspace, key) = (cx.plan.cluster.keyspaces[name.space].id(), Bytes::from(name.name.clone()));
-        let (number, level, expiry) = (value_of(request.id), Some(request.level), ExpiryRequest::Never);
+        let (number, level, expiry) =
+            (value_of(request.id), Some(request.level.into()), ExpiryRequest::Never);
         let (value, index) = (Bytes::from(number.to_string()), known.requests.len());
         let change =
             |command| RequestBody::Change { keyspace, key: key.clone(), commands: vec![command], id: None };

@@ -61,7 +61,7 @@ impl Client<'_> {
         full: usize,
         mut keys: impl Iterator<Item = Bytes>,
     ) -> Result<(), String> {
-        let (keyspace, level) = (KeyspaceId::of_name(FILLER), Some(Level::All));
+        let (keyspace, level) = (KeyspaceId::of_name(FILLER), Some(Level::All.into()));
         match remedy {
             Remedy::Delete => keys.try_for_each(|key| {
                 self.write("a deletion", full, &RequestBody::Delete { keyspace, key, level, version: None })

@@ -47,7 +47,8 @@ pub(super) fn fill_and_recover(cluster: &mut Cluster, remedy: Remedy, seed: usiz
     }
     client.cluster.run_for(SETTLE);
     for key in refused {
-        let get = RequestBody::Get { keyspace: KeyspaceId::of_name(FILLER), key, level: Some(Level::All) };
+        let get =
+            RequestBody::Get { keyspace: KeyspaceId::of_name(FILLER), key, level: Some(Level::All.into()) };
         client.repeat("the check that a refused key is absent", running[0], &get, |reply| {
             matches!(reply, ResponseBody::Read(ReadOutcome::NotFound { .. }))
         })?;

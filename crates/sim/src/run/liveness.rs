@@ -55,7 +55,7 @@ pub(super) fn check_overwrites(run: &mut Run<'_>) {
 /// Writes `name` through each running node, and reads it back.
 fn overwrite(run: &mut Run<'_>, name: &Key) {
     let (keyspace, nodes) = (run.cx.plan.cluster.keyspaces[name.space].id(), run.cx.plan.cluster.nodes);
-    let (key, level) = (Bytes::from(name.name.clone()), Some(Level::Quorum));
+    let (key, level) = (Bytes::from(name.name.clone()), Some(Level::Quorum.into()));
     for by in (1..=nodes).cycle().skip(run.cx.plan.seed as usize % nodes).take(nodes) {
         if !run.cx.cluster.is_up(by) {
             continue;
@@ -80,7 +80,8 @@ fn overwrite(run: &mut Run<'_>, name: &Key) {
 /// Checks that the keys whose values were given up work again.
 fn check_keys_given_up(run: &mut Run<'_>) {
     for lost in run.processes.disks.given_up().to_vec() {
-        let (keyspaces, keyspace, level) = (&run.cx.plan.cluster.keyspaces, lost.keyspace, Some(Level::All));
+        let (keyspaces, keyspace, level) =
+            (&run.cx.plan.cluster.keyspaces, lost.keyspace, Some(Level::All.into()));
         let Some(space) = keyspaces.iter().position(|it| it.id() == keyspace) else { continue };
         let key = Key { space, name: String::from_utf8_lossy(&lost.key).into_owned() };
         let has_siblings = keyspaces[space].has_siblings();

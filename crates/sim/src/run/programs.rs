@@ -195,7 +195,7 @@ impl Sent {
 
 fn read(cx: &Context<'_>, key: &Key) -> RequestBody {
     let keyspace = cx.plan.cluster.keyspaces[key.space].id();
-    RequestBody::Get { keyspace, key: Bytes::from(key.name.clone()), level: Some(Level::Linearizable) }
+    RequestBody::Get { keyspace, key: Bytes::from(key.name.clone()), level: Some(Level::Linearizable.into()) }
 }
 
 /// The elements that a read found, or `None` if it failed.

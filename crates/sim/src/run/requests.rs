@@ -256,7 +256,7 @@ impl Requests {
 
 fn body(cx: &Context<'_>, op: &Op, expiry: ExpiryRequest, version: Option<Version>) -> RequestBody {
     let keyspace = cx.plan.cluster.keyspaces[op.key.space].id();
-    let (key, level) = (Bytes::copy_from_slice(op.key.name.as_bytes()), Some(op.level));
+    let (key, level) = (Bytes::copy_from_slice(op.key.name.as_bytes()), Some(op.level.into()));
     match &op.intent {
         Intent::Get => RequestBody::Get { keyspace, key, level },
         Intent::Page { limit } => {

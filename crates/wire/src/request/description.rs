@@ -5,14 +5,14 @@
 
 #![deny(clippy::wildcard_enum_match_arm)]
 
-use quorate_types::{KeyspaceId, Level, PartitionId, Version};
+use quorate_types::{Consistency, KeyspaceId, PartitionId, Version};
 
 use super::ExpiryRequest;
 use super::RequestBody::{
     self, Admin, CausalGet, CausalWrite, Change, Delete, Expire, Explain, Get, Outline, Page, Program, Put,
     Repair, Ring, Status, Truncate,
 };
-use crate::{PROTOCOL_CHANGES, PROTOCOL_MIN, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR};
+use crate::{PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_MIN, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR};
 
 quorate_types::labels! {
     /// The name of a request in metrics and logs.
@@ -75,7 +75,10 @@ impl<B> RequestBody<B> {
 
     /// Its verb, and its consistency level if it has one. `default` is called if the request leaves the level to its keyspace.
     #[inline]
-    pub fn verb_and_level(&self, default: impl FnOnce() -> Option<Level>) -> (Verb, Option<Level>) {
+    pub fn verb_and_level(
+        &self,
+        default: impl FnOnce() -> Option<Consistency>,
+    ) -> (Verb, Option<Consistency>) {
         match self {
             Get { level, .. } | CausalGet { level, .. } => (Verb::Get, level.or_else(default)),
             Put { level, .. } | CausalWrite { value: Some(_), level, .. } => {
@@ -98,6 +101,10 @@ impl<B> RequestBody<B> {
     /// The oldest protocol in which a node can decode it.
     pub fn protocol_min(&self) -> u16 {
         match self {
+            _ if self.verb_and_level(|| None).1.is_some_and(Consistency::uses_datacenters) => {
+                PROTOCOL_DATACENTERS
+            }
+            Expire { read: Some(level), .. } if level.uses_datacenters() => PROTOCOL_DATACENTERS,
             Get { .. }
             | Page { .. }
             | Explain { .. }

@@ -61,7 +61,7 @@ impl Cluster {
 
     pub fn put_body(key: &str, value: &str, level: Level, version: Option<Version>) -> RequestBody {
         let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), Bytes::copy_from_slice(value.as_bytes()));
-        let (keyspace, level) = (keyspace(), Some(level));
+        let (keyspace, level) = (keyspace(), Some(level.into()));
         RequestBody::Put { keyspace, key, value, level, expiry: ExpiryRequest::Never, version }
     }
 
@@ -76,14 +76,14 @@ impl Cluster {
 
     pub fn delete(&mut self, node: usize, key: &str, level: Level) -> WriteOutcome {
         let (keyspace, bytes) = (keyspace(), Bytes::copy_from_slice(key.as_bytes()));
-        let body = RequestBody::Delete { keyspace, key: bytes, level: Some(level), version: None };
+        let body = RequestBody::Delete { keyspace, key: bytes, level: Some(level.into()), version: None };
         let asked = self.ask(node, key, body);
         self.write_answer(asked)
     }
 
     pub fn start_get(&mut self, node: usize, key: &str, level: Level) -> ReadKind {
         let (keyspace, bytes) = (keyspace(), Bytes::copy_from_slice(key.as_bytes()));
-        self.ask(node, key, RequestBody::Get { keyspace, key: bytes, level: Some(level) })
+        self.ask(node, key, RequestBody::Get { keyspace, key: bytes, level: Some(level.into()) })
     }
 
     pub fn get(&mut self, node: usize, key: &str, level: Level) -> ReadOutcome {
@@ -110,7 +110,7 @@ impl Cluster {
     }
 
     pub fn truncate_body(level: Level) -> RequestBody {
-        RequestBody::Truncate { keyspace: keyspace(), level: Some(level), version: None, force: false }
+        RequestBody::Truncate { keyspace: keyspace(), level: Some(level.into()), version: None, force: false }
     }
 
     /// Truncates the keyspace through a node, whichever shard it is asked of.
@@ -124,7 +124,7 @@ impl Cluster {
         let mut keys = Vec::new();
         for partition in PartitionId::all() {
             let (keyspace, start, limit) = (keyspace(), quorate_types::PageStart::First, 1_000);
-            let body = RequestBody::Page { keyspace, partition, start, limit, level: Some(level) };
+            let body = RequestBody::Page { keyspace, partition, start, limit, level: Some(level.into()) };
             self.next_number += 1;
             let asked = ReadKind { session: node as u64, number: self.next_number };
             self.ask_as(asked, Place { node, shard: partition.shard(self.plan.shards) }, body);

@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::{Environment, KeyState, run_program};
 use quorate_types::{
-    ClusterId, Expiry, Generation, KeyspaceId, Level, NodeId, Now, PageStart, ReadOutcome, Receipt, Record,
-    Timestamp, Token, Version, WriteOutcome,
+    ClusterId, Consistency, Expiry, Generation, KeyspaceId, NodeId, Now, PageStart, ReadOutcome, Receipt,
+    Record, Timestamp, Token, Version, WriteOutcome,
 };
 use quorate_wire::{
     CopyView, Executed, ExpiryRequest, Explanation, KeyspaceStatus, NodeStatus, PageOutcome, Program,
@@ -41,7 +41,7 @@ pub struct TestClient {
     records: BTreeMap<Bytes, Record>,
     stamps: u64,
     failure: Option<Failure>,
-    write_level: Option<Level>,
+    write_level: Option<Consistency>,
     write_version: Option<Version>,
     /// Replicas that have everything, of three.
     pub caught_up: usize,
@@ -140,7 +140,7 @@ impl TestClient {
         self.write_version
     }
 
-    pub fn last_write_level(&self) -> Option<Level> {
+    pub fn last_write_level(&self) -> Option<Consistency> {
         self.write_level
     }
 

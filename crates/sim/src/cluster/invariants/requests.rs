@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quorate_coordinator::Origin;
 use quorate_node::{Effects, LinkId, Topology};
 use quorate_types::{
-    BucketId, DiskId, KeyspaceId, Level, Mono, NodeId, PartitionId, ReadOutcome, Version, WriteOutcome,
+    BucketId, Consistency, DiskId, KeyspaceId, Mono, NodeId, PartitionId, ReadOutcome, Version, WriteOutcome,
 };
 use quorate_wire::{PageResult, PeerMessage, ReadResult, Request, RequestBody, Response, ResponseBody};
 
@@ -17,7 +17,7 @@ use crate::cluster::node_id;
 use crate::cluster::spec::SLOW_AFTER;
 use crate::cluster::tasks::ShardId;
 
-type Write = (KeyspaceId, Bytes, Level);
+type Write = (KeyspaceId, Bytes, Consistency);
 
 #[derive(Default)]
 pub(super) struct Requests {
@@ -41,7 +41,8 @@ impl Requests {
     pub fn note_request(&mut self, session: u64, request: &Request) {
         if let RequestBody::Put { keyspace, key, level: Some(level), .. }
         | RequestBody::Delete { keyspace, key, level: Some(level), .. }
-        | RequestBody::Get { keyspace, key, level: Some(level @ Level::Linearizable) } = &request.body
+        | RequestBody::Get { keyspace, key, level: Some(level @ Consistency::Linearizable) } =
+            &request.body
         {
             let write = self.writes.entry((session, request.number));
             write.or_insert_with(|| Some((*keyspace, key.clone(), *level)));
@@ -100,7 +101,7 @@ impl Requests {
             let has_level = |set: &[NodeId]| {
                 level.required(set.len()).is_ok_and(|least| set.iter().filter(has_it).count() >= least)
             };
-            (keyspace.entry.was_sloppy && !matches!(level, Level::All | Level::Linearizable))
+            (keyspace.entry.was_sloppy && !matches!(level, Consistency::All | Consistency::Linearizable))
                 || keyspace.replica_sets(partition).sets().all(has_level)
         };
         let mut topologies = cx.topologies.range(epoch..=cx.replicas.topology_of(by).epoch());

@@ -80,7 +80,7 @@ fn join_and_truncate(cluster: &mut Cluster, by: usize, streams: Streams) -> Resu
     for space in cluster.spec().keyspaces.clone() {
         let truncate = RequestBody::Truncate {
             keyspace: space.id(),
-            level: Some(Level::All),
+            level: Some(Level::All.into()),
             version: None,
             force: true,
         };
@@ -124,7 +124,7 @@ fn put(cluster: &mut Cluster, by: usize, name: &str) -> Result<(Key, Option<Byte
 /// The value of `key` at ALL, and whether it expires.
 fn read(cluster: &mut Cluster, by: usize, key: &Key) -> Result<(Option<Bytes>, bool), String> {
     let keyspace = cluster.spec().keyspaces[key.space].id();
-    let get = RequestBody::Get { keyspace, key: key.name.clone().into(), level: Some(Level::All) };
+    let get = RequestBody::Get { keyspace, key: key.name.clone().into(), level: Some(Level::All.into()) };
     Ok(match repeat(cluster, by, &get, PAUSE, is_read).map_err(|why| format!("a read of {key} {why}"))? {
         ResponseBody::Read(ReadOutcome::Found { record }) => (record.value, record.expiry.at_ms.is_some()),
         _ => (None, false),

@@ -226,7 +226,7 @@ impl Story {
     fn body(&self, op: usize, version: Option<Version>) -> RequestBody {
         let Op { key, what, .. } = &self.ops[op];
         let (keyspace, key) = (self.cluster.keyspace(), Bytes::from_static(key.as_bytes()));
-        let (read, level) = (Some(self.levels.read), Some(self.levels.write));
+        let (read, level) = (Some(self.levels.read.into()), Some(self.levels.write.into()));
         match what {
             What::Get => RequestBody::Get { keyspace, key, level: read },
             What::Delete => RequestBody::Delete { keyspace, key, level, version },
