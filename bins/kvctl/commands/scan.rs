@@ -26,10 +26,9 @@ pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> En
     let from = args.cursor.as_deref().map(read_cursor).transpose()?;
     let request = RequestInfo { verb: "scan", key: None, level: args.request.read_level() };
     let has_siblings = !args.keys_only && session.call(request, session.has_siblings(&args.request)).await?;
-    let page_limit = u32::try_from(args.limit.clamp(1, 1000)).unwrap_or(1000);
-    let mut walk = session
-        .client
-        .scan(ScanOptions { from: from.clone(), page_limit, ..ScanOptions::default() }, &options);
+    let page_limit = if args.all { 1000 } else { args.limit.clamp(1, 1000) as u32 };
+    let scan = ScanOptions { from: from.clone(), page_limit, ..ScanOptions::default() };
+    let mut walk = session.client.scan_prefix(args.prefix.0.clone(), scan, &options);
     let mut listing = Listing::new(args, &session.names, from);
     while !listing.is_full() {
         let Some(mut page) = walk.next().await else { break };
@@ -84,10 +83,7 @@ impl<'a> Listing<'a> {
         options: &Options,
     ) -> Result<ScanPage, ClientError> {
         self.siblings.clear();
-        for (key, _) in std::mem::take(&mut page.entries)
-            .into_iter()
-            .filter(|(key, _)| key.starts_with(&self.args.prefix.0))
-        {
+        for (key, _) in std::mem::take(&mut page.entries) {
             let values = client.get_all(key.clone(), &CausalContext::default(), options).await?.value;
             page.entries.extend(values.records().next().map(|newest| (key.clone(), newest.clone())));
             self.siblings.insert(key, values);
@@ -107,14 +103,10 @@ impl<'a> Listing<'a> {
                 return Ok(());
             }
             self.next = Some(Cursor { partition, after: Some(key.clone()) });
-            if key.starts_with(&self.args.prefix.0) {
-                self.listed += 1;
-                self.entry(&key, &record, screen)?;
-                if let (Some(values), Format::Table | Format::Raw) =
-                    (self.siblings.remove(&key), screen.format)
-                {
-                    values.older.iter().try_for_each(|older| self.entry(&key, older, screen))?;
-                }
+            self.listed += 1;
+            self.entry(&key, &record, screen)?;
+            if let (Some(values), Format::Table | Format::Raw) = (self.siblings.remove(&key), screen.format) {
+                values.older.iter().try_for_each(|older| self.entry(&key, older, screen))?;
             }
         }
         self.next = next;
@@ -257,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listing_keeps_to_prefix_and_limit_and_knows_where_it_stopped() {
+    fn a_listing_keeps_to_its_limit_and_knows_where_it_stopped() {
         let args = Scan {
             prefix: key::Key(b"a".into()),
             limit: 2,
@@ -272,7 +264,7 @@ mod tests {
         let entry = |key: &'static str| (bytes::Bytes::from(key), Record::put(version, "v", None));
         let (mut out, mut err) = (Vec::new(), Vec::new());
         let mut screen = Screen { format: Format::Table, look: || None, out: &mut out, err: &mut err };
-        listing.page(vec![entry("a1"), entry("b1"), entry("a2"), entry("a3")], None, &mut screen).unwrap();
+        listing.page(vec![entry("a1"), entry("a2"), entry("a3")], None, &mut screen).unwrap();
         assert_eq!(String::from_utf8(out).unwrap(), "a1\tv\na2\tv\n");
         assert_eq!(listing.go_on_text(), "kvctl: 2 listed; continue with --cursor 0:6132\n");
     }

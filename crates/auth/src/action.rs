@@ -54,7 +54,7 @@ impl<'a> Action<'a> {
             }
             RequestBody::Program { .. } => ("change", Rights::READ_WRITE),
             RequestBody::Explain { .. } => ("explain", Rights::READ),
-            RequestBody::Page { .. } => ("scan", Rights::READ),
+            RequestBody::Page { .. } | RequestBody::Scan { .. } => ("scan", Rights::READ),
             RequestBody::Outline { .. } => ("diff", Rights::READ),
             RequestBody::Truncate { force: false, .. } => ("truncate", Rights::WRITE),
             RequestBody::Truncate { force: true, .. } => ("truncate", Rights::WRITE.with(Rights::OPERATE)),

@@ -119,6 +119,9 @@ impl<'a> Call<'a> {
         if connection.protocol < PROTOCOL_CHANGES {
             drop_empty_context(&mut self.request.body);
         }
+        if connection.protocol < quorate_wire::PROTOCOL_ORDER {
+            self.request.body.drop_scope();
+        }
         if connection.protocol < self.request.body.protocol_min() {
             let failure = Failure::Refused(Refusal::PeerTooOld { node: node.addr().to_owned() });
             let needs_one_new_node = matches!(

@@ -239,7 +239,12 @@ impl Client {
 
     /// All live records, in the order of (token, key), page by page. Of siblings, only the newest.
     pub fn scan(&self, scan: ScanOptions, options: &Options) -> Scan {
-        Scan::new(self.clone(), scan, options.clone())
+        self.scan_prefix(Bytes::new(), scan, options)
+    }
+
+    /// A [scan](Client::scan) of the keys that begin with `prefix`. The replicas compare every key, but send only these.
+    pub fn scan_prefix(&self, prefix: impl Into<Bytes>, scan: ScanOptions, options: &Options) -> Scan {
+        Scan::new(self.clone(), prefix.into(), scan, options.clone())
     }
 
     /// The replicas of `key`, and the version that each has.

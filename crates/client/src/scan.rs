@@ -4,15 +4,18 @@
 //! - the order is that of (token, key), whatever order the pages arrive in;
 //! - a scan that continues from a cursor, in another process or after an error, returns each record once that exists all
 //!   the time;
-//! - at most `ahead` pages are requested in advance.
+//! - at most `ahead` requests are in flight.
 
-use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use quorate_types::{PARTITIONS, PartitionId, Record};
+use quorate_wire::{ResponseBody, ScanQuery, ScanTicket, Scanner};
 use tokio::task::JoinHandle;
 
-use crate::client::{Page, PageRequest};
+use crate::client::keyspace;
 use crate::{Client, ClientError, Options, Reply};
 
 /// Options of a scan.
@@ -22,7 +25,7 @@ pub struct ScanOptions {
     pub from: Option<Cursor>,
     /// The maximum number of records of a page.
     pub page_limit: u32,
-    /// Partitions that are requested concurrently.
+    /// The most requests in flight, and about the most full pages that are read in advance.
     pub ahead: usize,
 }
 
@@ -41,7 +44,7 @@ pub struct Cursor {
     pub after: Option<Bytes>,
 }
 
-/// Records, and the position after them.
+/// Records of one partition, and the position after them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScanPage {
     /// In the order of (token, key).
@@ -50,34 +53,26 @@ pub struct ScanPage {
     pub next: Option<Cursor>,
 }
 
-/// A requested page and its start.
-type PendingPage = (Cursor, JoinHandle<Result<Reply<Page>, ClientError>>);
+/// A request in flight.
+type PendingRequest = (ScanTicket, JoinHandle<Result<Reply<ResponseBody>, ClientError>>);
 
 /// A scan in progress.
 pub struct Scan {
     client: Client,
     options: Options,
-    page_limit: u32,
-    ahead: usize,
-    /// The first partition that was not requested.
-    next: usize,
-    pending: VecDeque<PendingPage>,
+    scanner: Scanner<ClientError>,
+    pending: Vec<PendingRequest>,
 }
 
 impl Scan {
-    pub(crate) fn new(client: Client, scan: ScanOptions, options: Options) -> Scan {
-        let ScanOptions { from, page_limit, ahead } = scan;
-        let from = from.unwrap_or(Cursor { partition: PartitionId(0), after: None });
-        let mut this = Scan {
-            client,
-            options,
-            page_limit: page_limit.max(1),
-            ahead: ahead.max(1),
-            next: usize::from(from.partition.0) + 1,
-            pending: VecDeque::new(),
-        };
-        let first = this.request(from);
-        this.pending.push_back(first);
+    pub(crate) fn new(client: Client, prefix: Bytes, scan: ScanOptions, options: Options) -> Scan {
+        let mut query = ScanQuery::new(keyspace(&options), options.level, scan.page_limit.max(1));
+        (query.prefix, query.pages_ahead) = (prefix, scan.ahead.max(1));
+        let (first, after) = scan.from.map_or((0, None), |from| (usize::from(from.partition.0), from.after));
+        // A cursor beyond the ring is sent too, so that the scan fails instead of being empty.
+        let scanner = Scanner::new(query, first..PARTITIONS.max(first + 1), after.into());
+        let mut this = Scan { client, options, scanner, pending: Vec::new() };
+        this.send_requests();
         this
     }
 
@@ -85,48 +80,50 @@ impl Scan {
     ///
     /// After an error the same page is requested again. It is safe to cancel: the next call returns the same page.
     pub async fn next(&mut self) -> Option<Result<ScanPage, ClientError>> {
-        self.request_ahead();
-        let ended = (&mut self.pending.front_mut()?.1).await;
-        let (cursor, _) = self.pending.pop_front()?;
-        if !matches!(ended, Ok(Ok(_))) {
-            let again = self.request(cursor.clone());
-            self.pending.push_front(again);
+        while self.cursor().is_some() {
+            self.send_requests();
+            if let Some(page) = self.scanner.next_page() {
+                return Some(page.map(|page| ScanPage { entries: page.entries, next: self.cursor() }));
+            }
+            poll_fn(|cx| self.poll_response(cx)).await;
         }
-        let page = match ended {
-            Ok(Ok(reply)) => reply.value,
-            Ok(Err(error)) => return Some(Err(error)),
-            Err(task) if task.is_panic() => std::panic::resume_unwind(task.into_panic()),
-            // The runtime on which the page was requested has shut down.
-            Err(_) => return Some(Err(ClientError::NotConnected { trail: Box::default() })),
-        };
-        if let Some(after) = page.next {
-            let rest = self.request(Cursor { partition: cursor.partition, after: Some(after) });
-            self.pending.push_front(rest);
-        }
-        Some(Ok(ScanPage { entries: page.entries, next: self.cursor() }))
+        None
     }
 
     /// The position of the next page.
     pub fn cursor(&self) -> Option<Cursor> {
-        let not_asked = || {
-            (self.next < PARTITIONS).then(|| Cursor { partition: PartitionId(self.next as u16), after: None })
-        };
-        self.pending.front().map(|(cursor, _)| cursor.clone()).or_else(not_asked)
+        self.scanner.position().map(|(partition, after)| Cursor { partition, after })
     }
 
-    fn request_ahead(&mut self) {
-        while self.pending.len() < self.ahead && self.next < PARTITIONS {
-            let next = self.request(Cursor { partition: PartitionId(self.next as u16), after: None });
-            self.pending.push_back(next);
-            self.next += 1;
+    fn send_requests(&mut self) {
+        while self.pending.len() < self.scanner.query.pages_ahead
+            && let Some((ticket, body)) = self.scanner.next_request()
+        {
+            let (client, options) = (self.client.clone(), self.options.clone());
+            let page = |body| matches!(body, ResponseBody::Page(_)).then_some(body);
+            let task = tokio::spawn(async move { client.call(body, &options, page).await });
+            self.pending.push((ticket, task));
         }
     }
 
-    fn request(&self, cursor: Cursor) -> PendingPage {
-        let page =
-            PageRequest { partition: cursor.partition, after: cursor.after.clone(), limit: self.page_limit };
-        let (client, options) = (self.client.clone(), self.options.clone());
-        (cursor, tokio::spawn(async move { client.page(page, &options).await }))
+    /// Passes the result of one request to the scanner.
+    fn poll_response(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        for index in 0..self.pending.len() {
+            let Poll::Ready(ended) = Pin::new(&mut self.pending[index].1).poll(cx) else { continue };
+            let (ticket, _) = self.pending.remove(index);
+            match ended {
+                Ok(Ok(reply)) => {
+                    self.scanner
+                        .on_response(ticket, reply.value, |_| unreachable!("a failed page is an error"));
+                }
+                Ok(Err(error)) => self.scanner.on_error(ticket, error),
+                Err(task) if task.is_panic() => std::panic::resume_unwind(task.into_panic()),
+                // The runtime on which the page was requested has shut down.
+                Err(_) => self.scanner.on_error(ticket, ClientError::NotConnected { trail: Box::default() }),
+            }
+            return Poll::Ready(());
+        }
+        Poll::Pending
     }
 }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Token, Version};
-use quorate_wire::{FullIf, Purpose, Response};
+use quorate_wire::{FullIf, Purpose, Response, ScanScope};
 
 use crate::request::{ClientChange, Origin, PageHandle, ReadHandle, StampHandle, WriteHandle};
 use crate::slow::SlowRequest;
@@ -140,6 +140,8 @@ pub struct PageAsk {
     pub partition: PartitionId,
     /// Where it begins.
     pub start: PageStart,
+    /// The prefix and the further partitions, if it is part of a scan.
+    pub scope: Option<Box<ScanScope>>,
     /// Most entries, tombstones and expired ones included.
     pub limit: u32,
     /// Most bytes of keys and values; the first entry is returned whatever its size.

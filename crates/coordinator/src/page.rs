@@ -4,12 +4,16 @@
 //! ends where the first incomplete one does. If A's page ends at key 5 and B's at key 9, key 7 must wait for the next page,
 //! because A may hold a tombstone for it.
 //!
+//! A scan also offers further partitions. Those with the same replicas as the first one are read with it, so that the same answers
+//! meet the level for them. One of them is returned only if every replica that answered has returned it.
+//!
 //! Pages repair nothing. A later scan may therefore return an older value, which single reads with blocking repair never do.
 //!
 //! Source: CASSANDRA-8933 (short reads).
 
-use quorate_types::{BucketId, Consistency, Mono, NodeId};
-use quorate_wire::{PageOutcome, PageResult, ResponseBody};
+use quorate_membership::ReplicaSets;
+use quorate_types::{BucketId, Consistency, Mono, NodeId, PartitionId, mutant};
+use quorate_wire::{Entries, PageOutcome, PageResult, ResponseBody};
 
 use self::merge::{Bounds, ReplicaPage, entry_bytes, merge};
 use crate::context::Context;
@@ -30,6 +34,8 @@ pub(crate) struct PageTask {
     ask: PageAsk,
     level: Consistency,
     pages: Vec<ReplicaPage>,
+    /// The further partitions that came with each of `pages`.
+    further: Vec<Box<[Entries]>>,
     held_bytes: u64,
     asked_at: [Mono; MEMBERS_MAX],
     /// When to look for silent replicas next.
@@ -91,11 +97,12 @@ impl Pages {
         has_changed: impl Fn(BucketId) -> bool,
     ) -> Vec<ClientPage> {
         let slots = self.slots_where(|task| {
-            has_changed(BucketId { keyspace: task.ask.keyspace, partition: task.ask.partition })
+            let mut partitions = further_of(&task.ask).iter().chain([&task.ask.partition]);
+            partitions.any(|&partition| has_changed(BucketId { keyspace: task.ask.keyspace, partition }))
         });
         let request = |task: PageTask| {
             context.shared.load.bytes -= task.held_bytes;
-            let PageAsk { keyspace, partition, start, limit, deadline, .. } = task.ask;
+            let PageAsk { keyspace, partition, start, scope, limit, deadline, .. } = task.ask;
             task.tracker.report_if_slow(context, keyspace, || RequestTarget::Page {
                 partition,
                 start: start.clone(),
@@ -105,6 +112,7 @@ impl Pages {
                 keyspace,
                 partition,
                 start,
+                scope,
                 limit,
                 level: Some(task.level),
                 deadline,
@@ -129,7 +137,9 @@ impl Pages {
         let Some(mut task) = self.remove(slot) else { return };
         context.shared.load.bytes -= task.held_bytes;
         match outcome {
-            PageOutcome::Page { .. } => context.counters().pages_answered += 1,
+            PageOutcome::Page { .. } | PageOutcome::WithFurther { .. } => {
+                context.counters().pages_answered += 1;
+            }
             PageOutcome::Rejected { .. } => context.counters().reads_rejected += 1,
             PageOutcome::Unavailable { .. } => context.counters().unavailable += 1,
             PageOutcome::TimedOut { .. } => context.counters().reads_timed_out += 1,
@@ -140,14 +150,32 @@ impl Pages {
     }
 }
 
+fn further_of(ask: &PageAsk) -> &[PartitionId] {
+    ask.scope.as_ref().map_or(&[], |scope| &scope.further)
+}
+
+/// Whether both have the same nodes in any order, and neither is moving.
+fn are_same_replicas(a: ReplicaSets, b: ReplicaSets) -> bool {
+    let (ReplicaSets::Settled(a), ReplicaSets::Settled(b)) = (a, b) else { return false };
+    a.len() == b.len() && a.iter().all(|node| b.contains(node))
+}
+
 impl PageTask {
-    fn new(context: &Context, page: ClientPage, plan: &Plan) -> PageTask {
+    fn new(context: &Context, mut page: ClientPage, plan: &Plan) -> PageTask {
+        if let Some((scope, keyspace)) =
+            page.scope.as_mut().zip(context.shared.topology.keyspace(page.keyspace))
+        {
+            let first = keyspace.replica_sets(page.partition);
+            scope.further.retain(|other| are_same_replicas(first, keyspace.replica_sets(*other)));
+        }
         let config = &context.shared.config;
-        let held_bytes = page.start.key_bytes() as u64;
+        let held_bytes =
+            (page.start.key_bytes() + page.scope.as_ref().map_or(0, |scope| scope.prefix.len())) as u64;
         let ask = PageAsk {
             keyspace: page.keyspace,
             partition: page.partition,
             start: page.start,
+            scope: page.scope,
             limit: page.limit.clamp(1, config.page_entries_max),
             bytes_max: config.page_bytes_max,
             if_behind: IfBehind::Refuse,
@@ -160,7 +188,16 @@ impl PageTask {
             .quorum
             .sort_by(|node| if is_silent(node) { u32::MAX } else { u32::from(node != config.node) });
         let (asked_at, check_at) = ([now; MEMBERS_MAX], now + SILENT_AFTER_MIN);
-        PageTask { tracker, ask, level: plan.level, pages: Vec::new(), held_bytes, asked_at, check_at }
+        PageTask {
+            tracker,
+            ask,
+            level: plan.level,
+            pages: Vec::new(),
+            further: Vec::new(),
+            held_bytes,
+            asked_at,
+            check_at,
+        }
     }
 
     /// Asks other replicas in place of the silent ones, if the check is due.
@@ -213,23 +250,24 @@ impl PageTask {
         let Some(member) = self.tracker.receive(context, from) else { return };
         let elapsed = context.now.mono.since(self.asked_at[usize::from(member)]);
         context.shared.latencies.record_page(context.now.mono, from, elapsed);
-        match result {
-            // It reports more entries but returns none to continue from: treated as no answer.
-            PageResult::Page { entries, done: false }
-            | PageResult::WithChanges { entries, done: false, .. }
-                if entries.is_empty() =>
-            {
-                context.counters().answers_stale += 1;
-            }
+        let (entries, done, further) = match result {
             PageResult::Page { entries, done } | PageResult::WithChanges { entries, done, .. } => {
-                let bytes: u64 = entries.iter().map(entry_bytes).sum();
-                self.tracker.on_answer(context, member, None);
-                self.held_bytes += bytes;
-                context.shared.load.bytes += bytes;
-                self.pages.push(ReplicaPage { entries, done });
+                (entries, done, Box::default())
             }
-            PageResult::Refused(reason) => self.tracker.on_refusal(member, reason),
+            PageResult::WithFurther { entries, further } => (entries, true, further),
+            PageResult::Refused(reason) => return self.tracker.on_refusal(member, reason),
+        };
+        // It reports more entries but returns none to continue from: treated as no answer.
+        if entries.is_empty() && !done {
+            context.counters().answers_stale += 1;
+            return;
         }
+        let bytes: u64 = entries.iter().chain(further.iter().flatten()).map(entry_bytes).sum();
+        self.tracker.on_answer(context, member, None);
+        self.held_bytes += bytes;
+        context.shared.load.bytes += bytes;
+        self.pages.push(ReplicaPage { entries, done });
+        self.further.push(further);
     }
 
     fn merged(&mut self, context: &Context) -> PageOutcome {
@@ -239,8 +277,27 @@ impl PageTask {
             wall_ms: context.now.wall_ms,
             mark: context.shared.truncated.get(&self.ask.keyspace).copied(),
         };
-        let (entries, next) = merge(context.shared.topology.ring(), std::mem::take(&mut self.pages), &bounds);
-        PageOutcome::Page { entries, next }
+        let (ring, asked) = (context.shared.topology.ring(), further_of(&self.ask));
+        let (mut entries, next) = merge(ring, std::mem::take(&mut self.pages), &bounds);
+        if let Some(scope) = &self.ask.scope {
+            // Replicas of older releases ignore the prefix.
+            entries.retain(|(key, _)| key.starts_with(&scope.prefix));
+        }
+        if next.is_some() || asked.is_empty() {
+            return PageOutcome::Page { entries, next };
+        }
+        mutant!(ScanMergesOneReplica => self.further.truncate(1));
+        let mut bytes: u64 = entries.iter().map(entry_bytes).sum();
+        let further = asked.iter().enumerate().map_while(|(index, partition)| {
+            let pages = self.further.iter_mut().map(|of_replica| {
+                Some(ReplicaPage { entries: std::mem::take(of_replica.get_mut(index)?), done: true })
+            });
+            let (entries, next) = merge(ring, pages.collect::<Option<_>>()?, &bounds);
+            bytes += entries.iter().map(entry_bytes).sum::<u64>();
+            (next.is_none() && bytes <= bounds.bytes_max).then_some((*partition, entries))
+        });
+        let further: Box<[_]> = further.collect();
+        PageOutcome::WithFurther { entries, is_cut: further.len() < asked.len(), further }
     }
 
     fn timed_out(&self) -> PageOutcome {

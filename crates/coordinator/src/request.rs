@@ -5,7 +5,7 @@ use quorate_types::{
     Consistency, Expiry, KeyspaceId, Level, Mono, NodeId, PageStart, PartitionId, Record, Refusal, SessionId,
     Token, Version,
 };
-use quorate_wire::{Command, PageResult, Program, ReadResult};
+use quorate_wire::{Command, PageResult, Program, ReadResult, ScanScope};
 
 use crate::slab::Slot;
 use crate::tag::Tag;
@@ -279,6 +279,8 @@ pub struct ClientPage {
     pub partition: PartitionId,
     /// Where it begins.
     pub start: PageStart,
+    /// The prefix and the further partitions, if it is part of a scan.
+    pub scope: Option<Box<ScanScope>>,
     /// Most entries; 0 counts as 1.
     pub limit: u32,
     /// How many replicas must answer; `None` = the keyspace's default for reads.

@@ -5,7 +5,6 @@
 //!   has the cursor to continue with;
 //! - a scan that continues from cursors, at any node, returns each record once that exists all the time.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use axum::extract::{Request, State};
@@ -13,12 +12,14 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use base64::Engine as _;
 use bytes::Bytes;
-use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PageStart, PartitionId, Record};
-use quorate_wire::{PageOutcome, RequestBody, ResponseBody};
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use quorate_types::{Consistency, PARTITIONS, PartitionId, Record};
+use quorate_wire::{RequestBody, ResponseBody, ScanQuery, ScanTicket, ScannedPage, Scanner};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use crate::frontend::{Frontend, PendingRequest, RequestOptions, Shared};
+use crate::frontend::{Frontend, RequestOptions, Shared};
 use crate::key::{self, BASE64URL};
 use crate::params::{self, Params};
 use crate::problem::Problem;
@@ -31,8 +32,6 @@ const LIMIT_DEFAULT: u64 = 1_000;
 const LIMIT_MAX: u64 = 10_000;
 /// Records of one page.
 const PAGE_LIMIT: u64 = 1_000;
-/// Pages that are requested concurrently, as most partitions of a small store are empty.
-const CONCURRENT_PAGES: usize = 16;
 /// Bytes after which an answer ends.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// Time after which an answer ends.
@@ -45,24 +44,14 @@ struct Cursor {
     after: Option<Bytes>,
 }
 
-/// The records to return.
-struct Selection {
-    keyspace: KeyspaceId,
-    level: Option<Consistency>,
-    deadline_ms: u32,
-    prefix: Vec<u8>,
-}
-
 /// A scan in progress.
 struct Scan<'a> {
     frontend: &'a Frontend,
-    selection: Selection,
+    scanner: Scanner<Problem>,
+    deadline_ms: u32,
     left: u64,
     lines: Vec<u8>,
-    /// Requested pages, in the order of the ring.
-    pending: VecDeque<(Cursor, PendingRequest<'a>)>,
-    /// The first partition that was not requested.
-    next: usize,
+    pending: FuturesUnordered<BoxFuture<'a, (ScanTicket, Result<quorate_wire::Response, Problem>)>>,
 }
 
 #[derive(Serialize)]
@@ -112,113 +101,81 @@ fn level(params: &Params) -> Result<Option<Consistency>, Problem> {
 }
 
 impl<'a> Scan<'a> {
-    /// A scan whose first page is requested.
     fn new(frontend: &'a Frontend, params: &Params) -> Result<Scan<'a>, Problem> {
         let limit = params.number("limit")?.unwrap_or(LIMIT_DEFAULT);
         if !(1..=LIMIT_MAX).contains(&limit) {
             return Err(params::bad("limit", &format!("{limit} must be from 1 to {LIMIT_MAX}")));
         }
-        let first = params.bytes("cursor").map_or(Ok(Cursor::before(0)), Cursor::from_text)?;
-        let selection = Selection {
-            keyspace: params.keyspace(frontend)?,
-            level: level(params)?,
+        let first = params.bytes("cursor").map_or(Ok(Cursor::FIRST), Cursor::from_text)?;
+        let mut query =
+            ScanQuery::new(params.keyspace(frontend)?, level(params)?, limit.min(PAGE_LIMIT) as u32);
+        query.prefix = Bytes::copy_from_slice(params.bytes("prefix").unwrap_or_default());
+        query.pages_ahead = limit.div_ceil(PAGE_LIMIT) as usize;
+        Ok(Scan {
+            frontend,
+            scanner: Scanner::new(query, first.partition.0.into()..PARTITIONS, first.after.into()),
             deadline_ms: params.deadline_ms()?,
-            prefix: params.bytes("prefix").unwrap_or_default().to_vec(),
-        };
-        let next = usize::from(first.partition.0) + 1;
-        let mut scan =
-            Scan { frontend, selection, left: limit, lines: Vec::new(), pending: VecDeque::new(), next };
-        let page = scan.request(&first)?;
-        scan.pending.push_back((first, page));
-        Ok(scan)
+            left: limit,
+            lines: Vec::new(),
+            pending: FuturesUnordered::new(),
+        })
     }
 
-    fn request(&self, at: &Cursor) -> Result<PendingRequest<'a>, Problem> {
-        let body = RequestBody::Page {
-            keyspace: self.selection.keyspace,
-            partition: at.partition,
-            start: PageStart::from(at.after.clone()),
-            limit: self.left.min(PAGE_LIMIT) as u32,
-            level: self.selection.level,
-        };
-        self.frontend.submit(body, RequestOptions::without_receipt(self.selection.deadline_ms))
-    }
-
-    /// Requests the next partitions, as far as `requests_max` allows.
-    fn request_ahead(&mut self) {
-        while self.pending.len() < CONCURRENT_PAGES && self.next < PARTITIONS {
-            let at = Cursor::before(self.next);
-            let Ok(page) = self.request(&at) else { return };
-            self.pending.push_back((at, page));
-            self.next += 1;
+    /// Sends the next requests, as far as `requests_max` allows. Fails only if none is in flight.
+    fn send_requests(&mut self) -> Result<(), Problem> {
+        while let Some((ticket, body)) = self.scanner.next_request() {
+            match self.frontend.submit(body, RequestOptions::without_receipt(self.deadline_ms)) {
+                Ok(request) => self.pending.push(Box::pin(async move { (ticket, request.reply().await) })),
+                Err(problem) if self.pending.is_empty() => return Err(problem),
+                Err(_) => {
+                    self.scanner.cancel(ticket);
+                    break;
+                }
+            }
         }
+        Ok(())
     }
 
-    /// Adds the next page; returns the start of the one after it, if there is one.
+    /// Adds the next page; returns where the scan continues, if it does.
     async fn page(&mut self) -> Result<Option<Cursor>, Problem> {
-        self.request_ahead();
-        let Some((at, page)) = self.pending.pop_front() else { return Ok(None) };
-        let (entries, after) = match page.reply().await?.body {
-            ResponseBody::Page(PageOutcome::Page { entries, next }) => (entries, next),
-            other => return Err(outcome::failure(&other)),
-        };
-        let Some(next) = self.take(&at, &entries, after).await? else { return self.following() };
-        if self.left > 0 {
-            let page = self.request(&next)?;
-            self.pending.push_front((next.clone(), page));
+        loop {
+            if let Some(page) = self.scanner.next_page() {
+                return self.take(page?).await;
+            }
+            self.send_requests()?;
+            match self.pending.next().await {
+                Some((ticket, Ok(reply))) => {
+                    self.scanner.on_response(ticket, reply.body, |other| outcome::failure(&other));
+                }
+                Some((ticket, Err(problem))) => self.scanner.on_error(ticket, problem),
+                None => return Ok(None),
+            }
         }
-        Ok(Some(next))
     }
 
-    /// The start of the next partition; it is requested if no other page is.
-    fn following(&mut self) -> Result<Option<Cursor>, Problem> {
-        if let Some((next, _)) = self.pending.front() {
-            return Ok(Some(next.clone()));
-        }
-        if self.next == PARTITIONS {
-            return Ok(None);
-        }
-        let next = Cursor::before(self.next);
-        if self.left > 0 {
-            let page = self.request(&next)?;
-            self.pending.push_back((next.clone(), page));
-            self.next += 1;
-        }
-        Ok(Some(next))
-    }
-
-    /// Adds `entries`, as far as the limit allows. Returns where the partition continues, if it does.
-    async fn take(
-        &mut self,
-        at: &Cursor,
-        entries: &[(Bytes, Record)],
-        after: Option<Bytes>,
-    ) -> Result<Option<Cursor>, Problem> {
-        let within = |after| Cursor { partition: at.partition, after };
-        let has_siblings = self.frontend.has_siblings(self.selection.keyspace);
-        let mut last = at.after.clone();
-        for (key, record) in entries {
-            if self.left == 0 || (has_siblings && self.lines.len() >= ANSWER_BYTES_MAX) {
-                return Ok(Some(within(last)));
-            }
-            last = Some(key.clone());
-            if record.value.is_none() || !key.starts_with(&self.selection.prefix) {
-                continue;
-            }
+    /// Adds the records of `page`, as far as the limit allows; returns where the scan continues, if it does.
+    async fn take(&mut self, page: ScannedPage) -> Result<Option<Cursor>, Problem> {
+        let has_siblings =
+            !page.entries.is_empty() && self.frontend.has_siblings(self.scanner.query.keyspace);
+        for (taken, (key, record)) in (1..).zip(&page.entries) {
             if has_siblings {
                 self.push_siblings(key).await?;
             } else {
                 self.push(&Line::of(key, record));
             }
+            let is_full = self.left == 0 || (has_siblings && self.lines.len() >= ANSWER_BYTES_MAX);
+            if is_full && taken < page.entries.len() {
+                return Ok(Some(Cursor { partition: page.partition, after: Some(key.clone()) }));
+            }
         }
-        Ok(after.map(|after| within(Some(after))))
+        Ok(self.scanner.position().map(|(partition, after)| Cursor { partition, after }))
     }
 
     /// Reads the key, as a page has only its newest value.
     async fn push_siblings(&mut self, key: &Bytes) -> Result<(), Problem> {
-        let Selection { keyspace, level, deadline_ms, .. } = self.selection;
+        let ScanQuery { keyspace, level, .. } = self.scanner.query;
         let body = RequestBody::CausalGet { keyspace, key: key.clone(), level, context: Box::default() };
-        let reply = self.frontend.call(body, RequestOptions::without_receipt(deadline_ms)).await?;
+        let reply = self.frontend.call(body, RequestOptions::without_receipt(self.deadline_ms)).await?;
         let ResponseBody::Siblings(all) = reply.body else { return Err(outcome::failure(&reply.body)) };
         if let Some(newest) = all.values.first() {
             let line = serde_json::json!(Line::of(key, &newest.to_record()));
@@ -246,10 +203,7 @@ pub(crate) fn ndjson(lines: Vec<u8>) -> Response {
 }
 
 impl Cursor {
-    /// The start of a partition.
-    fn before(partition: usize) -> Cursor {
-        Cursor { partition: PartitionId(partition as u16), after: None }
-    }
+    const FIRST: Cursor = Cursor { partition: PartitionId(0), after: None };
 
     /// Opaque text: 2 bytes partition, then byte 1 and the key if there is one.
     fn to_text(&self) -> String {

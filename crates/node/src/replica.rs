@@ -10,6 +10,7 @@
 mod backlog;
 pub(crate) mod damage;
 mod dots;
+mod further;
 pub(crate) mod headroom;
 pub(crate) mod incoming;
 pub(crate) mod log_queue;

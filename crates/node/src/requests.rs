@@ -7,6 +7,7 @@
 
 mod causal;
 mod changes;
+mod pages;
 mod read_first;
 mod route;
 mod sessions;
@@ -37,7 +38,7 @@ use self::siblings::SiblingWrites;
 use self::stamping::Stamps;
 use self::truncation::{TruncateRequest, Truncator};
 use self::truncation_tasks::Truncations;
-use crate::checks::{overloaded, wrong_shard};
+use crate::checks::overloaded;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::outcome::Outcome;
@@ -220,12 +221,14 @@ impl Requests {
                 self.begin_change(cx, replica, origin, Request { body, ..request }, deadline)?;
             }
             RequestBody::Page { keyspace, partition, start, limit, level } => {
-                if !cx.topology.owns(partition) {
-                    return Err(wrong_shard());
-                }
-
-                let page = ClientPage { origin, keyspace, partition, start, limit, level, deadline };
-                self.coordinator.start_page(cx.now, cx.peers, page, &mut self.effects);
+                let page =
+                    ClientPage { origin, keyspace, partition, start, scope: None, limit, level, deadline };
+                self.begin_page(cx, page)?;
+            }
+            RequestBody::Scan { keyspace, partition, start, limit, level, scope } => {
+                let scope = Some(scope);
+                let page = ClientPage { origin, keyspace, partition, start, scope, limit, level, deadline };
+                self.begin_page(cx, page)?;
             }
             RequestBody::Explain { keyspace, key } => {
                 let token = cx.topology.checked_key(&key)?;
@@ -285,9 +288,10 @@ impl Requests {
 fn wait_for_shard(body: &RequestBody) -> Option<(KeyspaceId, RequestTarget, WaitedFor)> {
     let target = match (body.target(), body) {
         (Target::Key(_, key), _) => RequestTarget::Key(key.clone()),
-        (Target::Partition(_, partition), RequestBody::Page { start, .. }) => {
-            RequestTarget::Page { partition, start: start.clone() }
-        }
+        (
+            Target::Partition(_, partition),
+            RequestBody::Page { start, .. } | RequestBody::Scan { start, .. },
+        ) => RequestTarget::Page { partition, start: start.clone() },
         (_, RequestBody::Truncate { .. }) => RequestTarget::Truncation,
         _ => return None,
     };

@@ -1,10 +1,12 @@
-//! `SCAN`: iterates over the keys in this node's part of the ring, partition by partition. Any node accepts its [`Cursor`].
+//! `SCAN`: iterates over the keys in this node's part of the ring. Any node accepts its [`Cursor`].
 //!
 //! Invariants:
 //! - a key that exists from the first call to the last is returned, possibly twice, as in Redis;
 //! - a call ends at the start of a place (the resolution of cursors), so that no key of a place is skipped;
 //! - a call ends after `COUNT` keys, at the end of the ring, or after [`TIME_MAX`]. So one call returns all keys of a small store,
 //!   as in Redis, and calls that find nothing are short.
+//!
+//! The replicas skip the keys that lack the literal prefix of the pattern, and those do not count towards `COUNT`.
 //!
 //! `KEYS` and `DBSIZE` are one call without a time limit, which must reach the end of the ring.
 
@@ -14,7 +16,7 @@ use bytes::Bytes;
 use quorate_commands::glob;
 use quorate_types::collection::type_name;
 use quorate_types::{Consistency, KeyspaceId, Mono, PageStart, PartitionId, Record, Token};
-use quorate_wire::{PageOutcome, RequestBody, ResponseBody};
+use quorate_wire::{Entries, RequestBody, ResponseBody, ScanQuery, ScanTicket, ScannedPage, Scanner};
 
 use crate::cursor::Cursor;
 use crate::effects::Counts;
@@ -24,8 +26,8 @@ use crate::sections::RingSections;
 
 /// Time after which a call ends.
 const TIME_MAX: Duration = Duration::from_millis(500);
-/// Partitions that are read concurrently; starts at one and doubles while few keys are found.
-const WINDOW_MAX: usize = 64;
+/// The most full pages that are read in advance.
+const PAGES_AHEAD_MAX: usize = 16;
 /// Entries of one page; `COUNT` may ask for fewer.
 const PAGE_ENTRIES_MAX: u32 = 1_000;
 /// The most keys that `KEYS` examines, and the bytes of found keys after which a call ends.
@@ -35,21 +37,19 @@ const FOUND_BYTES_MAX: usize = 64 << 20;
 /// One call of `SCAN`.
 #[derive(Debug)]
 pub(crate) struct Scan {
-    keyspace: KeyspaceId,
-    level: Option<Consistency>,
+    /// Reads the current section.
+    scanner: Scanner<String>,
     hash_seed: u64,
     wanted: ScanOptions,
     sections: RingSections,
     /// The number of sections of other nodes that this node covers.
     taken_over: usize,
-    /// The start of the next page.
+    /// All keys before it were examined.
     at: Cursor,
-    /// The last key before it, if it starts within a place.
-    after: Option<Bytes>,
-    pages: Vec<Option<ResponseBody>>,
-    window: usize,
-    /// Records that are read for a page; grows while few keys are found.
-    page_entries: u32,
+    /// The records read so far of the place at `at`. They are examined when the place is complete.
+    unfinished: Entries,
+    /// The requests of this round; `None` once answered.
+    tickets: Vec<Option<ScanTicket>>,
     /// When the call ends.
     until: Mono,
     found: Vec<Bytes>,
@@ -98,22 +98,22 @@ impl Scan {
         wanted: ScanOptions,
         sections: RingSections,
     ) -> Scan {
-        // One more than requested: the last one may be dropped, see `cut`.
+        // One more than requested: the last one may be dropped, see `take`.
         let page_entries = (wanted.count as u32).saturating_add(1).clamp(2, PAGE_ENTRIES_MAX);
+        let mut query = ScanQuery::new(keyspace, level, page_entries);
+        query.prefix = wanted.pattern.as_ref().map(literal_prefix).unwrap_or_default();
+        query.pages_ahead = (wanted.count / page_entries as usize).clamp(1, PAGES_AHEAD_MAX);
         // Nodes that return long cursors cover the whole ring.
         let is_long = wanted.cursor.is_some_and(|cursor| cursor.is_long);
         Scan {
-            keyspace,
-            level,
+            scanner: Scanner::new(query, 0..0, PageStart::First),
             hash_seed,
             at: wanted.cursor.unwrap_or(Cursor { from: Token(0), rest: 0, is_long: false }),
             wanted,
             sections: if is_long { RingSections::WHOLE } else { sections },
             taken_over: 0,
-            after: None,
-            pages: Vec::new(),
-            window: 1,
-            page_entries,
+            unfinished: Vec::new(),
+            tickets: Vec::new(),
             until: Mono::default(),
             found: Vec::new(),
             found_bytes: 0,
@@ -128,12 +128,20 @@ impl Scan {
         if self.wanted.cursor.is_none() {
             self.go_to(self.sections.own, taken_over);
         }
+        self.open_section();
         self.next_pages()
     }
 
     fn go_to(&mut self, section: usize, rest: usize) {
         let first = self.sections.partitions(section).start;
         self.at = Cursor { from: PartitionId(first as u16).first_token(), rest, ..self.at };
+    }
+
+    /// Starts to read the rest of the section of `at`.
+    fn open_section(&mut self) {
+        let first = usize::from(self.at.from.partition().0);
+        let end = self.sections.partitions(self.sections.of(first)).end;
+        self.scanner = Scanner::new(self.scanner.query.clone(), first..end, PageStart::At(self.at.from));
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -145,31 +153,20 @@ impl Scan {
         if self.end.is_some() {
             return Vec::new();
         }
-        let first = usize::from(self.at.from.partition().0);
-        let end = self.sections.partitions(self.sections.of(first)).end;
-        let pages = self.window.min(end - first);
-        self.pages = vec![None; pages];
-        (first..first + pages).map(|partition| self.page(partition, first)).collect()
+        let requests = std::iter::from_fn(|| self.scanner.next_request());
+        let (tickets, bodies) = requests.map(|(ticket, body)| (Some(ticket), body)).unzip();
+        self.tickets = tickets;
+        bodies
     }
 
-    fn page(&self, partition: usize, first: usize) -> RequestBody {
-        let partition = PartitionId(partition as u16);
-        let start = match &self.after {
-            _ if usize::from(partition.0) != first => PageStart::First,
-            Some(after) => PageStart::After(after.clone()),
-            None if self.at.from == partition.first_token() => PageStart::First,
-            None => PageStart::At(self.at.from),
-        };
-        let limit = self.page_entries;
-        RequestBody::Page { keyspace: self.keyspace, partition, start, limit, level: self.level }
-    }
-
-    /// Adds the response for page `part`; returns whether all requested pages are complete.
+    /// Adds the response to request `part`; returns whether all requests are answered.
     pub(crate) fn on_page(&mut self, now: Mono, part: usize, body: ResponseBody) -> bool {
-        if let Some(page) = self.pages.get_mut(part) {
-            *page = Some(body);
+        if let Some(ticket) = self.tickets.get_mut(part).and_then(Option::take) {
+            let error =
+                |body| outcome::error(&body).unwrap_or_else(|| "ERR unexpected response type".to_owned());
+            self.scanner.on_response(ticket, body, error);
         }
-        let complete = self.pages.iter().all(Option::is_some);
+        let complete = self.tickets.iter().all(Option::is_none);
         if complete {
             self.process_pages(now);
         }
@@ -178,77 +175,51 @@ impl Scan {
 
     /// Processes the pages in the order of the ring, until there are enough keys.
     fn process_pages(&mut self, now: Mono) {
-        for page in std::mem::take(&mut self.pages) {
-            let Some(ResponseBody::Page(PageOutcome::Page { entries, next })) = page else {
-                let error = page.as_ref().and_then(outcome::error);
-                let error = error.unwrap_or_else(|| "ERR unexpected response type".to_owned());
-                self.end = Some(Err(error));
-                return;
-            };
-            if let Some(next) = next {
-                self.cut(entries, next);
-                return self.stop_in_time(now);
-            }
-            for (key, record) in entries {
-                self.add(&key, &record);
-            }
-            if !self.next_partition() {
-                self.end = Some(Ok(0));
-                return;
-            }
+        while self.end.is_none() {
             if self.has_enough() {
                 return self.stop();
             }
+            match self.scanner.next_page() {
+                Some(Ok(page)) => self.take(page),
+                Some(Err(error)) => self.end = Some(Err(error)),
+                None if now >= self.until && self.wanted.reply == ScanReply::Page => self.stop(),
+                None => return,
+            }
         }
-        self.window = (self.window * 2).min(WINDOW_MAX);
-        self.stop_in_time(now);
     }
 
     fn has_enough(&self) -> bool {
         self.seen >= self.wanted.count || self.found_bytes > FOUND_BYTES_MAX
     }
 
-    fn stop_in_time(&mut self, now: Mono) {
-        if now >= self.until && self.wanted.reply == ScanReply::Page {
-            self.stop();
-        }
-    }
-
-    /// Moves to the next partition; false at the end.
-    fn next_partition(&mut self) -> bool {
-        self.after = None;
-        let partition = usize::from(self.at.from.partition().0);
-        let section = self.sections.of(partition);
-        if partition + 1 < self.sections.partitions(section).end {
-            self.at.from = PartitionId(partition as u16 + 1).first_token();
-            return true;
-        }
-        let next = self.sections.next((section, self.at.rest), self.taken_over);
-        next.inspect(|(section, rest)| self.go_to(*section, *rest)).is_some()
-    }
-
-    /// Processes a page that ends within its partition, at the key `last`. The keys of the last place are read again, as the place
-    /// may have more. If the page has only one place, the scan continues after `last`.
-    fn cut(&mut self, entries: Vec<(Bytes, Record)>, last: Bytes) {
-        let end = self.place(&last);
-        if end <= self.at.from {
-            for (key, record) in entries {
+    /// Examines the records of a page. If it ends within its partition, those of its last place wait, as the place may have more.
+    fn take(&mut self, page: ScannedPage) {
+        let last_place = page.next.map(|last| self.place(&last));
+        for (key, record) in std::mem::take(&mut self.unfinished).into_iter().chain(page.entries) {
+            if last_place.is_some_and(|last| self.place(&key) >= last) {
+                self.unfinished.push((key, record));
+            } else {
                 self.add(&key, &record);
             }
-            self.after = Some(last);
+        }
+        let Some(last_place) = last_place else { return self.leave(page.partition) };
+        self.at.from = last_place;
+        // Pages with many deleted keys have few live ones.
+        self.scanner.query.limit = (self.scanner.query.limit * 4).min(PAGE_ENTRIES_MAX);
+    }
+
+    /// Moves on from a partition that is complete.
+    fn leave(&mut self, partition: PartitionId) {
+        if let Some((next, _)) = self.scanner.position() {
+            self.at.from = next.first_token();
             return;
         }
-        for (key, record) in entries {
-            if self.place(&key) < end {
-                self.add(&key, &record);
-            }
-        }
-        (self.at.from, self.after) = (end, None);
-        // Pages with many deleted keys have few live ones.
-        if self.has_enough() {
-            self.stop();
+        let section = self.sections.of(partition.0.into());
+        if let Some((section, rest)) = self.sections.next((section, self.at.rest), self.taken_over) {
+            self.go_to(section, rest);
+            self.open_section();
         } else {
-            self.page_entries = (self.page_entries * 4).min(PAGE_ENTRIES_MAX);
+            self.end = Some(Ok(0));
         }
     }
 
@@ -303,4 +274,9 @@ impl Scan {
         counts.too_many_keys += u64::from(too_many);
         counts.errors += u64::from(too_many || failed);
     }
+}
+
+/// The part of a pattern before its first special character.
+fn literal_prefix(pattern: &Bytes) -> Bytes {
+    pattern.slice(..pattern.iter().take_while(|byte| !b"*?[\\".contains(byte)).count())
 }

@@ -211,8 +211,8 @@ impl Bucket {
         self.table.iter_hash(table_hash(token)).next().copied()
     }
 
-    /// Prefetches all keys, before they are hashed: in that loop the cache misses would not overlap.
-    fn touch_keys(&self, records: &Slab) {
+    /// Prefetches all keys, before they are hashed or compared: in that loop the cache misses would not overlap.
+    pub fn touch_keys(&self, records: &Slab) {
         let touch = |stored: &[u8]| stored[0] ^ stored[KEY_ENDS_NEAR.min(stored.len() - 1)];
         std::hint::black_box(self.table.iter().fold(0, |sum, &slot| sum ^ touch(records.get(slot))));
     }

@@ -20,7 +20,8 @@ use crate::order::Bounds;
 
 /// Most lost values that are listed; others are found again when they are read.
 const LOST_MAX: usize = 65_536;
-const ALL: Bounds<'_> = Bounds { start: PageStart::First, limit: usize::MAX, bytes_max: usize::MAX };
+const ALL: Bounds<'_> =
+    Bounds { start: PageStart::First, prefix: &[], limit: usize::MAX, bytes_max: usize::MAX };
 
 /// A record whose value can't be read.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

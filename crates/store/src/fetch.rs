@@ -304,13 +304,25 @@ impl Store {
     /// [`Store::page`], with values on disk fetched as by [`Store::get`], but not cached. An error names a key that can't be read.
     pub fn get_page(
         &mut self,
-        BucketId { keyspace, partition }: BucketId,
+        bucket: BucketId,
         start: PageStart<&[u8]>,
         limit: usize,
         bytes_max: usize,
     ) -> Access<Result<Page, LostValue>> {
+        self.get_page_with_prefix(bucket, start, &[], limit, bytes_max)
+    }
+
+    /// [`Store::get_page`] of the keys that begin with `prefix`. The values of other keys are not read.
+    pub fn get_page_with_prefix(
+        &mut self,
+        BucketId { keyspace, partition }: BucketId,
+        start: PageStart<&[u8]>,
+        prefix: &[u8],
+        limit: usize,
+        bytes_max: usize,
+    ) -> Access<Result<Page, LostValue>> {
         let (found, done) =
-            self.ordered(keyspace, partition, Bounds { start, limit: limit.max(1), bytes_max });
+            self.ordered(keyspace, partition, Bounds { start, prefix, limit: limit.max(1), bytes_max });
         let (mut entries, mut available) = (Vec::with_capacity(found.len()), self.available_values(keyspace));
         let mut keys = joined(found.iter().map(|(hashed, _)| hashed.key));
         for &(hashed, held) in &found {

@@ -106,6 +106,7 @@ mod outline;
 mod packed;
 mod prefetch;
 mod purge;
+mod scan;
 mod slab;
 #[cfg(test)]
 mod testing;
@@ -124,3 +125,4 @@ pub use held::Held;
 pub use hint::{Hint, HintNumber};
 pub use memory::{Access, Page, Store, StoreConfig, Ticket};
 pub use outline::{Listing, key_digest};
+pub use scan::ScanBudget;

@@ -344,7 +344,7 @@ impl Store {
         bytes_max: usize,
     ) -> Access<Page> {
         let (found, done) =
-            self.ordered(keyspace, partition, Bounds { start, limit: limit.max(1), bytes_max });
+            self.ordered(keyspace, partition, Bounds { start, prefix: &[], limit: limit.max(1), bytes_max });
         let entry = |(hashed, held): (HashedKey<'_>, Held<'_>)| {
             Some((Bytes::copy_from_slice(hashed.key), held.resident()?.to_record()))
         };

@@ -24,6 +24,7 @@ const KEPT_MAX: usize = 8;
 #[derive(Clone, Copy)]
 pub(crate) struct Bounds<'a> {
     pub start: PageStart<&'a [u8]>,
+    pub prefix: &'a [u8],
     pub limit: usize,
     pub bytes_max: usize,
 }
@@ -43,7 +44,7 @@ struct Order {
 impl Keyspace {
     /// The visible records of the `at`-th bucket within `bounds`, at least one if any is left, and whether that was all of them.
     ///
-    /// O(records in the bucket) at first, then O(records returned).
+    /// O(records in the bucket) at first, then O(records returned or without the prefix).
     pub fn ordered(&self, at: usize, bounds: Bounds<'_>) -> (Vec<(HashedKey<'_>, Held<'_>)>, bool) {
         let (bucket, seed) = (&self.buckets[at], self.config.hash_seed);
         // No key is empty, so the empty key sorts before all keys of its token.
@@ -61,6 +62,7 @@ impl Keyspace {
             for stored in bucket.with_token(token, &self.records, seed) {
                 let (key, held) = Held::unpack(stored);
                 if (token > after.token || key > after.key)
+                    && key.starts_with(bounds.prefix)
                     && let Some(held) = held.over(self.mark)
                 {
                     found.push((HashedKey { token, key }, held));

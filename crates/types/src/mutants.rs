@@ -133,6 +133,8 @@ mutants! {
     TruncationNotInCheckpoint: "a checkpoint leaves truncations out",
     TruncationOneShort: "a truncation is answered one replica too early",
     ReadWhileBehind: "a replica answers reads before it has caught up",
+    ScanReadsIncomplete: "a replica returns further partitions of a scan before it has caught up with them",
+    ScanMergesOneReplica: "the further partitions of a scan are taken from one replica only",
     CaughtUpFromOne: "a partition counts as complete when it was pulled from one other replica",
     OneSetCounted: "while a partition has two replica sets, only the old one is counted",
     FinishWithoutPull: "a move is finished though nothing was pulled",

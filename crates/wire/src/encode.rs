@@ -105,7 +105,11 @@ impl sealed::Body for PeerMessage {
                 limit,
                 bytes_max,
                 time_left_ms,
-            } => out.put(&(id, ring_hash, keyspace, partition, start, limit, bytes_max, time_left_ms)),
+                scope,
+            } => {
+                out.put(&(id, ring_hash, keyspace, partition, start, limit, bytes_max, time_left_ms))?;
+                scope.as_ref().map_or(Ok(()), |scope| out.put(scope))
+            }
             PeerMessage::PageReply { id, result } => out.put(&(id, result)),
             PeerMessage::Traced(traced) => traced_body(traced, out),
             PeerMessage::Truncate { keyspace, mark, time_left_ms } => {

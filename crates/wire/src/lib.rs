@@ -79,6 +79,7 @@ mod request;
 mod response;
 mod ring_view;
 mod room;
+mod scanner;
 mod status;
 mod storage;
 mod topology;
@@ -115,7 +116,7 @@ pub use peer::PeerMessage;
 pub use program::{Executed, Instruction, Output, Program, Publication, Script, Watch, Writes};
 pub use proposal::{Bases, CHAIN_BYTES_MAX, Chain, ChainedRecord, MadeChange, Promise, Proposal};
 pub use quorate_types::KeyspaceSettings;
-pub use reading::{FullIf, PageResult, ReadDigest, ReadResult};
+pub use reading::{Entries, FURTHER_PARTITIONS_MAX, FullIf, PageResult, ReadDigest, ReadResult, ScanScope};
 pub use repair::{
     BucketSummary, Compare, Difference, DifferenceKind, Inventory, Outline, OutlineRequest, Outlined, Stage,
 };
@@ -127,6 +128,7 @@ pub use request::{ExpiryRequest, Request, RequestBody};
 pub use response::{PageOutcome, Response, ResponseBody};
 pub use ring_view::{Capacity, RingKeyspace, RingNode, RingView};
 pub use room::Room;
+pub use scanner::{ScanQuery, ScanTicket, ScannedPage, Scanner};
 pub use status::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, WalStatus};
 pub use storage::{
     LostKey, READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageFailureKind, StorageReply,

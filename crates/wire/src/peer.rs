@@ -13,8 +13,8 @@ use quorate_types::{KeyspaceId, PageStart, PartitionId, Refusal, Timestamp, Trun
 
 use crate::{
     Acks, Broadcast, BroadcastReply, Compare, Difference, DotRequest, FullIf, Gossip, Inventory, IssuedDot,
-    OutlineRequest, Outlined, PageResult, Promise, Proposal, ReadResult, Room, TopologyMessage, Traced, Vote,
-    WriteBatch,
+    OutlineRequest, Outlined, PageResult, Promise, Proposal, ReadResult, Room, ScanScope, TopologyMessage,
+    Traced, Vote, WriteBatch,
 };
 
 /// One message between two nodes.
@@ -78,6 +78,8 @@ pub enum PeerMessage {
         bytes_max: u32,
         /// Time until the deadline, milliseconds.
         time_left_ms: u32,
+        /// What a scan adds. `None` takes no byte; a scope needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+        scope: Option<Box<ScanScope>>,
     },
     /// The reply to a `ReadPage`.
     PageReply {

@@ -14,7 +14,7 @@ use quorate_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Admin, Command, Outline, Program};
+use crate::{Admin, Command, Outline, Program, ScanScope};
 
 /// The requested expiry of a value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -191,6 +191,21 @@ pub enum RequestBody<B = Bytes> {
         /// What the client has seen of the key.
         context: Box<CausalContext>,
     },
+    /// A `Page` with a prefix and further partitions. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+    Scan {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The first partition.
+        partition: PartitionId,
+        /// Where that partition begins.
+        start: PageStart<B>,
+        /// The most entries that one replica returns, of all partitions together.
+        limit: u32,
+        /// How many replicas must answer.
+        level: Option<Consistency>,
+        /// The prefix and the further partitions.
+        scope: Box<ScanScope>,
+    },
     /// Runs a program atomically, at most once. It has no encoding, and must stay the last variant so that it takes no number.
     #[serde(skip)]
     Program {
@@ -207,6 +222,14 @@ pub enum RequestBody<B = Bytes> {
 const _: () = assert!(size_of::<Request>() <= 128);
 
 impl<B> RequestBody<B> {
+    /// Turns a scan into the request for its first page, which every release understands. Other requests stay as they are.
+    pub fn drop_scope(&mut self) {
+        if let RequestBody::Scan { keyspace, partition, ref mut start, limit, level, .. } = *self {
+            let start = std::mem::replace(start, PageStart::First);
+            *self = RequestBody::Page { keyspace, partition, start, limit, level };
+        }
+    }
+
     /// The value of a put, with or without a context.
     #[inline]
     pub fn value(&self) -> Option<&B> {

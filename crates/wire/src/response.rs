@@ -2,11 +2,13 @@
 
 use bytes::Bytes;
 use quorate_types::{
-    CausalContext, ReadOutcome, Receipt, Record, Refusal, Siblings, Timestamp, WriteOutcome,
+    CausalContext, PartitionId, ReadOutcome, Receipt, Record, Refusal, Siblings, Timestamp, WriteOutcome,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{AdminReply, Changed, Executed, Explanation, NodeStatus, Outlined, RepairView, RingView};
+use crate::{
+    AdminReply, Changed, Entries, Executed, Explanation, NodeStatus, Outlined, RepairView, RingView,
+};
 
 /// The answer to one request. Exactly one is sent per request, in no particular order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,5 +94,14 @@ pub enum PageOutcome {
     Rejected {
         /// Why.
         reason: Refusal,
+    },
+    /// To a scan: a page that ends its partition, and some of the further partitions.
+    WithFurther {
+        /// The page.
+        entries: Entries,
+        /// Whole partitions in ascending order, with their records as in a page.
+        further: Box<[(PartitionId, Entries)]>,
+        /// Whether a replica returned fewer partitions than it was asked for.
+        is_cut: bool,
     },
 }

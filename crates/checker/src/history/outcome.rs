@@ -184,13 +184,18 @@ impl From<&WriteOutcome> for Outcome {
 
 impl From<&PageOutcome> for Outcome {
     fn from(outcome: &PageOutcome) -> Outcome {
+        let listed = |entries: &quorate_wire::Entries| -> Vec<Entry> {
+            let entries = entries.iter().map(|(key, record)| Entry {
+                key: Key::new(key.clone()).expect("a store holds only valid keys"),
+                record: record.into(),
+            });
+            entries.collect()
+        };
         match *outcome {
-            PageOutcome::Page { ref entries, .. } => {
-                let entries = entries.iter().map(|(key, record)| Entry {
-                    key: Key::new(key.clone()).expect("a store holds only valid keys"),
-                    record: record.into(),
-                });
-                Outcome::Scanned { entries: entries.collect() }
+            PageOutcome::Page { ref entries, .. } => Outcome::Scanned { entries: listed(entries) },
+            PageOutcome::WithFurther { ref entries, ref further, .. } => {
+                let pages = std::iter::once(entries).chain(further.iter().map(|(_, entries)| entries));
+                Outcome::Scanned { entries: pages.flat_map(listed).collect() }
             }
             PageOutcome::Unavailable { required, alive } => Outcome::Unavailable { required, alive },
             PageOutcome::TimedOut { answered, required } => Outcome::TimedOut { answered, required },

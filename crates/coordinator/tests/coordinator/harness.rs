@@ -222,6 +222,7 @@ impl Harness {
 
     pub fn page(&mut self, level: Level, limit: u32) -> Vec<String> {
         let page = ClientPage {
+            scope: None,
             origin: self.origin(),
             keyspace: KEYSPACE,
             partition: self.token().partition(),
@@ -485,6 +486,7 @@ fn page_words(outcome: PageOutcome) -> String {
             format!("page [{}] next {}", values.join(", "), next.is_some())
         }
         PageOutcome::Unavailable { required, alive } => format!("unavailable: {alive} of {required} alive"),
+        PageOutcome::WithFurther { .. } => panic!("no further partition was asked for"),
         PageOutcome::TimedOut { answered, required } => format!("timed out: {answered} of {required}"),
         PageOutcome::Rejected { reason } => format!("rejected: {reason}"),
     }

@@ -97,12 +97,12 @@ async fn a_scan_returns_a_cursor_and_continues_from_it() {
     assert_eq!(lines(rest.text()), expected);
     let asked = server.node.asked.lock().unwrap();
     let begins = |request: &quorate_wire::Request| match &request.body {
-        RequestBody::Page { partition, start, .. } => (partition.0, start.clone()),
+        RequestBody::Scan { partition, start, .. } => (partition.0, start.clone()),
         other => panic!("a page, not {other:?}"),
     };
     let second = asked.iter().position(|one| begins(one) == (0, PageStart::After(Bytes::from("b")))).unwrap();
-    let asked: Vec<_> = asked[second + 1..].iter().map(begins).collect();
-    assert_eq!(asked, (1..PARTITIONS as u16).map(|at| (at, PageStart::First)).collect::<Vec<_>>());
+    assert_eq!(begins(&asked[second + 1]), (1, PageStart::First));
+    assert!(asked.len() < PARTITIONS / 100, "{} requests", asked.len());
 }
 
 #[tokio::test(start_paused = true)]
@@ -119,7 +119,7 @@ async fn a_scan_that_ends_within_a_prefetched_page_continues_after_its_last_reco
     let rest = lines(server.send(&format!("GET /api/v1/scan?cursor={cursor}"), "", "").await.text());
     assert_eq!((&rest[0]["key"], &rest[1]), (&json!("d"), &json!({"next":null})));
     let asked = server.node.asked.lock().unwrap();
-    let RequestBody::Page { partition, start, .. } = &asked[0].body else { panic!("a page") };
+    let RequestBody::Scan { partition, start, .. } = &asked[0].body else { panic!("a page") };
     assert_eq!((partition.0, start), (1, &PageStart::After(Bytes::from("c"))));
 }
 
@@ -132,7 +132,7 @@ async fn a_scan_whose_limit_ends_with_a_partition_continues_with_the_next() {
     server.node.asked.lock().unwrap().clear();
     server.send(&format!("GET /api/v1/scan?cursor={cursor}"), "", "").await;
     let asked = server.node.asked.lock().unwrap();
-    let RequestBody::Page { partition, start, .. } = &asked[0].body else { panic!("a page") };
+    let RequestBody::Scan { partition, start, .. } = &asked[0].body else { panic!("a page") };
     assert_eq!((partition.0, start), (1, &PageStart::First));
 }
 

@@ -132,8 +132,9 @@ impl FakeNode {
                     required: 2,
                 })
             }
-            RequestBody::Page { .. } => {
-                ResponseBody::Page(PageOutcome::Page { entries: Vec::new(), next: None })
+            RequestBody::Scan { scope, .. } => {
+                let further = scope.further.iter().map(|partition| (*partition, Vec::new())).collect();
+                ResponseBody::Page(PageOutcome::WithFurther { entries: Vec::new(), further, is_cut: false })
             }
             other => panic!("not asked here: {other:?}"),
         }

@@ -519,6 +519,7 @@ fn page(id: u64, ring_hash: u64, bucket: BucketId, start: PageStart) -> PeerMess
         start,
         limit: ENTRIES_MAX,
         bytes_max: PAGE_BYTES_MAX,
+        scope: None,
         time_left_ms: ANSWER_WAIT.as_millis() as u32,
     }
 }

@@ -50,6 +50,7 @@ impl LocalReplica {
             limit,
             bytes_max,
             time_left_ms,
+            mut scope,
         } = message
         else {
             return;
@@ -64,7 +65,14 @@ impl LocalReplica {
         }
         let (config, reply) = (&cx.config.coordinator, ReplyTo::Link(link, id));
         let (limit, bytes_max) = (limit.min(config.page_entries_max), bytes_max.min(config.page_bytes_max));
-        let ask = PageAsk { keyspace, partition, start, limit, bytes_max, if_behind, deadline: Mono(0) };
+        if let Some(scope) = &mut scope {
+            let is_admitted = |other: &&PartitionId| {
+                self.check_peer_request(cx.topology, tag, keyspace, **other, time_left_ms).is_ok()
+            };
+            scope.further.truncate(scope.further.iter().take_while(is_admitted).count());
+        }
+        let ask =
+            PageAsk { keyspace, partition, start, scope, limit, bytes_max, if_behind, deadline: Mono(0) };
         cx.report.begin_span(cx.now, SpanKey::Page(reply), span);
         self.reader().read_page(cx, LocalPage { ask, reply });
     }

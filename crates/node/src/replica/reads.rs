@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_coordinator::{IfBehind, PageAsk, PageHandle, PageReply, ReadHandle, ReadReply};
-use quorate_store::{Access, Page, Store, Ticket};
+use quorate_store::{Access, Store, Ticket};
 use quorate_types::{BucketId, KeyVote, KeyspaceId, Record, Refusal, Token, crash_point, mutant};
 use quorate_wire::{
     ChainedRecord, FullIf, PROTOCOL_CHANGES, PROTOCOL_TOPOLOGY, PageResult, PeerMessage, ReadDigest,
@@ -15,6 +15,7 @@ use quorate_wire::{
 };
 
 use super::READ_AHEAD;
+use super::further::with_further;
 use super::log_queue::PendingVote;
 use super::truncation::{Marks, send_mark};
 use crate::checks::overloaded;
@@ -184,8 +185,10 @@ impl Reader<'_> {
         let PageAsk { keyspace, partition, ref start, limit, bytes_max, .. } = read.ask;
         let (limit, bytes_max) = (limit as usize, bytes_max as usize);
         let bucket = BucketId { keyspace, partition };
-        let result = match self.store.get_page(bucket, start.as_deref(), limit, bytes_max) {
-            Access::Ready(Ok(Page { entries, done })) => PageResult::Page { entries, done },
+        let prefix = read.ask.scope.as_ref().map_or(&[][..], |scope| &scope.prefix);
+        let result = match self.store.get_page_with_prefix(bucket, start.as_deref(), prefix, limit, bytes_max)
+        {
+            Access::Ready(Ok(page)) => with_further(cx, self.store, &read.ask, page),
             Access::Ready(Err(_)) => PageResult::Refused(unreadable(cx.counters)),
             Access::Pending(ticket) => {
                 return self.reads.wait_for(ticket, Waiting::Read(DelayedRead::Page(read)));

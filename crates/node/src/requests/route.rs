@@ -1,7 +1,7 @@
 //! Sends the coordinator's requests to the local replica or to links, and passes the results back to it.
 
 use quorate_coordinator::{
-    ChangeEffect, Effect, IfBehind, Origin, PageAsk, PageReply, ReadHandle, ReadReply, RoundEnd, WriteHandle,
+    ChangeEffect, Effect, IfBehind, Origin, PageReply, ReadHandle, ReadReply, RoundEnd, WriteHandle,
     WriteResult,
 };
 use quorate_types::{NodeId, Now, ReadOutcome, Refusal};
@@ -81,12 +81,7 @@ impl Requests {
             Effect::ReadPage { to, handle, ask } => {
                 let trace = self.trace_of(cx.report, handle.raw());
                 if to != cx.config.node {
-                    let sent = PendingRead { deadline: ask.deadline, kind: ReadKind::Page(handle) };
-                    let read =
-                        RemoteRead { to, partition: ask.partition, if_behind: ask.if_behind, sent, trace };
-                    let time_left_ms = time_left_ms(cx.now.mono, ask.deadline);
-                    let message = |id, tag| page_message(id, tag, ask, time_left_ms);
-                    return self.ask_replica(cx, read, message);
+                    return self.ask_for_page(cx, to, handle, ask, trace);
                 }
                 let reply = ReplyTo::Coordinator(handle);
                 let span = span(trace, SpanKind::Page, ask.keyspace, ask.partition.first_token());
@@ -237,9 +232,4 @@ impl Requests {
 /// Clients of older releases can't decode every refusal, and the client's release is unknown here.
 fn for_client(reason: &mut Refusal) {
     *reason = reason.clone().for_older();
-}
-
-fn page_message(id: u64, tag: u64, ask: PageAsk, time_left_ms: u32) -> PeerMessage {
-    let PageAsk { keyspace, partition, start, limit, bytes_max, .. } = ask;
-    PeerMessage::ReadPage { id, ring_hash: tag, keyspace, partition, start, limit, bytes_max, time_left_ms }
 }

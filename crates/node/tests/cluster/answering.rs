@@ -325,6 +325,7 @@ fn reads_and_pages_are_answered_from_our_copy_on_the_link_that_asked() {
     let strange = bench.key((false, true));
     assert_eq!(bench.ask(ask(strange, 9)), reply(ReadResult::Refused(Refusal::NotReplica)));
     let page = |partition| PeerMessage::ReadPage {
+        scope: None,
         id: 2,
         ring_hash,
         keyspace: keyspace(),

@@ -101,7 +101,7 @@ impl Outcome {
             }
             ResponseBody::Refused(reason) if *reason == Refusal::behind_session() => Outcome::TimedOut,
             ResponseBody::Refused(reason) => Outcome::declined(reason, Outcome::Refused),
-            ResponseBody::Page(PageOutcome::Page { .. })
+            ResponseBody::Page(PageOutcome::Page { .. } | PageOutcome::WithFurther { .. })
             | ResponseBody::Explain(_)
             | ResponseBody::Status(_)
             | ResponseBody::Ring(_)

@@ -12,7 +12,7 @@ use serde_bytes::Bytes as Slice;
 use crate::{
     Acks, BatchRange, Compare, FullIf, Inventory, Kind, LinkEpoch, Message, OutlineRequest, PageOutcome,
     PageResult, PeerMessage, ReadResult, ReplicaWrite, Request, RequestBody, Response, ResponseBody,
-    WireError, WriteBatch,
+    ScanScope, WireError, WriteBatch,
 };
 
 /// The fewest bytes of a write in a batch: keyspace, key of one byte, version, no value, no expiry, purpose, time.
@@ -167,6 +167,8 @@ impl<'a> Body<'a> {
         let (start, limit, bytes_max, time_left_ms): (PageStart<&'a Slice>, u32, u32, u32) = self.take()?;
         let start = self.start(start)?;
         let partition = self.partition(partition)?;
+        let scope: Option<Box<ScanScope>> = if self.rest.is_empty() { None } else { Some(self.take()?) };
+        scope.iter().try_for_each(|scope| self.check_scope(scope))?;
         Ok(PeerMessage::ReadPage {
             id,
             ring_hash,
@@ -176,13 +178,20 @@ impl<'a> Body<'a> {
             limit,
             bytes_max,
             time_left_ms,
+            scope,
         })
     }
 
     fn page_reply(&mut self) -> Result<PeerMessage, WireError> {
         let (id, result): (u64, PageResult) = self.take()?;
-        if let PageResult::Page { entries, .. } | PageResult::WithChanges { entries, .. } = &result {
-            self.check_entries(entries)?;
+        match &result {
+            PageResult::Page { entries, .. } | PageResult::WithChanges { entries, .. } => {
+                self.check_entries(entries)?;
+            }
+            PageResult::WithFurther { entries, further } => {
+                further.iter().chain([entries]).try_for_each(|entries| self.check_entries(entries))?;
+            }
+            PageResult::Refused(_) => {}
         }
         Ok(PeerMessage::PageReply { id, result })
     }
@@ -240,6 +249,11 @@ impl<'a> Body<'a> {
                 let (partition, start) = (self.partition(partition)?, self.start(start)?);
                 RequestBody::Page { keyspace, partition, start, limit, level }
             }
+            RequestBody::Scan { keyspace, partition, start, limit, level, ref scope } => {
+                self.check_scope(scope)?;
+                let (partition, start) = (self.partition(partition)?, self.start(start)?);
+                RequestBody::Scan { keyspace, partition, start, limit, level, scope: scope.clone() }
+            }
             RequestBody::Explain { keyspace, key } => RequestBody::Explain { keyspace, key: self.key(key)? },
             RequestBody::Expire { keyspace, key, expiry, read, write, version } => {
                 RequestBody::Expire { keyspace, key: self.key(key)?, expiry, read, write, version }
@@ -289,6 +303,9 @@ impl<'a> Body<'a> {
         };
         if let ResponseBody::Page(PageOutcome::Page { entries, .. }) = &body {
             self.check_entries(entries)?;
+        } else if let ResponseBody::Page(PageOutcome::WithFurther { entries, further, .. }) = &body {
+            self.check_entries(entries)?;
+            further.iter().try_for_each(|(_, entries)| self.check_entries(entries))?;
         }
         let receipt: Option<Box<Receipt>> = self.take()?;
         Ok(Response { number, body, receipt })

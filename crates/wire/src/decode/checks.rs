@@ -6,7 +6,7 @@ use quorate_types::{PARTITIONS, PageStart, PartitionId, Record};
 use serde_bytes::Bytes as Slice;
 
 use super::body::Body;
-use crate::{BatchRange, WireError};
+use crate::{BatchRange, FURTHER_PARTITIONS_MAX, ScanScope, WireError};
 
 impl<'a> Body<'a> {
     /// A slice of the frame, if it can be a key.
@@ -39,6 +39,14 @@ impl<'a> Body<'a> {
         }
         let partitions = PARTITIONS as u16;
         Err(WireError::NoSuchPartition { kind: self.kind, partition: partition.0, partitions })
+    }
+
+    pub(super) fn check_scope(&self, ScanScope { prefix, further }: &ScanScope) -> Result<(), WireError> {
+        if further.len() > FURTHER_PARTITIONS_MAX || !further.is_sorted_by(|a, b| a < b) {
+            return Err(WireError::Body { kind: self.kind, source: postcard::Error::DeserializeBadEncoding });
+        }
+        further.last().map(|last| self.partition(*last)).transpose()?;
+        if prefix.is_empty() { Ok(()) } else { self.check_key(prefix) }
     }
 
     pub(super) fn check_range(&self, range: BatchRange) -> Result<(), WireError> {

@@ -10,7 +10,7 @@ use quorate_types::{Consistency, KeyspaceId, PartitionId, Version};
 use super::ExpiryRequest;
 use super::RequestBody::{
     self, Admin, CausalGet, CausalWrite, Change, Delete, Expire, Explain, Get, Outline, Page, Program, Put,
-    Repair, Ring, Status, Truncate,
+    Repair, Ring, Scan, Status, Truncate,
 };
 use crate::{PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_MIN, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR};
 
@@ -50,7 +50,9 @@ impl<B> RequestBody<B> {
             | CausalWrite { keyspace, key, .. }
             | Program { keyspace, key: Some(key), .. }
             | Explain { keyspace, key } => Target::Key(*keyspace, key),
-            Page { keyspace, partition, .. } => Target::Partition(*keyspace, *partition),
+            Page { keyspace, partition, .. } | Scan { keyspace, partition, .. } => {
+                Target::Partition(*keyspace, *partition)
+            }
             Outline { bucket, .. } => Target::Partition(bucket.keyspace, bucket.partition),
             Truncate { keyspace, .. } | Program { keyspace, key: None, .. } => Target::Keyspace(*keyspace),
             Admin(_) => Target::Topology,
@@ -85,7 +87,7 @@ impl<B> RequestBody<B> {
                 (Verb::Put, level.or_else(default))
             }
             Delete { level, .. } | CausalWrite { level, .. } => (Verb::Delete, level.or_else(default)),
-            Page { level, .. } => (Verb::Page, level.or_else(default)),
+            Page { level, .. } | Scan { level, .. } => (Verb::Page, level.or_else(default)),
             Expire { write, .. } => (Verb::Expire, write.or_else(default)),
             Truncate { level, .. } => (Verb::Truncate, level.or_else(default)),
             Change { .. } | Program { .. } => (Verb::Change, None),
@@ -116,6 +118,7 @@ impl<B> RequestBody<B> {
             Truncate { .. } | Repair { .. } | Outline { .. } => PROTOCOL_REPAIR,
             Change { .. } | CausalGet { .. } | CausalWrite { .. } => PROTOCOL_CHANGES,
             Program { .. } => PROTOCOL_PROGRAMS,
+            Scan { .. } => crate::PROTOCOL_ORDER,
             Admin(admin) => admin.protocol_min(),
         }
     }
@@ -128,7 +131,7 @@ macro_rules! write_fields {
         match $body {
             Put { version, expiry, .. } | CausalWrite { version, expiry, .. } | Expire { version, expiry, .. } => Some((version, Some(expiry))),
             Delete { version, .. } | Truncate { version, .. } | Change { id: version, .. } => Some((version, None)),
-            Get { .. } | CausalGet { .. } | Page { .. } | Explain { .. } | Outline { .. } => None,
+            Get { .. } | CausalGet { .. } | Page { .. } | Scan { .. } | Explain { .. } | Outline { .. } => None,
             // A program is never sent again.
             Program { .. } => None,
             // A change of the topology has an id from its first attempt on, by which the nodes recognise a repetition.

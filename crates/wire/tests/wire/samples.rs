@@ -20,6 +20,7 @@ mod changes;
 mod health;
 mod repair;
 mod room;
+mod scans;
 mod security;
 mod siblings;
 mod storage;
@@ -57,8 +58,9 @@ pub fn all() -> Vec<(String, Message)> {
     add("acks", vec![Message::Peer(PeerMessage::Acks(acks()))]);
     add("read", reads().into_iter().map(Message::Peer).collect());
     add("read_reply", read_replies().into_iter().map(Message::Peer).collect());
-    add("read_page", vec![Message::Peer(read_page())]);
+    add("read_page", vec![Message::Peer(read_page(None))]);
     add("page_reply", page_replies().into_iter().map(Message::Peer).collect());
+    add("scan", scans::messages());
     add("traced", traced().into_iter().map(Message::Peer).collect());
     add("repair", repair::repairs().into_iter().map(Message::Peer).collect());
     add(
@@ -254,7 +256,7 @@ fn read_replies() -> Vec<PeerMessage> {
     .collect()
 }
 
-fn read_page() -> PeerMessage {
+fn read_page(scope: Option<Box<quorate_wire::ScanScope>>) -> PeerMessage {
     PeerMessage::ReadPage {
         id: 6,
         ring_hash: 0x77,
@@ -264,6 +266,7 @@ fn read_page() -> PeerMessage {
         limit: 100,
         bytes_max: 1 << 20,
         time_left_ms: 1998,
+        scope,
     }
 }
 
@@ -286,7 +289,7 @@ fn traced() -> Vec<PeerMessage> {
     vec![
         of(vec![(1, trace(0xb1)), (3, Trace { flags: 0, ..trace(0xb2) })], PeerMessage::Writes(writes())),
         of(vec![(0, trace(0xb1))], read),
-        of(vec![(0, trace(0xb1))], read_page()),
+        of(vec![(0, trace(0xb1))], read_page(None)),
     ]
 }
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::{Environment, KeyState, run_program};
 use quorate_types::{
-    ClusterId, Consistency, Expiry, Generation, KeyspaceId, NodeId, Now, PageStart, ReadOutcome, Receipt,
-    Record, Timestamp, Token, Version, WriteOutcome,
+    ClusterId, Consistency, Expiry, Generation, KeyspaceId, NodeId, Now, PageStart, PartitionId, ReadOutcome,
+    Receipt, Record, Timestamp, Token, Version, WriteOutcome,
 };
 use quorate_wire::{
     CopyView, Executed, ExpiryRequest, Explanation, KeyspaceStatus, NodeStatus, PageOutcome, Program,
@@ -297,8 +297,8 @@ impl TestClient {
                 let (version, expires_at_ms) = (self.stamp(), None);
                 ResponseBody::Write(WriteOutcome::Written { version, expires_at_ms, acked: 3, required: 2 })
             }
-            RequestBody::Page { partition, start, limit, .. } => {
-                ResponseBody::Page(self.page(partition, &start, limit))
+            RequestBody::Scan { partition, start, limit, scope, .. } => {
+                ResponseBody::Page(self.scan(partition, &start, limit, &scope.further))
             }
             RequestBody::Explain { key, .. } => ResponseBody::Explain(Box::new(self.explained(&key))),
             RequestBody::Status => ResponseBody::Status(Box::new(self.status())),
@@ -306,6 +306,7 @@ impl TestClient {
             // What changes do is tested on real nodes, beside Redis.
             RequestBody::Change { .. } => ResponseBody::Refused(quorate_types::Refusal::DeadlinePassed),
             other @ (RequestBody::Ring
+            | RequestBody::Page { .. }
             | RequestBody::Repair { .. }
             | RequestBody::CausalGet { .. }
             | RequestBody::CausalWrite { .. }
@@ -314,6 +315,29 @@ impl TestClient {
                 panic!("unexpected request: {other:?}")
             }
         }
+    }
+
+    /// A page with as many further partitions as fit. It ignores the prefix.
+    fn scan(
+        &self,
+        first: PartitionId,
+        start: &PageStart,
+        limit: u32,
+        offered: &[PartitionId],
+    ) -> PageOutcome {
+        let page = self.page(first, start, limit);
+        let PageOutcome::Page { entries, next: None } = page else { return page };
+        let mut found = entries.len();
+        let further = offered.iter().map_while(|&partition| {
+            let PageOutcome::Page { entries, next: None } = self.page(partition, &PageStart::First, limit)
+            else {
+                return None;
+            };
+            found += entries.len();
+            (found <= limit as usize).then_some((partition, entries))
+        });
+        let further: Box<[_]> = further.collect();
+        PageOutcome::WithFurther { entries, is_cut: further.len() < offered.len(), further }
     }
 
     /// Runs a program, whatever it watches.
@@ -397,7 +421,7 @@ impl TestClient {
         ResponseBody::Write(outcome)
     }
 
-    fn page(&self, partition: quorate_types::PartitionId, start: &PageStart, limit: u32) -> PageOutcome {
+    fn page(&self, partition: PartitionId, start: &PageStart, limit: u32) -> PageOutcome {
         let token = |key: &Bytes| Token::of(key, SEED);
         let behind = |key: &Bytes| match start {
             PageStart::First => true,
