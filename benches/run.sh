@@ -13,24 +13,23 @@ usage() {
 benches/run.sh CASE [OPTION VALUE]... [SERVER]...
 
 CASE      starts                               measures                                             needs
-redis     one node                             GET and SET of Redis clients                         redis-benchmark
 http      one node                             put and get of HTTP clients, JSON                    wrk
 cluster   four nodes, three copies, QUORUM     writes and reads                                     jq
-memory    one node                             resident memory with all keys
 restart   one node                             load, then SIGKILL and the first GET, `--rounds` times
 repair    four nodes, three copies, QUORUM     traffic when idle, catching up, keys that expire     redis-benchmark
 
 SERVER    NAME=PATH, a replica (kvctl beside it), any number of them; default: quorate=target/release/replica
-          redis (redis, memory, restart), etcd (http, cluster), cassandra (cluster)
+          redis (restart), etcd (http, cluster), cassandra (cluster)
 
 --rounds N        bursts of each load at each server (8)
 --seconds N       length of a burst, about (1); of idling in `repair`, whose keys expire for three times as long (40)
 --connections N   of the clients (64)
---keys N          in `redis`, `memory`, `restart` and `repair` (1000000)
---loads "LOAD..." redis: get:PIPELINE, set:PIPELINE; http: put, get; cluster: write:IN_FLIGHT, read:IN_FLIGHT, with :n1 at the end
+--keys N          in `restart` and `repair` (1000000)
+--loads "LOAD..." http: put, get; cluster: write:IN_FLIGHT, read:IN_FLIGHT, with :n1 at the end
                   if one node is to coordinate all
 
 All need curl and redis-cli. etcd and Cassandra in `cluster` need benches/peers/load/load, see benches/peers/README.md.
+benches/speed.py measures Redis clients and memory.
 TEXT
 }
 
@@ -38,14 +37,6 @@ TEXT
 . "$here/servers.sh"
 
 # One burst each: these set `result` to operations/s, p50 and p99 in ms, operations, how many failed.
-
-ask_redis() { # server, test:pipeline
-    local pipeline=${2#*:} operations
-    operations=$((seconds * (pipeline > 1 ? 300000 : 50000)))
-    client redis-benchmark -p "$(redis_port "$1" 1)" -t "${2%:*}" -n $operations -c "$connections" -P "$pipeline" -d 100 \
-        -r "$keys" --csv
-    result=$(tail -n 1 "$work/answer" | tr -d '"' | awk -F, -v n=$operations '{ print $2, $5, $7, n, 0 }')
-}
 
 declare -A written # keys, by server
 ask_http() { # server, put or get
@@ -164,20 +155,6 @@ medians() {
 
 resident() { # process
     awk '/^VmRSS/ { print $2 * 1024 }' "/proc/$1/status"
-}
-
-memory() {
-    local server bytes
-    printf '| server | resident MB | bytes a key, beside its own 116 |\n|---|---|---|\n'
-    for server in "${servers[@]}"; do
-        start "$server" 1
-        fill_redis "$server"
-        client sleep 5 # What the load has taken beside the data is given back in a second or two.
-        bytes=$(resident "${processes[$server]# }")
-        awk -v name="$server" -v bytes="$bytes" -v keys="$keys" \
-            'BEGIN { printf "| %s | %.1f | %.1f |\n", name, bytes / 1e6, bytes / keys - 116 }'
-        end "$server"
-    done
 }
 
 # Microseconds from starting a killed server to the first value that it returns.
@@ -342,10 +319,9 @@ done
 
 quorate=quorate=target/release/replica
 case $case in
-redis) others=redis default="$quorate redis" ;;
 http) others=etcd default="$quorate etcd" ;;
 cluster) others="etcd cassandra" default=$quorate ;;
-memory | restart) others=redis default="$quorate redis" ;;
+restart) others=redis default="$quorate redis" ;;
 repair) others="" default=$quorate ;;
 *) give_up "there is no case $case; benches/run.sh alone lists them" ;;
 esac
@@ -363,7 +339,6 @@ for i in "${!servers[@]}"; do
 done
 
 case $case in
-redis) in_turn 1 "get:1 get:16 get:64 set:1 set:16 set:64" ;;
 http) in_turn 1 "put get" ;;
 cluster) in_turn 4 "write:16 read:16 write:16:n1 read:16:n1 write:1 read:1 write:1:n1 read:1:n1" ;;
 *) "$case" ;;

@@ -1,0 +1,336 @@
+#!/usr/bin/env python3
+"""Measures Quorate beside Redis, Valkey and Kvrocks, and prints Markdown tables. Every write is synced.
+
+All servers of a table run at once and get bursts in turn, so a change in the speed of the machine affects all alike.
+Rates and latencies are medians of the bursts. Processor time also includes the work between the bursts.
+redis-benchmark and the other servers are looked up in PATH. The data is below TMPDIR.
+
+parts:
+  table        GET, SET and INCR on one and on three nodes, and pipelined writes of one key (about four minutes)
+  scan         listing a small keyspace, and a prefix among 100,000 keys, on three nodes
+  compression  memory and rate of GET for values of 2 KB, with and without compression
+  memory       memory per key
+  shards       processor time per request with 1, 2, 4 and 8 shards
+"""
+
+import argparse
+import base64
+import csv
+import functools
+import http.client
+import json
+import os
+import random
+import shutil
+import signal
+import subprocess
+import sys
+import time
+import uuid
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack, closing
+from dataclasses import dataclass, field
+from pathlib import Path
+from statistics import median
+from typing import TypeVar
+
+sys.dont_write_bytecode = True
+from servers import HOST, Failure, Peer, Quorate, Server, encode, output_of  # noqa: E402
+
+PEERS = {"Redis": "redis-server", "Valkey": "valkey-server", "Kvrocks": "kvrocks"}
+CONNECTIONS = 50
+VALUE = "v" * 100
+PIPELINED_WRITES = 3000
+# After a load, a server writes its checkpoints and returns its buffers within this time.
+SETTLE_SECONDS = 5
+
+Options = argparse.Namespace
+T = TypeVar("T")
+
+
+@dataclass
+class Bursts:
+    """The results of one load at one server."""
+
+    rates: list[float] = field(default_factory=list)
+    p99s_ms: list[float] = field(default_factory=list)
+    requests: int = 0
+    processor_seconds: float = 0
+
+    def rate(self) -> float:
+        return median(self.rates)
+
+    def p99_ms(self) -> float:
+        return median(self.p99s_ms)
+
+    def processor_us(self) -> float:
+        return self.processor_seconds / self.requests * 1e6
+
+
+def print_table(title: str, head: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
+    print(f"\n{title}\n")
+    for row in [head, ["---"] * len(head), *rows]:
+        print("|", " | ".join(row), "|", flush=True)
+
+
+def with_ratios(values: Sequence[float], digits: int) -> list[str]:
+    """Formats the values, each but the first with its ratio to the first."""
+    first, *others = values
+    ratios = ["", *(f" ({value / first:.2f})" if first else "" for value in others)]
+    return [f"{value:,.{digits}f}{ratio}" for value, ratio in zip(values, ratios)]
+
+
+def in_turn(options: Options, items: Sequence[T]) -> Iterator[T]:
+    """The order is random, so that no server always pays for the background work of the same other one."""
+    for _ in range(options.rounds):
+        yield from random.sample(items, len(items))
+
+
+def median_ms(options: Options, actions: Sequence[Callable[[], None]]) -> list[float]:
+    times: list[list[float]] = [[] for _ in actions]
+    for action, of_action in in_turn(options, list(zip(actions, times))):
+        began = time.perf_counter()
+        action()
+        of_action.append((time.perf_counter() - began) * 1000)
+    return [median(of_action) for of_action in times]
+
+
+def measure(options: Options, servers: Sequence[Server], load: str, keys: int) -> list[Bursts]:
+    """Runs a load such as "GET:16", which is a command and the depth of the pipeline."""
+    command, pipeline = load.split(":")
+    in_flight = CONNECTIONS * int(pipeline)
+
+    def burst(server: Server, results: Bursts, wanted: float) -> None:
+        # redis-benchmark always sends whole pipelines.
+        requests = max(2, round(wanted / in_flight)) * in_flight
+        arguments = f"-h {HOST} -p {server.port} -c {CONNECTIONS} -d {len(VALUE)} -r {keys} -P {pipeline} -n {requests}"
+        (row,) = csv.DictReader(output_of("redis-benchmark", "--csv", "-t", command, *arguments.split()).splitlines())
+        results.rates.append(min(float(row["rps"]), requests * 1000))
+        results.p99s_ms.append(float(row["p99_latency_ms"]))
+        results.requests += requests
+
+    # Two bursts warm each server up, and show how many requests take the wanted time.
+    trials = {server: Bursts() for server in servers}
+    for server, trial in trials.items():
+        burst(server, trial, 2000)
+        burst(server, trial, trial.rates[-1] * options.seconds / 2)
+    results = {server: Bursts(processor_seconds=-server.processor_seconds()) for server in servers}
+    for server in in_turn(options, servers):
+        burst(server, results[server], median([trials[server].rates[-1], *results[server].rates]) * options.seconds)
+    for server in servers:
+        results[server].processor_seconds += server.processor_seconds()
+    return list(results.values())
+
+
+def start_peers(options: Options, stack: ExitStack) -> list[Server]:
+    peers: list[Server] = []
+    for name in options.peers:
+        if program := shutil.which(PEERS[name]):
+            print(f"- {output_of(program, '--version').strip()}")
+            peers.append(Peer(stack, name, program))
+        else:
+            print(f"- {name} was not run: there is no {PEERS[name]} in PATH")
+    return peers
+
+
+def start_builds(options: Options, stack: ExitStack, nodes: int) -> list[Quorate]:
+    builds = {"Quorate": options.binaries, "earlier build": options.earlier}
+    suffix = f", {nodes} nodes" if nodes > 1 else ""
+    return [Quorate(stack, name + suffix, binaries, nodes) for name, binaries in builds.items() if binaries]
+
+
+def compare(options: Options, servers: Sequence[Server]) -> None:
+    """Prints the rate, latency and processor time of each load."""
+    for server in servers:
+        server.fill("key", [VALUE] * options.keys)
+        server.fill("counter", ["0"] * options.keys)
+    time.sleep(SETTLE_SECONDS)
+    results = {load: measure(options, servers, load, options.keys) for load in options.loads}
+    head = ["command", "pipeline", *(server.name for server in servers)]
+    for title, figure, digits in [
+        ("Requests per second", Bursts.rate, 0),
+        ("p99 in ms", Bursts.p99_ms, 2),
+        ("Processor time of all nodes per request in µs", Bursts.processor_us, 2),
+    ]:
+        rows = ([*load.split(":"), *with_ratios(list(map(figure, row)), digits)] for load, row in results.items())
+        print_table(f"{title} (ratio to {servers[0].name})", head, rows)
+
+
+def send_pipelined(server: Server, commands: bytes) -> None:
+    with server.connect() as connection:
+        connection.socket.sendall(commands)
+        for _ in range(PIPELINED_WRITES):
+            connection.reply()
+
+
+def table(options: Options, stack: ExitStack) -> None:
+    servers = [*start_peers(options, stack), *start_builds(options, stack, 1), *start_builds(options, stack, 3)]
+    compare(options, servers)
+    rows = []
+    for command, *value in [["INCR"], ["SET", VALUE]]:
+        many = [encode([command, f"{command}:{number}", *value]) for number in range(PIPELINED_WRITES)]
+        both = [b"".join(many), many[0] * PIPELINED_WRITES]
+        times = median_ms(options, [functools.partial(send_pipelined, to, sent) for to in servers for sent in both])
+        of_many, of_one = zip(*(with_ratios(pair, 1) for pair in zip(times[::2], times[1::2])))
+        rows += [[command, f"{PIPELINED_WRITES:,}", *of_many], [command, "1", *of_one]]
+    title = f"Time in ms for {PIPELINED_WRITES:,} pipelined commands on one connection (ratio to many keys)"
+    print_table(title, ["command", "keys", *(server.name for server in servers)], rows)
+
+
+def shards(options: Options, stack: ExitStack) -> None:
+    settings = [f"shards = {count}" for count in (1, 2, 4, 8)]
+    compare(options, [Quorate(stack, line, options.binaries, settings=f"[server]\n{line}") for line in settings])
+
+
+def memory(options: Options, stack: ExitStack) -> None:
+    keys, own_bytes = 1_000_000, 16 + len(VALUE)
+    servers = [*start_peers(options, stack), *start_builds(options, stack, 1)]
+    for server in servers:
+        server.fill("key", [VALUE] * keys)
+    time.sleep(SETTLE_SECONDS)
+    title = f"Resident bytes of the process per key, for {keys:,} keys and values of {own_bytes} bytes together"
+    row = with_ratios([server.resident_bytes() / keys for server in servers], 1)
+    print_table(f"{title} (ratio to {servers[0].name})", [server.name for server in servers], [row])
+
+
+def list_by_scan(server: Quorate, prefix: str) -> int:
+    cursor, found = b"0", 0
+    with server.connect() as connection:
+        while True:
+            cursor, keys = connection.call("SCAN", cursor.decode(), "MATCH", f"{prefix}*")
+            found += len(keys)
+            if cursor == b"0":
+                return found
+
+
+def list_by_keys(server: Quorate, prefix: str) -> int:
+    with server.connect() as connection:
+        return len(connection.call("KEYS", f"{prefix}*"))
+
+
+def list_by_http(server: Quorate, prefix: str) -> int:
+    cursor, found = None, 0
+    with closing(http.client.HTTPConnection(HOST, server.http_port)) as connection:
+        while True:
+            connection.request("GET", f"/api/v1/scan?prefix={prefix}" + (f"&cursor={cursor}" if cursor else ""))
+            *records, last = connection.getresponse().read().splitlines()
+            found += len(records)
+            if not (cursor := json.loads(last).get("next")):
+                return found
+
+
+def list_by_kvctl(server: Quorate, prefix: str) -> int:
+    selection = ["--prefix", prefix] if prefix else []
+    return len(output_of(server.kvctl, "scan", "--config", server.config, "--all", *selection).splitlines())
+
+
+def scan(options: Options, stack: ExitStack) -> None:
+    ways = {"SCAN": list_by_scan, "KEYS": list_by_keys, "HTTP": list_by_http, "kvctl, with its start": list_by_kvctl}
+    servers, rows = start_builds(options, stack, 3), []
+
+    def check(way: str, server: Quorate, prefix: str, expected: int) -> None:
+        if (found := ways[way](server, prefix)) != expected:
+            raise Failure(f"{way} lists {found} keys of {server.name}, not {expected}")
+
+    for stored, prefix, listed in [(100, "", 100), (100_000, "key:0000000123", 100), (100_000, "key:000000012", 1000)]:
+        for server in servers:
+            server.fill("key", [VALUE] * stored)
+            time.sleep(SETTLE_SECONDS)
+            times = median_ms(options, [functools.partial(check, way, server, prefix, listed) for way in ways])
+            rows.append([server.name, f"{listed:,} of {stored:,}", *(f"{ms:.1f}" for ms in times)])
+    print_table("Time in ms to list keys", ["", "keys", *ways], rows)
+
+
+def orders() -> Iterator[str]:
+    """Generates orders of a shop: compact JSON of about 2 KB, with random identifiers, numbers and English words."""
+    draw = random.Random(1)
+    manual = (Path(__file__).parent.parent / "docs/redis.md").read_text()
+    vocabulary = sorted({word for word in manual.split() if word.isalpha() and word.isascii()})
+
+    def words(count: int) -> str:
+        return " ".join(draw.choices(vocabulary, k=count))
+
+    def identifier() -> str:
+        return str(uuid.UUID(int=draw.getrandbits(128)))
+
+    def address() -> dict[str, object]:
+        return {"name": words(2), "street": words(2), "city": words(1), "postal_code": draw.randrange(10**5)}
+
+    def item() -> dict[str, object]:
+        return {
+            "product_id": identifier(),
+            "title": words(4),
+            "quantity": draw.randint(1, 5),
+            "unit_price": draw.randrange(10**4) / 100,
+            "currency": "USD",
+            "image_url": f"https://cdn.example.com/products/{draw.randrange(10**8)}.jpg",
+            "in_stock": draw.random() < 0.9,
+        }
+
+    while True:
+        order = {
+            "id": identifier(),
+            "created_at": draw.randrange(10**12),
+            "customer": {"id": identifier(), "email": f"{words(1)}@example.com"},
+            "billing": address(),
+            "shipping": address(),
+            "note": words(16),
+            "items": [item() for _ in range(draw.randint(6, 8))],
+        }
+        yield json.dumps(order, separators=(",", ":"))
+
+
+def compression(options: Options, _: ExitStack) -> None:
+    keys, rows = 100_000, []
+    random_text = iter(lambda: base64.b64encode(random.randbytes(1500)).decode(), None)
+    for kind, source in {"JSON": orders(), "random": random_text}.items():
+        values = [next(source) for _ in range(keys)]
+        label = f"{kind}, {sum(map(len, values)) // keys:,} bytes"
+        with ExitStack() as stack:
+            settings = {"off": "", "lz4": 'compression = "lz4"'}
+            servers = [Quorate(stack, name, options.binaries, settings=line) for name, line in settings.items()]
+            for server in servers:
+                server.fill("key", values)
+            time.sleep(SETTLE_SECONDS)
+            rows.append([label, "resident MB", *with_ratios([server.resident_bytes() / 1e6 for server in servers], 0)])
+            for pipeline in (1, 16):
+                results = measure(options, servers, f"GET:{pipeline}", keys)
+                rates, costs = [it.rate() for it in results], [it.processor_us() for it in results]
+                rows.append([label, f"GET/s, pipeline {pipeline}", *with_ratios(rates, 0)])
+                rows.append([label, f"processor µs, pipeline {pipeline}", *with_ratios(costs, 2)])
+    print_table(f"One node with {keys:,} values", ["values", "", "uncompressed", "compressed (ratio)"], rows)
+
+
+def main() -> None:
+    parts: dict[str, Callable[[Options, ExitStack], None]] = {
+        part.__name__: part for part in (table, scan, compression, memory, shards)
+    }
+    loads = ["GET:1", "GET:16", "GET:64", "SET:1", "SET:16", "SET:64", "INCR:1", "INCR:16"]
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binaries", type=Path, help="the folder with replica and kvctl, such as target/release")
+    parser.add_argument("--earlier", type=Path, help="the same of an earlier build, which is measured too")
+    parser.add_argument("--parts", nargs="+", choices=parts, default=["table"], help="default: table")
+    parser.add_argument("--peers", nargs="*", choices=PEERS, default=list(PEERS), help="default: all")
+    parser.add_argument("--loads", nargs="+", choices=loads, default=loads, help="of table and shards; default: all")
+    parser.add_argument("--keys", type=int, default=300_000, help="of table and shards; default: %(default)s")
+    parser.add_argument("--rounds", type=int, default=7, help="bursts of each load; default: %(default)s")
+    parser.add_argument("--seconds", type=float, default=0.55, help="length of a burst; default: %(default)s")
+    options = parser.parse_args()
+    if min(options.keys, options.rounds, options.seconds) <= 0:
+        parser.error("--keys, --rounds and --seconds must be above 0")
+    # The programs would read these variables as settings.
+    for name in [name for name in os.environ if name.startswith("KV_")]:
+        del os.environ[name]
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, lambda *_: sys.exit("interrupted"))
+    for part in options.parts:
+        print(f"\n## {part}\n", flush=True)
+        try:
+            with ExitStack() as stack:
+                parts[part](options, stack)
+        except (Failure, OSError, subprocess.TimeoutExpired) as error:
+            sys.exit(f"{part} was not measured completely: {error}")
+
+
+if __name__ == "__main__":
+    main()
