@@ -81,7 +81,7 @@ impl Lines {
             client: READER,
             session: None,
             keyspace: None,
-            level: Level::All,
+            level: Level::All.into(),
             coordinator: None,
             retry_of: None,
             ask: Request::Get { key },

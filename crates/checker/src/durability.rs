@@ -28,8 +28,7 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
     for write in newest_first(register) {
         let (Some(version), Some(ack)) = (write.version(), write.first_ack()) else { continue };
         let lost_disks = register.losses.count_between(write.begun, Mono(u64::MAX));
-        // Stand-ins have handed their copies over by the end.
-        let needed = ack.required.max(1).saturating_sub(lost_disks);
+        let needed = register.quorums.copies_at_end(ack.required).saturating_sub(lost_disks);
         let survival = reads.survival(register, write);
         let check_copies = needed > 0 && !copies.is_empty();
         if survival == Survival::NeverRead && !check_copies {

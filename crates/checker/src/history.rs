@@ -26,9 +26,9 @@ mod writer;
 
 pub use error::{EventRejected, HistoryError, LineError};
 pub use event::{
-    BucketDigests, Complete, CopyEvent, CopyTime, Counter, Duplicate, Event, Header, HintCounts, Initial,
-    Invoke, NetworkCounts, NodeEvent, NodeEventKind, NodeName, NodeState, PlacementEvent, QueueDepth,
-    Request, RequestCounts, StateTime,
+    BucketDigests, Complete, CopyEvent, CopyTime, Counter, DatacentersEvent, Duplicate, Event, Header,
+    HintCounts, Initial, Invoke, NetworkCounts, NodeEvent, NodeEventKind, NodeLocation, NodeName, NodeState,
+    PlacementEvent, QueueDepth, Request, RequestCounts, StateTime,
 };
 pub use memory::{Answer, History, KeyName, KeyNumber, Observed, Op, OpKind, ReplicaCopy};
 pub use outcome::{Entry, Outcome, StoredRecord};

@@ -58,6 +58,7 @@ mod replies;
 mod report;
 mod restart;
 mod resurrection;
+mod scope;
 mod search;
 mod sessions;
 mod sources;
@@ -76,6 +77,7 @@ pub use zones::{Action, RegisterOp, zones};
 
 use history::History;
 use losses::DiskLosses;
+use quorums::Quorums;
 use register::registers;
 use stamps::Stamps;
 use verdict::Findings;
@@ -120,19 +122,22 @@ pub fn check_within(history: &History, mut budget: SearchBudget) -> Report {
         equal,
     ] = &mut by_key;
     convergence::check_buckets(equal, history);
-    for register in registers(history, &losses) {
-        statistics.add(&register);
-        phantoms::check(phantoms, &register);
-        all_stamps.check(stamps, &register);
-        replicas::check(replicas, &register);
-        durability::check(durability, &register);
-        freshness::check(freshness, &register);
-        freshness::check_monotonic_reads(monotonic, &register);
-        order::check(order, &register);
-        linearizability::check(linear, &register, &mut budget);
-        sessions::check(sessions, &register);
-        resurrection::check(resurrection, &register);
-        convergence::check(equal, &register);
+    for scopes in registers(history, &losses, &Quorums::of(history)) {
+        let register = &scopes[0];
+        statistics.add(register);
+        phantoms::check(phantoms, register);
+        all_stamps.check(stamps, register);
+        replicas::check(replicas, register);
+        linearizability::check(linear, register, &mut budget);
+        sessions::check(sessions, register);
+        resurrection::check(resurrection, register);
+        convergence::check(equal, register);
+        for register in &scopes {
+            durability::check(durability, register);
+            freshness::check(freshness, register);
+            freshness::check_monotonic_reads(monotonic, register);
+            order::check(order, register);
+        }
     }
     all_stamps.check_restarts(stamps, history);
     let mut sometimes = Findings::new(Invariant::Sometimes);

@@ -56,17 +56,16 @@ impl SearchBudget {
 }
 
 pub(super) fn check(findings: &mut Findings, register: &Register<'_>, budget: &mut SearchBudget) {
-    let levels = &register.promise.linearizable;
     let until = register.losses.first().unwrap_or(Mono(u64::MAX));
     let writes = || register.writes.iter().filter(|write| write.may_exist && write.begun < until);
-    let has_write = writes().any(|write| levels.contains(&write.level));
+    let has_write = writes().any(|write| register.promise.is_linearizable_at(write.level));
     if !has_write && reads_until(register, until).next().is_none() {
         return;
     }
     if until < Mono(u64::MAX) {
         findings.note("keys are checked until one of their replicas lost its disk");
     }
-    if !writes().all(|write| levels.contains(&write.level)) {
+    if !writes().all(|write| register.promise.is_linearizable_at(write.level)) {
         findings.note("keys that are also written at levels that don't promise it are not checked");
         return;
     }
@@ -205,11 +204,9 @@ impl<T: Ord> Numbers<T> {
 
 /// The gets at linearizable levels that ended before `until`.
 fn reads_until<'a, 'b>(register: &'b Register<'a>, until: Mono) -> impl Iterator<Item = &'b Read<'a>> {
-    let levels = &register.promise.linearizable;
-    register
-        .reads
-        .iter()
-        .filter(move |read| read.kind != ReadKind::Scan && levels.contains(&read.level) && read.ended < until)
+    register.reads.iter().filter(move |read| {
+        read.kind != ReadKind::Scan && register.promise.is_linearizable_at(read.level) && read.ended < until
+    })
 }
 
 /// When a write was acknowledged, if that was before `until`.

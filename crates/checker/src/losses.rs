@@ -25,9 +25,9 @@ impl DiskLosses {
         DiskLosses(lost.map(|event| (Mono(event.at_ns), event.node)).collect())
     }
 
-    /// Those of these nodes.
-    pub(super) fn of_nodes(&self, nodes: &[NodeId]) -> DiskLosses {
-        DiskLosses(self.0.iter().filter(|(_, lost)| nodes.contains(lost)).copied().collect())
+    /// Those of some nodes.
+    pub(super) fn of_nodes(&self, is_wanted: impl Fn(NodeId) -> bool) -> DiskLosses {
+        DiskLosses(self.0.iter().filter(|(_, lost)| is_wanted(*lost)).copied().collect())
     }
 
     /// Each counted so many times.

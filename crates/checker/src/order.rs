@@ -11,14 +11,15 @@
 //! The promise has limits, and so has the check:
 //! - Until a write is acknowledged it may move to another version. O3 leaves out writes that are never acknowledged, and
 //!   reads that begin before the acknowledgement and return another version than that has.
-//! - A round of compare-and-set may miss a write below a majority, and then gives the older value a new version.
+//! - A round of compare-and-set may miss a write below a majority, and then gives the older value a new version. That
+//!   includes a local majority outside the home.
 //! - Stand-ins overlap with nothing. A lost disk takes one replica from each overlap that spans its loss.
 //!
 //! O(n log n). Source: Lamport, On Interprocess Communication (1986), regular and atomic registers.
 
 use std::collections::BTreeMap;
 
-use quorate_types::{Level, Mono};
+use quorate_types::{Consistency, Mono};
 
 use super::register::{Read, ReadKind, Register, Write};
 use super::sources::Sources;
@@ -107,7 +108,9 @@ impl<'a, 'b> Replacements<'a, 'b> {
 
     /// Whether no round can have missed `write` by the end of `read`.
     fn survives_rounds(&self, write: Span, read: &Read<'_>) -> bool {
-        2 * write.copies > self.register.quorums.n() && self.register.losses.count_before(read.ended) == 0
+        2 * write.copies > self.register.quorums.n()
+            && self.register.losses.count_before(read.ended) == 0
+            && !self.register.has_rounds_elsewhere()
     }
 
     /// The writes that `read` must see, and that replace `earlier`.
@@ -166,14 +169,14 @@ fn check_replaced(findings: &mut Findings, register: &Register<'_>, sources: &So
 fn check_linearizable(findings: &mut Findings, register: &Register<'_>, sources: &Sources<'_, '_>) {
     let is_majority = |copies: usize| 2 * copies > register.quorums.n();
     let writes = || register.writes.iter().filter(|write| write.may_exist);
-    if !writes().all(|write| register.quorums.required(write.level).is_some_and(is_majority)) {
+    if !writes().all(|write| is_majority(write.required)) || register.has_rounds_elsewhere() {
         return findings.note("keys with writes below a majority are not checked for linearizability");
     }
     let is_blocking = register.promise.read_repair == Some(ReadRepairPolicy::Blocking);
     let repairs = |read: &&Read<'_>| {
         read.kind != ReadKind::Scan
             && is_majority(read.required)
-            && (is_blocking || read.level == Level::Linearizable)
+            && (is_blocking || read.level == Consistency::Linearizable)
     };
     let has_no_loss = |from, to| register.losses.count_between(from, to) == 0;
     let ack_of = |write: &Write<'_>| write.first_ack().filter(|ack| has_no_loss(write.begun, ack.at));

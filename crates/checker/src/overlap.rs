@@ -3,14 +3,13 @@
 //! A version on `copies` of n replicas and a read that asks `required` of them have a replica in common if
 //! copies + required > n. A lost disk takes a copy from every version whose write began before.
 //!
-//! One pass over time, with the newest version for each number of copies, at most 7: O(n log n).
+//! One pass over time, with the newest version for each number of copies, at most 15: O(n log n).
 
+use quorate_types::limits::COPIES_MAX;
 use quorate_types::{Mono, Version};
 
 use super::losses::DiskLosses;
 use super::register::{Read, Register};
-
-const COPIES_MAX: usize = quorate_types::limits::REPLICAS_MAX;
 
 /// From `from` on, `copies` replicas have `version` or a newer one.
 #[derive(Clone, Copy, Debug)]

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_types::{Level, Mono, NodeId, Timestamp, TruncationMark, Version};
+use quorate_types::{Consistency, Mono, NodeId, Timestamp, TruncationMark, Version};
 
 use super::losses::DiskLosses;
 use super::quorums::Quorums;
@@ -27,7 +27,7 @@ pub(super) struct Register<'a> {
     pub(super) key: KeyNumber,
     pub(super) history: &'a History,
     pub(super) promise: &'a Promise,
-    pub(super) quorums: Quorums,
+    pub(super) quorums: &'a Quorums,
     /// Lost disks of its replicas; of all nodes, if the history does not tell which are its replicas.
     pub(super) losses: DiskLosses,
     /// Lost disks of all nodes.
@@ -57,7 +57,9 @@ pub(super) struct Write<'a> {
     pub(super) op: usize,
     /// When the first attempt began.
     pub(super) begun: Mono,
-    pub(super) level: Level,
+    pub(super) level: Consistency,
+    /// The fewest replicas that one of its attempts needs.
+    pub(super) required: usize,
     /// The value; `None` deletes.
     pub(super) value: Option<&'a Value>,
     /// Whether it sets an expiry.
@@ -98,7 +100,7 @@ pub(super) struct Read<'a> {
     pub(super) op: usize,
     pub(super) begun: Mono,
     pub(super) ended: Mono,
-    pub(super) level: Level,
+    pub(super) level: Consistency,
     pub(super) required: usize,
     /// The version that was returned, also of a tombstone or an expired value.
     pub(super) version: Option<Version>,
@@ -148,22 +150,23 @@ fn has_nothing(copy: &ReplicaCopy) -> bool {
     copy.held.as_ref().is_none_or(|record| record.value.is_none() && is_truncation(record.version))
 }
 
-/// All registers, in the order of [`History::keys`].
+/// The registers of each key, one for each of the `quorums` of its keyspace, in the order of [`History::keys`].
 pub(super) fn registers<'a>(
     history: &'a History,
     losses: &'a DiskLosses,
-) -> impl Iterator<Item = Register<'a>> + 'a {
+    quorums: &'a [Vec<Quorums>],
+) -> impl Iterator<Item = Vec<Register<'a>>> + 'a {
     let mut locations = locations(history);
     // Stable: within a key the order of time stays.
     locations.sort_by_key(|(key, _)| *key);
-    let (mut from, quorums) = (0, Quorums::of(history));
+    let mut from = 0;
     std::iter::from_fn(move || {
         let (key, _) = *locations.get(from)?;
         let end = from + locations[from..].partition_point(|(other, _)| *other == key);
-        let quorums = quorums[history.keys()[key as usize].keyspace];
-        let register = Register::new(key, &locations[from..end], history, losses, quorums);
+        let register = |quorums| Register::new(key, &locations[from..end], history, losses, quorums);
+        let registers = quorums[history.keys()[key as usize].keyspace].iter().map(register).collect();
         from = end;
-        Some(register)
+        Some(registers)
     })
 }
 
@@ -190,14 +193,14 @@ impl<'a> Register<'a> {
         locations: &[(KeyNumber, Location)],
         history: &'a History,
         losses: &'a DiskLosses,
-        quorums: Quorums,
+        quorums: &'a Quorums,
     ) -> Register<'a> {
         let mut register = Register {
             key,
             history,
             promise: history.promise_of(key),
             quorums,
-            losses: losses.repeated(quorums.copies_per_disk()),
+            losses: losses.of_nodes(|node| quorums.scope.contains(node)).repeated(quorums.copies_per_disk()),
             all_losses: losses,
             writes: Vec::new(),
             reads: Vec::new(),
@@ -218,7 +221,7 @@ impl<'a> Register<'a> {
         if losses.count() > 0
             && let Some(replicas) = register.replicas()
         {
-            register.losses = losses.of_nodes(&replicas);
+            register.losses = losses.of_nodes(|node| replicas.contains(&node));
         }
         register
     }
@@ -270,6 +273,12 @@ impl<'a> Register<'a> {
         seen.filter(|(_, version)| !answered.contains(version) && self.may_be_ballot(*version)).collect()
     }
 
+    /// Whether the key may have had a round that read no majority of the replicas in this scope.
+    pub(super) fn has_rounds_elsewhere(&self) -> bool {
+        !self.quorums.scope.decides_rounds()
+            && self.history.ballots(self.key).is_none_or(|all| !all.is_empty())
+    }
+
     /// Whether a round may have given `version` to the key.
     pub(super) fn may_be_ballot(&self, version: Version) -> bool {
         !is_truncation(version)
@@ -296,7 +305,8 @@ impl<'a> Register<'a> {
     /// Its replicas, if all of them were read at the end; `None`: the history does not tell.
     fn replicas(&self) -> Option<Vec<NodeId>> {
         let nodes: Vec<NodeId> = self.final_copies().iter().map(|copy| copy.node).collect();
-        (nodes.len() == self.quorums.n() && !self.quorums.has_moved).then_some(nodes)
+        let Quorums { n_min, n_max, has_moved, .. } = *self.quorums;
+        (nodes.len() == n_min && n_min == n_max && !has_moved).then_some(nodes)
     }
 
     fn add_op(&mut self, at: usize, op: &'a Op) {
@@ -330,7 +340,9 @@ impl<'a> Register<'a> {
         kind: ReadKind,
     ) {
         let op = &self.history.ops()[at];
-        let Some(required) = self.quorums.required(op.level) else { return };
+        let Some(required) = self.quorums.required(op.level, answer.coordinator.or(op.coordinator)) else {
+            return;
+        };
         let (begun, ended, level) = (op.begun, answer.at, op.level);
         self.reads.push(Read { op: at, begun, ended, level, required, version, purged: None, record, kind });
     }
@@ -341,19 +353,27 @@ impl<'a> Register<'a> {
             self.writes.push(Write::new(at, op));
             self.writes.len() - 1
         });
-        let required = self.quorums.required(op.level);
         let write = &mut self.writes[index];
         let refused = op.answers.iter().filter(|answer| answer.outcome.is_refusal()).count();
         write.may_exist |= refused == 0 || refused < op.answers.len() || refused <= op.duplicates as usize;
+        let required =
+            |answer: &Answer| self.quorums.required(op.level, answer.coordinator.or(op.coordinator));
+        let of_attempt =
+            op.answers.first().map_or_else(|| self.quorums.required(op.level, op.coordinator), required);
+        write.required = write.required.min(of_attempt.unwrap_or(0));
         for answer in &op.answers {
-            write.add_answer(answer, required);
+            write.add_answer(answer, required(answer));
         }
     }
 
     /// The copies that were read at the end, the last one of each replica.
     pub(super) fn final_copies(&self) -> Vec<&'a ReplicaCopy> {
         let mut last: Vec<&ReplicaCopy> = Vec::new();
-        for copy in self.copies.iter().filter(|copy| copy.moment == CopyTime::Final) {
+        for copy in self
+            .copies
+            .iter()
+            .filter(|copy| copy.moment == CopyTime::Final && self.quorums.scope.contains(copy.node))
+        {
             last.retain(|other| other.node != copy.node);
             last.push(copy);
         }
@@ -376,6 +396,7 @@ impl<'a> Write<'a> {
             op: at,
             begun: op.begun,
             level: op.level,
+            required: usize::MAX,
             value,
             expires,
             version: None,

@@ -9,6 +9,7 @@
 use quorate_types::{Mono, NodeId};
 
 use super::quorums::Quorums;
+use super::scope::Scope;
 use super::verdict::{Findings, Invariant, Verdict};
 use crate::history::{History, Op, OpKind, Outcome};
 
@@ -22,7 +23,7 @@ pub(super) fn check(history: &History) -> Verdict {
     let quorums = Quorums::of(history);
     for (at, op) in history.ops().iter().enumerate() {
         findings.checked(1);
-        if let Some(what) = violation(history, op, quorums[op.keyspace]) {
+        if let Some(what) = violation(history, op, &quorums[op.keyspace][0]) {
             findings.violation(op.key(), &[at], || format!("#{}: {what}", op.id));
         }
     }
@@ -32,7 +33,7 @@ pub(super) fn check(history: &History) -> Verdict {
     findings.verdict()
 }
 
-fn violation(history: &History, op: &Op, quorums: Quorums) -> Option<String> {
+fn violation(history: &History, op: &Op, quorums: &Quorums) -> Option<String> {
     let copies = 1 + op.duplicates as usize;
     if op.answers.len() > copies {
         return Some(format!("{} answers to {copies} copies of the request", op.answers.len()));
@@ -47,7 +48,9 @@ fn violation(history: &History, op: &Op, quorums: Quorums) -> Option<String> {
         }
         Outcome::Written { acked, required, .. } => {
             let is_needed = |n| op.level.required(n).ok() == Some(usize::from(*required));
-            let enough = acked >= required && (quorums.n_min..=n).any(is_needed);
+            // With data centres, the number also depends on the coordinator and the home.
+            let fits_level = quorums.scope != Scope::Single || (quorums.n_min..=n).any(is_needed);
+            let enough = acked >= required && *required > 0 && fits_level;
             (!enough).then(|| {
                 format!("written with {acked} of {required} acknowledgements at {} of n = {n}", op.level)
             })

@@ -139,7 +139,8 @@ impl Recorder {
         let id = state.operations;
         let (session, keyspace, coordinator, retry_of) = (Some(client), None, None, None);
         let (at_ns, ask) = (self.now(), ask(id));
-        let invoke = Invoke { at_ns, id, client, session, keyspace, level, coordinator, retry_of, ask };
+        let invoke =
+            Invoke { at_ns, id, client, session, keyspace, level: level.into(), coordinator, retry_of, ask };
         state.write(&Event::Invoke(invoke));
         id
     }

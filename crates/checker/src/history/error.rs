@@ -6,6 +6,10 @@ use thiserror::Error;
 
 use super::FORMAT_VERSION;
 
+use quorate_types::limits::COPIES_MAX;
+
+use super::memory::DATACENTERS_MAX;
+
 /// Why a history can't be read or written.
 #[derive(Debug, Error)]
 #[non_exhaustive]
@@ -31,7 +35,9 @@ pub enum HistoryError {
         found: u32,
     },
     /// An impossible promise.
-    #[error("line 1: keyspace {name:?} has n = {n}; n is 1 to 7, and there is at least one keyspace")]
+    #[error(
+        "line 1: keyspace {name:?} has n = {n}; n is 1 to {COPIES_MAX}, and there is at least one keyspace"
+    )]
     PromiseInvalid {
         /// The keyspace.
         name: String,
@@ -121,6 +127,17 @@ pub enum EventRejected {
     /// A keyspace that is not in the header.
     #[error("the header has no keyspace {0:?}")]
     UnknownKeyspace(String),
+    /// An impossible number of copies, or too many data centres.
+    #[error(
+        "{copies} copies in {datacenters} data centres; a keyspace has 1 to {COPIES_MAX} copies, and at most \
+         {DATACENTERS_MAX} data centres are checked"
+    )]
+    InvalidDatacenters {
+        /// The copies in all data centres together.
+        copies: usize,
+        /// The data centres of the history so far.
+        datacenters: usize,
+    },
     /// Too many operations without an answer.
     #[error("more than {max} operations are under way (open_max)")]
     TooManyOpen {

@@ -3,7 +3,9 @@
 //! In all events, `at_ns` is the time in nanoseconds since the start of the recording, `id` is the id of an operation,
 //! and `node`, `keyspace` and `key` are what the event is about. Without a keyspace it is the first one of the header.
 
-use quorate_types::{Key, Level, NodeId};
+use std::collections::BTreeMap;
+
+use quorate_types::{Consistency, Key, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::{Outcome, Promise, StoredRecord, Value, blob, text};
@@ -69,6 +71,8 @@ pub enum Event {
     Node(NodeEvent),
     /// A keyspace got other replicas or settings.
     Placement(PlacementEvent),
+    /// The data centres of a keyspace, at first and after each change.
+    Datacenters(DatacentersEvent),
     /// A replica's copy of a key.
     Copy(CopyEvent),
     /// A replica's digests of a bucket.
@@ -107,7 +111,7 @@ pub struct Invoke {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keyspace: Option<String>,
     #[serde(with = "text")]
-    pub level: Level,
+    pub level: Consistency,
     /// The node that received the request.
     #[serde(default, with = "text::option", skip_serializing_if = "Option::is_none")]
     pub coordinator: Option<NodeId>,
@@ -274,6 +278,29 @@ pub struct PlacementEvent {
     pub sloppy: bool,
 }
 
+/// Where a keyspace has its copies once all have moved. The first such event describes the beginning of the history.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DatacentersEvent {
+    pub at_ns: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keyspace: Option<String>,
+    pub members: Vec<NodeLocation>,
+    /// The replicas of a key in each data centre.
+    pub copies: BTreeMap<String, u8>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub home: Option<String>,
+}
+
+/// The data centre of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NodeLocation {
+    #[serde(with = "text")]
+    pub node: NodeId,
+    pub datacenter: String,
+}
+
 /// A replica's digests of a bucket at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -421,6 +448,7 @@ impl Event {
             | Event::Sometimes(Counter { at_ns, .. })
             | Event::Settled { at_ns }
             | Event::Placement(PlacementEvent { at_ns, .. })
+            | Event::Datacenters(DatacentersEvent { at_ns, .. })
             | Event::Drained { at_ns } => *at_ns,
         }
     }

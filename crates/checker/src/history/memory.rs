@@ -3,13 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_types::{Key, Level, Mono, NodeId, Timestamp};
+use quorate_types::limits::COPIES_MAX;
+use quorate_types::{Consistency, Key, Mono, NodeId, Timestamp};
 
 use super::{
-    BucketDigests, Complete, CopyEvent, CopyTime, Counter, Event, EventRejected, Header, HintCounts, Initial,
-    Invoke, Limits, NetworkCounts, NodeEvent, NodeState, Outcome, PlacementEvent, Promise, QueueDepth,
-    Request, RequestCounts, StoredRecord, Value,
+    BucketDigests, Complete, CopyEvent, CopyTime, Counter, DatacentersEvent, Event, EventRejected, Header,
+    HintCounts, Initial, Invoke, Limits, NetworkCounts, NodeEvent, NodeState, Outcome, PlacementEvent,
+    Promise, QueueDepth, Request, RequestCounts, StoredRecord, Value,
 };
+
+/// Each key is checked once for each data centre, so their number is limited.
+pub(super) const DATACENTERS_MAX: usize = 64;
 
 /// A key's index in [`History::keys`].
 pub type KeyNumber = u32;
@@ -72,7 +76,7 @@ pub struct Op {
     /// What it does.
     pub kind: OpKind,
     /// The consistency level.
-    pub level: Level,
+    pub level: Consistency,
     /// The node that received the request.
     pub coordinator: Option<NodeId>,
     /// The index of the first attempt, if this is a retry.
@@ -146,8 +150,12 @@ pub struct Observed {
     pub hints: Vec<HintCounts>,
     /// Changes of keyspaces, each with the keyspace's index.
     pub placements: Vec<(usize, PlacementEvent)>,
+    /// The data centres of keyspaces, each with the keyspace's index.
+    pub datacenters: Vec<(usize, DatacentersEvent)>,
     /// Queues.
     pub queues: Vec<QueueDepth>,
+    /// The names of all data centres so far.
+    datacenter_names: BTreeSet<String>,
     /// Messages.
     pub networks: Vec<NetworkCounts>,
     /// Requests.
@@ -210,6 +218,7 @@ impl History {
                 let keyspace = self.keyspace(event.keyspace.as_deref())?;
                 self.observed.placements.push((keyspace, event));
             }
+            Event::Datacenters(event) => self.add_datacenters(event)?,
             Event::Node(event) => observed.nodes.push(event),
             Event::Bucket(digests) => observed.buckets.push(digests),
             Event::State(state) => observed.states.push(state),
@@ -291,6 +300,19 @@ impl History {
         let key = self.number(keyspace, copy.key);
         let CopyEvent { at_ns, node, record, moment, .. } = copy;
         self.copies.push(ReplicaCopy { at: Mono(at_ns), node, key, held: record, moment });
+        Ok(())
+    }
+
+    fn add_datacenters(&mut self, event: DatacentersEvent) -> Result<(), EventRejected> {
+        let keyspace = self.keyspace(event.keyspace.as_deref())?;
+        let copies = event.copies.values().copied().map(usize::from).sum();
+        let mut names = self.observed.datacenter_names.clone();
+        names.extend(event.members.iter().map(|member| member.datacenter.clone()));
+        if !(1..=COPIES_MAX).contains(&copies) || names.len() > DATACENTERS_MAX {
+            return Err(EventRejected::InvalidDatacenters { copies, datacenters: names.len() });
+        }
+        self.observed.datacenter_names = names;
+        self.observed.datacenters.push((keyspace, event));
         Ok(())
     }
 

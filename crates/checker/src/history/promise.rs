@@ -1,6 +1,6 @@
 //! What a keyspace promises: what a history is checked against.
 
-use quorate_types::{Level, ReadRepairPolicy};
+use quorate_types::{Consistency, Level, ReadRepairPolicy};
 use serde::{Deserialize, Serialize};
 
 use super::text;
@@ -11,7 +11,7 @@ use super::text;
 pub struct Promise {
     /// The keyspace's name.
     pub name: String,
-    /// Replicas of a key, 1 to 7.
+    /// Replicas of a key, in all data centres together.
     pub n: u8,
     /// What reads do about stale replicas; `None`: unknown, and nothing is expected of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -61,6 +61,10 @@ impl Promise {
             sessions: Sessions::None,
             sync: Sync::Always,
         }
+    }
+
+    pub(crate) fn is_linearizable_at(&self, level: Consistency) -> bool {
+        self.linearizable.iter().any(|promised| level == *promised)
     }
 
     /// The number of replicas that must answer at `level`; `None` if there are too few.

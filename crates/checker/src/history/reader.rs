@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, Read};
 
-use quorate_types::limits::REPLICAS_MAX;
+use quorate_types::limits::COPIES_MAX;
 use serde::{Deserialize, Serialize};
 
 use super::{Event, FORMAT_VERSION, Header, History, HistoryError};
@@ -123,7 +123,7 @@ fn check_promises(header: &Header) -> Result<(), HistoryError> {
     if header.keyspaces.is_empty() {
         return Err(refused("", 0));
     }
-    let bad = header.keyspaces.iter().find(|promise| !(1..=REPLICAS_MAX).contains(&usize::from(promise.n)));
+    let bad = header.keyspaces.iter().find(|promise| !(1..=COPIES_MAX).contains(&usize::from(promise.n)));
     bad.map_or(Ok(()), |promise| Err(refused(&promise.name, promise.n)))
 }
 

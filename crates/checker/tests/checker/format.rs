@@ -40,7 +40,17 @@ fn sample_header() -> Header {
 fn invoke(at_ns: u64, ask: Request) -> Event {
     let (client, level) = (3, Level::Quorum);
     let (session, keyspace, coordinator, retry_of) = (None, None, None, None);
-    Event::Invoke(Invoke { at_ns, id: at_ns, client, session, keyspace, level, coordinator, retry_of, ask })
+    Event::Invoke(Invoke {
+        at_ns,
+        id: at_ns,
+        client,
+        session,
+        keyspace,
+        level: level.into(),
+        coordinator,
+        retry_of,
+        ask,
+    })
 }
 
 fn complete(at_ns: u64, id: u64, outcome: Outcome) -> Event {
@@ -76,7 +86,7 @@ fn asked() -> Vec<Event> {
             client: 4,
             session: Some(9),
             keyspace: Some("other".to_owned()),
-            level: Level::Exactly(1),
+            level: Level::Exactly(1).into(),
             coordinator: Some(NODE),
             retry_of: None,
             ask: Request::Scan {},
@@ -87,7 +97,7 @@ fn asked() -> Vec<Event> {
             client: 3,
             session: None,
             keyspace: None,
-            level: Level::All,
+            level: Level::All.into(),
             coordinator: None,
             retry_of: Some(4),
             ask: Request::Delete { key: key("a") },
@@ -253,8 +263,8 @@ fn bad_files_are_refused_with_the_line_and_what_is_wrong_with_it() {
         "the history has format version 2; this program reads version 1"
     );
     assert!(
-        said("{\"history\":{\"version\":1,\"made_by\":\"x\",\"keyspaces\":[{\"name\":\"k\",\"n\":8}]}}\n")
-            .contains("keyspace \"k\" has n = 8; n is 1 to 7")
+        said("{\"history\":{\"version\":1,\"made_by\":\"x\",\"keyspaces\":[{\"name\":\"k\",\"n\":16}]}}\n")
+            .contains("keyspace \"k\" has n = 16; n is 1 to 15")
     );
     assert!(
         said("{\"history\":{\"version\":1,\"made_by\":\"x\",\"keyspaces\":[]}}\n")

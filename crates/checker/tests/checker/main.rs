@@ -5,6 +5,7 @@
 
 mod agreement;
 mod atomic;
+mod datacenters;
 mod format;
 mod good;
 mod losses;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_coordinator::Origin;
-use quorate_types::{KeyspaceId, Level, Version, WriteOutcome};
+use quorate_types::{Consistency, KeyspaceId, Version, WriteOutcome};
 use quorate_wire::{ExpiryRequest, Request, RequestBody, Response};
 
 use super::tasks::Task;
@@ -90,13 +90,6 @@ impl Clients {
 }
 
 /// A put of a value that never expires.
-pub(crate) fn put_body(keyspace: KeyspaceId, key: Bytes, value: Bytes, level: Level) -> RequestBody {
-    RequestBody::Put {
-        keyspace,
-        key,
-        value,
-        level: Some(level.into()),
-        expiry: ExpiryRequest::Never,
-        version: None,
-    }
+pub(crate) fn put_body(keyspace: KeyspaceId, key: Bytes, value: Bytes, level: Consistency) -> RequestBody {
+    RequestBody::Put { keyspace, key, value, level: Some(level), expiry: ExpiryRequest::Never, version: None }
 }

@@ -8,7 +8,7 @@ use quorate_node::Event;
 use quorate_store::{DiskError, LostValue};
 use quorate_transport::memory::{Delay, LinkFaults};
 use quorate_types::failpoints::{Kind, Point};
-use quorate_types::{Level, Mono, ReadOutcome, SessionId};
+use quorate_types::{Consistency, Mono, ReadOutcome, SessionId};
 use quorate_wal::testkit::SplitMix;
 use quorate_wire::{Admin, AdminReply, Explanation, Request, RequestBody, Response, ResponseBody, Target};
 
@@ -35,13 +35,13 @@ impl Cluster {
     }
 
     /// Writes through replica `k`, and waits for the response.
-    pub fn put(&mut self, k: usize, key: &str, value: &str, level: Level) -> WriteResult {
+    pub fn put(&mut self, k: usize, key: &str, value: &str, level: impl Into<Consistency>) -> WriteResult {
         let request = self.put_request(key, value, level);
         self.write(k, request)
     }
 
     /// Deletes through replica `k`, and waits for the response.
-    pub fn delete(&mut self, k: usize, key: &str, level: Level) -> WriteResult {
+    pub fn delete(&mut self, k: usize, key: &str, level: impl Into<Consistency>) -> WriteResult {
         let key = Bytes::copy_from_slice(key.as_bytes());
         let body =
             RequestBody::Delete { keyspace: self.keyspace(), key, level: Some(level.into()), version: None };
@@ -58,7 +58,7 @@ impl Cluster {
     }
 
     /// Reads through replica `k`, and waits for the response.
-    pub fn get(&mut self, k: usize, key: &str, level: Level) -> ReadOutcome {
+    pub fn get(&mut self, k: usize, key: &str, level: impl Into<Consistency>) -> ReadOutcome {
         let key = Bytes::copy_from_slice(key.as_bytes());
         match self.call(k, RequestBody::Get { keyspace: self.keyspace(), key, level: Some(level.into()) }) {
             ResponseBody::Read(outcome) => outcome,
@@ -67,7 +67,7 @@ impl Cluster {
     }
 
     /// The value that a read through replica `k` returns.
-    pub fn value(&mut self, k: usize, key: &str, level: Level) -> Option<String> {
+    pub fn value(&mut self, k: usize, key: &str, level: impl Into<Consistency>) -> Option<String> {
         match self.get(k, key, level) {
             ReadOutcome::Found { record } => {
                 Some(String::from_utf8(record.value.expect("found has a value").to_vec()).expect("text"))
@@ -94,9 +94,9 @@ impl Cluster {
     }
 
     /// A put request to send with [`Cluster::send`], also more than once.
-    pub fn put_request(&mut self, key: &str, value: &str, level: Level) -> Request {
+    pub fn put_request(&mut self, key: &str, value: &str, level: impl Into<Consistency>) -> Request {
         let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), Bytes::copy_from_slice(value.as_bytes()));
-        self.request(put_body(self.keyspace(), key, value, level))
+        self.request(put_body(self.keyspace(), key, value, level.into()))
     }
 
     pub(crate) fn request(&mut self, body: RequestBody) -> Request {

@@ -2,7 +2,7 @@
 
 use std::ops::RangeFrom;
 
-use quorate_types::Level;
+use quorate_types::Consistency;
 
 use super::{Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind};
 use crate::cuts::Cut;
@@ -52,7 +52,7 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
                 id,
                 plan.random_node(draw),
                 format!("atomic-{burst}"),
-                Level::Linearizable,
+                Consistency::Linearizable,
                 what,
             );
             let (retry_by, time_left_ms) =
@@ -72,8 +72,16 @@ pub(super) fn quorum_puts(draw: &mut Stream, plan: &mut Plan) {
             && request.id >= IDS
             && !request.what.is_atomic()
         {
-            request.level =
-                pick(draw, &[Level::Quorum, Level::Quorum, Level::Quorum, Level::All, Level::Linearizable]);
+            request.level = pick(
+                draw,
+                &[
+                    Consistency::Quorum,
+                    Consistency::Quorum,
+                    Consistency::Quorum,
+                    Consistency::All,
+                    Consistency::Linearizable,
+                ],
+            );
         }
     }
 }
@@ -101,7 +109,7 @@ fn overtaken_puts(draw: &mut Stream, plan: &mut Plan, ids: &mut RangeFrom<u64>) 
         let key = format!("overtaken-{}", ids.start - IDS);
         let requests = [(1, slow, PUT), (170, other, RequestKind::Increment)];
         for ((after_ms, by, what), id) in requests.into_iter().zip(&mut *ids) {
-            let request = ClientRequest::new(id, by, key.clone(), Level::Linearizable, what);
+            let request = ClientRequest::new(id, by, key.clone(), Consistency::Linearizable, what);
             plan.add_request(at_ms + after_ms, request);
         }
     }

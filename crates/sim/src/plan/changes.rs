@@ -1,6 +1,6 @@
 //! Operators' changes of members and keyspaces, and random ones for a plan.
 
-use quorate_types::Level;
+use quorate_types::Consistency;
 use quorate_wire::{Capacity, KeyspaceSettings, NodeSettings};
 use serde::{Deserialize, Serialize};
 
@@ -142,9 +142,9 @@ fn lose(draw: &mut Stream, plan: &mut Plan, at_ms: u64, node: usize) {
     );
     for step in &mut plan.steps {
         if let Action::Ask(ask) = &mut step.act
-            && matches!(ask.level, Level::One | Level::Exactly(_))
+            && matches!(ask.level, Consistency::One | Consistency::Exactly(_))
         {
-            ask.level = Level::Quorum;
+            ask.level = Consistency::Quorum;
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Source: Groce et al., Swarm Testing (ISSTA 2012): leaving kinds of fault out finds what their mixture hides.
 
-use quorate_types::Level;
+use quorate_types::Consistency;
 
 use super::{
     Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart, Step, changes, combinations,
@@ -297,12 +297,12 @@ fn asks(draw: &mut Stream, plan: &mut Plan) {
     }
 }
 
-fn level(draw: &mut Stream, mix: u64, n: usize) -> Level {
-    let quorum = Level::Quorum;
+fn level(draw: &mut Stream, mix: u64, n: usize) -> Consistency {
+    let quorum = Consistency::Quorum;
     match mix {
         0 => quorum,
-        1 => pick(draw, &[quorum, quorum, Level::One, Level::All]),
-        _ => pick(draw, &[Level::One, quorum, Level::All, Level::Exactly(n.min(2) as u8)]),
+        1 => pick(draw, &[quorum, quorum, Consistency::One, Consistency::All]),
+        _ => pick(draw, &[Consistency::One, quorum, Consistency::All, Consistency::Exactly(n.min(2) as u8)]),
     }
 }
 
@@ -349,7 +349,7 @@ fn linearizable(draw: &mut Stream, plan: &mut Plan) {
         let (client, by) = (4 + draw.below(3), plan.random_node(draw));
         let key = format!("register-{}", draw.below(keys));
         let retry_by = draw.one_in(2).then(|| plan.random_node(draw));
-        let ask = ClientRequest::new(LINEARIZABLE_IDS + id, by, key, Level::Linearizable, what);
+        let ask = ClientRequest::new(LINEARIZABLE_IDS + id, by, key, Consistency::Linearizable, what);
         let ask = ClientRequest { client, retry_by, ..ask };
         plan.add_request(draw.below(plan.run_ms), ask);
     }

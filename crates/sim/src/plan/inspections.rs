@@ -1,7 +1,7 @@
 //! Requests for pages, explanations and truncations. They have random streams of their own, so that all other steps of
 //! a seed stay the same.
 
-use quorate_types::Level;
+use quorate_types::Consistency;
 
 use super::draw::HOT_KEYS;
 use super::{ClientRequest, Plan, RequestKind};
@@ -22,7 +22,8 @@ pub(super) fn inspections(draw: &mut Stream, plan: &mut Plan) {
         } else {
             RequestKind::Page { limit: pick(draw, &[1, 4, 100]) }
         };
-        let level = pick(draw, &[Level::One, Level::Quorum, Level::Quorum, Level::All]);
+        let level =
+            pick(draw, &[Consistency::One, Consistency::Quorum, Consistency::Quorum, Consistency::All]);
         let space = plan.random_keyspace(draw);
         let ask = ClientRequest::new(id, by, format!("hot-{}", draw.below(HOT_KEYS)), level, what);
         plan.add_request(draw.below(plan.run_ms), ClientRequest { client: 6, space, ..ask });
@@ -40,7 +41,8 @@ pub(super) fn truncations(draw: &mut Stream, plan: &mut Plan) {
     let space = plan.random_keyspace(draw);
     for id in TRUNCATION_IDS..=TRUNCATION_IDS + draw.below(5) {
         let by = plan.random_node(draw);
-        let level = pick(draw, &[Level::One, Level::Quorum, Level::Quorum, Level::All]);
+        let level =
+            pick(draw, &[Consistency::One, Consistency::Quorum, Consistency::Quorum, Consistency::All]);
         let retry_by = draw.one_in(2).then(|| plan.random_node(draw));
         let key = format!("hot-{}", draw.below(HOT_KEYS));
         let ask = ClientRequest::new(id, by, key, level, RequestKind::Truncate);

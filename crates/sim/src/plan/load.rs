@@ -1,6 +1,6 @@
 //! Random requests of a scenario.
 
-use quorate_types::Level;
+use quorate_types::Consistency;
 use serde::{Deserialize, Serialize};
 
 use super::{Action, ClientRequest, Plan, RequestKind, Step};
@@ -27,10 +27,10 @@ pub struct Load {
     pub bytes: usize,
     /// The level of reads.
     #[serde(with = "text")]
-    pub read: Level,
+    pub read: Consistency,
     /// The level of writes.
     #[serde(with = "text")]
-    pub write: Level,
+    pub write: Consistency,
     /// The nodes that receive the requests; empty: all.
     pub by: Vec<usize>,
 }
@@ -46,8 +46,8 @@ impl Default for Load {
             writes_percent: 50,
             deletes_percent: 0,
             bytes: 0,
-            read: Level::Quorum,
-            write: Level::Quorum,
+            read: Consistency::Quorum,
+            write: Consistency::Quorum,
             by: Vec::new(),
         }
     }
@@ -59,10 +59,10 @@ impl Default for Load {
 pub struct Grid {
     /// Levels of reads.
     #[serde(with = "text::list")]
-    pub read: Vec<Level>,
+    pub read: Vec<Consistency>,
     /// Levels of writes.
     #[serde(with = "text::list")]
-    pub write: Vec<Level>,
+    pub write: Vec<Consistency>,
 }
 
 /// The number of clients.
@@ -111,7 +111,7 @@ impl Plan {
         pairs.map(|(read, write)| (format!("R {read}, W {write}"), self.at_levels(read, write))).collect()
     }
 
-    fn at_levels(&self, read: Level, write: Level) -> Plan {
+    fn at_levels(&self, read: Consistency, write: Consistency) -> Plan {
         let mut plan = Plan { grid: None, ..self.clone() };
         plan.loads.iter_mut().for_each(|load| (load.read, load.write) = (read, write));
         plan

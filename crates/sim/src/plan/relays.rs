@@ -1,7 +1,7 @@
 //! Writes that begin right after the one before was acknowledged, and what makes it hard for the later one to win: fast
 //! machines, clocks that differ, restarts, and slow changes.
 
-use quorate_types::Level;
+use quorate_types::Consistency;
 
 use super::{
     Action, ClientRequest, FIRST_RELAY_CLIENT, Fault, LinkConditions, Plan, RequestKind, Restart, Step,
@@ -44,9 +44,14 @@ pub(super) fn relays(draw: &mut Stream, plan: &mut Plan) {
         return;
     }
     let may_restart = plan.may_lose_state();
-    let levels: &[Level] = pick(
+    let levels: &[Consistency] = pick(
         draw,
-        &[&[Level::Quorum][..], &[Level::Quorum], &[Level::Quorum, Level::All], &[Level::One, Level::All]],
+        &[
+            &[Consistency::Quorum][..],
+            &[Consistency::Quorum],
+            &[Consistency::Quorum, Consistency::All],
+            &[Consistency::One, Consistency::All],
+        ],
     );
     let mut id = IDS;
     for number in 0..plan.run_ms / MS_PER_RELAY {
@@ -75,7 +80,8 @@ pub(super) fn slow_changes(draw: &mut Stream, plan: &mut Plan) {
     }
     let mut id = SLOW_CHANGE_IDS;
     for number in 0..plan.run_ms / MS_PER_RELAY {
-        let mut relay = Relay::new(draw, plan, &mut id, format!("overlapped-{number}"), &[Level::Quorum]);
+        let mut relay =
+            Relay::new(draw, plan, &mut id, format!("overlapped-{number}"), &[Consistency::Quorum]);
         let (at_ms, slow) = (draw.below(relay.plan.run_ms - 1_000), relay.plan.random_node(draw));
         let puts_ms = if draw.one_in(8) {
             relay.leap(draw, at_ms)
@@ -100,7 +106,7 @@ struct Relay<'a> {
     client: u64,
     space: usize,
     key: String,
-    levels: &'a [Level],
+    levels: &'a [Consistency],
 }
 
 impl<'a> Relay<'a> {
@@ -109,7 +115,7 @@ impl<'a> Relay<'a> {
         plan: &'a mut Plan,
         next_id: &'a mut u64,
         key: String,
-        levels: &'a [Level],
+        levels: &'a [Consistency],
     ) -> Relay<'a> {
         let space = plan.random_keyspace(draw);
         Relay { client: FIRST_RELAY_CLIENT + *next_id - IDS, plan, next_id, space, key, levels }

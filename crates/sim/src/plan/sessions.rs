@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_types::Level;
+use quorate_types::Consistency;
 use serde::{Deserialize, Serialize};
 
 use super::{Action, Change, ClientRequest, Expect, Fault, Plan, PlanInvalid, RequestKind, Restart, Step};
@@ -80,7 +80,7 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
     let loses_member = plan.has_change(|it| {
         matches!(it, Change::Remove { lost: true, .. } | Change::Replace { lost: true, .. })
     });
-    let least = if loses_member { Level::Quorum } else { Level::One };
+    let least = if loses_member { Consistency::Quorum } else { Consistency::One };
     let tuning = &plan.cluster.tuning;
     let truncates = tuning.repair_interval_ms != REPAIR_INTERVAL_MS && draw.one_in(4);
     let (deadline_ms, mut ids) = ((tuning.purge_delay_ms * 2 / 5).min(2_000) as u32, IDS..);
@@ -95,7 +95,8 @@ pub(super) fn requests(draw: &mut Stream, plan: &mut Plan) {
                 ..4 | 9 => Get,
                 _ => Put { ttl_ms: (expires && draw.one_in(2)).then(|| 20 + draw.below(2_000)), bytes: 0 },
             };
-            let level = pick(draw, &[least, least, Level::Quorum, Level::Quorum, Level::All]);
+            let level =
+                pick(draw, &[least, least, Consistency::Quorum, Consistency::Quorum, Consistency::All]);
             let ask = ClientRequest {
                 client: draw.below(clients),
                 space,

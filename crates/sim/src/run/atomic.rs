@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_checker::atomic::{Action, Answer, OPERATIONS_MAX, Operation, is_linearizable};
-use quorate_types::{Level, Mono, ReadOutcome, ReadRepairPolicy, Receipt, Version, WriteOutcome};
+use quorate_types::{Consistency, Mono, ReadOutcome, ReadRepairPolicy, Receipt, Version, WriteOutcome};
 use quorate_wire::{
     Changed, Command, CommandResult, Condition, ExpiryRequest, RequestBody, Response, ResponseBody,
 };
@@ -83,8 +83,7 @@ impl AtomicKeys {
         let name = cx.key(request.space, &request.key);
         let Some(known) = self.keys.get_mut(&name) else { return false };
         let (keyspace, key) = (cx.plan.cluster.keyspaces[name.space].id(), Bytes::from(name.name.clone()));
-        let (number, level, expiry) =
-            (value_of(request.id), Some(request.level.into()), ExpiryRequest::Never);
+        let (number, level, expiry) = (value_of(request.id), Some(request.level), ExpiryRequest::Never);
         let (value, index) = (Bytes::from(number.to_string()), known.requests.len());
         let change =
             |command| RequestBody::Change { keyspace, key: key.clone(), commands: vec![command], id: None };
@@ -173,18 +172,18 @@ impl AtomicKeys {
 }
 
 /// The levels that are sure to reach a majority of the key's replicas.
-fn majorities(cx: &Context<'_>, key: &Key) -> &'static [Level] {
+fn majorities(cx: &Context<'_>, key: &Key) -> &'static [Consistency] {
     if cx.plan.may_be_sloppy(key.space) {
-        &[Level::All, Level::Linearizable]
+        &[Consistency::All, Consistency::Linearizable]
     } else {
-        &[Level::Quorum, Level::All, Level::Linearizable]
+        &[Consistency::Quorum, Consistency::All, Consistency::Linearizable]
     }
 }
 
 /// The levels at which reads of the key are linearizable.
-fn ordered_reads(cx: &Context<'_>, key: &Key) -> &'static [Level] {
+fn ordered_reads(cx: &Context<'_>, key: &Key) -> &'static [Consistency] {
     let is_blocking = cx.plan.cluster.keyspaces[key.space].read_repair == ReadRepairPolicy::Blocking;
-    if is_blocking { majorities(cx, key) } else { &[Level::Linearizable] }
+    if is_blocking { majorities(cx, key) } else { &[Consistency::Linearizable] }
 }
 
 /// Changes survive the loss of one disk. Puts and older copies of disks are promised less, and truncations are not atomic.
@@ -276,7 +275,7 @@ impl AtomicKey {
     }
 
     /// Checks the writes, the reads at the levels `ordered_reads`, and the last read.
-    fn unexplained(&self, ordered_reads: &[Level]) -> Option<String> {
+    fn unexplained(&self, ordered_reads: &[Consistency]) -> Option<String> {
         let is_last = |one: &Recorded| self.requests.last().is_some_and(|last| std::ptr::eq(last, one));
         let counts = |one: &&Recorded| match one.operation.action {
             Action::Get if one.operation.answer.is_none() => false,
@@ -327,7 +326,7 @@ impl Recorded {
     /// Whether it is a put or delete that gets its first version without asking the replicas.
     fn may_move(&self) -> bool {
         matches!(self.operation.action, Action::Put(_))
-            && self.request.level != Level::Linearizable
+            && self.request.level != Consistency::Linearizable
             && self.may_exist()
     }
 

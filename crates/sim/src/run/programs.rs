@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use quorate_commands::OwnedArgs;
 use quorate_types::collection::Collection;
-use quorate_types::{Level, ReadOutcome, WriteOutcome};
+use quorate_types::{Consistency, ReadOutcome, WriteOutcome};
 use quorate_wire::{
     Executed, Instruction, Output, Program, Reply, RequestBody, ResponseBody, Script, Watch, Writes,
 };
@@ -195,7 +195,7 @@ impl Sent {
 
 fn read(cx: &Context<'_>, key: &Key) -> RequestBody {
     let keyspace = cx.plan.cluster.keyspaces[key.space].id();
-    RequestBody::Get { keyspace, key: Bytes::from(key.name.clone()), level: Some(Level::Linearizable.into()) }
+    RequestBody::Get { keyspace, key: Bytes::from(key.name.clone()), level: Some(Consistency::Linearizable) }
 }
 
 /// The elements that a read found, or `None` if it failed.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_types::{Level, PageStart, Version};
+use quorate_types::{Consistency, PageStart, Version};
 use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
 use super::atomic::AtomicKeys;
@@ -43,7 +43,7 @@ pub(crate) enum Intent {
 #[derive(Clone, Debug)]
 pub(crate) struct Op {
     pub key: Key,
-    pub level: Level,
+    pub level: Consistency,
     pub intent: Intent,
     pub client: u64,
     pub by: usize,
@@ -52,7 +52,7 @@ pub(crate) struct Op {
 }
 
 impl Op {
-    pub fn new(key: Key, level: Level, intent: Intent) -> Op {
+    pub fn new(key: Key, level: Consistency, intent: Intent) -> Op {
         Op { key, level, intent, client: 0, by: 0, retry_of: None }
     }
 
@@ -200,7 +200,7 @@ impl Requests {
         let by = 1 + op / 2 % cx.plan.cluster.nodes;
         if !cx.is_quiescent && !cx.plan.is_scenario() && cx.cluster.is_up(by) {
             let key = cx.recorder.ops[op].key.clone();
-            self.send_extra(cx, Op::new(key, Level::Quorum, Intent::Get), PROBER, by);
+            self.send_extra(cx, Op::new(key, Consistency::Quorum, Intent::Get), PROBER, by);
         }
     }
 
@@ -256,7 +256,7 @@ impl Requests {
 
 fn body(cx: &Context<'_>, op: &Op, expiry: ExpiryRequest, version: Option<Version>) -> RequestBody {
     let keyspace = cx.plan.cluster.keyspaces[op.key.space].id();
-    let (key, level) = (Bytes::copy_from_slice(op.key.name.as_bytes()), Some(op.level.into()));
+    let (key, level) = (Bytes::copy_from_slice(op.key.name.as_bytes()), Some(op.level));
     match &op.intent {
         Intent::Get => RequestBody::Get { keyspace, key, level },
         Intent::Page { limit } => {

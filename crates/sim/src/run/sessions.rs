@@ -44,11 +44,8 @@ impl Sessions {
 
     pub fn request(&mut self, cx: &mut Context<'_>, request: &SessionRequest) {
         let (ask, name) = (&request.ask, cx.key(request.ask.space, &request.ask.key));
-        let (keyspace, key, level) = (
-            cx.plan.cluster.keyspaces[ask.space].id(),
-            Bytes::from(name.name.clone()),
-            Some(ask.level.into()),
-        );
+        let (keyspace, key, level) =
+            (cx.plan.cluster.keyspaces[ask.space].id(), Bytes::from(name.name.clone()), Some(ask.level));
         let context = Box::new(self.contexts.entry((name.clone(), ask.client)).or_default().clone());
         let (value, expiry) = match ask.what {
             RequestKind::Put { ttl_ms, bytes } => {

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{Level, ReadOutcome};
+use quorate_types::{Consistency, ReadOutcome};
 use quorate_wire::{Admin, Capacity, Change, NodeSettings, RequestBody, ResponseBody};
 
 use crate::cluster::{Cluster, node_id};
@@ -80,7 +80,7 @@ fn join_and_truncate(cluster: &mut Cluster, by: usize, streams: Streams) -> Resu
     for space in cluster.spec().keyspaces.clone() {
         let truncate = RequestBody::Truncate {
             keyspace: space.id(),
-            level: Some(Level::All.into()),
+            level: Some(Consistency::All),
             version: None,
             force: true,
         };
@@ -116,7 +116,7 @@ fn check_values(cluster: &mut Cluster, members: &[usize], expected: Expected) ->
 
 /// Writes a key at ALL with its name as the value.
 fn put(cluster: &mut Cluster, by: usize, name: &str) -> Result<(Key, Option<Bytes>), String> {
-    let body = cluster.put_request(name, name, Level::All).body;
+    let body = cluster.put_request(name, name, Consistency::All).body;
     repeat(cluster, by, &body, PAUSE, is_written).map_err(|why| format!("a put of {name} {why}"))?;
     Ok((Key { space: 0, name: name.to_owned() }, Some(name.to_owned().into())))
 }
@@ -124,7 +124,7 @@ fn put(cluster: &mut Cluster, by: usize, name: &str) -> Result<(Key, Option<Byte
 /// The value of `key` at ALL, and whether it expires.
 fn read(cluster: &mut Cluster, by: usize, key: &Key) -> Result<(Option<Bytes>, bool), String> {
     let keyspace = cluster.spec().keyspaces[key.space].id();
-    let get = RequestBody::Get { keyspace, key: key.name.clone().into(), level: Some(Level::All.into()) };
+    let get = RequestBody::Get { keyspace, key: key.name.clone().into(), level: Some(Consistency::All) };
     Ok(match repeat(cluster, by, &get, PAUSE, is_read).map_err(|why| format!("a read of {key} {why}"))? {
         ResponseBody::Read(ReadOutcome::Found { record }) => (record.value, record.expiry.at_ms.is_some()),
         _ => (None, false),

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_types::{Level, Version};
+use quorate_types::{Consistency, Version};
 
 use crate::plan::{RequestKind, SessionRequest};
 
@@ -87,7 +87,7 @@ impl Operation {
 
     fn is_durable(&self, circumstances: &Circumstances) -> bool {
         let level = self.request.ask.level;
-        let copies = if circumstances.was_sloppy && level != Level::All {
+        let copies = if circumstances.was_sloppy && level != Consistency::All {
             Ok(1)
         } else {
             level.required(circumstances.replicas)
