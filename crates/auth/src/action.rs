@@ -1,7 +1,7 @@
 //! What each request of the native protocol needs. HTTP requests become such requests; Redis commands have their own table.
 
 use quorate_types::KeyspaceId;
-use quorate_wire::{Admin, Change, Command, RequestBody, StorageRequest, Writes};
+use quorate_wire::{Admin, Command, RequestBody, StorageRequest, Writes};
 
 use crate::Rights;
 
@@ -26,7 +26,7 @@ pub enum Subject<'a> {
     /// A key.
     Key(&'a [u8]),
     /// Members or keyspaces.
-    Change(&'a Change),
+    Change(&'a Admin),
     /// A snapshot, or the parameters of a route.
     Text(&'a str),
 }
@@ -62,17 +62,15 @@ impl<'a> Action<'a> {
             RequestBody::Status => ("status", Rights::OBSERVE),
             RequestBody::Repair { start: false } => ("repair", Rights::OBSERVE),
             RequestBody::Repair { start: true } => ("repair --now", Rights::OPERATE),
-            RequestBody::Admin(admin) => match &**admin {
-                Admin::Show => ("topology", Rights::OBSERVE),
-                Admin::DryRun(change) | Admin::ForcedDryRun(change) => {
-                    subject = Subject::Change(change);
+            RequestBody::Admin(admin) if **admin == Admin::Show => ("topology", Rights::OBSERVE),
+            RequestBody::Admin(admin) => {
+                subject = Subject::Change(admin);
+                if admin.applies() {
+                    ("topology change", Rights::OPERATE)
+                } else {
                     ("dry run", Rights::OBSERVE)
                 }
-                Admin::Apply { change, .. } | Admin::ForcedApply { change, .. } => {
-                    subject = Subject::Change(change);
-                    ("topology change", Rights::OPERATE)
-                }
-            },
+            }
         };
         Action { verb, needs, keyspace: body.keyspace(), subject }
     }

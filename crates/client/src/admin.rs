@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use quorate_types::NodeId;
-use quorate_wire::{Admin, AdminReply, Change, ChangeReport, ClusterReport, RequestBody, ResponseBody};
+use quorate_wire::{
+    Admin, AdminReply, ChangeReport, ClusterChange, ClusterReport, RequestBody, ResponseBody,
+};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -26,11 +28,11 @@ impl Client {
     /// What `change` would move, or why it would be refused. Nothing is changed.
     pub async fn dry_run(
         &self,
-        change: Change,
+        change: impl Into<ClusterChange>,
         options: &Options,
     ) -> Result<Reply<ChangeReport>, ClientError> {
         let value = |reply| if let AdminReply::Planned(report) = reply { Some(report) } else { None };
-        self.admin(Admin::DryRun(change), options, value).await
+        self.admin(Admin::dry_run(change), options, value).await
     }
 
     /// Changes members or keyspaces, at most once despite retries. Copies move afterwards: see [`Client::topology`].
@@ -41,13 +43,13 @@ impl Client {
     /// [`ClientError::ChangeRefused`]: nothing was changed. [`ClientError::ChangeUndecided`]: it may still be made.
     pub async fn change(
         &self,
-        change: Change,
+        change: impl Into<ClusterChange>,
         options: &Options,
     ) -> Result<Reply<ChangeReport>, ClientError> {
         let until = Instant::now() + options.deadline.unwrap_or(self.inner.config().deadline);
         let value = |reply| if let AdminReply::Applied(report) = reply { Some(report) } else { None };
         // Not from `ClientConfig::seed`: two clients may have the same one.
-        let reply = self.admin(Admin::Apply { id: system_seed(), change }, options, value).await?;
+        let reply = self.admin(Admin::apply(system_seed(), change), options, value).await?;
         let spread = self.await_epoch(reply.coordinator, reply.value.epoch);
         let _ = timeout_at(until.min(Instant::now() + SPREAD_TIMEOUT), spread).await;
         Ok(reply)

@@ -110,13 +110,13 @@ pub use options::{Options, Receipts, Retries};
 pub use quorate_transport::TransportError;
 pub use quorate_transport::tls::TlsFileError;
 pub use quorate_types::{
-    CausalContext, ClusterId, ConflictPolicy, Consistency, KeyInvalid, Level, NodeId, PartitionId,
-    ReadRepairPolicy, Receipt, Record, Refusal, Version,
+    CausalContext, ClusterId, Compression, ConflictPolicy, Consistency, KeyInvalid, Level, NodeId,
+    PartitionId, ReadRepairPolicy, Receipt, Record, Refusal, Version,
 };
 pub use quorate_wire::{
-    BitField, Change, ChangeRefused, ChangeRefusedKind, ChangeReport, Changed, ClusterReport, Command,
-    CommandError, CommandResult, Condition, ExpiryCondition, ExpiryRequest, Explanation, KeyspaceSettings,
-    MemberState, NodeSettings, NodeStatus, Overflow, RingView, WireError,
+    BitField, Change, ChangeRefused, ChangeRefusedKind, ChangeReport, Changed, ClusterChange, ClusterReport,
+    Command, CommandError, CommandResult, Condition, Copies, ExpiryCondition, ExpiryRequest, Explanation,
+    KeyspaceEdit, KeyspaceSettings, MemberState, NodeSettings, NodeStatus, Overflow, RingView, WireError,
 };
 pub use repair::{CopyOutline, Round};
 pub use routing::ring_of;

@@ -262,7 +262,7 @@ impl Agreement {
             }
             TopologyMessage::Decided { epoch, .. } if epoch > ours => self.tell_current(peer),
             TopologyMessage::Whole(view) if view.epoch > ours => {
-                let newer = Topology::of_view(*view, Some(self.topology().ring()))?;
+                let newer = self.topology().with_view(*view)?;
                 if !self.may_adopt(&newer) {
                     return Err(TopologyInvalid::OtherLineage);
                 }

@@ -46,6 +46,14 @@ pub enum TopologyInvalid {
     /// The members don't make a ring.
     #[error("the members of the topology are invalid: {0}; the active one was kept")]
     Ring(#[from] RingError),
+    /// A keyspace with too many copies, with none in a data centre that has members, or with none in its home.
+    #[error(
+        "the copies of keyspace {keyspace} don't fit the data centres of the topology; the active one was kept"
+    )]
+    Copies {
+        /// Its name.
+        keyspace: String,
+    },
     /// A node that is not among the members.
     #[error("the topology contains node {node}, which is not a member; the active one was kept")]
     NodeUnknown {

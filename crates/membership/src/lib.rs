@@ -8,6 +8,7 @@
 //! wait for it; without a majority only changes stop, until all members are up.
 //!
 //! Operators change only the goal ([`Topology::plan`]); each node proposes the moves that bring its copies to it.
+//! Each [`Datacenter`] has a ring of its own, and a keyspace has a number of copies in each.
 //! [`Heartbeats`] is the gossip table with the failure detector.
 //!
 //! It moves no data and has no clock: its driver decides when to propose again.
@@ -67,6 +68,7 @@ mod placement;
 mod planning;
 mod progress;
 mod replica_sets;
+mod rings;
 mod saved;
 #[cfg(test)]
 mod tests;
@@ -81,4 +83,4 @@ pub use placement::Placement;
 pub use quorate_wire::Step;
 pub use replica_sets::ReplicaSets;
 pub use saved::{Contacts, KnownContact, Saved};
-pub use topology::{EPOCH_FIRST, Topology};
+pub use topology::{Datacenter, EPOCH_FIRST, Founder, Topology};

@@ -1,9 +1,9 @@
 //! The places of one keyspace's partitions.
 
-use quorate_ring::Ring;
-use quorate_types::{KeyspaceId, KeyspacePolicy, NodeId, PartitionId};
-use quorate_wire::{Exchange, KeyspaceEntry, Layout, Place, PlaceId};
+use quorate_types::{DatacenterId, KeyspaceId, KeyspacePolicy, NodeId, PartitionId};
+use quorate_wire::{Exchange, KeyspaceEntry, KeyspaceSpec, Layout, Place, PlaceId};
 
+use crate::rings::Target;
 use crate::{ReplicaSets, Topology};
 
 /// A keyspace in one topology. Its methods panic for a partition that does not exist.
@@ -12,7 +12,7 @@ pub struct Placement<'a> {
     /// The keyspace.
     pub entry: &'a KeyspaceEntry,
     layout: &'a Layout,
-    ring: &'a Ring,
+    target: &'a Target,
 }
 
 impl<'a> Placement<'a> {
@@ -21,13 +21,19 @@ impl<'a> Placement<'a> {
         Placement {
             entry,
             layout: &topology.view().layouts[usize::from(entry.layout)],
-            ring: topology.ring(),
+            target: topology.target(entry.layout),
         }
     }
 
     /// The keyspace's number.
     pub fn id(self) -> KeyspaceId {
         self.entry.spec.id
+    }
+
+    /// Its definition.
+    #[inline]
+    pub fn spec(self) -> &'a KeyspaceSpec {
+        &self.entry.spec
     }
 
     /// Its settings.
@@ -38,7 +44,21 @@ impl<'a> Placement<'a> {
     /// The replica sets in which a request must reach its level.
     #[inline]
     pub fn replica_sets(self, partition: PartitionId) -> ReplicaSets<'a> {
-        replica_sets(self.layout, self.ring, partition)
+        replica_sets(self.layout, self.target, partition)
+    }
+
+    /// The homes of the old and of the new replica set; the same twice if there is only one set.
+    ///
+    /// A home always has a replica in its set. `None` means that all replicas of the set count. While copies move, these may differ
+    /// from the home in the keyspace's options.
+    #[inline]
+    pub fn homes(self, partition: PartitionId) -> [Option<DatacenterId>; 2] {
+        match self.layout.places.get(&partition) {
+            None => [self.target.home; 2],
+            Some(Place { home, exchange, .. }) => {
+                [*home, exchange.as_ref().map_or(*home, |exchange| exchange.home)]
+            }
+        }
     }
 
     /// The nodes that have the data: during an exchange, the old set.
@@ -49,7 +69,7 @@ impl<'a> Placement<'a> {
 
     /// The nodes on which the partition belongs.
     pub fn goal(self, partition: PartitionId) -> &'a [NodeId] {
-        self.ring.replicas(partition, self.layout.n)
+        self.target.replicas(partition)
     }
 
     /// Whether `node` has or is getting a copy.
@@ -82,12 +102,14 @@ impl<'a> Placement<'a> {
 #[inline]
 pub(crate) fn replica_sets<'a>(
     layout: &'a Layout,
-    ring: &'a Ring,
+    target: &'a Target,
     partition: PartitionId,
 ) -> ReplicaSets<'a> {
     match layout.places.get(&partition) {
-        None => ReplicaSets::Settled(ring.replicas(partition, layout.n)),
-        Some(Place { replicas, exchange: None }) => ReplicaSets::Settled(replicas),
-        Some(Place { replicas, exchange: Some(exchange) }) => ReplicaSets::Joint(replicas, &exchange.next),
+        None => ReplicaSets::Settled(target.replicas(partition)),
+        Some(Place { replicas, exchange: None, .. }) => ReplicaSets::Settled(replicas),
+        Some(Place { replicas, exchange: Some(exchange), .. }) => {
+            ReplicaSets::Joint(replicas, &exchange.next)
+        }
     }
 }

@@ -2,17 +2,21 @@
 //!
 //! Only the proposer plans. The goal contains the vnodes, so nodes of different releases need not compute the same ones.
 
+mod copies;
+mod datacenters;
 mod keyspaces;
 mod members;
 mod vnodes;
 
-use quorate_types::{KeyspacePolicy, NAME_BYTES_MAX, Timestamp, is_name};
+use quorate_types::{NAME_BYTES_MAX, Timestamp, is_name};
 use quorate_wire::ChangeRefusedKind::{Conflict, Invalid};
-use quorate_wire::{Change, ChangeRefused, Goal, GoalChange, MemberState, Step};
+use quorate_wire::{Change, ChangeRefused, ClusterChange, Goal, GoalChange, MemberState, Step};
 
+use crate::rings::Replication;
 use crate::{Topology, TopologyInvalid};
 
-/// Most layouts: one for each `n` in use, and one for each keyspace whose `n` is changing. Bounds the topology's size.
+/// Most layouts: one for each combination of copies and home, and one for each keyspace whose copies or home are changing.
+/// It bounds the topology's size.
 const LAYOUTS_MAX: usize = 32;
 /// The longest zone or address.
 const TEXT_BYTES_MAX: usize = 300;
@@ -30,15 +34,16 @@ impl Topology {
     pub fn plan(
         &self,
         id: u64,
-        change: &Change,
+        change: impl Into<ClusterChange>,
         time: Timestamp,
     ) -> Result<(GoalChange, Topology), ChangeRefused> {
+        let change = change.into();
         let mut planner = Planner { topology: self, goal: self.goal() };
-        let description = planner.apply(change)?;
-        let (follows, is_undo) = (self.last_change(), *change == Change::Undo);
+        let description = planner.apply(&change)?;
+        let (follows, is_undo) = (self.last_change(), change == Change::Undo.into());
         let planned = GoalChange { id, follows, description, goal: planner.goal, is_undo, time };
         let next = match change {
-            Change::Force(_) => self.forced(&planned),
+            ClusterChange::Basic(Change::Force(_)) => self.forced(&planned),
             _ => self.after(&Step::Change(Box::new(planned.clone()))),
         };
         let next = next.map_err(|why| match why {
@@ -46,28 +51,52 @@ impl Topology {
                 .because("no member that has been started would be left", "add a node and start it first"),
             why => Invalid.because(why.to_string(), "correct the request"),
         })?;
-        if next.view().layouts.len() > LAYOUTS_MAX {
-            let problem = format!("too many keyspaces change their n at once (layouts_max = {LAYOUTS_MAX})");
-            return Err(Conflict.because(problem, "wait until `kvctl topology` shows no more moves"));
+        if next.view().layouts.len() > LAYOUTS_MAX.max(self.view().layouts.len()) {
+            let problem = format!(
+                "too many keyspaces differ in their copies, or change them at once (layouts_max = {LAYOUTS_MAX})"
+            );
+            let advice = "wait until `kvctl topology` shows no more moves, or use the copies and home of another keyspace";
+            return Err(Conflict.because(problem, advice));
         }
+        copies::check_replicas_while_moving(&next)?;
         Ok((planned, next))
     }
 }
 
 impl Planner<'_> {
     /// Edits the goal. Returns the description of the change.
-    fn apply(&mut self, change: &Change) -> Result<String, ChangeRefused> {
+    fn apply(&mut self, change: &ClusterChange) -> Result<String, ChangeRefused> {
+        let description = match change {
+            ClusterChange::AddToDatacenter { datacenter, nodes } => self.add(nodes, Some(datacenter)),
+            ClusterChange::RemoveDatacenter { name, is_lost: true } => {
+                self.remove_datacenter(name, MemberState::Lost)
+            }
+            ClusterChange::RemoveDatacenter { name, .. } => {
+                self.remove_datacenter(name, MemberState::Leaving)
+            }
+            ClusterChange::RenameDatacenter { name, to } => return self.rename_datacenter(name, to),
+            ClusterChange::CreateKeyspace { name, edit } => return self.create(name, edit),
+            ClusterChange::AlterKeyspace { name, edit } => return self.alter(name, edit),
+            ClusterChange::Basic(change) => return self.apply_basic(change),
+            _ => Err(Invalid.because("this node does not know the change", "upgrade it")),
+        }?;
+        self.place_vnodes()?;
+        Ok(description)
+    }
+
+    fn apply_basic(&mut self, change: &Change) -> Result<String, ChangeRefused> {
         let removed = |is_lost| if is_lost { MemberState::Lost } else { MemberState::Leaving };
         let description = match change {
-            Change::Add(nodes) => self.add(nodes),
+            Change::Add(nodes) => self.add(nodes, None),
             Change::Remove { names, is_lost } => self.remove(names, removed(*is_lost)),
             Change::Replace { name, with, is_lost } => self.replace(name, with, removed(*is_lost)),
             Change::Set(nodes) => self.set(nodes),
             Change::Force(names) => self.force(names),
             Change::MarkAbsent(name) => self.mark_absent(name),
             Change::Undo => return self.undo(),
-            Change::CreateKeyspace { name, settings } => return self.create(name, *settings),
-            Change::AlterKeyspace { name, settings } => return self.alter(name, *settings),
+            Change::CreateKeyspace { .. } | Change::AlterKeyspace { .. } => {
+                return self.apply(&change.into());
+            }
             Change::DropKeyspace { name, is_forced: true } => return self.drop_keyspace(name),
             Change::DropKeyspace { name, is_forced: false } => return self.drop_unprotected(name),
         }?;
@@ -94,11 +123,14 @@ impl Planner<'_> {
             }
         }
         for spec in &mut self.goal.keyspaces {
-            if let Some(old) =
-                before.keyspaces.iter().find(|old| old.id == spec.id && old.policy.n != spec.policy.n)
+            if let Some(old) = before
+                .keyspaces
+                .iter()
+                .find(|old| old.id == spec.id && Replication::of(old) != Replication::of(spec))
             {
-                let KeyspacePolicy { n, read_level, write_level, .. } = old.policy;
-                spec.policy = KeyspacePolicy { n, read_level, write_level, ..spec.policy };
+                spec.set_copies(old.copies());
+                spec.set_levels(old.read_level(), old.write_level());
+                spec.options.home.clone_from(&old.options.home);
             }
         }
         self.check_nodes_left()?;

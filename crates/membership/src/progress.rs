@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::{KeyspaceId, NodeId, PartitionId};
-use quorate_wire::{MemberMoves, Moves};
+use quorate_types::{Consistency, KeyspaceId, NodeId, PartitionId};
+use quorate_wire::{MemberMoves, Moves, Place};
 
 use crate::{Placement, Topology};
 
@@ -58,8 +58,13 @@ impl Topology {
         for node in PartitionId::all().flat_map(|partition| layout.replicas(partition)) {
             moves.members[at(node)].copies += count;
         }
-        // The number of partitions by their replicas and the lost ones among them.
-        let mut losses: BTreeMap<(usize, usize), u64> = BTreeMap::new();
+        let mut write_levels: Vec<(Consistency, u64)> = Vec::new();
+        for level in keyspaces.iter().map(|keyspace| keyspace.spec().write_level()) {
+            match write_levels.iter_mut().find(|(known, _)| *known == level) {
+                Some((_, keyspaces)) => *keyspaces += 1,
+                None => write_levels.push((level, 1)),
+            }
+        }
         for (partition, place) in layout.misplaced() {
             let (goal, replicas) = (layout.goal(partition), &place.replicas);
             for node in replicas.iter().chain(goal.iter().filter(|node| !replicas.contains(node))) {
@@ -69,16 +74,28 @@ impl Topology {
                 member.needed_by += each_if(!self.is_lost(*node));
             }
             let lost = replicas.iter().filter(|node| self.is_lost(**node)).count();
-            *losses.entry((replicas.len(), lost)).or_default() += 1;
+            let at_risk =
+                write_levels.iter().filter(|(level, _)| lost > 0 && self.is_met_by_lost(*level, place));
+            moves.partitions_at_risk += at_risk.map(|(_, keyspaces)| keyspaces).sum::<u64>();
             moves.partitions += count;
             moves.partitions_moving += each_if(place.exchange.is_some());
             moves.partitions_lost += each_if(lost == replicas.len());
         }
-        for ((replicas, lost), partitions) in losses {
-            let written =
-                keyspaces.iter().map(|one| one.policy().write_level.required(replicas).unwrap_or(replicas));
-            moves.partitions_at_risk +=
-                partitions * written.filter(|written| lost >= *written).count() as u64;
+    }
+
+    /// Whether the lost replicas of `place` may have been the only ones to acknowledge a write at `level`.
+    fn is_met_by_lost(&self, level: Consistency, place: &Place) -> bool {
+        let is_met_in = |datacenter| {
+            let replicas = self.within(datacenter, &place.replicas).count();
+            let lost = self.within(datacenter, &place.replicas).filter(|node| self.is_lost(*node)).count();
+            lost >= level.required(replicas).unwrap_or(replicas)
+        };
+        let mut datacenters = place.replicas.iter().map(|node| self.datacenter_of(*node));
+        match level {
+            Consistency::All => is_met_in(None),
+            Consistency::EachQuorum => datacenters.all(is_met_in),
+            _ if level.is_local() => datacenters.any(is_met_in),
+            _ => is_met_in(place.home),
         }
     }
 }

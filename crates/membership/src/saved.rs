@@ -6,13 +6,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId, PartitionId};
-use quorate_wire::{Contact, DiskMark, TopologyView};
+use quorate_wire::{Contact, DiskMark, KeyspaceOptions, TopologyView};
 
 use crate::agreement::Acceptor;
 use crate::{PartitionSet, Topology, TopologyInvalid};
 
 /// Follows the disk id. A file of protocol 3 has its epoch there, which is never 0.
 const FORMAT: u8 = 0;
+
+/// Precedes the options of the configured keyspaces, which end the payload if any has some.
+const OPTIONS_FOLLOW: u8 = 1;
 
 /// The saved state of the agreement on one node.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,7 +25,7 @@ pub struct Saved {
     /// The active topology.
     pub topology: Arc<Topology>,
     /// The `[[keyspace]]` entries of this node's configuration when they were last applied: only edits change the cluster.
-    pub configured: BTreeMap<KeyspaceId, KeyspacePolicy>,
+    pub configured: BTreeMap<KeyspaceId, (KeyspacePolicy, KeyspaceOptions)>,
     /// What the node has promised and accepted for the next epoch.
     pub(crate) acceptor: Acceptor,
     /// The partitions that are incomplete on this disk.
@@ -94,8 +97,14 @@ impl Saved {
             self.contacts.values().map(|known| (&known.contact, known.has_moved)).collect();
         let mut payload = postcard::to_stdvec(&(self.disk, FORMAT))?;
         payload.extend_from_slice(self.topology.encoded());
-        let rest = (promised, accepted, self.behind.to_bytes(), &self.peer_marks, contacts, &self.configured);
-        Ok(postcard::to_extend(&rest, payload)?)
+        let policies: Vec<_> = self.configured.iter().map(|(id, (policy, _))| (id, policy)).collect();
+        let rest = (promised, accepted, self.behind.to_bytes(), &self.peer_marks, contacts, policies);
+        payload = postcard::to_extend(&rest, payload)?;
+        let options: Vec<_> = self.configured.values().map(|(_, options)| options).collect();
+        if options.iter().any(|options| **options != KeyspaceOptions::default()) {
+            payload = postcard::to_extend(&(OPTIONS_FOLLOW, options), payload)?;
+        }
+        Ok(payload)
     }
 
     /// Decodes `payload` on a node that would start with `initial` if it had no such file.
@@ -112,8 +121,15 @@ impl Saved {
             return Ok(Saved::first(disk, Arc::clone(initial.ok_or(TopologyInvalid::NotListed)?)));
         }
         let (view, rest): (TopologyView, _) = postcard::take_from_bytes(rest)?;
-        let ((promised, accepted, behind, peer_marks, contacts, configured), rest) =
-            postcard::take_from_bytes::<(_, _, &[u8], _, Vec<(Contact, bool)>, _)>(rest)?;
+        let ((promised, accepted, behind, peer_marks, contacts, policies), rest) =
+            postcard::take_from_bytes::<(_, _, &[u8], _, Vec<(Contact, bool)>, Vec<_>)>(rest)?;
+        let (mut options, rest): (Vec<KeyspaceOptions>, _) = match rest {
+            [OPTIONS_FOLLOW, rest @ ..] => postcard::take_from_bytes(rest)?,
+            _ => (Vec::new(), rest),
+        };
+        options.resize_with(policies.len(), KeyspaceOptions::default);
+        let configured =
+            policies.into_iter().zip(options).map(|((id, policy), options)| (id, (policy, options)));
         if !rest.is_empty() {
             return Err(TopologyInvalid::TrailingBytes { bytes: rest.len() });
         }
@@ -122,8 +138,11 @@ impl Saved {
             .map(|(contact, has_moved)| (contact.node, KnownContact { contact, has_moved }));
         let mut saved = Saved {
             disk,
-            topology: Arc::new(Topology::of_view(view, initial.map(|initial| initial.ring()))?),
-            configured,
+            topology: Arc::new(match initial {
+                Some(initial) => initial.with_view(view)?,
+                None => Topology::of_view(view, None)?,
+            }),
+            configured: configured.collect(),
             acceptor: Acceptor { promised, accepted },
             behind: Arc::new(
                 PartitionSet::of_bytes(behind).ok_or(TopologyInvalid::Partitions { bytes: behind.len() })?,

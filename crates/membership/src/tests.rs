@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use quorate_ring::{Member, Ring};
 use quorate_types::{BucketId, DiskId, KeyspaceId, KeyspacePolicy, NodeId, PartitionId, Timestamp};
-use quorate_wire::{Change, KeyspaceSettings, KeyspaceSpec, NodeSettings, Place, PlaceId};
+use quorate_wire::{Change, ClusterChange, KeyspaceEdit, KeyspaceSpec, NodeSettings, Place, PlaceId};
 
 use crate::{Step, Topology};
 
@@ -58,14 +58,22 @@ fn bucket(partition: PartitionId) -> BucketId {
     BucketId { keyspace: KeyspaceId::of_name("default"), partition }
 }
 
-/// The change of a command such as `replace n1 n4 lost`.
-fn change(command: &str) -> Change {
+/// The change of a command such as `replace n1 n4 lost`. `join`, `rename` and `close` take a data centre first.
+fn change(command: &str) -> ClusterChange {
     let is_lost = command.ends_with(" lost");
     let words: Vec<&str> = command.trim_end_matches(" lost").split(' ').collect();
     let names = || words[1..].iter().map(ToString::to_string).collect();
     let nodes = || words[1..].iter().map(|word| node_settings(word)).collect();
     let name = || words[1].to_owned();
-    match words[0] {
+    let change = match words[0] {
+        "join" => {
+            return ClusterChange::add(
+                words[2..].iter().map(|word| node_settings(word)).collect(),
+                Some(words[1]),
+            );
+        }
+        "rename" => return ClusterChange::RenameDatacenter { name: name(), to: words[2].to_owned() },
+        "close" => return ClusterChange::RemoveDatacenter { name: name(), is_lost },
         "add" => Change::Add(nodes()),
         "set" => Change::Set(nodes()),
         "remove" => Change::Remove { names: names(), is_lost },
@@ -73,11 +81,12 @@ fn change(command: &str) -> Change {
         "undo" => Change::Undo,
         "force" => Change::Force(names()),
         "absent" => Change::MarkAbsent(name()),
-        "create" => Change::CreateKeyspace { name: name(), settings: keyspace_settings(&words[2..]) },
-        "alter" => Change::AlterKeyspace { name: name(), settings: keyspace_settings(&words[2..]) },
+        "create" => return ClusterChange::CreateKeyspace { name: name(), edit: keyspace_edit(&words[2..]) },
+        "alter" => return ClusterChange::AlterKeyspace { name: name(), edit: keyspace_edit(&words[2..]) },
         "drop" => Change::DropKeyspace { name: name(), is_forced: words.contains(&"force") },
         _ => panic!("{command}"),
-    }
+    };
+    change.into()
 }
 
 /// `NAME[,capacity=C][,zone=Z][,addr=A]`.
@@ -91,16 +100,12 @@ fn node_settings(word: &str) -> NodeSettings {
     }
 }
 
-fn keyspace_settings(words: &[&str]) -> KeyspaceSettings {
-    let value = |key| words.iter().find_map(|word| word.strip_prefix(key));
-    KeyspaceSettings {
-        n: value("n=").map(|text| text.parse().unwrap()),
-        write_level: value("write=").map(|text| text.parse().unwrap()),
-        protect: value("protect=").map(|text| text.parse().unwrap()),
-        conflict: value("conflict=").map(|text| text.parse().unwrap()),
-        sloppy: value("sloppy=").map(|text| text.parse().unwrap()),
-        ..KeyspaceSettings::default()
+fn keyspace_edit(words: &[&str]) -> KeyspaceEdit {
+    let mut edit = KeyspaceEdit::default();
+    for (key, value) in words.iter().filter_map(|word| word.split_once('=')) {
+        edit.set(key, value).unwrap();
     }
+    edit
 }
 
 impl Topology {
@@ -116,7 +121,7 @@ impl Topology {
                 let next = topology.then("start; step");
                 if next == topology { next } else { next.then("settle") }
             }
-            _ => topology.plan(topology.epoch(), &change(command), Timestamp(77)).expect(command).1,
+            _ => topology.plan(topology.epoch(), change(command), Timestamp(77)).expect(command).1,
         })
     }
 
@@ -125,7 +130,7 @@ impl Topology {
             let Some(step) = step_of(&topology, member.node) else { return topology };
             let next = topology.after(&step).unwrap();
             // A node that missed the step must accept its result.
-            Topology::of_view(next.view().clone(), Some(next.ring())).unwrap()
+            next.with_view(next.view().clone()).unwrap()
         })
     }
 

@@ -2,10 +2,12 @@
 //!
 //! Invariants:
 //! - it is immutable; a [`Step`](crate::Step) makes the next one, identical on every node;
-//! - its ring is the *goal*: where the active members and the keyspaces want the copies. Layouts list the partitions
+//! - its rings are the *goal*: where the active members and the keyspaces want the copies. Layouts list the partitions
 //!   that are not there yet;
 //! - the founding moves no partition and changes no tag: older nodes that can't follow it keep serving.
 
+mod datacenters;
+mod first;
 mod goal;
 mod moves;
 mod steps;
@@ -15,13 +17,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_ring::Ring;
-use quorate_types::{BucketId, DiskId, KeyspaceId, KeyspacePolicy, NodeId};
-use quorate_wire::{Capacity, Goal, KeyspaceSpec, MemberState, Tags, TopologyMember, TopologyView};
+use quorate_types::{BucketId, DiskId, KeyspaceId, NodeId};
+use quorate_wire::{Goal, MemberState, TopologyMember, TopologyView};
 use xxhash_rust::xxh3::xxh3_64;
 
-pub(crate) use self::validation::on_ring;
+pub use self::datacenters::Datacenter;
+use self::datacenters::Datacenters;
+pub use self::first::Founder;
 use crate::Placement;
 use crate::mutants::mutant;
+use crate::rings::{Rings, Target};
 
 /// The epoch of the topology that the configuration gives.
 pub const EPOCH_FIRST: u64 = 1;
@@ -30,7 +35,12 @@ pub const EPOCH_FIRST: u64 = 1;
 #[derive(Clone, Debug)]
 pub struct Topology {
     view: TopologyView,
+    rings: Arc<Rings>,
+    /// The first of `rings`.
     ring: Arc<Ring>,
+    /// The target of each layout.
+    targets: Vec<Arc<Target>>,
+    datacenters: Datacenters,
     /// The members with a vote.
     voters: Vec<NodeId>,
     /// `view` as it is saved, which happens with every vote.
@@ -39,48 +49,10 @@ pub struct Topology {
 }
 
 impl Topology {
-    /// The first topology: that of the configured ring and keyspaces. `describe` returns the name and address of a member.
-    pub fn listed(
-        ring: Arc<Ring>,
-        mut keyspaces: Vec<KeyspaceSpec>,
-        describe: impl Fn(NodeId) -> (String, String),
-    ) -> Topology {
-        let member = |on_ring: &quorate_ring::Member| {
-            let (name, addr) = describe(on_ring.id);
-            TopologyMember {
-                node: on_ring.id,
-                name,
-                addr,
-                state: MemberState::Active,
-                disk: None,
-                since: EPOCH_FIRST,
-                capacity: Capacity::from(on_ring.capacity),
-                zone: on_ring.zone.clone(),
-                vnodes: on_ring.tokens.clone(),
-            }
-        };
-        let mut view = TopologyView {
-            epoch: EPOCH_FIRST,
-            hash_seed: ring.seed(),
-            tags: Tags { first: Some(ring.hash()), base: 0 },
-            members: ring.members().iter().map(member).collect(),
-            ..TopologyView::default()
-        };
-        keyspaces.sort_by_key(|spec| spec.id);
-        goal::set_first_keyspaces(&mut view, keyspaces);
-        Topology::assembled(view, ring)
-    }
-
-    /// As [`Topology::listed`], with numbers as names and without addresses.
-    pub fn unnamed(ring: Arc<Ring>, keyspaces: &BTreeMap<KeyspaceId, KeyspacePolicy>) -> Topology {
-        let specs = keyspaces.iter().map(|(&id, &policy)| KeyspaceSpec { id, name: id.to_string(), policy });
-        Topology::listed(ring, specs.collect(), |node| (node.to_string(), String::new()))
-    }
-
-    fn assembled(view: TopologyView, ring: Arc<Ring>) -> Topology {
+    fn assembled(view: TopologyView, rings: Arc<Rings>) -> Topology {
         let encoded = postcard::to_stdvec(&view).expect("memory suffices for a topology");
-        // Before the founding, configurations need only agree on the ring.
-        let hash = if view.lineage.is_empty() { ring.hash() } else { xxh3_64(&encoded) };
+        // Before the founding, configurations need only agree on the rings.
+        let hash = if view.lineage.is_empty() { rings.hash } else { xxh3_64(&encoded) };
         let has_vote = |member: &&TopologyMember| match member.state {
             MemberState::Active => member.disk.is_some() || view.lineage.is_empty(),
             // Without copies it may be stopped at any moment.
@@ -88,7 +60,9 @@ impl Topology {
             MemberState::Lost | MemberState::Absent => false,
         };
         let voters = view.members.iter().filter(has_vote).map(|member| member.node).collect();
-        Topology { view, ring, voters, encoded, hash }
+        let (ring, targets) = (Arc::clone(rings.all()[0]), rings.targets_of(&view));
+        let datacenters = Datacenters::new(&view.members, &rings);
+        Topology { view, rings, ring, targets, datacenters, voters, encoded, hash }
     }
 
     /// Its epoch, from 1; each step adds one.
@@ -105,7 +79,17 @@ impl Topology {
         &self.encoded
     }
 
-    /// The ring of the active members: where copies are once all moves have ended.
+    #[inline]
+    pub(crate) fn target(&self, layout: u16) -> &Target {
+        &self.targets[usize::from(layout)]
+    }
+
+    /// A hash of the rings of all data centres, and of the keyspaces' copies and homes.
+    pub fn ring_hash(&self) -> u64 {
+        self.rings.hash
+    }
+
+    /// The ring of the first data centre. Its tokens and its seed hold for all; for anything else see [`Topology::ring_of`].
     pub fn ring(&self) -> &Arc<Ring> {
         &self.ring
     }
@@ -119,6 +103,11 @@ impl Topology {
     pub fn member(&self, node: NodeId) -> Option<&TopologyMember> {
         let at = self.members().binary_search_by_key(&node, |member| member.node).ok()?;
         Some(&self.members()[at])
+    }
+
+    /// Whether `node` is on the ring of its data centre.
+    pub fn is_active(&self, node: NodeId) -> bool {
+        self.member(node).is_some_and(|member| member.state == MemberState::Active)
     }
 
     /// Whether nothing waits for `node`: it is declared lost, or is no member.

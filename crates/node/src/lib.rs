@@ -110,7 +110,7 @@ pub use event::{
 pub use peers::liveness::PeerView;
 pub use quorate_antientropy::RepairConfig;
 pub use quorate_membership::{
-    Contacts, KnownContact, LineageGuard, Placement, ReplicaSets, Saved, Topology, TopologyInvalid,
+    Contacts, Founder, KnownContact, LineageGuard, Placement, ReplicaSets, Saved, Topology, TopologyInvalid,
 };
 pub use replica::headroom::{Fullness, Shortage};
 pub use shard::Shard;

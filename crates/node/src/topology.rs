@@ -187,7 +187,7 @@ impl ShardTopology {
         let topology = self.current();
         topology.keyspace(stored_as.for_stand_ins()).is_some_and(|keyspace| keyspace.entry.was_sloppy)
             && topology.is_founded()
-            && topology.ring().contains(self.node)
+            && topology.is_active(self.node)
             && self.active().is_disk_registered
     }
 

@@ -17,6 +17,9 @@ pub struct NumberInvalid {
     pub digits: usize,
 }
 
+/// The data centre of nodes that name none.
+pub const DEFAULT_DATACENTER: &str = "default";
+
 /// The longest name of a cluster, node or keyspace.
 pub const NAME_BYTES_MAX: usize = 64;
 
@@ -73,6 +76,11 @@ name_hash!(
     /// A cluster's number: a hash of its name; it is also the seed of the token hash.
     ClusterId,
     u64
+);
+name_hash!(
+    /// A data centre's number: a hash of its name. It changes when the data centre is renamed.
+    DatacenterId,
+    u32
 );
 
 impl KeyspaceId {

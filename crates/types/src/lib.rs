@@ -30,6 +30,7 @@
 mod causal;
 mod clock;
 pub mod collection;
+mod compression;
 mod consistency;
 pub mod failpoints;
 mod ident;
@@ -59,9 +60,11 @@ mod vote;
 
 pub use causal::{Actor, CausalContext, ContextInvalid, Dot, DotRange};
 pub use clock::{ClockSkew, FutureStamps, Hlc, HlcExhausted};
+pub use compression::Compression;
 pub use consistency::Consistency;
 pub use ident::{
-    ClusterId, DiskId, Generation, KeyspaceId, NAME_BYTES_MAX, NodeId, NumberInvalid, SessionId, is_name,
+    ClusterId, DEFAULT_DATACENTER, DatacenterId, DiskId, Generation, KeyspaceId, NAME_BYTES_MAX, NodeId,
+    NumberInvalid, SessionId, is_name,
 };
 pub use key::{Key, KeyInvalid};
 pub use key_text::{key_from_text, key_to_text};

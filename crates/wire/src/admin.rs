@@ -3,7 +3,9 @@
 use quorate_types::KeyspaceSettings;
 use serde::{Deserialize, Serialize};
 
-use crate::{Capacity, PROTOCOL_CHANGES, PROTOCOL_ORDER, PROTOCOL_TOPOLOGY};
+use crate::{
+    Capacity, ClusterChange, PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_ORDER, PROTOCOL_TOPOLOGY,
+};
 
 /// A request about the topology. Any node answers it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -28,22 +30,72 @@ pub enum Admin {
         /// The change.
         change: Change,
     },
+    /// Plans or makes a change that the variants above can't express. Needs [`PROTOCOL_DATACENTERS`].
+    Extended {
+        /// As in `Apply`; `None` for a dry run.
+        id: Option<u64>,
+        /// The change.
+        change: ClusterChange,
+        /// Whether it is accepted even if the copies would not fit on a member.
+        is_forced: bool,
+    },
 }
 
 impl Admin {
+    /// Asks what `change` would do, in the oldest protocol that can express it.
+    pub fn dry_run(change: impl Into<ClusterChange>) -> Admin {
+        let change = change.into();
+        change.as_basic().map_or(Admin::Extended { id: None, change, is_forced: false }, Admin::DryRun)
+    }
+
+    /// Makes `change`, in the oldest protocol that can express it.
+    pub fn apply(id: u64, change: impl Into<ClusterChange>) -> Admin {
+        let change = change.into();
+        match change.as_basic() {
+            Some(change) => Admin::Apply { id, change },
+            None => Admin::Extended { id: Some(id), change, is_forced: false },
+        }
+    }
+
+    /// The change that it plans or makes.
+    pub fn change(&self) -> Option<ClusterChange> {
+        match self {
+            Admin::Show => None,
+            Admin::DryRun(change)
+            | Admin::ForcedDryRun(change)
+            | Admin::Apply { change, .. }
+            | Admin::ForcedApply { change, .. }
+            | Admin::Extended { change: ClusterChange::Basic(change), .. } => Some(change.into()),
+            Admin::Extended { change, .. } => Some(change.clone()),
+        }
+    }
+
+    /// Its id, if it asks for a change to be made.
+    pub fn id(&self) -> Option<u64> {
+        match *self {
+            Admin::Show | Admin::DryRun(_) | Admin::ForcedDryRun(_) => None,
+            Admin::Apply { id, .. } | Admin::ForcedApply { id, .. } => Some(id),
+            Admin::Extended { id, .. } => id,
+        }
+    }
+
     /// The same request without the check of the members' free disk space and memory.
     #[must_use]
     pub fn forced(self) -> Admin {
         match self {
             Admin::DryRun(change) => Admin::ForcedDryRun(change),
             Admin::Apply { id, change } => Admin::ForcedApply { id, change },
+            Admin::Extended { id, change, .. } => Admin::Extended { id, change, is_forced: true },
             other => other,
         }
     }
 
     /// Whether it is [forced](Admin::forced).
     pub fn is_forced(&self) -> bool {
-        matches!(self, Admin::ForcedDryRun(_) | Admin::ForcedApply { .. })
+        matches!(
+            self,
+            Admin::ForcedDryRun(_) | Admin::ForcedApply { .. } | Admin::Extended { is_forced: true, .. }
+        )
     }
 
     /// The oldest protocol in which a node can decode it.
@@ -51,6 +103,7 @@ impl Admin {
         match self {
             Admin::Show => PROTOCOL_TOPOLOGY,
             Admin::ForcedDryRun(_) | Admin::ForcedApply { .. } => PROTOCOL_ORDER,
+            Admin::Extended { .. } => PROTOCOL_DATACENTERS,
             Admin::DryRun(change) | Admin::Apply { change, .. } => {
                 let sets_conflict = matches!(change,
                     Change::CreateKeyspace { settings, .. } | Change::AlterKeyspace { settings, .. } if settings.conflict.is_some());
@@ -61,7 +114,7 @@ impl Admin {
 
     /// Whether it asks for a change to be made.
     pub fn applies(&self) -> bool {
-        matches!(self, Admin::Apply { .. } | Admin::ForcedApply { .. })
+        self.id().is_some()
     }
 }
 
@@ -90,7 +143,7 @@ pub enum Change {
     Set(Vec<NodeSettings>),
     /// Restores the goal before the last change that moves copies.
     Undo,
-    /// Declares these members lost without a majority.
+    /// Declares these members lost without a majority. A data centre that loses all its members loses its copies too.
     Force(Vec<String>),
     /// Makes the copies of this member again elsewhere until it returns (`replace_after`).
     MarkAbsent(String),

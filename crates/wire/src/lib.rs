@@ -56,6 +56,7 @@ mod admin;
 mod admin_reply;
 mod broadcast;
 mod change;
+mod cluster_change;
 mod decode;
 mod dots;
 mod encode;
@@ -64,6 +65,7 @@ mod explain;
 mod frame;
 mod gossip;
 mod handshake;
+mod keyspace;
 mod lineage;
 mod login;
 mod message;
@@ -94,6 +96,7 @@ pub use broadcast::{Broadcast, BroadcastReply, ChannelKind, ChannelRequest};
 pub use change::{
     BitField, Changed, Command, CommandError, CommandResult, Condition, ExpiryCondition, Overflow,
 };
+pub use cluster_change::ClusterChange;
 pub use decode::{Messages, decode};
 pub use dots::{DotRequest, IssuedDot};
 pub use encode::Encode;
@@ -109,6 +112,7 @@ pub use handshake::{
     PROTOCOL_DATACENTERS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR,
     PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role, Welcome,
 };
+pub use keyspace::{Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME};
 pub use lineage::Lineage;
 pub use login::Login;
 pub use message::{Kind, Message};
@@ -136,7 +140,7 @@ pub use storage::{
 };
 pub use topology::{Ballot, DiskMark, DiskReport, GoalChange, Phase, Step, TopologyMessage, Vote};
 pub use topology_view::{
-    Exchange, Goal, KeyspaceEntry, KeyspaceSpec, Layout, MemberState, PastChange, Place, PlaceId, Tags,
-    TopologyMember, TopologyView,
+    Exchange, Goal, KeyspaceEntry, Layout, MemberState, PastChange, Place, PlaceId, Tags, TopologyMember,
+    TopologyView,
 };
 pub use traced::Traced;

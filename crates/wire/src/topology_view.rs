@@ -1,11 +1,15 @@
 //! The agreed topology as it is sent and saved. `quorate-membership` validates and interprets it.
 
+mod encoding;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId, PartitionId, TruncationMark};
+use quorate_types::{
+    DEFAULT_DATACENTER, DatacenterId, DiskId, KeyspaceId, NodeId, PartitionId, TruncationMark,
+};
 use serde::{Deserialize, Serialize};
 
-use crate::Capacity;
+use crate::{Capacity, KeyspaceOptions, KeyspaceSpec};
 
 /// The whole agreed topology.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -22,7 +26,7 @@ pub struct TopologyView {
     pub members: Vec<TopologyMember>,
     /// The keyspaces, by number.
     pub keyspaces: Vec<KeyspaceEntry>,
-    /// Where the copies are. Keyspaces with the same `n` share a layout, except while an `n` changes.
+    /// Where the copies are. Keyspaces with the same copies and home share a layout, except while these change.
     pub layouts: Vec<Layout>,
     /// Keyspaces that were dropped.
     pub dropped: BTreeSet<KeyspaceId>,
@@ -34,6 +38,34 @@ pub struct TopologyView {
     pub copies_moved: u64,
     /// The same count when the current or last rebalancing began.
     pub copies_moved_before: u64,
+}
+
+impl TopologyView {
+    /// Whether it has data centres or options of keyspaces, which peers before protocol 6 can't decode.
+    pub fn is_extended(&self) -> bool {
+        let undo = self.undo.iter().map(|(_, goal)| goal);
+        let mut members = self.members.iter().chain(undo.clone().flat_map(|goal| &goal.members));
+        let mut keyspaces =
+            self.keyspaces.iter().map(|entry| &entry.spec).chain(undo.flat_map(|goal| &goal.keyspaces));
+        members.any(|member| member.datacenter != DEFAULT_DATACENTER)
+            || keyspaces.any(KeyspaceSpec::has_options)
+    }
+
+    /// Removes what a client before protocol 6 can't decode. The rest can be shown, but may no longer make a ring.
+    pub fn remove_extensions(&mut self) {
+        if !self.is_extended() {
+            return;
+        }
+        self.undo = None;
+        self.members.iter_mut().for_each(|member| DEFAULT_DATACENTER.clone_into(&mut member.datacenter));
+        self.keyspaces.iter_mut().for_each(|entry| entry.spec.options = KeyspaceOptions::default());
+        for place in self.layouts.iter_mut().flat_map(|layout| layout.places.values_mut()) {
+            place.home = None;
+            if let Some(exchange) = &mut place.exchange {
+                exchange.home = None;
+            }
+        }
+    }
 }
 
 /// The tags by which requests name the epoch that they were planned by.
@@ -55,7 +87,7 @@ pub struct Goal {
 }
 
 /// One member.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TopologyMember {
     /// Its number.
     pub node: NodeId,
@@ -71,6 +103,8 @@ pub struct TopologyMember {
     pub since: u64,
     /// Its share relative to the others'.
     pub capacity: Capacity,
+    /// The name of its data centre.
+    pub datacenter: String,
     /// Its failure domain, if it has one.
     pub zone: Option<String>,
     /// The partitions at which its vnodes sit, ascending. None unless it is active.
@@ -94,24 +128,6 @@ impl MemberState {
     /// Whether nothing waits for such a member.
     pub fn is_lost(self) -> bool {
         matches!(self, MemberState::Lost | MemberState::Absent)
-    }
-}
-
-/// The definition of a keyspace.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct KeyspaceSpec {
-    /// Its number.
-    pub id: KeyspaceId,
-    /// Its name.
-    pub name: String,
-    /// Its settings.
-    pub policy: KeyspacePolicy,
-}
-
-impl KeyspaceSpec {
-    /// The keyspace of this name.
-    pub fn new(name: &str, policy: KeyspacePolicy) -> KeyspaceSpec {
-        KeyspaceSpec { id: KeyspaceId::of_name(name), name: name.to_owned(), policy }
     }
 }
 
@@ -149,10 +165,12 @@ pub struct PlaceId {
 }
 
 /// The replicas of one partition.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Place {
     /// The nodes that have its data, nearest first.
     pub replicas: Vec<NodeId>,
+    /// The data centre whose replicas count for levels such as QUORUM. `None` if all replicas count.
+    pub home: Option<DatacenterId>,
     /// The change that is under way.
     pub exchange: Option<Exchange>,
 }
@@ -162,8 +180,10 @@ pub struct Place {
 pub struct Exchange {
     /// The replicas afterwards.
     pub next: Vec<NodeId>,
-    /// Those of them that must still pull the partition: the new one or, if the set shrinks, all.
+    /// Those of them that must still pull the partition: the new one or, if the set shrinks or its home changes, all.
     pub pulling: Vec<NodeId>,
+    /// The home afterwards.
+    pub home: Option<DatacenterId>,
 }
 
 /// A change that was decided.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use quorate_types::{KeyspaceId, KeyspacePolicy};
 use quorate_wire::{Contact, KeyspaceSpec};
 
 use super::{Agreement, Effect};
@@ -31,14 +30,15 @@ impl Agreement {
         is_new
     }
 
-    /// The `[[keyspace]]` entry of this node's configuration when it was last applied.
-    pub fn configured(&self, keyspace: KeyspaceId) -> Option<KeyspacePolicy> {
-        self.state.configured.get(&keyspace).copied()
+    /// What the `[[keyspace]]` entry `spec` of this node's configuration was when it was last applied.
+    pub fn configured(&self, spec: &KeyspaceSpec) -> Option<KeyspaceSpec> {
+        let (policy, options) = self.state.configured.get(&spec.id)?.clone();
+        Some(KeyspaceSpec { policy, options, ..spec.clone() })
     }
 
     /// A new or edited `[[keyspace]]` entry is applied.
     pub fn on_configured(&mut self, spec: &KeyspaceSpec, out: &mut Vec<Effect>) {
-        self.state.configured.insert(spec.id, spec.policy);
+        self.state.configured.insert(spec.id, (spec.policy, spec.options.clone()));
         self.save(out);
     }
 }

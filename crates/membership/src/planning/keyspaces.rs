@@ -1,9 +1,8 @@
 //! Plans changes of keyspaces.
 
-use quorate_types::limits::REPLICAS_MAX;
-use quorate_types::{KeyspaceId, KeyspacePolicy, Level};
+use quorate_types::{Consistency, KeyspaceId};
 use quorate_wire::ChangeRefusedKind::{Conflict, Exists, Invalid, NotFound};
-use quorate_wire::{ChangeRefused, KeyspaceSettings, KeyspaceSpec};
+use quorate_wire::{ChangeRefused, Copies, KeyspaceEdit, KeyspaceSpec};
 
 use super::{Planner, check_name, listed};
 
@@ -11,7 +10,7 @@ use super::{Planner, check_name, listed};
 const KEYSPACES_MAX: usize = 1_024;
 
 impl Planner<'_> {
-    pub(super) fn create(&mut self, name: &str, settings: KeyspaceSettings) -> Result<String, ChangeRefused> {
+    pub(super) fn create(&mut self, name: &str, edit: &KeyspaceEdit) -> Result<String, ChangeRefused> {
         check_name(name)?;
         if self.keyspace(name).is_ok() {
             return Err(
@@ -30,37 +29,51 @@ impl Planner<'_> {
                 Conflict.because(format!("keyspaces_max = {KEYSPACES_MAX} is reached"), "drop a keyspace")
             );
         }
-        let default = KeyspacePolicy::default();
-        let policy =
-            settings.applied_to(KeyspacePolicy { n: default.n.min(self.active().count()), ..default });
-        self.check_policy(policy, 0)?;
-        self.goal.keyspaces.push(KeyspaceSpec::new(name, policy));
+        let mut spec = edit.new_keyspace(name);
+        let copies = if edit.copies.0.is_empty() {
+            let datacenter = self.datacenter_with_all_copies()?;
+            let n = edit.settings.n.unwrap_or(spec.policy.n.min(self.active_in(&datacenter)));
+            spec.set_copies(Copies::only_in(&datacenter, n));
+            format!("n = {n}")
+        } else {
+            format!("copies {}", spec.copies())
+        };
+        self.check_copies(edit, &spec, &Copies::default())?;
+        check_levels(&spec)?;
+        self.goal.keyspaces.push(spec);
         self.goal.keyspaces.sort_by_key(|spec| spec.id);
-        Ok(format!("create keyspace {name} with n = {}", policy.n))
+        Ok(format!("create keyspace {name} with {copies}"))
     }
 
-    pub(super) fn alter(&mut self, name: &str, settings: KeyspaceSettings) -> Result<String, ChangeRefused> {
+    pub(super) fn alter(&mut self, name: &str, edit: &KeyspaceEdit) -> Result<String, ChangeRefused> {
         let at = self.keyspace(name)?;
-        let KeyspaceSpec { id, policy: old, .. } = self.goal.keyspaces[at];
-        if settings == KeyspaceSettings::default() {
+        let old = &self.goal.keyspaces[at];
+        if *edit == KeyspaceEdit::default() {
             return Err(Invalid.because("no setting is given", "give n, a level or a strategy"));
         }
-        let policy = settings.applied_to(old);
-        if policy.conflict != old.conflict {
-            let problem = format!("keyspace {name} has conflict = {}, which can't be changed", old.conflict);
+        let mut spec = edit.applied_to(old);
+        if spec.policy.conflict != old.policy.conflict {
+            let problem =
+                format!("keyspace {name} has conflict = {}, which can't be changed", old.policy.conflict);
             return Err(Conflict.because(problem, "create another keyspace, and copy the data"));
         }
-        self.check_policy(policy, old.n)?;
-        let places = self.topology.keyspace(id).into_iter().flat_map(crate::Placement::misplaced);
-        let fewest = places.map(|(_, place)| place.replicas.len()).fold(old.n, usize::min);
-        let mut levels = [settings.read_level, settings.write_level].into_iter().flatten();
+        // With one data centre left, there is no other home to choose.
+        if edit.home.is_none() && spec.counted_copies() == 0 && spec.copies().only_datacenter().is_some() {
+            spec.options.home = None;
+        }
+        self.check_copies(edit, &spec, &old.copies())?;
+        check_levels(&spec)?;
+        let places = self.topology.keyspace(old.id).into_iter().flat_map(crate::Placement::misplaced);
+        let counted = places.map(|(_, place)| self.topology.within(place.home, &place.replicas).count());
+        let fewest = counted.fold(old.counted_copies(), usize::min);
+        let mut levels = edit.levels().into_iter().flatten();
         if let Some(level) = levels.find(|level| level.required(fewest).is_err()) {
             let problem =
                 format!("{level} would fail while partitions of {name} have only {fewest} replicas");
             return Err(Conflict.because(problem, "raise n first, and the level when the copies are made"));
         }
-        self.goal.keyspaces[at].policy = policy;
-        Ok(format!("alter keyspace {name} to {settings}"))
+        self.goal.keyspaces[at] = spec;
+        Ok(format!("alter keyspace {name} to {edit}"))
     }
 
     pub(super) fn drop_unprotected(&mut self, name: &str) -> Result<String, ChangeRefused> {
@@ -91,28 +104,15 @@ impl Planner<'_> {
         };
         names().position(|known| known == name).ok_or_else(unknown)
     }
+}
 
-    /// `old_n` is accepted even with too few nodes, as after a forced change.
-    fn check_policy(&self, policy: KeyspacePolicy, old_n: usize) -> Result<(), ChangeRefused> {
-        let (n, nodes) = (policy.n, self.active().count());
-        if !(1..=REPLICAS_MAX).contains(&n) {
-            return Err(
-                Invalid.because(format!("n = {n} is out of range"), format!("use 1 to {REPLICAS_MAX}"))
-            );
-        }
-        if n > nodes.max(old_n) {
-            return Err(Conflict
-                .because(format!("n = {n} needs {n} nodes, and there are {nodes}"), "add nodes first"));
-        }
-        if policy.has_siblings() && [policy.read_level, policy.write_level].contains(&Level::Linearizable) {
-            return Err(Invalid.because("a keyspace with siblings can't be LINEARIZABLE", "use QUORUM"));
-        }
-        match [policy.read_level, policy.write_level].into_iter().find(|level| level.required(n).is_err()) {
-            Some(level) => {
-                Err(Invalid
-                    .because(format!("level {level} can't be met with n = {n}"), "change the level too"))
-            }
-            None => Ok(()),
-        }
+/// Refuses default levels that the keyspace can never meet.
+pub(super) fn check_levels(spec: &KeyspaceSpec) -> Result<(), ChangeRefused> {
+    let (levels, n) = ([spec.read_level(), spec.write_level()], spec.counted_copies());
+    if spec.policy.has_siblings() && levels.contains(&Consistency::Linearizable) {
+        return Err(Invalid.because("a keyspace with siblings can't be LINEARIZABLE", "use QUORUM"));
     }
+    let Some(level) = levels.into_iter().find(|level| level.required(n).is_err()) else { return Ok(()) };
+    let home = spec.options.home.as_ref().map(|home| format!(" in the home, {home}")).unwrap_or_default();
+    Err(Invalid.because(format!("level {level} can't be met with n = {n}{home}"), "change the level too"))
 }

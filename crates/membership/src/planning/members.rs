@@ -14,14 +14,44 @@ const CAPACITIES: RangeInclusive<f64> = 0.001..=1_000_000.0;
 const CHANGED_NODES_MAX: usize = 64;
 
 impl Planner<'_> {
-    pub(super) fn add(&mut self, nodes: &[NodeSettings]) -> Result<String, ChangeRefused> {
+    pub(super) fn add(
+        &mut self,
+        nodes: &[NodeSettings],
+        datacenter: Option<&str>,
+    ) -> Result<String, ChangeRefused> {
         check_count(nodes.len())?;
-        let capacities = || self.active().map(|member| member.capacity.value());
-        let average = Capacity::from(capacities().sum::<f64>() / capacities().count() as f64);
+        let destination = match datacenter {
+            None => String::new(),
+            Some(name) if self.has_datacenter(name) => format!(" to data centre {name}"),
+            Some(name) => {
+                self.check_new_datacenter(name, None)?;
+                format!(" to the new data centre {name}")
+            }
+        };
         for settings in nodes {
-            self.activate(settings, average, None)?;
+            check_name(&settings.name)?;
+            let datacenter = match datacenter {
+                Some(name) => name.to_owned(),
+                None => self.implied_datacenter(&settings.name)?,
+            };
+            self.activate(settings, &datacenter, self.average_capacity(&datacenter), None)?;
         }
-        Ok(format!("add {}", listed(nodes.iter().map(|node| &node.name))))
+        Ok(format!("add {}{destination}", listed(nodes.iter().map(|node| &node.name))))
+    }
+
+    /// The average before this change; 1 in a new data centre.
+    fn average_capacity(&self, datacenter: &str) -> Capacity {
+        let members = self
+            .topology
+            .members()
+            .iter()
+            .filter(|member| member.state == MemberState::Active && member.datacenter == datacenter);
+        let capacities: Vec<f64> = members.map(|member| member.capacity.value()).collect();
+        Capacity::from(if capacities.is_empty() {
+            1.0
+        } else {
+            capacities.iter().sum::<f64>() / capacities.len() as f64
+        })
     }
 
     pub(super) fn remove(&mut self, names: &[String], state: MemberState) -> Result<String, ChangeRefused> {
@@ -29,19 +59,6 @@ impl Planner<'_> {
         names.iter().try_for_each(|name| self.deactivate(name, state))?;
         self.check_nodes_left()?;
         Ok(format!("remove {}{}", listed(names), remark(state)))
-    }
-
-    /// Refuses a goal with fewer active members than before, and than a keyspace needs.
-    pub(super) fn check_nodes_left(&self) -> Result<(), ChangeRefused> {
-        let (before, nodes) = (self.topology.ring().members().len(), self.active().count());
-        if let Some(spec) = self.goal.keyspaces.iter().find(|spec| nodes < spec.policy.n.min(before)) {
-            let problem =
-                format!("keyspace {} has n = {}, and {nodes} nodes would be left", spec.name, spec.policy.n);
-            return Err(
-                Conflict.because(problem, "add or replace a node, or lower n with `kvctl keyspace alter`")
-            );
-        }
-        Ok(())
     }
 
     pub(super) fn replace(
@@ -55,7 +72,7 @@ impl Planner<'_> {
                 "start the new machine under this name with an empty data directory: it catches up by itself";
             return Err(Invalid.because(format!("{name} can't replace itself"), advice));
         }
-        let TopologyMember { capacity, zone, .. } = self.member(name)?.clone();
+        let TopologyMember { capacity, datacenter, zone, .. } = self.member(name)?.clone();
         let new = &with.name;
         if self.active().any(|member| member.name == *new) {
             let lost = if state.is_lost() { " --lost" } else { "" };
@@ -66,7 +83,7 @@ impl Planner<'_> {
             return Err(Exists.because(format!("{new} is a member already"), advice));
         }
         self.deactivate(name, state)?;
-        self.activate(with, capacity, zone)?;
+        self.activate(with, &datacenter, capacity, zone)?;
         Ok(format!("replace {name}{} with {}", remark(state), with.name))
     }
 
@@ -93,6 +110,7 @@ impl Planner<'_> {
         names.iter().try_for_each(|name| self.deactivate(name, MemberState::Lost))?;
         let leaving = self.goal.members.iter_mut().filter(|member| member.state == MemberState::Leaving);
         leaving.for_each(|member| member.state = MemberState::Active);
+        self.remove_lost_datacenters();
         let lost = self.goal.members.iter().map(|member| &member.name).filter(|name| names.contains(name));
         Ok(format!("force without {}", listed(lost)))
     }
@@ -133,6 +151,7 @@ impl Planner<'_> {
     fn activate(
         &mut self,
         settings: &NodeSettings,
+        datacenter: &str,
         capacity: Capacity,
         zone: Option<String>,
     ) -> Result<(), ChangeRefused> {
@@ -155,15 +174,33 @@ impl Planner<'_> {
             let (name, addr, state, vnodes) = (name.clone(), String::new(), MemberState::Active, Vec::new());
             members.insert(
                 at,
-                TopologyMember { node, name, addr, state, disk: None, since: 0, capacity, zone, vnodes },
+                TopologyMember {
+                    node,
+                    name,
+                    addr,
+                    state,
+                    disk: None,
+                    since: 0,
+                    capacity,
+                    datacenter: datacenter.to_owned(),
+                    zone,
+                    vnodes,
+                },
             );
         }
         let member = self.member(name)?;
+        if member.datacenter != datacenter {
+            let problem = format!(
+                "{name} is a member in data centre {}, and can't move to {datacenter}",
+                member.datacenter
+            );
+            return Err(Conflict.because(problem, "wait until it is removed, or give the node another name"));
+        }
         member.state = MemberState::Active;
         configure(member, settings)
     }
 
-    fn deactivate(&mut self, name: &str, state: MemberState) -> Result<(), ChangeRefused> {
+    pub(super) fn deactivate(&mut self, name: &str, state: MemberState) -> Result<(), ChangeRefused> {
         let member = self.member(name)?;
         member.state = if member.state.is_lost() { MemberState::Lost } else { state };
         member.vnodes.clear();
@@ -197,7 +234,7 @@ fn check_count(nodes: usize) -> Result<(), ChangeRefused> {
     Err(Invalid.because(format!("the change names {nodes} nodes"), format!("name 1 to {CHANGED_NODES_MAX}")))
 }
 
-fn remark(state: MemberState) -> &'static str {
+pub(super) fn remark(state: MemberState) -> &'static str {
     match state {
         MemberState::Active | MemberState::Leaving => "",
         MemberState::Lost => " (lost)",

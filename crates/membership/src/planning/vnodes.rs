@@ -1,56 +1,66 @@
 //! Places the vnodes of a new goal.
 
 use quorate_ring::{Member, Ring, RingError};
-use quorate_types::PartitionId;
+use quorate_types::{DatacenterId, PartitionId};
+use quorate_wire::ChangeRefused;
 use quorate_wire::ChangeRefusedKind::Invalid;
-use quorate_wire::{ChangeRefused, Layout, MemberState};
 
 use super::Planner;
-use crate::topology::on_ring;
+use crate::rings::{active_by_datacenter, assign_vnodes};
 
 impl Planner<'_> {
     /// Gives the active members their vnodes, so that few copies move.
     pub(super) fn place_vnodes(&mut self) -> Result<(), ChangeRefused> {
-        let (with, without) =
-            (self.active().find(|one| one.zone.is_some()), self.active().find(|one| one.zone.is_none()));
-        if let (Some(with), Some(without)) = (with, without) {
-            let problem = format!("{} would have a zone and {} none", with.name, without.name);
-            return Err(
-                Invalid.because(problem, "give all members a zone, in one change if they have none yet")
-            );
+        for (datacenter, wanted) in active_by_datacenter(&self.goal.members) {
+            self.check_zones(&datacenter)?;
+            let ring = self
+                .ring_for(&datacenter, &wanted)
+                .map_err(|why| Invalid.because(why.to_string(), "correct the request"))?;
+            assign_vnodes(&mut self.goal.members, &ring);
         }
-        let wanted: Vec<Member> = self.active().map(on_ring).collect();
-        let ring =
-            self.ring_for(&wanted).map_err(|why| Invalid.because(why.to_string(), "correct the request"))?;
-        let active = self.goal.members.iter_mut().filter(|member| member.state == MemberState::Active);
-        active.zip(ring.members()).for_each(|(member, placed)| member.vnodes.clone_from(&placed.tokens));
         Ok(())
+    }
+
+    fn check_zones(&self, datacenter: &str) -> Result<(), ChangeRefused> {
+        let members = || self.active().filter(|member| member.datacenter == datacenter);
+        let (with, without) =
+            (members().find(|one| one.zone.is_some()), members().find(|one| one.zone.is_none()));
+        let Some((with, without)) = with.zip(without) else { return Ok(()) };
+        let problem = format!("{} would have a zone and {} none", with.name, without.name);
+        let scope = if self.topology.has_datacenters() { format!(" in {datacenter}") } else { String::new() };
+        Err(Invalid
+            .because(problem, format!("give all members{scope} a zone, in one change if they have none yet")))
     }
 
     /// While copies move, most may still be where the goal before the last change has them: the ring is derived from both
     /// goals, and the one that moves less is taken.
-    fn ring_for(&self, wanted: &[Member]) -> Result<Ring, RingError> {
-        let (current, undo) = (self.topology.ring(), &self.topology.view().undo);
-        let ring = derived(current.seed(), current.members().to_vec(), wanted)?;
-        let Some((_, before)) =
-            undo.as_ref().filter(|_| ring.members() != current.members() && !self.topology.is_balanced())
-        else {
-            return Ok(ring);
-        };
-        let before = before.members.iter().filter(|one| one.state == MemberState::Active).map(on_ring);
-        let other = derived(current.seed(), before.collect(), wanted).ok();
-        Ok(other.filter(|other| self.copies_missing(other) <= self.copies_missing(&ring)).unwrap_or(ring))
+    fn ring_for(&self, datacenter: &str, wanted: &[Member]) -> Result<Ring, RingError> {
+        let (topology, seed) = (self.topology, self.topology.view().hash_seed);
+        let current =
+            topology.datacenter(DatacenterId::of_name(datacenter)).and_then(|one| one.ring.as_deref());
+        if let Some(unchanged) = current.filter(|ring| ring.members() == wanted) {
+            return Ok(unchanged.clone());
+        }
+        let ring = derived(seed, current.map(|ring| ring.members().to_vec()).unwrap_or_default(), wanted)?;
+        let undo = topology.view().undo.as_ref().filter(|_| !topology.is_balanced());
+        let before = undo.and_then(|(_, goal)| active_by_datacenter(&goal.members).remove(datacenter));
+        let other = before.and_then(|before| derived(seed, before, wanted).ok());
+        let missing = |ring: &Ring| self.copies_missing(datacenter, ring);
+        Ok(other.filter(|other| missing(other) <= missing(&ring)).unwrap_or(ring))
     }
 
     /// The copies that `ring` places on nodes that don't have them, counted once for each layout.
-    fn copies_missing(&self, ring: &Ring) -> usize {
-        let missing = |Layout { n, places, .. }: &Layout, partition| {
-            let settled = self.topology.ring().replicas(partition, *n);
-            let replicas = places.get(&partition).map_or(settled, |place| &place.replicas);
-            ring.replicas(partition, *n).iter().filter(|node| !replicas.contains(node)).count()
-        };
-        let layouts = self.topology.view().layouts.iter();
-        layouts.flat_map(|layout| PartitionId::all().map(move |partition| missing(layout, partition))).sum()
+    fn copies_missing(&self, datacenter: &str, ring: &Ring) -> usize {
+        let mut missing = 0;
+        for keyspaces in self.topology.keyspaces_by_layout() {
+            let copies = keyspaces[0].spec().copies().of(datacenter);
+            for partition in PartitionId::all() {
+                let replicas = keyspaces[0].replicas(partition);
+                missing +=
+                    ring.replicas(partition, copies).iter().filter(|node| !replicas.contains(node)).count();
+            }
+        }
+        missing
     }
 }
 

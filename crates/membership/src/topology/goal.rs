@@ -1,14 +1,14 @@
 //! Applies a new goal. Every partition keeps its replicas; exchanges that don't lead to the new goal are cancelled.
 
-use quorate_ring::Ring;
-use quorate_types::{NodeId, PartitionId, TruncationMark};
+use quorate_types::{DatacenterId, KeyspaceId, NodeId, PartitionId, TruncationMark};
 use quorate_wire::{
-    GoalChange, KeyspaceEntry, KeyspaceSpec, Layout, MemberState, PastChange, Place, Tags, TopologyMember,
-    TopologyView,
+    Goal, GoalChange, KeyspaceEntry, KeyspaceSpec, Layout, MemberState, PastChange, Place, Tags,
+    TopologyMember, TopologyView,
 };
 
-use super::{Topology, moves, validation};
-use crate::TopologyInvalid;
+use super::{Topology, moves};
+use crate::rings::{Replication, Rings};
+use crate::{Placement, TopologyInvalid};
 
 /// The changes that a topology remembers, to recognise a repeated request.
 const HISTORY_MAX: usize = 32;
@@ -28,16 +28,16 @@ impl Topology {
             return Err(self.inapplicable());
         }
         next.members = self.members_after(&change.goal.members, next.epoch);
-        let ring = validation::ring_of(&next, change.goal.keyspaces.iter(), Some(&self.ring))?;
-        self.set_keyspaces(&mut next, change, &ring);
+        let rings = Rings::build(next.hash_seed, &next.members, &change.goal.keyspaces, &self.rings.all())?;
+        self.set_keyspaces(&mut next, change, &rings);
         let lost_or_returned =
             next.members.iter().filter(|one| one.since == next.epoch && self.member(one.node).is_some());
         for node in lost_or_returned.map(|one| one.node).collect::<Vec<NodeId>>() {
-            moves::reset_places_of(&mut next, &ring, node);
+            moves::reset_places_of(&mut next, &rings, node);
         }
-        moves::remove_unused(&mut next);
-        self.record(&mut next, change, &ring);
-        Topology::of_view(next, Some(&ring))
+        moves::remove_unused(&mut next, &rings);
+        self.record(&mut next, change, &rings);
+        Topology::validated(next, &rings.all())
     }
 
     /// `wanted` with the registered disks. Members that it omits leave.
@@ -61,14 +61,15 @@ impl Topology {
         members
     }
 
-    fn set_keyspaces(&self, next: &mut TopologyView, change: &GoalChange, ring: &Ring) {
-        // Each new layout: the index of the old one that it continues, and its `n`.
-        let mut layouts: Vec<(Option<usize>, usize)> = Vec::new();
+    fn set_keyspaces(&self, next: &mut TopologyView, change: &GoalChange, rings: &Rings) {
+        // Each new layout: the index of the old one that it continues, and its copies and home.
+        let mut layouts: Vec<(Option<usize>, Replication)> = Vec::new();
         next.keyspaces.clear();
         for spec in &change.goal.keyspaces {
-            let (old, n) = (self.keyspace(spec.id).map(|old| old.entry), spec.policy.n);
-            let alike = || self.view.layouts.iter().position(|layout| layout.n == n);
-            let layout = index_of(&mut layouts, (old.map(|old| usize::from(old.layout)).or_else(alike), n));
+            let (old, replication) = (self.keyspace(spec.id).map(|old| old.entry), Replication::of(spec));
+            let alike = || self.targets.iter().position(|target| target.replication == replication);
+            let layout =
+                index_of(&mut layouts, (old.map(|old| usize::from(old.layout)).or_else(alike), replication));
             let recreated = next.dropped.remove(&spec.id).then_some(TruncationMark(change.time));
             next.keyspaces.push(KeyspaceEntry {
                 spec: spec.clone(),
@@ -77,53 +78,73 @@ impl Topology {
                 was_sloppy: spec.policy.sloppy || old.is_some_and(|old| old.was_sloppy),
             });
         }
-        let layout = |(old, n): (Option<usize>, usize)| match old {
-            Some(old) => self.rebased(&self.view.layouts[old], n, ring, next.epoch),
-            None => Layout { n, ..Layout::default() },
+        let layout = |(old, replication): (Option<usize>, Replication)| match old {
+            Some(old) => self.rebased(old, &replication, rings, next),
+            None => empty_layout(&replication),
         };
         next.layouts = layouts.into_iter().map(layout).collect();
-        for dropped in self.keyspaces().filter(|old| ring.n(old.id()).is_none()) {
+        for dropped in self.keyspaces().filter(|old| spec_in(&change.goal, old.id()).is_none()) {
             next.dropped.insert(dropped.id());
             // A request for it must not be served by a later keyspace of the same name, nor the reverse.
             next.tags = Tags { first: None, base: self.hash };
         }
     }
 
-    /// The places of `old`, relative to another ring and `n`.
-    fn rebased(&self, old: &Layout, n: usize, ring: &Ring, epoch: u64) -> Layout {
-        let mut layout = Layout { n, ..old.clone() };
-        if n == old.n && ring.placement_hash() == self.ring.placement_hash() {
+    /// The old and the new id of the data centre that has another name in `next`, if there is one.
+    fn renamed(&self, next: &TopologyView) -> Option<(DatacenterId, DatacenterId)> {
+        let ids = |member: &TopologyMember| {
+            Some((self.datacenter_of(member.node)?, DatacenterId::of_name(&member.datacenter)))
+        };
+        next.members.iter().filter_map(ids).find(|(old, new)| old != new)
+    }
+
+    /// The places of the layout with this index, relative to the goal of `next`.
+    fn rebased(&self, index: usize, replication: &Replication, rings: &Rings, next: &TopologyView) -> Layout {
+        let (old, new) = (&self.targets[index], rings.target(replication));
+        let mut layout = Layout { n: replication.copies.total(), ..self.view.layouts[index].clone() };
+        let renamed = self.renamed(next);
+        let is_altered = old.replication != *replication || renamed.is_some();
+        if !is_altered && rings.placement_hash == self.rings.placement_hash {
             return layout;
         }
         for partition in PartitionId::all() {
             let settled =
-                || Place { replicas: self.ring.replicas(partition, old.n).to_vec(), exchange: None };
-            let Place { replicas, exchange } = layout.places.entry(partition).or_insert_with(settled);
-            let goal = ring.replicas(partition, n);
+                || Place { replicas: old.replicas(partition).to_vec(), home: old.home, exchange: None };
+            let Place { replicas, home, exchange } = layout.places.entry(partition).or_insert_with(settled);
+            if let Some((_, to)) = renamed.filter(|(from, _)| *home == Some(*from)) {
+                *home = Some(to);
+            }
+            let goal = new.replicas(partition);
             let leads_to_goal = |next: &[NodeId]| {
                 next.iter().all(|node| replicas.contains(node) || goal.contains(node))
                     && replicas.iter().all(|node| next.contains(node) || !goal.contains(node))
                     && next.len() >= replicas.len()
             };
-            if exchange.take_if(|exchange| n != old.n || !leads_to_goal(&exchange.next)).is_some() {
-                moves::mark_changed(&mut layout, partition, epoch);
+            if exchange.take_if(|exchange| is_altered || !leads_to_goal(&exchange.next)).is_some() {
+                moves::mark_changed(&mut layout, partition, next.epoch);
             }
-            moves::forget_if_at_goal(&mut layout, ring, partition);
+            moves::forget_if_at_goal(&mut layout, new, partition);
         }
         layout
     }
 
     /// Updates the history and what can be undone.
-    fn record(&self, next: &mut TopologyView, change: &GoalChange, ring: &Ring) {
+    fn record(&self, next: &mut TopologyView, change: &GoalChange, rings: &Rings) {
         let description = change.description.clone();
-        let has_other_n = self.keyspaces().any(|old| ring.n(old.id()).is_some_and(|n| n != old.policy().n));
-        let moves_copies = has_other_n || ring.placement_hash() != self.ring.placement_hash();
+        let is_altered = |old: Placement<'_>| {
+            spec_in(&change.goal, old.id())
+                .is_some_and(|new| Replication::of(new) != Replication::of(old.spec()))
+        };
+        // The goal before a rename can't be restored: it has the old name.
+        let is_rename = self.renamed(next).is_some();
+        let moves_copies = !is_rename
+            && (self.keyspaces().any(is_altered) || rings.placement_hash != self.rings.placement_hash);
         if moves_copies && self.is_balanced() {
             next.copies_moved_before = next.copies_moved;
         }
         if moves_copies && !change.is_undo {
             next.undo = Some((description.clone(), self.goal()));
-        } else if change.is_undo || self.is_balanced() {
+        } else if change.is_undo || is_rename || self.is_balanced() {
             next.undo = None;
         }
         if let Some((_, goal)) = &mut next.undo {
@@ -136,13 +157,21 @@ impl Topology {
 
 /// Gives `view` these keyspaces, with all partitions where the ring places them.
 pub(super) fn set_first_keyspaces(view: &mut TopologyView, keyspaces: Vec<KeyspaceSpec>) {
-    let mut ns = Vec::new();
+    let mut replications = Vec::new();
     let entry = |spec: KeyspaceSpec| {
-        let layout = index_of(&mut ns, spec.policy.n);
+        let layout = index_of(&mut replications, Replication::of(&spec));
         KeyspaceEntry { layout, cleared: None, was_sloppy: spec.policy.sloppy, spec }
     };
     view.keyspaces = keyspaces.into_iter().map(entry).collect();
-    view.layouts = ns.into_iter().map(|n| Layout { n, ..Layout::default() }).collect();
+    view.layouts = replications.iter().map(empty_layout).collect();
+}
+
+fn empty_layout(replication: &Replication) -> Layout {
+    Layout { n: replication.copies.total(), ..Layout::default() }
+}
+
+fn spec_in(goal: &Goal, keyspace: KeyspaceId) -> Option<&KeyspaceSpec> {
+    goal.keyspaces.get(goal.keyspaces.binary_search_by_key(&keyspace, |spec| spec.id).ok()?)
 }
 
 /// The index of `item` in `list`, to which it is added if it is new.

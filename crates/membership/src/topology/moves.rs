@@ -5,15 +5,18 @@
 //!      ▲─────────────── cancelled ───────────────┘
 //! ```
 //!
-//! If Q is smaller than P, all of Q pull: a majority of P may contain no node of Q.
+//! A new replica replaces one of its own data centre, or none. When all new ones have arrived, one last exchange drops the surplus
+//! replicas and changes the home. In that exchange all of Q pull, because a majority of P may contain no node that counts in Q.
+//!
 //! A lost replica stays in its set until another node replaces it, so a level never needs fewer nodes because of a loss.
 
-use quorate_ring::Ring;
-use quorate_types::{NodeId, PARTITIONS, PartitionId};
+use quorate_types::limits::COPIES_MAX;
+use quorate_types::{NodeId, PARTITIONS, PartitionId, mutant};
 use quorate_wire::{Exchange, Layout, MemberState, Place, PlaceId, TopologyView};
 
 use super::Topology;
 use crate::placement::replica_sets;
+use crate::rings::{Replication, Rings, Target};
 
 impl Topology {
     /// The places that are not at their goal.
@@ -25,24 +28,63 @@ impl Topology {
 
     /// The exchange that `node` may begin in one of the places of [`Topology::misplaced`].
     pub fn next_exchange(&self, id: PlaceId, place: &Place, node: NodeId) -> Option<Exchange> {
-        let n = self.view.layouts[usize::from(id.layout)].n;
-        let (goal, replicas) = (self.ring.replicas(id.partition, n), &place.replicas);
+        let target = self.target(id.layout);
+        let goal = target.replicas(id.partition);
         if place.exchange.is_some() || !goal.contains(&node) {
             return None;
         }
-        let mut lost = replicas.iter().filter(|replica| self.is_lost(**replica));
-        if !replicas.contains(&node) {
-            let surplus =
-                replicas.iter().find(|replica| replicas.len() >= goal.len() && !goal.contains(replica));
-            let leaving = lost.next().or(surplus);
-            let staying = replicas.iter().filter(|replica| Some(*replica) != leaving);
-            return Some(Exchange { next: staying.copied().chain([node]).collect(), pulling: vec![node] });
+        if !place.replicas.contains(&node) {
+            return self.exchange_adding(node, place, target, goal);
         }
-        if goal[0] != node || !goal.iter().all(|wanted| replicas.contains(wanted)) {
+        if goal[0] != node || !goal.iter().all(|wanted| place.replicas.contains(wanted)) {
             return None;
         }
-        let next: Vec<NodeId> = goal.iter().chain(lost).copied().take(n).collect();
-        (next.len() < replicas.len()).then(|| Exchange { next, pulling: goal.to_vec() })
+        self.last_exchange(place, target, goal)
+    }
+
+    /// The exchange that makes `node` a replica.
+    fn exchange_adding(
+        &self,
+        node: NodeId,
+        place: &Place,
+        target: &Target,
+        goal: &[NodeId],
+    ) -> Option<Exchange> {
+        let (replicas, own) = (&place.replicas, self.datacenter_of(node));
+        let lost_in = |datacenter| self.within(datacenter, replicas).find(|replica| self.is_lost(*replica));
+        let has_enough = self.within(own, replicas).count() >= self.within(own, goal).count();
+        let surplus = self.within(own, replicas).find(|replica| has_enough && !goal.contains(replica));
+        let leaving = match lost_in(own).or(surplus) {
+            None if replicas.len() == COPIES_MAX => Some(lost_in(None)?),
+            leaving => leaving,
+        };
+        let staying = replicas.iter().copied().filter(|replica| Some(*replica) != leaving);
+        let next: Vec<NodeId> = staying.chain([node]).collect();
+        // When the set spreads to a second data centre, the first becomes its home. The same replicas count as before.
+        let only = self.datacenter_of(replicas[0]).filter(|first| !self.is_partly_in(*first, replicas));
+        let home = place.home.or(only.filter(|_| !target.has_global_quorum()));
+        Some(Exchange {
+            home: home.filter(|home| self.is_partly_in(*home, &next)),
+            next,
+            pulling: vec![node],
+        })
+    }
+
+    /// The exchange that drops surplus replicas or changes the home, if the place needs one.
+    fn last_exchange(&self, place: &Place, target: &Target, goal: &[NodeId]) -> Option<Exchange> {
+        let mut next = goal.to_vec();
+        let members = place.replicas.iter().filter_map(|replica| self.member(*replica));
+        for lost in members.filter(|member| member.state.is_lost()) {
+            let kept = self.within(self.datacenter_of(lost.node), &next).count();
+            if kept < target.replication.copies.of(&lost.datacenter) {
+                next.push(lost.node);
+            }
+        }
+        (next.len() < place.replicas.len() || place.home != target.home).then(|| Exchange {
+            next,
+            pulling: goal.to_vec(),
+            home: target.home,
+        })
     }
 
     pub(super) fn advance(
@@ -65,14 +107,19 @@ impl Topology {
                 next.copies_moved +=
                     next.keyspaces.iter().filter(|entry| entry.layout == id.layout).count() as u64;
             }
-            place.replicas = finished.next;
+            (place.replicas, place.home) = (finished.next, finished.home);
             mark_changed(layout, id.partition, next.epoch);
-            forget_if_at_goal(layout, &self.ring, id.partition);
+            forget_if_at_goal(layout, self.target(id.layout), id.partition);
         }
         for &id in begun {
             let layout = next.layouts.get_mut(usize::from(id.layout))?;
             let place = layout.places.get_mut(&id.partition)?;
-            place.exchange = Some(self.next_exchange(id, place, node)?);
+            let exchange = self.next_exchange(id, place, node)?;
+            let (is_last, shrinks) =
+                (place.replicas.contains(&node), exchange.next.len() < place.replicas.len());
+            place.exchange = Some(exchange);
+            mutant!(datacenters::HomeWithoutPull if is_last && !shrinks => layout.places.remove(&id.partition));
+            mutant!(datacenters::ShrinkWithoutPull if shrinks => layout.places.remove(&id.partition));
             mark_changed(layout, id.partition, next.epoch);
         }
         (pulled.len() + begun.len() > 0).then_some(())
@@ -80,27 +127,33 @@ impl Topology {
 }
 
 /// Cancels the exchanges that wait for the pulls of `node`. Returns whether there were any.
-pub(super) fn cancel_pulls(view: &mut TopologyView, ring: &Ring, node: NodeId) -> bool {
-    reset_where(view, ring, |layout, partition| {
+pub(super) fn cancel_pulls(view: &mut TopologyView, rings: &Rings, node: NodeId) -> bool {
+    reset_where(view, rings, |layout, _, partition| {
         let exchange = layout.places.get(&partition).and_then(|place| place.exchange.as_ref());
         exchange.is_some_and(|exchange| exchange.pulling.contains(&node))
     })
 }
 
 /// The data of `node` is gone or is back: its earlier answers must not count, for requests or for pulls.
-pub(super) fn reset_places_of(view: &mut TopologyView, ring: &Ring, node: NodeId) {
-    reset_where(view, ring, |layout, partition| replica_sets(layout, ring, partition).contains(node));
+pub(super) fn reset_places_of(view: &mut TopologyView, rings: &Rings, node: NodeId) {
+    reset_where(view, rings, |layout, target, partition| {
+        replica_sets(layout, target, partition).contains(node)
+    });
 }
 
 /// Marks places as changed and cancels their exchanges. Returns whether there were such places.
-fn reset_where(view: &mut TopologyView, ring: &Ring, is_one: impl Fn(&Layout, PartitionId) -> bool) -> bool {
+fn reset_where(
+    view: &mut TopologyView,
+    rings: &Rings,
+    is_one: impl Fn(&Layout, &Target, PartitionId) -> bool,
+) -> bool {
     let mut has_reset = false;
-    for layout in &mut view.layouts {
+    for (target, layout) in rings.targets_of(view).iter().zip(&mut view.layouts) {
         for partition in PartitionId::all() {
-            if is_one(layout, partition) {
+            if is_one(layout, target, partition) {
                 layout.places.entry(partition).and_modify(|place| place.exchange = None);
                 mark_changed(layout, partition, view.epoch);
-                forget_if_at_goal(layout, ring, partition);
+                forget_if_at_goal(layout, target, partition);
                 has_reset = true;
             }
         }
@@ -113,10 +166,13 @@ pub(super) fn mark_changed(layout: &mut Layout, partition: PartitionId, epoch: u
     layout.changed[usize::from(partition.0)] = epoch;
 }
 
-pub(super) fn forget_if_at_goal(layout: &mut Layout, ring: &Ring, partition: PartitionId) {
-    let goal = ring.replicas(partition, layout.n);
-    let is_at_goal = |Place { replicas, exchange }: &Place| {
-        exchange.is_none() && replicas.len() == goal.len() && goal.iter().all(|node| replicas.contains(node))
+pub(super) fn forget_if_at_goal(layout: &mut Layout, target: &Target, partition: PartitionId) {
+    let goal = target.replicas(partition);
+    let is_at_goal = |Place { replicas, home, exchange }: &Place| {
+        exchange.is_none()
+            && *home == target.home
+            && replicas.len() == goal.len()
+            && goal.iter().all(|node| replicas.contains(node))
     };
     if layout.places.get(&partition).is_some_and(is_at_goal) {
         layout.places.remove(&partition);
@@ -129,18 +185,20 @@ pub(super) fn is_in_a_place(view: &TopologyView, node: NodeId) -> bool {
 }
 
 /// Removes lost members that are replaced everywhere, and merges layouts that have become equal.
-pub(super) fn remove_unused(view: &mut TopologyView) {
+pub(super) fn remove_unused(view: &mut TopologyView, rings: &Rings) {
     let mut members = std::mem::take(&mut view.members);
     members.retain(|member| member.state != MemberState::Lost || is_in_a_place(view, member.node));
     view.members = members;
-    let mut indexes = Vec::new();
-    for layout in std::mem::take(&mut view.layouts) {
-        let is_equal =
-            |other: &Layout| other.n == layout.n && other.places.is_empty() && layout.places.is_empty();
-        let at = view.layouts.iter().position(is_equal).unwrap_or(view.layouts.len());
+    let (targets, mut kept, mut indexes) = (rings.targets_of(view), Vec::new(), Vec::new());
+    for (layout, target) in std::mem::take(&mut view.layouts).into_iter().zip(&targets) {
+        let is_equal = |(other, replication): (&Layout, &&Replication)| {
+            **replication == target.replication && other.places.is_empty() && layout.places.is_empty()
+        };
+        let at = view.layouts.iter().zip(&kept).position(is_equal).unwrap_or(view.layouts.len());
         indexes.push(at as u16);
         let Some(Layout { changed, .. }) = view.layouts.get_mut(at) else {
             view.layouts.push(layout);
+            kept.push(&target.replication);
             continue;
         };
         changed.resize(PARTITIONS, 0);

@@ -28,12 +28,12 @@ impl Topology {
             Step::Change(change) => return self.with_goal(next, change),
             Step::Admit { node, disk } => self.admit(&mut next, *node, *disk),
             Step::Move { node, pulled, begun } => self.advance(&mut next, *node, pulled, begun),
-            Step::Cancel(node) => moves::cancel_pulls(&mut next, &self.ring, *node).then_some(()),
+            Step::Cancel(node) => moves::cancel_pulls(&mut next, &self.rings, *node).then_some(()),
             Step::Leave(node) => self.may_leave(*node).then(|| next.members.retain(|one| one.node != *node)),
         };
         applied.ok_or_else(|| self.inapplicable())?;
-        moves::remove_unused(&mut next);
-        Ok(Topology::assembled(next, Arc::clone(&self.ring)))
+        moves::remove_unused(&mut next, &self.rings);
+        Ok(Topology::assembled(next, Arc::clone(&self.rings)))
     }
 
     /// The topology after a change that no majority decided. It replaces every topology of the lineage before it, and
@@ -62,8 +62,8 @@ impl Topology {
         let id = hash_of(goal);
         (next.lineage, next.tags.base, next.members) = (vec![id], id, goal.members.clone());
         goal::set_first_keyspaces(&mut next, goal.keyspaces.clone());
-        let next = Topology::of_view(next, Some(&self.ring))?;
-        let is_same = next.voters == self.voters && next.ring.placement_hash() == self.ring.placement_hash();
+        let next = self.with_view(next)?;
+        let is_same = next.voters == self.voters && next.rings.placement_hash == self.rings.placement_hash;
         if is_same { Ok(next) } else { Err(self.inapplicable()) }
     }
 
@@ -84,7 +84,7 @@ impl Topology {
             next.members.iter_mut().find(|member| member.node == node && member.disk != Some(disk))?;
         (member.disk, member.since) = (Some(disk), next.epoch);
         mutant!(AdmittedUnnoticed => return Some(()));
-        moves::reset_places_of(next, &self.ring, node);
+        moves::reset_places_of(next, &self.rings, node);
         Some(())
     }
 }

@@ -12,8 +12,8 @@ use quorate_membership::Topology;
 use quorate_types::{ConflictPolicy, KeyspaceId, Mono, NodeId, Refusal, Timestamp};
 use quorate_wire::ChangeRefusedKind::{Conflict, Unavailable};
 use quorate_wire::{
-    Admin, AdminReply, Change, ChangeRefused, ChangeReport, ClusterReport, GoalChange, Moves, Response,
-    ResponseBody, Step,
+    Admin, AdminReply, Change, ChangeRefused, ChangeReport, ClusterChange, ClusterReport, GoalChange,
+    MemberState, Moves, PROTOCOL_DATACENTERS, Response, ResponseBody, Step,
 };
 
 use self::capacity::Resource;
@@ -93,15 +93,11 @@ impl AgreementDriver {
         request: &mut AdminRequest,
     ) -> Result<Option<AdminReply>, ChangeRefused> {
         let topology = Arc::clone(&self.active);
-        let (id, change) = match &request.admin {
-            Admin::Show => {
-                let report = self.cluster_report(cx, replica, cx.now.mono);
-                return Ok(Some(AdminReply::Cluster(Box::new(report))));
-            }
-            Admin::DryRun(change) | Admin::ForcedDryRun(change) => (None, change),
-            Admin::Apply { id, change } | Admin::ForcedApply { id, change } => (Some(*id), change),
+        let Some(change) = &request.admin.change() else {
+            let report = self.cluster_report(cx, replica, cx.now.mono);
+            return Ok(Some(AdminReply::Cluster(Box::new(report))));
         };
-        let id = request.planned.as_ref().map(|planned| planned.id).or(id);
+        let id = request.planned.as_ref().map(|planned| planned.id).or(request.admin.id());
         if let Some(past) = topology.view().history.iter().find(|past| Some(past.id) == id) {
             let (epoch, description) = (past.epoch, past.description.clone());
             return Ok(Some(AdminReply::Applied(ChangeReport {
@@ -132,7 +128,7 @@ impl AgreementDriver {
             };
             return Ok(Some(AdminReply::Planned(report)));
         }
-        if let (Change::Force(_), Some(forced)) = (change, next.view().history.last()) {
+        if let (ClusterChange::Basic(Change::Force(_)), Some(forced)) = (change, next.view().history.last()) {
             planned.id = forced.id;
             self.machine.force(next, &mut self.effects);
         }
@@ -141,15 +137,9 @@ impl AgreementDriver {
     }
 
     /// Refuses a change that can't be decided now, or that declares a running node lost.
-    fn check_reachable(&self, peers: &Peers, change: &Change) -> Result<(), ChangeRefused> {
+    fn check_reachable(&self, peers: &Peers, change: &ClusterChange) -> Result<(), ChangeRefused> {
         let topology = &self.active;
-        let lost = match change {
-            Change::Remove { names, is_lost: true } | Change::Force(names) => &names[..],
-            Change::Replace { name, is_lost: true, .. } | Change::MarkAbsent(name) => {
-                std::slice::from_ref(name)
-            }
-            _ => &[],
-        };
+        let lost = declared_lost(topology, change);
         if let Some(running) =
             topology.members().iter().find(|one| lost.contains(&one.name) && peers.is_alive(one.node))
         {
@@ -165,7 +155,8 @@ impl AgreementDriver {
             (self.reachable_votes(peers), topology.votes_required(), down.join(","));
         let is_current =
             |node| self.linked.get(node).is_none_or(|linked| linked.topology_hash == topology.hash());
-        let (kind, problem, advice) = match (change, votes >= required) {
+        let is_forced = matches!(change, ClusterChange::Basic(Change::Force(_)));
+        let (kind, problem, advice) = match (is_forced, votes >= required) {
             (_, false) if !topology.is_founded() => (
                 Unavailable,
                 format!(
@@ -173,23 +164,23 @@ impl AgreementDriver {
                 ),
                 "start or upgrade them".to_owned(),
             ),
-            (Change::Force(_), true) => (
+            (true, true) => (
                 Conflict,
                 "a majority is reachable".to_owned(),
                 "use `kvctl topology remove --lost`".to_owned(),
             ),
-            (Change::Force(_), false) if down.iter().any(|name| !lost.contains(name)) => (
+            (true, false) if down.iter().any(|name| !lost.contains(name)) => (
                 Conflict,
                 format!("not all unreachable members ({names}) are declared lost"),
                 "start the others first".to_owned(),
             ),
-            (Change::Force(_), false) if !reachable.iter().all(is_current) => (
+            (true, false) if !reachable.iter().all(is_current) => (
                 Unavailable,
                 "the remaining members have different epochs".to_owned(),
                 "try again in a few seconds".to_owned(),
             ),
-            (Change::Force(_), false) | (_, true) => return Ok(()),
-            (_, false) => (
+            (true, false) | (false, true) => return Ok(()),
+            (false, false) => (
                 Unavailable,
                 format!(
                     "a change needs {required} members that still have their disks, and this node reaches {votes}"
@@ -234,19 +225,56 @@ pub(super) fn plan(
     replica: &LocalReplica,
     topology: &Topology,
     id: u64,
-    change: &Change,
+    change: &ClusterChange,
 ) -> Result<(GoalChange, Topology), ChangeRefused> {
-    if matches!(change, Change::CreateKeyspace { settings, .. } if settings.conflict == Some(ConflictPolicy::Siblings))
+    if matches!(change, ClusterChange::CreateKeyspace { edit, .. } if edit.settings.conflict == Some(ConflictPolicy::Siblings))
     {
         cx.peers
             .check_protocol(cx.topology, "siblings")
             .map_err(|why| Unavailable.because(why.to_string(), "then try again"))?;
     }
     let newest = match change {
-        Change::CreateKeyspace { name, .. } => replica.store().newest_of(KeyspaceId::of_name(name)),
+        ClusterChange::CreateKeyspace { name, .. } => replica.store().newest_of(KeyspaceId::of_name(name)),
         _ => Timestamp(0),
     };
-    topology.plan(id, change, newest.max(Timestamp::from_parts(cx.clock.fastest_ms(cx.now, cx.peers), 0)))
+    let time = newest.max(Timestamp::from_parts(cx.clock.fastest_ms(cx.now, cx.peers), 0));
+    let (planned, next) = topology.plan(id, change, time)?;
+    if next.view().is_extended() && !topology.view().is_extended() {
+        check_all_upgraded(cx, topology)?;
+    }
+    Ok((planned, next))
+}
+
+/// Refuses the first topology that needs protocol 6, unless every member that may run again is known to speak it.
+fn check_all_upgraded(cx: &Context, topology: &Topology) -> Result<(), ChangeRefused> {
+    let started =
+        topology.members().iter().filter(|member| member.disk.is_some() && member.state != MemberState::Lost);
+    let is_upgraded = |node| {
+        node == cx.config.node || cx.peers.links().last_protocol_of(node) >= Some(PROTOCOL_DATACENTERS)
+    };
+    let mut names: Vec<&str> =
+        started.filter(|member| !is_upgraded(member.node)).map(|member| member.name.as_str()).collect();
+    if names.is_empty() {
+        return Ok(());
+    }
+    names.sort_unstable();
+    let problem = "data centres, their levels and memory_compression need this release on all members";
+    Err(Unavailable.because(problem, format!("start or upgrade {}", names.join(", "))))
+}
+
+/// The names of the members that `change` declares lost.
+fn declared_lost(topology: &Topology, change: &ClusterChange) -> Vec<String> {
+    match change {
+        ClusterChange::Basic(Change::Remove { names, is_lost: true } | Change::Force(names)) => names.clone(),
+        ClusterChange::Basic(Change::Replace { name, is_lost: true, .. } | Change::MarkAbsent(name)) => {
+            vec![name.clone()]
+        }
+        ClusterChange::RemoveDatacenter { name, is_lost: true } => {
+            let members = topology.members().iter().filter(|member| member.datacenter == *name);
+            members.map(|member| member.name.clone()).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Refuses a change whose copies don't fit on a member.

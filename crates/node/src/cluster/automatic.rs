@@ -1,13 +1,15 @@
 //! Changes that a node proposes without an operator: edited `[[keyspace]]` entries, `replace_after`, its own return.
 
-use quorate_types::Mono;
+use quorate_types::{Mono, NodeId, mutant};
 use quorate_wire::ChangeRefusedKind::Conflict;
 use quorate_wire::{
-    Change, ChangeRefused, GoalChange, KeyspaceSettings, KeyspaceSpec, MemberState, NodeSettings, Step,
+    Change, ChangeRefused, ClusterChange, GoalChange, KeyspaceEdit, KeyspaceSpec, MemberState, NodeSettings,
+    Step,
 };
 
 use super::AgreementDriver;
 use super::admin::plan;
+
 use crate::context::Context;
 use crate::replica::LocalReplica;
 
@@ -15,7 +17,7 @@ use crate::replica::LocalReplica;
 pub(super) struct Automatic {
     edits: Vec<KeyspaceSpec>,
     /// What was planned since the change of this epoch; `None`: it was refused.
-    planned: (u64, Vec<(Change, Option<GoalChange>)>),
+    planned: (u64, Vec<(ClusterChange, Option<GoalChange>)>),
 }
 
 impl Automatic {
@@ -31,22 +33,40 @@ impl Automatic {
 impl AgreementDriver {
     /// The change that applies the edits of an entry; `None`: the cluster has them. Settings that were not edited, or that
     /// were changed in the cluster too, stay: a node that restarts weeks after the edit must not undo `kvctl keyspace alter`.
-    fn change_for(&self, spec: &KeyspaceSpec) -> Result<Option<Change>, ChangeRefused> {
-        let (name, before) = (spec.name.clone(), self.machine.configured(spec.id));
+    fn change_for(&self, spec: &KeyspaceSpec) -> Result<Option<ClusterChange>, ChangeRefused> {
+        let name = spec.name.clone();
         if self.active.dropped().contains(&spec.id) {
             let advice = format!("remove its [[keyspace]] entry, or run `kvctl keyspace create {name}`");
             return Err(Conflict.because(format!("keyspace {name} was dropped"), advice));
         }
         let Some(keyspace) = self.active.keyspace(spec.id) else {
-            return Ok(Some(Change::CreateKeyspace {
-                name,
-                settings: KeyspaceSettings::between(None, spec.policy),
-            }));
+            return Ok(Some(ClusterChange::CreateKeyspace { name, edit: KeyspaceEdit::creating(spec) }));
         };
-        let changed_in = |policy| KeyspaceSettings::between(before.or(Some(spec.policy)), policy);
-        let settings = changed_in(spec.policy).except(changed_in(keyspace.policy()));
-        let differs = settings.applied_to(keyspace.policy()) != keyspace.policy();
-        Ok(differs.then_some(Change::AlterKeyspace { name, settings }))
+        let Some(before) = self.machine.configured(spec) else { return Ok(None) };
+        let actual = keyspace.spec();
+        let [before, edited] =
+            [before, spec.clone()].map(|entry| entry.located_in(actual.copies().only_datacenter()));
+        let mut edit =
+            KeyspaceEdit::between(&before, &edited).except(&KeyspaceEdit::between(&before, actual));
+        // Only an operator's command removes a data centre's copies. An entry may omit them by mistake (scylladb#20282).
+        edit.copies.0.retain(|_, copies| *copies > 0);
+        Ok((edit != KeyspaceEdit::default()).then_some(ClusterChange::AlterKeyspace { name, edit }))
+    }
+
+    /// Whether a majority of all members misses `node`, and a majority of its own data centre. Without the second, a data centre
+    /// that is cut off and still acknowledges writes would be declared lost.
+    fn is_missed_by_majority(&self, now: Mono, node: NodeId) -> bool {
+        let (topology, table) = (&self.active, &self.gossip.table);
+        let misses = |voter: &NodeId| {
+            !table.is_suspected(now, *voter)
+                && table.newest(*voter).is_some_and(|heartbeat| heartbeat.missing.contains(&node))
+        };
+        let is_majority_in = |datacenter| {
+            let voters = || topology.within(datacenter, topology.voters());
+            voters().filter(misses).count() > voters().count() / 2
+        };
+        mutant!(datacenters::AbsentByFarVotes => return is_majority_in(None));
+        is_majority_in(None) && is_majority_in(topology.datacenter_of(node))
     }
 
     /// This node's return, or the replacement of members that it and a majority miss.
@@ -56,19 +76,14 @@ impl AgreementDriver {
         {
             return vec![Change::Add(vec![NodeSettings::named(&own.name)])];
         }
-        let is_missed_by_majority = |missing| {
-            let heard = topology.voters().iter().filter(|voter| !table.is_suspected(now, **voter));
-            let heartbeats = heard.filter_map(|voter| table.newest(*voter));
-            heartbeats.filter(|heartbeat| heartbeat.missing.contains(missing)).count()
-                >= topology.votes_required()
-        };
         let missing = table
             .own()
             .missing
             .iter()
             .filter(|node| table.is_suspected(now, **node) && !topology.is_lost(**node));
-        let missing =
-            missing.filter(|node| is_missed_by_majority(*node)).filter_map(|node| topology.member(*node));
+        let missing = missing
+            .filter(|node| self.is_missed_by_majority(now, **node))
+            .filter_map(|node| topology.member(*node));
         missing.map(|member| Change::MarkAbsent(member.name.clone())).collect()
     }
 
@@ -88,11 +103,13 @@ impl AgreementDriver {
             }
             self.automatic.edits.pop();
         }
-        self.member_changes(cx.now.mono).into_iter().find_map(|change| self.step_for(cx, replica, change))
+        self.member_changes(cx.now.mono)
+            .into_iter()
+            .find_map(|change| self.step_for(cx, replica, change.into()))
     }
 
     /// Plans a change once for each goal.
-    fn step_for(&mut self, cx: &mut Context, replica: &LocalReplica, change: Change) -> Option<Step> {
+    fn step_for(&mut self, cx: &mut Context, replica: &LocalReplica, change: ClusterChange) -> Option<Step> {
         let (topology, (follows, planned)) = (&self.active, &mut self.automatic.planned);
         if std::mem::replace(follows, topology.last_change()) != topology.last_change() {
             planned.clear();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_membership::{LineageGuard, Saved, Topology, TopologyInvalid};
 use quorate_store::disk::FirstTopology;
 use quorate_types::{DiskId, KeyspaceId, KeyspacePolicy, NodeId};
-use quorate_wire::KeyspaceSpec;
+use quorate_wire::{KeyspaceOptions, KeyspaceSpec};
 
 /// The state with which a node joins the agreement.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ impl AgreementStart {
         configured: &[KeyspaceSpec],
     ) -> FirstTopology {
         let encode = |mut saved: Saved| {
-            saved.configured = policies(configured);
+            saved.configured = settings(configured);
             saved.encode().expect("memory suffices for a topology")
         };
         let in_empty = encode(Saved::empty(disk, node, Arc::clone(initial)));
@@ -57,9 +57,10 @@ impl AgreementStart {
     ) -> Result<AgreementStart, TopologyInvalid> {
         let mut saved = Saved::decode(payload, initial)?;
         if !saved.topology.is_founded() {
-            saved.configured = policies(configured);
+            saved.configured = settings(configured);
         }
-        let edits = configured.iter().filter(|spec| saved.configured.get(&spec.id) != Some(&spec.policy));
+        let current = settings(configured);
+        let edits = configured.iter().filter(|spec| saved.configured.get(&spec.id) != current.get(&spec.id));
         Ok(AgreementStart { edits: edits.cloned().collect(), saved, log_end, spare })
     }
 
@@ -80,6 +81,6 @@ impl AgreementStart {
     }
 }
 
-fn policies(keyspaces: &[KeyspaceSpec]) -> BTreeMap<KeyspaceId, KeyspacePolicy> {
-    keyspaces.iter().map(|spec| (spec.id, spec.policy)).collect()
+fn settings(keyspaces: &[KeyspaceSpec]) -> BTreeMap<KeyspaceId, (KeyspacePolicy, KeyspaceOptions)> {
+    keyspaces.iter().map(|spec| (spec.id, (spec.policy, spec.options.clone()))).collect()
 }

@@ -100,6 +100,11 @@ impl Links {
         self.inbound.insert(link, Inbound::new(peer, protocol));
     }
 
+    /// The protocol that `peer` spoke on its last link, if it has had one.
+    pub(crate) fn last_protocol_of(&self, peer: NodeId) -> Option<u16> {
+        self.protocols.get(&peer).copied()
+    }
+
     /// A member that did not speak `protocol` on its last link.
     pub(crate) fn older_than(&self, protocol: u16, topology: &Topology) -> Option<NodeId> {
         self.all_older_than(protocol).find(|peer| topology.member(*peer).is_some())

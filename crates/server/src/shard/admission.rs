@@ -5,7 +5,8 @@ use std::time::Duration;
 use quorate_auth::{Action, Subject};
 use quorate_types::{Mono, Refusal, key_to_text};
 use quorate_wire::{
-    Change, Command, CommandError, CommandResult, NodeSettings, Request, RequestBody, ResponseBody,
+    Change, ClusterChange, Command, CommandError, CommandResult, NodeSettings, Request, RequestBody,
+    ResponseBody,
 };
 use tracing::warn;
 
@@ -75,7 +76,9 @@ impl Admission {
 /// Checks that the user of `client` may send `body`, and writes that to the audit log.
 pub(crate) fn authorize(state: &NodeState, client: &NativeClient, body: &RequestBody) -> Result<(), Refusal> {
     let (NativeClient { caller, user, .. }, action) = (client, Action::of_request(body));
-    if let Subject::Change(Change::Add(nodes)) = action.subject
+    if let Subject::Change(admin) = action.subject
+        && let Some(ClusterChange::Basic(Change::Add(nodes)) | ClusterChange::AddToDatacenter { nodes, .. }) =
+            admin.change()
         && let ([NodeSettings { name, addr, .. }], Some(tls), true) =
             (&nodes[..], &caller.tls, user.is_node())
         && state.security.policy().check_node(tls, |named| named == name, addr.as_slice()).is_ok()

@@ -3,7 +3,7 @@
 use quorate_membership::Topology;
 use quorate_types::{KeyspaceId, NodeId};
 use quorate_wire::ChangeRefusedKind::Conflict;
-use quorate_wire::{Change, ChangeRefused};
+use quorate_wire::{Change, ChangeRefused, ClusterChange};
 
 const MIB: u64 = 1 << 20;
 
@@ -17,8 +17,13 @@ pub(super) struct Resource<'a> {
 }
 
 /// Whether `change` is checked. The others are the way out of a worse state.
-pub(super) fn applies_to(change: &Change) -> bool {
-    !matches!(change, Change::Undo | Change::Force(_) | Change::MarkAbsent(_) | Change::DropKeyspace { .. })
+pub(super) fn applies_to(change: &ClusterChange) -> bool {
+    !matches!(
+        change,
+        ClusterChange::Basic(
+            Change::Undo | Change::Force(_) | Change::MarkAbsent(_) | Change::DropKeyspace { .. }
+        )
+    )
 }
 
 /// Refuses `next` if a member would get more than it has room for, and more than it gets by `current` anyway.

@@ -36,6 +36,7 @@ fn goal() -> Goal {
         disk: Some(DISK),
         since: 1,
         capacity: Capacity::from(1.5),
+        datacenter: "default".to_owned(),
         zone: Some("z1".to_owned()),
         vnodes: vec![PartitionId(0), PartitionId(4095)],
     };
@@ -47,14 +48,17 @@ fn goal() -> Goal {
         vnodes: Vec::new(),
         ..active.clone()
     });
-    let keyspaces = policies().map(|policy| KeyspaceSpec { id: KS, name: "ks".to_owned(), policy });
+    let keyspaces = policies().map(|policy| KeyspaceSpec { id: KS, ..KeyspaceSpec::new("ks", policy) });
     Goal { members: [active].into_iter().chain(others).collect(), keyspaces: keyspaces.into() }
 }
 
 fn view() -> TopologyView {
-    let settled = Place { replicas: vec![N1], exchange: None };
-    let joint =
-        Place { replicas: vec![N1], exchange: Some(Exchange { next: vec![N1, N2], pulling: vec![N2] }) };
+    let settled = Place { replicas: vec![N1], home: None, exchange: None };
+    let joint = Place {
+        replicas: vec![N1],
+        home: None,
+        exchange: Some(Exchange { next: vec![N1, N2], pulling: vec![N2], home: None }),
+    };
     let places = [(PartitionId(9), settled), (PartitionId(10), joint)].into();
     let (spec, cleared) = (goal().keyspaces.remove(0), Some(TruncationMark(Timestamp(6))));
     TopologyView {

@@ -1,0 +1,102 @@
+//! The definition of a keyspace.
+
+mod copies;
+mod edit;
+
+use quorate_types::{Compression, Consistency, DEFAULT_DATACENTER, KeyspaceId, KeyspacePolicy};
+use serde::{Deserialize, Serialize};
+
+pub use self::copies::Copies;
+pub use self::edit::{KeyspaceEdit, NO_HOME};
+
+/// The definition of a keyspace.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct KeyspaceSpec {
+    /// Its number.
+    pub id: KeyspaceId,
+    /// Its name.
+    pub name: String,
+    /// The settings that all releases know. `n` counts the copies in all data centres.
+    pub policy: KeyspacePolicy,
+    /// Its other settings.
+    pub options: KeyspaceOptions,
+}
+
+/// The settings of a keyspace that need protocol 6. New ones belong here, because [`KeyspacePolicy`] can't grow.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct KeyspaceOptions {
+    /// Empty if all copies are in the data centre `default`. Use [`KeyspaceSpec::copies`] and [`KeyspaceSpec::set_copies`].
+    pub copies: Copies,
+    /// The data centre whose replicas count for compare-and-set and for levels such as QUORUM. Without one, all count.
+    pub home: Option<String>,
+    /// The default level of reads, if it refers to data centres. The policy then has the nearest older level.
+    pub read_level: Option<Consistency>,
+    /// The same for writes.
+    pub write_level: Option<Consistency>,
+    /// How values are kept in memory.
+    pub memory_compression: Compression,
+}
+
+impl KeyspaceSpec {
+    /// The keyspace of this name, with default options.
+    pub fn new(name: &str, policy: KeyspacePolicy) -> KeyspaceSpec {
+        let options = KeyspaceOptions::default();
+        KeyspaceSpec { id: KeyspaceId::of_name(name), name: name.to_owned(), policy, options }
+    }
+
+    /// Whether it has any setting that needs protocol 6.
+    pub fn has_options(&self) -> bool {
+        self.options != KeyspaceOptions::default()
+    }
+
+    /// Its copies in each data centre that has any.
+    pub fn copies(&self) -> Copies {
+        if self.options.copies.0.is_empty() {
+            Copies::only_in(DEFAULT_DATACENTER, self.policy.n)
+        } else {
+            self.options.copies.clone()
+        }
+    }
+
+    /// Replaces its copies, and sets `n` to their sum.
+    pub fn set_copies(&mut self, mut copies: Copies) {
+        copies.0.retain(|_, count| *count > 0);
+        self.policy.n = copies.total();
+        let is_implied = copies.only_datacenter() == Some(DEFAULT_DATACENTER);
+        self.options.copies = if is_implied { Copies::default() } else { copies };
+    }
+
+    /// The same keyspace with its `n` copies in `datacenter`, unless it names data centres itself.
+    #[must_use]
+    pub fn located_in(mut self, datacenter: Option<&str>) -> KeyspaceSpec {
+        if let Some(datacenter) = datacenter.filter(|_| self.options.copies.0.is_empty()) {
+            self.set_copies(Copies::only_in(datacenter, self.policy.n));
+        }
+        self
+    }
+
+    /// The copies that count for levels such as QUORUM: those in its home, or all.
+    pub fn counted_copies(&self) -> usize {
+        self.options.home.as_ref().map_or(self.policy.n, |home| self.copies().of(home))
+    }
+
+    /// The level of reads that name none.
+    #[inline]
+    pub fn read_level(&self) -> Consistency {
+        self.options.read_level.unwrap_or(self.policy.read_level.into())
+    }
+
+    /// The level of writes that name none.
+    #[inline]
+    pub fn write_level(&self) -> Consistency {
+        self.options.write_level.unwrap_or(self.policy.write_level.into())
+    }
+
+    /// Sets the default levels of reads and writes.
+    pub fn set_levels(&mut self, read: Consistency, write: Consistency) {
+        (self.policy.read_level, self.policy.write_level) = (read.level(), write.level());
+        [self.options.read_level, self.options.write_level] =
+            [read, write].map(|level| level.uses_datacenters().then_some(level));
+    }
+}
