@@ -16,9 +16,12 @@ use crate::mutants::mutant;
 use crate::segment::{BLANK_BYTES, FileRole};
 use crate::space::SegmentSize;
 
-/// Zeros are written and synced in pieces of this size, so a log sync waits for one piece at most. Pieces of 8 MiB delayed
+/// Zeros are synced in pieces of this size, so a log sync waits for one piece at most. Pieces of 8 MiB delayed
 /// it by 17 to 20 ms, for 1 % of the requests of a busy node.
-const ZERO_PIECE_BYTES: usize = 1 << 20;
+const ZERO_SYNC_BYTES: u64 = 1 << 20;
+/// The zeros of one write. Linux caches them in one folio, and ext4 visits every block of a folio whenever a part of it is written
+/// or synced. With 1 MiB, that took a fifth of the CPU time of each commit.
+const ZERO_PIECE_BYTES: usize = 64 << 10;
 
 /// Prepares or retires a segment, off the hot path.
 #[must_use = "the machine waits for `task_completed`"]
@@ -130,7 +133,7 @@ fn blank_file(io: &dyn Io, path: &Path, bytes: u64) -> io::Result<Arc<dyn IoFile
     check_room()
         .or_else(|full| if is_spare { io.remove(path).and_then(|()| check_room()) } else { Err(full) })?;
     let file = io.open(path, OpenMode::Create)?;
-    if let Err(e) = fill_zero(&*file, bytes, ZERO_PIECE_BYTES as u64) {
+    if let Err(e) = fill_zero(&*file, bytes, ZERO_SYNC_BYTES) {
         drop(file);
         // The file is not part of the log: free its space.
         drop(io.remove(path));
