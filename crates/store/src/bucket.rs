@@ -6,7 +6,9 @@
 //! - no key is in the table twice: keys are compared whole, the hash only narrows the search.
 
 use hashbrown::HashTable;
-use quorate_types::{KeyspaceId, Merge, Record, RecordRef, Timestamp, Token, TruncationMark, mutant};
+use quorate_types::{
+    KeyspaceId, Merge, Record, RecordRef, Timestamp, Token, TruncationMark, mutant, prefetch,
+};
 
 use crate::changes::Changes;
 use crate::counts::Counts;
@@ -205,6 +207,14 @@ impl Bucket {
             .copied()
     }
 
+    /// Prefetches the place in the table at which the search for `token` begins.
+    #[inline]
+    pub fn prefetch_slot(&self, token: Token) {
+        let slot = self.table.get_bucket(table_hash(token) as usize & (self.table.num_buckets() - 1));
+        // A branch on a tag that is still being loaded would keep the next lookups from overlapping with this one.
+        prefetch(slot.unwrap_or(&Slot::NONE));
+    }
+
     /// The first slot with the table's bits of `token`; no key is compared.
     #[inline]
     pub fn probable_slot(&self, token: Token) -> Option<Slot> {
@@ -213,8 +223,9 @@ impl Bucket {
 
     /// Prefetches all keys, before they are hashed or compared: in that loop the cache misses would not overlap.
     pub fn touch_keys(&self, records: &Slab) {
-        let touch = |stored: &[u8]| stored[0] ^ stored[KEY_ENDS_NEAR.min(stored.len() - 1)];
-        std::hint::black_box(self.table.iter().fold(0, |sum, &slot| sum ^ touch(records.get(slot))));
+        for stored in self.table.iter().map(|&slot| records.get(slot)) {
+            prefetch(&stored[..stored.len().min(KEY_ENDS_NEAR)]);
+        }
     }
 
     /// Whether nothing that `mark` hides is left.

@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_types::{BucketId, KeyspaceId, PartitionId, Timestamp, Token, crash_point, mutant};
+use quorate_types::{
+    BucketId, KeyspaceId, PartitionId, Timestamp, Token, crash_point, mutant, prefetch, prefetch_after,
+};
 
 use crate::bucket::HashedKey;
 use crate::disk::KeyspaceSummary;
@@ -18,6 +20,9 @@ use crate::unpublished::ColdEntries;
 
 /// Marks an entry whose key has an earlier one.
 const REPEAT: u128 = 1;
+/// Sorted entries are scattered over the buffer. So many bytes of each are prefetched, so many entries before it is read.
+const PREFETCHED_BYTES: usize = 160;
+const PREFETCH_DISTANCE: usize = 16;
 
 /// The changes of one shard between two checkpoints: see [`Store::take_changes`].
 #[derive(Debug, Default)]
@@ -31,6 +36,8 @@ pub struct Changes {
     cold: ColdEntries,
     /// For each entry: keyspace u32, token u64, the complement of its offset u31, so that they sort newest first, and [`REPEAT`].
     places: Vec<u128>,
+    /// After sorting, where the places of each bucket begin.
+    starts: Vec<(BucketId, usize)>,
     /// The buckets for which older runs no longer count, nor entries before this offset.
     floors: BTreeMap<BucketId, usize>,
     /// The keyspaces when the changes were taken.
@@ -116,6 +123,8 @@ impl Changes {
             let order = u128::from(!offset) & !REPEAT;
             self.places.push(u128::from(keyspace.0) << 96 | u128::from(token.0) << 32 | order);
             write(&mut self.bytes);
+            prefetch_after(&self.bytes[..]);
+            prefetch_after(&self.places[..]);
         }
     }
 
@@ -123,11 +132,13 @@ impl Changes {
     pub(crate) fn sort(&mut self) -> Vec<BucketId> {
         self.places.sort_unstable();
         self.drop_replaced();
-        let mut buckets: Vec<BucketId> = self
-            .places
-            .chunk_by(|a, b| bucket_of(*a) == bucket_of(*b))
-            .map(|all| bucket_of(all[0]))
-            .collect();
+        let mut start = 0;
+        self.starts.clear();
+        for places in self.places.chunk_by(|a, b| bucket_of(*a) == bucket_of(*b)) {
+            self.starts.push((bucket_of(places[0]), start));
+            start += places.len();
+        }
+        let mut buckets: Vec<BucketId> = self.starts.iter().map(|(bucket, _)| *bucket).collect();
         buckets.extend(self.floors.keys());
         buckets.sort_unstable();
         buckets.dedup();
@@ -153,15 +164,17 @@ impl Changes {
     /// After [`Changes::sort`]: fills `entries` with the newest one of each key of a bucket, and returns whether it has a floor.
     pub(crate) fn entries<'a>(&'a self, bucket: BucketId, entries: &mut Vec<Entry<'a>>) -> bool {
         let floor = self.floors.get(&bucket).copied();
-        let places = &self.places[self.places.partition_point(|place| bucket_of(*place) < bucket)..];
-        let places = &places[..places.iter().take_while(|place| bucket_of(**place) == bucket).count()];
+        let first = self.starts.binary_search_by_key(&bucket, |(bucket, _)| *bucket);
+        let places = first.map_or(&[][..], |at| &self.places[self.starts[at].1..]);
         let offset = |place: u128| (!(place as u32) >> 1) as usize;
-        // Overlaps the cache misses.
-        let lines =
-            places.iter().flat_map(|&place| [0, 64, 128].map(|at| self.taken.get(offset(place) + at)));
-        std::hint::black_box(lines.flatten().fold(0, |sum, byte| sum ^ byte));
         entries.clear();
-        for &place in places.iter().filter(|&&place| offset(place) >= floor.unwrap_or(0)) {
+        for (at, &place) in places.iter().take_while(|place| bucket_of(**place) == bucket).enumerate() {
+            if let Some(&later) = places.get(at + PREFETCH_DISTANCE) {
+                self.taken[offset(later)..].first_chunk::<PREFETCHED_BYTES>().into_iter().for_each(prefetch);
+            }
+            if offset(place) < floor.unwrap_or(0) {
+                continue;
+            }
             let (kind, key, bytes) =
                 Entry::split(&mut &self.taken[offset(place)..]).expect("this store wrote it");
             let hashed = HashedKey { token: Token((place >> 32) as u64), key };

@@ -11,8 +11,6 @@
 use quorate_types::{RecordRef, value_hash};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::packed::version_bytes;
-
 /// The sum over one bucket's records; zero for an empty bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BucketDigest(pub u128);
@@ -49,16 +47,14 @@ impl KeyDigest {
     pub fn with(self, record: RecordRef<'_>, value_hash: Option<u64>) -> u128 {
         let mut input = [0u8; INPUT_BYTES];
         input[..16].copy_from_slice(&self.0);
-        input[16..28].copy_from_slice(&version_bytes(record.version));
-        input[28..40].copy_from_slice(&version_bytes(record.expiry.version));
-        if let Some(at_ms) = record.expiry.at_ms {
-            input[40] = 1;
-            input[41..49].copy_from_slice(&at_ms.to_le_bytes());
+        for (at, version) in [(16, record.version), (28, record.expiry.version)] {
+            input[at..at + 8].copy_from_slice(&version.timestamp.0.to_le_bytes());
+            input[at + 8..at + 12].copy_from_slice(&version.node.0.to_le_bytes());
         }
-        if let Some(hash) = value_hash {
-            input[49] = 1;
-            input[50..].copy_from_slice(&hash.to_le_bytes());
-        }
+        input[40] = u8::from(record.expiry.at_ms.is_some());
+        input[41..49].copy_from_slice(&record.expiry.at_ms.unwrap_or(0).to_le_bytes());
+        input[49] = u8::from(value_hash.is_some());
+        input[50..].copy_from_slice(&value_hash.unwrap_or(0).to_le_bytes());
         xxh3_128(&input)
     }
 }

@@ -7,11 +7,11 @@
 //! An entry is a whole state, not a difference: of the entries of a key, only the newest counts.
 
 use bytes::BufMut;
-use quorate_types::{PartitionId, RecordRef, Timestamp, Token};
+use quorate_types::{PartitionId, RecordRef, Timestamp, Token, value_hash};
 
 use crate::bucket::HashedKey;
 use crate::error::Damage;
-use crate::held::{Held, Residency, STUB_BYTES};
+use crate::held::{Held, Residency, STUB_BYTES, stub_of};
 use crate::packed::{self, read_u32, read_u64};
 
 const HEAD_BYTES: usize = 4;
@@ -103,15 +103,14 @@ impl<'a> Entry<'a> {
 
     /// Appends it as an index has it: without a value that can be evicted.
     pub fn write_to_index(self, out: &mut Vec<u8>) {
-        match self.held().filter(|_| self.kind == Kind::Value) {
-            Some(held) => {
-                let head = &self.bytes[HEAD_BYTES..self.bytes.len() - held.value_bytes()];
-                write_head(out, Kind::Cold, head.len() + STUB_BYTES);
-                out.extend_from_slice(head);
-                out.extend_from_slice(&held.stub());
-            }
-            None => out.extend_from_slice(self.bytes),
+        if self.kind != Kind::Value {
+            return out.extend_from_slice(self.bytes);
         }
+        let (_, value) = packed::key_and_value(&self.bytes[HEAD_BYTES..]);
+        let head = &self.bytes[HEAD_BYTES..self.bytes.len() - value.len()];
+        write_head(out, Kind::Cold, head.len() + STUB_BYTES);
+        out.extend_from_slice(head);
+        out.extend_from_slice(&stub_of(value_hash(value), value.len()));
     }
 }
 
@@ -144,8 +143,23 @@ fn write_head(out: &mut Vec<u8>, kind: Kind, body_bytes: usize) {
 
 /// Sorts entries by token and key, and keeps the first of each key.
 pub(crate) fn keep_first(entries: &mut Vec<Entry<'_>>) {
-    entries.sort_by(|a, b| a.hashed.cmp(&b.hashed));
-    entries.dedup_by(|a, b| a.hashed == b.hashed);
+    // Sorting numbers is several times as fast. Each has the first bits of a token, and the position of its entry.
+    let positions = entries.len().next_power_of_two() as u64 - 1;
+    let mut order: Vec<u64> =
+        entries.iter().zip(0..).map(|(entry, at)| entry.hashed.token.0 & !positions | at).collect();
+    order.sort_unstable();
+    let mut kept: Vec<Entry<'_>> = Vec::with_capacity(entries.len());
+    for entry in order.iter().map(|number| &entries[(number & positions) as usize]) {
+        if kept.last().is_none_or(|last| last.hashed != entry.hashed) {
+            kept.push(*entry);
+        }
+    }
+    // They can be out of order only if the tokens of two keys have the same first bits.
+    if !kept.is_sorted_by(|a, b| a.hashed < b.hashed) {
+        kept.sort_by(|a, b| a.hashed.cmp(&b.hashed));
+        kept.dedup_by(|a, b| a.hashed == b.hashed);
+    }
+    *entries = kept;
 }
 
 #[cfg(test)]
@@ -166,5 +180,19 @@ mod tests {
                 prop_assert_eq!(entry.marks().is_some(), key.is_empty());
             }
         }
+    }
+
+    #[test]
+    fn the_first_entry_of_each_key_is_kept_even_if_tokens_are_equal_or_close() {
+        let keys = [(1 << 40, b"d"), (1, b"c"), (0, b"b"), (0, b"a"), (1, b"c"), (0, b"b"), (1 << 40, b"d")];
+        let entries = keys.iter().zip(0..).map(|(&(token, key), checkpoint)| Entry {
+            hashed: HashedKey { token: Token(token), key },
+            kind: Kind::Removed,
+            bytes: &[],
+            checkpoint,
+        });
+        let mut entries = entries.collect();
+        keep_first(&mut entries);
+        assert_eq!(entries.iter().map(|entry| entry.checkpoint).collect::<Vec<_>>(), [3, 2, 1, 0]);
     }
 }

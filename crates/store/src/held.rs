@@ -137,10 +137,7 @@ impl<'a> Held<'a> {
 
     /// What stands for its value in a cold record.
     pub(crate) fn stub(self) -> [u8; STUB_BYTES] {
-        let mut stub = [0; STUB_BYTES];
-        stub[..8].copy_from_slice(&self.value_hash().unwrap_or_default().to_le_bytes());
-        stub[8..].copy_from_slice(&self.value_bytes().to_le_bytes()[..3]);
-        stub
+        stub_of(self.value_hash().unwrap_or_default(), self.value_bytes())
     }
 
     /// The same record with its value or its stub.
@@ -215,6 +212,14 @@ impl<'a> Held<'a> {
         slot.set_note(due::cell_of(self.record));
         slot
     }
+}
+
+/// The stub of a value with this hash and length.
+pub(crate) fn stub_of(hash: u64, bytes: usize) -> [u8; STUB_BYTES] {
+    let mut stub = [0; STUB_BYTES];
+    stub[..8].copy_from_slice(&hash.to_le_bytes());
+    stub[8..].copy_from_slice(&bytes.to_le_bytes()[..3]);
+    stub
 }
 
 /// The key in `bytes` that [`Held::write`] wrote, which may be followed by padding.

@@ -29,7 +29,7 @@ pub(crate) struct Keyspace {
     pub mark: Option<TruncationMark>,
     /// The newest stamp that was ever merged into it, its marks included.
     pub newest: Timestamp,
-    /// For each bucket, the newest stamp that it ever had. It stays in the processor's cache, as `filter` does.
+    /// For each bucket, the newest stamp that it ever had.
     newest_by_bucket: Box<[Timestamp]>,
     /// The latest seal of any bucket.
     pub sealed: Timestamp,
@@ -112,6 +112,7 @@ impl Keyspace {
             newest = newest.max(record.newest().timestamp);
         }
         self.filter[at] |= filter;
+        self.newest = self.newest.max(newest);
         self.newest_by_bucket[at] = self.newest_by_bucket[at].max(newest);
     }
 
@@ -256,12 +257,21 @@ impl Keyspace {
         }
     }
 
+    /// The lookup of `token`. Prefetches what a write changes besides its bucket.
+    #[inline]
+    pub fn lookup_for_write(&self, token: Token) -> prefetch::Lookup<'_> {
+        let bucket = self.bucket_of(token.partition());
+        quorate_types::prefetch(&self.newest_by_bucket[bucket]);
+        quorate_types::prefetch(&self.filter[bucket]);
+        (&self.buckets[bucket], token, &self.records)
+    }
+
     /// Prefetches the table entries of the first `records`: those cache misses are most of the cost of moving or evicting them.
     pub fn prefetch_tables<'a>(&'a self, records: impl Iterator<Item = &'a [u8]>) {
         let lookups = records.map(|stored| {
             let token = Token::of(held::key_of(stored), self.config.hash_seed);
             (&self.buckets[self.bucket_of(token.partition())], token, &self.records)
         });
-        std::hint::black_box(prefetch::tables(lookups));
+        prefetch::tables(lookups, |_| ());
     }
 }

@@ -270,6 +270,7 @@ impl Store {
     }
 
     /// [`Store::newest`] of one keyspace.
+    #[inline]
     pub fn newest_of(&self, keyspace: KeyspaceId) -> Timestamp {
         self.keyspaces.get(&keyspace).map_or(Timestamp(0), |keyspace| keyspace.newest)
     }
@@ -282,7 +283,13 @@ impl Store {
             let (bucket, records) = self.bucket(keyspace, token.partition())?;
             Some((bucket, token, records))
         });
-        prefetch::records(&prefetch::tables(lookups));
+        prefetch::tables(lookups, prefetch::record);
+    }
+
+    /// [`Store::read_ahead`] for records that will be written.
+    pub fn prefetch_for_writes(&self, places: impl Iterator<Item = (KeyspaceId, Token)>) {
+        let lookups = places.filter_map(|(id, token)| Some(self.keyspaces.get(&id)?.lookup_for_write(token)));
+        prefetch::tables(lookups, prefetch::record);
     }
 
     /// `key`'s record, even if it is a tombstone or expired; one allocation, for the value.
@@ -397,6 +404,7 @@ impl Store {
         self.keyspaces.get(&keyspace).map_or((Vec::new(), true), |keyspace| keyspace.ordered(slot, bounds))
     }
 
+    #[inline]
     pub(crate) fn bucket(&self, keyspace: KeyspaceId, partition: PartitionId) -> Option<(&Bucket, &Slab)> {
         let slot = self.slot(partition);
         let keyspace = self.keyspaces.get(&keyspace)?;

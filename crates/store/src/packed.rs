@@ -28,10 +28,12 @@ pub(crate) fn len(key: &[u8], record: RecordRef<'_>) -> usize {
 }
 
 /// Appends `record` under `key`; [`len`] bytes.
+#[inline]
 pub(crate) fn write(out: &mut impl BufMut, key: &[u8], record: RecordRef<'_>) {
     let flags = flags(record);
-    out.put_u8(flags);
-    out.put_slice(&version_bytes(record.version));
+    let mut head = [flags; 1 + VERSION_BYTES];
+    head[1..].copy_from_slice(&version_bytes(record.version));
+    out.put_slice(&head);
     if flags & EXPIRY_VERSION != 0 {
         out.put_slice(&version_bytes(record.expiry.version));
     }
@@ -44,7 +46,8 @@ pub(crate) fn write(out: &mut impl BufMut, key: &[u8], record: RecordRef<'_>) {
 }
 
 /// The key and record in `bytes`, from first to last byte.
-#[inline]
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "most callers need only a part of the result")]
 pub(crate) fn parse(bytes: &[u8]) -> Result<(&[u8], RecordRef<'_>), EntryInvalid> {
     let (&flags, _) = bytes.split_first().ok_or(EntryInvalid::TooShort)?;
     if flags & !FLAGS_KNOWN != 0 {
@@ -74,8 +77,13 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<(&[u8], RecordRef<'_>), EntryInvalid
 /// The key in `bytes` that [`write`] wrote.
 #[inline]
 pub(crate) fn key_of(bytes: &[u8]) -> &[u8] {
-    let rest = &bytes[head_len(bytes[0])..];
-    split_key(rest).expect("a bucket holds only what this module packed").0
+    key_and_value(bytes).0
+}
+
+/// The key and the value in `bytes` that [`write`] wrote. A tombstone has an empty value.
+#[inline]
+pub(crate) fn key_and_value(bytes: &[u8]) -> (&[u8], &[u8]) {
+    split_key(&bytes[head_len(bytes[0])..]).expect("a bucket holds only what this module packed")
 }
 
 /// The key and record in `bytes` that [`write`] wrote.
@@ -97,6 +105,7 @@ fn head_len(flags: u8) -> usize {
     1 + VERSION_BYTES + expiry_version + expires
 }
 
+#[inline]
 fn split_key(bytes: &[u8]) -> Result<(&[u8], &[u8]), EntryInvalid> {
     let (key_bytes, rest) = read_varint(bytes)?;
     if key_bytes == 0 || key_bytes > KEY_BYTES_MAX {
@@ -105,7 +114,7 @@ fn split_key(bytes: &[u8]) -> Result<(&[u8], &[u8]), EntryInvalid> {
     rest.split_at_checked(key_bytes).ok_or(EntryInvalid::TooShort)
 }
 
-pub(crate) fn version_bytes(version: Version) -> [u8; VERSION_BYTES] {
+fn version_bytes(version: Version) -> [u8; VERSION_BYTES] {
     let mut bytes = [0; VERSION_BYTES];
     bytes[..8].copy_from_slice(&version.timestamp.0.to_le_bytes());
     bytes[8..].copy_from_slice(&version.node.0.to_le_bytes());

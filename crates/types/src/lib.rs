@@ -25,7 +25,7 @@
 //!
 //! Sources: Kulkarni et al., Logical Physical Clocks (2014); Dynamo (SOSP 2007) §4.
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 mod causal;
 mod clock;
@@ -43,6 +43,7 @@ mod metrics;
 pub mod mutants;
 mod outcome;
 mod page_start;
+mod prefetch;
 mod read_repair;
 mod record;
 mod record_kind;
@@ -72,6 +73,7 @@ pub use keyspace_policy::{ConflictPolicy, KeyspacePolicy, KeyspaceSettings};
 pub use level::{Level, LevelInvalid, LevelUnmeetable};
 pub use outcome::{DISK_SPACE, NodeTiming, ReadOutcome, ReadRepair, Receipt, Refusal, WriteOutcome};
 pub use page_start::PageStart;
+pub use prefetch::{prefetch, prefetch_after};
 pub use read_repair::ReadRepairPolicy;
 pub use record::{Expiry, KeyedRecord, Merge, Record, RecordRef, value_hash};
 pub use record_kind::RecordKind;

@@ -100,6 +100,7 @@ impl MergeThread {
         if self.unsampled_since.take_if(|since| now >= *since + wait).is_some() {
             self.merger.find_waste(&self.checkpoints);
         }
+        self.merger.set_quiet_for(now.saturating_duration_since(self.last_checkpoint));
         match self.merger.step(&self.checkpoints, self.step_bytes) {
             Ok(MergeStep::Idle) => return false,
             Ok(MergeStep::Continued) => {}

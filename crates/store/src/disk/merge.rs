@@ -6,6 +6,9 @@
 //! | one run | half of it is dead, by a sample; a tenth, if the disk is low on space |
 //! | one run | it has damage, and its damaged buckets were rewritten |
 //!
+//! While checkpoints keep coming, their runs wait until there are 24 and are then merged together. A key that was written in many
+//! of them is thus copied only once.
+//!
 //! Invariants:
 //! - the run of a merge covers the checkpoints of its inputs, so records in memory need no update to find their values;
 //! - a removal, a floor or a truncated record is dropped only if it hides nothing in older runs;
@@ -16,6 +19,7 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use quorate_types::{BucketId, crash_point, mutant};
 use quorate_wal::Io;
@@ -32,6 +36,14 @@ use crate::error::DiskError;
 const SAMPLE_ENTRIES: usize = 512;
 /// Runs with less than this part of all bytes are left to be merged with their neighbours.
 const SAMPLED_PART_MIN: u64 = 8;
+/// So many runs of checkpoints are merged together while the node is busy.
+const FRESH_RUNS_MAX: usize = 24;
+/// With so many runs in all, no merge waits for more of them.
+const WAITS_BELOW_RUNS: usize = 40;
+/// Runs wait only while the free space is so many times their size.
+const WAITS_WITH_ROOM_FACTOR: u64 = 8;
+/// How long the node counts as busy after a checkpoint.
+const BUSY_FOR: Duration = Duration::from_secs(1);
 
 /// Chooses and carries out the merges of a directory, step by step. A long merge pauses for those of newer runs.
 #[derive(Default)]
@@ -43,6 +55,8 @@ pub struct Merger {
     samples: usize,
     tiers: Tiers,
     space: Option<Arc<DiskSpace>>,
+    /// Whether more checkpoints are expected soon.
+    is_busy: bool,
 }
 
 /// The least number of neighbours that are merged, and the least factor by which that grows the largest.
@@ -94,6 +108,11 @@ impl Merger {
     #[must_use]
     pub fn with_space(self, space: Arc<DiskSpace>) -> Merger {
         Merger { space: Some(space), ..self }
+    }
+
+    /// Says how long ago the last checkpoint was written. If that was recent, merges wait for more runs.
+    pub fn set_quiet_for(&mut self, quiet: Duration) {
+        self.is_busy = quiet < BUSY_FOR;
     }
 
     /// Whether space is so low that [`Merger::find_waste`] should follow every change of the runs.
@@ -163,7 +182,8 @@ impl Merger {
         self.wasteful = wasteful.collect();
     }
 
-    /// Begins the cheapest merge that is due and has room, of runs that are newer than those being merged.
+    /// Begins a merge that is due and has room, of runs that are newer than those being merged. It prefers the one that takes the
+    /// most runs of checkpoints, and then the cheapest.
     fn begin(&mut self, checkpoints: &Checkpoints) -> Result<Option<Merge>, DiskError> {
         let Checkpoints { io, dir, runs, catalog, truncations, options, .. } = checkpoints;
         let busy = self.merges.last().map_or(0, |merge| merge.runs.all[merge.inputs.end - 1].file.last);
@@ -175,8 +195,20 @@ impl Merger {
             let live = self.wasteful.iter().find(|(id, _)| *id == catalog.runs[at].id).map(|(_, live)| *live);
             Some((at..at + 1, live.or((!runs.all[at].damaged().is_empty()).then_some(sizes[at]))?))
         });
-        let mut due: Vec<_> = singles.chain(neighbours(&sizes, &is_blocked, first, self.tiers)).collect();
-        due.sort_by_key(|(inputs, bytes)| bytes / inputs.len() as u64);
+        // The runs from here on have not been merged yet.
+        let fresh =
+            catalog.runs.iter().rposition(|run| run.first < run.last).map_or(0, |at| at + 1).max(first);
+        let has_few_runs = sizes.len() < WAITS_BELOW_RUNS.min(fresh + FRESH_RUNS_MAX);
+        let has_ample_room = || {
+            let bytes = WAITS_WITH_ROOM_FACTOR * sizes[fresh..].iter().sum::<u64>() + options.free_bytes_min;
+            !self.is_urgent() && io.check_room(dir, bytes).is_ok()
+        };
+        let end = if self.is_busy && has_few_runs && has_ample_room() { fresh } else { sizes.len() };
+        let mut due = neighbours(&sizes[..end], &is_blocked, first, self.tiers);
+        let of_fresh = due.iter().map(|(inputs, _)| inputs.clone()).filter(|inputs| inputs.start >= fresh);
+        let widest = of_fresh.max_by_key(Range::len).filter(|_| !self.is_urgent());
+        due.splice(..0, singles);
+        due.sort_by_key(|(inputs, bytes)| (Some(inputs) != widest.as_ref(), bytes / inputs.len() as u64));
         let usual_margin = options.free_bytes_min;
         let margin =
             |bytes| self.space.as_ref().map_or(usual_margin, |space| space.merge_margin(bytes, usual_margin));

@@ -76,6 +76,8 @@ pub(crate) struct Run {
     pub sections: Box<[Section]>,
     /// Those of the sections, which are searched with fewer cache misses than these.
     buckets: Box<[BucketId]>,
+    /// Whether any section is a floor, which is rare.
+    pub has_floors: bool,
     /// Each with whether [`Run::take_damage`] has returned it.
     damage: Mutex<BTreeMap<Option<BucketId>, (DiskError, bool)>>,
 }
@@ -111,12 +113,14 @@ impl Run {
             handle,
             sections: Box::default(),
             buckets: Box::default(),
+            has_floors: false,
             damage: Mutex::default(),
         }
     }
 
     fn with_sections(self, sections: Box<[Section]>) -> Run {
-        Run { buckets: sections.iter().map(|section| section.bucket).collect(), sections, ..self }
+        let has_floors = sections.iter().any(|section| section.is_floor);
+        Run { buckets: sections.iter().map(|section| section.bucket).collect(), sections, has_floors, ..self }
     }
 
     pub fn section(&self, bucket: BucketId) -> Option<&Section> {

@@ -47,7 +47,12 @@ pub(crate) struct Sections<'a> {
 impl Sections<'_> {
     /// The newest entry of each key, in order.
     pub fn newest(&self) -> Result<Vec<Entry<'_>>, DiskError> {
-        let mut entries = Vec::new();
+        let on_average = |run: &Run| run.file.entries as usize / run.sections.len();
+        let expected = self
+            .read
+            .iter()
+            .map(|(run, _, bytes)| on_average(run).saturating_mul(2).min(bytes.len() / size_of::<Entry>()));
+        let mut entries = Vec::with_capacity(expected.sum());
         for (run, section, bytes) in &self.read {
             let mut rest = &bytes[..];
             while !rest.is_empty() {
@@ -142,7 +147,9 @@ impl Runs {
     }
 
     pub(super) fn has_floor(&self, bucket: BucketId, range: impl RangeBounds<usize>) -> bool {
-        self.sections(bucket, range).any(|(_, section)| section.is_floor)
+        self.slice(range)
+            .iter()
+            .any(|run| run.has_floors && run.section(bucket).is_some_and(|it| it.is_floor))
     }
 
     /// Reads [`Runs::sections`].

@@ -1,6 +1,8 @@
 //! Power cuts and a full disk at each step of a checkpoint and of a merge.
 
-use quorate_store::disk::{MergeStep, RunOptions};
+use std::time::Duration;
+
+use quorate_store::disk::{MergeStep, Merger, RunOptions};
 use quorate_store::log::PartitionMark;
 use quorate_store::{Changes, DiskError};
 use quorate_types::{Record, Timestamp, TruncationMark};
@@ -154,4 +156,23 @@ fn a_write_is_replayed_if_it_has_the_lsn_of_one_that_only_the_runs_kept() {
     assert_eq!(node.wal.durable_lsn(), applied);
     node.restart(2);
     node.check(&mut oracle);
+}
+
+#[test]
+fn a_busy_node_merges_24_runs_at_once_and_a_quiet_one_all_that_are_left() {
+    let (mut node, mut oracle) = Node::new(1);
+    node.merger = Merger::default();
+    node.merger.set_quiet_for(Duration::ZERO);
+    for checkpoint in 1..=36 {
+        node.put(&mut oracle, &[b"key".to_vec()], checkpoint, 100);
+        node.checkpoint();
+        let step = node.merger.step(&node.checkpoints, u64::MAX).unwrap();
+        assert_eq!(step == MergeStep::Published, checkpoint == 24);
+    }
+    node.merger.set_quiet_for(Duration::from_secs(1));
+    merge_once(&mut node).unwrap();
+    let merged: Vec<_> = node.catalog().runs.iter().map(|run| run.first..=run.last).collect();
+    assert_eq!(merged, [1..=24, 25..=36]);
+    node.set_runs();
+    node.check_records(&mut oracle);
 }
