@@ -233,3 +233,17 @@ pub mod programs {
         WatchIgnored: "a transaction runs although its watched key has changed",
     }
 }
+
+/// Bugs in the shorter forms of a change.
+pub mod changes {
+    mutants! {
+        #[non_exhaustive]
+        BaseIgnored: "a replica accepts a combined proposal although it has something newer than its base",
+        MinorityPutIsBase: "a replica accepts a combined proposal that builds on a put which it lacks",
+        OwnCopyAcceptsFirst: "a coordinator's replica accepts a combined proposal before another replica has",
+        UnappliedIgnored: "a change overlooks the records of its key that wait for the log",
+        RecentPromiseIgnored: "puts are not checked against the promises that are not in the store yet",
+        PromisesNotInCheckpoint: "a checkpoint leaves out the promises that are not in the store yet",
+        DirectWhileMoving: "the only replica of a partition decides changes alone while the partition moves",
+    }
+}

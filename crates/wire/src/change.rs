@@ -1,12 +1,15 @@
 //! Changes: commands that read and write one key in one atomic step.
 
 use bytes::Bytes;
-use quorate_types::Version;
 use quorate_types::limits::VALUE_BYTES_MAX;
+use quorate_types::{NodeId, Timestamp, Version};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::ExpiryRequest;
+
+/// The id of a change that its sender will never send again, so that no chain needs to list it. No node issues this version.
+pub const SENT_ONCE: Version = Version { timestamp: Timestamp(0), node: NodeId(u32::MAX) };
 
 /// What must hold for a command to write. An expired value counts as absent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -135,6 +135,8 @@ impl sealed::Body for PeerMessage {
                 out.put(&(id, tag, proposal, time_left_ms))
             }
             PeerMessage::ProposeReply { id, result } => out.put(&(id, result)),
+            PeerMessage::ProposeCombined { tag, proposals } => out.put(&(tag, proposals)),
+            PeerMessage::Accepted(ids) => out.put(ids),
             PeerMessage::IssueDot { id, request } => out.put(&(id, request)),
             PeerMessage::DotIssued { id, result } => out.put(&(id, result)),
             PeerMessage::Topology(update) => out.put(update),

@@ -94,7 +94,7 @@ pub use admin_reply::{
 };
 pub use broadcast::{Broadcast, BroadcastReply, ChannelKind, ChannelRequest};
 pub use change::{
-    BitField, Changed, Command, CommandError, CommandResult, Condition, ExpiryCondition, Overflow,
+    BitField, Changed, Command, CommandError, CommandResult, Condition, ExpiryCondition, Overflow, SENT_ONCE,
 };
 pub use cluster_change::ClusterChange;
 pub use decode::{Messages, decode};
@@ -109,8 +109,8 @@ pub use frame::{
 pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
     HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, MAGIC, PROTOCOL_CHANGES,
-    PROTOCOL_DATACENTERS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR,
-    PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role, Welcome,
+    PROTOCOL_COMBINED, PROTOCOL_DATACENTERS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_PROGRAMS,
+    PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role, Welcome,
 };
 pub use keyspace::{Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME};
 pub use lineage::Lineage;
@@ -118,7 +118,9 @@ pub use login::Login;
 pub use message::{Kind, Message};
 pub use peer::PeerMessage;
 pub use program::{Executed, Instruction, Output, Program, Publication, Script, Watch, Writes};
-pub use proposal::{Bases, CHAIN_BYTES_MAX, Chain, ChainedRecord, MadeChange, Promise, Proposal};
+pub use proposal::{
+    Base, Bases, CHAIN_BYTES_MAX, Chain, ChainedRecord, CombinedProposal, MadeChange, Promise, Proposal,
+};
 pub use quorate_types::KeyspaceSettings;
 pub use reading::{Entries, FURTHER_PARTITIONS_MAX, FullIf, PageResult, ReadDigest, ReadResult, ScanScope};
 pub use repair::{

@@ -71,6 +71,7 @@ kinds! {
     Room = 50,
     Reasons = 52,
     Broadcast = 54, BroadcastReply = 55,
+    ProposeCombined = 62, Accepted = 63,
 }
 
 impl Kind {

@@ -12,9 +12,9 @@ use bytes::Bytes;
 use quorate_types::{KeyspaceId, PageStart, PartitionId, Refusal, Timestamp, TruncationMark};
 
 use crate::{
-    Acks, Broadcast, BroadcastReply, Compare, Difference, DotRequest, FullIf, Gossip, Inventory, IssuedDot,
-    OutlineRequest, Outlined, PageResult, Promise, Proposal, ReadResult, Room, ScanScope, TopologyMessage,
-    Traced, Vote, WriteBatch,
+    Acks, Broadcast, BroadcastReply, CombinedProposal, Compare, Difference, DotRequest, FullIf, Gossip,
+    Inventory, IssuedDot, OutlineRequest, Outlined, PageResult, Promise, Proposal, ReadResult, Room,
+    ScanScope, TopologyMessage, Traced, Vote, WriteBatch,
 };
 
 /// One message between two nodes.
@@ -200,6 +200,15 @@ pub enum PeerMessage {
         /// The dot, or why there is none.
         result: Box<Result<IssuedDot, Refusal>>,
     },
+    /// Asks a replica to promise and accept in one step. It answers with `Accepted`, and refuses with `ProposeReply`.
+    ProposeCombined {
+        /// The tag of the sender's topology.
+        tag: u64,
+        /// At most [`CombinedProposal::PER_MESSAGE_MAX`] proposals, each with the id for its answer.
+        proposals: Vec<(u64, CombinedProposal)>,
+    },
+    /// The ids of combined proposals that are accepted and durable.
+    Accepted(Vec<u64>),
     /// The sender's topology.
     Topology(Box<TopologyMessage>),
     /// A Paxos message about the next topology.

@@ -1,11 +1,14 @@
 //! The Paxos messages of a change of one key, and the chain that proposers keep with its record.
 
 use bytes::Bytes;
-use quorate_types::{EncodedChain, KeyspaceId, Record, Timestamp, Version};
+use quorate_types::{EncodedChain, Expiry, KeyspaceId, Record, Timestamp, Version};
 use serde::{Deserialize, Serialize};
 
 /// More than a chain has with a round of each member of the largest cluster.
 pub const CHAIN_BYTES_MAX: usize = 32 << 10;
+
+/// A chain up to this size is encoded on the stack.
+const SHORT_CHAIN_BYTES: usize = 256;
 
 /// A proposer's request to a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +21,60 @@ pub struct Proposal {
     pub ballot: Version,
     /// What to accept; `None` asks for a promise.
     pub accept: Option<ChainedRecord>,
+}
+
+/// Both phases of a round in one request. The proposer's own replica has promised the ballot, and forms a quorum with the receiver.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CombinedProposal<B = Bytes> {
+    /// The keyspace.
+    pub keyspace: KeyspaceId,
+    /// The key.
+    pub key: B,
+    /// The ballot, which is the version of the value, the expiry and the chain.
+    pub ballot: Version,
+    /// What it was computed from.
+    pub base: Base,
+    /// The new value, or `None` for a tombstone.
+    pub value: Option<B>,
+    /// When the value expires, in milliseconds since 1970.
+    pub expires_at_ms: Option<u64>,
+    /// The encoded [`Chain`].
+    pub chain: B,
+}
+
+impl CombinedProposal {
+    /// The most proposals in one message.
+    pub const PER_MESSAGE_MAX: usize = 64;
+
+    /// The bytes of its key, value and chain.
+    pub fn bytes(&self) -> usize {
+        self.key.len() + self.value.as_ref().map_or(0, Bytes::len) + self.chain.len()
+    }
+
+    /// The proposal of its second phase.
+    #[inline]
+    pub fn into_accept(self) -> Proposal {
+        let CombinedProposal { keyspace, key, ballot, value, expires_at_ms, chain, .. } = self;
+        let record =
+            Record { version: ballot, value, expiry: Expiry { version: ballot, at_ms: expires_at_ms } };
+        let accept =
+            ChainedRecord { record: Some(record), chain: Some(EncodedChain { ballot, bytes: chain }) };
+        Proposal { keyspace, key, ballot, accept: Some(accept) }
+    }
+}
+
+/// What the proposer's replica held when it promised the ballot of a [`CombinedProposal`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Base {
+    /// The record and the chain of the change with this ballot.
+    Change(Version),
+    /// Any other record, or none.
+    Other {
+        /// The versions of its value and its expiry.
+        versions: Option<(Version, Version)>,
+        /// The ballot of its chain, or the time up to which the proposer takes chains for purged if that is later.
+        chain: Timestamp,
+    },
 }
 
 /// The record of a key with the newest chain, which is older if a put has written over its record.
@@ -99,12 +156,9 @@ pub struct MadeChange {
 impl Chain {
     /// As it is sent and stored with the record of `ballot`.
     pub fn encode(&self, ballot: Version) -> EncodedChain {
-        let bytes = Vec::with_capacity(96 + 32 * self.changes.len() + 16 * self.bases.listed.len());
-        let mut bytes = postcard::to_extend(self, bytes).expect("a vector has room");
-        if self.bases != Bases::unlisted(self.last_put) {
-            bytes = postcard::to_extend(&self.bases, bytes).expect("a vector has room");
-        }
-        EncodedChain { ballot, bytes: bytes.into() }
+        let has_bases = self.bases != Bases::unlisted(self.last_put);
+        let bytes = if has_bases { encode(&(self, &self.bases)) } else { encode(self) };
+        EncodedChain { ballot, bytes }
     }
 
     /// Invalid bytes give a chain that knows nothing up to its ballot.
@@ -114,6 +168,15 @@ impl Chain {
         };
         let bases = postcard::from_bytes(rest).unwrap_or_else(|_| Bases::unlisted(chain.last_put));
         Chain { bases, ..chain }
+    }
+}
+
+fn encode(fields: &impl Serialize) -> Bytes {
+    match postcard::to_slice(fields, &mut [0; SHORT_CHAIN_BYTES]) {
+        Ok(short) => Bytes::copy_from_slice(short),
+        Err(_) => postcard::to_extend(fields, Vec::with_capacity(4 * SHORT_CHAIN_BYTES))
+            .expect("a vector has room")
+            .into(),
     }
 }
 

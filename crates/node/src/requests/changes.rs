@@ -24,6 +24,7 @@ impl Requests {
         let RequestBody::Change { keyspace, key, commands, id } = request.body else {
             unreachable!("called for changes only")
         };
+        let id = id.filter(|id| *id != quorate_wire::SENT_ONCE);
         let token = cx.topology.checked_key(&key)?;
         if commands.len() > Command::PER_CHANGE_MAX {
             let what =

@@ -10,9 +10,9 @@ use serde::Deserialize;
 use serde_bytes::Bytes as Slice;
 
 use crate::{
-    Acks, BatchRange, Compare, FullIf, Inventory, Kind, LinkEpoch, Message, OutlineRequest, PageOutcome,
-    PageResult, PeerMessage, ReadResult, ReplicaWrite, Request, RequestBody, Response, ResponseBody,
-    ScanScope, WireError, WriteBatch,
+    Acks, BatchRange, CombinedProposal, Compare, FullIf, Inventory, Kind, LinkEpoch, Message, OutlineRequest,
+    PageOutcome, PageResult, PeerMessage, ReadResult, ReplicaWrite, Request, RequestBody, Response,
+    ResponseBody, ScanScope, WireError, WriteBatch,
 };
 
 /// The fewest bytes of a write in a batch: keyspace, key of one byte, version, no value, no expiry, purpose, time.
@@ -95,6 +95,8 @@ impl<'a> Body<'a> {
                 time_left_ms: self.take()?,
             }),
             Kind::ProposeReply => self.take().map(|(id, result)| PeerMessage::ProposeReply { id, result }),
+            Kind::ProposeCombined => self.combined_proposals(),
+            Kind::Accepted => self.take().map(PeerMessage::Accepted),
             Kind::IssueDot => self.take().map(|(id, request)| PeerMessage::IssueDot { id, request }),
             Kind::DotIssued => self.take().map(|(id, result)| PeerMessage::DotIssued { id, result }),
             Kind::Topology => self.take().map(PeerMessage::Topology),
@@ -140,6 +142,23 @@ impl<'a> Body<'a> {
         let ReplicaWrite { keyspace, key, version, value, expiry, purpose, time_left_ms } = self.take()?;
         let (key, value) = (self.key(key)?, value.map(|value| self.value(value)).transpose()?);
         Ok(ReplicaWrite { keyspace, key, version, value, expiry, purpose, time_left_ms })
+    }
+
+    fn combined_proposals(&mut self) -> Result<PeerMessage, WireError> {
+        let (tag, count): (u64, usize) = self.take()?;
+        if count > CombinedProposal::PER_MESSAGE_MAX.min(self.rest.len()) {
+            return Err(WireError::Body { kind: self.kind, source: postcard::Error::DeserializeBadEncoding });
+        }
+        let mut proposals = Vec::with_capacity(count);
+        for _ in 0..count {
+            let (id, CombinedProposal::<&Slice> { keyspace, key, ballot, base, value, expires_at_ms, chain }) =
+                self.take()?;
+            let (key, value) = (self.key(key)?, value.map(|value| self.value(value)).transpose()?);
+            let chain = self.value(chain)?;
+            proposals
+                .push((id, CombinedProposal { keyspace, key, ballot, base, value, expires_at_ms, chain }));
+        }
+        Ok(PeerMessage::ProposeCombined { tag, proposals })
     }
 
     fn acks(&mut self) -> Result<Acks, WireError> {

@@ -87,6 +87,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("admin_response", admin::responses().into_iter().map(Message::Response).collect());
     add("change", changes::of_clients());
     add("proposal", changes::of_peers().into_iter().map(Message::Peer).collect());
+    add("combined", changes::combined());
     add("siblings", siblings::messages());
     add("storage", storage::all());
     add("security", security::all());

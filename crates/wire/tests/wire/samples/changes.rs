@@ -2,9 +2,9 @@
 
 use quorate_types::{Refusal, Timestamp};
 use quorate_wire::{
-    Bases, BitField, Chain, ChainedRecord, Changed, Command, CommandError, CommandResult, Condition,
-    ExpiryCondition, ExpiryRequest, MadeChange, Message, Outlined, Overflow, PageResult, PeerMessage,
-    Promise, Proposal, ReadResult, RequestBody, ResponseBody,
+    Base, Bases, BitField, Chain, ChainedRecord, Changed, CombinedProposal, Command, CommandError,
+    CommandResult, Condition, ExpiryCondition, ExpiryRequest, MadeChange, Message, Outlined, Overflow,
+    PageResult, PeerMessage, Promise, Proposal, ReadResult, RequestBody, ResponseBody,
 };
 
 use super::{KS, record, request, response, version};
@@ -99,4 +99,21 @@ pub fn of_peers() -> Vec<PeerMessage> {
             result: Outlined::RangesWithVotes { digests: vec![1], sealed: purged },
         },
     ]
+}
+
+pub fn combined() -> Vec<Message> {
+    let proposal = |base| CombinedProposal {
+        keyspace: KS,
+        key: "k".into(),
+        ballot: version(1000),
+        base,
+        value: Some("v".into()),
+        expires_at_ms: Some(5000),
+        chain: "c".into(),
+    };
+    let other = Base::Other { versions: Some((version(7), version(8))), chain: Timestamp(2) };
+    let proposals = vec![(5, proposal(Base::Change(version(9)))), (6, proposal(other))];
+    [PeerMessage::ProposeCombined { tag: 0x77, proposals }, PeerMessage::Accepted(vec![5, 6])]
+        .map(Message::Peer)
+        .into()
 }
