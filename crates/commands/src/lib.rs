@@ -54,6 +54,6 @@ pub use program::{Environment, run_program};
 pub use quorate_wire::{Publication, Reply, Script};
 pub use spec::{Access, Group, Keys, Spec};
 pub use state::KeyState;
-pub use statement::{Atomic, Context, Parse, Part, Read, Statement, Write, failure};
+pub use statement::{Atomic, Context, Format, Parse, Part, Read, Statement, Write, failure};
 pub use strings::{WRONG_TYPE, string_argument};
 pub use table::{COMMANDS, call, find};

@@ -193,19 +193,20 @@ impl fmt::Debug for Write {
 }
 
 /// How the reply follows from the results.
-type Format = fn(&[CommandResult]) -> Reply;
+pub type Format = fn(&[CommandResult]) -> Reply;
 
 /// A Redis command as a change of the native protocol.
 #[derive(Debug)]
 pub struct Atomic {
     /// The commands to send to the coordinator, possibly none.
     pub commands: Vec<Command>,
-    reply: Format,
+    /// The reply if none of them fails.
+    pub reply: Format,
 }
 
 impl Atomic {
     /// The reply, given one result for each command.
-    pub fn reply(&self, results: &[CommandResult]) -> Reply {
+    fn reply(&self, results: &[CommandResult]) -> Reply {
         failure(results).map_or_else(|| (self.reply)(results), Reply::Error)
     }
 }

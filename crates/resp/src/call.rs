@@ -87,7 +87,8 @@ impl Call<'_> {
         body: impl FnOnce(Bytes) -> RequestBody,
     ) -> Handled {
         let Settings { about, hash_seed, .. } = &*self.context.settings;
-        let writes = !operation.reads() || matches!(operation, Operation::Program | Operation::Transaction);
+        let writes = !operation.reads()
+            || matches!(operation, Operation::Change(_) | Operation::Program | Operation::Transaction);
         let is_needed = operation.may_need_second_request() || writes && about.replicas > 1;
         let kept = if is_needed { key.clone() } else { Bytes::new() };
         let token = Token::of(&key, *hash_seed).0;

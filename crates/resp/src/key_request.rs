@@ -9,7 +9,7 @@ use quorate_types::collection::has_mark;
 use quorate_types::{CausalContext, Consistency, KeyspaceId, ReadOutcome, Record, Version, WriteOutcome};
 use quorate_wire::{
     Command, CommandResult, CopyView, Executed, ExpiryRequest, Explanation, Output, Program, RequestBody,
-    ResponseBody, Watch,
+    ResponseBody, SENT_ONCE, Watch,
 };
 
 use crate::change::{Change, undecided};
@@ -19,7 +19,7 @@ use crate::encode::Writer;
 use crate::order::Mode;
 use crate::outcome;
 use crate::rename::Rename;
-use crate::settings::ServerInfo;
+use crate::settings::{ServerInfo, Settings};
 
 /// The operation, and with it the format of the reply.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ pub(crate) enum Operation {
     Persist {
         expires: bool,
     },
-    Change(Box<Change>),
+    Change(Change),
     /// A program of one command or script.
     Program,
     /// A program whose reply is an array.
@@ -67,9 +67,7 @@ impl Operation {
         match self {
             Operation::Set | Operation::PutMeta | Operation::Expire => false,
             // A round holds the whole value, whatever it returns; that of a counter is small.
-            Operation::Change(change) => {
-                change.commands().iter().any(|command| !matches!(command, Command::Increment(_)))
-            }
+            Operation::Change(change) => !change.is_increment,
             _ => true,
         }
     }
@@ -87,7 +85,6 @@ impl Operation {
                 | Operation::GetEx { .. }
                 | Operation::Persist { .. }
                 | Operation::CountReplicas { .. }
-                | Operation::Change(_)
         )
     }
 }
@@ -150,8 +147,8 @@ impl RequestOptions {
         }
     }
 
-    pub(crate) fn change(self, key: Bytes, change: &Change, id: Option<Version>) -> RequestBody {
-        RequestBody::Change { keyspace: self.keyspace, key, commands: change.commands().to_vec(), id }
+    pub(crate) fn change(self, key: Bytes, commands: Vec<Command>) -> RequestBody {
+        RequestBody::Change { keyspace: self.keyspace, key, commands, id: Some(SENT_ONCE) }
     }
 
     pub(crate) fn program(self, key: Option<Bytes>, program: Program) -> RequestBody {
@@ -231,6 +228,15 @@ impl KeyRequest {
         if self.is_in_session() { Mode::Write } else { self.mode }
     }
 
+    /// Whether its only request may be [joined](crate::join) with others. In a keyspace with siblings, no put replaces another.
+    /// A put that is too large must be refused, and not just overwritten.
+    pub(crate) fn may_join(&self, settings: &Settings) -> bool {
+        matches!(self.operation, Operation::Set | Operation::Change(_) | Operation::Program)
+            && !self.is_in_session()
+            && !settings.about.has_siblings
+            && self.sent_bytes as usize <= settings.limits.value_bytes_max
+    }
+
     pub(crate) fn is_done(&self) -> bool {
         self.answer.is_some()
     }
@@ -290,11 +296,6 @@ impl KeyRequest {
 
     /// Processes a response; returns the second request if one is needed.
     pub(crate) fn on_response(&mut self, mut body: ResponseBody) -> Option<RequestBody> {
-        if let Operation::Change(change) = &mut self.operation
-            && let id @ Some(_) = change.on_response(&mut body)
-        {
-            return Some(self.options.change(self.key.clone(), change, id));
-        }
         if let ResponseBody::Siblings(siblings) = &body
             && !matches!(self.operation, Operation::GetMeta)
         {
@@ -355,7 +356,7 @@ impl KeyRequest {
         match (&self.operation, self.answer.as_ref()?) {
             (Operation::Get, ResponseBody::Read(ReadOutcome::Found { .. }))
             | (Operation::Set, ResponseBody::Write(WriteOutcome::Written { .. })) => None,
-            (Operation::Change(change), answer) => change.error(answer),
+            (Operation::Change(_), answer) => Change::error(answer),
             (_, answer) => self.error_of(answer),
         }
     }

@@ -61,6 +61,7 @@ mod flow_control;
 mod handlers;
 mod info;
 mod input;
+mod join;
 mod key_request;
 mod kv_replies;
 mod limits;

@@ -176,6 +176,15 @@ impl Pending {
         self.entries.get_mut(at)
     }
 
+    /// The operation that has sent the request `number`, if it is a whole command.
+    pub(crate) fn key_request(&mut self, number: u64) -> Option<&mut KeyRequest> {
+        if let Work::One(request) = &mut self.at(command_and_request(number).0)?.work {
+            Some(request)
+        } else {
+            None
+        }
+    }
+
     /// The oldest command and its position.
     pub(crate) fn oldest(&self) -> Option<(u64, &Work)> {
         self.entries.front().map(|entry| (self.first, &entry.work))

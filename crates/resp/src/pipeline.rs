@@ -14,7 +14,7 @@ mod ring;
 mod wait;
 
 use bytes::BytesMut;
-use quorate_wire::{Request, RequestBody, Response, Watch};
+use quorate_wire::{Request, RequestBody, Response, ResponseBody, Watch};
 
 use crate::context::Context;
 use crate::effects::Effects;
@@ -22,7 +22,7 @@ use crate::encode::Writer;
 use crate::flow_control::FlowControl;
 use crate::key_request::{KeyRequest, Operation};
 use crate::limits::Limits;
-use crate::order::KeyOrder;
+use crate::order::{JOINED, KeyOrder, Mode};
 use crate::pending::{Flush, Pending, PendingCommand, Work, command_and_request, number};
 use crate::seen::SeenKeys;
 use crate::session::LastResults;
@@ -172,6 +172,10 @@ impl Pipeline {
         let is_superseded = self.last.keep_receipt(receipt);
         let Some(entry) = self.pending.at(position) else { return };
         match &mut entry.work {
+            Work::One(first) if request == JOINED => {
+                let token = first.token;
+                self.on_joined_response(token, body, context, effects);
+            }
             Work::One(one) => {
                 one.is_superseded = is_superseded;
                 self.last.seen.record(one, &body, &mut effects.counts);
@@ -183,7 +187,8 @@ impl Pipeline {
                     }
                     self.flow.finish(one, &context.settings.limits);
                     self.last.writes.record(one, context.settings.about.replicas);
-                    self.order.release(one.token, one.order_mode(), &mut effects.asks);
+                    let (token, mode) = (one.token, one.order_mode());
+                    self.release_key(token, mode, context, effects);
                 }
             }
             Work::MultiKey(_) => self.on_multi_key_response(position, request, body, context, effects),
@@ -208,6 +213,32 @@ impl Pipeline {
             self.continue_multi_key(context, effects);
         }
         self.advance(context, effects);
+    }
+
+    /// Finishes the commands whose requests were joined.
+    fn on_joined_response(
+        &mut self,
+        token: u64,
+        body: ResponseBody,
+        context: &Context,
+        effects: &mut Effects,
+    ) {
+        for (number, body) in self.order.split(token, body) {
+            let Some(part) = self.pending.key_request(number) else { continue };
+            let next = part.on_response(body);
+            debug_assert!(next.is_none(), "only operations of one request are joined");
+            self.flow.finish(part, &context.settings.limits);
+            self.last.writes.record(part, context.settings.about.replicas);
+        }
+        self.release_key(token, Mode::Write, context, effects);
+    }
+
+    /// Starts the requests that have waited for one which has finished.
+    #[inline]
+    fn release_key(&mut self, token: u64, mode: Mode, context: &Context, effects: &mut Effects) {
+        let may_join =
+            |number| self.pending.key_request(number).is_some_and(|one| one.may_join(&context.settings));
+        self.order.release(token, mode, may_join, &mut effects.asks);
     }
 
     /// Gives the requests in `effects` what the session has seen of their keys.

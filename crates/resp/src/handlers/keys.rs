@@ -1,7 +1,7 @@
 //! Chooses the requests for commands on keys. What the commands mean is defined in `quorate-commands`.
 
 use bytes::Bytes;
-use quorate_commands::{Args, Part, Reply, SYNTAX_ERROR, Statement, unsupported};
+use quorate_commands::{Args, Atomic, Part, Reply, SYNTAX_ERROR, Statement, unsupported};
 use quorate_types::{Consistency, Token};
 
 use crate::call::{Call, Handled};
@@ -29,7 +29,7 @@ pub(super) fn start(call: &mut Call<'_>, statement: Statement, args: &Args<'_>) 
         Statement::Expire(expiry) => {
             call.begin(Operation::Expire, args.bytes(1), options, |key| options.expire(key, expiry))
         }
-        Statement::Atomic(atomic) => begin_change(call, args.bytes(1), Change::new(atomic)),
+        Statement::Atomic(atomic) => begin_change(call, args.bytes(1), atomic),
         Statement::Write(_) => super::program::run_command(call, &statement, args),
         Statement::GetEach(_) => on_each(call, ForEach::Get, args),
         Statement::PutEach(_) => on_each(call, ForEach::Set, args),
@@ -58,14 +58,15 @@ fn on_each(call: &mut Call<'_>, each: ForEach, args: &Args<'_>) -> Handled {
     call.begin(operation, args.bytes(1), options, |_| body)
 }
 
-fn begin_change(call: &mut Call<'_>, key: Bytes, change: Change) -> Handled {
-    if change.commands().is_empty() {
+fn begin_change(call: &mut Call<'_>, key: Bytes, statement: Atomic) -> Handled {
+    let change = Change::of(&statement);
+    if statement.commands.is_empty() {
         return call.reply(|w| change.reply(&[], w));
     }
     let options = call.context.request_options();
-    let body = options.change(key.clone(), &change, None);
+    let body = options.change(key.clone(), statement.commands);
     call.login.authorize_change(&key, &body, &call.context.settings, call.effects)?;
-    call.begin(Operation::Change(Box::new(change)), key, options, |_| body)
+    call.begin(Operation::Change(change), key, options, |_| body)
 }
 
 /// Runs alone on its connection, because it must keep its order with the commands on two keys.

@@ -1,15 +1,10 @@
 //! Transactions, and changes with an unknown outcome. tests/clients compares the replies of all commands with Redis.
 
-use quorate_types::{Consistency, Refusal, WriteOutcome};
-use quorate_wire::CommandResult::{self, Integer};
-use quorate_wire::{Changed, RequestBody, ResponseBody};
+use quorate_types::{Consistency, Refusal};
+use quorate_wire::{RequestBody, ResponseBody};
 
 use super::node::{Failure, TestClient};
 use crate::{Limits, Split};
-
-fn written(results: &[CommandResult]) -> Changed {
-    Changed { results: results.to_vec(), is_written: true, ..Changed::default() }
-}
 
 #[test]
 fn a_transaction_on_one_key_is_one_program() {
@@ -73,31 +68,11 @@ fn the_transaction_after_a_refused_watch_does_not_run() {
 }
 
 #[test]
-fn a_change_with_an_unknown_outcome_is_sent_once_more_with_its_id() {
-    let version = "1.0@00000001".parse().ok();
-    let unknown = ResponseBody::Write(WriteOutcome::Indeterminate {
-        acked: 0,
-        required: 2,
-        version,
-        expires_at_ms: None,
-    });
-    let repeated = |results| ResponseBody::Changed(Changed { is_repeated: true, ..written(results) }.into());
-    for (command, second, reply) in [
-        ("INCR k", ResponseBody::Changed(written(&[Integer(1)]).into()), ":1\r\n"),
-        ("INCR k", repeated(&[Integer(2)]), ":2\r\n"),
-        ("SET k v NX", repeated(&[]), "+OK\r\n"),
-        ("GETDEL k", repeated(&[]), "-NORESULT "),
-        ("INCRBYFLOAT k 1", repeated(&[]), "-NORESULT "),
-        ("INCR k", unknown.clone(), "-WRITETIMEOUT "),
-        ("INCR k", ResponseBody::Refused(Refusal::ShuttingDown), "-WRITETIMEOUT "),
-    ] {
-        let mut client = TestClient::new();
-        client.sends(format!("{command}\r\n").into());
-        client.output();
-        client.answer_with(unknown.clone());
-        assert!(matches!(client.answer_with(second), RequestBody::Change { id, .. } if id == version));
-        assert!(client.output().starts_with(reply) && client.waiting.is_empty(), "{command}: {reply}");
-    }
+fn a_change_with_an_unknown_outcome_is_not_sent_again() {
+    let mut client = TestClient::new();
+    client.fail_writes(Failure::Indeterminate);
+    assert!(client.call("INCR k").starts_with("-WRITETIMEOUT "));
+    assert_eq!(client.asked, 1);
 }
 
 #[test]

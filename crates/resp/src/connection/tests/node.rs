@@ -11,8 +11,8 @@ use quorate_types::{
     Receipt, Record, Timestamp, Token, Version, WriteOutcome,
 };
 use quorate_wire::{
-    CopyView, Executed, ExpiryRequest, Explanation, KeyspaceStatus, NodeStatus, PageOutcome, Program,
-    ReplicaView, Request, RequestBody, Response, ResponseBody, WalStatus,
+    Changed, CopyView, Executed, ExpiryRequest, Explanation, KeyspaceStatus, NodeStatus, PageOutcome,
+    Program, ReplicaView, Request, RequestBody, Response, ResponseBody, WalStatus,
 };
 
 use crate::{
@@ -302,9 +302,15 @@ impl TestClient {
             }
             RequestBody::Explain { key, .. } => ResponseBody::Explain(Box::new(self.explained(&key))),
             RequestBody::Status => ResponseBody::Status(Box::new(self.status())),
-            RequestBody::Program { key, program, .. } => self.run(key, &program),
-            // What changes do is tested on real nodes, beside Redis.
-            RequestBody::Change { .. } => ResponseBody::Refused(quorate_types::Refusal::DeadlinePassed),
+            RequestBody::Program { key, program, .. } => self.run(key.as_ref(), &program),
+            RequestBody::Change { key, commands, .. } => self.change(Some(key), |state| {
+                let results = state.run_all(&commands);
+                ResponseBody::Changed(Box::new(Changed {
+                    results,
+                    is_written: state.is_written,
+                    ..Changed::default()
+                }))
+            }),
             other @ (RequestBody::Ring
             | RequestBody::Page { .. }
             | RequestBody::Repair { .. }
@@ -341,7 +347,18 @@ impl TestClient {
     }
 
     /// Runs a program, whatever it watches.
-    fn run(&mut self, key: Option<Bytes>, program: &Program) -> ResponseBody {
+    fn run(&mut self, key: Option<&Bytes>, program: &Program) -> ResponseBody {
+        self.change(key.cloned(), |state| {
+            let output = run_program(program, key.map(|key| &key[..]), state, &mut Environment::default());
+            ResponseBody::Executed(Box::new(Executed { output, is_written: state.is_written, version: None }))
+        })
+    }
+
+    fn change(
+        &mut self,
+        key: Option<Bytes>,
+        run: impl FnOnce(&mut KeyState) -> ResponseBody,
+    ) -> ResponseBody {
         let record = key.as_ref().and_then(|key| self.records.get(key));
         let mut state = KeyState {
             value: record.and_then(|record| record.value.clone()),
@@ -350,7 +367,7 @@ impl TestClient {
             value_bytes_max: 1 << 20,
             ..KeyState::default()
         };
-        let output = run_program(program, key.as_deref(), &mut state, &mut Environment::default());
+        let response = run(&mut state);
         if let Some(key) = key.filter(|_| state.is_written) {
             let version = self.stamp();
             let expiry = Expiry { version, at_ms: state.expires_at_ms };
@@ -359,7 +376,7 @@ impl TestClient {
                 return outcome;
             }
         }
-        ResponseBody::Executed(Box::new(Executed { output, is_written: state.is_written, version: None }))
+        response
     }
 
     fn read(&self, key: &Bytes) -> ReadOutcome {

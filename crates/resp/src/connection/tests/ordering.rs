@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::node::TestClient;
+use super::node::{Failure, TestClient};
 use crate::Limits;
 
 #[test]
@@ -94,16 +94,51 @@ fn replies_that_are_not_taken_stop_the_commands_behind_them() {
     assert_eq!(client.output(), "+PONG\r\n");
 }
 
+#[test]
+fn writes_that_wait_for_one_key_are_sent_as_one_request() {
+    let numbers = ":1\r\n:2\r\n:3\r\n:4\r\n";
+    for (command, replies) in [("INCR k", numbers), ("RPUSH k v", numbers), ("SET k v", &"+OK\r\n".repeat(4))]
+    {
+        let mut client = TestClient::new();
+        assert_eq!(client.call(&[command; 4].join("\r\n")), replies);
+        assert_eq!(client.asked, 2, "{command}");
+    }
+}
+
+#[test]
+fn all_joined_puts_share_an_unknown_outcome_and_only_the_last_has_its_version() {
+    let mut client = TestClient::new();
+    client.fail_writes(Failure::Indeterminate);
+    let replies = client.call("SET k 1\r\nSET k 2\r\nSET k 3");
+    assert!(replies.lines().all(|reply| reply.starts_with("-WRITETIMEOUT ")), "{replies}");
+    let have_versions: Vec<bool> = replies.lines().map(|reply| !reply.contains("version=unknown")).collect();
+    assert_eq!((have_versions, client.asked), (vec![true, false, true], 2));
+}
+
+#[test]
+fn joined_commands_that_fail_together_are_sent_alone() {
+    let mut client = TestClient::new();
+    let replies = client.call("RPUSH k v\r\nINCR k\r\nSET k 5 XX\r\nINCR k");
+    assert!(replies.starts_with(":1\r\n-WRONGTYPE ") && replies.ends_with("\n+OK\r\n:6\r\n"), "{replies}");
+    assert_eq!(client.asked, 5);
+}
+
 proptest! {
     /// Whatever the order of the answers, each connection sees its own writes, in order.
     #[test]
     fn replies_are_those_of_a_map_that_is_asked_one_by_one(
-        commands in prop::collection::vec((0u8..3, 0u8..4, 0u8..10), 1..60),
+        commands in prop::collection::vec((0u8..12, prop_oneof![4 => Just(0), 1 => 0u8..4], 0u8..10), 1..60),
         picks in prop::collection::vec(any::<prop::sample::Index>(), 400),
         cuts in prop::collection::vec(1usize..40, 1..40),
     ) {
         let said: Vec<String> = commands.iter().map(|(what, key, value)| match what {
-            0 => format!("SET k{key} {value}\r\n"),
+            2 | 3 => format!("INCRBY k{key} {value}\r\n"),
+            4 => format!("APPEND k{key} x\r\n"),
+            5 => format!("SET k{key} {value} XX\r\n"),
+            6 | 7 => format!("RPUSH k{key} {value}\r\n"),
+            8 => format!("SET k{key} {value} EX 100\r\n"),
+            9 => format!("SET k{key} {value} KEEPTTL\r\nTTL k{key}\r\n"),
+            0 | 10 => format!("SET k{key} {value}\r\n"),
             1 => format!("GET k{key}\r\n"),
             _ => format!("DEL k{key} k{}\r\n", (key + 1) % 4),
         }).collect();
