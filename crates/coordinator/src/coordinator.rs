@@ -436,6 +436,12 @@ impl Coordinator {
         }
     }
 
+    /// Prefetches the state of a write into the CPU cache, shortly before a result for it is passed in.
+    #[inline]
+    pub fn prefetch_write(&self, handle: WriteHandle) {
+        self.writes.tasks.prefetch(handle.slot());
+    }
+
     /// `from` has the write on disk and applied.
     pub fn on_write_acked(&mut self, now: Now, from: NodeId, handle: WriteHandle, out: &mut Vec<Effect>) {
         self.on_write_result(now, from, handle, WriteResult::Acked, out);

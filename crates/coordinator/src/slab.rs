@@ -5,6 +5,11 @@
 //!   (the generation counts uses and repeats after 2^32 of them);
 //! - in the steady state nothing is allocated: the slot freed last is reused first.
 
+use quorate_types::prefetch;
+
+/// How many kinds a handle has room for.
+pub(crate) const KINDS: usize = 16;
+
 /// The kind of task that a handle belongs to; four bits of the handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -32,7 +37,7 @@ impl Slot {
 
     /// The kind of task; `None` for a number that is no handle.
     pub(crate) fn kind(self) -> Option<Kind> {
-        match (self.0 >> INDEX_BITS) & 0xF {
+        match self.place().0 {
             1 => Some(Kind::Write),
             2 => Some(Kind::Read),
             3 => Some(Kind::Explain),
@@ -43,6 +48,16 @@ impl Slot {
             8 => Some(Kind::Program),
             _ => None,
         }
+    }
+
+    /// The number of its kind, and its index.
+    pub(crate) fn place(self) -> (usize, usize) {
+        ((self.0 >> INDEX_BITS) as usize % KINDS, self.index())
+    }
+
+    /// Whether it was handed out after `other`, which has the same place. The task of `other` has then ended.
+    pub(crate) fn is_later_use_than(self, other: Slot) -> bool {
+        self.generation().wrapping_sub(other.generation()).cast_signed() > 0
     }
 
     fn index(self) -> usize {
@@ -80,19 +95,37 @@ impl<T> Slab<T> {
     /// Stores `value` in the slot that was freed last, or in a new one.
     #[inline]
     pub(crate) fn insert(&mut self, value: T) -> Slot {
-        if let Some(index) = self.free.pop() {
-            let entry = &mut self.entries[index as usize];
-            entry.value = Some(value);
-            return Slot::new(entry.generation, self.kind, index as usize);
+        self.insert_with(|| value).0
+    }
+
+    /// [`Slab::insert`] for a large value, which the compiler can then build in its place.
+    #[inline]
+    pub(crate) fn insert_with(&mut self, make: impl FnOnce() -> T) -> (Slot, &mut T) {
+        let index = self.free.pop().map_or_else(|| self.grow(), |index| index as usize);
+        if let Some(&next) = self.free.last() {
+            prefetch(&self.entries[next as usize]);
         }
+        let entry = &mut self.entries[index];
+        (Slot::new(entry.generation, self.kind, index), entry.value.get_or_insert_with(make))
+    }
+
+    /// Adds an empty entry, and returns its index.
+    #[cold]
+    fn grow(&mut self) -> usize {
         let index = self.entries.len();
         assert!(index as u64 <= INDEX_MASK, "{index} requests in flight: the limits did not hold");
-        self.entries.push(Entry { generation: 0, value: Some(value) });
-        Slot::new(0, self.kind, index)
+        self.entries.push(Entry { generation: 0, value: None });
+        index
+    }
+
+    /// Prefetches the value in `slot` into the CPU cache.
+    #[inline]
+    pub(crate) fn prefetch(&self, slot: Slot) {
+        self.entries.get(slot.index()).into_iter().for_each(prefetch);
     }
 
     pub(crate) fn get_mut(&mut self, slot: Slot) -> Option<&mut T> {
-        let mine = slot.kind() == Some(self.kind);
+        let mine = slot.place().0 == self.kind as usize;
         let entry = self
             .entries
             .get_mut(slot.index())
@@ -102,7 +135,7 @@ impl<T> Slab<T> {
 
     /// [`Slab::get_mut`], read-only.
     pub(crate) fn get(&self, slot: Slot) -> Option<&T> {
-        let mine = slot.kind() == Some(self.kind);
+        let mine = slot.place().0 == self.kind as usize;
         let entry =
             self.entries.get(slot.index()).filter(|entry| mine && entry.generation == slot.generation())?;
         entry.value.as_ref()

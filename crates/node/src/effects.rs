@@ -10,7 +10,7 @@ use std::fmt;
 use quorate_coordinator::Origin;
 use quorate_membership::TopologyInvalid;
 use quorate_store::{Fetch, Hint, HintNumber};
-use quorate_types::NodeId;
+use quorate_types::{NodeId, prefetch_after};
 use quorate_wire::{ChangeRefused, PeerMessage, Response};
 
 use crate::cross_shard::TopologyUpdate;
@@ -221,6 +221,7 @@ impl LogBuffer {
         let expected = self.first + self.marks.len() as u64;
         assert_eq!(sequence, expected, "log records are numbered without gaps");
         encode(&mut self.bytes);
+        prefetch_after(&self.bytes[..]);
         self.marks.push(Mark { end: self.bytes.len(), kind, must_be_durable: false });
         self.marks.last_mut().expect("one was pushed just now")
     }

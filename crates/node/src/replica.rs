@@ -159,7 +159,7 @@ impl LocalReplica {
     pub(crate) fn prefetch_durable(&self) -> bool {
         let may_apply = self.storage.log.has_durable() && !matches!(self.stall, Some(Stall::Value(_)));
         if may_apply && self.storage.log.len() > 1 {
-            self.storage.store.read_ahead(self.storage.log.places_ahead(READ_AHEAD));
+            self.storage.store.prefetch_for_writes(self.storage.log.places_ahead(READ_AHEAD));
         }
         may_apply
     }

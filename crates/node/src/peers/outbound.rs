@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use quorate_coordinator::WriteResult;
-use quorate_types::{KeyedRecord, Mono, NodeId, Refusal, Trace, mutant, rarely};
+use quorate_types::{KeyedRecord, Mono, NodeId, Refusal, Trace, mutant, prefetch_after, rarely};
 use quorate_wire::{
     Acks, BatchRange, LinkEpoch, PROTOCOL_TRACED, PartialBatch, PeerMessage, ReplicaWrite, Traced, WriteBatch,
 };
@@ -55,7 +55,7 @@ pub(crate) struct Outbound<W> {
     open_traces: Traces,
     open_waiters: Vec<W>,
     open_bytes: usize,
-    open_wait: Duration,
+    open_wait_ms: u32,
     closed: Vec<(WriteBatch, Traces)>,
     /// Batches from `first` on; `None`: it has its result.
     sent: VecDeque<Option<Batch<W>>>,
@@ -80,7 +80,7 @@ impl<W: Copy> Outbound<W> {
             open_traces: Vec::new(),
             open_waiters: Vec::new(),
             open_bytes: 0,
-            open_wait: Duration::ZERO,
+            open_wait_ms: 0,
             closed: Vec::new(),
             sent: VecDeque::new(),
             first: 1,
@@ -122,18 +122,22 @@ impl<W: Copy> Outbound<W> {
     }
 
     /// Adds a write to this tick's batch, with its trace if the peer accepts traces.
+    #[inline]
     pub(crate) fn push(&mut self, now: Mono, write: ReplicaWrite, waiter: W, trace: Option<&Trace>) {
         let bytes = sent_bytes(&write);
         if self.open_bytes + bytes > BATCH_BYTES || self.open.writes.len() >= BATCH_WRITES {
             self.close(now);
         }
         self.open_bytes += bytes;
-        self.open_wait = self.open_wait.max(Duration::from_millis(u64::from(write.time_left_ms)));
+        self.open_wait_ms = self.open_wait_ms.max(write.time_left_ms);
         if let Some(trace) = trace.filter(|_| self.takes_traces()) {
             self.open_traces.push((self.open.writes.len() as u32, *trace));
         }
-        self.open.writes.push(write);
-        self.open_waiters.push(waiter);
+        if self.open.writes.is_empty() {
+            self.open.writes.reserve(self.open_waiters.capacity());
+        }
+        prefetch_after(self.open.writes.push_mut(write));
+        prefetch_after(self.open_waiters.push_mut(waiter));
         if rarely!("link.batch_of_one") {
             self.close(now);
         }
@@ -154,8 +158,11 @@ impl<W: Copy> Outbound<W> {
         let mut batch = std::mem::replace(&mut self.open, empty_batch(self.epoch, self.tag));
         batch.batch = self.first + self.sent.len() as u64;
         let bytes = std::mem::take(&mut self.open_bytes);
-        let expires = now + std::mem::take(&mut self.open_wait) + SLACK;
-        let waiters = std::mem::replace(&mut self.open_waiters, Vec::with_capacity(batch.writes.len()));
+        let expires = now + Duration::from_millis(std::mem::take(&mut self.open_wait_ms).into()) + SLACK;
+        let waiters = std::mem::replace(
+            &mut self.open_waiters,
+            Vec::with_capacity(batch.writes.len().next_power_of_two()),
+        );
         self.bytes += bytes;
         self.writes += waiters.len() as u64;
         self.batches += 1;

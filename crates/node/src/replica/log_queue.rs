@@ -13,10 +13,17 @@ use quorate_store::log::{
     self, KIND_CLOCK_CEILING, KIND_DROP, KIND_MUTATION, KIND_PURGE, KIND_SEAL, KIND_TRUNCATION, KIND_VOTE,
     PartitionMark,
 };
-use quorate_types::{BucketId, KeyedRecord, KeyspaceId, Record, Refusal, Timestamp, Token, TruncationMark};
+use quorate_types::{
+    BucketId, KeyedRecord, KeyspaceId, Record, Refusal, Timestamp, Token, TruncationMark, prefetch,
+    prefetch_after,
+};
 
+use super::READ_AHEAD;
 use crate::effects::LogBuffer;
 use crate::waiter::{Mutation, ReplyTo, Waiter};
+
+/// The processor prefetches the rest of a longer key or value by itself when it is read.
+const PREFETCHED_BYTES_MAX: usize = 128;
 
 /// An entry between the log and the store.
 #[derive(Debug)]
@@ -98,7 +105,7 @@ impl LogQueue {
             log::encode_mutation(out, *keyspace, key, record);
         });
         self.bytes += mutation.write.bytes();
-        self.entries.push_back(Entry::Mutation(mutation));
+        prefetch_after(self.entries.push_back_mut(Entry::Mutation(mutation)));
     }
 
     /// Appends a vote, durable under every policy.
@@ -175,6 +182,18 @@ impl LogQueue {
             .take(durable)
             .filter_map(Entry::mutation)
             .map(|mutation| (mutation.write.keyspace, mutation.write.token))
+    }
+
+    /// Prefetches the key and value of the write that is `distance` entries from being applied, and returns its waiter. Also
+    /// prefetches an entry for the next call of [`LogQueue::places_ahead`].
+    #[inline]
+    pub(crate) fn prefetch_write(&self, distance: usize) -> Option<&Waiter> {
+        self.entries.get(READ_AHEAD).into_iter().for_each(prefetch);
+        let Mutation { write, waiter, .. } = self.entries.get(distance)?.mutation()?;
+        for bytes in [&write.key[..], write.record.value.as_deref().unwrap_or_default()] {
+            prefetch(&bytes[..bytes.len().min(PREFETCHED_BYTES_MAX)]);
+        }
+        Some(waiter)
     }
 
     /// The next durable entry in log order.

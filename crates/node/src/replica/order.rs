@@ -47,8 +47,11 @@ pub(super) fn check_order(
     sender: Sender,
     admitted: Result<bool, Refusal>,
 ) -> Result<bool, Refusal> {
-    let may_be_older =
-        purpose == Purpose::Write && write.record.newest().timestamp <= store.newest_in(write.bucket());
+    // The newest stamp of the keyspace is in the CPU cache, and that of the bucket usually is not.
+    let stamp = write.record.newest().timestamp;
+    let may_be_older = purpose == Purpose::Write
+        && stamp <= store.newest_of(write.keyspace)
+        && stamp <= store.newest_in(write.bucket());
     let Some(Newer { version, hides_it }) = may_be_older.then(|| newer_than(store, write)).flatten() else {
         return admitted;
     };

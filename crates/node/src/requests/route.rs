@@ -204,6 +204,14 @@ impl Requests {
         }
     }
 
+    /// Prefetches the coordinator's task, if that is the waiter.
+    #[inline]
+    pub(crate) fn prefetch(&self, waiter: Option<&Waiter>) {
+        if let Some(Waiter::Coordinator(handle)) = waiter {
+            self.coordinator.prefetch_write(*handle);
+        }
+    }
+
     #[inline]
     pub(crate) fn on_write_result(
         &mut self,

@@ -17,6 +17,9 @@ use crate::replica::truncation::newest_reply;
 use crate::replica::{Applied, READ_AHEAD};
 use crate::waiter::{ReadKind, Waiter};
 
+/// What the result of a write needs is prefetched so many results earlier.
+const PREFETCH_DISTANCE: usize = 4;
+
 impl Shard {
     /// Dispatches outcomes and the coordinator's effects, and those that follow from them, until there are none.
     #[inline]
@@ -143,10 +146,16 @@ impl Shard {
         while !self.replica.awaits_checkpoint() && self.replica.prefetch_durable() {
             let mut cx = self.shared.context(now, out);
             for _ in 0..READ_AHEAD {
+                self.requests.prefetch(self.replica.log().prefetch_write(PREFETCH_DISTANCE));
                 match self.replica.apply_next(&mut cx) {
                     Applied::Write(waiter @ Waiter::Coordinator(handle)) => {
                         cx.report.end_write_span(now, waiter, &WriteResult::Acked);
                         self.requests.on_write_result(now, node, handle, WriteResult::Acked);
+                        continue;
+                    }
+                    Applied::Write(waiter @ Waiter::Peer(write)) => {
+                        cx.report.end_write_span(now, waiter, &WriteResult::Acked);
+                        self.replica.backlog.on_peer_write_settled(cx.peers, write, WriteResult::Acked);
                         continue;
                     }
                     Applied::Write(waiter) => {
@@ -243,9 +252,12 @@ impl Shard {
     /// Passes on the results that a link to `from` has put into `settled`.
     fn dispatch_settled(&mut self, now: Now, from: NodeId, out: &mut Effects) {
         let mut settled = std::mem::take(&mut self.settled);
-        for (waiter, result) in settled.drain(..) {
+        let mut results = settled.drain(..);
+        while let Some((waiter, result)) = results.next() {
+            self.requests.prefetch(results.as_slice().get(PREFETCH_DISTANCE).map(|(later, _)| later));
             self.on_write_result(now, from, waiter, result, out);
         }
+        drop(results);
         self.settled = settled;
     }
 
