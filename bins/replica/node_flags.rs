@@ -18,6 +18,9 @@ pub(crate) struct NodeFlags {
     /// Name of the cluster. A node that joins needs none.
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
+    /// Data centre that this node joins. It is required if the cluster has several; a new name starts a new one.
+    #[arg(long, requires = "addr", value_name = "NAME")]
+    datacenter: Option<String>,
     /// Failure zone with which this node joins.
     #[arg(long, requires = "addr")]
     zone: Option<String>,
@@ -44,6 +47,7 @@ impl NodeFlags {
             ("--addr", own("addr"), &self.addr),
             ("--join", "cluster.seeds".to_owned(), &seeds),
             ("--cluster", "cluster.name".to_owned(), &self.cluster),
+            ("--datacenter", own("datacenter"), &self.datacenter),
             ("--zone", own("zone"), &self.zone),
             ("--capacity", own("capacity"), &self.capacity),
             ("--resp-addr", own("resp_addr"), &self.resp_addr),

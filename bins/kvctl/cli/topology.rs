@@ -1,9 +1,10 @@
 //! The arguments of `topology`, `keyspace` and `gossip`.
 
 use clap::{Args, Subcommand};
-use quorate_types::{ConflictPolicy, KeyspaceSettings, Level, ReadRepairPolicy};
+use quorate_types::{Compression, ConflictPolicy, Consistency, KeyspaceSettings, ReadRepairPolicy};
+use quorate_wire::{Copies, KeyspaceEdit};
 
-use super::{level, read_repair};
+use super::read_repair;
 
 /// `topology`
 #[derive(Args, Debug)]
@@ -59,6 +60,9 @@ pub enum TopologyVerb {
         /// The address of each, comma-separated [default: what it reports when it starts]
         #[arg(long, value_delimiter = ',', value_name = "HOST:PORT")]
         addr: Vec<String>,
+        /// Their data centre; a new name starts a new one [default: the only one]
+        #[arg(long, value_name = "DATACENTER")]
+        datacenter: Option<String>,
         #[command(flatten)]
         share: Share,
         #[command(flatten)]
@@ -67,8 +71,11 @@ pub enum TopologyVerb {
     /// Moves the copies of members to the others, then removes them
     Remove {
         /// The members
-        #[arg(required = true, value_delimiter = ',', value_name = "NODE")]
+        #[arg(required_unless_present = "datacenter", value_delimiter = ',', value_name = "NODE")]
         nodes: Vec<String>,
+        /// Remove all members of this data centre, and the copies of all keyspaces there
+        #[arg(long, conflicts_with = "nodes", value_name = "DATACENTER")]
+        datacenter: Option<String>,
         /// Their data is gone: copy from the other replicas only
         #[arg(long)]
         lost: bool,
@@ -104,6 +111,17 @@ pub enum TopologyVerb {
         #[command(flatten)]
         how: ChangeArgs,
     },
+    /// Gives a data centre another name; nothing moves
+    RenameDatacenter {
+        /// Its name; members that were started without one are in `default`
+        #[arg(value_name = "OLD")]
+        name: String,
+        /// The new name
+        #[arg(value_name = "NEW")]
+        to: String,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
     /// Takes back the last change that moved copies, finished or not
     Undo(ChangeArgs),
     /// Goes on without a majority that is gone for good; acknowledged writes may be lost
@@ -112,8 +130,11 @@ pub enum TopologyVerb {
     )]
     Force {
         /// All members that can't be reached, comma-separated
-        #[arg(long, required = true, num_args = 1.., value_delimiter = ',', value_name = "NODE")]
+        #[arg(long, required_unless_present = "datacenter", num_args = 1.., value_delimiter = ',', value_name = "NODE")]
         lost: Vec<String>,
+        /// Data centres whose members are all lost, comma-separated; their copies are removed too
+        #[arg(long, value_delimiter = ',', value_name = "DATACENTER")]
+        datacenter: Vec<String>,
         #[command(flatten)]
         how: ChangeArgs,
     },
@@ -141,7 +162,7 @@ pub enum KeyspaceVerb {
         after_help = "Defaults: -n 3 (or the number of nodes), quorum, blocking read repair, hinted handoff"
     )]
     Create(KeyspaceChange),
-    /// Changes settings of a keyspace; another n moves copies
+    /// Changes settings of a keyspace; another n or --copies moves data
     Alter(KeyspaceChange),
     /// Deletes a keyspace with all its keys; this can't be undone
     #[command(mut_arg("force", |flag| flag.help("Drop it even if it is protected")))]
@@ -163,12 +184,18 @@ pub struct KeyspaceChange {
     /// Replicas of each key
     #[arg(short, long = "replicas", alias = "n")]
     pub n: Option<usize>,
+    /// Copies in each data centre, such as eu=3,us=3; those that are not named keep theirs, and 0 removes them
+    #[arg(long, conflicts_with = "n", value_name = "DATACENTER=N")]
+    pub copies: Option<Copies>,
+    /// The data centre whose copies count for compare-and-set and levels such as QUORUM; with `none`, all count
+    #[arg(long, value_name = "DATACENTER")]
+    pub home: Option<String>,
     /// Level of reads that name none
-    #[arg(short, long, value_parser = level, value_name = "LEVEL")]
-    pub read: Option<Level>,
+    #[arg(short, long, value_name = "LEVEL")]
+    pub read: Option<Consistency>,
     /// Level of writes that name none
-    #[arg(short, long, value_parser = level, value_name = "LEVEL")]
-    pub write: Option<Level>,
+    #[arg(short, long, value_name = "LEVEL")]
+    pub write: Option<Consistency>,
     /// How reads repair stale replicas
     #[arg(long, value_parser = read_repair(), ignore_case = true, value_name = "POLICY")]
     pub read_repair: Option<ReadRepairPolicy>,
@@ -184,22 +211,29 @@ pub struct KeyspaceChange {
     /// Concurrent writes: lww keeps the last one, siblings keeps all; fixed at creation [default: lww]
     #[arg(long, value_name = "POLICY")]
     pub conflict: Option<ConflictPolicy>,
+    /// Compression of values in memory: none or lz4 [default: none]
+    #[arg(long, value_name = "METHOD")]
+    pub memory_compression: Option<Compression>,
     #[command(flatten)]
     pub how: ChangeArgs,
 }
 
 impl KeyspaceChange {
     /// The options that were given.
-    pub fn settings(&self) -> KeyspaceSettings {
-        KeyspaceSettings {
-            n: self.n,
-            read_level: self.read,
-            write_level: self.write,
-            read_repair: self.read_repair,
-            hinted_handoff: self.hinted_handoff,
-            protect: self.protect,
-            sloppy: self.sloppy,
-            conflict: self.conflict,
-        }
+    pub fn edit(&self) -> KeyspaceEdit {
+        let KeyspaceChange { n, read_repair, hinted_handoff, protect, sloppy, conflict, .. } = *self;
+        let mut edit = KeyspaceEdit::from(KeyspaceSettings {
+            n,
+            read_repair,
+            hinted_handoff,
+            protect,
+            sloppy,
+            conflict,
+            ..KeyspaceSettings::default()
+        });
+        (edit.read_level, edit.write_level) = (self.read, self.write);
+        (edit.copies, edit.home) = (self.copies.clone().unwrap_or_default(), self.home.clone());
+        edit.memory_compression = self.memory_compression;
+        edit
     }
 }

@@ -90,14 +90,20 @@ fn checked(config: &Config) -> Answer {
             json!({ "verb": "config check", "result": "valid", "seeds": config.seeds() }),
         );
     }
-    let keyspaces: Vec<String> = config
-        .keyspaces
-        .iter()
-        .map(|keyspace| {
-            format!("{} (n={} r={} w={})", keyspace.name, keyspace.n, keyspace.read, keyspace.write)
+    let topology = config.listed_topology();
+    let specs =
+        config.keyspaces.iter().filter_map(|keyspace| Some(topology.keyspace(keyspace.number())?.spec()));
+    let keyspaces: Vec<String> = specs
+        .map(|spec| {
+            let copies = if topology.has_datacenters() {
+                spec.copies().to_string()
+            } else {
+                format!("n={}", spec.policy.n)
+            };
+            format!("{} ({copies} r={} w={})", spec.name, spec.read_level(), spec.write_level())
         })
         .collect();
-    let hash = format!("{:016x}", config.ring().hash());
+    let hash = format!("{:016x}", topology.ring_hash());
     let text = format!(
         "ok  {file}: cluster {}, {}, keyspaces {}, ring {hash}\n",
         config.cluster.name,

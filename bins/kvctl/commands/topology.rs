@@ -7,7 +7,7 @@ mod tables;
 use std::slice::from_ref;
 
 use quorate_status::node_settings;
-use quorate_wire::{Change, NodeSettings};
+use quorate_wire::{Change, ClusterChange, NodeSettings};
 
 use crate::cli::topology::{AskedNode, Keyspace, KeyspaceVerb, Share, Topology, TopologyVerb};
 use crate::cluster::session::{Session, rejected};
@@ -30,19 +30,45 @@ pub async fn topology(session: &Session, args: &Topology, screen: &mut Screen<'_
             let settled = admin.wait(0, screen).await?;
             return Ok(screen.show(&settled)?);
         }
-        TopologyVerb::Add { nodes, addr, share, how } => (Change::Add(settings(nodes, addr, share)?), how),
-        TopologyVerb::Remove { nodes, lost, how } => {
-            (Change::Remove { names: nodes.clone(), is_lost: *lost }, how)
+        TopologyVerb::Add { nodes, addr, datacenter, share, how } => {
+            (ClusterChange::add(settings(nodes, addr, share)?, datacenter.as_deref()), how)
+        }
+        TopologyVerb::RenameDatacenter { name, to, how } => {
+            (ClusterChange::RenameDatacenter { name: name.clone(), to: to.clone() }, how)
+        }
+        TopologyVerb::Remove { datacenter: Some(name), lost, how, .. } => {
+            (ClusterChange::RemoveDatacenter { name: name.clone(), is_lost: *lost }, how)
+        }
+        TopologyVerb::Remove { nodes, lost, how, .. } => {
+            (Change::Remove { names: nodes.clone(), is_lost: *lost }.into(), how)
         }
         TopologyVerb::Replace { node, with, addr, lost, share, how } => {
             let with = settings(from_ref(with), addr.as_slice(), share)?.remove(0);
-            (Change::Replace { name: node.clone(), with, is_lost: *lost }, how)
+            (Change::Replace { name: node.clone(), with, is_lost: *lost }.into(), how)
         }
-        TopologyVerb::Set { nodes, share, how } => (Change::Set(settings(nodes, &[], share)?), how),
-        TopologyVerb::Undo(how) => (Change::Undo, how),
-        TopologyVerb::Force { lost, how } => (Change::Force(lost.clone()), how),
+        TopologyVerb::Set { nodes, share, how } => (Change::Set(settings(nodes, &[], share)?).into(), how),
+        TopologyVerb::Undo(how) => (Change::Undo.into(), how),
+        TopologyVerb::Force { lost, datacenter, how } => {
+            let mut names = lost.clone();
+            for datacenter in datacenter {
+                names.extend(members_of(&admin, datacenter).await?);
+            }
+            (Change::Force(names).into(), how)
+        }
     };
     admin.change(change, *how, screen).await
+}
+
+/// The sorted names of the members in `datacenter`.
+async fn members_of(admin: &AdminSession<'_>, datacenter: &str) -> Result<Vec<String>, Answer> {
+    let members = admin.report().await?.topology.members.into_iter();
+    let mut names: Vec<String> =
+        members.filter(|member| member.datacenter == datacenter).map(|member| member.name).collect();
+    if names.is_empty() {
+        return Err(rejected(&format!("there is no data centre {datacenter}; `kvctl topology` lists them")));
+    }
+    names.sort();
+    Ok(names)
 }
 
 fn settings(names: &[String], addrs: &[String], share: &Share) -> Result<Vec<NodeSettings>, Answer> {
@@ -55,13 +81,13 @@ pub async fn keyspace(session: &Session, args: &Keyspace, screen: &mut Screen<'_
     let (change, how) = match args.verb.as_ref().unwrap_or(&KeyspaceVerb::List) {
         KeyspaceVerb::List => return Ok(screen.show(&tables::keyspaces(&admin.newest().await?.topology))?),
         KeyspaceVerb::Create(args) => {
-            (Change::CreateKeyspace { name: args.name.clone(), settings: args.settings() }, args.how)
+            (ClusterChange::CreateKeyspace { name: args.name.clone(), edit: args.edit() }, args.how)
         }
         KeyspaceVerb::Alter(args) => {
-            (Change::AlterKeyspace { name: args.name.clone(), settings: args.settings() }, args.how)
+            (ClusterChange::AlterKeyspace { name: args.name.clone(), edit: args.edit() }, args.how)
         }
         KeyspaceVerb::Drop { name, how } => {
-            (Change::DropKeyspace { name: name.clone(), is_forced: how.force }, *how)
+            (Change::DropKeyspace { name: name.clone(), is_forced: how.force }.into(), *how)
         }
     };
     admin.change(change, how, screen).await

@@ -9,7 +9,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use quorate_status::{admin_json, node_settings};
 use quorate_wire::{
-    Admin, AdminReply, Change, ChangeRefused, ChangeRefusedKind, ClusterReport, KeyspaceSettings,
+    Admin, AdminReply, Change, ChangeRefused, ChangeRefusedKind, ClusterChange, ClusterReport, KeyspaceEdit,
     RequestBody, ResponseBody,
 };
 use xxhash_rust::xxh3::xxh3_64;
@@ -26,12 +26,14 @@ type Actions<'a> = [(&'static str, &'a [&'a str])];
 
 const COMMON: &[&str] = &["do", "dry-run", "force", "id", "deadline"];
 const OF_MEMBERS: &Actions = &[
-    ("add", &["node", "addr", "capacity", "zone"]),
+    ("add", &["node", "addr", "capacity", "zone", "datacenter"]),
     ("remove", &["node", "lost", "confirm"]),
     ("replace", &["node", "with", "addr", "capacity", "zone", "lost", "confirm"]),
     ("set", &["node", "capacity", "zone"]),
     ("force", &["node", "confirm"]),
     ("undo", &[]),
+    ("rename-datacenter", &["datacenter", "to"]),
+    ("remove-datacenter", &["datacenter", "lost", "confirm"]),
 ];
 
 /// `GET /api/v1/topology`.
@@ -64,42 +66,50 @@ pub(crate) async fn change_members(State(frontend): Shared, request: Request) ->
             .map_err(|why| Problem::bad("bad-parameter", why))
     };
     let is_lost = params.flag("lost")?;
+    let owned = |name| params.required(name).map(str::to_owned);
     let change = match action {
-        "add" => Change::Add(settings(&names()?)?),
-        "remove" => Change::Remove { names: names()?, is_lost },
+        "add" => ClusterChange::add(settings(&names()?)?, params.text("datacenter")?),
+        "remove" => Change::Remove { names: names()?, is_lost }.into(),
         "replace" => {
-            let with = settings(&[params.required("with")?.to_owned()])?.remove(0);
-            Change::Replace { name: params.required("node")?.to_owned(), with, is_lost }
+            let with = settings(&[owned("with")?])?.remove(0);
+            Change::Replace { name: owned("node")?, with, is_lost }.into()
         }
-        "set" => Change::Set(settings(&names()?)?),
-        "force" => Change::Force(names()?),
-        _ => Change::Undo,
+        "set" => Change::Set(settings(&names()?)?).into(),
+        "force" => Change::Force(names()?).into(),
+        "rename-datacenter" => {
+            ClusterChange::RenameDatacenter { name: owned("datacenter")?, to: owned("to")? }
+        }
+        "remove-datacenter" => ClusterChange::RemoveDatacenter { name: owned("datacenter")?, is_lost },
+        _ => Change::Undo.into(),
     };
     if is_lost || action == "force" {
-        check_confirmed(&params, params.required("node")?)?;
+        check_confirmed(
+            &params,
+            params.required(if action == "remove-datacenter" { "datacenter" } else { "node" })?,
+        )?;
     }
     submit(&frontend, &params, change).await
 }
 
 /// `POST /api/v1/admin/keyspace?do=ACTION&name=NAME`.
 pub(crate) async fn change_keyspace(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
-    let options: Vec<String> = KeyspaceSettings::KEYS.iter().map(|key| key.replace('_', "-")).collect();
+    let options: Vec<String> = KeyspaceEdit::keys().map(|key| key.replace('_', "-")).collect();
     let known: Vec<&str> = std::iter::once("name").chain(options.iter().map(String::as_str)).collect();
     let (action, params) =
         parse(&request, &[("create", &known), ("alter", &known), ("drop", &["name", "confirm"])])?;
     let name = params.required("name")?.to_owned();
-    let mut settings = KeyspaceSettings::default();
-    for (key, option) in KeyspaceSettings::KEYS.iter().zip(&options) {
+    let mut edit = KeyspaceEdit::default();
+    for (key, option) in KeyspaceEdit::keys().zip(&options) {
         if let Some(text) = params.text(option)? {
-            settings.set(key, text).map_err(|why| bad(option, &why))?;
+            edit.set(key, text).map_err(|why| bad(option, &why))?;
         }
     }
     let change = match action {
-        "create" => Change::CreateKeyspace { name, settings },
-        "alter" => Change::AlterKeyspace { name, settings },
+        "create" => ClusterChange::CreateKeyspace { name, edit },
+        "alter" => ClusterChange::AlterKeyspace { name, edit },
         _ => {
             check_confirmed(&params, &name)?;
-            Change::DropKeyspace { name, is_forced: params.flag("force")? }
+            Change::DropKeyspace { name, is_forced: params.flag("force")? }.into()
         }
     };
     submit(&frontend, &params, change).await
@@ -130,17 +140,18 @@ fn check_confirmed(params: &Params, names: &str) -> Result<(), Problem> {
     Err(Problem::bad("confirmation-missing", detail).with("parameter", "confirm"))
 }
 
-async fn submit(frontend: &Frontend, params: &Params, change: Change) -> Result<Response, Problem> {
+async fn submit(frontend: &Frontend, params: &Params, change: ClusterChange) -> Result<Response, Problem> {
     let id =
         params.text("id")?.map_or_else(|| format!("{:016x}", RandomState::new().hash_one(())), str::to_owned);
     let is_dry_run = params.flag("dry-run")?;
     // For a drop, `force` overrides the protection of the keyspace instead.
-    let is_forced = params.flag("force")? && !matches!(change, Change::DropKeyspace { .. });
+    let is_forced =
+        params.flag("force")? && !matches!(change, ClusterChange::Basic(Change::DropKeyspace { .. }));
     let admin = if is_dry_run {
-        Admin::DryRun(change)
+        Admin::dry_run(change)
     } else {
         // With the change in the hash, an id that is used again for another change is not taken for a repetition.
-        Admin::Apply { id: xxh3_64(format!("{id} {change:?}").as_bytes()), change }
+        Admin::apply(xxh3_64(format!("{id} {}", change.details()).as_bytes()), change)
     };
     let pending = frontend.submit(
         RequestBody::Admin(Box::new(if is_forced { admin.forced() } else { admin })),

@@ -10,7 +10,7 @@
 //! - a node that is not founded yet links to one lineage only, so that it passes nothing from one to another.
 
 use quorate_types::{DiskId, NodeId};
-use quorate_wire::{HandshakeRefusal, Lineage};
+use quorate_wire::{HandshakeRefusal, Lineage, PROTOCOL_DATACENTERS, PROTOCOL_MAX, PROTOCOL_MIN};
 
 use crate::Topology;
 
@@ -97,6 +97,16 @@ impl LineageGuard {
         };
         if is_other {
             return Err(HandshakeRefusal::OtherLineage { node: self.name.clone() });
+        }
+        if theirs.is_none() && topology.view().is_extended() {
+            // An older release could not decode the topology.
+            let (ours_min, ours_max) = (PROTOCOL_DATACENTERS, PROTOCOL_MAX);
+            return Err(HandshakeRefusal::ProtocolMismatch {
+                ours_min,
+                ours_max,
+                theirs_min: PROTOCOL_MIN,
+                theirs_max: ours_min - 1,
+            });
         }
         if !self.may_learn_from(topology, peer) {
             return Err(HandshakeRefusal::DiskNotRegistered { node: self.name.clone() });

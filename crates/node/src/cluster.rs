@@ -40,6 +40,7 @@ use crate::context::Context;
 use crate::cross_shard::{ActiveTopology, Progress};
 use crate::effects::{Effects, TopologyState};
 use crate::event::{LinkId, LinkPeer};
+use crate::peers::Peers;
 use crate::replica::LocalReplica;
 use crate::timers::earliest;
 
@@ -52,6 +53,10 @@ const LINKED_WITHIN: Duration = Duration::from_millis(200);
 /// The shortest delay before a proposal, and how often it doubles.
 const PROPOSE_AFTER: Duration = Duration::from_millis(20);
 const DOUBLINGS_MAX: u32 = 6;
+/// A ballot takes two round trips, and its decision half of one to spread.
+const BALLOT_ROUND_TRIPS: u32 = 3;
+/// A longer round trip is that of a peer that has stalled, and no ballot waits for it.
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
 /// A node that is linked to this shard 0.
 #[derive(Debug, Default)]
@@ -217,7 +222,7 @@ impl AgreementDriver {
     }
 
     /// Proposes what is due if a majority is linked, repeatedly, after a growing delay that differs between nodes.
-    fn propose_if_due(&mut self, now: Mono, due: Option<Due>) {
+    fn propose_if_due(&mut self, now: Mono, peers: &Peers, due: Option<Due>) {
         let topology = self.machine.topology();
         let suffice = self.linked_voters().count() >= topology.votes_required();
         let (node, due) = (self.machine.node(), due.filter(|_| suffice));
@@ -233,7 +238,7 @@ impl AgreementDriver {
             return backoff.propose_at = Some(at);
         }
         backoff.attempts += 1;
-        backoff.propose_at = Some(now + delay(node, backoff.attempts));
+        backoff.propose_at = Some(now + ballot_time(peers) + delay(node, backoff.attempts));
         self.machine.propose(&mut self.effects);
     }
 
@@ -418,7 +423,7 @@ impl Cluster {
             PeerMessage::Gossip(gossip) => return agreement.on_gossip(cx.now.mono, peer, *gossip),
             PeerMessage::Vote(ref vote) if vote.epoch == agreement.machine.topology().epoch() + 1 => {
                 let (node, backoff) = (agreement.machine.node(), agreement.backoff());
-                backoff.quiet_until = cx.now.mono + delay(node, backoff.attempts + 1);
+                backoff.quiet_until = cx.now.mono + ballot_time(cx.peers) + delay(node, backoff.attempts + 1);
             }
             PeerMessage::Topology(ref update) => {
                 if let TopologyMessage::Disks(report) = &**update {
@@ -453,7 +458,7 @@ impl Cluster {
         let is_joining =
             topology.is_founded() && topology.member(cx.config.node).is_some_and(|own| own.disk.is_none());
         let due = agreement.machine.due().filter(|_| !is_joining || is_reachable(cx, topology));
-        agreement.propose_if_due(cx.now.mono, due);
+        agreement.propose_if_due(cx.now.mono, cx.peers, due);
         agreement.report_to_all(cx.now.mono, cx.out);
         agreement.apply_effects(cx.out);
         agreement.has_changed = false;
@@ -469,6 +474,11 @@ impl Cluster {
             (agreement.active.members().len() > 1).then(|| agreement.gossip.table.next_round() + slack);
         earliest(&[agreement.next_timer(), gossip])
     }
+}
+
+/// The time that the messages of one ballot spend on the links. A new ballot within it would only abort that one.
+fn ballot_time(peers: &Peers) -> Duration {
+    peers.round_trip_max().min(ROUND_TRIP_MAX) * BALLOT_ROUND_TRIPS
 }
 
 /// The delay before a proposal: grows with each attempt and differs between nodes.

@@ -24,6 +24,7 @@ use quorate_types::{ClusterId, NodeId, toml_text};
 pub(crate) mod address;
 mod check;
 mod databases;
+mod datacenters;
 mod discovery;
 mod error;
 mod hosts;
@@ -117,7 +118,9 @@ pub struct Config {
     pub(crate) trust: security::TrustConfig,
     pub(crate) gossip: table::GossipConfig,
     /// One for each of `keyspaces`.
-    options: Vec<table::KeyspaceOptions>,
+    options: Vec<table::KeyspaceExtras>,
+    /// One for each of `nodes`.
+    node_options: Vec<table::NodeExtras>,
     /// Whether flags describe a node that is not in the file.
     has_unlisted_node: bool,
     pub(crate) may_bootstrap: bool,
@@ -183,6 +186,7 @@ impl Config {
             problems.extend(overlay.apply(&mut config));
         }
         config.resolve_paths(base_dir, overlay);
+        config.derive_keyspace_fields();
         // Values with errors would be reported twice.
         if problems.is_empty() {
             problems = check::problems(&config);
@@ -304,11 +308,8 @@ impl Config {
     /// Every table with its path (`limits`, `node.n1`), in the order of the sample file.
     fn tables(&self) -> Vec<(String, &dyn AnySection)> {
         let mut tables: Vec<_> = self.singles().map(|table| (table.name().to_owned(), table)).collect();
-        let nodes = self.nodes.iter().map(|node| (format!("node.{}", node.id), node as _));
-        let keyspaces = self.keyspaces.iter().enumerate().flat_map(|(index, one)| {
-            let parts = [Some(one as &dyn AnySection), self.options.get(index).map(|options| options as _)];
-            parts.into_iter().flatten().map(|part| (format!("keyspace.{}", one.name), part))
-        });
+        let nodes = list_tables(&self.nodes, &self.node_options, |node| &node.id);
+        let keyspaces = list_tables(&self.keyspaces, &self.options, |keyspace| &keyspace.name);
         let at = tables.iter().take_while(|(name, _)| name == ClusterConfig::NAME).count();
         tables.splice(at..at, nodes.chain(keyspaces));
         tables
@@ -318,17 +319,21 @@ impl Config {
     fn push(&mut self, name: &str) -> usize {
         if name == NodeConfig::NAME {
             self.nodes.push(NodeConfig::default());
+            self.node_options.push(table::NodeExtras::default());
             self.nodes.len() - 1
         } else {
             self.keyspaces.push(KeyspaceConfig::default());
-            self.options.push(table::KeyspaceOptions::default());
+            self.options.push(table::KeyspaceExtras::default());
             self.keyspaces.len() - 1
         }
     }
 
     fn listed(&mut self, name: &str, index: usize, key: &str) -> Option<&mut dyn AnySection> {
         if name == NodeConfig::NAME {
-            self.nodes.get_mut(index).map(|node| node as &mut dyn AnySection)
+            part_with(
+                key,
+                [self.nodes.get_mut(index)? as &mut dyn AnySection, self.node_options.get_mut(index)?],
+            )
         } else {
             part_with(
                 key,
@@ -353,10 +358,10 @@ macro_rules! singles {
         impl Config {
             fn empty(file: Option<&Path>) -> Config {
                 let (file, origins) = (file.map(Path::to_owned), BTreeMap::new());
-                let (nodes, keyspaces, options, has_unlisted_node, may_bootstrap) = Default::default();
+                let (nodes, keyspaces, options, node_options, has_unlisted_node, may_bootstrap) = Default::default();
                 Config {
                     $($field: Default::default(),)*
-                    nodes, keyspaces, options, has_unlisted_node, may_bootstrap, file, origins,
+                    nodes, keyspaces, options, node_options, has_unlisted_node, may_bootstrap, file, origins,
                 }
             }
 
@@ -375,6 +380,18 @@ singles!(
     cluster, join, server, stop, limits, memory, scripts, resp, http, admin, faults, tls, trust, auth, audit,
     security, reads, liveness, gossip, clock, wal, checkpoint, scrub, hints, repair, log
 );
+
+/// Both structs of each entry of a list, with its path.
+fn list_tables<'a, S: Section>(
+    entries: &'a [S],
+    extras: &'a [impl Section],
+    name_of: fn(&S) -> &String,
+) -> impl Iterator<Item = (String, &'a dyn AnySection)> {
+    entries.iter().enumerate().flat_map(move |(index, entry)| {
+        let parts = [Some(entry as &dyn AnySection), extras.get(index).map(|extras| extras as _)];
+        parts.into_iter().flatten().map(move |part| (format!("{}.{}", S::NAME, name_of(entry)), part))
+    })
+}
 
 /// The struct of a section that has `key`, or else the most similar key.
 fn part_with<'a>(

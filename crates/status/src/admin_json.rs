@@ -67,6 +67,7 @@ fn member(one: &MemberReport<'_>) -> Value {
     fields["addr"] = json!(one.addr());
     fields["state"] = json!(moves::state_name(one.member.state));
     fields["up"] = json!(one.gossip.is_linked);
+    fields["datacenter"] = json!(one.member.datacenter);
     fields["zone"] = json!(one.member.zone);
     fields["capacity"] = json!(one.member.capacity.value());
     fields
@@ -76,13 +77,17 @@ fn member(one: &MemberReport<'_>) -> Value {
 pub fn keyspaces(topology: &TopologyView) -> Vec<Value> {
     let mut specs: Vec<&KeyspaceSpec> = topology.keyspaces.iter().map(|entry| &entry.spec).collect();
     specs.sort_by_key(|spec| &spec.name);
-    let keyspace = |KeyspaceSpec { name, policy, .. }: &KeyspaceSpec| {
-        let options = KeyspaceSettings::between(None, *policy).given().map(|(key, text)| {
-            // Numbers and flags keep their JSON types. A level is always a string, even "2".
-            let typed = text.parse().ok().filter(|_| !matches!(key, "read" | "write"));
-            (key, typed.unwrap_or(Value::String(text)))
-        });
-        options.chain([("name", json!(name))]).collect::<Value>()
+    let keyspace = |spec: &KeyspaceSpec| {
+        // Numbers and flags keep their JSON types.
+        let typed = |(key, text): (&'static str, String)| (key, text.parse().unwrap_or(Value::String(text)));
+        let mut fields: Value = KeyspaceSettings::between(None, spec.policy).given().map(typed).collect();
+        fields["name"] = json!(spec.name);
+        fields["read"] = json!(spec.read_level().to_string());
+        fields["write"] = json!(spec.write_level().to_string());
+        fields["copies"] = json!(spec.copies().0);
+        fields["home"] = json!(spec.options.home);
+        fields["memory_compression"] = json!(spec.options.memory_compression.to_string());
+        fields
     };
     specs.into_iter().map(keyspace).collect()
 }

@@ -2,7 +2,8 @@
 
 use quorate_types::NodeId;
 use quorate_wire::{
-    ClusterReport, GossipRow, MemberMoves, MemberState, Moves, NodeStatus, TopologyMember, TopologyView,
+    ClusterReport, GossipRow, KeyspaceSpec, MemberMoves, MemberState, Moves, NodeStatus, TopologyMember,
+    TopologyView,
 };
 
 use crate::cluster::counter;
@@ -86,6 +87,12 @@ pub fn plan(moves: &Moves) -> String {
     let sum = |of: fn(&MemberMoves) -> u64| moves.members.iter().map(of).sum::<u64>();
     let (all, incoming, outgoing) = (sum(|one| one.copies), moves.copies(), sum(|one| one.outgoing));
     match (incoming, outgoing) {
+        (0, 0) if moves.partitions > 0 => {
+            return format!(
+                "no copy moves; the replicas of {} are compared",
+                counted(moves.partitions, "partition")
+            );
+        }
         (0, 0) => return "nothing moves".to_owned(),
         (0, _) => return format!("{} of {} copies are dropped", count(outgoing), count(all)),
         _ => {}
@@ -111,7 +118,9 @@ pub fn progress(topology: &TopologyView, moves: &Moves) -> Option<String> {
             .then(|| format!("all copies have moved; waiting for the last handover of {leaving}"));
     }
     if moves.copies() == 0 {
-        return Some(format!("{} with a replica to remove", counted(moves.partitions, "partition")));
+        let drops = moves.members.iter().any(|member| member.outgoing > 0);
+        let what = if drops { "a replica to remove" } else { "a home to change" };
+        return Some(format!("{} with {what}", counted(moves.partitions, "partition")));
     }
     let left = moves.bytes.zip(moves.seconds);
     let left = left
@@ -163,14 +172,28 @@ pub fn obstacles(report: &ClusterReport) -> Vec<String> {
             "{what} waiting for {name} ({link}): start it, or `kvctl topology remove {name}{lost}`"
         ));
     }
-    let active = topology.members.iter().filter(|member| member.state == MemberState::Active).count();
-    for spec in topology.keyspaces.iter().map(|entry| &entry.spec).filter(|spec| spec.policy.n > active) {
-        let (name, n, nodes) = (&spec.name, spec.policy.n, counted(active as u64, "active member"));
-        found.push(format!(
-            "keyspace {name} has n = {n} and {nodes}: add nodes, or `kvctl keyspace alter {name} -n {active}`"
-        ));
-    }
+    found.extend(topology.keyspaces.iter().flat_map(|entry| missing_members(topology, &entry.spec)));
     found
+}
+
+/// The data centres in which a keyspace has more copies than there are members, each with what to do.
+fn missing_members(topology: &TopologyView, spec: &KeyspaceSpec) -> Vec<String> {
+    let (name, copies) = (&spec.name, spec.copies());
+    let shortage = |(datacenter, n): (&str, usize)| {
+        let members = topology.members.iter().filter(|member| member.datacenter == datacenter);
+        let active = members.filter(|member| member.state == MemberState::Active).count();
+        let nodes = counted(active as u64, "active member");
+        let (has, flag) = match copies.only_datacenter() {
+            Some(_) => (format!("n = {n} and {nodes}"), format!("-n {active}")),
+            None => (
+                format!("copies {datacenter}={n} and {nodes} there"),
+                format!("--copies {datacenter}={active}"),
+            ),
+        };
+        (n > active)
+            .then(|| format!("keyspace {name} has {has}: add nodes, or `kvctl keyspace alter {name} {flag}`"))
+    };
+    copies.iter().filter_map(shortage).collect()
 }
 
 /// Why copies can't move to or from a node, by its own status, each with what to do.

@@ -56,6 +56,11 @@ impl ClusterChange {
         }
     }
 
+    /// All its fields as text, for logs and hashes. A change that older releases know has the same text there.
+    pub fn details(&self) -> String {
+        self.as_basic().map_or_else(|| format!("{self:?}"), |basic| format!("{basic:?}"))
+    }
+
     /// The same change for nodes before protocol 6, if they know it.
     pub fn as_basic(&self) -> Option<Change> {
         match self.clone() {

@@ -51,12 +51,14 @@ impl TopologyView {
             || keyspaces.any(KeyspaceSpec::has_options)
     }
 
-    /// Removes what a client before protocol 6 can't decode. The rest can be shown, but may no longer make a ring.
+    /// Removes what a client before protocol 6 can't decode. The rest can be shown, but is no valid topology.
     pub fn remove_extensions(&mut self) {
         if !self.is_extended() {
             return;
         }
         self.undo = None;
+        // An older node that joins must not save this in place of the agreed topology. It refuses a list of this length.
+        self.layouts.iter_mut().for_each(|layout| layout.changed = vec![0]);
         self.members.iter_mut().for_each(|member| DEFAULT_DATACENTER.clone_into(&mut member.datacenter));
         self.keyspaces.iter_mut().for_each(|entry| entry.spec.options = KeyspaceOptions::default());
         for place in self.layouts.iter_mut().flat_map(|layout| layout.places.values_mut()) {

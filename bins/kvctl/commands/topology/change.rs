@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_status::{admin_json, moves};
-use quorate_wire::{Change, ChangeReport};
+use quorate_wire::{Change, ChangeReport, ClusterChange};
 use serde_json::json;
 
 use super::report::AdminSession;
@@ -17,10 +17,15 @@ use crate::output::exit::Exit;
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl AdminSession<'_> {
-    pub(super) async fn change(mut self, change: Change, how: ChangeArgs, screen: &mut Screen<'_>) -> Ended {
+    pub(super) async fn change(
+        mut self,
+        change: ClusterChange,
+        how: ChangeArgs,
+        screen: &mut Screen<'_>,
+    ) -> Ended {
         let (session, client) = (self.session, &self.session.client);
         let mut options = self.options(session.wait_max.unwrap_or(CHANGE_TIMEOUT.max(session.timeout)));
-        if how.force && !matches!(change, Change::DropKeyspace { .. }) {
+        if how.force && !matches!(change, ClusterChange::Basic(Change::DropKeyspace { .. })) {
             options = options.without_room_check();
         }
         let loss = loss(&change).filter(|_| !how.yes);
@@ -68,9 +73,12 @@ fn summary(report: &ChangeReport) -> String {
 }
 
 /// For a change that gives up data: the warning, and the names that confirm it.
-fn loss(change: &Change) -> Option<(&'static str, String)> {
+fn loss(change: &ClusterChange) -> Option<(&'static str, String)> {
     let lost = "Writes that no other member has are given up.";
-    match change {
+    if let ClusterChange::RemoveDatacenter { name, is_lost: true } = change {
+        return Some(("Writes that have reached no other data centre are given up.", name.clone()));
+    }
+    match &change.as_basic()? {
         Change::Remove { names, is_lost: true } => Some((lost, names.join(","))),
         Change::Replace { name, is_lost: true, .. } => Some((lost, name.clone())),
         Change::Force(names) => Some((

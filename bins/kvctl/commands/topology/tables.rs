@@ -2,6 +2,7 @@
 
 use quorate_status::admin_json;
 use quorate_status::moves::{self, MemberReport};
+use quorate_types::{Compression, DEFAULT_DATACENTER};
 use quorate_wire::{ClusterReport, KeyspaceSettings, TopologyView};
 use serde_json::{Value, json};
 
@@ -13,12 +14,18 @@ use crate::output::terminal::Terminal;
 use crate::output::text::{count, counted, elapsed};
 
 pub(super) fn topology(report: &ClusterReport, obstacles: &[String], terminal: Option<Terminal>) -> Answer {
-    let words = ["NODE", "ADDRESS", "STATE", "LINK", "ZONE"].map(|name| (name, Left));
+    let mut words = ["NODE", "ADDRESS", "STATE", "LINK", "ZONE"].map(|name| (name, Left)).to_vec();
+    let has_datacenters = has_named_datacenters(&report.topology);
+    if has_datacenters {
+        words.insert(1, ("DATACENTER", Left));
+    }
     let numbers = ["CAPACITY", "COPIES", "INCOMING", "OUTGOING"].map(|name| (name, Right));
     let mut table = Table::new(&[&words[..], &numbers].concat());
-    for one in MemberReport::all(report) {
+    let mut members = MemberReport::all(report);
+    members.sort_by_key(|one| &one.member.datacenter);
+    for one in members {
         let member = one.member;
-        let settings = [
+        let mut settings = vec![
             member.name.clone(),
             address(&one),
             moves::state_name(member.state).to_owned(),
@@ -26,6 +33,9 @@ pub(super) fn topology(report: &ClusterReport, obstacles: &[String], terminal: O
             or_dash(member.zone.as_ref()),
             ((member.capacity.value() * 1e3).round() / 1e3).to_string(),
         ];
+        if has_datacenters {
+            settings.insert(1, member.datacenter.clone());
+        }
         table.row(
             settings.into_iter().chain([one.moves.copies, one.moves.incoming, one.moves.outgoing].map(count)),
         );
@@ -61,10 +71,23 @@ pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
     let mut keys = [&["name"], KeyspaceSettings::KEYS].concat();
     // The released order of the columns has `sloppy` before `protect`.
     keys.swap(6, 7);
+    if has_named_datacenters(topology) {
+        keys.splice(2..2, ["copies", "home"]);
+    }
+    if topology.keyspaces.iter().any(|entry| entry.spec.options.memory_compression != Compression::None) {
+        keys.push("memory_compression");
+    }
     let titles: Vec<String> = keys.iter().map(|key| key.to_uppercase()).collect();
     let columns: Vec<_> = titles.iter().map(|title| (title.as_str(), Left)).collect();
     let (mut table, rows) = (Table::new(&columns), admin_json::keyspaces(topology));
-    let cell = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let cell = |value: &Value| match value {
+        Value::Null => "-".to_owned(),
+        Value::String(text) => text.clone(),
+        Value::Object(copies) => {
+            copies.iter().map(|(name, count)| format!("{name}={count}")).collect::<Vec<_>>().join(",")
+        }
+        other => other.to_string(),
+    };
     for row in &rows {
         table.row(keys.iter().map(|key| cell(&row[key])));
     }
@@ -98,6 +121,10 @@ pub(super) fn gossip(report: &ClusterReport, terminal: Option<Terminal>) -> Answ
     fields["verb"] = json!("gossip");
     let rows = fields["members"].as_array().cloned().unwrap_or_default();
     Answer::new(Exit::Ok, text, fields).with_rows(rows)
+}
+
+fn has_named_datacenters(topology: &TopologyView) -> bool {
+    topology.members.iter().any(|member| member.datacenter != DEFAULT_DATACENTER)
 }
 
 fn address(member: &MemberReport<'_>) -> String {

@@ -3,8 +3,8 @@
 use axum::http::HeaderMap;
 use quorate_types::{Level, NodeId, NodeTiming};
 use quorate_wire::{
-    Admin, AdminReply, Change, ChangeRefusedKind, ChangeReport, KeyspaceSettings, Moves, NodeSettings,
-    RequestBody, ResponseBody,
+    Admin, AdminReply, Change, ChangeRefusedKind, ChangeReport, ClusterChange, Copies, KeyspaceEdit,
+    KeyspaceSettings, Moves, NodeSettings, RequestBody, ResponseBody,
 };
 
 use super::{Reply, TestServer, admin, node};
@@ -46,6 +46,32 @@ async fn each_action_is_its_change_and_a_dry_run_needs_no_confirmation() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn data_centres_and_copies_have_their_parameters() {
+    let (name, mut edit) = (|| "us".to_owned(), KeyspaceEdit::default());
+    (edit.copies, edit.home) = (Copies::only_in("us", 3), Some("eu".to_owned()));
+    for (query, change) in [
+        (
+            "topology?do=add&node=a&datacenter=us",
+            ClusterChange::add(vec![NodeSettings::named("a")], Some("us")),
+        ),
+        (
+            "topology?do=rename-datacenter&datacenter=us&to=b",
+            ClusterChange::RenameDatacenter { name: name(), to: "b".into() },
+        ),
+        (
+            "topology?do=remove-datacenter&datacenter=us&lost=true&confirm=us",
+            ClusterChange::RemoveDatacenter { name: name(), is_lost: true },
+        ),
+        (
+            "keyspace?do=alter&name=a&copies=us=3&home=eu",
+            ClusterChange::AlterKeyspace { name: "a".into(), edit },
+        ),
+    ] {
+        assert_eq!(post(query, AdminReply::Undecided).await.1.change(), Some(change));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn invalid_and_unconfirmed_changes_and_those_of_clients_and_pages_reach_no_node() {
     let (server, _) = admin::server(Err(String::new()));
     for (query, headers, problem) in [
@@ -55,6 +81,7 @@ async fn invalid_and_unconfirmed_changes_and_those_of_clients_and_pages_reach_no
         ("topology?do=undo&node=a", "", "unknown-parameter"),
         ("topology?do=remove&node=a&lost=true", "", "confirmation-missing"),
         ("topology?do=force&node=a,b&confirm=a", "", "confirmation-missing"),
+        ("topology?do=remove-datacenter&datacenter=us&lost=true", "", "confirmation-missing"),
         ("keyspace?do=drop&name=a", "", "confirmation-missing"),
         ("keyspace?do=alter&name=a&sloppy=yes", "", "bad-parameter"),
         ("topology?do=undo", "origin: http://h", "from-a-page"),

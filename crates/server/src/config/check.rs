@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_ring::MEMBERS_MAX;
 use quorate_types::limits::KEY_BYTES_MAX;
 use quorate_types::{ConflictPolicy, Level, is_name};
+use quorate_wire::KeyspaceSpec;
 
 use super::address::{Address, Host};
 use super::error::{Origin, Problem, ProblemKind};
 use super::setting::Setting;
-use super::{Config, KeyspaceConfig, NodeConfig, log_filter};
+use super::{Config, KeyspaceConfig, NodeConfig, datacenters, log_filter};
 
 /// The most bytes of a log record beside its key and value.
 const RECORD_OVERHEAD_BYTES: u64 = 256;
@@ -18,14 +19,17 @@ const RECORD_OVERHEAD_BYTES: u64 = 256;
 pub(super) fn problems(config: &Config) -> Vec<Problem> {
     let mut found = Vec::new();
     names(config, &mut found);
+    datacenters::check_names(config, &mut found);
     addresses(config, &mut found);
     distinct(config, &mut found);
     collisions(config, &mut found);
     if config.has_member_list() {
-        zones(config, &mut found);
+        for nodes in config.by_datacenter(&config.nodes).values() {
+            zones(nodes, &mut found);
+        }
     }
-    for keyspace in &config.keyspaces {
-        replication(config, keyspace, &mut found);
+    for (keyspace, spec) in config.keyspaces.iter().zip(config.first_keyspaces(&config.nodes)) {
+        replication(config, keyspace, &spec, &mut found);
     }
     contradictions(config, &mut found);
     if let Err(failure) = log_filter::parsed(&config.log.filter) {
@@ -34,7 +38,7 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
     found.into_iter().map(|(path, wrong)| config.problem_at(&path, wrong)).collect()
 }
 
-type Located = (String, ProblemKind);
+pub(super) type Located = (String, ProblemKind);
 
 fn names(config: &Config, found: &mut Vec<Located>) {
     let not_a_name = |key, text: &String| ProblemKind::NotAName { key, found: text.clone() };
@@ -231,23 +235,23 @@ fn one_number_each<'a>(named: impl Iterator<Item = (String, &'a String, String)>
     }
 }
 
-/// Either all nodes have a zone or none.
-fn zones(config: &Config, found: &mut Vec<Located>) {
-    let with = config.nodes.iter().find(|node| !node.zone.is_empty());
-    let without = config.nodes.iter().find(|node| node.zone.is_empty());
+/// Either all nodes of a data centre have a zone or none.
+fn zones(nodes: &[&NodeConfig], found: &mut Vec<Located>) {
+    let with = nodes.iter().find(|node| !node.zone.is_empty());
+    let without = nodes.iter().find(|node| node.zone.is_empty());
     if let (Some(with), Some(without)) = (with, without) {
         let wrong = ProblemKind::ZonesMixed { with: with.id.clone(), without: without.id.clone() };
         found.push((format!("node.{}.zone", without.id), wrong));
     }
 }
 
-fn replication(config: &Config, keyspace: &KeyspaceConfig, found: &mut Vec<Located>) {
+fn replication(config: &Config, keyspace: &KeyspaceConfig, spec: &KeyspaceSpec, found: &mut Vec<Located>) {
     let path = |key: &str| format!("keyspace.{}.{key}", keyspace.name);
-    let (nodes, n) = (config.nodes.len(), keyspace.n);
-    if config.has_member_list() && nodes != 0 && n > nodes {
-        found
-            .push((path("n"), ProblemKind::ReplicasAboveNodes { keyspace: keyspace.name.clone(), n, nodes }));
-    }
+    found.extend(
+        datacenters::check_copies(config, spec, keyspace.n).map(|(key, problem)| (path(key), problem)),
+    );
+    // A keyspace without copies in its home is reported above.
+    let n = spec.counted_copies().max(1);
     for (key, level) in [("read", keyspace.read), ("write", keyspace.write)] {
         if let (Level::Linearizable, conflict @ ConflictPolicy::Siblings) =
             (level, config.conflict(&keyspace.name))

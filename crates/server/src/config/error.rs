@@ -295,6 +295,14 @@ pub enum ProblemKind {
         /// The nodes there are.
         nodes: usize,
     },
+    /// The data centres of the nodes don't fit each other, or the copies or the home of a keyspace.
+    #[error("{problem}; {advice}")]
+    Datacenters {
+        /// What is wrong.
+        problem: String,
+        /// What to do.
+        advice: String,
+    },
     /// A default level that no request can meet.
     #[error("keyspace {keyspace:?}: {key} = {level} needs {required} replicas, but n = {n}")]
     LevelUnmeetable {

@@ -53,7 +53,8 @@ impl Overlay {
         for id in self.flags.iter().filter_map(|flag| flag.path.strip_prefix("node.")?.strip_suffix(".addr"))
         {
             if config.node(id).is_none() {
-                config.nodes.push(NodeConfig { id: id.to_owned(), ..NodeConfig::default() });
+                let index = config.push(NodeConfig::NAME);
+                id.clone_into(&mut config.nodes[index].id);
                 config.origins.insert(format!("node.{id}.id"), Origin::Flag(format!("--node {id}")));
                 config.has_unlisted_node = true;
             }

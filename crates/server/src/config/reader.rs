@@ -102,6 +102,7 @@ impl<'a> Reader<'a> {
             let name = key.get_ref().as_ref();
             let (kind, text) = joined(value.get_ref())
                 .filter(|_| matches!(name, "seeds" | "databases"))
+                .or_else(|| pairs(value.get_ref()).filter(|_| name == "copies"))
                 .unwrap_or_else(|| scalar(value.get_ref()));
             let found = Found::File(kind, &text);
             let Some(section) = target(config, name) else { return };
@@ -181,6 +182,15 @@ pub(super) fn bracketed(section: &str) -> String {
 fn joined(value: &DeValue<'_>) -> Option<(Kind, String)> {
     let items: Option<Vec<&str>> = value.as_array()?.iter().map(|item| item.get_ref().as_str()).collect();
     Some((Kind::String, items?.join(", ")))
+}
+
+/// A table as one string, such as `eu=3,us=3`.
+fn pairs(value: &DeValue<'_>) -> Option<(Kind, String)> {
+    let pairs = value
+        .as_table()?
+        .iter()
+        .map(|(key, value)| format!("{}={}", key.get_ref(), scalar(value.get_ref()).1));
+    Some((Kind::String, pairs.collect::<Vec<_>>().join(",")))
 }
 
 /// A value's type and its text.

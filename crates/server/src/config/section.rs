@@ -120,18 +120,18 @@ macro_rules! section {
         pub struct $Name:ident = $section:literal {
             $($(#[doc = $doc:literal])* $key:ident: $ty:ty = $default:expr $(, $min:expr => $max:expr)?;)*
         }
-        $(without_key { $(#[doc = $old_doc:literal])* $old:ident: $Old:ty = $fixed:expr; })?
+        $(without_key { $($(#[doc = $old_doc:literal])* $old:ident: $Old:ty = $fixed:expr;)* })?
     ) => {
         $(#[doc = $head])*
         #[derive(Clone, Debug, PartialEq)]
         pub struct $Name {
             $($(#[doc = $doc])* pub $key: $ty,)*
-            $($(#[doc = $old_doc])* pub $old: $Old,)?
+            $($($(#[doc = $old_doc])* pub $old: $Old,)*)?
         }
 
         impl Default for $Name {
             fn default() -> Self {
-                Self { $($key: $default,)* $($old: $fixed,)? }
+                Self { $($key: $default,)* $($($old: $fixed,)*)? }
             }
         }
 

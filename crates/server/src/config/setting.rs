@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub use quorate_status::text::{duration_from_text, duration_to_text};
-use quorate_types::{ConflictPolicy, Level, ReadRepairPolicy, number_with_unit};
+use quorate_types::{Compression, ConflictPolicy, Consistency, Level, ReadRepairPolicy, number_with_unit};
 
 /// Which TOML types a setting may be written as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,6 +91,13 @@ settings! {
     Level: TextOrInteger "a level: \"ONE\", \"TWO\", \"THREE\", \"QUORUM\", \"ALL\", \"LINEARIZABLE\" or a number",
         |text| text.parse().ok(),
         |level| if let Level::Exactly(k) = level { k.to_string() } else { format!("\"{level}\"") };
+    Consistency: TextOrInteger "a level: \"ONE\", \"TWO\", \"THREE\", \"QUORUM\", \"ALL\", \"LINEARIZABLE\", \"LOCAL_ONE\", \
+            \"LOCAL_QUORUM\", \"EACH_QUORUM\" or a number",
+        |text| text.parse().ok(),
+        |level| if level.uses_datacenters() { format!("\"{level}\"") } else { level.level().to_toml() };
+    Compression: Text "\"none\" or \"lz4\"",
+        |text| text.parse().ok(),
+        |compression| format!("\"{compression}\"");
     ReadRepairPolicy: Text "\"blocking\", \"background\" or \"off\"",
         |text| toml::Value::from(text.to_ascii_lowercase()).try_into().ok(),
         |policy| toml::Value::try_from(policy).expect("it is a word").to_string();

@@ -6,8 +6,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_types::limits::{REPLICAS_MAX, SHARDS_MAX, VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX};
-use quorate_types::{ConflictPolicy, KeyspaceId, KeyspacePolicy, Level, NodeId, ReadRepairPolicy};
-use quorate_wire::{PROTOCOL_MAX, PROTOCOL_TRACED};
+use quorate_types::{
+    ConflictPolicy, Consistency, DEFAULT_DATACENTER, KeyspaceId, Level, NodeId, ReadRepairPolicy,
+};
+use quorate_wire::{Copies, NO_HOME, PROTOCOL_MAX, PROTOCOL_TRACED};
 
 use super::databases::Databases;
 use super::hosts::HostNames;
@@ -148,17 +150,21 @@ section! {
 }
 
 section! {
+    /// The keys of `[[node]]` that the released struct has no fields for.
+    pub struct NodeExtras = "node" {
+        /// Its data centre. Each data centre has its own ring and its own zones. A member can't move to another one.
+        datacenter: String = DEFAULT_DATACENTER.to_owned();
+    }
+}
+
+section! {
     /// A set of keys with its own replication. Requests without a keyspace use `default`. A new or edited entry changes
     /// the cluster at the next start of any node; only `kvctl keyspace drop` deletes a keyspace.
     pub struct KeyspaceConfig = "keyspace" {
         /// Name of the keyspace.
         name: String = "default".to_owned();
-        /// Replication factor; at most the number of nodes.
+        /// Replication factor; at most the number of nodes. With several data centres, set `copies` instead.
         n: usize = 3, 1 => REPLICAS_MAX;
-        /// Default consistency level of reads. Scans at LINEARIZABLE are read at QUORUM.
-        read: Level = Level::Quorum;
-        /// Default consistency level of writes.
-        write: Level = Level::Quorum;
         /// How a read updates stale replicas. Reads at LINEARIZABLE always use "blocking".
         read_repair: ReadRepairPolicy = ReadRepairPolicy::Blocking;
         /// Whether a coordinator stores writes that a replica missed, and delivers them when it is back.
@@ -167,14 +173,27 @@ section! {
         protect: bool = false;
     }
     without_key {
+        /// Default level of reads. A level that refers to data centres appears here as ONE or QUORUM.
+        read: Level = Level::Quorum;
+        /// The same for writes.
+        write: Level = Level::Quorum;
         /// Unused; for programs written against release 0.1.0. See [`Config::conflict`](super::Config::conflict).
         conflict: ConflictRule = ConflictRule::Lww;
     }
 }
 
 section! {
-    /// The kind of quorum, conflict resolution and compression; a part of `[[keyspace]]`.
-    pub struct KeyspaceOptions = "keyspace" {
+    /// The keys of `[[keyspace]]` that the released struct has no fields for.
+    pub struct KeyspaceExtras = "keyspace" {
+        /// Default consistency level of reads. Scans at LINEARIZABLE are read at QUORUM.
+        read: Consistency = Consistency::Quorum;
+        /// Default consistency level of writes.
+        write: Consistency = Consistency::Quorum;
+        /// Number of copies in each data centre, in place of `n`; at most 15 together. Only `kvctl` removes all copies from a
+        /// data centre.
+        copies: Copies = Copies::default();
+        /// The data centre whose copies count for compare-and-set and for levels such as QUORUM. With "none", all copies count.
+        home: String = NO_HOME.to_owned();
         /// Whether other nodes stand in for replicas that are down (sloppy quorum). More writes succeed, but a read may miss an
         /// acknowledged write until it is handed over. ALL and LINEARIZABLE never use stand-ins.
         sloppy: bool = false;
@@ -183,23 +202,8 @@ section! {
         conflict: ConflictPolicy = ConflictPolicy::Lww;
         /// How this node compresses its values on disk, from its next start on. Blocks that would not shrink stay as they are.
         compression: Compression = Compression::Lz4;
-    }
-}
-
-impl KeyspaceConfig {
-    /// The options on which the cluster agrees.
-    pub(super) fn policy(&self, options: &KeyspaceOptions) -> KeyspacePolicy {
-        let KeyspaceConfig {
-            n,
-            read: read_level,
-            write: write_level,
-            read_repair,
-            hinted_handoff,
-            protect,
-            ..
-        } = *self;
-        let KeyspaceOptions { sloppy, conflict, .. } = *options;
-        KeyspacePolicy { n, read_level, write_level, read_repair, hinted_handoff, protect, sloppy, conflict }
+        /// How all nodes compress its values in memory. More values fit, and reading them takes more processor time.
+        memory_compression: quorate_types::Compression = quorate_types::Compression::None;
     }
 }
 

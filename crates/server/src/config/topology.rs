@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_node::Topology;
+use quorate_membership::{Founder, Topology, TopologyInvalid};
 use quorate_ring::{Member, Ring};
-use quorate_types::ConflictPolicy;
-use quorate_wire::{Endpoints, IS_FOUNDED, KeyspaceSpec, PROTOCOL_MAX};
+use quorate_types::{ConflictPolicy, Consistency, KeyspacePolicy, Level};
+use quorate_wire::{Endpoints, IS_FOUNDED, KeyspaceSpec, NO_HOME, PROTOCOL_MAX};
 
-use super::table::KeyspaceOptions;
+use super::table::KeyspaceExtras;
 use super::{Config, KeyspaceConfig, NodeConfig, Origin};
 
 impl Config {
@@ -34,30 +34,57 @@ impl Config {
         Config { may_bootstrap: true, ..self }
     }
 
-    /// The ring of these nodes and keyspaces. Milliseconds of work: keep it.
+    /// The ring of these nodes and keyspaces; with several data centres, that of the first by name. Milliseconds of work: keep it.
     ///
     /// # Panics
     /// May panic unless [`Config::has_member_list`].
     pub fn ring(&self) -> Arc<Ring> {
-        self.ring_of(&self.nodes)
+        Arc::clone(self.listed_topology().ring())
     }
 
-    fn ring_of(&self, nodes: &[NodeConfig]) -> Arc<Ring> {
-        let zone = |node: &NodeConfig| (!node.zone.is_empty()).then(|| node.zone.clone());
-        let members: Vec<Member> =
-            nodes.iter().map(|node| Member::new(node.number(), node.capacity, zone(node))).collect();
-        let keyspaces: Vec<_> =
-            self.keyspaces.iter().map(|keyspace| (keyspace.number(), keyspace.n)).collect();
-        let ring = Ring::build(self.cluster_id().0, &members, &keyspaces);
-        Arc::new(ring.expect("what the ring refuses, the check of the configuration has refused"))
+    /// The topology with which the listed nodes found a cluster. Its type is internal to Quorate.
+    ///
+    /// # Panics
+    /// May panic unless [`Config::has_member_list`].
+    #[doc(hidden)]
+    pub fn listed_topology(&self) -> Arc<Topology> {
+        self.first_topology(&self.nodes)
+            .expect("what a topology refuses, the check of the configuration has refused")
     }
 
     /// The topology with which `nodes` found a cluster.
-    pub(crate) fn first_topology(&self, nodes: &[NodeConfig]) -> Arc<Topology> {
-        let describe = |number| {
-            self.node_by_number(number).map(|node| (node.id.clone(), node.addr.clone())).unwrap_or_default()
+    pub(crate) fn first_topology(&self, nodes: &[NodeConfig]) -> Result<Arc<Topology>, TopologyInvalid> {
+        let founder = |node: &NodeConfig| Founder {
+            member: Member::new(
+                node.number(),
+                node.capacity,
+                (!node.zone.is_empty()).then(|| node.zone.clone()),
+            ),
+            name: node.id.clone(),
+            addr: node.addr.clone(),
+            datacenter: self.datacenter(&node.id).to_owned(),
         };
-        Arc::new(Topology::listed(self.ring_of(nodes), self.keyspace_specs(), describe))
+        let founders: Vec<Founder> = nodes.iter().map(founder).collect();
+        Topology::founding_of(self.cluster_id().0, &founders, self.first_keyspaces(nodes)).map(Arc::new)
+    }
+
+    /// The keyspaces with which `nodes` found a cluster. If all are in one data centre, `n` means the copies there.
+    pub(super) fn first_keyspaces(&self, nodes: &[NodeConfig]) -> Vec<KeyspaceSpec> {
+        let datacenters = self.by_datacenter(nodes);
+        let only = datacenters.keys().next().copied().filter(|_| datacenters.len() == 1);
+        self.keyspace_specs().into_iter().map(|spec| spec.located_in(only)).collect()
+    }
+
+    /// Sets the public fields of the keyspaces that follow from other keys.
+    pub(super) fn derive_keyspace_fields(&mut self) {
+        for (keyspace, extras) in self.keyspaces.iter_mut().zip(&self.options) {
+            (keyspace.read, keyspace.write) = (extras.read.level(), extras.write.level());
+            if !extras.copies.0.is_empty()
+                && !self.origins.contains_key(&format!("keyspace.{}.n", keyspace.name))
+            {
+                keyspace.n = extras.copies.total();
+            }
+        }
     }
 
     /// The keyspaces whose edits change the cluster. A node that joins without entries must not impose the defaults.
@@ -91,10 +118,36 @@ impl Config {
 
     fn keyspace_specs(&self) -> Vec<KeyspaceSpec> {
         let spec = |(index, keyspace): (usize, &KeyspaceConfig)| {
-            let policy = keyspace.policy(self.options.get(index).unwrap_or(&KeyspaceOptions::default()));
-            KeyspaceSpec::new(&keyspace.name, policy)
+            keyspace.spec(self.options.get(index).cloned().unwrap_or_default())
         };
         self.keyspaces.iter().enumerate().map(spec).collect()
+    }
+}
+
+impl KeyspaceConfig {
+    /// The settings on which the cluster agrees.
+    fn spec(&self, extras: KeyspaceExtras) -> KeyspaceSpec {
+        let KeyspaceConfig { n, read_repair, hinted_handoff, protect, .. } = *self;
+        let KeyspaceExtras { read, write, copies, home, sloppy, conflict, memory_compression, .. } = extras;
+        let policy = KeyspacePolicy {
+            n,
+            read_repair,
+            hinted_handoff,
+            protect,
+            sloppy,
+            conflict,
+            ..KeyspacePolicy::default()
+        };
+        let mut spec = KeyspaceSpec::new(&self.name, policy);
+        // A program may have changed the public fields since the file was read.
+        let level = |key: Consistency, field: Level| if key.level() == field { key } else { field.into() };
+        spec.set_levels(level(read, self.read), level(write, self.write));
+        if !copies.0.is_empty() {
+            spec.set_copies(copies);
+        }
+        spec.options.home = Some(home).filter(|home| !home.is_empty() && home != NO_HOME);
+        spec.options.memory_compression = memory_compression;
+        spec
     }
 }
 

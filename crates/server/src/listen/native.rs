@@ -264,7 +264,7 @@ impl NativeListener {
             shards: self.state.inboxes.len() as u16,
             cluster: identity.cluster,
             cluster_name: identity.cluster_name.clone(),
-            ring_hash: topology.ring().hash(),
+            ring_hash: topology.ring_hash(),
             nodes: topology.members().iter().map(|member| member.node).collect(),
         };
         let check = if topology.is_founded() { Host::check_hello_as_founded } else { Host::check_hello };

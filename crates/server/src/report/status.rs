@@ -37,7 +37,7 @@ pub(crate) fn merged(state: &NodeState, parts: &[ShardStatus]) -> NodeStatus {
         generation: state.identity.generation,
         uptime_ms: now.0 / 1_000_000,
         shards: parts.len() as u16,
-        ring_hash: state.info.topology().ring().hash(),
+        ring_hash: state.info.topology().ring_hash(),
         peers: peers(state, parts, now),
         keyspaces: keyspaces(state, parts),
         hints: hints(state, parts),

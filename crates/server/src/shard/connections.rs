@@ -14,8 +14,8 @@ use quorate_node::LinkId;
 use quorate_transport::{FrameSink, SendError};
 use quorate_types::{NodeId, Refusal};
 use quorate_wire::{
-    CommandError, CommandResult, Encode, FrameWriter, PROTOCOL_PROGRAMS, PeerMessage, Response, ResponseBody,
-    WireError,
+    AdminReply, CommandError, CommandResult, Encode, FrameWriter, PROTOCOL_DATACENTERS, PROTOCOL_PROGRAMS,
+    PeerMessage, Response, ResponseBody, WireError,
 };
 use tokio::task::AbortHandle;
 use tracing::{error, warn};
@@ -201,6 +201,13 @@ impl ConnectionTable {
         {
             // An older client cannot decode these errors. This one also tells it that the value does not suit the command.
             changed.results.fill(CommandResult::Failed(CommandError::NotAnInteger));
+        }
+        if let (ResponseBody::Admin(reply), ConnectionKind::Client(_, client)) =
+            (&mut response.body, &open.kind)
+            && client.protocol < PROTOCOL_DATACENTERS
+            && let AdminReply::Cluster(report) = &mut **reply
+        {
+            report.topology.remove_extensions();
         }
         if let Err(WireError::MessageTooLarge { .. }) =
             open.push(id.0, &response, &mut self.dirty, &self.counters)

@@ -185,7 +185,7 @@ impl LocalShard {
                 from_shard: self.shard as u16,
                 to_shard,
                 shards: self.state.inboxes.len() as u16,
-                ring_hash: topology.ring().hash(),
+                ring_hash: topology.ring_hash(),
             },
         }
     }

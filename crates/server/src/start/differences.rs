@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use quorate_node::Topology;
-use quorate_wire::{KeyspaceSettings, MemberState};
+use quorate_types::PartitionId;
+use quorate_wire::{KeyspaceEdit, MemberState};
 use tracing::warn;
 
 use crate::config::Config;
@@ -28,10 +29,14 @@ fn log(config: &Config, topology: &Topology) {
             "the configuration differs from the cluster and is ignored in this: update it, or change the cluster with the command"
         );
     }
-    let nodes = topology.ring().members().len();
-    for keyspace in topology.keyspaces().filter(|keyspace| keyspace.policy().n > nodes) {
-        let (n, keyspace) = (keyspace.policy().n, &keyspace.entry.spec.name);
-        warn!(keyspace, n, nodes, "keys have fewer than n copies until more nodes have joined");
+    for keyspace in topology.keyspaces() {
+        let (n, nodes) = (keyspace.policy().n, keyspace.goal(PartitionId(0)).len());
+        if n > nodes {
+            warn!(
+                keyspace = keyspace.spec().name,
+                n, nodes, "keys have fewer than n copies until more nodes have joined"
+            );
+        }
     }
 }
 
@@ -39,11 +44,19 @@ fn of_members(config: &Config, topology: &Topology) -> Vec<(String, String)> {
     let mut found = Vec::new();
     let mut add = |difference, verb: String| found.push((difference, format!("kvctl topology {verb}")));
     for node in &config.nodes {
-        let id = &node.id;
+        let (id, datacenter) = (&node.id, config.given_datacenter(&node.id));
         let Some(member) = topology.member(node.number()) else {
-            add(format!("{id} is not a member"), format!("add {id} --addr {}", node.addr));
+            let flag = datacenter.map(|name| format!(" --datacenter {name}")).unwrap_or_default();
+            add(format!("{id} is not a member"), format!("add {id} --addr {}{flag}", node.addr));
             continue;
         };
+        if let Some(given) = datacenter.filter(|given| *given != member.datacenter) {
+            let actual = &member.datacenter;
+            let exists = topology.datacenters().iter().any(|datacenter| datacenter.name == given);
+            let verb =
+                if exists { format!("remove {id}") } else { format!("rename-datacenter {actual} {given}") };
+            add(format!("{id} is in data centre {actual}"), verb);
+        }
         let is_given = |key| config.has_member_list() || config.is_set(&format!("node.{id}.{key}"));
         if is_given("capacity") && member.capacity != node.capacity.into() {
             add(
@@ -65,28 +78,26 @@ fn of_members(config: &Config, topology: &Topology) -> Vec<(String, String)> {
 
 fn of_keyspaces(config: &Config, topology: &Topology) -> impl Iterator<Item = (String, String)> {
     config.configured_keyspaces().into_iter().filter_map(|spec| {
-        let name = &spec.name;
+        let name = spec.name.clone();
         let Some(keyspace) = topology.keyspace(spec.id) else {
-            let command = format!(
-                "kvctl keyspace create {name} {}",
-                flags(KeyspaceSettings::between(None, spec.policy))
-            );
+            let command = format!("kvctl keyspace create {name} {}", flags(&KeyspaceEdit::creating(&spec)));
             return Some((format!("there is no keyspace {name}"), command));
         };
-        let actual = KeyspaceSettings::between(Some(spec.policy), keyspace.policy());
+        let spec = spec.located_in(keyspace.spec().copies().only_datacenter());
+        let actual = KeyspaceEdit::between(&spec, keyspace.spec());
         // `conflict` can't be altered.
-        let verb = if actual.conflict.is_some() {
+        let verb = if actual.settings.conflict.is_some() {
             format!("create NEW --conflict {}", spec.policy.conflict)
         } else {
-            format!("alter {name} {}", flags(KeyspaceSettings::between(Some(keyspace.policy()), spec.policy)))
+            format!("alter {name} {}", flags(&KeyspaceEdit::between(keyspace.spec(), &spec)))
         };
-        (keyspace.policy() != spec.policy)
+        (*keyspace.spec() != spec)
             .then(|| (format!("keyspace {name} has {actual}"), format!("kvctl keyspace {verb}")))
     })
 }
 
 /// Formats `settings` as the flags of `kvctl keyspace`.
-fn flags(settings: KeyspaceSettings) -> String {
+fn flags(settings: &KeyspaceEdit) -> String {
     let flag = |(key, value)| match key {
         "n" => format!("-n {value}"),
         _ => format!("--{}={value}", key.replace('_', "-")),

@@ -19,7 +19,7 @@ use quorate_store::disk::{self, Identity};
 use quorate_transport::{Transport, handshake};
 use quorate_wal::Io;
 use quorate_wire::ChangeRefusedKind::{Exists, Invalid, Unavailable};
-use quorate_wire::{Admin, AdminReply, Change, ClusterReport, MemberState, NodeSettings, Role};
+use quorate_wire::{Admin, AdminReply, ClusterChange, ClusterReport, MemberState, NodeSettings, Role};
 use tokio::net::TcpListener;
 use tracing::{info, warn};
 
@@ -37,6 +37,8 @@ use crate::state::thread::runtime;
 const PAUSE: Duration = Duration::from_millis(250);
 /// Running members dial a member that is down within this time.
 const DIALLED_WITHIN: Duration = Duration::from_millis(1_500);
+/// The time for each step of such a member's handshake, which may come from another data centre.
+const HANDSHAKE_STEP: Duration = Duration::from_millis(600);
 
 /// The cluster of a node.
 pub(super) struct Membership {
@@ -57,7 +59,7 @@ pub(super) fn known(
     if config.has_member_list() {
         return Ok(Some(Membership {
             cluster_name: name,
-            initial: Some(config.first_topology(&config.nodes)),
+            initial: Some(config.listed_topology()),
             report: None,
         }));
     }
@@ -178,6 +180,13 @@ impl Joiner<'_> {
         self.check_name(&report)?;
         self.check_addresses(&report).map_err(Failure::Final)?;
         let own = report.topology.members.iter().find(|member| member.name == self.own.id);
+        if let Some((own, given)) = own.zip(self.config.given_datacenter(&self.own.id))
+            && own.datacenter != given
+        {
+            let problem = format!("{} is a member in data centre {}, not {given}", own.name, own.datacenter);
+            let advice = "correct its datacenter, or give this node another name";
+            return Err(Failure::Final(JoinError::Refused(Invalid.because(problem, advice))));
+        }
         if own.is_none_or(|own| own.state == MemberState::Lost) {
             self.add(&mut seed).await?;
             report = seed.report().await?;
@@ -193,7 +202,8 @@ impl Joiner<'_> {
         let capacity = self.config.is_set(&format!("node.{id}.capacity")).then(|| capacity.into());
         let settings =
             NodeSettings { name: id, addr: Some(addr), capacity, zone: (!zone.is_empty()).then_some(zone) };
-        match seed.admin(Admin::Apply { id: self.change_id, change: Change::Add(vec![settings]) }).await? {
+        let change = ClusterChange::add(vec![settings], self.config.given_datacenter(&self.own.id));
+        match seed.admin(Admin::apply(self.change_id, change)).await? {
             AdminReply::Applied(_) => Ok(()),
             AdminReply::Refused(why) if matches!(why.kind, Unavailable | Exists) => {
                 Err(Failure::NotNow(why.to_string()))
@@ -235,8 +245,17 @@ impl Joiner<'_> {
         if let Ok(Some(cluster)) = tokio::time::timeout(DIALLED_WITHIN, self.dialled_by(listen_addr)).await {
             return Err(JoinError::ClusterExists { cluster });
         }
-        let (cluster_name, initial) =
-            (self.config.cluster.name.clone(), self.config.first_topology(std::slice::from_ref(self.own)));
+        let initial = self.config.first_topology(std::slice::from_ref(self.own)).map_err(|_| {
+            let problem = format!(
+                "a keyspace has no copies in {}, the data centre of the first node",
+                self.config.datacenter(&self.own.id)
+            );
+            JoinError::Refused(Invalid.because(
+                problem,
+                "correct --datacenter, or create that keyspace after its nodes have joined",
+            ))
+        })?;
+        let cluster_name = self.config.cluster.name.clone();
         info!(cluster = cluster_name, "founding a new cluster");
         Ok(Membership { cluster_name, initial: Some(initial), report: None })
     }
@@ -248,9 +267,9 @@ impl Joiner<'_> {
         loop {
             let (stream, addr) = listener.accept().await.ok()?;
             if let Ok(Some((mut connection, caller))) =
-                tokio::time::timeout(PAUSE, secure(self.security, stream, addr)).await
+                tokio::time::timeout(HANDSHAKE_STEP, secure(self.security, stream, addr)).await
                 && (!policy.requires_tls() || policy.is_node(&caller))
-                && let Ok(hello) = handshake::receive_hello(&mut connection, PAUSE).await
+                && let Ok(hello) = handshake::receive_hello(&mut connection, HANDSHAKE_STEP).await
                 && matches!(hello.role, Role::Peer { .. })
                 && hello.dialled == Some(self.own.number())
             {

@@ -3,7 +3,9 @@
 use quorate_client::{ClientError, ScanOptions};
 use quorate_status::ClusterStatus;
 use quorate_types::ConflictPolicy;
-use quorate_wire::{Change, KeyspaceSettings, KeyspaceSpec};
+use quorate_wire::{
+    Change, ClusterChange, Copies, KeyspaceEdit, KeyspaceSettings, KeyspaceSpec, TopologyMember,
+};
 
 use super::capacity::Capacity;
 use super::{destination, is_denied, of_client, options};
@@ -17,7 +19,7 @@ use crate::output::exit::Exit;
 /// The cluster that a backup is written into.
 pub struct Target {
     /// The changes that create the keyspaces which it lacks.
-    pub creations: Vec<Change>,
+    pub creations: Vec<ClusterChange>,
     /// Why it can't take the keys.
     pub problems: Vec<Problem>,
     pub capacity: Capacity,
@@ -51,7 +53,7 @@ impl Target {
                     available => problems.extend(available.err()),
                 }
             } else {
-                match creation(session, spec, cluster.view.nodes.len()).await {
+                match creation(session, spec, &report.topology.members).await {
                     Ok(change) => creations.push(change),
                     Err(problem) => problems.push(problem),
                 }
@@ -64,13 +66,19 @@ impl Target {
     }
 }
 
-/// The change that creates a keyspace like `spec` in a cluster of `nodes`.
-async fn creation(session: &Session, spec: &KeyspaceSpec, nodes: usize) -> Result<Change, Problem> {
-    let settings = KeyspaceSettings {
-        n: Some(spec.policy.n.min(nodes)),
-        ..KeyspaceSettings::between(None, spec.policy)
-    };
-    let change = Change::CreateKeyspace { name: spec.name.clone(), settings };
+/// The change that creates a keyspace like `spec` in a cluster of `members`. If these are in one data centre, the keyspace gets
+/// as many copies as it had in its largest one.
+async fn creation(
+    session: &Session,
+    spec: &KeyspaceSpec,
+    members: &[TopologyMember],
+) -> Result<ClusterChange, Problem> {
+    let mut edit = KeyspaceEdit::creating(spec);
+    if members.iter().all(|member| member.datacenter == members[0].datacenter) {
+        edit.settings.n = spec.copies().iter().map(|(_, copies)| copies.min(members.len())).max();
+        (edit.copies, edit.home) = (Copies::default(), None);
+    }
+    let change = ClusterChange::CreateKeyspace { name: spec.name.clone(), edit };
     session.client.dry_run(change.clone(), &options(session)).await.map_err(|error| Problem {
         advice: format!("`kvctl keyspace create {}` with settings that fit this cluster", spec.name),
         ..of_client(error)

@@ -2,6 +2,9 @@
 
 use std::path::Path;
 
+use quorate_types::Level;
+use quorate_wire::KeyspaceEdit;
+
 use crate::config::{Config, Overlay};
 
 fn of_n5(text: &str, addr: &str) -> Result<Config, String> {
@@ -35,4 +38,51 @@ fn sloppy_belongs_to_its_keyspace() {
     let text = "[[keyspace]]\n[[keyspace]]\nname = \"carts\"\nsloppy = true\n";
     let keyspaces = of_n5(text, "db5:1").unwrap().configured_keyspaces();
     assert_eq!([0, 1].map(|at| keyspaces[at].policy.sloppy), [false, true]);
+}
+
+/// n1 and n2 in `eu`, n3 in `third`, and one keyspace with these keys.
+fn with_datacenters(third: &str, keyspace: &str) -> Result<Config, String> {
+    let node = |(k, datacenter)| {
+        format!("[[node]]\nid = \"n{k}\"\naddr = \"h{k}:1\"\ndatacenter = \"{datacenter}\"\n")
+    };
+    let nodes = [(1, "eu"), (2, "eu"), (3, third)].map(node).concat();
+    Config::parse(&format!("{nodes}[[keyspace]]\n{keyspace}"), Path::new(""))
+        .map_err(|error| error.to_string())
+}
+
+#[test]
+fn copies_and_levels_reach_the_topology_and_the_released_fields_get_their_nearest_values() {
+    let keys =
+        "copies = { eu = 1, us = 1 }\nhome = \"eu\"\nread = \"local_one\"\nmemory_compression = \"lz4\"";
+    let config = with_datacenters("us", keys).unwrap();
+    let settings = |config: &Config| {
+        let plain = KeyspaceEdit::default().new_keyspace("default");
+        KeyspaceEdit::between(&plain, &config.listed_topology().goal().keyspaces[0]).to_string()
+    };
+    assert_eq!(
+        settings(&config),
+        "read = LOCAL_ONE, copies default=0,eu=1,us=1, home = eu, memory_compression = lz4"
+    );
+    assert_eq!((config.keyspaces[0].n, config.keyspaces[0].read), (2, Level::One));
+    assert_eq!(settings(&with_datacenters("eu", "n = 2").unwrap()), "copies default=0,eu=2");
+}
+
+#[test]
+fn copies_that_do_not_fit_the_data_centres_are_refused_with_advice() {
+    for (third, keys, error) in [
+        ("us", "", "write copies = { eu = 2, us = 1 } in"),
+        ("us", "copies = { eu = 2, usa = 1 }", "no node is there; the data centres are eu, us"),
+        ("us", "copies = { eu = 3 }", "needs 3 nodes in \"eu\", which has 2"),
+        ("us", "copies = { eu = 0 }", "has 0 copies"),
+        ("us", "copies = { eu = 8 }", "up to 7 copies"),
+        ("us", "copies = 3", "like { eu = 3, us = 3 }"),
+        ("us", "n = 3\ncopies = { eu = 2 }", "remove `n`"),
+        ("us", "copies = { eu = 2 }\nhome = \"us\"", "no copies in its home"),
+        ("us", "copies = { eu = 2, us = 1 }\nhome = \"us\"\nread = \"TWO\"", "needs 2 replicas"),
+        ("EU", "copies = { eu = 2 }", "could be mistaken"),
+        ("none", "copies = { eu = 2 }", "can't be called"),
+    ] {
+        let refused = with_datacenters(third, keys).unwrap_err();
+        assert!(refused.contains(error), "{keys}: {refused}");
+    }
 }

@@ -98,11 +98,7 @@ impl<'a> Entry<'a> {
         let subject = match action.subject {
             Subject::None => None,
             Subject::Key(key) => Some(SubjectText::Key(shortened(key, key_to_text))),
-            Subject::Change(admin) => admin.change().map(|change| {
-                SubjectText::Detail(
-                    change.as_basic().map_or_else(|| format!("{change:?}"), |basic| format!("{basic:?}")),
-                )
-            }),
+            Subject::Change(admin) => admin.change().map(|change| SubjectText::Detail(change.details())),
             Subject::Text(text) => Some(SubjectText::Detail(shortened_text(text))),
         };
         Entry { verb: Some(action.verb), subject, ..self }

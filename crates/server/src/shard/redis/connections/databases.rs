@@ -4,8 +4,10 @@ use std::hash::{BuildHasher, RandomState};
 
 use quorate_auth::{Action, Principal};
 use quorate_resp::DriverReply;
-use quorate_types::KeyspaceSettings;
-use quorate_wire::{Admin, AdminReply, Change, Request, RequestBody, Response, ResponseBody};
+use quorate_types::KeyspaceId;
+use quorate_wire::{
+    Admin, AdminReply, ClusterChange, KeyspaceEdit, Request, RequestBody, Response, ResponseBody,
+};
 
 use super::{RedisConnections, Requester};
 use crate::connection_id::ConnectionId;
@@ -22,14 +24,15 @@ impl RedisConnections {
             return Some(DriverReply::Selected);
         }
         let client = self.open.get_mut(&id.0)?;
-        let (Some(creator), Some(policy)) = (creator, self.settings.policy(&client.listener.about.keyspace))
+        let topology = self.state.info.topology();
+        let (Some(creator), Some(model)) =
+            (creator, topology.keyspace(KeyspaceId::of_name(&client.listener.about.keyspace)))
         else {
             return Some(DriverReply::NoKeyspace(name));
         };
         let change =
-            Change::CreateKeyspace { name: name.clone(), settings: KeyspaceSettings::between(None, policy) };
-        let body =
-            RequestBody::Admin(Box::new(Admin::Apply { id: RandomState::new().hash_one(id.0), change }));
+            ClusterChange::CreateKeyspace { name: name.clone(), edit: KeyspaceEdit::creating(model.spec()) };
+        let body = RequestBody::Admin(Box::new(Admin::apply(RandomState::new().hash_one(id.0), change)));
         if self.state.authorize(&client.caller, creator, &Action::of_request(&body)).is_err() {
             return Some(DriverReply::NoKeyspace(name));
         }
