@@ -287,7 +287,7 @@ def compression(options: Options, _: ExitStack) -> None:
         values = [next(source) for _ in range(keys)]
         label = f"{kind}, {sum(map(len, values)) // keys:,} bytes"
         with ExitStack() as stack:
-            settings = {"off": "", "lz4": 'compression = "lz4"'}
+            settings = {"off": "", "lz4": 'memory_compression = "lz4"'}
             servers = [Quorate(stack, name, options.binaries, settings=line) for name, line in settings.items()]
             for server in servers:
                 server.fill("key", values)

@@ -11,6 +11,7 @@ use quorate_types::{
 };
 
 use crate::changes::Changes;
+use crate::compression::Compressor;
 use crate::counts::Counts;
 use crate::digest::{BucketDigest, KeyDigest};
 use crate::due::{self, Cells};
@@ -55,6 +56,7 @@ pub(crate) struct Shared<'a> {
     pub keyspace: KeyspaceId,
     pub records: &'a mut Slab,
     pub counts: &'a mut Counts,
+    pub compressor: &'a mut Compressor,
     pub seed: u64,
 }
 
@@ -71,7 +73,7 @@ impl Bucket {
         shared: &mut Shared<'_>,
         changes: &mut Changes,
     ) -> Result<(Merge, Option<Slot>), ValueNeeded> {
-        let Shared { keyspace, records, counts, .. } = shared;
+        let Shared { keyspace, records, counts, compressor, .. } = shared;
         let is_key = |&slot: &Slot| held::key_of(records.get(slot)) == hashed.key;
         let Some(slot) = self.table.find_mut(table_hash(hashed.token), is_key) else {
             let new = Held::new(incoming.record, incoming.residency, incoming.checkpoint);
@@ -81,7 +83,7 @@ impl Bucket {
         };
         let stored = records.get(*slot);
         let ((_, held), held_len, mut owned) = (Held::unpack(stored), stored.len(), None);
-        let mut merged = merged(held, incoming.record, &mut owned)?;
+        let mut merged = merged(held, incoming.record, compressor, &mut owned)?;
         mutant!(OverwrittenUncompared => merged = Some(incoming.record));
         let Some(merged) = merged else { return Ok((Merge::Unchanged, None)) };
         let mut new = Held::new(merged, incoming.residency, incoming.checkpoint);
@@ -93,7 +95,9 @@ impl Bucket {
         } else {
             changes.replace(*keyspace, hashed, new, held.checkpoint);
         }
-        if held.residency == new.residency {
+        let mut compressed = Vec::new();
+        let mut new = compressor.stored(new, &mut compressed);
+        if held.residency == new.residency || (held.is_cached() && new.is_cached()) {
             new.heat = held.heat;
         }
         let key_digest = KeyDigest::of(hashed.key);
@@ -112,7 +116,9 @@ impl Bucket {
 
     /// Adds the record of a key that has none.
     pub fn insert(&mut self, hashed: HashedKey<'_>, new: Held<'_>, shared: &mut Shared<'_>) {
-        let Shared { records, counts, seed, .. } = shared;
+        let Shared { records, counts, compressor, seed, .. } = shared;
+        let mut compressed = Vec::new();
+        let new = compressor.stored(new, &mut compressed);
         if self.table.len() == self.table.capacity() {
             self.touch_keys(records);
         }
@@ -156,7 +162,7 @@ impl Bucket {
         if !self.is_due(through) {
             return Vec::new();
         }
-        let Shared { keyspace, records, counts, seed } = shared;
+        let Shared { keyspace, records, counts, seed, .. } = shared;
         let (candidates, mut others) = (Cells::between(self.due, through), Cells::default());
         let (mut due, mut dead) = (due::NEVER, Vec::new());
         self.table.retain(|slot| {
@@ -306,9 +312,16 @@ impl Bucket {
 fn merged<'a>(
     held: Held<'_>,
     incoming: RecordRef<'a>,
+    compressor: &Compressor,
     owned: &'a mut Option<Record>,
 ) -> Result<Option<RecordRef<'a>>, ValueNeeded> {
-    let Some(held) = held.resident() else { return held.merge_cold(incoming) };
+    let Some(held) = held.resident() else {
+        return held.merge_cold(incoming).or_else(|needed| {
+            let plain = compressor.record(held).ok_or(needed)?;
+            let merged: &Record = owned.insert(plain.merged(&incoming.to_record()));
+            Ok(Some(merged.view()).filter(|merged| !held.is(*merged)))
+        });
+    };
     if let Some(all) = held.combined(incoming) {
         let all: &Record = owned.insert(all);
         return Ok(Some(all.view()).filter(|all| *all != held));

@@ -61,6 +61,8 @@ pub struct MemoryUse {
     pub index_bytes: usize,
     /// Records whose values can be evicted, now or after the next checkpoint.
     pub cache_bytes: usize,
+    /// How much larger `cache_bytes` would be without compression.
+    pub saved_bytes: usize,
     /// Copies of changed records, for the next checkpoint.
     pub changes_bytes: usize,
     /// Reads of a value that was in memory.
@@ -187,6 +189,7 @@ impl Store {
         for Keyspace { records, counts, .. } in self.keyspaces.values() {
             let tables = (counts.totals.keys + counts.totals.tombstones) as usize * TABLE_BYTES;
             used.index_bytes += records.bytes(Pool::Index) + tables;
+            used.saved_bytes += counts.saved_bytes;
             used.cache_bytes += records.bytes(Pool::Cache);
         }
         used

@@ -22,6 +22,8 @@ pub(crate) struct Counts {
     pub totals: Totals,
     /// Bytes of keys and values that stay in memory when all that can be evicted is.
     pub unevictable_bytes: u64,
+    /// The memory that compression saves.
+    pub saved_bytes: usize,
     /// Records with a value that expire, or have.
     pub expiring: u64,
     /// The times at which the records expire.
@@ -33,6 +35,7 @@ impl Counts {
         let record = held.record;
         *self.count(record) += 1;
         self.totals.bytes += bytes_of(key, held);
+        self.saved_bytes += held.saved_bytes();
         self.unevictable_bytes += (key.len() + held.unevictable_bytes()) as u64;
         if expires(record) {
             self.expiring += 1;
@@ -44,6 +47,7 @@ impl Counts {
         let record = held.record;
         *self.count(record) -= 1;
         self.totals.bytes -= bytes_of(key, held);
+        self.saved_bytes -= held.saved_bytes();
         self.unevictable_bytes -= (key.len() + held.unevictable_bytes()) as u64;
         if expires(record) {
             self.expiring -= 1;

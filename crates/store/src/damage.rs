@@ -169,7 +169,9 @@ impl Store {
                 Some(Err(Unreadable::Io)) => return None,
                 Some(Err(Unreadable::Corrupt)) | None => held,
             };
-            Some((hashed.token, hashed.key.to_vec(), held.record.to_record(), held.residency))
+            let record = self.record_of(keyspace, held).unwrap_or_else(|| held.record.to_record());
+            let residency = if held.is_cached() { Residency::Cached } else { held.residency };
+            Some((hashed.token, hashed.key.to_vec(), record, residency))
         };
         let records = self.ordered(keyspace, partition, ALL).0.into_iter().map(copy);
         let Some(records) = records.collect::<Option<Vec<_>>>() else { return };

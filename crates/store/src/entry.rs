@@ -121,6 +121,7 @@ pub(crate) fn write_record(out: &mut Vec<u8>, key: &[u8], held: Held<'_>) {
         Residency::Pinned => Kind::Pinned,
         Residency::Cached => Kind::Value,
         Residency::Cold => Kind::Lost,
+        Residency::Compressed => unreachable!("a change is recorded before its value is compressed"),
     };
     write_head(out, kind, packed::len(key, held.record));
     packed::write(out, key, held.record);

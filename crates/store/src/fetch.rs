@@ -16,7 +16,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use quorate_types::{BucketId, KeyspaceId, PageStart, PartitionId, Record, RecordRef, Token, rarely};
+use quorate_types::{BucketId, KeyspaceId, PageStart, PartitionId, Record, Token, rarely};
 
 use crate::bucket::HashedKey;
 use crate::cache::Heat;
@@ -224,8 +224,8 @@ impl<'a> AvailableValues<'a> {
     /// The record with its value.
     #[inline]
     fn record(&mut self, hashed: HashedKey<'_>, held: Held<'_>) -> Option<Result<Record, Unreadable>> {
-        if let Some(record) = held.resident() {
-            return Some(Ok(record.to_record()));
+        if let Some(record) = self.store.record_of(self.keyspace, held) {
+            return Some(Ok(record));
         }
         let with = |value| Record { version: held.version(), value: Some(value), expiry: held.expiry() };
         Some(self.value(hashed, held)?.map(with))
@@ -260,8 +260,7 @@ impl Store {
     ) -> Access<Result<Option<Record>, Unreadable>> {
         let (bucket, hashed) = (self.slot(token.partition()), HashedKey { token, key });
         let Some(records) = self.keyspaces.get_mut(&keyspace) else { return Access::Ready(Ok(None)) };
-        let is_evictable =
-            |held: Held<'_>| held.residency == Residency::Cached && held.checkpoint <= self.runs.checkpoint();
+        let is_evictable = |held: Held<'_>| held.is_cached() && held.checkpoint <= self.runs.checkpoint();
         if rarely!("store.pending")
             && self.changes.is_recording()
             && records.read(bucket, hashed).is_some_and(is_evictable)
@@ -270,12 +269,12 @@ impl Store {
         }
         let slot = records.buckets[bucket].find(hashed, &records.records);
         let Some(held) = records.visible(slot) else { return Access::Ready(Ok(None)) };
-        let Some(record) = held.resident().map(RecordRef::to_record) else {
+        let Some(record) = records.compressor.record(held) else {
             return self.get_cold(keyspace, hashed);
         };
         self.cache.hits += 1;
         let heat = held.heat.after_read();
-        if let Some(slot) = slot.filter(|_| held.residency == Residency::Cached && heat != held.heat) {
+        if let Some(slot) = slot.filter(|_| held.is_cached() && heat != held.heat) {
             held::set_heat(records.records.get_mut(slot), heat);
         }
         Access::Ready(Ok(Some(record)))

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! state u8 | checkpoint u40 | packed record; in a cold one the value is: hash u64 | length u24
+//!                                          and in a compressed one: hash u64 | length u24 | LZ4 block
 //! ```
 //!
 //! Invariants:
@@ -32,12 +33,14 @@ pub(crate) enum Residency {
     Cached,
     /// In a run only, or in the changes that will be one.
     Cold,
+    /// As `Cached`, but [compressed](crate::compression). Only records in a bucket have this form.
+    Compressed,
 }
 
 /// A key's record, whose value may be on disk.
 #[derive(Clone, Copy, Debug)]
 pub struct Held<'a> {
-    /// If it is cold, its value is the stub.
+    /// If it is cold, its value is the stub. If it is compressed, its value begins with the stub.
     pub(crate) record: RecordRef<'a>,
     pub(crate) residency: Residency,
     pub(crate) heat: Heat,
@@ -74,15 +77,15 @@ impl<'a> Held<'a> {
         self.record.value.is_none()
     }
 
-    /// The whole record, if it is in memory. One with siblings always is.
+    /// The whole record, if it is in memory and not compressed. One with siblings always is.
     pub fn resident(self) -> Option<RecordRef<'a>> {
-        (!self.is_cold()).then_some(self.record)
+        (!self.has_stub()).then_some(self.record)
     }
 
     /// The length of its value; 0 for a tombstone.
     pub fn value_bytes(self) -> usize {
         match self.record.value {
-            Some(stub) if self.is_cold() => (packed::read_u32(&stub[STUB_BYTES - 4..]) >> 8) as usize,
+            Some(stub) if self.has_stub() => (packed::read_u32(&stub[STUB_BYTES - 4..]) >> 8) as usize,
             value => value.map_or(0, <[u8]>::len),
         }
     }
@@ -99,7 +102,7 @@ impl<'a> Held<'a> {
 
     /// The [`value_hash`] of its value; `None` for a tombstone.
     pub fn value_hash(self) -> Option<u64> {
-        self.record.value.map(if self.is_cold() { packed::read_u64 } else { value_hash })
+        self.record.value.map(if self.has_stub() { packed::read_u64 } else { value_hash })
     }
 
     /// Its [`record_digest`](crate::record_digest).
@@ -107,9 +110,9 @@ impl<'a> Held<'a> {
         KeyDigest::of(key).with(self.record, self.value_hash())
     }
 
-    /// Whether it equals `other`; a cold value is compared by its hash.
+    /// Whether it equals `other`; a cold or compressed value is compared by its hash.
     pub fn is(self, other: RecordRef<'_>) -> bool {
-        if !self.is_cold() {
+        if !self.has_stub() {
             return self.record == other;
         }
         (self.version(), self.expiry()) == (other.version, other.expiry)
@@ -118,7 +121,7 @@ impl<'a> Held<'a> {
 
     /// Whether a merge with `other` is known to change nothing.
     pub fn includes(self, other: RecordRef<'a>) -> bool {
-        if self.is_cold() { matches!(self.merge_cold(other), Ok(None)) } else { self.record.includes(other) }
+        if self.has_stub() { matches!(self.merge_cold(other), Ok(None)) } else { self.record.includes(other) }
     }
 
     /// `record`, as changed in `checkpoint`. It is pinned if it must be, or `residency` says so.
@@ -133,6 +136,21 @@ impl<'a> Held<'a> {
 
     pub(crate) fn is_cold(self) -> bool {
         self.residency == Residency::Cold
+    }
+
+    fn has_stub(self) -> bool {
+        matches!(self.residency, Residency::Cold | Residency::Compressed)
+    }
+
+    /// Whether its value is in memory and may be evicted.
+    pub(crate) fn is_cached(self) -> bool {
+        matches!(self.residency, Residency::Cached | Residency::Compressed)
+    }
+
+    /// The memory that compression saves.
+    pub(crate) fn saved_bytes(self) -> usize {
+        let stored = self.record.value.filter(|_| self.residency == Residency::Compressed);
+        stored.map_or(0, |stored| self.value_bytes() - stored.len())
     }
 
     /// What stands for its value in a cold record.
@@ -156,7 +174,7 @@ impl<'a> Held<'a> {
         Some(Held { record, residency, ..self })
     }
 
-    /// The merge of this cold record with `incoming`; `None` if that changes nothing.
+    /// The merge of this cold or compressed record with `incoming`; `None` if that changes nothing.
     pub(crate) fn merge_cold(self, incoming: RecordRef<'_>) -> Result<Option<RecordRef<'_>>, ValueNeeded> {
         if !incoming.kind().merges_by_version() {
             return Err(ValueNeeded);
@@ -186,7 +204,8 @@ impl<'a> Held<'a> {
         let residency = match bytes[0] & 3 {
             0 => Residency::Pinned,
             1 => Residency::Cached,
-            _ => Residency::Cold,
+            2 => Residency::Cold,
+            _ => Residency::Compressed,
         };
         (key, Held { record, residency, heat: heat_of(bytes), checkpoint: checkpoint_of(bytes) })
     }
@@ -203,7 +222,7 @@ impl<'a> Held<'a> {
     }
 
     pub(crate) fn pool(self) -> Pool {
-        if self.residency == Residency::Cached { Pool::Cache } else { Pool::Index }
+        if self.is_cached() { Pool::Cache } else { Pool::Index }
     }
 
     /// Stores it in `slab`; the slot's note is its cell of the timing wheel.

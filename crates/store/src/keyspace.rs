@@ -13,6 +13,7 @@ use quorate_types::{
 
 use crate::bucket::{Bucket, HashedKey, Shared};
 use crate::changes::Changes;
+use crate::compression::Compressor;
 use crate::counts::Counts;
 use crate::held::{self, Held, Residency, ValueNeeded};
 use crate::memory::StoreConfig;
@@ -39,6 +40,7 @@ pub(crate) struct Keyspace {
     /// The buckets before this one are swept.
     swept: usize,
     pub orders: Orders,
+    pub compressor: Compressor,
 }
 
 fn filter_bit(token: Token) -> u8 {
@@ -61,6 +63,7 @@ impl Keyspace {
             filter: vec![0; buckets].into(),
             swept: 0,
             orders: Orders::default(),
+            compressor: Compressor::default(),
         }
     }
 
@@ -140,7 +143,11 @@ impl Keyspace {
     ) -> Option<()> {
         let bucket = self.bucket_of(hashed.token.partition());
         let from = self.buckets[bucket].find(hashed, &self.records)?;
-        let new = change(Held::unpack(self.records.get(from)).1)?;
+        let (old, mut compressed) = (Held::unpack(self.records.get(from)).1, Vec::new());
+        let new = self.compressor.stored(change(old)?, &mut compressed);
+        if self.mark.is_none_or(|mark| self.buckets[bucket].is_swept(mark)) {
+            self.counts.saved_bytes = self.counts.saved_bytes + new.saved_bytes() - old.saved_bytes();
+        }
         let to = new.insert(&mut self.records, hashed.key);
         self.buckets[bucket].relocate(hashed.token, from, to);
         self.free(from);
@@ -232,8 +239,8 @@ impl Keyspace {
     }
 
     fn split(&mut self, bucket: usize) -> (&mut Bucket, Shared<'_>) {
-        let Keyspace { id, config, buckets, records, counts, .. } = self;
-        (&mut buckets[bucket], Shared { keyspace: *id, records, counts, seed: config.hash_seed })
+        let Keyspace { id, config, buckets, records, counts, compressor, .. } = self;
+        (&mut buckets[bucket], Shared { keyspace: *id, records, counts, compressor, seed: config.hash_seed })
     }
 
     /// Frees slots that no bucket refers to; returns their number.

@@ -85,6 +85,7 @@ mod bucket;
 mod cache;
 mod changes;
 mod chunk;
+mod compression;
 mod counts;
 mod damage;
 mod digest;

@@ -296,16 +296,14 @@ impl Store {
     ///
     /// A value on disk is [`Access::Pending`] and is not fetched: [`Store::get`] does that.
     pub fn read(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Access<Option<Record>> {
-        match self.view(keyspace, token, key) {
-            Access::Ready(record) => Access::Ready(record.map(RecordRef::to_record)),
-            Access::Pending(ticket) => Access::Pending(ticket),
-        }
+        let Some(held) = self.held(keyspace, token, key) else { return Access::Ready(None) };
+        self.record_of(keyspace, held).map_or(Access::Pending(NO_FETCH), |record| Access::Ready(Some(record)))
     }
 
-    /// [`Store::read`] without a copy.
+    /// [`Store::read`] without a copy. A compressed value is [`Access::Pending`] too.
     pub fn view(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Access<Option<RecordRef<'_>>> {
         match self.held(keyspace, token, key) {
-            Some(held) if held.is_cold() => Access::Pending(NO_FETCH),
+            Some(held) if held.resident().is_none() => Access::Pending(NO_FETCH),
             held => Access::Ready(held.map(|held| held.record)),
         }
     }
@@ -353,7 +351,7 @@ impl Store {
         let (found, done) =
             self.ordered(keyspace, partition, Bounds { start, prefix: &[], limit: limit.max(1), bytes_max });
         let entry = |(hashed, held): (HashedKey<'_>, Held<'_>)| {
-            Some((Bytes::copy_from_slice(hashed.key), held.resident()?.to_record()))
+            Some((Bytes::copy_from_slice(hashed.key), self.record_of(keyspace, held)?))
         };
         let entries: Option<Vec<_>> = found.into_iter().map(entry).collect();
         entries.map_or(Access::Pending(NO_FETCH), |entries| Access::Ready(Page { entries, done }))

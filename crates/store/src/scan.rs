@@ -40,7 +40,7 @@ impl Store {
         for (key, held) in visible.filter(|(key, _)| key.starts_with(prefix)) {
             budget.records = budget.records.checked_sub(1)?;
             budget.bytes = budget.bytes.checked_sub(key.len() + held.value_bytes())?;
-            entries.push((Bytes::copy_from_slice(key), held.resident()?.to_record()));
+            entries.push((Bytes::copy_from_slice(key), self.record_of(id.keyspace, held)?));
         }
         Some(entries)
     }

@@ -207,6 +207,8 @@ metrics! {
         "Reads of a value from disk.";
     Store Counter "quorate_store_evictions" = Found(|s| bare(s.storage.evictions)),
         "Values that were evicted from memory.";
+    Store Gauge "quorate_store_compression_saved_bytes" = Found(|s| bare(s.storage.saved_bytes)),
+        "Memory that the keyspace option `memory_compression` saves.";
     Store Gauge "quorate_store_partitions_loading" = Found(|s| bare(s.storage.partitions_loading)),
         "Partitions that are not loaded yet after the start. A request for one waits until it is.";
     Store Gauge "quorate_store_runs" = Found(|s| bare(s.storage.runs)),

@@ -143,3 +143,57 @@ fn a_write_to_a_cold_key_does_not_show_in_another_keyspace() {
         assert_eq!(keyspaces.map(|keyspace| node.get(keyspace, &key)), records.map(|it| Ok(Some(it))));
     }
 }
+
+/// A value that repeats nothing of itself, and shares three quarters with all others.
+fn document(number: u32) -> Record {
+    Record::put(version(10), [noise(u64::MAX, 750), noise(number.into(), 250)].concat(), None)
+}
+
+/// Switches compression, and returns the memory once all values are converted.
+fn compress(store: &mut Store, keyspaces: &[KeyspaceId]) -> MemoryUse {
+    store.set_compressed(keyspaces);
+    while store.convert_values() {}
+    store.memory()
+}
+
+#[test]
+fn compression_keeps_similar_values_in_half_of_the_memory_until_it_is_switched_off() {
+    let (mut node, _) = Node::new(1);
+    for number in 0..CACHED {
+        node.stores[0].apply(KEYSPACE, token(&key(number)), &key(number), &document(number));
+    }
+    let plain = node.stores[0].memory().cache_bytes;
+    assert_eq!(compress(&mut node.stores[0], &[KeyspaceId(1)]).cache_bytes, plain);
+    let MemoryUse { cache_bytes, saved_bytes, .. } = compress(&mut node.stores[0], &[KEYSPACE]);
+    assert!(cache_bytes < plain / 2, "{cache_bytes} of {plain}");
+    assert!(
+        (cache_bytes + saved_bytes).abs_diff(plain) < 8 * CACHED as usize,
+        "slots are rounded to 8 bytes"
+    );
+
+    node.checkpoint();
+    assert_eq!(node.stores[0].memory().saved_bytes, 0, "all values were evicted");
+    let bytes_max = used(&node.stores[0]) + plain / 2;
+    node.stores[0].set_limits(MemoryLimits { bytes_max, ..NO_CACHE });
+    for number in (0..CACHED).chain(0..CACHED) {
+        assert_eq!(node.get(KEYSPACE, &key(number)), Ok(Some(document(number))));
+        while node.stores[0].evict(1_000) {}
+    }
+    assert_eq!(node.stores[0].memory().misses, u64::from(CACHED), "each value is fetched once");
+
+    let after = compress(&mut node.stores[0], &[]);
+    assert_eq!((after.cache_bytes, after.saved_bytes), (plain, 0));
+    while node.stores[0].evict(1_000) {}
+    assert!(used(&node.stores[0]) <= bytes_max);
+}
+
+#[test]
+fn a_value_that_does_not_shrink_is_read_without_decompression() {
+    let store = &mut Node::new(1).0.stores[0];
+    store.set_compressed(&[KEYSPACE]);
+    for number in 0..40 {
+        put(store, number, VALUE_BYTES);
+        let (key, expected) = (key(number), value_of(&key(number), 10, VALUE_BYTES));
+        assert_eq!(store.view(KEYSPACE, token(&key), &key), Access::Ready(Some(expected.view())));
+    }
+}

@@ -268,7 +268,12 @@ impl World {
             20..32 => self.checkpoint(),
             32..44 => self.merge(),
             44..58 => self.node.stores[shard].set_runs(self.node.checkpoints.lock().unwrap().runs().clone()),
-            58..72 => drop(self.node.stores[shard].evict(self.chance.below(200) as usize)),
+            58..60 => {
+                let compressed = self.pick(&[&[][..], &[KEYSPACE], &[KEYSPACE, WITH_SIBLINGS]]);
+                self.node.stores[shard].set_compressed(compressed);
+            }
+            60..62 => drop(self.node.stores[shard].convert_values()),
+            62..72 => drop(self.node.stores[shard].evict(self.chance.below(200) as usize)),
             72..74 => drop(self.node.stores[shard].sweep(self.chance.below(3_000) as usize)),
             74..76 => self.node.stores[shard].trim(),
             76..82 => self.begin_read(),
