@@ -286,7 +286,7 @@ impl PageTask {
         if next.is_some() || asked.is_empty() {
             return PageOutcome::Page { entries, next };
         }
-        mutant!(ScanMergesOneReplica => self.further.truncate(1));
+        mutant!(scans::MergesOneReplica => self.further.truncate(1));
         let mut bytes: u64 = entries.iter().map(entry_bytes).sum();
         let further = asked.iter().enumerate().map_while(|(index, partition)| {
             let pages = self.further.iter_mut().map(|of_replica| {

@@ -1,4 +1,4 @@
-// Lists keys with their values, by prefix. A scan reads all partitions, so each page is requested by the user.
+// Lists keys with their values, by prefix. A scan may compare all keys, so each page is requested by the user.
 
 import { request } from "./api.js";
 import { escapeBytes, fromBase64, utf8 } from "./bytes.js";

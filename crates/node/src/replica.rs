@@ -8,6 +8,7 @@
 //! Each part of the replica keeps its state private, and borrows the [`Storage`] or the store when it needs them.
 
 mod backlog;
+mod compression;
 pub(crate) mod damage;
 mod dots;
 mod further;
@@ -145,6 +146,7 @@ impl LocalReplica {
 
     pub(crate) fn on_new_epoch(&mut self, cx: &mut Context) {
         self.older_writes = self.storage.log.next_sequence() - 1;
+        self.memory.on_new_epoch();
         self.marks.clear_recreated(cx, &mut self.storage);
     }
 

@@ -35,7 +35,7 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_types::Mono;
-use quorate_wire::{PageOutcome, Response, ResponseBody};
+use quorate_wire::{Entries, PageOutcome, Response, ResponseBody};
 
 use crate::observe::{Observer, RunEvent};
 use crate::plan::{Action, ClientRequest, Condition, FIRST_RELAY_CLIENT, Plan, RequestKind};
@@ -193,13 +193,20 @@ impl<'a> Run<'a> {
     fn take_answers(&mut self) {
         for mut answer in self.cx.cluster.take_responses() {
             self.relays.on_answer(self.cx.now(), &answer);
-            if let Some(Response { body: ResponseBody::Page(PageOutcome::Page { entries, .. }), .. }) =
-                &mut answer.response
-            {
+            if let Some(Response { body: ResponseBody::Page(outcome), .. }) = &mut answer.response {
                 // The history does not know the keys that have checks of their own.
                 let omitted =
                     || self.atomic.names().chain(self.programs.names()).chain(self.sessions.names());
-                entries.retain(|(listed, _)| omitted().all(|key| key.name != *listed));
+                let omit = |entries: &mut Entries| {
+                    entries.retain(|(listed, _)| omitted().all(|key| key.name != *listed));
+                };
+                match outcome {
+                    PageOutcome::Page { entries, .. } => omit(entries),
+                    PageOutcome::WithFurther { entries, further, .. } => {
+                        further.iter_mut().map(|(_, entries)| entries).chain([entries]).for_each(omit);
+                    }
+                    _ => {}
+                }
             }
             if !(self.operator.on_answer(&mut self.cx, &answer)
                 || self.atomic.on_answer(&mut self.cx, &answer)

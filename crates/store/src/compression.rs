@@ -89,8 +89,8 @@ impl Compressor {
 impl Keyspace {
     /// Converts the next values of one bucket. Returns the cost in bytes, or `None` if nothing is left.
     fn convert_next_values(&mut self) -> Option<usize> {
-        let (bucket, after) =
-            self.compressor.unconverted.take().filter(|(at, _)| *at < self.buckets.len())?;
+        let (from, after) = self.compressor.unconverted.take()?;
+        let bucket = (from..self.buckets.len()).find(|at| self.is_in_use(*at))?;
         let (start, limit) = (after.as_deref().into(), STEP_BYTES / VISIT_BYTES);
         let (found, done) = self.ordered(bucket, Bounds { start, prefix: &[], limit, bytes_max: STEP_BYTES });
         let cost: usize = found.iter().map(|(_, held)| VISIT_BYTES + held.value_bytes()).sum();

@@ -105,6 +105,7 @@ const TABLE: &[(&str, Kind, &str)] = &[
     ("store.floor", C, "a bucket is dropped or rewritten, no run says so"),
     ("store.loaded", C, "a partition is loaded, its part of the log is not replayed"),
     ("store.pending", R, "a value is evicted just before it is read"),
+    ("store.compression", R, "a shard switches the compression of its values in memory on or off"),
 ];
 
 impl Point {

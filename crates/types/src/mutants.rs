@@ -133,8 +133,6 @@ mutants! {
     TruncationNotInCheckpoint: "a checkpoint leaves truncations out",
     TruncationOneShort: "a truncation is answered one replica too early",
     ReadWhileBehind: "a replica answers reads before it has caught up",
-    ScanReadsIncomplete: "a replica returns further partitions of a scan before it has caught up with them",
-    ScanMergesOneReplica: "the further partitions of a scan are taken from one replica only",
     CaughtUpFromOne: "a partition counts as complete when it was pulled from one other replica",
     OneSetCounted: "while a partition has two replica sets, only the old one is counted",
     FinishWithoutPull: "a move is finished though nothing was pulled",
@@ -220,6 +218,15 @@ pub mod datacenters {
         RoundAtLocalLevel: "a round of compare-and-set uses a majority of the coordinator's data centre",
         ForwardBeforeMayExist: "a write is forwarded before any replica has accepted it",
         AbsentByFarVotes: "a member is declared absent without a majority of its own data centre",
+    }
+}
+
+/// Bugs in scans of many partitions.
+pub mod scans {
+    mutants! {
+        #[non_exhaustive]
+        ReadsIncomplete: "a replica returns further partitions of a scan before it has caught up with them",
+        MergesOneReplica: "the further partitions of a scan are taken from one replica only",
     }
 }
 

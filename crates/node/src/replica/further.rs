@@ -22,7 +22,7 @@ pub(super) fn with_further(cx: &Context, store: &Store, ask: &PageAsk, page: Pag
     let placement = cx.topology.current().keyspace(ask.keyspace);
     let is_readable = |partition: &PartitionId| {
         let mut if_behind = IfBehind::Refuse;
-        mutant!(ScanReadsIncomplete => if_behind = IfBehind::Answer);
+        mutant!(scans::ReadsIncomplete => if_behind = IfBehind::Answer);
         placement.as_ref().is_some_and(|it| it.is_held_by(*partition, cx.config.node))
             && store.is_loaded(*partition)
             && cx.topology.check_readable(*partition, if_behind).is_ok()

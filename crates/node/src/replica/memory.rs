@@ -4,6 +4,7 @@ use quorate_store::{Changes, Store};
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, RecordKind, Refusal, Timestamp, Token};
 use quorate_wire::{PROTOCOL_ORDER, PeerMessage};
 
+use super::compression::MemoryCompression;
 use super::headroom::Headroom;
 use super::storage::Storage;
 use crate::checks::overloaded;
@@ -24,6 +25,7 @@ pub(crate) struct Memory {
     /// [`Store::is_full`] at the end of the last tick.
     is_index_full: bool,
     headroom: Headroom,
+    compression: MemoryCompression,
     /// Whether memory or disk ever had a limit. Until then peers need no reports.
     is_limited: bool,
     /// The records applied so far, and since when.
@@ -36,6 +38,7 @@ impl Memory {
             has_work: store.is_loading(),
             is_index_full: false,
             headroom: Headroom::new(config),
+            compression: MemoryCompression::default(),
             is_limited: false,
             applied: (0, Mono(0)),
         }
@@ -48,10 +51,15 @@ impl Memory {
         out.sends.extend(links.filter(|_| self.is_limited).map(|link| (link, PeerMessage::Room(room))));
     }
 
-    /// Evicts values, and starts the reads from disk of this tick.
+    pub(super) fn on_new_epoch(&mut self) {
+        self.compression.on_new_epoch();
+    }
+
+    /// Converts and evicts values, and starts the reads from disk of this tick.
     pub(crate) fn maintain_store(&mut self, cx: &mut Context, storage: &mut Storage) {
         let store = &mut storage.store;
-        self.has_work = store.evict(EVICTION_RECORDS);
+        self.has_work = self.compression.convert(cx.topology.current(), store);
+        self.has_work |= store.evict(EVICTION_RECORDS);
         let index_bytes = store.memory().index_bytes;
         self.is_index_full = index_bytes >= store.limits().index_bytes_max;
         if self.headroom.measure_keys(store, index_bytes) {
@@ -62,6 +70,7 @@ impl Memory {
 
     /// Frees the store's buffers if nothing was written for [`Changes::KEPT_FOR`], and measures the free room.
     pub(super) fn run_periodic(&mut self, cx: &Context, store: &mut Store) {
+        self.compression.run_periodic();
         let (applied, since) = self.applied;
         if applied != cx.counters.applied {
             self.applied = (cx.counters.applied, cx.now.mono);

@@ -339,7 +339,7 @@ fn keys_sees_earlier_writes_of_its_pipeline_and_refuses_a_large_store() {
     assert_eq!(client.waiting.len(), 2, "only the writes");
     client.answer_all();
     assert_eq!(client.output(), "+OK\r\n*1\r\n$1\r\na\r\n");
-    client.sends("KEYS a*\r\n".into());
+    client.sends("KEYS *a\r\n".into());
     let record = quorate_types::Record::tombstone("1.0@00000001".parse().unwrap());
     let entries = vec![("b".into(), record); crate::scan::KEYS_LISTED_MAX + 1];
     client.answer_with(ResponseBody::Page(PageOutcome::Page { entries, next: None }));

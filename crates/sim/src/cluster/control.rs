@@ -104,7 +104,7 @@ impl Cluster {
     }
 
     /// Sends a new request with this body to replica `k`, and waits for the response.
-    pub(crate) fn call(&mut self, k: usize, body: RequestBody) -> ResponseBody {
+    pub fn call(&mut self, k: usize, body: RequestBody) -> ResponseBody {
         let request = self.request(body);
         self.ask(k, request).body
     }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_types::{Consistency, PageStart, Version};
-use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
+use quorate_types::{Consistency, PageStart, PartitionId, Version};
+use quorate_wire::{ExpiryRequest, FURTHER_PARTITIONS_MAX, RequestBody, ResponseBody, ScanScope};
 
 use super::atomic::AtomicKeys;
 use super::context::{Context, Sent};
@@ -260,8 +260,14 @@ fn body(cx: &Context<'_>, op: &Op, expiry: ExpiryRequest, version: Option<Versio
     match &op.intent {
         Intent::Get => RequestBody::Get { keyspace, key, level },
         Intent::Page { limit } => {
-            let partition = cx.cluster.partition_of(&key);
-            RequestBody::Page { keyspace, partition, start: PageStart::First, limit: *limit, level }
+            // Half of the scans offer the key's partition as a further one. The distance keeps it in the same one of up to four shards.
+            let wanted = cx.cluster.partition_of(&key).0;
+            let is_further = !cx.plan.is_scenario() && op.by.is_multiple_of(2);
+            let first = if is_further { wanted.saturating_sub(12) } else { wanted };
+            let further =
+                PartitionId::all().skip(usize::from(first) + 1).take(FURTHER_PARTITIONS_MAX).collect();
+            let (partition, scope) = (PartitionId(first), Box::new(ScanScope::new(key.slice(..1), further)));
+            RequestBody::Scan { keyspace, partition, start: PageStart::First, limit: *limit, level, scope }
         }
         Intent::Delete => RequestBody::Delete { keyspace, key, level, version },
         Intent::Truncate => RequestBody::Truncate { keyspace, level, version, force: false },

@@ -18,6 +18,7 @@ mod programs;
 mod recordings;
 mod released;
 mod reports;
+mod scans;
 mod scenarios;
 mod shipped;
 mod testkit;
