@@ -42,11 +42,11 @@ use bytes::Bytes;
 use quorate_types::{BucketId, KeyspaceId, NodeId, Refusal, Token, Version};
 use quorate_wire::Promise;
 
-use self::round::{Phases, Rounds, Step, plan_round};
+use self::round::{Phases, Rounds, Step};
 use self::waiter::Waiter;
 use crate::answer::NotServed;
 use crate::context::Context;
-use crate::plan::admit;
+use crate::plan::{admit, plan_round};
 use crate::quorum::Quorum;
 use crate::request::{ChangeKind, ClientChange, Liveness};
 use crate::slab::{Kind, Slab, Slot};

@@ -20,10 +20,6 @@ use crate::replicas::{ReplicaMask, Replicas};
 use crate::request::{Liveness, Origin};
 use crate::slab::Slot;
 
-/// The delay before a replica that refused a request for its topology is asked again: by then both sides have the
-/// newer topology.
-pub(crate) const TOPOLOGY_SPREADS_WITHIN: Duration = Duration::from_millis(20);
-
 /// How long a replica is asked last after it refused a read because it is incomplete.
 const ASKED_LAST_FOR: Duration = Duration::from_secs(1);
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::{Environment, Interpreter};
@@ -506,6 +507,11 @@ impl Coordinator {
     pub fn on_truncated(&mut self, keyspace: KeyspaceId, mark: TruncationMark) {
         let known = self.shared.truncated.entry(keyspace).or_insert(mark);
         *known = mark.max(*known);
+    }
+
+    /// The pings to `node` take `round_trip`. Timeouts and the order of replicas follow it.
+    pub fn set_round_trip(&mut self, node: NodeId, round_trip: Duration) {
+        self.shared.latencies.set_round_trip(node, round_trip);
     }
 
     /// `node` is down: reads ask another replica, or fail at once if there is none.

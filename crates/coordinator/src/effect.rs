@@ -20,7 +20,9 @@ pub enum IfBehind {
 /// An action for the node. `to` may be the node itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Send a write, then report the result with `on_write_acked`, `on_write_result` or `on_write_result`.
+    /// Send a write, then report the result with `on_write_acked` or `on_write_result`.
+    ///
+    /// With [`Purpose::Forward`], it is for all replicas in the data centre of `to`, and has no deadline and no result.
     Write {
         /// The replica.
         to: NodeId,

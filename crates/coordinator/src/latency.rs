@@ -8,6 +8,8 @@
 //! least. Reads replace it whatever their hedging budget, and ask it last until it answers. A replica that is only
 //! overloaded keeps answering, so the budget still protects it and the others.
 //!
+//! Until a replica has answered, the round trip of its pings stands in for its latency, if that is long.
+//!
 //! Source: Ma, Muthukrishnan and Sandler, Frugal Streaming for Estimating Quantiles (2013).
 
 use std::collections::BTreeMap;
@@ -15,7 +17,7 @@ use std::time::Duration;
 
 use quorate_types::{Mono, NodeId};
 
-use crate::replicas::{MEMBERS_MAX, ReplicaMask, Replicas};
+use crate::replicas::{PerReplica, ReplicaMask, Replicas};
 
 const UP: u64 = 16;
 const DOWN: u64 = UP * 99;
@@ -29,12 +31,17 @@ pub(crate) const SILENT_AFTER_MIN: Duration = Duration::from_millis(40);
 /// How long a silent replica is asked last if it sends nothing: the request may have been lost.
 const SILENT_FOR: Duration = Duration::from_secs(5);
 
+/// A shorter round trip says more about the load of two nodes than about their distance.
+const LONG_ROUND_TRIP_MIN: Duration = Duration::from_millis(5);
+
 #[derive(Debug, Default)]
 pub(crate) struct Latencies {
     replicas: BTreeMap<NodeId, Estimate>,
     answers: u32,
     /// The silent replicas, each with the time of the request that it has not answered.
     silent: BTreeMap<NodeId, Mono>,
+    /// The round trips of pings to distant nodes.
+    distant: BTreeMap<NodeId, Duration>,
 }
 
 #[derive(Debug)]
@@ -84,6 +91,28 @@ impl Latencies {
         estimate
     }
 
+    pub(crate) fn set_round_trip(&mut self, node: NodeId, round_trip: Duration) {
+        if round_trip < LONG_ROUND_TRIP_MIN {
+            self.distant.remove(&node);
+        } else {
+            self.distant.insert(node, round_trip);
+        }
+    }
+
+    /// The round trip of pings to `node`, if it is distant.
+    pub(crate) fn long_round_trip_to(&self, node: NodeId) -> Option<Duration> {
+        self.distant.get(&node).copied()
+    }
+
+    /// The longest round trip to any of `members`, or zero if all are near.
+    pub(crate) fn long_round_trip(&self, replicas: &Replicas, members: ReplicaMask) -> Duration {
+        members
+            .iter()
+            .filter_map(|member| self.long_round_trip_to(replicas.node(member)))
+            .max()
+            .unwrap_or_default()
+    }
+
     /// `None`: it never answered.
     pub(crate) fn p99(&self, node: NodeId) -> Option<Duration> {
         self.replicas.get(&node)?.p99_nanos.map(Duration::from_nanos)
@@ -96,6 +125,7 @@ impl Latencies {
 
     /// `node` is down. It will be alive again only when it answers.
     pub(crate) fn on_peer_down(&mut self, node: NodeId) {
+        self.distant.remove(&node);
         self.silent.remove(&node);
     }
 
@@ -105,14 +135,16 @@ impl Latencies {
         now: Mono,
         replicas: &Replicas,
         awaited: ReplicaMask,
-        asked_at: &[Mono; MEMBERS_MAX],
+        asked_at: &PerReplica<Mono>,
     ) -> (ReplicaMask, Mono) {
         let (mut expected, mut check_at) = (ReplicaMask::NONE, now + SILENT_AFTER_MIN);
         for member in awaited.iter() {
-            let (node, asked_at) = (replicas.node(member), asked_at[usize::from(member)]);
-            let silent_at = self.replicas.get(&node).map_or(asked_at + SILENT_AFTER_MIN, |estimate| {
-                asked_at.max(estimate.answered_at) + SILENT_AFTER_MIN.max(2 * estimate.fastest)
-            });
+            let (node, asked_at) = (replicas.node(member), asked_at.get(member));
+            let (heard_at, fastest) = match self.replicas.get(&node) {
+                Some(estimate) => (asked_at.max(estimate.answered_at), estimate.fastest),
+                None => (asked_at, self.long_round_trip_to(node).unwrap_or_default()),
+            };
+            let silent_at = heard_at + SILENT_AFTER_MIN.max(2 * fastest);
             if now < silent_at {
                 expected.insert(member);
                 check_at = check_at.min(silent_at);

@@ -20,7 +20,7 @@ use crate::context::Context;
 use crate::effect::{Effect, IfBehind, PageAsk};
 use crate::latency::SILENT_AFTER_MIN;
 use crate::plan::Plan;
-use crate::replicas::{MEMBERS_MAX, ReplicaMask};
+use crate::replicas::{PerReplica, ReplicaMask};
 use crate::request::{ClientPage, Liveness, PageHandle, PageReply};
 use crate::slab::{Slab, Slot};
 use crate::slow::RequestTarget;
@@ -37,7 +37,7 @@ pub(crate) struct PageTask {
     /// The further partitions that came with each of `pages`.
     further: Vec<Box<[Entries]>>,
     held_bytes: u64,
-    asked_at: [Mono; MEMBERS_MAX],
+    asked_at: PerReplica<Mono>,
     /// When to look for silent replicas next.
     check_at: Mono,
 }
@@ -127,7 +127,7 @@ impl Pages {
         if task.tracker.is_met() {
             let merged = task.merged(context);
             self.answer(context, slot, merged);
-        } else if !task.tracker.can_be_met() && !task.ask_again(context, slot) {
+        } else if !task.tracker.can_be_met() && !task.ask_again(context, live, slot) {
             let failed = task.failed();
             self.answer(context, slot, failed);
         }
@@ -184,10 +184,10 @@ impl PageTask {
         let mut tracker = Tracker::new(context, page.origin, plan.quorum);
         let now = context.now.mono;
         let is_silent = |node| context.shared.latencies.silent_since(now, node).is_some();
-        tracker
-            .quorum
-            .sort_by(|node| if is_silent(node) { u32::MAX } else { u32::from(node != config.node) });
-        let (asked_at, check_at) = ([now; MEMBERS_MAX], now + SILENT_AFTER_MIN);
+        let round_trip = |node| context.shared.latencies.long_round_trip_to(node).unwrap_or_default();
+        let distance = |node| u32::from(node != config.node) + round_trip(node).as_millis().max(1).ilog2();
+        tracker.quorum.sort_by(|node| if is_silent(node) { u32::MAX } else { distance(node) });
+        let (asked_at, check_at) = (PerReplica::default(), now + SILENT_AFTER_MIN);
         PageTask {
             tracker,
             ask,
@@ -209,7 +209,10 @@ impl PageTask {
         let (expected, check_at) =
             context.shared.latencies.check_silence(now, &quorum.replicas, *waiting, &self.asked_at);
         let mut expected = expected.or(*answered);
-        for member in context.shared.alive(live, &quorum.replicas).without(self.tracker.asked).iter() {
+        let alive = context.shared.alive(live, &quorum.replicas);
+        while let Some(member) =
+            self.tracker.quorum.next_of(alive.without(self.tracker.asked), expected, ReplicaMask::NONE)
+        {
             if self.tracker.quorum.is_met_by(expected) || context.shared.config.hedge.extra_percent_max == 0 {
                 break;
             }
@@ -224,14 +227,15 @@ impl PageTask {
     fn ask_as_many_as_needed(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
         let alive = context.shared.alive(live, &self.tracker.quorum.replicas);
         while !self.tracker.can_be_met() {
-            let Some(member) = alive.without(self.tracker.asked).first() else { return };
+            let Some(member) = self.tracker.next_to_ask(alive) else { return };
             self.ask_for_page(context, slot, member);
         }
     }
 
     /// Asks replicas again that refused. False if none is left.
-    fn ask_again(&mut self, context: &mut Context, slot: Slot) -> bool {
-        let Some(incomplete) = self.tracker.retry_refused(context, slot) else { return false };
+    fn ask_again(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) -> bool {
+        let alive = context.shared.alive(live, &self.tracker.quorum.replicas);
+        let Some(incomplete) = self.tracker.retry_refused(context, slot, alive) else { return false };
         for member in incomplete.iter() {
             self.ask.if_behind = IfBehind::Answer;
             self.ask_for_page(context, slot, member);
@@ -241,14 +245,14 @@ impl PageTask {
 
     fn ask_for_page(&mut self, context: &mut Context, slot: Slot, member: u8) {
         self.tracker.ask(ReplicaMask::one(member));
-        self.asked_at[usize::from(member)] = context.now.mono;
+        self.asked_at.set(member, context.now.mono);
         let (to, handle) = (self.tracker.node(member), PageHandle::from(slot));
         context.out.push(Effect::ReadPage { to, handle, ask: self.ask.clone() });
     }
 
     fn take(&mut self, context: &mut Context, from: NodeId, result: PageResult) {
         let Some(member) = self.tracker.receive(context, from) else { return };
-        let elapsed = context.now.mono.since(self.asked_at[usize::from(member)]);
+        let elapsed = context.now.mono.since(self.asked_at.get(member));
         context.shared.latencies.record_page(context.now.mono, from, elapsed);
         let (entries, done, further) = match result {
             PageResult::Page { entries, done } | PageResult::WithChanges { entries, done, .. } => {

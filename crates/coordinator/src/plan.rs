@@ -14,6 +14,8 @@ pub(crate) enum Operation {
     Write,
     Read,
     Page,
+    /// A round of compare-and-set.
+    Round,
 }
 
 /// The properties of a request that planning needs.
@@ -42,6 +44,7 @@ pub(crate) struct Plan {
     pub(crate) policy: KeyspacePolicy,
     pub(crate) level: Consistency,
     pub(crate) quorum: Quorum,
+    /// The live replicas among those that count.
     pub(crate) alive: ReplicaMask,
 }
 
@@ -72,23 +75,37 @@ pub(crate) fn choose_replicas(
     };
     let policy = keyspace.policy();
     let level = level.unwrap_or_else(|| match operation {
-        Operation::Write => policy.write_level.into(),
+        Operation::Write | Operation::Round => policy.write_level.into(),
         Operation::Read => policy.read_level.into(),
         Operation::Page => policy.page_level().into(),
     });
     level.required(policy.n)?;
-    if level == Consistency::Linearizable && policy.has_siblings() {
+    let is_round = matches!(operation, Operation::Round);
+    if (is_round || level == Consistency::Linearizable) && policy.has_siblings() {
         let what =
             "LINEARIZABLE and compare-and-set in a keyspace with siblings; use one with conflict = lww";
         return Err(Refusal::Unsupported { what: what.to_owned() });
     }
-    let quorum = Quorum::new(keyspace.replica_sets(bucket.partition), level);
-    let mut plan =
-        Plan { bucket, policy, level, quorum, alive: context.shared.alive(live, &quorum.replicas) };
+    let mut quorum = Quorum::new(keyspace.replica_sets(bucket.partition), level);
+    if is_round {
+        quorum.require_majority();
+    }
+    let alive = context.shared.alive(live, &quorum.replicas).and(quorum.counted());
+    let mut plan = Plan { bucket, policy, level, quorum, alive };
     if policy.is_sloppy_at(level.level()) {
         add_stand_ins(context, live, &mut plan, operation);
     }
     Ok(plan)
+}
+
+/// The plan of a round for a request at `level`. Stand-ins never count.
+pub(crate) fn plan_round(
+    context: &Context,
+    live: &dyn Liveness,
+    bucket: BucketId,
+    level: Consistency,
+) -> Result<Plan, Refusal> {
+    choose_replicas(context, live, bucket, Some(level), Operation::Round)
 }
 
 /// Replaces replicas that are down by the next live nodes on the ring. A write keeps its `n` copies; a read asks stand-ins
@@ -98,7 +115,7 @@ fn add_stand_ins(context: &Context, live: &dyn Liveness, plan: &mut Plan, operat
     let is_needed = match operation {
         Operation::Write => true,
         Operation::Read => !plan.quorum.is_met_by(plan.alive),
-        Operation::Page => false,
+        Operation::Page | Operation::Round => false,
     };
     if !is_needed || !topology.is_founded() {
         return;

@@ -28,7 +28,7 @@ use quorate_types::{
 };
 use quorate_wire::{FullIf, ReadResult, ResponseBody};
 
-use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
+use crate::context::Context;
 use crate::effect::{Effect, IfBehind};
 use crate::plan::{Operation, Plan, choose_replicas};
 use crate::replicas::ReplicaMask;
@@ -168,7 +168,7 @@ impl Queries {
             context.out.push(Effect::Stamp { handle: StampHandle::from(slot), above: task.newest });
         } else if task.tracker.can_be_met() {
         } else if !task.tracker.outdated.is_empty() {
-            context.wake(context.now.mono + TOPOLOGY_SPREADS_WITHIN, slot);
+            context.wake(context.now.mono + task.tracker.topology_delay(context), slot);
         } else {
             let refusal = task.tracker.unanimous_refusals().first();
             let reason = refusal.map_or_else(|| task.newest_unknown(), |(_, reason)| reason.clone());

@@ -1,10 +1,10 @@
 //! The replicas of one request, and sets of them as bits.
 
 use quorate_types::NodeId;
-use quorate_types::limits::REPLICAS_MAX;
+use quorate_types::limits::COPIES_MAX;
 
 /// The two replica sets of a moving partition differ in one node.
-pub(crate) const MEMBERS_MAX: usize = REPLICAS_MAX + 1;
+pub(crate) const MEMBERS_MAX: usize = COPIES_MAX + 1;
 
 /// At most [`MEMBERS_MAX`] distinct nodes in an order; no heap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,14 +24,16 @@ impl Replicas {
         replicas
     }
 
-    /// The same nodes in a stable order by `distance`.
-    pub(crate) fn sorted_by(&self, distance: impl Fn(NodeId) -> u32) -> Replicas {
+    /// Sorts the nodes by `distance`; those at the same distance keep their order.
+    pub(crate) fn sort_by(&mut self, distance: impl Fn(NodeId) -> u32) {
         let order = &mut [(0, NodeId(0)); MEMBERS_MAX][..usize::from(self.len)];
         for (entry, &node) in order.iter_mut().zip(&self.nodes) {
             *entry = (distance(node), node);
         }
         order.sort_by_key(|&(distance, _)| distance);
-        Replicas::new(order.iter().map(|&(_, node)| node))
+        for (node, entry) in self.nodes.iter_mut().zip(order) {
+            *node = entry.1;
+        }
     }
 
     pub(crate) fn replace(&mut self, member: u8, node: NodeId) {
@@ -39,7 +41,7 @@ impl Replicas {
     }
 
     pub(crate) fn all(&self) -> ReplicaMask {
-        ReplicaMask(((1u16 << self.len) - 1) as u8)
+        ReplicaMask(((1u32 << self.len) - 1) as u16)
     }
 
     pub(crate) fn as_slice(&self) -> &[NodeId] {
@@ -66,7 +68,7 @@ impl Replicas {
 
 /// A set of positions in a [`Replicas`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ReplicaMask(u8);
+pub(crate) struct ReplicaMask(u16);
 
 impl ReplicaMask {
     pub(crate) const NONE: ReplicaMask = ReplicaMask(0);
@@ -77,6 +79,11 @@ impl ReplicaMask {
 
     pub(crate) fn len(self) -> u8 {
         self.0.count_ones() as u8
+    }
+
+    /// The size of a majority of this set.
+    pub(crate) fn majority(self) -> u8 {
+        self.len() / 2 + 1
     }
 
     pub(crate) fn is_empty(self) -> bool {
@@ -135,22 +142,47 @@ impl FromIterator<u8> for ReplicaMask {
     }
 }
 
+/// The positions that a [`PerReplica`] holds without an allocation.
+const IN_PLACE: usize = 6;
+
+/// A value for each position in a [`Replicas`]. Few requests use the later positions, so these are boxed.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PerReplica<T> {
+    first: [T; IN_PLACE],
+    rest: Option<Box<[T; MEMBERS_MAX - IN_PLACE]>>,
+}
+
+impl<T: Copy + Default> PerReplica<T> {
+    #[inline]
+    pub(crate) fn get(&self, member: u8) -> T {
+        match usize::from(member) {
+            at @ ..IN_PLACE => self.first[at],
+            at => self.rest.as_ref().map_or_else(T::default, |rest| rest[at - IN_PLACE]),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn set(&mut self, member: u8, value: T) {
+        match usize::from(member) {
+            at @ ..IN_PLACE => self.first[at] = value,
+            at => self.rest.get_or_insert_default()[at - IN_PLACE] = value,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn members_are_walked_in_the_order_of_the_replicas() {
-        let replicas = Replicas::new([NodeId(9), NodeId(4), NodeId(7)]);
+        let mut replicas = Replicas::new([NodeId(9), NodeId(4), NodeId(7)]);
         let set = replicas.members_where(|n| n != NodeId(4));
         assert_eq!(replicas.nodes_of(set), [NodeId(9), NodeId(7)]);
         assert_eq!((set.len(), replicas.member(NodeId(7)), replicas.member(NodeId(1))), (2, Some(2), None));
         assert_eq!(set.or(ReplicaMask(2)).without(set), ReplicaMask(2));
         assert_eq!(set.and(ReplicaMask(6)), ReplicaMask(4));
-        assert_eq!(
-            replicas.sorted_by(|node| u32::from(node != NodeId(7))).as_slice(),
-            [NodeId(7), NodeId(9), NodeId(4)]
-        );
-        assert_eq!(replicas.sorted_by(|_| 0), replicas);
+        replicas.sort_by(|node| u32::from(node != NodeId(7)));
+        assert_eq!(replicas.as_slice(), [NodeId(7), NodeId(9), NodeId(4)]);
     }
 }

@@ -3,16 +3,24 @@
 //! A receipt needs allocations. It is created in advance only if the request asked for one, and afterwards for a slow
 //! request: until then the tracker only stores, in place, when each replica answered.
 
-use quorate_types::{KeyspaceId, Mono, NodeId, NodeTiming, ReadRepair, Receipt, Refusal, Version};
+use std::time::Duration;
 
-use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
+use quorate_types::{
+    KeyedRecord, KeyspaceId, Mono, NodeId, NodeTiming, ReadRepair, Receipt, Refusal, Version, mutant,
+};
+use quorate_wire::Purpose;
+
+use crate::context::Context;
 use crate::effect::Effect;
 use crate::plan::Plan;
 use crate::quorum::Quorum;
-use crate::replicas::{MEMBERS_MAX, ReplicaMask, Replicas};
-use crate::request::Origin;
+use crate::replicas::{PerReplica, ReplicaMask, Replicas};
+use crate::request::{Origin, WriteHandle};
 use crate::slab::Slot;
 use crate::slow::{Replies, RequestTarget, SlowRequest};
+
+/// The time in which a new topology reaches nodes that are close to each other.
+const TOPOLOGY_SPREADS_WITHIN: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Tracker {
@@ -113,6 +121,37 @@ impl Tracker {
         self.quorum.count(self.answered)
     }
 
+    /// The replica that a read asks next.
+    #[inline]
+    pub(crate) fn next_to_ask(&self, alive: ReplicaMask) -> Option<u8> {
+        let candidates = alive.without(self.asked);
+        let far = || candidates.without(self.quorum.counted()).first();
+        mutant!(datacenters::HedgeGoesFar if self.can_be_met() && far().is_some() => return far());
+        self.quorum.next_of(candidates, self.answered, self.waiting)
+    }
+
+    /// Sends one copy of `write` to each data centre whose replicas don't count. Nothing waits for these.
+    #[inline]
+    pub(crate) fn forward(&self, context: &mut Context, write: impl Fn() -> KeyedRecord) {
+        let others = self.quorum.replicas.all().without(self.quorum.counted());
+        for member in self.quorum.by_datacenter(others).filter_map(ReplicaMask::first) {
+            let (to, handle) = (self.node(member), WriteHandle::from_raw(0));
+            context.out.push(Effect::Write {
+                to,
+                handle,
+                write: write(),
+                purpose: Purpose::Forward,
+                time_left_ms: 0,
+            });
+        }
+    }
+
+    /// The delay before replicas that refused for their topology are asked again: by then both sides have the newer one.
+    pub(crate) fn topology_delay(&self, context: &Context) -> Duration {
+        TOPOLOGY_SPREADS_WITHIN
+            + context.shared.latencies.long_round_trip(&self.quorum.replicas, self.outdated) / 2
+    }
+
     /// `members` are asked; their earlier answers no longer count.
     pub(crate) fn ask(&mut self, members: ReplicaMask) {
         self.asked = self.asked.or(members);
@@ -182,26 +221,35 @@ impl Tracker {
         std::mem::take(&mut self.outdated)
     }
 
-    /// For a read that can't reach its level: `None` if it fails, else the incomplete replicas to ask now, if any.
+    /// For a read that can't reach its level: `None` if it fails, else the replicas to ask now whether they are complete or not.
     ///
-    /// Replicas with another topology are asked again after a short delay. Incomplete ones are asked when all others
-    /// have answered: then what they lack is known.
-    pub(crate) fn retry_refused(&mut self, context: &mut Context, slot: Slot) -> Option<ReplicaMask> {
+    /// Replicas with another topology are asked again after a short delay. Incomplete ones count only if all replicas answer,
+    /// those of other data centres too: then what one lacks, another has.
+    pub(crate) fn retry_refused(
+        &mut self,
+        context: &mut Context,
+        slot: Slot,
+        alive: ReplicaMask,
+    ) -> Option<ReplicaMask> {
         if !self.outdated.is_empty() {
-            context.wake(context.now.mono + TOPOLOGY_SPREADS_WITHIN, slot);
+            context.wake(context.now.mono + self.topology_delay(context), slot);
             return Some(ReplicaMask::NONE);
         }
+        let has_ended = self.waiting.is_empty() && !self.behind.is_empty();
+        mutant!(datacenters::IncompleteAnswersLocally if has_ended => return Some(std::mem::take(&mut self.behind)));
+        let remaining = self.behind.or(alive.without(self.asked));
         if self.behind.is_empty()
-            || self.answered.or(self.waiting).or(self.behind) != self.quorum.replicas.all()
+            || self.answered.or(self.waiting).or(remaining) != self.quorum.replicas.all()
         {
             return None;
         }
-        if !self.waiting.is_empty() {
+        if !has_ended {
             return Some(ReplicaMask::NONE);
         }
         self.quorum.require_all();
         self.refusals.retain(|(_, reason)| *reason != Refusal::CatchingUp);
-        Some(std::mem::take(&mut self.behind))
+        self.behind = ReplicaMask::NONE;
+        Some(remaining)
     }
 
     /// Forgets answers and hints before a write is sent again, by `plan`.
@@ -286,24 +334,24 @@ fn owners(context: &Context, plan: &Plan) -> Option<Box<Replicas>> {
 }
 
 /// When each replica answered.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Timings {
     answered: ReplicaMask,
-    elapsed_us: [u32; MEMBERS_MAX],
+    elapsed_us: PerReplica<u32>,
 }
 
 impl Timings {
     /// Stores when the replica `member` answered; a second answer replaces the first.
     fn record(&mut self, member: u8, elapsed_us: u32) {
         self.answered.insert(member);
-        self.elapsed_us[usize::from(member)] = elapsed_us;
+        self.elapsed_us.set(member, elapsed_us);
     }
 
     /// The timings for a receipt, ordered by time.
     fn of(&self, replicas: &Replicas) -> Vec<NodeTiming> {
         let timing = |member| NodeTiming {
             node: replicas.node(member),
-            elapsed_us: self.elapsed_us[usize::from(member)],
+            elapsed_us: self.elapsed_us.get(member),
             version: None,
         };
         let mut timings: Vec<NodeTiming> = self.answered.iter().map(timing).collect();
@@ -315,6 +363,7 @@ impl Timings {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replicas::MEMBERS_MAX;
 
     #[test]
     fn a_replica_that_answers_again_counts_with_its_last_answer_and_all_have_room() {
@@ -326,6 +375,7 @@ mod tests {
         timings.record(1, 99);
         let noted: Vec<(u32, u32)> =
             timings.of(&replicas).iter().map(|timing| (timing.node.0, timing.elapsed_us)).collect();
-        assert_eq!(noted, [(0, 10), (2, 12), (3, 13), (4, 14), (5, 15), (6, 16), (7, 17), (1, 99)]);
+        let first_answers = (0..16).filter(|node| *node != 1).map(|node| (node, 10 + node));
+        assert_eq!(noted, first_answers.chain([(1, 99)]).collect::<Vec<_>>());
     }
 }

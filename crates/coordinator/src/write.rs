@@ -5,6 +5,8 @@
 //! until C has answered too. If C is down, refuses, or is silent until the deadline, it gets one hint, also if a stand-in took
 //! its place.
 //!
+//! Replicas that the level can't count, in other data centres, are not sent the write. It is forwarded to them with the answer.
+//!
 //! A failure must tell the client whether the write may exist. If fewer replicas are alive than the level needs, nothing is sent,
 //! and the answer is `Unavailable`. If every replica that received it refused it, the answer is `Rejected`. Otherwise a replica
 //! may have applied it, so the answer is `Indeterminate`, as soon as the level is out of reach or at the deadline. Hints are made
@@ -25,7 +27,7 @@ use quorate_types::{BucketId, NodeId, Refusal, Version, crash_point, mutant};
 
 use self::conflict::Next;
 use self::task::WriteTask;
-use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
+use crate::context::Context;
 use crate::effect::{ChangeEffect, Effect, RoundEnd};
 use crate::plan::Plan;
 use crate::replicas::ReplicaMask;
@@ -222,7 +224,7 @@ impl Writes {
             Some(Next::Superseded) => task.supersede(context),
         }
         if task.becomes_outdated(context.now.mono) {
-            context.wake(context.now.mono + TOPOLOGY_SPREADS_WITHIN, slot);
+            context.wake(context.now.mono + task.tracker.topology_delay(context), slot);
         }
         if task.is_stamping() || task.is_paused() || task.is_in_round() {
             return;

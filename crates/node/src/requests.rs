@@ -145,6 +145,11 @@ impl Requests {
         self.coordinator.set_interpreter(interpreter);
     }
 
+    /// `node` has answered a ping.
+    pub(crate) fn on_pong(&mut self, cx: &Context, node: NodeId) {
+        self.coordinator.set_round_trip(node, cx.peers.round_trip(node).unwrap_or_default());
+    }
+
     pub(crate) fn sessions(&self) -> &Sessions {
         &self.sessions
     }

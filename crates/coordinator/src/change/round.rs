@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{
-    BucketId, Consistency, KeyedRecord, Mono, NodeId, Record, Refusal, Token, Version, crash_point, mutant,
+    Consistency, KeyedRecord, Mono, NodeId, Record, Refusal, Token, Version, crash_point, mutant,
 };
 use quorate_wire::{ChainedRecord, FullIf, Promise, Proposal};
 
 use super::proposal::{Draft, merge};
 use super::waiter::Waiter;
 use crate::answer::NotServed;
-use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
+use crate::context::Context;
 use crate::effect::{ChangeEffect, Effect, IfBehind};
 use crate::limits::{Load, no_time_for_programs};
-use crate::plan::{Operation, Plan, choose_replicas};
+use crate::plan::{Plan, plan_round};
 use crate::replicas::ReplicaMask;
 use crate::request::{ChangeKind, Liveness, ReadHandle, StampHandle};
 use crate::slab::{Slab, Slot};
@@ -25,9 +25,9 @@ use crate::tracker::Tracker;
 const BATCH_MAX: usize = 16;
 /// A change of a larger value leaves no hint, because each would hold the whole value. Anti-entropy repairs the replica.
 const HINT_BYTES_MAX: usize = 16 << 10;
-/// A phase without enough answers begins again after this time, which doubles.
+/// A phase without enough answers begins again after this time and two round trips. The wait doubles with each failure.
 const SILENCE_MAX: Duration = Duration::from_millis(250);
-/// The bounds of the estimated time of a round.
+/// The bounds of the estimated time of a round. Distant replicas raise the upper one by two round trips.
 const ROUND_MIN: Duration = Duration::from_millis(1);
 const ROUND_MAX: Duration = Duration::from_millis(100);
 
@@ -87,22 +87,6 @@ pub(super) struct Rounds {
     failures: (u32, Option<Refusal>),
     /// The bytes of the value that are included in the load of the coordinator.
     counted_bytes: u64,
-}
-
-/// The replicas of a round for a request at `level`. Stand-ins never count.
-pub(super) fn plan_round(
-    context: &Context,
-    live: &dyn Liveness,
-    bucket: BucketId,
-    level: Consistency,
-) -> Result<Plan, Refusal> {
-    let majority = choose_replicas(context, live, bucket, Some(Consistency::Linearizable), Operation::Page)?;
-    if level.required(majority.policy.n)? <= usize::from(majority.quorum.required)
-        && level != Consistency::All
-    {
-        return Ok(majority);
-    }
-    choose_replicas(context, live, bucket, Some(level), Operation::Page)
 }
 
 impl Rounds {
@@ -199,6 +183,20 @@ impl Rounds {
         *self.handle.insert(step.phases.handles.insert(step.slot))
     }
 
+    /// The round trip to the most distant replica that is asked.
+    fn round_trip(&self, step: &Step) -> Duration {
+        step.context.shared.latencies.long_round_trip(&self.plan.quorum.replicas, self.plan.alive)
+    }
+
+    fn round_max(&self, step: &Step) -> Duration {
+        ROUND_MAX + 2 * self.round_trip(step)
+    }
+
+    /// The estimated time of a round. The average may be that of keys whose replicas are nearer or farther.
+    fn round_time(&self, step: &Step) -> Duration {
+        step.phases.round_time.clamp(ROUND_MIN.max(self.round_trip(step)), self.round_max(step))
+    }
+
     /// Ends the wait of this phase after `time` at the latest.
     fn wait(&mut self, step: &mut Step, time: Duration) {
         if step.context.now.mono + time < self.until {
@@ -215,7 +213,7 @@ impl Rounds {
         request: impl Fn(NodeId, ReadHandle, Mono) -> E,
     ) -> Vec<E> {
         let handle = ReadHandle::from(self.begin_phase(step, phase));
-        self.wait(step, SILENCE_MAX * (1 << self.failures.0.min(4)));
+        self.wait(step, (SILENCE_MAX + 2 * self.round_trip(step)) * (1 << self.failures.0.min(4)));
         self.tracker = Tracker::new(step.context, self.batch[0].change.origin, self.plan.quorum);
         self.tracker.ask(self.plan.alive);
         (self.newest, self.holders) = (Promise::default(), ReplicaMask::NONE);
@@ -365,7 +363,7 @@ impl Rounds {
 
     /// The last answers may save a round, but a replica may be down.
     fn wait_briefly(&mut self, step: &mut Step) {
-        self.wait(step, 2 * step.phases.round_time.max(ROUND_MIN));
+        self.wait(step, 2 * self.round_time(step));
     }
 
     /// Runs the batch on the newest record. Requests for which no time is left return to the queue. If there is none to begin
@@ -400,7 +398,7 @@ impl Rounds {
     fn accept(&mut self, step: &mut Step, ballot: Version) {
         let Some(draft) = self.draft(step, ballot.timestamp.0) else { return };
         mutant!(MadeWithoutMajority if draft.has_already_applied() && !draft.writes() => return self.succeed(step));
-        let all = self.plan.quorum.replicas.all();
+        let all = self.plan.quorum.counted();
         // Rather than give the same value another version, which fails conditions on the old one some time later.
         if !draft.writes() && self.is_outbid() && self.failures.0 < 3 {
             return self.retry(step);
@@ -416,7 +414,7 @@ impl Rounds {
         } else {
             let has_programs = self.batch.iter().any(|waiter| waiter.change.program.is_some());
             self.waiting_draft = has_programs.then(|| Box::new(draft));
-            return self.wait(step, ROUND_MAX / 2);
+            return self.wait(step, self.round_max(step) / 2);
         };
         if is_confirmed {
             return self.propose(step, ballot, Some(proposed));
@@ -427,24 +425,21 @@ impl Rounds {
 
     fn decide(&mut self, step: &mut Step) {
         crash_point!("change.decided");
-        let took = (2 * step.context.now.mono.since(self.tracker.started)).min(ROUND_MAX);
+        let took = (2 * step.context.now.mono.since(self.tracker.started)).min(self.round_max(step));
         step.phases.round_time = (7 * step.phases.round_time + took) / 8;
-        let down = self.plan.quorum.replicas.all().without(self.plan.alive);
+        let down = self.plan.quorum.counted().without(self.plan.alive);
         let is_put = |waiter: &Waiter| matches!(waiter.change.kind, ChangeKind::Put(_) | ChangeKind::Part(_));
         let leaves_hints = self.plan.policy.hinted_handoff
             && (self.value_bytes() <= HINT_BYTES_MAX || self.batch.iter().any(is_put));
-        for (member, record) in
-            down.iter().filter(|_| leaves_hints).zip(self.newest.held.record.iter().cycle())
-        {
-            let hint = KeyedRecord {
-                keyspace: self.plan.bucket.keyspace,
-                token: self.token,
-                key: self.key.clone(),
-                record: record.clone(),
-            };
-            step.context.out.push(Effect::Hint { target: self.tracker.node(member), hint });
-            step.context.counters().hints_taken += 1;
-            self.tracker.on_hint(member);
+        if let Some(record) = &self.newest.held.record {
+            let (keyspace, token) = (self.plan.bucket.keyspace, self.token);
+            let decided = || KeyedRecord { keyspace, token, key: self.key.clone(), record: record.clone() };
+            self.tracker.forward(step.context, decided);
+            for member in down.iter().filter(|_| leaves_hints) {
+                step.context.out.push(Effect::Hint { target: self.tracker.node(member), hint: decided() });
+                step.context.counters().hints_taken += 1;
+                self.tracker.on_hint(member);
+            }
         }
         self.succeed(step);
     }
@@ -474,12 +469,10 @@ impl Rounds {
                 let mixed = (version.timestamp.0 ^ u64::from(step.context.shared.config.node.0))
                     .wrapping_mul(0x9e37_79b9_7f4a_7c15);
                 // The average knows only rounds that have ended, and on slow links none may end without this wait.
-                let phase_time = step.context.now.mono.since(self.tracker.started).min(ROUND_MAX);
-                step.phases.round_time.max(phase_time).max(ROUND_MIN)
-                    * (16 + (mixed >> 58) as u32 * failures.min(3))
-                    / 16
+                let phase_time = step.context.now.mono.since(self.tracker.started).min(self.round_max(step));
+                self.round_time(step).max(phase_time) * (16 + (mixed >> 58) as u32 * failures.min(3)) / 16
             }
-            Some(why) if is_temporary(why) => TOPOLOGY_SPREADS_WITHIN,
+            Some(why) if is_temporary(why) => self.tracker.topology_delay(step.context),
             Some(why) if self.tracker.silent.is_empty() => {
                 self.fail(step.context, &NotServed::Rejected(why.clone()));
                 Duration::ZERO

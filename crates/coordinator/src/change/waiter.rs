@@ -10,7 +10,6 @@ use quorate_wire::{Changed, Command, CommandResult, Executed, Output, Program, R
 use crate::answer::{NotServed, read_outcome};
 use crate::context::Context;
 use crate::effect::{ChangeEffect, RoundEnd};
-use crate::quorum::required_of;
 use crate::request::{ChangeKind, ClientChange, WriteHandle};
 use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
@@ -188,7 +187,7 @@ impl Waiter {
     }
 
     fn required(&self, tracker: &Tracker) -> u8 {
-        required_of(self.change.level, tracker.quorum.n())
+        tracker.quorum.required_at(self.change.level)
     }
 
     fn answer(self, context: &mut Context, round: &Tracker, body: ResponseBody) {

@@ -7,7 +7,7 @@ use quorate_wire::FullIf;
 
 use crate::context::Context;
 use crate::quorum::Quorum;
-use crate::replicas::{MEMBERS_MAX, ReplicaMask};
+use crate::replicas::{PerReplica, ReplicaMask};
 use crate::request::Liveness;
 use crate::tracker::Tracker;
 
@@ -28,13 +28,13 @@ pub(super) struct Progress {
     pub(super) asked_for_value: ReplicaMask,
     /// Those asked a second time, after a digest.
     pub(super) asked_again: ReplicaMask,
-    pub(super) asked_at: [Mono; MEMBERS_MAX],
+    pub(super) asked_at: PerReplica<Mono>,
 }
 
 impl Progress {
     /// The next one to ask.
     pub(super) fn next(&self, tracker: &Tracker) -> Option<u8> {
-        self.alive.without(tracker.asked).first()
+        tracker.next_to_ask(self.alive)
     }
 
     /// Whether to ask the next replica for the value or a digest: one value must be on its way.
@@ -56,14 +56,15 @@ impl Progress {
             self.asked_again.insert(member);
         }
         tracker.ask(ReplicaMask::one(member));
-        self.asked_at[usize::from(member)] = now;
+        self.asked_at.set(member, now);
         if !matches!(full, FullIf::UpTo(_)) {
             self.asked_for_value.insert(member);
         }
     }
 }
 
-/// 0 for this node, else the binary magnitude of its p99; unmeasured replicas are tried early, incomplete and silent ones last.
+/// 0 for this node, else the binary magnitude of its p99. Unmeasured replicas are tried early unless their pings are slow, and
+/// incomplete and silent ones last.
 pub(super) fn distance(context: &Context, live: &dyn Liveness, node: NodeId) -> u32 {
     if context.shared.is_asked_last(context.now.mono, node) {
         return u32::MAX;
@@ -71,7 +72,13 @@ pub(super) fn distance(context: &Context, live: &dyn Liveness, node: NodeId) -> 
     if node == context.shared.config.node {
         return 0;
     }
-    context.shared.p99(live, node).map_or(1, |p99| 2 + p99.as_micros().max(1).ilog2())
+    let latency = context.shared.p99(live, node).or_else(|| expected_p99(context, node));
+    latency.map_or(1, |p99| 2 + p99.as_micros().max(1).ilog2())
+}
+
+/// The estimate for a distant replica that has answered no read yet.
+fn expected_p99(context: &Context, node: NodeId) -> Option<Duration> {
+    Some(2 * context.shared.latencies.long_round_trip_to(node)?)
 }
 
 /// The time to wait for the slowest of the replicas asked first before another one is asked.
@@ -83,7 +90,8 @@ pub(super) fn hedge_delay(context: &Context, live: &dyn Liveness, quorum: &Quoru
         .iter()
         .take(usize::from(quorum.required))
         .filter(|&&n| n != context.shared.config.node);
-    let slowest = others.map(|&n| context.shared.p99(live, n).unwrap_or(policy.delay_unmeasured)).max();
+    let unmeasured = |node| expected_p99(context, node).unwrap_or_default().max(policy.delay_unmeasured);
+    let slowest = others.map(|&n| context.shared.p99(live, n).unwrap_or_else(|| unmeasured(n))).max();
     slowest.unwrap_or(policy.delay_unmeasured).max(policy.delay_min)
 }
 

@@ -10,7 +10,7 @@ use quorate_wire::Purpose;
 
 use super::progress::Repairs;
 use super::task::{Phase, ReadTask};
-use crate::context::{Context, TOPOLOGY_SPREADS_WITHIN};
+use crate::context::Context;
 use crate::effect::Effect;
 use crate::replicas::ReplicaMask;
 use crate::request::{WriteHandle, WriteResult};
@@ -42,14 +42,15 @@ impl ReadTask {
         } else if self.tracker.outdated.is_empty() {
             self.time_out(context, self.repairs.holders);
         } else {
-            context.wake(context.now.mono + TOPOLOGY_SPREADS_WITHIN, slot);
+            context.wake(context.now.mono + self.tracker.topology_delay(context), slot);
         }
     }
 
     /// A replica that could be repaired next.
     pub(super) fn next_repair_target(&self) -> Option<u8> {
         let Repairs { holders, waiting, failed } = self.repairs;
-        self.progress.alive.without(holders).without(waiting).without(failed).first()
+        let candidates = self.progress.alive.without(holders).without(waiting).without(failed);
+        self.tracker.quorum.next_of(candidates, holders, waiting)
     }
 
     pub(super) fn repair_another(&mut self, context: &mut Context, slot: Slot) -> bool {
@@ -70,7 +71,7 @@ impl ReadTask {
             context.out.push(Effect::Write { to, handle, write, purpose: Purpose::Repair, time_left_ms });
             context.counters().repair_writes += 1;
             self.repairs.waiting.insert(member);
-            self.progress.asked_at[usize::from(member)] = context.now.mono;
+            self.progress.asked_at.set(member, context.now.mono);
         }
     }
 

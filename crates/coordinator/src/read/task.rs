@@ -171,7 +171,7 @@ impl ReadTask {
             return context.counters().answers_duplicate += 1;
         }
         let Some(member) = self.tracker.receive(context, from) else { return };
-        let elapsed = context.now.mono.since(self.progress.asked_at[usize::from(member)]);
+        let elapsed = context.now.mono.since(self.progress.asked_at.get(member));
         context.shared.latencies.record(context.now.mono, from, elapsed);
         match result {
             ReadResult::Record(mut record) => {
@@ -242,7 +242,7 @@ impl ReadTask {
         if self.tracker.is_met() {
             self.decide(context, slot);
         } else if !self.tracker.can_be_met() {
-            let Some(incomplete) = self.tracker.retry_refused(context, slot) else {
+            let Some(incomplete) = self.tracker.retry_refused(context, slot, self.progress.alive) else {
                 return self.give_up(context);
             };
             for member in incomplete.iter() {
@@ -258,7 +258,7 @@ impl ReadTask {
         {
             return;
         }
-        let behind = self.merged.behind(self.tracker.answered);
+        let behind = self.stale();
         mutant!(ChangedReadAsIs if self.is_of_change() => self.policy = ReadRepairPolicy::Off);
         match self.policy {
             ReadRepairPolicy::Blocking if !behind.is_empty() && self.is_of_change() => {
@@ -275,6 +275,11 @@ impl ReadTask {
                 self.phase = Phase::Over;
             }
         }
+    }
+
+    /// The replicas to repair. A session may have asked other data centres too, but their replicas are not repaired from here.
+    fn stale(&mut self) -> ReplicaMask {
+        self.merged.behind(self.tracker.answered.and(self.tracker.quorum.counted()))
     }
 
     /// Whether the newest record must not be written without its chain.
@@ -325,7 +330,8 @@ impl ReadTask {
         // Incomplete replicas are compared as well, and get what they lack.
         self.if_behind = IfBehind::Answer;
         let behind = std::mem::take(&mut self.tracker.behind);
-        for member in self.progress.alive.without(self.tracker.asked).or(behind).iter() {
+        let unasked = self.progress.alive.without(self.tracker.asked);
+        for member in unasked.or(behind).and(self.tracker.quorum.counted()).iter() {
             self.ask(context, slot, member, full);
         }
         context.wake(self.timing.deadline, slot);
@@ -336,7 +342,7 @@ impl ReadTask {
         if self.fetch_winner(context, slot) {
             return;
         }
-        let behind = self.merged.behind(self.tracker.answered);
+        let behind = self.stale();
         if behind.is_empty() {
             self.phase = Phase::Over;
             return;

@@ -56,6 +56,7 @@ pub(crate) struct WriteTask {
     doubtful: bool,
     /// Whether it was sent before, with another version or by another plan.
     is_resent: bool,
+    is_forwarded: bool,
     wants_context: bool,
 }
 
@@ -82,6 +83,7 @@ impl WriteTask {
             missed: ReplicaMask::NONE,
             doubtful: write.attempt == Attempt::Retry,
             is_resent: false,
+            is_forwarded: false,
             wants_context: matches!(write.part, RecordPart::Siblings { wants_context: true, .. }),
         }
     }
@@ -306,11 +308,11 @@ impl WriteTask {
 
     pub(super) fn send(&mut self, context: &mut Context, slot: Slot, mut alive: ReplicaMask) {
         mutant!(AcksKeptAfterReplanning => alive = alive.without(self.tracker.answered));
-        let (replicas, own) = (self.tracker.quorum.replicas, context.shared.config.node);
         self.tracker.ask(alive);
+        let (replicas, own) = (&self.tracker.quorum.replicas, context.shared.config.node);
         let stand_ins = self.tracker.quorum.stand_ins;
         let alive = alive.without(stand_ins);
-        self.missed = replicas.all().without(alive);
+        self.missed = self.tracker.quorum.counted().without(alive);
         mutant!(NoHintForDown => self.missed = ReplicaMask::NONE);
         let (handle, time_left_ms) = (WriteHandle::from(slot), context.time_left_ms(self.deadline));
         let write_to = |to| Effect::Write {
@@ -327,6 +329,8 @@ impl WriteTask {
             context.out.push(Effect::Write { to, handle, write, purpose, time_left_ms });
         }
         mutant!(ForeignAckCounts if replicas.member(own).is_none() => context.out.push(write_to(own)));
+        mutant!(datacenters::ForwardBeforeMayExist => self.forward(context));
+        mutant!(datacenters::ForwardCounts if self.tracker.quorum.counted() != self.tracker.quorum.replicas.all() && alive.len() > 1 => self.miscount(&WriteResult::Acked));
     }
 
     /// Records the result at `from`; false if it changes nothing.
@@ -399,11 +403,18 @@ impl WriteTask {
         silent.len()
     }
 
-    /// Emits hints for replicas that missed the write, if it may exist somewhere. Not before the answer is decided: a hint
-    /// could deliver a version that the write has given up.
+    /// Emits hints for replicas that missed the write, if it may exist somewhere, and forwards it to other data centres. Not
+    /// before the answer is decided: either could deliver a version that the write has given up.
     fn hint_the_missed(&mut self, context: &mut Context) {
         if self.may_exist() {
             self.hint(context);
+            self.forward(context);
+        }
+    }
+
+    fn forward(&mut self, context: &mut Context) {
+        if !std::mem::replace(&mut self.is_forwarded, true) {
+            self.tracker.forward(context, || self.write.clone());
         }
     }
 

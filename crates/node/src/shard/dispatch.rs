@@ -288,6 +288,7 @@ impl Shard {
                 if detector.are_clocks_compared() {
                     cx.clock.begin(now.mono);
                 }
+                self.requests.on_pong(cx, peer.node);
             }
             PeerMessage::Room(room) => cx.peers.on_room(link, peer.node, room),
             PeerMessage::Acks(acks) => {
