@@ -1,14 +1,14 @@
 //! The answers that several kinds of requests share.
 
-use quorate_types::{ReadOutcome, Record, Refusal};
+use quorate_types::{ReadOutcome, Receipt, Record, Refusal};
 
 /// Why a request was not accepted. Nothing was sent.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum PlanError {
     /// Overload, or the deadline has passed.
     Refused(Refusal),
-    /// Answered in the form that fits the request.
-    NotServed(NotServed),
+    /// Answered in the form that fits the request. The receipt names the data centre that lacks replicas.
+    NotServed(NotServed, Option<Box<Receipt>>),
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub(crate) enum NotServed {
 
 impl PlanError {
     pub(crate) fn rejected(reason: Refusal) -> PlanError {
-        PlanError::NotServed(NotServed::Rejected(reason))
+        PlanError::NotServed(NotServed::Rejected(reason), None)
     }
 
     pub(crate) fn unsupported(what: &str) -> PlanError {

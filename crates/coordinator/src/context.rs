@@ -103,15 +103,15 @@ impl Context<'_> {
         why: PlanError,
         to_body: fn(NotServed) -> ResponseBody,
     ) {
-        let declined = match why {
+        let (declined, receipt) = match why {
             PlanError::Refused(reason) => return self.refuse(origin, reason),
-            PlanError::NotServed(declined) => declined,
+            PlanError::NotServed(declined, receipt) => (declined, receipt),
         };
         match &declined {
             NotServed::Rejected(_) => self.counters().requests_rejected += 1,
             NotServed::Unavailable { .. } => self.counters().unavailable += 1,
         }
-        self.answer(origin, to_body(declined), None);
+        self.answer(origin, to_body(declined), receipt);
     }
 
     /// Refuses a request that can't be accepted now.

@@ -82,7 +82,8 @@
 //! - With `read_repair = "blocking"`, quorum reads of one key are monotonic across clients.
 //! - LINEARIZABLE requests make each key a linearizable register whatever the clocks show, provided that replicas
 //!   keep what they acknowledged and that timestamps are as [`Effect::Stamp`] requires.
-//! - With handoff on, each replica of a write that may exist has acknowledged it or gets one hint.
+//! - With handoff on, each replica of a write that may exist has acknowledged it or gets one hint. A data centre
+//!   that its level does not count gets one forwarded copy instead.
 //!
 //! # Not guaranteed
 //! - Linearizability at other levels: until a write is acknowledged, reads may see it, then another write, then it again.
@@ -115,6 +116,7 @@ mod quorum;
 mod read;
 mod replicas;
 mod request;
+mod shortage;
 mod slab;
 mod slow;
 mod tag;

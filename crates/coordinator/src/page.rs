@@ -145,8 +145,11 @@ impl Pages {
             PageOutcome::TimedOut { .. } => context.counters().reads_timed_out += 1,
         }
         let PageAsk { keyspace, partition, start, .. } = task.ask;
-        task.tracker.finish(context, keyspace, || RequestTarget::Page { partition, start });
-        context.answer(task.tracker.origin, ResponseBody::Page(outcome), None);
+        if !task.tracker.is_met() {
+            task.tracker.on_failure(context);
+        }
+        let receipt = task.tracker.finish(context, keyspace, || RequestTarget::Page { partition, start });
+        context.answer(task.tracker.origin, ResponseBody::Page(outcome), receipt);
     }
 }
 
@@ -165,8 +168,10 @@ impl PageTask {
         if let Some((scope, keyspace)) =
             page.scope.as_mut().zip(context.shared.topology.keyspace(page.keyspace))
         {
-            let first = keyspace.replica_sets(page.partition);
-            scope.further.retain(|other| are_same_replicas(first, keyspace.replica_sets(*other)));
+            let (first, homes) = (keyspace.replica_sets(page.partition), keyspace.homes(page.partition));
+            scope.further.retain(|other| {
+                are_same_replicas(first, keyspace.replica_sets(*other)) && keyspace.homes(*other) == homes
+            });
         }
         let config = &context.shared.config;
         let held_bytes =

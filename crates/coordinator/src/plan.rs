@@ -1,13 +1,17 @@
 //! Plans a request before anything is sent: its replicas, how many must answer, and whether enough are alive.
 
 use quorate_types::limits::REPLICAS_MAX;
-use quorate_types::{BucketId, Consistency, KeyspaceId, KeyspacePolicy, Mono, NodeId, PartitionId, Refusal};
+use quorate_types::{
+    BucketId, Consistency, KeyspaceId, KeyspacePolicy, Mono, NodeId, PartitionId, Refusal, mutant,
+};
+use quorate_wire::KeyspaceSpec;
 
 use crate::answer::{NotServed, PlanError};
 use crate::context::Context;
 use crate::quorum::Quorum;
 use crate::replicas::ReplicaMask;
 use crate::request::{ClientExplain, Liveness, UnstampedWrite};
+use crate::shortage::shortage;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Operation {
@@ -58,7 +62,8 @@ pub(crate) fn plan(context: &Context, live: &dyn Liveness, request: &PlanRequest
         return Ok(plan);
     }
     let (required, alive) = (plan.quorum.required, plan.quorum.count(plan.alive));
-    Err(PlanError::NotServed(NotServed::Unavailable { required, alive }))
+    let receipt = shortage(&context.shared.topology, context.shared.config.node, &plan.quorum, plan.alive);
+    Err(PlanError::NotServed(NotServed::Unavailable { required, alive }, receipt))
 }
 
 /// The plan by the active topology, whether enough replicas are alive or not.
@@ -73,22 +78,26 @@ pub(crate) fn choose_replicas(
     let Some(keyspace) = context.shared.topology.keyspace(bucket.keyspace) else {
         return Err(Refusal::UnknownKeyspace);
     };
-    let policy = keyspace.policy();
+    let (policy, spec) = (keyspace.policy(), keyspace.spec());
     let level = level.unwrap_or_else(|| match operation {
-        Operation::Write | Operation::Round => policy.write_level.into(),
-        Operation::Read => policy.read_level.into(),
-        Operation::Page => policy.page_level().into(),
+        Operation::Write | Operation::Round => spec.write_level(),
+        Operation::Page if spec.read_level() == Consistency::Linearizable => Consistency::Quorum,
+        Operation::Read | Operation::Page => spec.read_level(),
     });
-    level.required(policy.n)?;
+    check_level(spec, level)?;
     let is_round = matches!(operation, Operation::Round);
     if (is_round || level == Consistency::Linearizable) && policy.has_siblings() {
         let what =
             "LINEARIZABLE and compare-and-set in a keyspace with siblings; use one with conflict = lww";
         return Err(Refusal::Unsupported { what: what.to_owned() });
     }
-    let mut quorum = Quorum::new(keyspace.replica_sets(bucket.partition), level);
+    let quorum_at = |level| {
+        Quorum::of(&context.shared.topology, keyspace, bucket.partition, level, context.shared.config.node)
+    };
+    let mut quorum = quorum_at(level);
     if is_round {
         quorum.require_majority();
+        mutant!(datacenters::RoundAtLocalLevel => quorum = quorum_at(Consistency::LocalQuorum));
     }
     let alive = context.shared.alive(live, &quorum.replicas).and(quorum.counted());
     let mut plan = Plan { bucket, policy, level, quorum, alive };
@@ -96,6 +105,27 @@ pub(crate) fn choose_replicas(
         add_stand_ins(context, live, &mut plan, operation);
     }
     Ok(plan)
+}
+
+/// Refuses a level that needs more replicas than the keyspace has, or than it has in its home.
+#[inline]
+pub(crate) fn check_level(spec: &KeyspaceSpec, level: Consistency) -> Result<(), Refusal> {
+    let required = level.required(spec.policy.n)?;
+    match (&spec.options.home, level) {
+        (Some(home), Consistency::Two | Consistency::Three | Consistency::Exactly(_)) => {
+            let Some(copies) =
+                spec.options.copies.0.get(home).filter(|copies| usize::from(**copies) < required)
+            else {
+                return Ok(());
+            };
+            let what = format!(
+                "level {level} in a keyspace with {home} = {copies} copies, because only those in its home data centre count; \
+                 use a level of at most {copies}, EACH_QUORUM or ALL"
+            );
+            Err(Refusal::Unsupported { what })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The plan of a round for a request at `level`. Stand-ins never count.
@@ -108,10 +138,10 @@ pub(crate) fn plan_round(
     choose_replicas(context, live, bucket, Some(level), Operation::Round)
 }
 
-/// Replaces replicas that are down by the next live nodes on the ring. A write keeps its `n` copies; a read asks stand-ins
-/// only if it would fail otherwise, as they have only the latest writes.
+/// Replaces replicas that are down by the next live nodes on the ring of their data centre. A write keeps its copies; a read
+/// asks stand-ins only if it would fail otherwise, as they have only the latest writes.
 fn add_stand_ins(context: &Context, live: &dyn Liveness, plan: &mut Plan, operation: Operation) {
-    let (topology, replicas) = (&context.shared.topology, plan.quorum.replicas);
+    let topology = &context.shared.topology;
     let is_needed = match operation {
         Operation::Write => true,
         Operation::Read => !plan.quorum.is_met_by(plan.alive),
@@ -120,13 +150,16 @@ fn add_stand_ins(context: &Context, live: &dyn Liveness, plan: &mut Plan, operat
     if !is_needed || !topology.is_founded() {
         return;
     }
-    let nearest = topology.ring().replicas(plan.bucket.partition, REPLICAS_MAX);
-    let others =
-        topology.ring().members().iter().map(|member| &member.id).filter(|node| !nearest.contains(node));
-    let is_free = |node: &&NodeId| replicas.member(**node).is_none() && context.shared.is_alive(live, **node);
-    for (member, node) in
-        replicas.all().without(plan.alive).iter().zip(nearest.iter().chain(others).filter(is_free))
-    {
+    for member in plan.quorum.counted().without(plan.alive).iter() {
+        let replicas = &plan.quorum.replicas;
+        let Some(ring) = topology.ring_of(replicas.node(member)) else { continue };
+        let nearest = ring.replicas(plan.bucket.partition, REPLICAS_MAX);
+        let is_free =
+            |node: &&NodeId| replicas.member(**node).is_none() && context.shared.is_alive(live, **node);
+        let Some(node) = nearest.iter().chain(ring.members().iter().map(|member| &member.id)).find(is_free)
+        else {
+            continue;
+        };
         plan.quorum.replicas.replace(member, *node);
         plan.quorum.stand_ins.insert(member);
         plan.alive.insert(member);

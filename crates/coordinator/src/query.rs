@@ -180,6 +180,7 @@ impl Queries {
     fn fail(&mut self, context: &mut Context, slot: Slot, reason: Refusal) {
         let Some(mut task) = self.release(context, slot) else { return };
         context.counters().queries_failed += 1;
+        task.tracker.on_failure(context);
         context.counters().writes_rejected += 1;
         let receipt =
             task.tracker.finish(context, task.write.keyspace, || RequestTarget::Key(task.write.key));

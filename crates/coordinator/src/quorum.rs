@@ -5,8 +5,8 @@
 
 mod spread;
 
-use quorate_membership::ReplicaSets;
-use quorate_types::{Consistency, NodeId, mutant};
+use quorate_membership::{Placement, ReplicaSets, Topology};
+use quorate_types::{Consistency, NodeId, PartitionId, mutant};
 
 use self::spread::Spread;
 use crate::replicas::{ReplicaMask, Replicas};
@@ -34,6 +34,25 @@ pub(crate) fn required_of(level: Consistency, replicas: usize) -> u8 {
 }
 
 impl Quorum {
+    /// The quorum of a request for `partition` that `coordinator` has received.
+    #[inline]
+    pub(crate) fn of(
+        topology: &Topology,
+        keyspace: Placement,
+        partition: PartitionId,
+        level: Consistency,
+        coordinator: NodeId,
+    ) -> Quorum {
+        let sets = keyspace.replica_sets(partition);
+        if !topology.has_datacenters() {
+            return Quorum::new(sets, level);
+        }
+        Quorum::across_datacenters(sets, keyspace.homes(partition), level, coordinator, |node| {
+            topology.datacenter_of(node)
+        })
+    }
+
+    /// The quorum in which all replicas count alike.
     #[inline]
     pub(crate) fn new(sets: ReplicaSets, level: Consistency) -> Quorum {
         let stand_ins = ReplicaMask::NONE;

@@ -16,6 +16,7 @@ use crate::plan::Plan;
 use crate::quorum::Quorum;
 use crate::replicas::{PerReplica, ReplicaMask, Replicas};
 use crate::request::{Origin, WriteHandle};
+use crate::shortage::shortage;
 use crate::slab::Slot;
 use crate::slow::{Replies, RequestTarget, SlowRequest};
 
@@ -94,12 +95,40 @@ impl Tracker {
     /// Marks the answer to a repeated write as [superseded](Receipt::is_superseded).
     pub(crate) fn mark_superseded(&mut self, context: &mut Context) {
         context.counters().writes_superseded += 1;
-        let mut receipt = self
-            .receipt
-            .take()
-            .unwrap_or_else(|| Box::new(Receipt { refused: Vec::new(), ..self.receipt_so_far(context) }));
+        let mut receipt = self.take_or_make_receipt(context);
         receipt.refused.push((context.shared.config.node, Refusal::repeat_superseded()));
         self.receipt = Some(receipt);
+    }
+
+    /// The request fails. If that is for lack of answers, its receipt names the data centre.
+    #[cold]
+    pub(crate) fn on_failure(&mut self, context: &Context) {
+        let is_working = |why: &Refusal| !matches!(why, Refusal::Unreachable | Refusal::CatchingUp);
+        let refused = self
+            .quorum
+            .replicas
+            .members_where(|node| self.refusals.iter().any(|(by, why)| *by == node && is_working(why)));
+        // If it fails before its deadline, the replicas that are still awaited are not the cause.
+        let awaited = if self.can_be_met() { ReplicaMask::NONE } else { self.waiting };
+        self.name_datacenter(context, self.answered.or(refused).or(awaited));
+    }
+
+    /// If `members` are too few in some data centre, the answer gets a receipt that names it.
+    pub(crate) fn name_datacenter(&mut self, context: &Context, members: ReplicaMask) {
+        let Some(named) =
+            shortage(&context.shared.topology, context.shared.config.node, &self.quorum, members)
+        else {
+            return;
+        };
+        self.refusals.extend(named.refused);
+        self.receipt = Some(self.take_or_make_receipt(context));
+    }
+
+    /// The receipt without the refusals, which [`Self::finish`] adds.
+    fn take_or_make_receipt(&mut self, context: &Context) -> Box<Receipt> {
+        self.receipt
+            .take()
+            .unwrap_or_else(|| Box::new(Receipt { refused: Vec::new(), ..self.receipt_so_far(context) }))
     }
 
     pub(crate) fn node(&self, member: u8) -> NodeId {

@@ -5,18 +5,22 @@
 use std::collections::BTreeSet;
 
 use quorate_membership::{Placement, Topology};
-use quorate_types::{Consistency, NodeId, PartitionId, mutant};
+use quorate_types::{Consistency, NodeId, PartitionId, Receipt, Refusal, mutant};
 
 use crate::context::lost_members;
-use crate::quorum::required_of;
+use crate::plan::check_level;
+use crate::quorum::{Quorum, required_of};
+use crate::replicas::ReplicaMask;
+use crate::shortage::shortage;
 
 /// The state of one truncation. It sends nothing: the caller asks the nodes and passes in their answers.
 #[derive(Clone, Debug)]
 pub struct Truncation {
     level: Consistency,
+    coordinator: NodeId,
     required: u8,
-    /// The replicas of the partitions, each set once.
-    sets: BTreeSet<BTreeSet<NodeId>>,
+    /// The quorums of the partitions, each once.
+    quorums: Vec<Quorum>,
     /// Members that are declared lost: they don't count.
     lost: Vec<NodeId>,
     acked: BTreeSet<NodeId>,
@@ -24,22 +28,33 @@ pub struct Truncation {
 }
 
 impl Truncation {
-    /// A truncation of `keyspace` at `level`. O(partitions).
-    pub fn new(topology: &Topology, keyspace: Placement<'_>, level: Consistency) -> Truncation {
-        let (required, sets) = (required_of(level, keyspace.policy().n), sets_of(keyspace));
-        Truncation {
+    /// A truncation of `keyspace` that `coordinator` has received, unless its level can never be met. O(partitions).
+    pub fn new(
+        topology: &Topology,
+        keyspace: Placement<'_>,
+        level: Consistency,
+        coordinator: NodeId,
+    ) -> Result<Truncation, Refusal> {
+        check_level(keyspace.spec(), level)?;
+        let quorums = quorums_of(topology, keyspace, level, coordinator);
+        let of_all_copies = required_of(level, keyspace.policy().n);
+        let of_counted =
+            quorums.iter().map(|quorum| quorum.required).max().filter(|_| topology.has_datacenters());
+        Ok(Truncation {
             level,
-            required,
-            sets,
+            coordinator,
+            required: of_counted.unwrap_or(of_all_copies),
+            quorums,
             lost: lost_members(topology),
             acked: BTreeSet::new(),
             refused: BTreeSet::new(),
-        }
+        })
     }
 
     /// The topology has changed. The caller passes in again the confirmations that still count.
     pub fn replan(&mut self, topology: &Topology, keyspace: Placement<'_>) {
-        (self.sets, self.lost) = (sets_of(keyspace), lost_members(topology));
+        (self.quorums, self.lost) =
+            (quorums_of(topology, keyspace, self.level, self.coordinator), lost_members(topology));
         self.acked.clear();
     }
 
@@ -50,13 +65,22 @@ impl Truncation {
 
     /// The smallest number of replicas of any partition for which `predicate` holds.
     pub fn min_replicas_where(&self, predicate: impl Fn(NodeId) -> bool) -> u8 {
-        let count = |set: &BTreeSet<NodeId>| {
-            // While `n` changes, a set may need more or fewer than `required`.
-            let count =
-                set.iter().filter(|node| predicate(**node) && !self.lost.contains(node)).count() as u8;
-            (count + self.required).saturating_sub(required_of(self.level, set.len()))
+        // While `n` changes, a partition may need more or fewer than `required`.
+        let count = |quorum: &Quorum| {
+            (quorum.count(self.members(quorum, &predicate)) + self.required).saturating_sub(quorum.required)
         };
-        self.sets.iter().map(count).min().unwrap_or(0)
+        self.quorums.iter().map(count).min().unwrap_or(0)
+    }
+
+    /// A receipt that names a data centre with too few live replicas, if the cluster has several.
+    pub fn shortage(&self, topology: &Topology, is_alive: impl Fn(NodeId) -> bool) -> Option<Box<Receipt>> {
+        self.quorums
+            .iter()
+            .find_map(|quorum| shortage(topology, self.coordinator, quorum, self.members(quorum, &is_alive)))
+    }
+
+    fn members(&self, quorum: &Quorum, predicate: impl Fn(NodeId) -> bool) -> ReplicaMask {
+        quorum.replicas.members_where(|node| predicate(node) && !self.lost.contains(&node))
     }
 
     /// The smallest number of confirmations of any key.
@@ -93,9 +117,22 @@ impl Truncation {
     }
 }
 
-fn sets_of(keyspace: Placement<'_>) -> BTreeSet<BTreeSet<NodeId>> {
-    let sets = PartitionId::all().flat_map(|partition| keyspace.replica_sets(partition).sets());
-    sets.map(|set| set.iter().copied().collect()).collect()
+fn quorums_of(
+    topology: &Topology,
+    keyspace: Placement<'_>,
+    level: Consistency,
+    coordinator: NodeId,
+) -> Vec<Quorum> {
+    let mut seen = BTreeSet::new();
+    let is_new = |partition: &PartitionId| {
+        let sets: Vec<BTreeSet<&NodeId>> =
+            keyspace.replica_sets(*partition).sets().map(BTreeSet::from_iter).collect();
+        seen.insert((sets, keyspace.homes(*partition)))
+    };
+    PartitionId::all()
+        .filter(is_new)
+        .map(|partition| Quorum::of(topology, keyspace, partition, level, coordinator))
+        .collect()
 }
 
 #[cfg(test)]
@@ -111,7 +148,8 @@ mod tests {
         let members = NODES.map(|node| Member::new(node, 1.0, None));
         let ring = Ring::build(3, &members, &[(KeyspaceId(1), 3)]).unwrap();
         let topology = Topology::unnamed(ring.into(), &[(KeyspaceId(1), KeyspacePolicy::default())].into());
-        Truncation::new(&topology, topology.keyspace(KeyspaceId(1)).unwrap(), Consistency::Quorum)
+        Truncation::new(&topology, topology.keyspace(KeyspaceId(1)).unwrap(), Consistency::Quorum, NODES[0])
+            .unwrap()
     }
 
     #[test]

@@ -105,6 +105,16 @@ counters! {
     writes_lost,
     /// Writes not sent because no link to the replica's shard was up.
     writes_unsent,
+    /// Writes forwarded to other data centres, counted once for each.
+    forwards_sent,
+    /// Writes from other data centres that this node accepted and passed on within its own.
+    forwards_received,
+    /// Forwarded or passed-on writes that became hints because they were not acknowledged or could not be sent.
+    forwards_hinted,
+    /// Forwards that became hints because those in flight to their node took half of `link_outstanding_bytes_max`.
+    limit_forward_bytes,
+    /// Forwards refused because half of `hints_pending_max` was reached. Their senders keep them as hints.
+    limit_forward_hints,
     /// Hints passed to the hint logs.
     hints_appended,
     /// Hints that the hint logs refused: the target's log is full, or failed.

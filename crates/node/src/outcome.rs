@@ -4,7 +4,9 @@ use bytes::Bytes;
 use quorate_coordinator::{Origin, PageReply, ReadHandle, ReadReply, WriteResult};
 use quorate_store::Ticket;
 use quorate_store::log::PartitionMark;
-use quorate_types::{BucketId, KeyspaceId, Mono, PartitionId, Refusal, Timestamp, Token, TruncationMark};
+use quorate_types::{
+    BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Refusal, Timestamp, Token, TruncationMark,
+};
 use quorate_wire::{Admin, Promise};
 
 use crate::cross_shard::ActiveTopology;
@@ -19,6 +21,10 @@ pub(crate) enum Outcome {
     Page(PageReply),
     /// The local replica answered a proposal of the coordinator.
     Voted(ReadHandle, Result<Promise, Refusal>),
+    /// The coordinator has a write for the replicas in the data centre of this node.
+    Forward(NodeId, KeyedRecord),
+    /// The local replica accepted a write that another data centre has forwarded.
+    Forwarded(KeyedRecord),
     /// A truncation was applied to the store.
     Truncated(KeyspaceId, TruncationMark),
     /// The promise for this key has been open for so long that this shard must finish its round.

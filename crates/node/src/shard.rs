@@ -22,6 +22,7 @@ use quorate_store::Store;
 use quorate_store::disk::SpaceLevel;
 use quorate_types::{Mono, Now, Timestamp, mutant};
 
+use crate::background::forwards::Forwards;
 use crate::background::{Jobs, Schedule};
 use crate::clock::Clock;
 use crate::cluster::Cluster;
@@ -49,6 +50,7 @@ pub struct Shard {
     replica: LocalReplica,
     deferred: Deferred,
     jobs: Jobs,
+    forwards: Forwards,
     requests: Requests,
     cluster: Cluster,
     housekeeping_due: Mono,
@@ -121,6 +123,7 @@ impl Shard {
             replica: LocalReplica::new(&config, store),
             deferred: Deferred::default(),
             jobs: Jobs::new(&config, &topology),
+            forwards: Forwards::default(),
             cluster: Cluster::default(),
             housekeeping_due: Mono(0),
             effects: Vec::new(),

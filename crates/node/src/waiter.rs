@@ -18,6 +18,8 @@ pub(crate) enum Waiter {
     Handoff(HintSlot),
     /// The coordinator at the other end of a link.
     Peer(PeerWrite),
+    /// The forward with this number.
+    Forward(u64),
     /// The pull that fetched the record.
     Pull(u64),
     /// The job that hands over this surplus bucket.

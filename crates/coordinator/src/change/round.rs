@@ -151,7 +151,12 @@ impl Rounds {
             plan_round(step.context, step.live, self.plan.bucket, level).map_err(NotServed::Rejected)?;
         self.fill_batch();
         let (required, alive) = (self.plan.quorum.required, self.plan.quorum.count(self.plan.alive));
-        if alive >= required { Ok(()) } else { Err(NotServed::Unavailable { required, alive }) }
+        if alive >= required {
+            return Ok(());
+        }
+        self.tracker = Tracker::new(step.context, self.batch[0].change.origin, self.plan.quorum);
+        self.tracker.name_datacenter(step.context, self.plan.alive);
+        Err(NotServed::Unavailable { required, alive })
     }
 
     fn fill_batch(&mut self) {

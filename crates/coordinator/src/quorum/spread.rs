@@ -50,7 +50,7 @@ impl Spread {
 impl Quorum {
     /// The quorum of a request that `coordinator` has received. `homes` are those of the old and the new set.
     #[inline(never)]
-    pub(crate) fn across_datacenters<D: Copy + Eq>(
+    pub(super) fn across_datacenters<D: Copy + Eq>(
         sets: ReplicaSets,
         homes: [Option<D>; 2],
         mut level: Consistency,

@@ -400,6 +400,7 @@ impl ReadTask {
             // As if the incomplete replicas were down.
             let alive = self.tracker.quorum.count(self.tracker.answered.or(self.tracker.waiting));
             context.counters().unavailable += 1;
+            self.tracker.on_failure(context);
             self.respond(context, ReadOutcome::Unavailable { required: self.tracker.quorum.required, alive });
             return self.phase = Phase::Over;
         }
@@ -417,6 +418,7 @@ impl ReadTask {
     pub(super) fn time_out(&mut self, context: &mut Context, answered: ReplicaMask) {
         let answered = self.tracker.quorum.count(answered);
         context.counters().reads_timed_out += 1;
+        self.tracker.on_failure(context);
         self.respond(context, ReadOutcome::TimedOut { answered, required: self.tracker.quorum.required });
         self.phase = Phase::Over;
     }

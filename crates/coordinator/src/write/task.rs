@@ -449,7 +449,10 @@ impl WriteTask {
         match outcome {
             WriteOutcome::Written { .. } => context.counters().writes_written += 1,
             WriteOutcome::Rejected { .. } => context.counters().writes_rejected += 1,
-            _ => context.counters().writes_indeterminate += 1,
+            _ => {
+                context.counters().writes_indeterminate += 1;
+                self.tracker.on_failure(context);
+            }
         }
         let receipt =
             self.tracker.finish(context, self.write.keyspace, || RequestTarget::Key(self.write.key.clone()));

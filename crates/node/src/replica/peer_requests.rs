@@ -20,10 +20,11 @@ use super::order::{Sender, check_order};
 use super::reads::{LocalPage, LocalRead};
 use super::truncation::check_mark;
 use super::voting::reply_vote;
-use crate::checks::{check_key, check_value, has_value, wrong_shard};
+use crate::checks::{check_key, check_value, has_value, overloaded, wrong_shard};
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::event::LinkId;
+use crate::outcome::Outcome;
 use crate::peers::Peers;
 use crate::peers::inbound::Arrival;
 use crate::peers::outbound::write_bytes;
@@ -101,9 +102,15 @@ impl LocalReplica {
             let write = write.keyed(token);
             let bytes = write_bytes(&write);
             let waiter = Waiter::Peer(PeerWrite { link, epoch, batch, index, bytes: bytes as u32 });
-            let mutation = Mutation { write, purpose, waiter };
+            let is_forward = purpose == Purpose::Forward;
+            let mutation =
+                Mutation { write, purpose: if is_forward { Purpose::Hint } else { purpose }, waiter };
             let span = cx.report.peer_span(peer, index, purpose.into(), mutation.write.keyspace, token);
-            match self.check_write(cx, (peer, sender), ring_hash, &mutation, time_left_ms) {
+            let mut checked = self.check_write(cx, (peer, sender), ring_hash, &mutation, time_left_ms);
+            if is_forward && checked == Ok(true) {
+                checked = self.accept_forward(cx, &mutation.write).and(checked);
+            }
+            match checked {
                 Ok(false) => acknowledge(cx.peers),
                 Ok(true) => {
                     self.backlog.add_peer_write(bytes);
@@ -126,6 +133,19 @@ impl LocalReplica {
             }
         }
         true
+    }
+
+    /// Has a forwarded write passed on, unless the hints that this may cause could make this node refuse its own clients.
+    fn accept_forward(&self, cx: &mut Context, write: &KeyedRecord) -> Result<(), Refusal> {
+        if self.draining().is_some() {
+            return Err(Refusal::ShuttingDown);
+        }
+        if self.backlog.hints() > cx.config.limits.hints_pending_max / 2 {
+            cx.counters.limit_forward_hints += 1;
+            return Err(overloaded("hints_pending_max"));
+        }
+        cx.emit(Outcome::Forwarded(write.clone()));
+        Ok(())
     }
 
     fn check_write(

@@ -5,7 +5,7 @@ use quorate_coordinator::{ChangeKind, ClientChange, KeylessProgram, Origin, Sent
 use quorate_types::{Consistency, KeyspaceId, Mono, Refusal, Token};
 use quorate_wire::{Command, Condition, ExpiryRequest, PROTOCOL_PROGRAMS, Request, RequestBody, Writes};
 
-use super::writes::check_new_value;
+use super::writes::{check_new_value, write_level};
 use super::{PendingWrite, Requests};
 use crate::checks::overloaded;
 use crate::context::Context;
@@ -124,7 +124,6 @@ impl Requests {
             ),
             None => (Command::Expire(expiry), None),
         };
-        let default = || Some(cx.topology.current().keyspace(write.keyspace)?.policy().write_level.into());
         let change = ClientChange {
             origin: write.origin,
             keyspace: write.keyspace,
@@ -133,7 +132,7 @@ impl Requests {
             commands: vec![command],
             program: None,
             kind: kind.unwrap_or(ChangeKind::Part(version)),
-            level: write.level.or_else(default).unwrap_or(Consistency::Quorum),
+            level: write_level(cx, write.keyspace, write.level),
             deadline: write.deadline,
             want_receipt: write.want_receipt,
         };
@@ -150,7 +149,12 @@ impl Requests {
             commands: Vec::new(),
             program: None,
             kind: ChangeKind::Change(None),
-            level: Consistency::Linearizable,
+            // A local level adds the replicas of this data centre to the round, if it is not the home.
+            level: if cx.topology.current().has_datacenters() {
+                Consistency::LocalOne
+            } else {
+                Consistency::Linearizable
+            },
             deadline: cx.now.mono + RECOVER_AFTER,
             want_receipt: false,
         };

@@ -6,7 +6,7 @@ use quorate_coordinator::{
 };
 use quorate_types::{NodeId, Now, ReadOutcome, Refusal};
 use quorate_wire::{
-    FullIf, PROTOCOL_CHANGES, PageOutcome, PageResult, PeerMessage, Promise, ReadResult, Response,
+    FullIf, PROTOCOL_CHANGES, PageOutcome, PageResult, PeerMessage, Promise, Purpose, ReadResult, Response,
     ResponseBody,
 };
 
@@ -14,7 +14,7 @@ use super::Requests;
 use super::read_first::is_internal;
 use crate::background::hints::Hints;
 use crate::context::Context;
-use crate::outcome::JobResult;
+use crate::outcome::{JobResult, Outcome};
 use crate::peers::RemoteRead;
 use crate::replica::LocalReplica;
 use crate::replica::reads::{LocalPage, LocalRead};
@@ -37,6 +37,9 @@ impl Requests {
             Some(Span { trace: trace?, coordinator, kind, keyspace, token })
         };
         match effect {
+            Effect::Write { to, write, purpose: Purpose::Forward, .. } => {
+                cx.emit(Outcome::Forward(to, write));
+            }
             Effect::Write { to, handle, write, purpose, time_left_ms } => {
                 let waiter = Waiter::Coordinator(handle);
                 let trace = self.trace_of(cx.report, handle.raw());

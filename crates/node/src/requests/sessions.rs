@@ -214,8 +214,11 @@ impl Sessions {
     }
 
     /// Answers a write or truncation, and remembers the answer for duplicates.
-    pub(super) fn respond(&mut self, cx: &mut Context, mut origin: Origin, body: ResponseBody) {
-        let response = Response { number: origin.number, body, receipt: None };
+    pub(super) fn respond(&mut self, cx: &mut Context, origin: Origin, body: ResponseBody) {
+        self.send(cx, origin, Response { number: origin.number, body, receipt: None });
+    }
+
+    pub(super) fn send(&mut self, cx: &mut Context, mut origin: Origin, response: Response) {
         self.settle(&mut origin, &response);
         cx.report.send_response(origin, response, cx.out);
     }

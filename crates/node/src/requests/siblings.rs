@@ -22,7 +22,7 @@ use crate::replica::LocalReplica;
 use crate::slow::WaitedFor;
 use crate::waiter::{PendingRead, ReadKind};
 
-/// How long a write waits for a replica's dot before this node issues one.
+/// How long a write waits for a replica's dot, beyond the round trip, before this node issues one.
 const DOT_WAIT: Duration = Duration::from_millis(250);
 
 /// The writes that wait for a dot from another node.
@@ -82,7 +82,8 @@ impl Requests {
         }
         writes.last_number += 1;
         writes.waiting_bytes += pending.write.bytes();
-        let deadline = cx.now.mono + DOT_WAIT.min(pending.write.deadline.since(cx.now.mono) / 4);
+        let wait = DOT_WAIT + cx.peers.round_trip(to).unwrap_or_default();
+        let deadline = cx.now.mono + wait.min(pending.write.deadline.since(cx.now.mono) / 4);
         let sent = PendingRead { deadline, kind: ReadKind::Dot(writes.last_number) };
         writes.waiting.insert(writes.last_number, pending);
         let read = RemoteRead { to, partition, if_behind: IfBehind::Refuse, sent, trace: None };
@@ -144,10 +145,14 @@ fn dot_request(PendingWrite { write, version, causal, .. }: &PendingWrite) -> Do
     }
 }
 
-/// The first live replica, unless this node is one.
+/// The first live replica, unless this node is one. Other data centres are asked only if this one has no replica.
 fn remote_issuer(cx: &Context, bucket: BucketId) -> Option<NodeId> {
     let replicas =
         Some(cx.topology.current().replicas(bucket)).filter(|all| !all.contains(&cx.config.node))?;
     let is_linked = |node| cx.peers.links().speaking_to(node, bucket.partition, PROTOCOL_CHANGES).is_some();
-    replicas.iter().copied().find(|node| cx.peers.is_alive(*node) && is_linked(*node))
+    let topology = cx.topology.current();
+    let local = topology
+        .datacenter_of(cx.config.node)
+        .filter(|local| topology.within(Some(*local), replicas).next().is_some());
+    topology.within(local, replicas).find(|node| cx.peers.is_alive(*node) && is_linked(*node))
 }

@@ -18,7 +18,7 @@ use quorate_membership::EPOCH_FIRST;
 use quorate_types::{
     Consistency, KeyspaceId, Mono, NodeId, Receipt, Refusal, Timestamp, TruncationMark, Version, WriteOutcome,
 };
-use quorate_wire::{PROTOCOL_ORDER, PROTOCOL_REPAIR, PeerMessage, ResponseBody};
+use quorate_wire::{PROTOCOL_ORDER, PROTOCOL_REPAIR, PeerMessage, Response, ResponseBody};
 
 use super::sessions::Sessions;
 use super::stamping::{ParkedWrite, Stamps};
@@ -84,7 +84,10 @@ impl Truncator<'_> {
         let (required, alive) =
             (replicas.required(), replicas.min_replicas_where(|node| cx.peers.is_alive(node)));
         if alive < required {
-            return Err(ResponseBody::Write(WriteOutcome::Unavailable { required, alive }));
+            let body = ResponseBody::Write(WriteOutcome::Unavailable { required, alive });
+            let receipt = replicas.shortage(cx.topology.current(), |node| cx.peers.is_alive(node));
+            self.sessions.send(cx, origin, Response { number: origin.number, body, receipt });
+            return Ok(());
         }
         let unstamped = Unstamped { origin, keyspace, deadline, replicas };
         if let Some(version) = version {
@@ -265,16 +268,14 @@ impl Truncator<'_> {
 /// The replicas that must confirm the truncation, or why it is refused.
 fn plan_truncation(cx: &Context, request: &TruncateRequest) -> Result<Truncation, Refusal> {
     let keyspace = cx.topology.current().keyspace(request.keyspace).ok_or(Refusal::UnknownKeyspace)?;
-    let policy = keyspace.policy();
-    if policy.protect && !request.is_forced {
+    if keyspace.policy().protect && !request.is_forced {
         return Err(Refusal::Protected);
     }
     if let Some(node) = cx.peers.links().older_than(PROTOCOL_REPAIR, cx.topology.current()) {
         return Err(Refusal::PeerTooOld { node: node.to_string() });
     }
-    let level = request.level.unwrap_or(policy.write_level.into());
-    level.required(policy.n)?;
-    Ok(Truncation::new(cx.topology.current(), keyspace, level))
+    let level = request.level.unwrap_or(keyspace.spec().write_level());
+    Truncation::new(cx.topology.current(), keyspace, level, cx.config.node)
 }
 
 /// Refuses the version of a retry if no node with a correct clock can have issued it.

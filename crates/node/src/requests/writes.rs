@@ -29,8 +29,10 @@ impl Requests {
                 return Err(Refusal::Unsupported { what: "an expire that keeps the expiry".to_owned() });
             }
             RequestBody::Expire { read, .. } => Some(read),
-            RequestBody::Put { expiry: ExpiryRequest::Keep, .. }
-            | RequestBody::CausalWrite { expiry: ExpiryRequest::Keep, value: Some(_), .. } => Some(None),
+            RequestBody::Put { expiry: ExpiryRequest::Keep, level, .. }
+            | RequestBody::CausalWrite { expiry: ExpiryRequest::Keep, value: Some(_), level, .. } => {
+                Some(level.filter(|level| level.is_local()))
+            }
             _ => None,
         };
         let mut causal = None;
@@ -105,7 +107,9 @@ impl Requests {
             if !cx.topology.current().replicas(bucket).contains(&cx.config.node)
                 || !cx.topology.is_complete(bucket.partition)
             {
-                self.read_first(cx, PendingWrite { is_looked_up: true, ..pending }, Some(Consistency::One));
+                let is_local = write_level(cx, keyspace, pending.write.level).is_local();
+                let level = if is_local { Consistency::LocalOne } else { Consistency::One };
+                self.read_first(cx, PendingWrite { is_looked_up: true, ..pending }, Some(level));
                 return Ok(());
             }
             check_has_value(replica.store(), cx.counters, keyspace, token, key)?;
@@ -166,6 +170,12 @@ impl Requests {
             }
         })
     }
+}
+
+/// The level that a write names, or else the default of its keyspace.
+pub(super) fn write_level(cx: &Context, keyspace: KeyspaceId, named: Option<Consistency>) -> Consistency {
+    let default = || Some(cx.topology.current().keyspace(keyspace)?.spec().write_level());
+    named.or_else(default).unwrap_or(Consistency::Quorum)
 }
 
 /// Checks a value that a client writes. With the mark of a collection, as in an import, it must be a valid one.

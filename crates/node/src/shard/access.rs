@@ -34,11 +34,13 @@ impl Shard {
         self.shared.clock.ceiling()
     }
 
-    /// Whether the shard is draining and has no client request and no unsaved hint in flight; with
+    /// Whether the shard is draining and has no client request, no forward and no unsaved hint in flight; with
     /// [`Drain::All`], no log record either.
     pub fn quiescent(&self) -> bool {
-        let clients_idle =
-            self.requests.is_idle() && self.deferred.is_empty() && self.replica.backlog.hints() == 0;
+        let clients_idle = self.requests.is_idle()
+            && self.forwards.is_idle()
+            && self.deferred.is_empty()
+            && self.replica.backlog.hints() == 0;
         match self.replica.draining() {
             None => false,
             Some(Drain::Clients) => clients_idle,

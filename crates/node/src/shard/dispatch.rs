@@ -77,6 +77,12 @@ impl Shard {
             Outcome::Read(reply) => self.requests.on_read_reply(cx, reply),
             Outcome::Page(reply) => self.requests.on_page_reply(cx, reply),
             Outcome::Voted(handle, result) => self.requests.on_vote(cx, (cx.config.node, handle), result),
+            Outcome::Forward(to, write) => {
+                self.forwards.with(&mut self.replica, &mut self.jobs.hints).forward(cx, to, write);
+            }
+            Outcome::Forwarded(write) => {
+                self.forwards.with(&mut self.replica, &mut self.jobs.hints).pass_on(cx, &write);
+            }
             Outcome::Truncated(keyspace, mark) => {
                 self.requests.truncator().on_mark_applied(cx, keyspace, mark);
             }
@@ -124,6 +130,10 @@ impl Shard {
             Waiter::Coordinator(handle) => self.requests.on_write_result(now, from, handle, result),
             Waiter::Peer(write) => {
                 self.replica.backlog.on_peer_write_settled(&mut self.shared.peers, write, result);
+            }
+            Waiter::Forward(number) => {
+                let cx = &mut self.shared.context(now, out);
+                self.forwards.with(&mut self.replica, &mut self.jobs.hints).on_result(cx, number, &result);
             }
             _ => self.notify(now, JobResult::Written(waiter, result), out),
         }

@@ -22,6 +22,8 @@ const FIXED: &[&str] = &[
     "peer_bytes_max",
     "disk_reads_max",
     "disk_backlog",
+    "forward_bytes",
+    "forward_hints",
     "loading",
     "link_outstanding_bytes_max",
     "status_requests_max",

@@ -36,6 +36,8 @@ pub(crate) const LIMITS: &[(&str, &str)] = &[
     ("open_files_max", "open_files_max_hit"),
     ("shard_queue_max", "shard_queue_max_hit"),
     ("status_requests_max", "status_requests_max_hit"),
+    ("forward_bytes", "limit_forward_bytes"),
+    ("forward_hints", "limit_forward_hints"),
     ("admin_requests_max", "limit_admin_requests"),
     ("scrapes_max", "scrapes_max_hit"),
     ("hints_pending_max", "limit_hints_pending"),

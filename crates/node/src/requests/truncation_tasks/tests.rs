@@ -18,7 +18,9 @@ fn truncating() -> (Topology, Task) {
     goal.members.iter_mut().for_each(|member| member.disk = Some(DiskId(1)));
     let founded = first.after(&Step::Found(Box::new(goal))).unwrap();
     let origin = Origin { connection: 1, session: SessionId(1), number: 1, tag: Tag::default() };
-    let replicas = Truncation::new(&founded, founded.keyspace(KEYSPACE).unwrap(), Consistency::Quorum);
+    let replicas =
+        Truncation::new(&founded, founded.keyspace(KEYSPACE).unwrap(), Consistency::Quorum, NodeId(1))
+            .unwrap();
     let unstamped = Unstamped { origin, keyspace: KEYSPACE, deadline: Mono(1), replicas };
     let mut task = Task::new(Mono(0), unstamped, Version::new(Timestamp(5), NODES[0]));
     assert_eq!(confirmed(&mut task, NODES[0], &founded, &founded), 1);

@@ -1,0 +1,142 @@
+//! Brings a write to the replicas that its level does not count, with one copy over each long link.
+//!
+//! A forward is a hint that is sent at once. For example, eu1 answers a put at LOCAL_QUORUM and forwards it to us1. That replica
+//! applies it as a hint, acknowledges it, and passes it on to us2 and us3. If us3 misses it, us1 stores a hint for us3. If us1 does
+//! not acknowledge, eu1 stores one hint, which any replica in `us` can take.
+//!
+//! Invariants:
+//! - no client waits for a forward, and its acknowledgement counts for no level;
+//! - a write that was forwarded is passed on only within its new data centre;
+//! - forwards use at most half of `link_outstanding_bytes_max`, which leaves room for clients. Further ones become hints;
+//! - forwards in flight are only in memory. After a crash, anti-entropy makes up for them.
+
+use std::collections::BTreeMap;
+
+use quorate_coordinator::WriteResult;
+use quorate_types::{KeyedRecord, NodeId, mutant};
+use quorate_wire::{PROTOCOL_DATACENTERS, Purpose};
+
+use super::hints::Hints;
+use crate::context::Context;
+use crate::peers::outbound::write_bytes;
+use crate::replica::LocalReplica;
+use crate::waiter::{Mutation, Waiter};
+
+/// The forwarded and passed-on writes that are not acknowledged yet.
+#[derive(Debug, Default)]
+pub(crate) struct Forwards {
+    in_flight: BTreeMap<u64, (NodeId, KeyedRecord)>,
+    last_number: u64,
+    /// The bytes in flight to each node.
+    bytes: BTreeMap<NodeId, usize>,
+}
+
+impl Forwards {
+    pub(crate) fn is_idle(&self) -> bool {
+        self.in_flight.is_empty()
+    }
+
+    pub(crate) fn with<'a>(
+        &'a mut self,
+        replica: &'a mut LocalReplica,
+        hints: &'a mut Hints,
+    ) -> Forwarder<'a> {
+        Forwarder { forwards: self, replica, hints }
+    }
+}
+
+/// What forwarding needs of the shard, borrowed for one step.
+pub(crate) struct Forwarder<'a> {
+    forwards: &'a mut Forwards,
+    replica: &'a mut LocalReplica,
+    hints: &'a mut Hints,
+}
+
+impl Forwarder<'_> {
+    /// Brings a write of this shard's coordinator to all its replicas in the data centre of `node`.
+    pub(crate) fn forward(&mut self, cx: &mut Context, node: NodeId, write: KeyedRecord) {
+        let (topology, partition) = (cx.topology.current(), write.token.partition());
+        let Some(keyspace) = topology.keyspace(write.keyspace) else { return };
+        let datacenter = topology.datacenter_of(node);
+        let replicas = || {
+            let all = keyspace.replica_sets(partition).replicas();
+            all.filter(|replica| {
+                topology.datacenter_of(*replica) == datacenter && !topology.is_lost(*replica)
+            })
+        };
+        if !is_far(cx, node) {
+            return replicas().for_each(|to| self.send(cx, to, write.clone(), Purpose::Hint));
+        }
+        let is_linked = |node| cx.peers.links().speaking_to(node, partition, PROTOCOL_DATACENTERS).is_some();
+        if let Some(to) = replicas().find(|node| cx.peers.is_alive(*node) && is_linked(*node)) {
+            self.send(cx, to, write, Purpose::Forward);
+        } else if let Some(first) = replicas().next() {
+            self.keep_hint(cx, first, write);
+        }
+    }
+
+    /// Passes a write from another data centre on to the other replicas in this one.
+    pub(crate) fn pass_on(&mut self, cx: &mut Context, write: &KeyedRecord) {
+        let Some(keyspace) = cx.topology.current().keyspace(write.keyspace) else { return };
+        cx.counters.forwards_received += 1;
+        for to in keyspace.replica_sets(write.token.partition()).replicas() {
+            mutant!(datacenters::ForwardedAgain if is_far(cx, to) => self.send(cx, to, write.clone(), Purpose::Hint));
+            if to != cx.config.node && !is_far(cx, to) {
+                self.send(cx, to, write.clone(), Purpose::Hint);
+            }
+        }
+    }
+
+    fn send(&mut self, cx: &mut Context, to: NodeId, write: KeyedRecord, purpose: Purpose) {
+        let Forwards { in_flight, last_number, bytes } = &mut *self.forwards;
+        if !cx.peers.is_alive(to) {
+            return self.keep_hint(cx, to, write);
+        }
+        let bytes = bytes.entry(to).or_default();
+        if *bytes > 0 && *bytes + write_bytes(&write) > cx.config.limits.link_outstanding_bytes_max / 2 {
+            cx.counters.limit_forward_bytes += 1;
+            return self.keep_hint(cx, to, write);
+        }
+        *bytes += write_bytes(&write);
+        *last_number += 1;
+        cx.counters.forwards_sent += u64::from(purpose == Purpose::Forward);
+        let number = *last_number;
+        in_flight.insert(number, (to, write.clone()));
+        let mutation = Mutation { write, purpose, waiter: Waiter::Forward(number) };
+        let result = if to == cx.config.node {
+            self.replica.write(cx, mutation)
+        } else {
+            let wait_ms = u32::try_from(cx.config.handoff.wait.as_millis()).unwrap_or(u32::MAX);
+            cx.write_remote(to, mutation, wait_ms, None).err().map(WriteResult::Refused)
+        };
+        if let Some(result) = result {
+            self.on_result(cx, number, &result);
+        }
+    }
+
+    pub(crate) fn on_result(&mut self, cx: &mut Context, number: u64, result: &WriteResult) {
+        let Some((to, write)) = self.forwards.in_flight.remove(&number) else { return };
+        self.forwards.bytes.entry(to).and_modify(|bytes| *bytes -= write_bytes(&write));
+        match result {
+            WriteResult::Acked => {}
+            // It would refuse the hint too, which would hold up those behind it.
+            WriteResult::Refused(why) if why.is_memory_full() && !is_far(cx, to) => {}
+            WriteResult::Refused(_) | WriteResult::Lost => self.keep_hint(cx, to, write),
+        }
+    }
+
+    /// `hinted_handoff` applies only within a data centre: between them, hints are part of replication and of its lag.
+    fn keep_hint(&mut self, cx: &mut Context, to: NodeId, write: KeyedRecord) {
+        mutant!(datacenters::ForwarderKeepsNoHint if !is_far(cx, to) => return);
+        let keyspace = cx.topology.current().keyspace(write.keyspace);
+        if keyspace.is_some_and(|keyspace| keyspace.policy().hinted_handoff || is_far(cx, to)) {
+            cx.counters.forwards_hinted += 1;
+            self.hints.keep(cx, self.replica, to, write);
+        }
+    }
+}
+
+fn is_far(cx: &Context, node: NodeId) -> bool {
+    let topology = cx.topology.current();
+    topology.datacenter_of(node) != topology.datacenter_of(cx.config.node)
+}
