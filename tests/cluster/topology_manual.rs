@@ -37,3 +37,15 @@ fn a_removed_node_returns_without_reviving_purged_keys() {
 fn a_cluster_client_of_redis_follows_the_members() {
     replay("transcripts/redis_client.md");
 }
+
+#[test]
+#[cfg_attr(not(all_tests), ignore = "takes several seconds: needs QUORATE_TESTS=all")]
+fn with_a_witness_a_lost_home_is_removed_and_refused_changes_leave_the_copies_alone() {
+    replay("transcripts/placement.md");
+}
+
+#[test]
+#[ignore = "very long: run by .ci/nightly"]
+fn data_centres_are_added_restored_forced_out_and_removed_without_losing_a_counter() {
+    replay("transcripts/placement_moves.md");
+}

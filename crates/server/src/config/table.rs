@@ -393,7 +393,7 @@ section! {
         /// Time between two heartbeats of this node.
         gossip_every: Duration = millis(500), millis(10) => secs(60);
         /// When a majority has not heard from a member for this long, its copies are rebuilt on other nodes. "0s" means never.
-        /// It takes effect only if a majority of the members set it.
+        /// It takes effect only if a majority of the members set it, and also needs a majority of that member's data centre.
         replace_after: Duration = secs(0), secs(0) => secs(30 * 86_400);
     }
 }

@@ -18,6 +18,7 @@ mod admin;
 mod broadcast;
 mod changes;
 mod health;
+mod placement;
 mod repair;
 mod room;
 mod scans;
@@ -92,6 +93,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("storage", storage::all());
     add("security", security::all());
     add("order", order().into_iter().map(Message::Peer).collect());
+    add("placement", placement::all());
     add("room", room::all());
     add("health", health::all());
     add("broadcast", broadcast::all());

@@ -52,7 +52,7 @@ fn goal() -> Goal {
     Goal { members: [active].into_iter().chain(others).collect(), keyspaces: keyspaces.into() }
 }
 
-fn view() -> TopologyView {
+pub fn view() -> TopologyView {
     let settled = Place { replicas: vec![N1], home: None, exchange: None };
     let joint = Place {
         replicas: vec![N1],
