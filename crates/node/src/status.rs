@@ -69,6 +69,8 @@ reached! { |node, coordinator|
     node.limit_peer_requests,
     node.limit_peer_bytes,
     node.limit_link_outstanding,
+    node.limit_forward_bytes,
+    node.limit_forward_hints,
     node.limit_memory,
     node.limit_segment_bytes,
     node.limit_disk_reads,

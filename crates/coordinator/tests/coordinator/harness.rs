@@ -15,8 +15,8 @@ use quorate_coordinator::{
 };
 use quorate_ring::{Member, Ring};
 use quorate_types::{
-    Expiry, KeyspaceId, Level, Mono, NodeId, Now, PageStart, ReadOutcome, Receipt, Record, Refusal,
-    SessionId, Timestamp, Token, Version, WriteOutcome,
+    Consistency, Expiry, KeyspaceId, Level, Mono, NodeId, Now, PageStart, ReadOutcome, Receipt, Record,
+    Refusal, SessionId, Timestamp, Token, Version, WriteOutcome,
 };
 use quorate_wire::{
     FullIf, PageOutcome, PageResult, Purpose, ReadDigest, ReadResult, Response, ResponseBody,
@@ -133,7 +133,7 @@ impl Harness {
         self.now.mono + Duration::from_secs(2)
     }
 
-    pub fn client_write(&mut self, version: u64, level: Level) -> ClientWrite {
+    pub fn client_write(&mut self, version: u64, level: impl Into<Consistency>) -> ClientWrite {
         ClientWrite {
             origin: self.origin(),
             keyspace: KEYSPACE,
@@ -151,7 +151,7 @@ impl Harness {
     }
 
     /// A put of version 5.
-    pub fn put(&mut self, level: Level) -> Vec<String> {
+    pub fn put(&mut self, level: impl Into<Consistency>) -> Vec<String> {
         let write = self.client_write(5, level);
         self.start_write(write)
     }
@@ -197,7 +197,7 @@ impl Harness {
         self.describe(out)
     }
 
-    pub fn client_read(&mut self, level: Level) -> ClientRead {
+    pub fn client_read(&mut self, level: impl Into<Consistency>) -> ClientRead {
         ClientRead {
             origin: self.origin(),
             keyspace: KEYSPACE,
@@ -209,7 +209,7 @@ impl Harness {
         }
     }
 
-    pub fn get(&mut self, level: Level) -> Vec<String> {
+    pub fn get(&mut self, level: impl Into<Consistency>) -> Vec<String> {
         let read = self.client_read(level);
         self.start_read(read)
     }
@@ -220,7 +220,7 @@ impl Harness {
         self.describe(out)
     }
 
-    pub fn page(&mut self, level: Level, limit: u32) -> Vec<String> {
+    pub fn page(&mut self, level: impl Into<Consistency>, limit: u32) -> Vec<String> {
         let page = ClientPage {
             scope: None,
             origin: self.origin(),
@@ -379,11 +379,12 @@ impl Harness {
             Effect::Write { to, handle, write, purpose, .. } => {
                 assert_eq!(write.keyspace == KEYSPACE.for_stand_ins(), purpose == Purpose::StandIn);
                 self.last_write = Some(write.record.clone());
-                self.write = Some(handle);
+                self.write = if purpose == Purpose::Forward { self.write } else { Some(handle) };
                 let verb = match purpose {
                     Purpose::Write => "write",
                     Purpose::Repair => "repair",
-                    Purpose::Hint | Purpose::Forward => "hint to",
+                    Purpose::Hint => "hint to",
+                    Purpose::Forward => "forward",
                     Purpose::StandIn => "stand-in",
                 };
                 format!("{verb} {} {}", self.name(to), text(&write.record))

@@ -4,6 +4,7 @@
 //! records, in any order that proptest finds.
 
 mod conflicts;
+mod datacenters;
 mod disks;
 mod explain;
 mod harness;

@@ -3,10 +3,10 @@
 use std::fmt::Write;
 
 use bytes::Bytes;
-use quorate_types::DiskId;
+use quorate_types::{Consistency, DiskId, Level};
 use quorate_wire::{
-    FrameWriter, HandshakeRefusal, Hello, HelloReply, Kind, Lineage, Message, PeerMessage, ReadResult, Role,
-    WireError, decode, frame_of, handshake_frame, handshake_frame_with_lineage,
+    FrameWriter, HandshakeRefusal, Hello, HelloReply, Kind, Lineage, Message, PeerMessage, Purpose,
+    ReadResult, Role, WireError, decode, frame_of, handshake_frame, handshake_frame_with_lineage,
 };
 
 use crate::samples;
@@ -49,6 +49,13 @@ fn every_frozen_frame_decodes_to_its_message() {
         let decoded: Result<Vec<Message>, WireError> = decode(unhex(frame)).collect();
         assert_eq!(decoded, Ok(vec![message]), "{name}");
     }
+}
+
+#[test]
+fn the_levels_and_the_purpose_for_data_centres_follow_the_released_ones() {
+    use Consistency::{EachQuorum, LocalOne, LocalQuorum};
+    let added = (Level::Linearizable, LocalOne, LocalQuorum, EachQuorum, Purpose::Forward);
+    assert_eq!(postcard::to_slice(&added, &mut [0; 8]).unwrap(), [6, 7, 8, 9, 4]);
 }
 
 /// Release 0.1.0 sends the value's whole xxh3-128.
