@@ -20,6 +20,9 @@
 //! (*confirming*). A replica may have promised first and then acknowledged a higher put; a round that built on a later put
 //! with a lower version would let the earlier one win.
 //!
+//! Two forms are shorter. If this node and any other replica are a quorum, one message carries both phases
+//! (`round/combined.rs`). If this node has the only copy, there is no first phase ([`direct`]).
+//!
 //! A request may have a *program* in place of commands. It runs anew in each attempt, and is answered with the output of the
 //! attempt that the chain names, so it need not be deterministic.
 //!
@@ -31,21 +34,22 @@
 //!
 //! Source: Rystsov, CASPaxos: Replicated State Machines without logs (2018).
 
+pub(crate) mod direct;
 mod proposal;
 mod round;
 mod waiter;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_types::{BucketId, KeyspaceId, NodeId, Refusal, Token, Version};
+use hashbrown::HashTable;
+use quorate_types::{BucketId, NodeId, Now, Refusal, Token, Version};
 use quorate_wire::Promise;
 
+use self::direct::{DirectChanges, has_only_copy};
 use self::round::{Phases, Rounds, Step};
 use self::waiter::Waiter;
 use crate::answer::NotServed;
-use crate::context::Context;
+use crate::context::{Context, Shared};
 use crate::plan::{admit, plan_round};
 use crate::quorum::Quorum;
 use crate::request::{ChangeKind, ClientChange, Liveness};
@@ -56,33 +60,61 @@ use crate::tracker::Tracker;
 #[derive(Debug)]
 pub(crate) struct Changes {
     rounds: Slab<Rounds>,
-    slots: BTreeMap<(Token, KeyspaceId, Bytes), Slot>,
+    slots: HashTable<(Token, Slot)>,
+    pub(crate) direct: DirectChanges,
     phases: Phases,
 }
 
 impl Changes {
     pub(crate) fn new() -> Changes {
         let phases = Phases { handles: Slab::new(Kind::ChangePhase), round_time: Duration::ZERO };
-        Changes { rounds: Slab::new(Kind::Change), slots: BTreeMap::new(), phases }
+        Changes {
+            rounds: Slab::new(Kind::Change),
+            slots: HashTable::new(),
+            direct: DirectChanges::new(),
+            phases,
+        }
+    }
+
+    /// The rounds of the key of `change`, if it has any.
+    fn find(&self, change: &ClientChange) -> Option<Slot> {
+        let is_of_key =
+            |rounds: &Rounds| rounds.plan.bucket.keyspace == change.keyspace && rounds.key == change.key;
+        let found = self.slots.find(change.token.0, |&(token, slot)| {
+            token == change.token && self.rounds.get(slot).is_some_and(is_of_key)
+        });
+        found.map(|&(_, slot)| slot)
+    }
+
+    pub(crate) fn may_start_direct(&self, now: Now, shared: &mut Shared, change: &ClientChange) -> bool {
+        has_only_copy(shared, BucketId { keyspace: change.keyspace, partition: change.token.partition() })
+            && change.is_new()
+            && self.find(change).is_none()
+            && change.program.as_ref().is_none_or(|program| {
+                shared.programs.advance(now.mono);
+                shared.programs.delay(now.mono, program).is_none()
+            })
     }
 
     pub(crate) fn start(&mut self, context: &mut Context, live: &dyn Liveness, change: ClientChange) {
         let ClientChange { origin, keyspace, token, level, deadline, kind, .. } = change;
-        if let (ChangeKind::Change(_), Err(why)) = (kind, admit(context, deadline, change.bytes())) {
+        if let (ChangeKind::Change(_) | ChangeKind::SentOnce, Err(why)) =
+            (kind, admit(context, deadline, change.bytes()))
+        {
             return context.refuse(origin, why);
         }
-        let id = (token, keyspace, change.key.clone());
+        let found = self.find(&change);
         let waiter = Waiter::new(context, change);
-        if let Some(&slot) = self.slots.get(&id) {
+        if let Some(slot) = found {
             context.wake(deadline, slot);
             return self.step(context, live, slot, |rounds, _| rounds.push(waiter));
         }
         match plan_round(context, live, BucketId { keyspace, partition: token.partition() }, level) {
             Ok(plan) => {
                 let slot = self.rounds.insert(Rounds::new(context, waiter, &plan));
-                self.slots.insert(id, slot);
+                self.slots.insert_unique(token.0, (token, slot), |(token, _)| token.0);
                 context.wake(deadline, slot);
-                self.step(context, live, slot, Rounds::begin);
+                self.step(context, live, slot, Rounds::begin_first);
             }
             Err(why) => {
                 let nobody = Quorum::new(quorate_membership::ReplicaSets::Settled(&[]), level);
@@ -113,6 +145,8 @@ impl Changes {
     ) {
         if let Some(&slot) = self.phases.handles.get(phase) {
             self.step(context, live, slot, |rounds, step| rounds.on_reply(step, from, result));
+        } else {
+            self.direct.on_reply(context, phase, result.map(drop));
         }
     }
 
@@ -149,7 +183,9 @@ impl Changes {
         act(rounds, &mut Step { context, live, phases: &mut self.phases, slot });
         rounds.count_value(&mut context.shared.load);
         if rounds.is_over() {
-            self.slots.remove(&(rounds.token, rounds.plan.bucket.keyspace, std::mem::take(&mut rounds.key)));
+            if let Ok(entry) = self.slots.find_entry(rounds.token.0, |entry| entry.1 == slot) {
+                entry.remove();
+            }
             self.rounds.end(slot);
         }
     }

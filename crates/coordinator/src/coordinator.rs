@@ -12,10 +12,11 @@ use quorate_types::{
     BucketId, CausalContext, Consistency, KeyspaceId, Mono, NodeId, Now, ReadOutcome, Record, Refusal,
     TruncationMark, Version, WriteOutcome, mutant,
 };
-use quorate_wire::{ChainedRecord, PageOutcome, Promise, ReadResult, ResponseBody};
+use quorate_wire::{ChainedRecord, PageOutcome, Promise, Proposal, ReadResult, ResponseBody};
 
 use crate::answer::{NotServed, PlanError};
 use crate::change::Changes;
+use crate::change::direct::OnlyCopy;
 use crate::config::CoordinatorConfig;
 use crate::context::{Context, Shared, lost_members};
 use crate::counters::Counters;
@@ -157,6 +158,23 @@ impl Coordinator {
         out: &mut Vec<Effect>,
     ) {
         self.changes.start(&mut Context { now, shared: &mut self.shared, out }, live, change);
+    }
+
+    /// Whether `change` needs no round: this node has the only copy of its key, and no other request is ahead of it.
+    pub fn may_start_direct(&mut self, now: Now, change: &ClientChange) -> bool {
+        self.changes.may_start_direct(now, &mut self.shared, change)
+    }
+
+    /// Runs a change for which [`Self::may_start_direct`] is true. Unless that answers it, the local replica must accept the
+    /// returned proposal before it takes any other write, and report to [`Self::on_propose_reply`].
+    pub fn start_direct(
+        &mut self,
+        now: Now,
+        change: ClientChange,
+        copy: OnlyCopy,
+        out: &mut Vec<Effect>,
+    ) -> Option<(ReadHandle, Proposal)> {
+        self.changes.direct.start(&mut Context { now, shared: &mut self.shared, out }, change, copy)
     }
 
     /// Sets the interpreter for the scripts of programs.
@@ -432,7 +450,7 @@ impl Coordinator {
             Kind::Read => self.reads.get(slot).map(|task| task.tracker.origin),
             Kind::Explain => self.explains.get(slot).map(|task| task.tracker.origin),
             Kind::Page => self.pages.get(slot).map(|task| task.tracker.origin),
-            Kind::Change | Kind::ChangePhase | Kind::Program => None,
+            Kind::Change | Kind::DirectChange | Kind::ChangePhase | Kind::Program => None,
             Kind::Query => self.queries.get(slot).map(|task| task.tracker.origin),
         }
     }
@@ -539,6 +557,7 @@ impl Coordinator {
                 Some(Kind::Page) => self.pages.on_timer(&mut context, live, slot),
                 Some(Kind::Query) => self.queries.on_timer(&mut context, slot),
                 Some(Kind::Change) => self.changes.on_timer(&mut context, live, slot),
+                Some(Kind::DirectChange) => self.changes.direct.on_timer(&mut context, slot),
                 Some(Kind::Program) => self.keyless.proceed(&mut context, slot),
                 Some(Kind::ChangePhase) | None => {}
             }

@@ -25,6 +25,10 @@ quorate_types::counters! {
     changes_forgotten,
     /// Paxos rounds begun for changes, each for up to 16 of one key.
     change_rounds,
+    /// Rounds that sent both phases in one message.
+    change_rounds_combined,
+    /// Changes that needed no round, because this node has the only copy of their key.
+    changes_direct,
     /// Phases of changes that began again, mostly because another node changed the key at the same time.
     change_retries,
     /// Reads that met an unfinished change of their key, and continued as one.

@@ -104,7 +104,29 @@ pub enum ChangeEffect {
         /// Answers after this are ignored.
         deadline: Mono,
     },
-    /// A read has met a change of its key, and continues as one: call `start_change`.
+    /// Ask another node to promise and accept in one step, then call `on_propose_reply`.
+    ProposeCombined {
+        /// The replica.
+        to: NodeId,
+        /// The handle for the answer.
+        handle: ReadHandle,
+        /// The key's token.
+        token: Token,
+        /// The proposal.
+        proposal: Box<quorate_wire::CombinedProposal>,
+        /// Answers after this are ignored.
+        deadline: Mono,
+    },
+    /// Another node has accepted a combined proposal: ask the local replica to accept it too, then call `on_propose_reply`.
+    AcceptLocally {
+        /// The handle for the answer.
+        handle: ReadHandle,
+        /// The key's token.
+        token: Token,
+        /// The proposal.
+        proposal: Box<quorate_wire::Proposal>,
+    },
+    /// A read continues as a change, or a change may no longer need a round: call `start_change`.
     Start(Box<ClientChange>),
     /// A replica lacks the record of a change, and only a round can repair it: start one without commands.
     Repair {

@@ -124,6 +124,7 @@ mod tracker;
 mod truncation;
 mod write;
 
+pub use change::direct::{BUSY_VALUE_BYTES_MAX, OnlyCopy};
 pub use config::{CoordinatorConfig, HedgePolicy};
 pub use coordinator::{Coordinator, InFlight};
 pub use counters::Counters;

@@ -77,6 +77,11 @@ pub trait Liveness {
     /// Whether `node` is alive.
     fn is_alive(&self, node: NodeId) -> bool;
 
+    /// Whether all nodes understand [combined proposals](quorate_wire::CombinedProposal).
+    fn takes_combined_proposals(&self) -> bool {
+        false
+    }
+
     /// The time within which `node` answers 99 of 100 reads; `None`: use what the coordinator measured itself.
     fn read_p99(&self, node: NodeId) -> Option<std::time::Duration>;
 }
@@ -367,6 +372,8 @@ pub struct ClientChange {
 pub enum ChangeKind {
     /// A change; with its id if it is sent again.
     Change(Option<Version>),
+    /// A change or program that is never sent again, so that the chain need not list it.
+    SentOnce,
     /// A put or delete that was sent to the replicas, of which some may have taken it.
     Put(SentPut),
     /// A write of only the value or only the expiry; with its version if it was sent as a write.
@@ -401,7 +408,7 @@ impl ChangeKind {
         match self {
             ChangeKind::Change(id) | ChangeKind::Part(id) => id,
             ChangeKind::Put(put) => Some(put.version),
-            ChangeKind::Read => None,
+            ChangeKind::SentOnce | ChangeKind::Read => None,
         }
     }
 }

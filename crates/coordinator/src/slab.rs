@@ -21,6 +21,7 @@ pub(crate) enum Kind {
     Change = 6,
     ChangePhase = 7,
     Program = 8,
+    DirectChange = 12,
 }
 
 /// `generation << 32 | kind << 28 | index`.
@@ -46,6 +47,7 @@ impl Slot {
             6 => Some(Kind::Change),
             7 => Some(Kind::ChangePhase),
             8 => Some(Kind::Program),
+            12 => Some(Kind::DirectChange),
             _ => None,
         }
     }

@@ -139,6 +139,9 @@ fn needs_of_message(topology: &ShardTopology, message: &PeerMessage) -> Option<N
         PeerMessage::Read { key, .. } => Needs::Partition(topology.partition_of(key)),
         PeerMessage::ReadPage { partition, .. } => Needs::Partition(*partition),
         PeerMessage::Propose { proposal, .. } => Needs::Partition(topology.partition_of(&proposal.key)),
+        PeerMessage::ProposeCombined { proposals, .. } => Needs::Partitions(
+            proposals.iter().map(|(_, proposal)| topology.partition_of(&proposal.key)).collect(),
+        ),
         PeerMessage::IssueDot { request, .. } => Needs::Partition(topology.partition_of(&request.key)),
         PeerMessage::Outline(request) => Needs::Partition(request.bucket.partition),
         PeerMessage::Compare(_) => Needs::All,

@@ -5,6 +5,7 @@
 //! reset while batch 7 is unacknowledged, each write in it ends as lost and its coordinator stores a hint. The batch is not
 //! sent again, because the peer may have executed it.
 
+mod combined;
 pub(crate) mod inbound;
 pub(crate) mod links;
 pub(crate) mod liveness;
@@ -16,7 +17,9 @@ use std::time::Duration;
 use quorate_coordinator::{IfBehind, Liveness};
 use quorate_membership::Topology;
 use quorate_types::{NodeId, Now, PartitionId, Refusal, Trace, crash_point};
-use quorate_wire::{PROTOCOL_CHANGES, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PeerMessage, Room, Traced};
+use quorate_wire::{
+    PROTOCOL_CHANGES, PROTOCOL_COMBINED, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PeerMessage, Room, Traced,
+};
 
 use self::inbound::Inbound;
 use self::links::Links;
@@ -50,6 +53,10 @@ pub(crate) struct RemoteRead {
 type ByPeer<T> = Vec<(NodeId, T)>;
 
 impl Liveness for Peers {
+    fn takes_combined_proposals(&self) -> bool {
+        self.links.all_older_than(PROTOCOL_COMBINED).all(|older| !self.is_alive(older))
+    }
+
     fn is_alive(&self, node: NodeId) -> bool {
         self.detector.is_alive(node)
     }

@@ -27,8 +27,8 @@ pub(crate) mod truncation;
 pub(crate) mod voting;
 mod writes;
 
-use quorate_store::{Access, Fetched, Store, Ticket};
-use quorate_types::{Merge, Mono, crash_point};
+use quorate_store::{Access, Changes, Fetched, Store, Ticket};
+use quorate_types::{Merge, Mono, crash_point, mutant};
 
 use self::backlog::Backlog;
 use self::damage::Damage;
@@ -118,7 +118,7 @@ impl LocalReplica {
     #[inline]
     pub(crate) fn reader(&mut self) -> Reader<'_> {
         let LocalReplica { reads, storage, marks, votes, .. } = self;
-        Reader { reads, store: &mut storage.store, marks, uses_votes: votes.are_used() }
+        Reader { reads, store: &mut storage.store, marks, votes }
     }
 
     pub(crate) fn acceptor(&mut self) -> Acceptor<'_> {
@@ -145,6 +145,7 @@ impl LocalReplica {
     }
 
     pub(crate) fn on_new_epoch(&mut self, cx: &mut Context) {
+        self.votes.store_promises(&mut self.storage);
         self.older_writes = self.storage.log.next_sequence() - 1;
         self.memory.on_new_epoch();
         self.marks.clear_recreated(cx, &mut self.storage);
@@ -153,6 +154,7 @@ impl LocalReplica {
     /// Discards all that waits for the log, which has failed. Returns the waiters of the writes.
     pub(crate) fn fail_log(&mut self) -> Vec<Waiter> {
         self.marks.forget_pending();
+        self.votes.store_promises(&mut self.storage);
         self.storage.log.fail()
     }
 
@@ -206,7 +208,8 @@ impl LocalReplica {
             Entry::Purge(mark) => self.seals.apply_purge(cx, store, mark),
             Entry::Transferred(bucket) => cx.notify_jobs(JobResult::Transferred(bucket)),
             Entry::Drop(bucket) => {
-                cx.counters.records_dropped += store.drop_bucket(bucket) as u64;
+                self.votes.store_promises(&mut self.storage);
+                cx.counters.records_dropped += self.storage.store.drop_bucket(bucket) as u64;
                 self.dots.forget(bucket.partition);
                 crash_point!("handover.dropped");
                 cx.notify_jobs(JobResult::Dropped(bucket));
@@ -214,6 +217,13 @@ impl LocalReplica {
             Entry::Ceiling => {}
         }
         Applied::Other
+    }
+
+    /// What has changed since the last checkpoint began, with all promises that the log has.
+    pub(crate) fn take_changes(&mut self, spare: Changes) -> Changes {
+        mutant!(changes::PromisesNotInCheckpoint => return self.storage.store.take_changes(spare));
+        self.votes.store_promises(&mut self.storage);
+        self.storage.store.take_changes(spare)
     }
 
     pub(crate) fn awaits_checkpoint(&self) -> bool {

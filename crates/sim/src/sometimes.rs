@@ -63,6 +63,7 @@ const COUNTERS: &[&str] = &[
     "elements of lists checked",
     "watched list changed",
     "change_retries",
+    "change_rounds_combined",
     "changes_unmet",
     "reads_as_changes",
     "writes_as_changes",

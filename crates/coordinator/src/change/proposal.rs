@@ -8,7 +8,7 @@ use quorate_wire::{
     Chain, ChainedRecord, Changed, CommandResult, MadeChange, Output, Program, Promise, Watch,
 };
 
-use super::waiter::{Attempt, Waiter};
+use super::waiter::Waiter;
 use crate::context::Context;
 use crate::request::{ChangeKind, SentPut};
 
@@ -59,10 +59,9 @@ impl Draft {
     pub(super) fn new(context: &mut Context, newest: &Promise, batch: &mut [Waiter], seed: u64) -> Draft {
         let (record, wall_ms, config) =
             (newest.held.record.as_ref(), context.now.wall_ms, &context.shared.config);
-        let mut chain = current_chain(newest);
+        let chain = current_chain(newest);
         let repeatable =
             Timestamp::from_parts(wall_ms.saturating_sub(config.repeat_within.as_millis() as u64), 0);
-        chain.horizon = chain.horizon.max(chain.purged);
         let live = record.filter(|record| record.value.is_some() && !record.is_expired(wall_ms));
         let base = record.map(|record| record.version);
         let state = KeyState {
@@ -79,12 +78,13 @@ impl Draft {
             Draft { state, chain, base, has_other_expiry, already_applied: 0, writers: 0, requests: 0 };
         let environment = &mut context.shared.programs;
         // A request that was proposed can't skip a round, because the chain keeps only the last ballot of each node.
-        let last_proposed = batch.iter().rposition(|waiter| !waiter.attempts.is_empty());
+        let last_proposed = batch.iter().rposition(Waiter::was_proposed);
         for (index, waiter) in batch.iter_mut().enumerate() {
             if waiter.delay(context.now.mono, environment).is_some() && Some(index) > last_proposed {
                 break;
             }
             draft.requests += 1;
+            waiter.keep_attempt();
             waiter.result = match draft.earlier(waiter, repeatable) {
                 Earlier::Made(changed) => {
                     draft.already_applied |= 1 << index;
@@ -219,8 +219,11 @@ impl Draft {
                 if changed.is_written {
                     let later = (self.writers >> index).count_ones() - 1;
                     let version = Version::new(ballot.timestamp, NodeId(ballot.node.0.wrapping_sub(later)));
-                    self.remember(*waiter.id.get_or_insert(version), version, changed);
-                    current = Some(version);
+                    let id = *waiter.id.get_or_insert(version);
+                    if waiter.change.kind != ChangeKind::SentOnce {
+                        self.remember(id, version, changed);
+                    }
+                    (current, self.chain.written) = (Some(version), Some(version));
                 }
                 changed.version = current.filter(|_| changed.is_written || changed.version.is_some());
             }
@@ -231,7 +234,7 @@ impl Draft {
             {
                 changed.version = Some(ballot);
             }
-            waiter.attempts.push(Attempt { ballot, changed: changed.clone(), output: waiter.output.clone() });
+            waiter.proposed = Some(ballot);
         }
         let (value, at_ms) = match before {
             Some(unchanged) if !self.writes() => (unchanged.value, unchanged.expiry.at_ms),
@@ -258,7 +261,6 @@ impl Draft {
             version: Some(version).filter(|version| *version != id),
             number,
         });
-        chain.written = Some(version);
     }
 }
 

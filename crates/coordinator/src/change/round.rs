@@ -1,5 +1,7 @@
 //! The rounds of one key, one at a time, while requests wait for it.
 
+mod combined;
+
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -9,6 +11,7 @@ use quorate_types::{
 };
 use quorate_wire::{ChainedRecord, FullIf, Promise, Proposal};
 
+use super::direct::{BUSY_VALUE_BYTES_MAX, has_only_copy};
 use super::proposal::{Draft, merge};
 use super::waiter::Waiter;
 use crate::answer::NotServed;
@@ -37,6 +40,10 @@ enum Phase {
     Waiting,
     Reading,
     Stamping,
+    /// Only the local replica is asked for its promise.
+    PreparingLocally(Version),
+    /// The other replicas have a combined proposal, and none has accepted it yet.
+    Combined(Version),
     Preparing(Version),
     /// The proposal of this ballot is ready, and waits for the versions of a majority.
     Confirming(Version),
@@ -85,6 +92,8 @@ pub(super) struct Rounds {
     above: Option<Version>,
     /// Rounds that failed in a row, and the last refusal.
     failures: (u32, Option<Refusal>),
+    /// Whether any round has failed, which suggests that other nodes change the key too.
+    is_contended: bool,
     /// The bytes of the value that are included in the load of the coordinator.
     counted_bytes: u64,
 }
@@ -107,6 +116,7 @@ impl Rounds {
             holders: ReplicaMask::NONE,
             above: None,
             failures: (0, None),
+            is_contended: false,
             counted_bytes: 0,
         }
     }
@@ -133,13 +143,23 @@ impl Rounds {
     pub(super) fn begin(&mut self, step: &mut Step) {
         self.end_phase(step);
         while !self.is_over() {
-            if let Err(why) = self.choose_replicas(step) {
-                self.fail(step.context, &why);
-            } else if self.batch.iter().all(Waiter::may_only_read) {
-                return self.read(step, Phase::Reading, FullIf::Always);
-            } else {
-                return self.stamp(step);
+            match self.choose_replicas(step) {
+                Ok(()) => return self.begin_planned(step),
+                Err(why) => self.fail(step.context, &why),
             }
+        }
+    }
+
+    /// Begins the first round, by the plan that the rounds were created with.
+    pub(super) fn begin_first(&mut self, step: &mut Step) {
+        if self.plan.quorum.is_met_by(self.plan.alive) { self.begin_planned(step) } else { self.begin(step) }
+    }
+
+    fn begin_planned(&mut self, step: &mut Step) {
+        if self.batch.iter().all(Waiter::may_only_read) {
+            self.read(step, Phase::Reading, FullIf::Always);
+        } else {
+            self.stamp(step);
         }
     }
 
@@ -210,36 +230,37 @@ impl Rounds {
         }
     }
 
-    /// Begins a phase that asks all live replicas. Returns its requests.
-    fn ask<E>(
-        &mut self,
-        step: &mut Step,
-        phase: Phase,
-        request: impl Fn(NodeId, ReadHandle, Mono) -> E,
-    ) -> Vec<E> {
+    /// How long a phase waits for answers.
+    fn silence_max(&self, step: &Step) -> Duration {
+        (SILENCE_MAX + 2 * self.round_trip(step)) * (1 << self.failures.0.min(4))
+    }
+
+    /// Begins a phase that asks `members`, and waits for them for `time`.
+    fn ask(&mut self, step: &mut Step, phase: Phase, members: ReplicaMask, time: Duration) -> ReadHandle {
         let handle = ReadHandle::from(self.begin_phase(step, phase));
-        self.wait(step, (SILENCE_MAX + 2 * self.round_trip(step)) * (1 << self.failures.0.min(4)));
+        self.wait(step, time);
         self.tracker = Tracker::new(step.context, self.batch[0].change.origin, self.plan.quorum);
-        self.tracker.ask(self.plan.alive);
+        self.tracker.ask(members);
         (self.newest, self.holders) = (Promise::default(), ReplicaMask::NONE);
-        self.batch.iter_mut().for_each(|waiter| waiter.round_trips += 1);
-        self.plan.alive.iter().map(|member| request(self.tracker.node(member), handle, self.until)).collect()
+        // A combined proposal is the round trip that the local promise was counted as.
+        if !matches!(phase, Phase::Combined(_)) {
+            self.batch.iter_mut().for_each(|waiter| waiter.round_trips += 1);
+        }
+        handle
     }
 
     fn read(&mut self, step: &mut Step, phase: Phase, full: FullIf) {
-        let (keyspace, key, token) = (self.plan.bucket.keyspace, self.key.clone(), self.token);
-        let read = |to, handle, deadline| Effect::Read {
-            to,
+        let handle = self.ask(step, phase, self.plan.alive, self.silence_max(step));
+        step.context.out.extend(self.plan.alive.iter().map(|member| Effect::Read {
+            to: self.tracker.node(member),
             handle,
-            keyspace,
-            key: key.clone(),
-            token,
+            keyspace: self.plan.bucket.keyspace,
+            key: self.key.clone(),
+            token: self.token,
             full,
             if_behind: IfBehind::Refuse,
-            deadline,
-        };
-        let reads = self.ask(step, phase, read);
-        step.context.out.extend(reads);
+            deadline: self.until,
+        }));
     }
 
     fn stamp(&mut self, step: &mut Step) {
@@ -252,7 +273,11 @@ impl Rounds {
         match stamp {
             Ok(ballot) => {
                 step.context.counters().change_rounds += 1;
-                self.propose(step, ballot, None);
+                self.above = self.above.max(Some(ballot));
+                match self.combining_replica(step) {
+                    Some(local) => self.prepare_locally(step, ballot, local),
+                    None => self.propose(step, ballot, None),
+                }
             }
             Err(why) => {
                 self.fail(step.context, &NotServed::Rejected(why));
@@ -262,20 +287,35 @@ impl Rounds {
     }
 
     fn propose(&mut self, step: &mut Step, ballot: Version, accept: Option<ChainedRecord>) {
-        let (phase, token) =
-            (if accept.is_some() { Phase::Accepting } else { Phase::Preparing(ballot) }, self.token);
-        let proposal =
-            Proposal { keyspace: self.plan.bucket.keyspace, key: self.key.clone(), ballot, accept };
-        let proposals = self.ask(step, phase, |to, handle, deadline| ChangeEffect::Propose {
-            to,
-            handle,
-            token,
-            proposal: Box::new(proposal.clone()),
-            deadline,
-        });
-        step.context.shared.change_effects.extend(proposals);
-        self.newest.held = proposal.accept.unwrap_or_default();
-        self.above = self.above.max(Some(ballot));
+        let phase = if accept.is_some() { Phase::Accepting } else { Phase::Preparing(ballot) };
+        let handle = self.ask(step, phase, self.plan.alive, self.silence_max(step));
+        self.send(step, self.plan.alive, handle, ballot, accept.as_ref());
+        self.newest.held = accept.unwrap_or_default();
+    }
+
+    fn send(
+        &self,
+        step: &mut Step,
+        members: ReplicaMask,
+        handle: ReadHandle,
+        ballot: Version,
+        accept: Option<&ChainedRecord>,
+    ) {
+        for member in members.iter() {
+            let (to, proposal) = (self.tracker.node(member), self.proposal(ballot, accept));
+            let effect =
+                ChangeEffect::Propose { to, handle, token: self.token, proposal, deadline: self.until };
+            step.context.shared.change_effects.push_back(effect);
+        }
+    }
+
+    fn proposal(&self, ballot: Version, accept: Option<&ChainedRecord>) -> Box<Proposal> {
+        Box::new(Proposal {
+            keyspace: self.plan.bucket.keyspace,
+            key: self.key.clone(),
+            ballot,
+            accept: accept.cloned(),
+        })
     }
 
     pub(super) fn on_reply(&mut self, step: &mut Step, from: NodeId, result: Result<Promise, Refusal>) {
@@ -290,19 +330,9 @@ impl Rounds {
         match result {
             Ok(promise) => {
                 self.tracker.on_answer(step.context, member, None);
-                let versions = |promise: &Promise| {
-                    promise.held.record.as_ref().map(|record| (record.version, record.expiry))
-                };
-                let (before, theirs) = (versions(&self.newest), versions(&promise));
-                self.waiting_draft.take_if(|_| promise != self.newest);
-                merge(&mut self.newest, promise);
-                if versions(&self.newest) != before {
-                    self.holders = ReplicaMask::NONE;
+                if !matches!(self.phase, Phase::Combined(_) | Phase::Accepting) {
+                    self.merge(member, promise);
                 }
-                if versions(&self.newest) == theirs {
-                    self.holders.insert(member);
-                }
-                self.above = self.above.max(self.newest.held.record.as_ref().map(Record::newest));
             }
             Err(why) => {
                 if let Refusal::Promised { version } = why {
@@ -314,11 +344,29 @@ impl Rounds {
         self.proceed(step);
     }
 
+    /// Adds what `member` holds to the answers of the others.
+    fn merge(&mut self, member: u8, promise: Promise) {
+        let versions =
+            |promise: &Promise| promise.held.record.as_ref().map(|record| (record.version, record.expiry));
+        let (before, theirs) = (versions(&self.newest), versions(&promise));
+        self.waiting_draft
+            .take_if(|_| promise.held != self.newest.held || promise.purged > self.newest.purged);
+        merge(&mut self.newest, promise);
+        if versions(&self.newest) != before {
+            self.holders = ReplicaMask::NONE;
+        }
+        if versions(&self.newest) == theirs {
+            self.holders.insert(member);
+        }
+        self.above = self.above.max(self.newest.held.record.as_ref().map(Record::newest));
+    }
+
     /// Fails the requests whose deadline has passed, and ends a wait that is over.
     pub(super) fn on_timer(&mut self, step: &mut Step) {
         let now = step.context.now.mono;
         let is_late = |waiter: &mut Waiter| waiter.change.deadline <= now;
-        let mut late: Vec<Waiter> = self.batch.extract_if(.., is_late).collect();
+        let mut late: Vec<Waiter> =
+            self.batch.extract_if(.., |waiter| waiter.is_overdue(step.context, step.slot)).collect();
         if std::mem::replace(&mut self.checked, now) != now && self.queue.iter_mut().any(is_late) {
             let mut queue = Vec::from(std::mem::take(&mut self.queue));
             late.extend(queue.extract_if(.., is_late));
@@ -348,6 +396,8 @@ impl Rounds {
         mutant!(ConditionOnOneCopy if self.phase == Phase::Reading && self.tracker.count() > 0 => return self.judge(step));
         match self.phase {
             Phase::Waiting | Phase::Stamping => {}
+            Phase::PreparingLocally(ballot) => self.proceed_locally(step, ballot),
+            Phase::Combined(ballot) => self.proceed_combined(step, ballot),
             Phase::Reading if self.plan.quorum.is_met_by(self.holders) => self.judge(step),
             Phase::Reading if self.tracker.is_met() && self.tracker.waiting.is_empty() => self.stamp(step),
             Phase::Preparing(ballot) if self.tracker.is_met() => self.accept(step, ballot),
@@ -454,7 +504,24 @@ impl Rounds {
             waiter.succeed(step.context, &self.tracker, self.newest.held.record.as_ref());
         }
         self.failures = (0, None);
+        if !self.queue.is_empty() && self.may_go_on_directly(step.context) {
+            for waiter in self.queue.drain(..) {
+                let change = Box::new(waiter.withdraw(step.context));
+                step.context.shared.change_effects.push_back(ChangeEffect::Start(change));
+            }
+        }
         self.begin(step);
+    }
+
+    /// Whether the queued requests need no round. Otherwise a busy key that has needed one round would keep using rounds.
+    fn may_go_on_directly(&self, Context { now, shared, .. }: &Context) -> bool {
+        shared.topology.members().len() == 1
+            && has_only_copy(shared, self.plan.bucket)
+            && self.value_bytes() <= BUSY_VALUE_BYTES_MAX
+            && self
+                .queue
+                .iter()
+                .all(|waiter| waiter.is_new() && waiter.delay(now.mono, &shared.programs).is_none())
     }
 
     fn fail(&mut self, context: &mut Context, why: &NotServed) {
@@ -485,7 +552,7 @@ impl Rounds {
             _ => Duration::ZERO,
         };
         step.context.counters().change_retries += 1;
-        self.failures = (failures, why);
+        (self.failures, self.is_contended) = ((failures, why), true);
         if delay.is_zero() {
             return self.begin(step);
         }

@@ -11,6 +11,7 @@ use crate::answer::{NotServed, read_outcome};
 use crate::context::Context;
 use crate::effect::{ChangeEffect, RoundEnd};
 use crate::request::{ChangeKind, ClientChange, WriteHandle};
+use crate::slab::Slot;
 use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
 
@@ -25,9 +26,15 @@ pub(super) struct Attempt {
 #[derive(Debug)]
 pub(super) struct Waiter {
     pub(super) change: ClientChange,
-    started: Mono,
+    pub(super) started: Mono,
+    /// What it adds to the load of the coordinator.
+    bytes: u64,
+    /// Whether it gets more time if its outcome is open at its deadline.
+    may_extend: bool,
     /// The version with which it was first sent to a replica: from then on it may have been made.
     pub(super) id: Option<Version>,
+    /// The ballot with which `result` was proposed, and the attempts before that one.
+    pub(super) proposed: Option<Version>,
     pub(super) attempts: Vec<Attempt>,
     /// Its result in this round; `None`: it can't be known whether it was made before.
     pub(super) result: Option<Changed>,
@@ -41,6 +48,12 @@ pub(super) struct Waiter {
 }
 
 impl ClientChange {
+    /// Whether it is a client's change or program that no replica has seen.
+    pub(super) fn is_new(&self) -> bool {
+        matches!(self.kind, ChangeKind::Change(None) | ChangeKind::SentOnce)
+            && (self.program.is_some() || !self.commands.is_empty())
+    }
+
     pub(super) fn bytes(&self) -> u64 {
         (self.key.len()
             + Command::memory_of(&self.commands)
@@ -50,11 +63,15 @@ impl ClientChange {
 
 impl Waiter {
     pub(super) fn new(context: &mut Context, change: ClientChange) -> Waiter {
-        context.shared.load.enter(change.bytes());
+        let bytes = change.bytes();
+        context.shared.load.enter(bytes);
         let id = change.kind.id();
         let (started, attempts) = (context.now.mono, Vec::new());
         Waiter {
+            may_extend: change.kind == ChangeKind::SentOnce && change.program.is_none(),
             change,
+            bytes,
+            proposed: None,
             started,
             id,
             attempts,
@@ -66,6 +83,53 @@ impl Waiter {
         }
     }
 
+    /// Counts `bytes` in the load of the coordinator until it is answered.
+    pub(super) fn hold(&mut self, context: &mut Context, bytes: usize) {
+        self.bytes += bytes as u64;
+        context.shared.load.bytes += bytes as u64;
+    }
+
+    pub(super) fn was_proposed(&self) -> bool {
+        self.proposed.is_some() || !self.attempts.is_empty()
+    }
+
+    /// Whether it is a new change that no round has proposed.
+    pub(super) fn is_new(&self) -> bool {
+        self.change.is_new() && !self.was_proposed()
+    }
+
+    /// Keeps the result that was proposed last, before another round replaces it.
+    pub(super) fn keep_attempt(&mut self) {
+        if let Some(ballot) = self.proposed.take()
+            && let Some(changed) = self.result.take()
+        {
+            self.attempts.push(Attempt { ballot, changed, output: self.output.take() });
+        }
+    }
+
+    /// Its only proposal was refused by every replica that got it, so it is certainly not applied.
+    pub(super) fn forget_proposal(&mut self) {
+        (self.id, self.proposed) = (None, None);
+    }
+
+    /// Whether it must fail for its deadline. A change that may have been applied, and whose sender can't ask again, first gets
+    /// its time once more; `slot` is woken after that.
+    pub(super) fn is_overdue(&mut self, context: &mut Context, slot: Slot) -> bool {
+        let (deadline, now) = (&mut self.change.deadline, context.now.mono);
+        if *deadline <= now && self.id.is_some() && std::mem::take(&mut self.may_extend) {
+            *deadline = now + deadline.since(self.started);
+            context.wake(*deadline, slot);
+        }
+        *deadline <= now
+    }
+
+    /// Takes the request out of the coordinator without an answer.
+    pub(super) fn withdraw(self, context: &mut Context) -> ClientChange {
+        context.shared.load.unanswered -= 1;
+        context.shared.load.bytes -= self.bytes;
+        self.change
+    }
+
     /// Whether a read may answer it. A change without commands closes a promise, which no read does.
     pub(super) fn may_only_read(&self) -> bool {
         let ClientChange { commands, program, kind, .. } = &self.change;
@@ -75,7 +139,7 @@ impl Waiter {
                 (*kind == ChangeKind::Read || !commands.is_empty()) && !commands.iter().any(is_unconditional)
             }
         };
-        self.id.is_none() && self.attempts.is_empty() && may_write_nothing
+        self.id.is_none() && !self.was_proposed() && may_write_nothing
     }
 
     /// How long its program must wait for time to run.
@@ -86,10 +150,10 @@ impl Waiter {
     /// Its round is decided, and the key has `record`.
     pub(super) fn succeed(mut self, context: &mut Context, tracker: &Tracker, record: Option<&Record>) {
         let Some(changed) = self.result.take() else {
-            let mut write = self.write().filter(|_| self.attempts.is_empty());
+            let mut write = self.write().filter(|_| !self.was_proposed());
             mutant!(order::LateRefusalIgnored => write = None);
             if let Some(write) = write {
-                context.shared.load.bytes -= self.change.bytes();
+                context.shared.load.bytes -= self.bytes;
                 return context
                     .shared
                     .change_effects
@@ -106,7 +170,7 @@ impl Waiter {
                     let (is_written, version) = (changed.is_written, changed.version.or(changed.based_on));
                     ResponseBody::Executed(Box::new(Executed { output, is_written, version }))
                 }
-                (ChangeKind::Change(_), ..) => {
+                (ChangeKind::Change(_) | ChangeKind::SentOnce, ..) => {
                     context.counters().changes_unmet +=
                         u64::from(!changed.is_written && changed.results.contains(&CommandResult::Unmet));
                     ResponseBody::Changed(Box::new(Changed { round_trips: self.round_trips, ..changed }))
@@ -134,7 +198,7 @@ impl Waiter {
         let earlier = || self.attempts.iter().filter_map(|attempt| attempt.output.clone());
         mutant!(programs::ReplyOfFailedAttempt => output = earlier().next().unwrap_or(output));
         mutant!(programs::PublishedBeforeCommit => if let Output::Finished { publications: all, .. } = Arc::make_mut(&mut output) {
-            for failed in earlier().rev().skip(1) {
+            for failed in earlier() {
                 if let Output::Finished { publications, .. } = &*failed {
                     all.extend_from_slice(publications);
                 }
@@ -153,7 +217,9 @@ impl Waiter {
                 ResponseBody::Read(ReadOutcome::Unavailable { required, alive })
             }
             (ChangeKind::Read, ..) => ResponseBody::Read(ReadOutcome::TimedOut { answered: 0, required }),
-            (_, version @ Some(_), _) => {
+            (kind, id @ Some(_), _) => {
+                // No chain lists the id of such a change, so a retry with it would be applied again.
+                let version = id.filter(|_| kind != ChangeKind::SentOnce);
                 context.counters().writes_indeterminate += 1;
                 ResponseBody::Write(WriteOutcome::Indeterminate {
                     acked: 0,
@@ -191,12 +257,20 @@ impl Waiter {
     }
 
     fn answer(self, context: &mut Context, round: &Tracker, body: ResponseBody) {
-        context.shared.load.bytes -= self.change.bytes();
+        context.shared.load.bytes -= self.bytes;
         context
             .shared
             .change_effects
             .extend(self.write().map(|write| ChangeEffect::End(write, RoundEnd::Answered)));
         let ClientChange { origin, keyspace, key, want_receipt, .. } = self.change;
+        if !(want_receipt
+            || self.is_superseded
+            || context.shared.config.is_slow(context.now.mono, origin.tag))
+            && matches!(body, ResponseBody::Changed(_) | ResponseBody::Executed(_))
+        {
+            context.shared.load.unanswered -= 1;
+            return context.answer(origin, body, None);
+        }
         let mut tracker = round.clone();
         (tracker.origin, tracker.started) = (origin, self.started);
         if want_receipt {

@@ -21,7 +21,7 @@ use crate::peers::Peers;
 use crate::replica::LocalReplica;
 use crate::replica::log_queue::VoteWaiter;
 use crate::replica::seals::before;
-use crate::replica::voting::Watched;
+use crate::replica::voting::recent::OpenPromise;
 use crate::topology::ShardTopology;
 
 /// An idle shard looks at its promises no more often.
@@ -39,7 +39,8 @@ impl Job for Promises {
     }
 
     fn next_timer(&self, _: &ShardTopology, _: &Peers, replica: &LocalReplica) -> Option<Mono> {
-        let due = replica.votes.oldest_promise().map_or(self.purge_due, |first| first.due + CHECK_EVERY);
+        let due = replica.votes.check_due().map_or(self.purge_due, |due| due + CHECK_EVERY);
+        let due = replica.votes.store_due().map_or(due, |store_due| store_due.min(due));
         (replica.votes.are_used() && replica.draining().is_none() && !replica.store().is_loading())
             .then(|| due.min(self.purge_due))
     }
@@ -47,6 +48,9 @@ impl Job for Promises {
     fn poll(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
         if self.next_timer(cx.topology, cx.peers, replica).is_none() {
             return;
+        }
+        if replica.votes.store_due().is_some_and(|due| due <= cx.now.mono) {
+            replica.votes.store_promises(&mut replica.storage);
         }
         while let Some(watched) = replica.votes.take_due_promise(cx.now) {
             close_promise(cx, replica, watched);
@@ -80,15 +84,15 @@ impl Promises {
     }
 }
 
-fn close_promise(cx: &mut Context, replica: &mut LocalReplica, watched: Watched) {
-    let Watched { keyspace, token, key, ballot, .. } = watched;
+fn close_promise(cx: &mut Context, replica: &mut LocalReplica, watched: OpenPromise) {
+    let OpenPromise { keyspace, token, key, ballot, .. } = watched;
     let store = replica.store();
     if !store.vote(keyspace, token, &key).is_some_and(|vote| vote.is_open() && vote.promise() == ballot) {
         return;
     }
     let is_overwritten = store.held(keyspace, token, &key).is_some_and(|held| held.version() >= ballot);
     let closed = KeyedRecord { keyspace, token, key, record: KeyVote::closed(ballot, None) };
-    replica.votes.watch_promise(cx.now, &closed);
+    replica.votes.watch_promise(OpenPromise::of(&closed, cx.now.mono));
     if replica.storage.check_log().is_err()
         || !cx.topology.current().is_held_by(closed.bucket(), cx.config.node)
     {

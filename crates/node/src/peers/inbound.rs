@@ -49,6 +49,8 @@ pub(crate) struct Inbound {
     /// When its last ping arrived, and the wall clock that it showed, milliseconds. Nothing else is known of the clock of a
     /// peer that is no member.
     pub(crate) last_ping: Option<(Mono, u64)>,
+    /// The id of the last combined proposal.
+    pub(crate) last_combined: u64,
     epoch: Option<LinkEpoch>,
     /// Batches `first ..`.
     states: VecDeque<State>,
@@ -63,6 +65,7 @@ impl Inbound {
             peer,
             protocol,
             last_ping: None,
+            last_combined: 0,
             epoch: None,
             states: VecDeque::new(),
             first: 1,
@@ -76,6 +79,7 @@ impl Inbound {
             *self = Inbound {
                 epoch: Some(epoch),
                 last_ping: self.last_ping,
+                last_combined: self.last_combined,
                 ..Inbound::new(self.peer, self.protocol)
             };
         }

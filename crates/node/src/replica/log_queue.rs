@@ -20,6 +20,7 @@ use quorate_types::{
 
 use super::READ_AHEAD;
 use crate::effects::LogBuffer;
+use crate::event::LinkId;
 use crate::waiter::{Mutation, ReplyTo, Waiter};
 
 /// The processor prefetches the rest of a longer key or value by itself when it is read.
@@ -212,6 +213,11 @@ impl LogQueue {
         self.first <= self.durable
     }
 
+    /// The entry with this sequence number, unless it is applied.
+    pub(super) fn get(&self, sequence: u64) -> Option<&Entry> {
+        self.entries.get(sequence.checked_sub(self.first)? as usize)
+    }
+
     /// The entry that [`LogQueue::next_durable`] would remove.
     pub(crate) fn peek_durable(&self) -> Option<&Entry> {
         self.entries.front().filter(|_| self.has_durable())
@@ -269,11 +275,21 @@ impl PendingVote {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum VoteWaiter {
     Proposer(ReplyTo<ReadHandle>),
+    /// The local coordinator, for a change without a round.
+    Direct(ReadHandle),
+    /// The combined proposal with this id on this link.
+    Combined(LinkId, u64),
     Pull(u64),
     Nobody,
 }
 
-pub(super) fn value_bytes(record: Option<&Record>) -> usize {
+impl VoteWaiter {
+    pub(super) fn is_peer(self) -> bool {
+        matches!(self, VoteWaiter::Proposer(ReplyTo::Link(..)) | VoteWaiter::Combined(..))
+    }
+}
+
+pub(crate) fn value_bytes(record: Option<&Record>) -> usize {
     record.and_then(|record| record.value.as_ref()).map_or(0, Bytes::len)
 }
 

@@ -9,17 +9,19 @@
 use quorate_coordinator::PageAsk;
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{
-    BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, RecordKind, Refusal, TruncationMark,
+    BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, RecordKind, Refusal, Token, TruncationMark,
     Version, crash_point, mutant,
 };
-use quorate_wire::{PROTOCOL_ORDER, PageResult, PeerMessage, Purpose, ReadResult, WriteBatch};
+use quorate_wire::{
+    CombinedProposal, PROTOCOL_ORDER, PageResult, PeerMessage, Purpose, ReadResult, WriteBatch,
+};
 
-use super::LocalReplica;
 use super::log_queue::value_bytes;
 use super::order::{Sender, check_order};
 use super::reads::{LocalPage, LocalRead};
 use super::truncation::check_mark;
 use super::voting::reply_vote;
+use super::{LocalReplica, READ_AHEAD};
 use crate::checks::{check_key, check_value, has_value, overloaded, wrong_shard};
 use crate::config::ShardConfig;
 use crate::context::Context;
@@ -223,6 +225,43 @@ impl LocalReplica {
         match checked {
             Ok(()) => self.acceptor().vote(cx, token, *proposal, reply),
             Err(why) => reply_vote(cx, reply, Err(why)),
+        }
+    }
+
+    /// A peer's [`PeerMessage::ProposeCombined`].
+    pub(crate) fn on_combined(
+        &mut self,
+        cx: &mut Context,
+        link: LinkId,
+        tag: u64,
+        proposals: Vec<(u64, CombinedProposal)>,
+    ) {
+        let Some((inbound, &(last, _))) = cx.peers.inbound(link).zip(proposals.last()) else { return };
+        // No proposal is judged twice, so that a refusal is final. A message that another has overtaken counts as lost.
+        if last <= inbound.last_combined {
+            return;
+        }
+        inbound.last_combined = last;
+        let peer = inbound.peer;
+        let place_of = |(_, proposal): &(u64, CombinedProposal)| {
+            (proposal.keyspace, cx.topology.ring().token(&proposal.key))
+        };
+        let places: Vec<(KeyspaceId, Token)> = proposals.iter().map(place_of).collect();
+        for places in places.chunks(READ_AHEAD / 2) {
+            let owned = places.iter().filter(|(_, token)| cx.topology.owns(token.partition()));
+            self.store().read_ahead(
+                owned.flat_map(|&(keyspace, token)| [(keyspace, token), (keyspace.for_votes(), token)]),
+            );
+        }
+        for ((id, proposal), (keyspace, token)) in proposals.into_iter().zip(places) {
+            let accepted = self
+                .check_peer_request(cx.topology, tag, keyspace, token.partition(), u32::MAX)
+                .and_then(|()| self.backlog.check_peer_limits(cx, proposal.bytes()))
+                .and_then(|()| cx.clock.check_stamp(cx.now, cx.peers, cx.counters, peer, proposal.ballot))
+                .and_then(|()| self.acceptor().accept_combined(cx, token, proposal, (link, id)));
+            if let Err(why) = accepted {
+                reply_vote(cx, ReplyTo::Link(link, id), Err(why));
+            }
         }
     }
 

@@ -18,6 +18,7 @@ use super::READ_AHEAD;
 use super::further::with_further;
 use super::log_queue::PendingVote;
 use super::truncation::{Marks, send_mark};
+use super::voting::Votes;
 use crate::checks::overloaded;
 use crate::context::Context;
 use crate::counters::NodeCounters;
@@ -72,6 +73,8 @@ pub(crate) struct Reads {
     waiting: BTreeMap<Ticket, Waiting>,
     /// Reads that wait for a missed truncation, or until this node's disk is verified.
     held_back: Vec<DelayedRead>,
+    /// Reads of the local coordinator that wait until the log has its latest change of their key.
+    after_sync: Vec<LocalRead>,
 }
 
 impl Reads {
@@ -102,7 +105,7 @@ pub(crate) struct Reader<'a> {
     pub(super) reads: &'a mut Reads,
     pub(super) store: &'a mut Store,
     pub(super) marks: &'a Marks,
-    pub(super) uses_votes: bool,
+    pub(super) votes: &'a Votes,
 }
 
 impl Reader<'_> {
@@ -112,6 +115,12 @@ impl Reader<'_> {
     fn read(&mut self, cx: &mut Context, read: &LocalRead) -> Option<ReadResult> {
         if self.marks.is_missed(read.keyspace) || must_hold_reads(cx) {
             self.reads.held_back.push(DelayedRead::Key(read.clone()));
+            return None;
+        }
+        if matches!(read.reply, ReplyTo::Coordinator(_))
+            && self.votes.is_lagging(read.keyspace, read.token, &read.key)
+        {
+            self.reads.after_sync.push(read.clone());
             return None;
         }
         if let Err(why) = cx.topology.check_readable(read.token.partition(), read.if_behind) {
@@ -161,7 +170,7 @@ impl Reader<'_> {
     }
 
     fn result_of(&self, read: &LocalRead, record: Option<Record>) -> ReadResult {
-        let vote = self.uses_votes.then(|| self.store.vote(read.keyspace, read.token, &read.key));
+        let vote = self.votes.are_used().then(|| self.store.vote(read.keyspace, read.token, &read.key));
         match (ReadResult::of(record, read.full), vote.flatten().and_then(KeyVote::chain)) {
             (ReadResult::Record(record), chain) if read.full == FullIf::Session => {
                 let purged = self.store.purged(read.keyspace, read.token.partition());
@@ -221,6 +230,13 @@ impl Reader<'_> {
     pub(crate) fn read_held_back(&mut self, cx: &mut Context) {
         for waiting in std::mem::take(&mut self.reads.held_back) {
             self.retry(cx, waiting);
+        }
+    }
+
+    /// Retries the reads that waited for the log.
+    pub(crate) fn read_after_sync(&mut self, cx: &mut Context) {
+        for read in std::mem::take(&mut self.reads.after_sync) {
+            self.retry(cx, DelayedRead::Key(read));
         }
     }
 
@@ -289,7 +305,7 @@ impl Reader<'_> {
         key: &[u8],
         record: &Record,
     ) -> bool {
-        self.uses_votes
+        self.votes.are_used()
             && self.store.vote(keyspace, topology.ring().token(key), key).and_then(KeyVote::ballot)
                 == Some(record.version)
     }

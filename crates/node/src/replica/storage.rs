@@ -7,7 +7,7 @@
 //! | a truncation, the drop of a bucket, a clock ceiling | never: they are few and small, and they are the way out |
 
 use quorate_store::disk::{DiskRoom, Runs, SpaceLevel};
-use quorate_store::{Access, Changes, LostValue, MemoryLimits, Page, Store};
+use quorate_store::{Access, LostValue, MemoryLimits, Page, Store};
 use quorate_types::{BucketId, PageStart, PartitionId, Refusal, crash_point};
 
 use super::log_queue::LogQueue;
@@ -91,11 +91,6 @@ impl Storage {
     /// Sets the limits of the store's memory.
     pub(crate) fn set_memory_limits(&mut self, limits: MemoryLimits) {
         self.store.set_limits(limits);
-    }
-
-    /// What has changed since the last checkpoint began.
-    pub(crate) fn take_changes(&mut self, spare: Changes) -> Changes {
-        self.store.take_changes(spare)
     }
 
     pub(crate) fn release_fetched(&mut self) {

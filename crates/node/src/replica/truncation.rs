@@ -118,7 +118,7 @@ impl Marks {
         self.pending.contains_key(&keyspace)
     }
 
-    pub(super) fn is_missed(&self, keyspace: KeyspaceId) -> bool {
+    pub(crate) fn is_missed(&self, keyspace: KeyspaceId) -> bool {
         matches!(self.pending.get(&keyspace), Some((_, Missed::Yes)))
     }
 

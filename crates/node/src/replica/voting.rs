@@ -18,6 +18,10 @@
 //! - purged votes count as a promise of their partition;
 //! - an incomplete replica does not vote: it may have lost a promise.
 
+pub(crate) mod recent;
+mod single_step;
+mod unapplied;
+
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -32,6 +36,8 @@ use quorate_types::{
 };
 use quorate_wire::{CHAIN_BYTES_MAX, ChainedRecord, PeerMessage, Promise, Proposal, Purpose};
 
+use self::recent::{OpenPromise, RecentPromises};
+use self::unapplied::Unapplied;
 use super::backlog::Backlog;
 use super::damage::Damage;
 use super::headroom::Headroom;
@@ -50,23 +56,15 @@ use crate::waiter::{ReplyTo, Waiter};
 /// A replica whose promise is open for this long finishes the round itself.
 pub(crate) const RECOVER_AFTER: Duration = Duration::from_secs(2);
 
-/// A promise that may still be open, and when that is checked.
-#[derive(Debug)]
-pub(crate) struct Watched {
-    pub(crate) due: Mono,
-    pub(crate) keyspace: KeyspaceId,
-    pub(crate) token: Token,
-    pub(crate) key: Bytes,
-    pub(crate) ballot: Version,
-}
-
 /// What the replica knows of its votes beside the store.
 #[derive(Debug, Default)]
 pub(crate) struct Votes {
     /// Whether the store has or had any vote. If not, no request looks for one.
     are_used: bool,
-    /// Promises that may be open, oldest first.
-    watched: VecDeque<Watched>,
+    recent: RecentPromises,
+    /// The promises of the store that may be open, each with the time at which that is checked.
+    watched: VecDeque<(Mono, OpenPromise)>,
+    unapplied: Unapplied,
 }
 
 /// What a vote needs of the replica, borrowed for one step.
@@ -87,36 +85,74 @@ impl Acceptor<'_> {
         proposal: Proposal,
         reply: ReplyTo<ReadHandle>,
     ) {
-        let writes_value = || proposal.accept.iter().flat_map(|accept| &accept.record).any(has_value);
-        let disk_has_room = self.storage.check_disk(cx.counters, writes_value);
-        let fits = proposal.accept.iter().try_for_each(|ChainedRecord { record, chain }| {
-            check_vote_size(cx.config, &proposal.key, record.as_ref(), chain.as_ref())
-        });
-        if let Err(why) = fits.and(disk_has_room) {
-            return reply_vote(cx, reply, Err(why));
+        if let Err(why) = self.try_vote(cx, token, proposal, reply) {
+            reply_vote(cx, reply, Err(why));
+        }
+    }
+
+    /// Accepts a proposal of the local coordinator, which the other replicas may decide without this one.
+    pub(crate) fn accept_last(
+        &mut self,
+        cx: &mut Context,
+        token: Token,
+        proposal: Proposal,
+        handle: ReadHandle,
+    ) {
+        let (ballot, reply) = (proposal.ballot, ReplyTo::Coordinator(handle));
+        match self.try_vote(cx, token, proposal, reply) {
+            Ok(()) => self.votes.recent.set_lagging(token, ballot),
+            Err(why) => reply_vote(cx, reply, Err(why)),
+        }
+    }
+
+    fn try_vote(
+        &mut self,
+        cx: &mut Context,
+        token: Token,
+        proposal: Proposal,
+        reply: ReplyTo<ReadHandle>,
+    ) -> Result<(), Refusal> {
+        self.check_fits(cx, &proposal)?;
+        if proposal.accept.is_none() {
+            self.check_memory(cx, token, &proposal)?;
         }
         let Proposal { keyspace, key, ballot, accept } = proposal;
-        let promise = KeyedRecord { keyspace, token, key, record: KeyVote::open(ballot) };
-        let has_room = if accept.is_none() && self.headroom.is_memory_full() {
-            check_has_value(&self.storage.store, cx.counters, keyspace, token, &promise.key)
-        } else {
-            Ok(())
-        };
-        match has_room.and_then(|()| check_ballot(&self.storage.store, cx.topology, &promise, ballot)) {
-            Err(why) => return reply_vote(cx, reply, Err(why)),
-            Ok(Merge::Unchanged) => {}
-            Ok(Merge::Changed) => {
-                self.storage.store.apply_vote(keyspace, token, &promise.key, promise.record.view());
-                self.votes.watch_promise(cx.now, &promise);
-            }
-        }
         let (vote, record) = match accept {
-            Some(ChainedRecord { record, chain }) => {
-                (KeyedRecord { record: KeyVote::closed(ballot, chain), ..promise }, record)
-            }
-            None => (promise, None),
+            Some(ChainedRecord { record, chain }) => (KeyVote::closed(ballot, chain), record),
+            None => (KeyVote::open(ballot), None),
         };
+        let vote = KeyedRecord { keyspace, token, key, record: vote };
+        // A repeated prepare must not open a promise that is closed.
+        if self.check_vote(cx, &vote)? == Merge::Changed || record.is_some() {
+            self.votes.recent.insert(&vote, cx.now.mono);
+        }
         self.append_vote(vote, record, VoteWaiter::Proposer(reply), cx.out);
+        Ok(())
+    }
+
+    /// Whether `vote` raises the promise of its key, or why it is refused.
+    fn check_vote(&self, cx: &Context, vote: &KeyedRecord) -> Result<Merge, Refusal> {
+        let (store, &KeyedRecord { keyspace, token, ref key, ref record }) = (&self.storage.store, vote);
+        check_complete(cx.topology, token)?;
+        let ballot = KeyVote(record.view()).promise();
+        self.votes.check_ballot(store, (keyspace, token, key), store.vote(keyspace, token, key), ballot)
+    }
+
+    /// Refuses a proposal for which the log or the disk has no room.
+    fn check_fits(&self, cx: &mut Context, proposal: &Proposal) -> Result<(), Refusal> {
+        if let Some(ChainedRecord { record, chain }) = &proposal.accept {
+            check_vote_size(cx.config, &proposal.key, record.as_ref(), chain.as_ref())?;
+        }
+        let writes_value = || proposal.accept.iter().flat_map(|accept| &accept.record).any(has_value);
+        self.storage.check_disk(cx.counters, writes_value)
+    }
+
+    /// Refuses a new key while memory is full.
+    fn check_memory(&self, cx: &mut Context, token: Token, proposal: &Proposal) -> Result<(), Refusal> {
+        if !self.headroom.is_memory_full() {
+            return Ok(());
+        }
+        check_has_value(&self.storage.store, cx.counters, proposal.keyspace, token, &proposal.key)
     }
 
     pub(crate) fn append_vote(
@@ -127,7 +163,7 @@ impl Acceptor<'_> {
         out: &mut Effects,
     ) {
         let pending = Box::new(PendingVote { vote, record, waiter });
-        if let VoteWaiter::Proposer(ReplyTo::Link(..)) = waiter {
+        if waiter.is_peer() {
             self.backlog.add_peer_write(pending.bytes());
         }
         self.votes.are_used = true;
@@ -142,6 +178,7 @@ impl Acceptor<'_> {
             return self.answer_promise(cx, pending);
         }
         self.storage.store.apply_vote(keyspace, token, key, vote.view());
+        self.votes.recent.close(&pending.vote);
         crash_point!("change.accepted");
         self.end_vote(cx, &pending, Ok(Promise::default()));
     }
@@ -154,10 +191,13 @@ impl Acceptor<'_> {
                 return self.reads.wait_for(ticket, Waiting::Promise(pending));
             }
             Access::Ready(Ok(record)) => Ok(ChainedRecord { record, chain: None }),
-            Access::Ready(Err(_)) => self
-                .damage
-                .newer_than_lost(&self.storage.store, &pending.vote)
-                .ok_or_else(|| unreadable(cx.counters)),
+            Access::Ready(Err(_)) => {
+                // A newer record of another replica is kept only for a promise that the store shows.
+                self.votes.store_promises(self.storage);
+                self.damage
+                    .newer_than_lost(&self.storage.store, &pending.vote)
+                    .ok_or_else(|| unreadable(cx.counters))
+            }
         };
         let result = held.and_then(|ChainedRecord { record, chain }| match record {
             Some(record) if record.newest().timestamp >= vote.newest().timestamp => {
@@ -177,7 +217,7 @@ impl Acceptor<'_> {
 
     /// The value is read. The answer is that to a repeated prepare, if the promise still stands.
     pub(super) fn answer_promise_again(&mut self, cx: &mut Context, pending: Box<PendingVote>) {
-        match check_ballot(&self.storage.store, cx.topology, &pending.vote, pending.vote.record.newest()) {
+        match self.check_vote(cx, &pending.vote) {
             Ok(Merge::Unchanged) => self.answer_promise(cx, pending),
             // Its bucket was dropped.
             Ok(Merge::Changed) => self.end_vote(cx, &pending, Err(Refusal::NotReplica)),
@@ -186,11 +226,13 @@ impl Acceptor<'_> {
     }
 
     fn end_vote(&mut self, cx: &mut Context, pending: &PendingVote, result: Result<Promise, Refusal>) {
-        if let VoteWaiter::Proposer(ReplyTo::Link(..)) = pending.waiter {
+        if pending.waiter.is_peer() {
             self.backlog.remove_peer_write(pending.bytes());
         }
         match pending.waiter {
             VoteWaiter::Proposer(reply) => reply_vote(cx, reply, result),
+            VoteWaiter::Direct(handle) => reply_vote(cx, ReplyTo::Coordinator(handle), result),
+            VoteWaiter::Combined(link, id) => cx.peers.send_accepted(link, id, cx.out),
             VoteWaiter::Pull(pull) => {
                 cx.notify_jobs(JobResult::Written(Waiter::Pull(pull), WriteResult::Acked));
             }
@@ -210,9 +252,55 @@ impl Votes {
     ) -> Result<(), Refusal> {
         mutant!(PutIgnoresPromise if purpose != Purpose::Hint => return Ok(()));
         mutant!(HintIgnoresPromise if purpose == Purpose::Hint => return Ok(()));
-        let may_be_below =
-            self.are_used && Some(write.record.version.timestamp) <= store.newest_promise(write.keyspace);
-        if may_be_below { check_votes(store, write, purpose) } else { Ok(()) }
+        let newest = || store.newest_promise(write.keyspace).unwrap_or_default().max(self.recent.newest());
+        if !self.are_used || write.record.version.timestamp > newest() {
+            return Ok(());
+        }
+        let mut recent = self.recent.get(write.keyspace, write.token, &write.key);
+        mutant!(changes::RecentPromiseIgnored => recent = None);
+        check_votes(store, recent.map(|promise| promise.ballot), write, purpose)
+    }
+
+    /// Whether `ballot` raises the promise of a key for which the store has `vote`. Two ballots never have one timestamp: a round
+    /// uses other versions of it too.
+    fn check_ballot(
+        &self,
+        store: &Store,
+        (keyspace, token, key): (KeyspaceId, Token, &[u8]),
+        vote: Option<KeyVote<'_>>,
+        ballot: Version,
+    ) -> Result<Merge, Refusal> {
+        let partition = token.partition();
+        let sealed = last_of(
+            store.sealed(keyspace, partition).max(votes_purged(store, BucketId { keyspace, partition })),
+        );
+        let recent = self.recent.get(keyspace, token, key).map(|promise| promise.ballot);
+        match recent.max(vote.map(KeyVote::promise)).unwrap_or(sealed).max(sealed) {
+            version if version == ballot => Ok(Merge::Unchanged),
+            version if version.timestamp < ballot.timestamp => Ok(Merge::Changed),
+            version => Err(Refusal::Promised { version }),
+        }
+    }
+
+    /// Whether a client of this node may have the answer to a change of the key that still waits for the local log.
+    #[inline]
+    pub(super) fn is_lagging(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> bool {
+        self.are_used && self.recent.get(keyspace, token, key).is_some_and(|promise| promise.is_lagging)
+    }
+
+    /// Moves the [recent] promises to the store.
+    pub(crate) fn store_promises(&mut self, storage: &mut Storage) {
+        for promise in self.recent.take_all() {
+            let OpenPromise { keyspace, token, ref key, ballot, .. } = promise;
+            storage.store.apply_vote(keyspace, token, key, KeyVote::open(ballot).view());
+            // A client's key is a part of its frame, which it would keep in memory.
+            self.watch_promise(OpenPromise { key: Bytes::copy_from_slice(key), ..promise });
+        }
+    }
+
+    /// When [`Votes::store_promises`] is due.
+    pub(crate) fn store_due(&self) -> Option<Mono> {
+        self.recent.due()
     }
 
     /// Whether a bucket has or had votes.
@@ -222,11 +310,8 @@ impl Votes {
                 || store.records_in(BucketId { keyspace: bucket.keyspace.for_votes(), ..bucket }) > 0)
     }
 
-    pub(crate) fn watch_promise(&mut self, now: Now, promise: &KeyedRecord) {
-        let KeyedRecord { keyspace, token, ref key, ref record } = *promise;
-        // A client's key is a part of its frame, which it would keep in memory.
-        let (due, key) = (now.mono + RECOVER_AFTER, Bytes::copy_from_slice(key));
-        self.watched.push_back(Watched { due, keyspace, token, key, ballot: record.newest() });
+    pub(crate) fn watch_promise(&mut self, promise: OpenPromise) {
+        self.watched.push_back((promise.since + RECOVER_AFTER, promise));
     }
 
     /// Finds the votes of the store at a start, and the open ones once it is loaded.
@@ -243,10 +328,11 @@ impl Votes {
             let page = |partition| {
                 store.page(keyspace.for_votes(), partition, PageStart::First, usize::MAX, usize::MAX).ready()
             };
-            for (key, vote) in topology.partitions().filter_map(page).flat_map(|page| page.entries) {
-                let (vote, token) = (KeyVote(vote.view()), topology.ring().token(&key));
-                let watched = Watched { due: Mono(0), keyspace, token, key, ballot: vote.promise() };
-                self.watched.extend(vote.is_open().then_some(watched));
+            for (key, record) in topology.partitions().filter_map(page).flat_map(|page| page.entries) {
+                if KeyVote(record.view()).is_open() {
+                    let vote = KeyedRecord { keyspace, token: topology.ring().token(&key), key, record };
+                    self.watched.push_back((Mono(0), OpenPromise::of(&vote, Mono(0))));
+                }
             }
         }
     }
@@ -255,12 +341,13 @@ impl Votes {
         self.are_used
     }
 
-    pub(crate) fn oldest_promise(&self) -> Option<&Watched> {
-        self.watched.front()
+    /// When the next promise of the store must be checked.
+    pub(crate) fn check_due(&self) -> Option<Mono> {
+        self.watched.front().map(|(due, _)| *due)
     }
 
-    pub(crate) fn take_due_promise(&mut self, now: Now) -> Option<Watched> {
-        self.watched.pop_front_if(|first| first.due <= now.mono)
+    pub(crate) fn take_due_promise(&mut self, now: Now) -> Option<OpenPromise> {
+        self.watched.pop_front_if(|(due, _)| *due <= now.mono).map(|(_, promise)| promise)
     }
 
     pub(super) fn set_used(&mut self) {
@@ -298,34 +385,23 @@ pub(super) fn reply_vote(cx: &mut Context, to: ReplyTo<ReadHandle>, result: Resu
     }
 }
 
-/// Whether `ballot` raises the promise. Two ballots never have one timestamp: a round uses other versions of it too.
-fn check_ballot(
-    store: &Store,
-    topology: &ShardTopology,
-    of: &KeyedRecord,
-    ballot: Version,
-) -> Result<Merge, Refusal> {
-    let partition = of.token.partition();
-    let mut is_complete = topology.is_complete(partition);
-    mutant!(LostDiskPromises => is_complete = true);
-    if !is_complete {
-        return Err(Refusal::CatchingUp);
-    }
-    let sealed = store.sealed(of.keyspace, partition).max(votes_purged(store, of.bucket()));
-    let promise = store.vote(of.keyspace, of.token, &of.key).map(KeyVote::promise);
-    match promise.unwrap_or(last_of(sealed)).max(last_of(sealed)) {
-        version if version == ballot => Ok(Merge::Unchanged),
-        version if version.timestamp < ballot.timestamp => Ok(Merge::Changed),
-        version => Err(Refusal::Promised { version }),
-    }
+fn check_complete(topology: &ShardTopology, token: Token) -> Result<(), Refusal> {
+    mutant!(LostDiskPromises => return Ok(()));
+    if topology.is_complete(token.partition()) { Ok(()) } else { Err(Refusal::CatchingUp) }
 }
 
-fn check_votes(store: &Store, write: &KeyedRecord, purpose: Purpose) -> Result<(), Refusal> {
+fn check_votes(
+    store: &Store,
+    recent: Option<Version>,
+    write: &KeyedRecord,
+    purpose: Purpose,
+) -> Result<(), Refusal> {
     let KeyedRecord { keyspace, token, key, record } = write;
     let (mut vote, purged) =
         (store.vote(*keyspace, *token, key), last_of(votes_purged(store, write.bucket())));
     mutant!(PromiseForgotten => vote.take_if(|vote| !vote.is_open()));
-    let promise = vote.map(KeyVote::promise);
+    let (promise, is_open) =
+        (vote.map(KeyVote::promise).max(recent), recent.is_some() || vote.is_some_and(KeyVote::is_open));
     if Some(record.version) >= promise.max(Some(purged)) {
         return Ok(());
     }
@@ -336,11 +412,7 @@ fn check_votes(store: &Store, write: &KeyedRecord, purpose: Purpose) -> Result<(
         if Some(record.version) == held.map(Held::version) { record.newest() } else { record.version };
     match (purpose, promise.filter(|promise| version < *promise)) {
         _ if held.is_some_and(|held| held.is(record.view())) => Ok(()),
-        (Purpose::Hint, _)
-            if Some(version) <= held.map(Held::version)
-                || newest >= promise
-                || !vote.is_some_and(KeyVote::is_open) =>
-        {
+        (Purpose::Hint, _) if Some(version) <= held.map(Held::version) || newest >= promise || !is_open => {
             Ok(())
         }
         (_, Some(version)) => Err(Refusal::Promised { version }),

@@ -1,22 +1,27 @@
 //! Checks the changes of clients, such as a compare-and-set, and passes them to the coordinator.
 
 use bytes::Bytes;
-use quorate_coordinator::{ChangeKind, ClientChange, KeylessProgram, Origin, SentPut, Tag};
+use quorate_coordinator::{
+    BUSY_VALUE_BYTES_MAX, ChangeKind, ClientChange, KeylessProgram, OnlyCopy, Origin, SentPut, Tag,
+};
 use quorate_types::{Consistency, KeyspaceId, Mono, Refusal, Token};
-use quorate_wire::{Command, Condition, ExpiryRequest, PROTOCOL_PROGRAMS, Request, RequestBody, Writes};
+use quorate_wire::{
+    Command, Condition, ExpiryRequest, PROTOCOL_PROGRAMS, Request, RequestBody, SENT_ONCE, Writes,
+};
 
 use super::writes::{check_new_value, write_level};
 use super::{PendingWrite, Requests};
 use crate::checks::overloaded;
 use crate::context::Context;
 use crate::replica::LocalReplica;
+use crate::replica::log_queue::value_bytes;
 use crate::replica::voting::RECOVER_AFTER;
 
 impl Requests {
     pub(super) fn begin_change(
         &mut self,
         cx: &mut Context,
-        replica: &LocalReplica,
+        replica: &mut LocalReplica,
         origin: Origin,
         request: Request,
         deadline: Mono,
@@ -24,7 +29,8 @@ impl Requests {
         let RequestBody::Change { keyspace, key, commands, id } = request.body else {
             unreachable!("called for changes only")
         };
-        let id = id.filter(|id| *id != quorate_wire::SENT_ONCE);
+        let (kind, id) =
+            if id == Some(SENT_ONCE) { (ChangeKind::SentOnce, None) } else { (ChangeKind::Change(id), id) };
         let token = cx.topology.checked_key(&key)?;
         if commands.len() > Command::PER_CHANGE_MAX {
             let what =
@@ -50,8 +56,7 @@ impl Requests {
         {
             cx.clock.advance_clock(cx.now, cx.counters, id)?;
         }
-        let (kind, level, want_receipt) =
-            (ChangeKind::Change(id), Consistency::Linearizable, request.want_receipt);
+        let (level, want_receipt) = (Consistency::Linearizable, request.want_receipt);
         let change = ClientChange {
             origin,
             keyspace,
@@ -64,7 +69,7 @@ impl Requests {
             deadline,
             want_receipt,
         };
-        self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects);
+        self.start_change(cx, replica, change);
         Ok(())
     }
 
@@ -72,7 +77,7 @@ impl Requests {
     pub(super) fn begin_program(
         &mut self,
         cx: &mut Context,
-        replica: &LocalReplica,
+        replica: &mut LocalReplica,
         origin: Origin,
         request: Request,
         deadline: Mono,
@@ -105,13 +110,53 @@ impl Requests {
             token,
             commands: Vec::new(),
             program: Some(program),
-            kind: ChangeKind::Change(None),
+            kind: ChangeKind::SentOnce,
             level: Consistency::Linearizable,
             deadline,
             want_receipt: request.want_receipt,
         };
-        self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects);
+        self.start_change(cx, replica, change);
         Ok(())
+    }
+
+    /// Starts a change, without a round if this node has the only copy of its key.
+    pub(super) fn start_change(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        change: ClientChange,
+    ) {
+        let Some(copy) = self.only_copy(cx, replica, &change) else {
+            return self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects);
+        };
+        let token = change.token;
+        if let Some((handle, proposal)) =
+            self.coordinator.start_direct(cx.now, change, copy, &mut self.effects)
+        {
+            replica.acceptor().accept_direct(cx, token, proposal, handle);
+        }
+    }
+
+    /// What `change` builds on, or `None` if it needs a round.
+    fn only_copy(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        change: &ClientChange,
+    ) -> Option<OnlyCopy> {
+        if !self.coordinator.may_start_direct(cx.now, change) || replica.marks.is_missed(change.keyspace) {
+            return None;
+        }
+        let latest = replica.acceptor().latest(cx, change)?;
+        // Direct changes never wait, so on a busy key they would keep the rounds of other nodes from ever succeeding.
+        if (latest.is_promised || !latest.is_applied)
+            && (cx.topology.current().members().len() > 1
+                || value_bytes(latest.newest.held.record.as_ref()) > BUSY_VALUE_BYTES_MAX)
+        {
+            return None;
+        }
+        let ballot = self.stamps.issue(cx, Some(latest.above)).ok()??;
+        Some(OnlyCopy { newest: latest.newest, is_applied: latest.is_applied, ballot })
     }
 
     /// Makes a write of the value or the expiry alone as a change: the other part was made by one, and needs its chain.

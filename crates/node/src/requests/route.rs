@@ -122,9 +122,16 @@ impl Requests {
                 let message = |id, tag| PeerMessage::Propose { id, tag, proposal, time_left_ms };
                 self.ask_replica(cx, read, message);
             }
-            ChangeEffect::Start(change) => {
-                self.coordinator.start_change(cx.now, cx.peers, *change, &mut self.effects);
+            ChangeEffect::ProposeCombined { to, handle, token, proposal, deadline } => {
+                let sent = PendingRead { deadline, kind: ReadKind::Proposal(handle) };
+                if !cx.peers.send_combined((to, token.partition()), sent, *proposal, cx.out) {
+                    self.fail_read(cx, to, sent);
+                }
             }
+            ChangeEffect::AcceptLocally { handle, token, proposal } => {
+                replica.acceptor().accept_last(cx, token, *proposal, handle);
+            }
+            ChangeEffect::Start(change) => self.start_change(cx, replica, *change),
             ChangeEffect::Repair { keyspace, token, key } => {
                 self.start_empty_round(cx, keyspace, token, key);
             }

@@ -193,6 +193,6 @@ impl Shard {
 
     /// What has changed through [`Shard::applied_through`], for a checkpoint. End a tick afterwards: writes may have waited for this.
     pub fn take_changes(&mut self, spare: Changes) -> Changes {
-        self.replica.storage.take_changes(spare)
+        self.replica.take_changes(spare)
     }
 }

@@ -6,7 +6,7 @@ use quorate_antientropy::Answer;
 use quorate_coordinator::{PageReply, ReadReply, WriteResult};
 use quorate_store::Fetched;
 use quorate_types::{NodeId, Now, Refusal, crash_point, mutant, rarely};
-use quorate_wire::PeerMessage;
+use quorate_wire::{PeerMessage, Promise};
 
 use super::Shard;
 use crate::cross_shard::Update;
@@ -177,6 +177,7 @@ impl Shard {
                 cx = self.shared.context(now, out);
             }
         }
+        self.replica.reader().read_after_sync(&mut self.shared.context(now, out));
         self.shared.counters.writes_stalled += u64::from(self.replica.awaits_checkpoint() && !was_stalled);
     }
 
@@ -217,6 +218,7 @@ impl Shard {
         let cx = &mut self.shared.context(now, out);
         self.requests.refuse_parked(cx, &Refusal::LogFailed);
         self.replica.reader().read_held_back(cx);
+        self.replica.reader().read_after_sync(cx);
     }
 
     pub(super) fn on_link_up(
@@ -326,6 +328,13 @@ impl Shard {
                     self.requests.on_vote(cx, (from, handle), *result);
                 }
             }
+            PeerMessage::Accepted(ids) => {
+                for id in ids {
+                    if let Some((from, ReadKind::Proposal(handle))) = cx.peers.take_read(link, id) {
+                        self.requests.on_vote(cx, (from, handle), Ok(Promise::default()));
+                    }
+                }
+            }
             PeerMessage::DotIssued { id, result } => {
                 if let Some((_, ReadKind::Dot(number))) = cx.peers.take_read(link, id) {
                     self.requests.on_dot(cx, replica, number, *result);
@@ -383,6 +392,7 @@ impl Shard {
             PeerMessage::Read { .. } => replica.on_read(cx, link, peer, message),
             PeerMessage::ReadPage { .. } => replica.on_read_page(cx, link, peer, message),
             PeerMessage::Propose { .. } => replica.on_propose(cx, link, peer, message),
+            PeerMessage::ProposeCombined { tag, proposals } => replica.on_combined(cx, link, tag, proposals),
             PeerMessage::IssueDot { id, request } => {
                 let result = Box::new(replica.dots.issue_dot(cx, &replica.storage, *request));
                 out.sends.push((link, PeerMessage::DotIssued { id, result }));

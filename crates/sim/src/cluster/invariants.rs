@@ -12,12 +12,14 @@
 //! | T4 | a step is decided by a majority of the disks that the topology names, or by all members | [`votes`] |
 //! | T5 | an incomplete copy only answers reads that ask every replica | [`requests`] |
 //! | C3 | a promise never falls, and no new write passes below it | [`promises`] |
+//! | C5 | a combined or direct change writes only what a full round could have written | [`single_steps`] |
 //! | P1 | a bucket is purged only after all its replicas were sealed for `purge_delay`; no pull outlasts that | [`copies`] |
 
 mod copies;
 mod logged;
 mod promises;
 mod requests;
+mod single_steps;
 mod votes;
 
 use std::collections::BTreeMap;
@@ -53,6 +55,7 @@ pub(crate) struct Invariants {
     copies: copies::Copies,
     promises: Promises,
     requests: requests::Requests,
+    single_steps: single_steps::SingleSteps,
     votes: votes::Votes,
     /// These checks assume one history, so they end when a backup is restored.
     have_ended: bool,
@@ -107,9 +110,9 @@ impl Context<'_> {
 
 impl Invariants {
     pub fn new(first: Topology, purge_delay: Duration) -> Invariants {
-        let (logged, violations, copies, promises, requests, votes) = Default::default();
+        let (logged, violations, copies, promises, requests, single_steps, votes) = Default::default();
         let observed = Observed { topologies: Topologies::new(first), logged, purge_delay, violations };
-        Invariants { observed, copies, promises, requests, votes, have_ended: false }
+        Invariants { observed, copies, promises, requests, single_steps, votes, have_ended: false }
     }
 
     pub fn topologies(&self) -> &Topologies {
@@ -137,6 +140,7 @@ impl Invariants {
     }
 
     pub fn on_durable(&mut self, shard: ShardId, through: u64) {
+        self.single_steps.on_durable(shard, through);
         self.observed.logged.on_durable(shard, through);
     }
 
@@ -149,6 +153,7 @@ impl Invariants {
         if !self.have_ended {
             self.check_topology(now, replicas, k, replicas[k].shards()[0].active_topology());
         }
+        self.single_steps.on_started(k);
         self.observed.logged.on_started(k);
     }
 
@@ -197,17 +202,19 @@ impl Invariants {
             self.requests.note_sent_writes(cx, shard, peer, message);
             self.copies.check_pull(cx, Route { link, shard, peer }, message);
             self.promises.note_proposal(link, k, message);
+            self.single_steps.check_sent(cx, k, message);
             self.votes.check_decision(cx, k, message);
         }
-        self.check_log(now, replicas, shard, out);
+        self.check_log(now, replicas, (shard, epoch), out);
         let cx = &mut self.observed.context(now, replicas);
         for (origin, response) in &out.answers {
+            self.single_steps.check_answer(cx, k, &response.body);
             self.requests.check_answer(cx, shard, epoch, origin, response);
         }
     }
 
     /// Checks each new log entry against those before it.
-    fn check_log(&mut self, now: Mono, replicas: &Replicas, shard: ShardId, out: &Effects) {
+    fn check_log(&mut self, now: Mono, replicas: &Replicas, (shard, epoch): (ShardId, u64), out: &Effects) {
         let (k, newest) = (shard.0, Arc::clone(self.topologies().newest()));
         for entry in out.log.records().map(|record| log::decode(record.kind, record.bytes)) {
             let cx = &mut self.observed.context(now, replicas);
@@ -230,12 +237,9 @@ impl Invariants {
                 Err(ref why) => cx.violated(format!("n{k} logs an invalid record: {why}")),
             }
             if let Ok(entry) = &entry {
-                self.observed.logged.on_entry(
-                    newest.ring(),
-                    shard,
-                    out.log.last_sequence().unwrap_or(0),
-                    entry,
-                );
+                let through = out.log.last_sequence().unwrap_or(0);
+                self.single_steps.check_entry(cx, (shard, epoch), through, entry);
+                self.observed.logged.on_entry(newest.ring(), shard, through, entry);
             }
         }
     }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use quorate_checker::atomic::{Action, Answer, OPERATIONS_MAX, Operation, is_linearizable};
 use quorate_types::{Consistency, Mono, ReadOutcome, ReadRepairPolicy, Receipt, Version, WriteOutcome};
 use quorate_wire::{
-    Changed, Command, CommandResult, Condition, ExpiryRequest, RequestBody, Response, ResponseBody,
+    Changed, Command, CommandResult, Condition, ExpiryRequest, RequestBody, Response, ResponseBody, SENT_ONCE,
 };
 
 use super::context::Context;
@@ -85,8 +85,10 @@ impl AtomicKeys {
         let (keyspace, key) = (cx.plan.cluster.keyspaces[name.space].id(), Bytes::from(name.name.clone()));
         let (number, level, expiry) = (value_of(request.id), Some(request.level), ExpiryRequest::Never);
         let (value, index) = (Bytes::from(number.to_string()), known.requests.len());
+        // Every third change is sent as that of a Redis client.
+        let id = request.id.is_multiple_of(3).then_some(SENT_ONCE);
         let change =
-            |command| RequestBody::Change { keyspace, key: key.clone(), commands: vec![command], id: None };
+            |command| RequestBody::Change { keyspace, key: key.clone(), commands: vec![command], id };
         let set = |condition| change(Command::Set { value: value.clone(), expiry, condition });
         let (action, body) = match (&request.what, known.seen) {
             (RequestKind::Get, _) => (Action::Get, RequestBody::Get { keyspace, key, level }),

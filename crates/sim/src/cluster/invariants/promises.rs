@@ -45,6 +45,17 @@ impl Promises {
             PeerMessage::ProposeReply { id, result } => {
                 answered.entry(k).or_default().extend(sent.remove(&(link, *id)).filter(|_| result.is_ok()));
             }
+            PeerMessage::ProposeCombined { proposals, .. } => {
+                for (id, proposal) in proposals {
+                    let promise = ((proposal.keyspace, proposal.key.clone()), proposal.ballot);
+                    // It stands for the promise of its sender.
+                    answered.entry(k).or_default().extend([promise.clone()]);
+                    sent.insert((link, *id), promise);
+                }
+            }
+            PeerMessage::Accepted(ids) => {
+                answered.entry(k).or_default().extend(ids.iter().filter_map(|id| sent.remove(&(link, *id))));
+            }
             _ => {}
         }
     }
@@ -72,8 +83,8 @@ impl Promises {
         vote: KeyVote<'_>,
     ) {
         let id = (k, cx.replicas[k].machine.incarnation(), (keyspace, Bytes::copy_from_slice(key)));
-        let is_open =
-            cx.store_of(k, key).vote(keyspace, cx.ring.token(key), key).is_some_and(KeyVote::is_open);
+        let stored = cx.store_of(k, key).vote(keyspace, cx.ring.token(key), key);
+        let is_open = stored.is_none_or(|stored| stored.is_open() || stored.promise() < vote.promise());
         self.ballots.entry(id.2.clone()).or_default().insert(vote.promise().timestamp);
         let open = &mut self.open;
         let before = open.remove(&id);

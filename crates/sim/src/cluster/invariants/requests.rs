@@ -159,6 +159,9 @@ impl Requests {
     pub fn note_sent_writes(&mut self, cx: &Context<'_>, from: ShardId, to: usize, message: &PeerMessage) {
         let keys = match message {
             PeerMessage::Writes(batch) => batch.writes.iter().map(|write| &write.key).collect(),
+            PeerMessage::ProposeCombined { proposals, .. } => {
+                proposals.iter().map(|(_, proposal)| &proposal.key).collect()
+            }
             PeerMessage::Propose { proposal, .. } => vec![&proposal.key],
             _ => return,
         };

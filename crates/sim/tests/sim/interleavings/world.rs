@@ -248,6 +248,7 @@ impl World {
         }
         let lags = match &message {
             PeerMessage::Writes(_) => from != COURIER,
+            PeerMessage::ProposeCombined { .. } => true,
             PeerMessage::Propose { proposal, .. } => proposal.accept.is_none(),
             _ => false,
         };

@@ -1,0 +1,134 @@
+//! Changes of keys whose only copy is on this node. They take one record of the log and one sync.
+//!
+//! A promise keeps other writes from coming between the two phases of a round. Here nothing can: the shard reads the key, runs
+//! the commands and appends the result in one step. The record and its chain are those that a round would have written, so
+//! later rounds, retries and moves see no difference.
+//!
+//! A change builds on the records of its key that still wait for the log. It follows them in the log, so it is answered only
+//! when they are durable too. Source: docs/adr/0023-changes-take-fewer-steps.md.
+
+use quorate_membership::ReplicaSets;
+use quorate_types::{BucketId, Consistency, Refusal, Version, crash_point, mutant};
+use quorate_wire::{ChainedRecord, Promise, Proposal};
+
+use super::proposal::Draft;
+use super::waiter::Waiter;
+use crate::answer::NotServed;
+use crate::context::{Context, Shared};
+use crate::plan::admit;
+use crate::quorum::Quorum;
+use crate::request::{ClientChange, ReadHandle};
+use crate::slab::{Kind, Slab, Slot};
+use crate::tracker::Tracker;
+
+/// Concurrent changes of a larger value wait for a round, which logs the value once for many of them.
+pub const BUSY_VALUE_BYTES_MAX: usize = 2 << 10;
+
+/// The state of a key on its only replica.
+#[derive(Debug)]
+pub struct OnlyCopy {
+    /// What the replica would answer to a prepare, including the records that wait for the log.
+    pub newest: Promise,
+    /// Whether no record of the key waits for the log.
+    pub is_applied: bool,
+    /// A new version above the record and all promises.
+    pub ballot: Version,
+}
+
+/// The direct changes that wait for the log.
+#[derive(Debug)]
+pub(crate) struct DirectChanges {
+    waiting: Slab<Waiter>,
+    /// Describes the one replica in receipts. It is kept because it is the same for all requests.
+    tracker: Option<Tracker>,
+}
+
+/// Whether this node is the only replica of `bucket`, and the bucket does not move.
+pub(super) fn has_only_copy(shared: &Shared, bucket: BucketId) -> bool {
+    let Some(keyspace) = shared.topology.keyspace(bucket.keyspace) else { return false };
+    let (sets, node) = (keyspace.replica_sets(bucket.partition), shared.config.node);
+    mutant!(changes::DirectWhileMoving if matches!(sets, ReplicaSets::Joint(&[old], _) if old == node) => return true);
+    matches!(sets, ReplicaSets::Settled(&[only]) if only == node)
+        && !keyspace.policy().has_siblings()
+        && !shared.lost.contains(&node)
+}
+
+impl DirectChanges {
+    pub(super) fn new() -> DirectChanges {
+        DirectChanges { waiting: Slab::new(Kind::DirectChange), tracker: None }
+    }
+
+    pub(crate) fn start(
+        &mut self,
+        context: &mut Context,
+        change: ClientChange,
+        copy: OnlyCopy,
+    ) -> Option<(ReadHandle, Proposal)> {
+        let ClientChange { origin, keyspace, token, deadline, .. } = change;
+        if let Err(why) = admit(context, deadline, change.bytes()) {
+            context.refuse(origin, why);
+            return None;
+        }
+        context.counters().changes_direct += 1;
+        let OnlyCopy { newest, is_applied, ballot } = copy;
+        let mut waiter = Waiter::new(context, change);
+        waiter.round_trips = 1;
+        let batch = std::slice::from_mut(&mut waiter);
+        let draft = Draft::new(context, &newest, batch, ballot.timestamp.0 ^ token.0);
+        let accept = if draft.writes() {
+            draft.propose(ballot, None, batch)
+        } else if is_applied {
+            self.succeed(context, waiter);
+            return None;
+        } else {
+            ChainedRecord::default()
+        };
+        waiter.hold(
+            context,
+            accept.record.as_ref().and_then(|record| record.value.as_ref()).map_or(0, bytes::Bytes::len),
+        );
+        let proposal = Proposal { keyspace, key: waiter.change.key.clone(), ballot, accept: Some(accept) };
+        let slot = self.waiting.insert(waiter);
+        context.wake(deadline, slot);
+        Some((slot.into(), proposal))
+    }
+
+    /// The proposal is durable, or was refused before anything was logged.
+    pub(super) fn on_reply(&mut self, context: &mut Context, slot: Slot, result: Result<(), Refusal>) {
+        let Some(mut waiter) = self.waiting.remove(slot) else { return };
+        if let Err(why) = result {
+            waiter.forget_proposal();
+            let tracker = new_tracker(context, &waiter);
+            return waiter.fail(context, &tracker, &NotServed::Rejected(why));
+        }
+        crash_point!("change.decided");
+        self.succeed(context, waiter);
+    }
+
+    pub(crate) fn on_timer(&mut self, context: &mut Context, slot: Slot) {
+        if self.waiting.get_mut(slot).is_some_and(|waiter| waiter.is_overdue(context, slot))
+            && let Some(waiter) = self.waiting.remove(slot)
+        {
+            let mut tracker = new_tracker(context, &waiter);
+            tracker.ask(tracker.quorum.replicas.all());
+            waiter.fail(
+                context,
+                &tracker,
+                &NotServed::Rejected(Refusal::NewestUnknown { answered: 0, required: 1 }),
+            );
+        }
+    }
+
+    #[inline]
+    fn succeed(&mut self, context: &mut Context, waiter: Waiter) {
+        let tracker = self.tracker.get_or_insert_with(|| new_tracker(context, &waiter));
+        tracker.started = waiter.started;
+        tracker.on_answer(context, 0, None);
+        waiter.succeed(context, tracker, None);
+    }
+}
+
+fn new_tracker(context: &Context, waiter: &Waiter) -> Tracker {
+    let quorum = Quorum::new(ReplicaSets::Settled(&[context.shared.config.node]), Consistency::Linearizable);
+    Tracker::new(context, waiter.change.origin, quorum)
+}
