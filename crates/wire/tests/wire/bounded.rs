@@ -109,9 +109,24 @@ fn a_program_can_be_neither_encoded_nor_decoded() {
         request[1] = Kind::Request.version();
         decode(framed(&request)).next().unwrap()
     };
-    // Request 6 asks for the ring, and 15 would be a program.
+    // Request 6 asks for the ring, and 16 would be a program.
     assert!(decoded(&[1, 1, 0, 6]).is_ok());
-    assert!(matches!(decoded(&[1, 1, 0, 15, 1, 0, 0, 0, 0, 1, 1, 0]), Err(WireError::Body { .. })));
+    assert!(matches!(decoded(&[1, 1, 0, 16, 1, 0, 0, 0, 0, 1, 1, 0]), Err(WireError::Body { .. })));
+}
+
+#[test]
+fn a_scan_is_refused_if_its_further_partitions_are_too_many_repeated_or_unknown() {
+    use quorate_types::{PageStart, PartitionId};
+    let is_decoded = |further: Vec<u16>| {
+        let scope =
+            Box::new(quorate_wire::ScanScope::new("".into(), further.into_iter().map(PartitionId).collect()));
+        let (keyspace, partition, start) = (KeyspaceId(1), PartitionId(0), PageStart::First);
+        let body = RequestBody::Scan { keyspace, partition, start, limit: 1, level: None, scope };
+        let frame = frame_of(&Request { number: 1, time_left_ms: 1, want_receipt: false, body }).unwrap();
+        decode(frame).next().unwrap().is_ok()
+    };
+    assert!(is_decoded((1..=255).collect()));
+    assert_eq!([(1..=256).collect(), vec![1, 1], vec![4_096]].map(is_decoded), [false; 3]);
 }
 
 proptest! {
