@@ -43,7 +43,7 @@ pub struct ShardStatus {
 
 /// How often each limit of a shard was reached since its start. Compared after every tick, so it is small and has no names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LimitsReached([u64; 12]);
+pub struct LimitsReached([u64; 14]);
 
 // Named after the counter; the limit's own name is in the table of metrics.
 macro_rules! reached {
