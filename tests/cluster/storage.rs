@@ -188,3 +188,25 @@ fn rot_in_the_only_copy_is_refused_by_name_until_the_key_is_written() {
     write(&cluster, 10, bytes);
     assert_all(&cluster, 10, bytes, Level::One);
 }
+
+#[test]
+fn compression_in_memory_is_switched_while_a_node_serves_and_survives_a_restart() {
+    let mut cluster = Cluster::start(&Spec { nodes: 1, n: 1, shards: 2, ..Spec::default() });
+    cluster.await_members(&[1]);
+    let value = "the same words ".repeat(10_000);
+    let await_cached = |cluster: &Cluster, bytes: std::ops::Range<u64>| {
+        cluster.await_that("the cached value has the size of its form", || {
+            assert!(cluster.get(1, "k", Level::One).unwrap().as_ref() == Some(&value));
+            let info = cluster.kvctl(&["info", "n1", "-o", "json"]).json();
+            info["cache_bytes"].as_u64().is_some_and(|cached| bytes.contains(&cached))
+        });
+    };
+    cluster.put(1, "k", &value, Level::One).unwrap();
+    cluster.change("keyspace alter default --memory-compression lz4");
+    await_cached(&cluster, 1..15_000);
+    cluster.kill(1);
+    cluster.spawn(1);
+    await_cached(&cluster, 1..15_000);
+    cluster.change("keyspace alter default --memory-compression none");
+    await_cached(&cluster, 150_000..151_000);
+}
