@@ -5,6 +5,7 @@
 //! that all replicas hold the same afterwards.
 
 mod write_path {
+    pub(crate) mod changes;
     pub(crate) mod cluster;
     pub(crate) mod coordinate;
     pub(crate) mod encode;
@@ -23,5 +24,6 @@ fn main() {
     write_path::coordinate::benches(&mut criterion);
     write_path::log::benches(&mut criterion);
     write_path::quorum::benches(&mut criterion);
+    write_path::changes::benches(&mut criterion);
     criterion.final_summary();
 }

@@ -1,4 +1,4 @@
-//! Three replicas of one shard each, in one thread: encoded frames are passed in memory, with or without a disk.
+//! Up to three replicas of one shard each, in one thread: encoded frames are passed in memory, with or without a disk.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
@@ -64,7 +64,7 @@ struct Replica {
 pub(crate) struct Cluster {
     replicas: Vec<Replica>,
     now: Now,
-    puts: Vec<Request>,
+    writes: Vec<Request>,
     next: usize,
     number: u64,
     requests: FrameWriter,
@@ -74,13 +74,18 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// A cluster whose links are up and whose replicas are empty.
     pub(crate) fn new(logs: [Log; 3]) -> Cluster {
-        let ring = ring(NODES as u32);
+        Cluster::sending(logs.into(), |key| put(0, key, value()))
+    }
+
+    /// A cluster with a replica of every key for each log, whose client sends `request` for one key after the other.
+    pub(crate) fn sending(logs: Vec<Log>, request: impl Fn(Bytes) -> Request) -> Cluster {
+        let ring = ring(logs.len() as u32);
         let replicas =
             logs.into_iter().zip(1..).map(|(log, id)| Replica::new(log, NodeId(id), &ring)).collect();
-        let puts = keys().into_iter().map(|key| put(0, key, value())).collect();
+        let writes = keys().into_iter().map(request).collect();
         let now = Now { mono: Mono(1_000_000), wall_ms: 1_700_000_000_000 };
         let (requests, answers) = (FrameWriter::default(), FrameWriter::default());
-        let mut cluster = Cluster { replicas, now, puts, next: 0, number: 0, requests, answers };
+        let mut cluster = Cluster { replicas, now, writes, next: 0, number: 0, requests, answers };
         cluster.connect();
         assert_eq!(cluster.write(1), 1, "the links are up");
         cluster
@@ -115,9 +120,9 @@ impl Cluster {
         for _ in 0..count {
             self.next = (self.next + 1) % KEYS;
             self.number += 1;
-            let put = &mut self.puts[self.next];
-            put.number = self.number;
-            self.requests.push(put).expect("it fits");
+            let write = &mut self.writes[self.next];
+            write.number = self.number;
+            self.requests.push(write).expect("it fits");
         }
         self.requests.finish()
     }
@@ -191,7 +196,7 @@ impl Cluster {
     fn connect(&mut self) {
         for link in (0..NODES * NODES).map(LinkId) {
             let (dialler, dialled) = ends(link);
-            if dialler == dialled {
+            if dialler == dialled || dialler.max(dialled) >= self.replicas.len() {
                 continue;
             }
             let epoch = LinkEpoch { generation: GENERATION, connection: link.0 };
@@ -206,6 +211,7 @@ impl Cluster {
 
 fn is_written(response: &Response) -> bool {
     matches!(response.body, ResponseBody::Write(WriteOutcome::Written { acked: 2.., .. }))
+        || matches!(&response.body, ResponseBody::Changed(changed) if changed.is_written)
 }
 
 /// The dialling and the listening node of a link.
@@ -219,7 +225,10 @@ fn peer(at: usize) -> LinkPeer {
 
 impl Replica {
     fn new(log: Log, node: NodeId, ring: &Arc<Ring>) -> Replica {
-        let keyspaces = BTreeMap::from([(keyspace(), KeyspacePolicy::default())]);
+        let keyspaces = BTreeMap::from([(
+            keyspace(),
+            KeyspacePolicy { n: ring.members().len(), ..KeyspacePolicy::default() },
+        )]);
         let coordinator = CoordinatorConfig { keyspaces, ..CoordinatorConfig::new(node) };
         let config = ShardConfig::new(coordinator, GENERATION, 0, 1);
         let store = Store::new(StoreConfig { hash_seed: HASH_SEED, shard: 0, shards: 1 });

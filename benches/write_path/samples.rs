@@ -26,10 +26,13 @@ pub(crate) fn value() -> Bytes {
     Bytes::from(vec![b'v'; 100])
 }
 
-/// A ring of `nodes` nodes, n = 3.
+/// A ring of `nodes` nodes, with n = 3 if there are that many.
 pub(crate) fn ring(nodes: u32) -> Arc<Ring> {
     let members: Vec<Member> = (1..=nodes).map(|i| Member::new(NodeId(i), 1.0, None)).collect();
-    Arc::new(Ring::build(HASH_SEED, &members, &[(keyspace(), 3)]).expect("three nodes and more suit n = 3"))
+    Arc::new(
+        Ring::build(HASH_SEED, &members, &[(keyspace(), members.len().min(3))])
+            .expect("there are enough nodes"),
+    )
 }
 
 /// The `at`-th version.
