@@ -528,6 +528,24 @@ impl Rounds {
         self.batch.drain(..).for_each(|waiter| waiter.fail(context, &self.tracker, why));
     }
 
+    /// The wait after the ballot `winner` came first: long enough for its round to end, and different on each node.
+    fn back_off(&self, step: &Step, winner: Version, failures: u32) -> Duration {
+        let (now, node) = (step.context.now.mono, step.context.shared.config.node);
+        let random =
+            ((winner.timestamp.0 ^ u64::from(node.0)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58) as u32;
+        let sixteenths = |random: u32| 16 + random * failures.min(3);
+        // The average knows only rounds that have ended, and on slow links none may end without this wait.
+        let phase_time = now.since(self.tracker.started).min(self.round_max(step));
+        let mut longest = self.round_time(step).max(phase_time) * sixteenths(63) / 16;
+        // Over long links only a few rounds fit before the deadline, so the wait must leave time for them.
+        let round_trip = self.round_trip(step);
+        if let Some(first) = self.batch.first().filter(|_| !round_trip.is_zero()) {
+            let spare = first.change.deadline.since(now).saturating_sub(2 * round_trip);
+            longest = longest.min(round_trip.max(spare / 2));
+        }
+        longest * sixteenths(random) / sixteenths(63)
+    }
+
     /// The phase can't get enough answers.
     fn retry(&mut self, step: &mut Step) {
         let refusals = || self.tracker.refusals.iter().map(|(_, why)| why);
@@ -536,14 +554,7 @@ impl Rounds {
         let delay = match &why {
             // A ballot that is stamped after a wait may be too low again, for ever.
             Some(Refusal::Promised { .. }) if was_preparing && failures.is_multiple_of(3) => Duration::ZERO,
-            // Long enough for the other round to end, and different on each node.
-            Some(Refusal::Promised { version }) => {
-                let mixed = (version.timestamp.0 ^ u64::from(step.context.shared.config.node.0))
-                    .wrapping_mul(0x9e37_79b9_7f4a_7c15);
-                // The average knows only rounds that have ended, and on slow links none may end without this wait.
-                let phase_time = step.context.now.mono.since(self.tracker.started).min(self.round_max(step));
-                self.round_time(step).max(phase_time) * (16 + (mixed >> 58) as u32 * failures.min(3)) / 16
-            }
+            Some(Refusal::Promised { version }) => self.back_off(step, *version, failures),
             Some(why) if is_temporary(why) => self.tracker.topology_delay(step.context),
             Some(why) if self.tracker.silent.is_empty() => {
                 self.fail(step.context, &NotServed::Rejected(why.clone()));
