@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::{AsOf, BucketId, NodeId, RangeCount, Timestamp};
+use quorate_types::{AsOf, BucketId, NodeId, PartitionId, RangeCount, Timestamp};
 use quorate_wire::{BucketSummary, Difference, DifferenceKind, Stage};
+use xxhash_rust::xxh3::xxh3_128;
 
 use crate::replica::Replica;
 
@@ -21,6 +22,35 @@ pub(crate) struct SealedAnswer {
 
 /// Answers that wait for seals, by their first ticket.
 pub(crate) type SealedAnswers = BTreeMap<u64, SealedAnswer>;
+
+/// The checksum of the ids and digests of `buckets`, whatever their order.
+pub(crate) fn checksum(replica: &dyn Replica, buckets: &[BucketId]) -> u128 {
+    let hashes = buckets.iter().map(|&bucket| {
+        let mut bytes = [0; 22];
+        bytes[..4].copy_from_slice(&bucket.keyspace.0.to_le_bytes());
+        bytes[4..6].copy_from_slice(&bucket.partition.0.to_le_bytes());
+        bytes[6..].copy_from_slice(&replica.digest(bucket).to_le_bytes());
+        xxh3_128(&bytes)
+    });
+    hashes.fold(0, u128::wrapping_add)
+}
+
+/// The complete buckets of `node` in `partitions` whose first live replica is `leader`.
+pub(crate) fn led_by(
+    replica: &dyn Replica,
+    node: NodeId,
+    leader: NodeId,
+    partitions: &[PartitionId],
+) -> Vec<BucketId> {
+    let is_led = |bucket: BucketId| {
+        let is_up = |&other: &NodeId| {
+            other == leader || other == node || replica.connection(other, bucket.partition).is_some()
+        };
+        replica.replicas(bucket).iter().copied().find(is_up) == Some(leader)
+    };
+    let buckets = partitions.iter().flat_map(|partition| replica.replicated(*partition));
+    buckets.filter(|bucket| is_led(*bucket) && !replica.is_behind(*bucket)).collect()
+}
 
 /// How the bucket differs here; `None`: it is equal. `purged` returns up to when all its replicas were equal.
 pub(crate) fn compare(

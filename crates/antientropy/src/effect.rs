@@ -124,6 +124,13 @@ pub enum Request {
         /// At least one bucket.
         buckets: Vec<BucketSummary>,
     },
+    /// Are all of these buckets equal there? It is sent before a `Compare` of [`Stage::Now`], and has the same kind of answer.
+    CompareSum {
+        /// At least one bucket, ordered by partition.
+        buckets: Vec<BucketId>,
+        /// The checksum of their ids and digests.
+        sum: u128,
+    },
     /// The digests or keys of a bucket.
     Outline {
         /// The bucket.
@@ -156,6 +163,7 @@ impl Request {
     pub fn bucket(&self) -> BucketId {
         match self {
             Request::Compare { buckets, .. } => buckets[0].bucket,
+            Request::CompareSum { buckets, .. } => buckets[0],
             Request::Outline { bucket, .. } | Request::Read { bucket, .. } | Request::Page { bucket, .. } => {
                 *bucket
             }

@@ -6,7 +6,8 @@
 //! apply and log entries go out as [`Effect`]s. It reads the shard's data through [`Replica`].
 //!
 //! ```text
-//! every interval, the first live replica:  digests of all its buckets  ─►  which differ?
+//! every interval, the first live replica:  one checksum of all its buckets  ─►  equal?
+//! if not:                                  their digests  ─►  which differ?
 //! those that differ:                       digests as of some seconds ago  ─►  which differ still?
 //! each side, for those:                    ranges ─► keys ─► the records that it lacks
 //! equal on all replicas, something dead:   seal ─► equal as of the seal? ─► wait ─► purge
@@ -37,7 +38,9 @@ mod pulls;
 mod purges;
 mod replica;
 mod rounds;
+mod sources;
 mod status;
+mod window;
 
 pub use effect::{Answer, Applied, Effect, PullScope, Pulled, Request, Source};
 pub use machine::{AntiEntropy, RepairConfig};

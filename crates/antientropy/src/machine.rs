@@ -12,18 +12,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate_types::{AsOf, BucketId, Mono, NodeId, Now, Refusal, Timestamp, mutant};
-use quorate_wire::{BucketSummary, Compare, Difference, DifferenceKind, ReadResult, Stage};
+use quorate_wire::{BucketSummary, Compare, CompareSum, Difference, DifferenceKind, ReadResult, Stage};
 
-use crate::answering::{SealedAnswer, SealedAnswers, compare};
+use crate::answering::{SealedAnswer, SealedAnswers, checksum, compare, led_by};
 use crate::budget::Budget;
 use crate::effect::{Answer, Applied, Effect, PullScope, Request, Source};
 use crate::proof::Proofs;
-use crate::pulls::Pulls;
+use crate::pulls::{PullRequest, Pulls};
 use crate::purges::Purges;
 use crate::replica::Replica;
-use crate::rounds::{Batches, Rounds, differing};
+use crate::rounds::{BUCKETS_MAX, Batches, Rounds, differing};
+use crate::sources::Sources;
 use crate::status::{BucketReport, RepairStatus};
 
 /// Settings of anti-entropy for a shard.
@@ -56,7 +56,8 @@ impl Default for RepairConfig {
 #[derive(Debug)]
 enum Pending {
     Compare { to: NodeId, stage: Stage, buckets: Vec<BucketSummary> },
-    Pull { pull: u64, key: Option<Bytes> },
+    Sum { to: NodeId, buckets: Vec<BucketSummary> },
+    Pull(PullRequest),
 }
 
 /// The purpose of a seal.
@@ -73,6 +74,7 @@ pub struct AntiEntropy {
     config: RepairConfig,
     rounds: Rounds,
     pulls: Pulls,
+    sources: Sources,
     proofs: Proofs,
     purges: Purges,
     answers: SealedAnswers,
@@ -91,6 +93,7 @@ impl AntiEntropy {
             config,
             rounds: Rounds::default(),
             pulls: Pulls::new(Budget::new(config.bytes_per_second)),
+            sources: Sources::new(node, config.interval),
             proofs: Proofs::default(),
             purges: Purges::default(),
             answers: BTreeMap::new(),
@@ -114,7 +117,7 @@ impl AntiEntropy {
     pub fn poll(&mut self, now: Now, replica: &dyn Replica, out: &mut Vec<Effect>) {
         self.has_changed = false;
         if let Some(batches) = self.rounds.begin(now, self.config.interval, self.node, replica) {
-            self.compare(Stage::Now, batches, out);
+            self.compare_sums(batches, replica, out);
         }
         let written = Timestamp::from_parts(before(now, self.config.settle), u16::MAX);
         let purges = &self.purges;
@@ -159,14 +162,27 @@ impl AntiEntropy {
                 self.on_compared(now, to, stage, &buckets, &differences, replica);
             }
             (Some(Pending::Compare { stage, buckets, .. }), _) => self.on_not_compared(stage, &buckets),
-            (Some(Pending::Pull { pull, key }), answer) => {
+            (Some(Pending::Sum { to, buckets }), Answer::Compared(Ok(differences)))
+                if differences.is_empty() =>
+            {
+                self.on_compared(now, to, Stage::Now, &buckets, &[], replica);
+            }
+            (Some(Pending::Sum { to, mut buckets }), _) => {
+                self.rounds.on_ended(Stage::Now);
+                for summary in &mut buckets {
+                    summary.digest = replica.digest(summary.bucket);
+                }
+                self.compare_with(to, Stage::Now, &buckets, out);
+            }
+            (Some(Pending::Pull(request)), answer) => {
+                let pull = request.pull;
                 let (answer, mut chain) = match answer {
                     Answer::Read(ReadResult::Chained(held)) => {
                         (Answer::Read(ReadResult::Record(held.record)), held.chain)
                     }
                     other => (other, None),
                 };
-                let found = self.pulls.on_answer(now.mono, replica, pull, key, answer);
+                let found = self.pulls.on_answer(now.mono, replica, request, answer);
                 for (bucket, (key, record)) in
                     found.into_iter().flat_map(|(bucket, all)| all.into_iter().map(move |one| (bucket, one)))
                 {
@@ -187,7 +203,8 @@ impl AntiEntropy {
     pub fn on_unanswered(&mut self, ticket: u64) {
         match self.pending.remove(&ticket) {
             Some(Pending::Compare { stage, buckets, .. }) => self.on_not_compared(stage, &buckets),
-            Some(Pending::Pull { pull, .. }) => self.pulls.on_unanswered(pull),
+            Some(Pending::Sum { .. }) => self.rounds.on_ended(Stage::Now),
+            Some(Pending::Pull(request)) => self.pulls.on_unanswered(&request),
             None => {}
         }
         self.has_changed = true;
@@ -197,6 +214,19 @@ impl AntiEntropy {
     pub fn on_applied(&mut self, pull: u64, applied: Applied) {
         self.pulls.on_applied(pull, applied);
         self.has_changed = true;
+    }
+
+    /// A replica compares its buckets with ours by one checksum. Returns whether all are equal.
+    pub fn on_compare_sum(&mut self, from: NodeId, request: &CompareSum, replica: &dyn Replica) -> bool {
+        if !request.partitions.is_sorted_by(|before, after| before < after) {
+            return false;
+        }
+        let buckets = led_by(replica, self.node, from, &request.partitions);
+        let are_equal = checksum(replica, &buckets) == request.sum;
+        for bucket in buckets.into_iter().filter(|_| are_equal) {
+            self.sources.on_equal(bucket);
+        }
+        are_equal
     }
 
     /// A replica compares its buckets with ours. `reply` is the shard's id of the request.
@@ -286,6 +316,12 @@ impl AntiEntropy {
         RepairStatus { pulls: self.pulls.len() as u64, records, bytes }
     }
 
+    /// As of when all buckets that this shard compares were identical, wall milliseconds. Each round returns it at most once.
+    /// Call it before [`AntiEntropy::poll`], which may begin the next round.
+    pub fn take_identical_ms(&mut self) -> Option<u64> {
+        self.rounds.take_identical_ms()
+    }
+
     /// The buckets that this shard compares, ordered.
     pub fn buckets(&self) -> impl Iterator<Item = BucketReport> {
         self.rounds.reports()
@@ -297,19 +333,45 @@ impl AntiEntropy {
         out.push(Effect::Ask { to, ticket: self.last_ticket, request, source });
     }
 
+    /// Sends the first comparisons of a round, as one checksum for each connection.
+    fn compare_sums(&mut self, batches: Batches, replica: &dyn Replica, out: &mut Vec<Effect>) {
+        for (to, buckets) in batches.into_connections() {
+            if replica.compares_sums(to, buckets[0].bucket.partition) {
+                let ids: Vec<BucketId> = buckets.iter().map(|summary| summary.bucket).collect();
+                let request = Request::CompareSum { sum: checksum(replica, &ids), buckets: ids };
+                self.ask(to, Source::Complete, Pending::Sum { to, buckets }, request, out);
+                self.rounds.on_sent(Stage::Now);
+            } else {
+                self.compare_with(to, Stage::Now, &buckets, out);
+            }
+        }
+    }
+
     /// Sends comparisons. Returns how many.
     fn compare(&mut self, stage: Stage, batches: Batches, out: &mut Vec<Effect>) -> usize {
-        let mut sent = 0;
-        for (to, request) in batches.into_requests(stage) {
-            let Request::Compare { buckets, .. } = &request else { continue };
-            let buckets = buckets.clone();
-            self.ask(to, Source::Complete, Pending::Compare { to, stage, buckets }, request, out);
-            sent += 1;
+        batches.into_connections().map(|(to, buckets)| self.compare_with(to, stage, &buckets, out)).sum()
+    }
+
+    /// Sends the comparisons of one connection. Returns how many.
+    fn compare_with(
+        &mut self,
+        to: NodeId,
+        stage: Stage,
+        buckets: &[BucketSummary],
+        out: &mut Vec<Effect>,
+    ) -> usize {
+        for chunk in buckets.chunks(BUCKETS_MAX) {
+            let request = Request::Compare { stage, buckets: chunk.to_vec() };
+            self.ask(
+                to,
+                Source::Complete,
+                Pending::Compare { to, stage, buckets: chunk.to_vec() },
+                request,
+                out,
+            );
+            self.rounds.on_sent(stage);
         }
-        if matches!(stage, Stage::Now | Stage::Written(_)) {
-            self.rounds.open += sent;
-        }
-        sent
+        buckets.len().div_ceil(BUCKETS_MAX)
     }
 
     #[expect(clippy::too_many_arguments, reason = "a request and its answer")]
@@ -362,7 +424,7 @@ impl AntiEntropy {
 
     fn on_stage_answered(&mut self, stage: Stage, unequal: Vec<BucketId>) {
         match stage {
-            Stage::Now | Stage::Written(_) => self.rounds.open -= 1,
+            Stage::Now | Stage::Written(_) => self.rounds.on_ended(stage),
             Stage::Sealed(_) => self.proofs.on_answer(unequal.into_iter()),
             Stage::Proven => {}
         }
@@ -416,6 +478,7 @@ impl AntiEntropy {
                 && pulled.records > 0
             {
                 self.rounds.compare_again(replica, self.node, pulled.bucket);
+                self.sources.on_records_pulled(now.mono, pulled.from);
             }
         }
         let settled = Timestamp::from_parts(before(now, self.config.settle), u16::MAX);
@@ -425,8 +488,8 @@ impl AntiEntropy {
                 if matches!(scope, PullScope::Everything(_)) { Timestamp(u64::MAX) } else { settled };
             AsOf::settled(written, purges.proven(replica, bucket))
         });
-        while let Some(((to, source), pull, key, request)) = self.pulls.next_request(now.mono) {
-            self.ask(to, source, Pending::Pull { pull, key }, request, out);
+        for (pending, request) in self.pulls.next_requests(now.mono) {
+            self.ask(pending.to, pending.source, Pending::Pull(pending), request, out);
         }
     }
 
@@ -447,7 +510,11 @@ impl AntiEntropy {
         }
         if kind.and_then(differing).is_some() && stage != Stage::Now {
             self.has_changed = true;
-            self.pulls.want(summary.bucket, from, PullScope::Settled);
+            for source in self.sources.choose(now.mono, replica, summary.bucket, from) {
+                self.pulls.want(summary.bucket, source, PullScope::Settled);
+            }
+        } else if kind.is_none() {
+            self.sources.on_equal(summary.bucket);
         }
         kind
     }

@@ -21,8 +21,6 @@ use crate::replica::Replica;
 
 /// Most reads in flight per pull.
 const READS_MAX: usize = 64;
-/// Most records of one pull that wait for the log; above it nothing more is requested.
-const APPLYING_MAX: usize = 4_096;
 /// Larger values are read alone, which limits the bytes in flight.
 const SMALL_VALUE_BYTES: u32 = 64 << 10;
 /// Above this many ranges that differ, the keys of the whole bucket are compared at once.
@@ -50,7 +48,8 @@ pub(crate) struct Pull {
     keys: VecDeque<(Bytes, FullIf)>,
     /// Unanswered requests.
     open: usize,
-    applying: usize,
+    /// Records that wait for the log.
+    pub(crate) applying: usize,
     has_failed: bool,
     /// Whether the replica refused because it is incomplete.
     pub(crate) is_source_behind: bool,
@@ -78,11 +77,9 @@ impl Pull {
         scope: PullScope,
         as_of: AsOf,
     ) -> Pull {
-        let step = match replica.records(bucket) {
-            0 => Step::Ranges(RangeCount::WHOLE),
-            // The cut for which digests plus one range of keys need the fewest bytes.
-            records => Step::Ranges(RangeCount::of_at_least((2 * records).isqrt())),
-        };
+        // A remote replica is pulled last, so it is often equal by then, which one digest shows.
+        let step =
+            Step::Ranges(if replica.is_remote(from) { RangeCount::WHOLE } else { best_cut(replica, bucket) });
         let keys = VecDeque::new();
         Pull {
             bucket,
@@ -107,7 +104,7 @@ impl Pull {
 
     /// The next request that may be sent now, with its key if it has one.
     pub(crate) fn next_request(&mut self) -> Option<(Request, Option<Bytes>)> {
-        if self.has_failed || self.applying > APPLYING_MAX {
+        if self.has_failed {
             return None;
         }
         let (bucket, as_of) = (self.bucket, self.as_of);
@@ -300,6 +297,9 @@ impl Pull {
             _ if replica.records(self.bucket) == 0 || replica.is_new(self.bucket) => {
                 Step::Page(PageStart::First)
             }
+            _ if cut == RangeCount::WHOLE && best_cut(replica, self.bucket) != cut => {
+                Step::Ranges(best_cut(replica, self.bucket))
+            }
             1..=RANGES_MAX => Step::Keys { cut, ranges, after: None },
             _ => Step::Keys { cut: RangeCount::WHOLE, ranges: vec![0], after: None },
         };
@@ -381,6 +381,11 @@ impl Pull {
         ours.values.retain(|one| one.version.timestamp > self.purged || theirs.context.contains(one.dot));
         (ours.values.len() < before).then(|| ours.into_record(held.version))
     }
+}
+
+/// The cut for which the digests and the keys of one range need the fewest bytes.
+fn best_cut(replica: &dyn Replica, bucket: BucketId) -> RangeCount {
+    RangeCount::of_at_least((2 * replica.records(bucket)).isqrt().max(1))
 }
 
 #[cfg(test)]

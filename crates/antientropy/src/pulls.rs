@@ -1,10 +1,13 @@
 //! The pulls of this shard: waiting, active, and their rate.
 //!
 //! Invariants:
-//! - a bucket is pulled from one replica at a time, so that the second one is only asked for what the first one lacked;
-//! - no request exceeds the budget; answers may overdraw it once.
+//! - a bucket is pulled from one replica at a time and from the nearest first, so that the others are only asked for what that
+//!   one lacked;
+//! - no request is sent beyond the budget or the [window](crate::window); answers may overdraw the budget once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{AsOf, BucketId, Mono, NodeId, Record};
@@ -14,16 +17,31 @@ use crate::budget::Budget;
 use crate::effect::{Answer, Applied, Effect, PullScope, Pulled, Request, Source};
 use crate::pull::Pull;
 use crate::replica::Replica;
+use crate::window::{Reservation, Window};
 
-/// The largest number of pulls that run at the same time.
-const ACTIVE_MAX: usize = 16;
+/// The largest number of pulls that run at the same time. Each takes at least one of these slots.
+const SLOTS: usize = 256;
+/// The slots of a pull from a near replica.
+const NEAR_SLOTS: usize = SLOTS / 16;
 /// The same while clients come first. Each pull waits for its answers, so they slow down as the nodes get busier.
-const ACTIVE_YIELDING_MAX: usize = 2;
+const NEAR_SLOTS_YIELDING: usize = SLOTS / 2;
+/// The usual time for a request to a near replica. A pull whose requests take ten times as long takes a tenth of the slots.
+const NEAR_REQUEST: Duration = Duration::from_millis(2);
+/// Nothing is requested while this many pulled records wait for the log.
+const APPLYING_MAX: usize = 65_536;
 /// Approximate size of an entry besides its key and value.
 const ENTRY_BYTES: usize = 32;
 
-/// A request of a pull, with its key if it has one.
-pub(crate) type PullRequest = ((NodeId, Source), u64, Option<Bytes>, Request);
+/// A request of a pull that is not answered yet.
+#[derive(Debug)]
+pub(crate) struct PullRequest {
+    pub(crate) pull: u64,
+    pub(crate) to: NodeId,
+    pub(crate) source: Source,
+    /// The key, if the request reads one.
+    key: Option<Bytes>,
+    reservation: Reservation,
+}
 
 #[derive(Debug)]
 pub(crate) struct Pulls {
@@ -31,6 +49,7 @@ pub(crate) struct Pulls {
     active: BTreeMap<u64, Pull>,
     next: u64,
     budget: Budget,
+    window: Window,
     /// Whether the budget delays a request.
     is_overdrawn: bool,
     pub(crate) records: u64,
@@ -44,6 +63,7 @@ impl Pulls {
             active: BTreeMap::new(),
             next: 0,
             budget,
+            window: Window::default(),
             is_overdrawn: false,
             records: 0,
             bytes: 0,
@@ -58,7 +78,7 @@ impl Pulls {
 
     /// Cancels all pulls of a bucket: later answers are not applied.
     pub(crate) fn cancel(&mut self, bucket: BucketId) {
-        self.waiting.extract_if((bucket, NodeId(0))..=(bucket, NodeId(u32::MAX)), |_, _| true).for_each(drop);
+        self.waiting.extract_if(sources_of(bucket), |_, _| true).for_each(drop);
         self.active.retain(|_, pull| pull.bucket != bucket);
     }
 
@@ -67,35 +87,55 @@ impl Pulls {
         self.waiting.len() + self.active.len()
     }
 
-    /// When [`Pulls::next_request`] may return more if nothing else happens.
+    /// When [`Pulls::next_requests`] may return more if nothing else happens.
     pub(crate) fn next_timer(&self) -> Option<Mono> {
         self.is_overdrawn.then(|| self.budget.next())
     }
 
     /// Starts waiting pulls. `as_of` returns which records of a bucket are compared.
     pub(crate) fn begin(&mut self, replica: &dyn Replica, as_of: impl Fn(BucketId, PullScope) -> AsOf) {
-        while self.active.len() < if replica.should_yield() { ACTIVE_YIELDING_MAX } else { ACTIVE_MAX } {
-            let is_free = |bucket: BucketId| self.active.values().all(|pull| pull.bucket != bucket);
-            let free = self.waiting.keys().find(|(bucket, _)| is_free(*bucket)).copied();
-            let Some((bucket, from)) = free else { return };
-            let scope = self.waiting.remove(&(bucket, from)).unwrap_or(PullScope::Settled);
+        if self.waiting.is_empty() || self.active.len() >= SLOTS {
+            return;
+        }
+        let mut taken: usize = self.active.values().map(|pull| slots(replica, pull.from)).sum();
+        let mut busy: BTreeSet<BucketId> = self.active.values().map(|pull| pull.bucket).collect();
+        let mut begun = Vec::new();
+        for bucket in self.waiting.keys().map(|(bucket, _)| *bucket).filter(|bucket| busy.insert(*bucket)) {
+            let sources = self.waiting.range(sources_of(bucket)).map(|((_, from), scope)| (*from, *scope));
+            let nearest = sources.min_by_key(|(from, _)| (replica.is_remote(*from), replica.distance(*from)));
+            let Some((from, scope)) = nearest.filter(|_| taken < SLOTS) else { break };
+            taken += slots(replica, from);
+            begun.push(Pull::new(replica, bucket, from, scope, as_of(bucket, scope)));
+        }
+        for pull in begun {
+            self.waiting.remove(&(pull.bucket, pull.from));
             self.next += 1;
-            self.active.insert(self.next, Pull::new(replica, bucket, from, scope, as_of(bucket, scope)));
+            self.active.insert(self.next, pull);
         }
     }
 
-    /// The next request that the budget allows.
-    pub(crate) fn next_request(&mut self, now: Mono) -> Option<PullRequest> {
-        self.is_overdrawn = now < self.budget.next() && !self.active.is_empty();
-        if self.is_overdrawn {
-            return None;
+    /// The requests that the budget and the window allow, those of older pulls first.
+    pub(crate) fn next_requests(&mut self, now: Mono) -> Vec<(PullRequest, Request)> {
+        let mut requests = Vec::new();
+        if self.active.is_empty() {
+            self.window.reset_estimates();
         }
-        self.active.iter_mut().find_map(|(&id, pull)| {
-            let (request, key) = pull.next_request()?;
+        self.is_overdrawn = now < self.budget.next() && !self.active.is_empty();
+        if self.is_overdrawn || self.active.values().map(|pull| pull.applying).sum::<usize>() >= APPLYING_MAX
+        {
+            return requests;
+        }
+        for (&id, pull) in &mut self.active {
             let source =
                 if let PullScope::Everything(source) = pull.scope { source } else { Source::Complete };
-            Some(((pull.from, source), id, key, request))
-        })
+            while !self.window.is_full()
+                && let Some((request, key)) = pull.next_request()
+            {
+                let reservation = self.window.reserve(&request);
+                requests.push((PullRequest { pull: id, to: pull.from, source, key, reservation }, request));
+            }
+        }
+        requests
     }
 
     /// An answer arrived. Returns the records to apply, with their bucket.
@@ -103,19 +143,20 @@ impl Pulls {
         &mut self,
         now: Mono,
         replica: &dyn Replica,
-        pull: u64,
-        key: Option<Bytes>,
+        request: PullRequest,
         answer: Answer,
     ) -> Option<(BucketId, Vec<(Bytes, Record)>)> {
         let bytes = bytes_of(&answer);
+        self.window.release(request.reservation, Some(bytes));
         self.budget.spend(now, bytes);
         self.bytes += bytes as u64;
-        let pull = self.active.get_mut(&pull)?;
-        Some((pull.bucket, pull.on_answer(replica, key, answer)))
+        let pull = self.active.get_mut(&request.pull)?;
+        Some((pull.bucket, pull.on_answer(replica, request.key, answer)))
     }
 
-    pub(crate) fn on_unanswered(&mut self, pull: u64) {
-        if let Some(pull) = self.active.get_mut(&pull) {
+    pub(crate) fn on_unanswered(&mut self, request: &PullRequest) {
+        self.window.release(request.reservation, None);
+        if let Some(pull) = self.active.get_mut(&request.pull) {
             pull.on_unanswered();
         }
     }
@@ -148,6 +189,17 @@ impl Pulls {
             false
         });
     }
+}
+
+fn sources_of(bucket: BucketId) -> RangeInclusive<(BucketId, NodeId)> {
+    (bucket, NodeId(0))..=(bucket, NodeId(u32::MAX))
+}
+
+/// The slots that a pull from `source` takes.
+fn slots(replica: &dyn Replica, source: NodeId) -> usize {
+    let near = if replica.should_yield() { NEAR_SLOTS_YIELDING } else { NEAR_SLOTS };
+    let slowdown = (replica.distance(source).as_millis() / NEAR_REQUEST.as_millis()) as usize;
+    (near / slowdown.max(1)).max(1)
 }
 
 fn bytes_of(answer: &Answer) -> usize {

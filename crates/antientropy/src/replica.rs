@@ -1,5 +1,7 @@
 //! The shard's data, as anti-entropy reads it.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use quorate_types::{AsOf, BucketId, NodeId, PartitionId, RangeCount, Record, Timestamp, Version};
 
@@ -31,11 +33,26 @@ pub trait Replica {
         None
     }
 
-    /// The replicas of a bucket, nearest first; during a move, the old ones.
+    /// The replicas of a bucket, in the same order on all nodes; during a move, the old ones.
     fn replicas(&self, bucket: BucketId) -> &[NodeId];
 
     /// The connection to `node` for `partition`; `None` if it is down, or too old to be asked.
     fn connection(&self, node: NodeId, partition: PartitionId) -> Option<u64>;
+
+    /// Whether `node` answers a [`Request::CompareSum`](crate::Request::CompareSum) for `partition`.
+    fn compares_sums(&self, _node: NodeId, _partition: PartitionId) -> bool {
+        false
+    }
+
+    /// Whether `node` is in another data centre.
+    fn is_remote(&self, _node: NodeId) -> bool {
+        false
+    }
+
+    /// The round trip to `node` without queueing. It is zero within a local network.
+    fn distance(&self, _node: NodeId) -> Duration {
+        Duration::ZERO
+    }
 
     /// Whether this node's clock agrees with most others: a seal in the future would refuse new writes.
     fn may_seal(&self) -> bool;

@@ -13,7 +13,6 @@ use quorate_types::{
 };
 use quorate_wire::{BucketSummary, DifferenceKind, Stage};
 
-use crate::effect::Request;
 use crate::replica::Replica;
 use crate::status::BucketReport;
 
@@ -25,6 +24,8 @@ pub(crate) const RECORDS_PER_STEP: usize = 16_384;
 const BUCKETS_PER_STEP: usize = 8_192;
 /// Most buckets of one message.
 pub(crate) const BUCKETS_MAX: usize = 1_024;
+/// Steps that read records go on while fewer of their comparisons are unanswered, so that a long link does not slow them down.
+const SETTLED_OPEN_MAX: usize = 64;
 
 /// A bucket whose first live replica is this node.
 #[derive(Clone, Copy, Debug, Default)]
@@ -32,9 +33,9 @@ pub(crate) struct LedBucket {
     /// The last round that has included it.
     round: u32,
     /// Replicas found equal in this round, by their position among the bucket's replicas.
-    equal: u8,
+    equal: u16,
     /// Replicas that may differ: found unequal, or unanswered for a round.
-    differing: u8,
+    differing: u16,
     /// The time that this round's comparison refers to.
     as_of_ms: u64,
     /// The latest wall time as of which all replicas were identical.
@@ -45,7 +46,7 @@ pub(crate) struct LedBucket {
 
 impl LedBucket {
     /// Marks replicas that may differ, from `wall_ms` on at the latest.
-    fn mark_differing(&mut self, wall_ms: u64, replicas: u8) {
+    fn mark_differing(&mut self, wall_ms: u64, replicas: u16) {
         self.differing |= replicas;
         if self.differing != 0 {
             self.unequal_since_ms.get_or_insert(wall_ms);
@@ -72,11 +73,9 @@ impl Batches {
         connection.is_some()
     }
 
-    pub(crate) fn into_requests(self, stage: Stage) -> impl Iterator<Item = (NodeId, Request)> {
-        self.0.into_iter().flat_map(move |((to, _), buckets)| {
-            let chunks: Vec<_> = buckets.chunks(BUCKETS_MAX).map(<[_]>::to_vec).collect();
-            chunks.into_iter().map(move |buckets| (to, Request::Compare { stage, buckets }))
-        })
+    /// The buckets of each connection, with its node.
+    pub(crate) fn into_connections(self) -> impl Iterator<Item = (NodeId, Vec<BucketSummary>)> {
+        self.0.into_iter().map(|((to, _), buckets)| (to, buckets))
     }
 }
 
@@ -92,8 +91,12 @@ pub(crate) struct Rounds {
     /// Buckets to compare again without recent writes, with the replicas whose digests differed.
     differing_buckets: BTreeMap<BucketId, Vec<NodeId>>,
     /// Unanswered comparisons.
-    pub(crate) open: usize,
+    open: usize,
+    /// Those of them that leave out recent writes.
+    open_settled: usize,
     step_due: Mono,
+    /// The wall time at which this round began. `None` if it has skipped an incomplete bucket, or its result was taken.
+    began_ms: Option<u64>,
 }
 
 impl Rounds {
@@ -101,9 +104,35 @@ impl Rounds {
         match (self.open, self.differing_buckets.is_empty() && self.next_partition.is_none()) {
             (0, true) => self.due.unwrap_or_default(),
             (0, false) => self.step_due,
+            _ if self.may_compare_settled() && !self.differing_buckets.is_empty() => self.step_due,
             // Waits for answers first.
             _ => Mono(u64::MAX),
         }
+    }
+
+    fn may_compare_settled(&self) -> bool {
+        self.open == self.open_settled && self.open < SETTLED_OPEN_MAX
+    }
+
+    pub(crate) fn on_sent(&mut self, stage: Stage) {
+        self.open += usize::from(matches!(stage, Stage::Now | Stage::Written(_)));
+        self.open_settled += usize::from(matches!(stage, Stage::Written(_)));
+    }
+
+    /// A comparison of this round was answered, or will not be.
+    pub(crate) fn on_ended(&mut self, stage: Stage) {
+        self.open -= 1;
+        self.open_settled -= usize::from(stage != Stage::Now);
+    }
+
+    /// Once after each round: as of when all buckets that this shard compares were identical, if they ever were.
+    pub(crate) fn take_identical_ms(&mut self) -> Option<u64> {
+        let is_over = self.open == 0
+            && self.differing_buckets.is_empty()
+            && self.next_partition.is_none_or(|next| next == PARTITIONS);
+        let began_ms = self.began_ms.take_if(|_| is_over)?;
+        let mut led = self.led.values().filter(|led| led.round == self.round);
+        led.try_fold(began_ms, |oldest, led| Some(oldest.min(led.identical_ms?)))
     }
 
     /// Starts a round now.
@@ -131,6 +160,7 @@ impl Rounds {
             Some(next) if now.mono >= self.step_due => next,
             None if now.mono >= due && self.differing_buckets.is_empty() => {
                 (self.due, self.round) = (Some(now.mono + interval), self.round.wrapping_add(1));
+                self.began_ms = Some(now.wall_ms);
                 0
             }
             _ => return None,
@@ -161,7 +191,11 @@ impl Rounds {
     ) {
         let replicas = replica.replicas(bucket);
         let is_up = |&other: &NodeId| other == node || replica.connection(other, bucket.partition).is_some();
-        if replicas.iter().copied().find(is_up) != Some(node) || replica.is_behind(bucket) {
+        if replicas.iter().copied().find(is_up) != Some(node) {
+            return;
+        }
+        if replica.is_behind(bucket) {
+            self.began_ms = None;
             return;
         }
         let mut led =
@@ -210,7 +244,7 @@ impl Rounds {
         purged: impl Fn(BucketId) -> Timestamp,
     ) -> Batches {
         let mut batches = Batches::default();
-        if now < self.step_due || self.open > 0 {
+        if now < self.step_due || !self.may_compare_settled() {
             return batches;
         }
         let mut records = 0;
@@ -284,6 +318,6 @@ pub(crate) fn differing(kind: DifferenceKind) -> Option<Timestamp> {
     if let DifferenceKind::Digest { purged } = kind { Some(purged) } else { None }
 }
 
-fn replica_bit(replicas: &[NodeId], node: NodeId) -> u8 {
+fn replica_bit(replicas: &[NodeId], node: NodeId) -> u16 {
     replicas.iter().position(|replica| *replica == node).map_or(0, |place| 1 << place)
 }

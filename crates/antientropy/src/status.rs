@@ -23,5 +23,5 @@ pub struct BucketReport {
     /// Since when they may differ, wall milliseconds; `None`: they are identical.
     pub unequal_since_ms: Option<u64>,
     /// Replicas that may differ from this node: a bit for each position among the bucket's replicas.
-    pub differing: u8,
+    pub differing: u16,
 }

@@ -137,7 +137,7 @@ impl Default for ShardLimits {
 /// When a peer counts as alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LivenessConfig {
-    /// `ping_every`: the time between two pings on a link.
+    /// `ping_every`: the time between two pings to a near peer.
     pub ping_every: Duration,
     /// `silent_after`: a peer that sent nothing for this long on any link is down.
     pub silent_after: Duration,
@@ -191,7 +191,7 @@ pub struct HandoffConfig {
     /// `hint_window`: hints are stored for a target until its oldest one is this old, and delivered until they are
     /// this old themselves.
     pub window: Duration,
-    /// `hint_page_bytes_max`: most bytes of hints in flight to one target.
+    /// `hint_page_bytes_max`: most bytes of a page of hints. A long link has several pages in flight.
     pub page_bytes_max: u32,
     /// `hint_page_bytes_min`: the smallest page after timeouts.
     pub page_bytes_min: u32,

@@ -144,7 +144,7 @@ fn needs_of_message(topology: &ShardTopology, message: &PeerMessage) -> Option<N
         ),
         PeerMessage::IssueDot { request, .. } => Needs::Partition(topology.partition_of(&request.key)),
         PeerMessage::Outline(request) => Needs::Partition(request.bucket.partition),
-        PeerMessage::Compare(_) => Needs::All,
+        PeerMessage::Compare(_) | PeerMessage::CompareSum(_) => Needs::All,
         _ => return None,
     })
 }

@@ -21,6 +21,7 @@ use async_trait::async_trait;
 use quorate_types::limits::FRAME_BYTES_MAX;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{Instant, timeout};
 
 use crate::tls::{ClientTls, Stream};
 use crate::{Connection, Listener, Transport, TransportError};
@@ -31,7 +32,8 @@ const KEEPALIVE_PROBES: u32 = 6;
 /// Limits of TCP connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TcpOptions {
-    /// How long a dial may take once the addresses of the name are known.
+    /// How long connecting may take once the addresses of the name are known. A TLS handshake gets this time again, and
+    /// two of the round trips that connecting took.
     pub dial_timeout: Duration,
     /// How long the peer may read nothing while bytes are queued.
     pub write_deadline: Duration,
@@ -91,20 +93,21 @@ impl Tcp {
     ) -> Result<Connection, TransportError> {
         let targets = resolve(addr).await?;
         let after = self.options.dial_timeout;
-        let connected = async {
-            let stream = connect::connect_any(&targets, after / 4)
-                .await
-                .map_err(|source| cannot_connect(addr, source))?;
-            self.prepare(&stream)?;
-            match tls {
-                Some(tls) => tls.connect(addr, stream).await,
-                None => Ok(Stream::Plain(stream)),
+        let timed_out = |_| TransportError::DialTimeout { addr: addr.to_owned(), after };
+        let began = Instant::now();
+        let stream = timeout(after, connect::connect_any(&targets, after / 4))
+            .await
+            .map_err(timed_out)?
+            .map_err(|source| cannot_connect(addr, source))?;
+        self.prepare(&stream)?;
+        let stream = match tls {
+            Some(tls) => {
+                let after = after.saturating_add(2 * began.elapsed());
+                timeout(after, tls.connect(addr, stream)).await.map_err(timed_out)??
             }
+            None => Stream::Plain(stream),
         };
-        match tokio::time::timeout(after, connected).await {
-            Ok(stream) => Ok(self.connection(stream?, addr.to_owned())),
-            Err(_) => Err(TransportError::DialTimeout { addr: addr.to_owned(), after }),
-        }
+        Ok(self.connection(stream, addr.to_owned()))
     }
 }
 

@@ -128,6 +128,8 @@ impl sealed::Body for PeerMessage {
             PeerMessage::Broadcast { id, request } => out.put(&(id, request)),
             PeerMessage::BroadcastReply { id, reply } => out.put(&(id, reply)),
             PeerMessage::Compare(compare) => out.put(compare),
+            PeerMessage::CompareSum(compare) => out.put(compare),
+            PeerMessage::Identical { as_of_ms } => out.put(as_of_ms),
             PeerMessage::Compared { id, result } => out.put(&(id, result)),
             PeerMessage::Outline(request) => out.put(request),
             PeerMessage::Outlined { id, result } => out.put(&(id, result)),

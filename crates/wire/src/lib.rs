@@ -124,7 +124,8 @@ pub use proposal::{
 pub use quorate_types::KeyspaceSettings;
 pub use reading::{Entries, FURTHER_PARTITIONS_MAX, FullIf, PageResult, ReadDigest, ReadResult, ScanScope};
 pub use repair::{
-    BucketSummary, Compare, Difference, DifferenceKind, Inventory, Outline, OutlineRequest, Outlined, Stage,
+    BucketSummary, Compare, CompareSum, Difference, DifferenceKind, Inventory, Outline, OutlineRequest,
+    Outlined, Stage,
 };
 pub use repair_view::{DifferingPartition, DifferingReplica, KeyspaceRepair, RepairView};
 pub use replication::{Acks, BatchRange, LinkEpoch, PartialBatch, Purpose, ReplicaWrite, WriteBatch};
@@ -135,7 +136,7 @@ pub use response::{PageOutcome, Response, ResponseBody};
 pub use ring_view::{Capacity, RingKeyspace, RingNode, RingView};
 pub use room::Room;
 pub use scanner::{ScanQuery, ScanTicket, ScannedPage, Scanner};
-pub use status::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, WalStatus};
+pub use status::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, REPLICATION_LAG_PREFIX, WalStatus};
 pub use storage::{
     LostKey, READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageFailureKind, StorageReply,
     StorageRequest,

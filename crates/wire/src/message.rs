@@ -71,6 +71,8 @@ kinds! {
     Room = 50,
     Reasons = 52,
     Broadcast = 54, BroadcastReply = 55,
+    CompareSum = 60,
+    Identical = 61,
     ProposeCombined = 62, Accepted = 63,
 }
 

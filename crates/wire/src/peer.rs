@@ -12,7 +12,7 @@ use bytes::Bytes;
 use quorate_types::{KeyspaceId, PageStart, PartitionId, Refusal, Timestamp, TruncationMark};
 
 use crate::{
-    Acks, Broadcast, BroadcastReply, CombinedProposal, Compare, Difference, DotRequest, FullIf, Gossip,
+    Acks, Broadcast, BroadcastReply, CombinedProposal, Compare, CompareSum, Difference, DotRequest, FullIf, Gossip,
     Inventory, IssuedDot, OutlineRequest, Outlined, PageResult, Promise, Proposal, ReadResult, Room,
     ScanScope, TopologyMessage, Traced, Vote, WriteBatch,
 };
@@ -167,6 +167,13 @@ pub enum PeerMessage {
         id: u64,
         /// The answer of the node.
         reply: Box<BroadcastReply>,
+    },
+    /// Compares many buckets by one checksum. The reply is a `Compared`. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
+    CompareSum(Box<CompareSum>),
+    /// The result of the sender's anti-entropy. It is sent by the dialler, and only if there are several data centres.
+    Identical {
+        /// All buckets that the sender's node compares were identical on all replicas as of this wall time, milliseconds.
+        as_of_ms: u64,
     },
     /// Asks for a promise, or to accept.
     Propose {

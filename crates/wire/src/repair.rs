@@ -23,6 +23,21 @@ pub struct Compare {
     pub time_left_ms: u32,
 }
 
+/// One checksum in place of a [`Compare`] of [`Stage::Now`], so that equal replicas exchange few bytes.
+///
+/// The reply has no difference if the receiver computes the same checksum.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CompareSum {
+    /// The request's id.
+    pub id: u64,
+    /// The sender's topology tag.
+    pub tag: u64,
+    /// The partitions in ascending order, all of the receiver's shard.
+    pub partitions: Vec<PartitionId>,
+    /// The checksum of the ids and digests of their buckets that both nodes hold, and whose first live replica is the sender.
+    pub sum: u128,
+}
+
 /// The records that the digests of a [`Compare`] cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Stage {

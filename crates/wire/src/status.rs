@@ -2,8 +2,13 @@
 //!
 //! The shards are sampled one after the other, so the sums may be slightly inconsistent.
 
+use std::time::Duration;
+
 use quorate_types::{ClusterId, Generation, KeyspaceId, NodeId};
 use serde::{Deserialize, Serialize};
+
+/// Followed by the name of a data centre, this names its replication lag in [`NodeStatus::counters`], in milliseconds.
+pub const REPLICATION_LAG_PREFIX: &str = "replication_lag_ms:";
 
 /// One node's own view.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +37,15 @@ pub struct NodeStatus {
     pub wal: WalStatus,
     /// Everything that is counted, by name: limits hit, repairs, hints taken, replayed, dropped…
     pub counters: Vec<(String, u64)>,
+}
+
+impl NodeStatus {
+    /// For each other data centre with copies, how far it is behind the writes that this node has coordinated.
+    pub fn replication_lag(&self) -> impl Iterator<Item = (&str, Duration)> {
+        self.counters.iter().filter_map(|(name, lag_ms)| {
+            Some((name.strip_prefix(REPLICATION_LAG_PREFIX)?, Duration::from_millis(*lag_ms)))
+        })
+    }
 }
 
 /// Another node, as this one sees it.

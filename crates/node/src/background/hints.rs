@@ -55,7 +55,7 @@ impl Job for Hints {
         while let Some((slot, result)) = self.results.pop() {
             cx.out.topology_updates.push(Update::HintResult(slot, result).into());
         }
-        for end in self.handoff.finish(cx.now.mono, &mut cx.out.hints) {
+        for (_, end) in self.handoff.finish(cx.now.mono, &mut cx.out.hints) {
             cx.counters.hints_replayed += end.delivered;
             cx.counters.hints_dropped += end.dropped;
             cx.counters.hints_expired += end.expired;
@@ -124,6 +124,7 @@ impl Hints {
         target: NodeId,
         hints: Vec<(HintNumber, Hint)>,
     ) {
+        self.handoff.set_distance(target, cx.peers.detector().distance(target));
         let opened = self.handoff.on_page(cx.now, target, hints);
         crash_point!("handoff.page_read");
         for (slot, hint) in opened {

@@ -7,26 +7,23 @@
 //!
 //! Pulled records are never refused by a seal or for their timestamp: they are merged as they are.
 
+mod shard_replica;
 mod transfers;
 mod view;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_antientropy::{Answer, AntiEntropy, Applied, Effect, HeldRecord, Replica, Request, Source};
+use quorate_antientropy::{Answer, AntiEntropy, Applied, Effect, Replica, Request, Source};
 use quorate_coordinator::{IfBehind, WriteResult};
-use quorate_store::Store;
 use quorate_store::log::PartitionMark;
-use quorate_types::{
-    AsOf, BucketId, KeyedRecord, Mono, NodeId, Now, PageStart, PartitionId, RangeCount, Record, RecordKind,
-    Refusal, Timestamp, Version,
-};
+use quorate_types::{BucketId, KeyedRecord, Mono, Now, PageStart, Refusal, Timestamp};
 use quorate_wire::{
-    Compare, Difference, Inventory, OutlineRequest, Outlined, PROTOCOL_CHANGES, PROTOCOL_ORDER,
+    Compare, CompareSum, Difference, DifferenceKind, Inventory, OutlineRequest, Outlined, PROTOCOL_CHANGES,
     PROTOCOL_REPAIR, PeerMessage, Stage,
 };
 
+use self::shard_replica::ShardReplica;
 use self::transfers::Transfers;
 use super::Job;
 use crate::config::ShardConfig;
@@ -34,20 +31,20 @@ use crate::context::Context;
 use crate::counters::NodeCounters;
 use crate::event::LinkId;
 use crate::outcome::JobResult;
-use crate::peers::links::Links;
 use crate::peers::{Peers, RemoteRead};
 use crate::replica::LocalReplica;
-use crate::replica::incoming::Incoming;
 use crate::replica::outline::{PAGE_BYTES_MAX, outlined};
 use crate::replica::truncation::{send_held_marks, send_mark};
 use crate::topology::ShardTopology;
 use crate::topology::inventories::{self, placed};
 use crate::waiter::{PendingRead, ReadKind, Waiter};
 
-/// How long to wait for an answer.
+/// How long to wait for an answer from a near replica.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
-/// Most pulls of peers that wait for this replica; each peer has 16 per shard.
-const WAITING_MAX: usize = 4_096;
+/// The wait grows by this many round trips, in which a new TCP connection reaches its full speed.
+const ANSWER_WAIT_ROUND_TRIPS: u32 = 12;
+/// Most pulls of peers that wait for this replica; each peer has up to 256 per shard.
+const WAITING_MAX: usize = 16_384;
 /// Most entries of one answer: keys with digests, or records.
 const ENTRIES_MAX: u32 = 4_096;
 
@@ -68,129 +65,6 @@ pub(crate) struct Repair {
     /// When the load was last measured, and the requests until then.
     load: (Mono, u64),
     is_busy: bool,
-}
-
-/// The shard's data, as anti-entropy reads it.
-struct ShardReplica<'a> {
-    node: NodeId,
-
-    topology: &'a ShardTopology,
-    store: &'a Store,
-    links: &'a Links,
-    transfers: &'a Transfers,
-    incoming: &'a Incoming,
-    is_clock_ahead: bool,
-    is_busy: bool,
-}
-
-impl Replica for ShardReplica<'_> {
-    /// Only moves yield: copies that are missing after the loss of a disk are urgent.
-    fn should_yield(&self) -> bool {
-        self.is_busy && !self.incoming.is_empty() && self.topology.are_all_readable()
-    }
-
-    fn replicated(&self, partition: PartitionId) -> Vec<BucketId> {
-        let (topology, inventories) = (self.topology.current(), self.topology.inventories());
-        if !self.topology.owns(partition) {
-            return Vec::new();
-        }
-        let bucket = |keyspace| BucketId { keyspace, partition };
-        let mut buckets: Vec<BucketId> = if self.links.older_than(PROTOCOL_ORDER, topology).is_some() {
-            topology.keyspaces().map(|keyspace| bucket(keyspace.id())).collect()
-        } else {
-            let in_use = inventories::keyspaces_in_use(self.store, topology, partition);
-            let covered = in_use.into_iter().filter(|keyspace| inventories.of(*keyspace).is_some());
-            let roots = inventories.layouts(topology).map(|layout| inventories.root(layout.id(), partition));
-            covered.map(bucket).chain(roots).collect()
-        };
-        buckets.retain(|bucket| {
-            let replicas = self.replicas(*bucket);
-            replicas.len() > 1 && replicas.contains(&self.node)
-        });
-        buckets
-    }
-
-    fn inventory_of(&self, bucket: BucketId) -> Option<BucketId> {
-        self.topology.inventories().covering(bucket)
-    }
-
-    fn replicas(&self, bucket: BucketId) -> &[NodeId] {
-        let topology = self.topology.current();
-        topology.replicas(placed(topology, bucket))
-    }
-
-    fn may_prove(&self, bucket: BucketId, through: Timestamp) -> bool {
-        self.topology.may_prove(bucket, through)
-    }
-
-    fn is_new(&self, bucket: BucketId) -> bool {
-        self.transfers.is_new(bucket)
-    }
-
-    fn connection(&self, node: NodeId, partition: PartitionId) -> Option<u64> {
-        self.links.speaking_to(node, partition, PROTOCOL_REPAIR).map(|link| link.0)
-    }
-
-    fn may_seal(&self) -> bool {
-        !self.is_clock_ahead
-    }
-
-    fn is_behind(&self, bucket: BucketId) -> bool {
-        let active = self.topology.active();
-        !active.is_disk_verified
-            || active.behind.contains(bucket.partition)
-            || self.incoming.is_pending(bucket)
-            || !self.replicas(bucket).contains(&self.node)
-    }
-
-    fn records(&self, bucket: BucketId) -> usize {
-        self.store.records_in(bucket)
-    }
-
-    fn digest(&self, bucket: BucketId) -> u128 {
-        self.store.digest(bucket.keyspace, bucket.partition).0
-    }
-
-    fn outline(&self, bucket: BucketId, as_of: AsOf, cut: RangeCount) -> Vec<u128> {
-        self.store.outline(bucket, as_of, cut).into_iter().map(|digest| digest.0).collect()
-    }
-
-    fn keys(&self, bucket: BucketId, as_of: AsOf, range: (RangeCount, u8)) -> Vec<Bytes> {
-        let listing = self.store.listing(bucket, as_of, range, None, usize::MAX);
-        listing.entries.into_iter().map(|listed| listed.key).collect()
-    }
-
-    fn newest(&self, bucket: BucketId, key: &[u8]) -> Option<Version> {
-        Some(self.store.held(bucket.keyspace, self.topology.ring().token(key), key)?.newest())
-    }
-
-    fn held(&self, bucket: BucketId, key: &[u8]) -> Option<HeldRecord> {
-        let token = self.topology.ring().token(key);
-        let record = self.store.held(bucket.keyspace, token, key)?;
-        let is_of_one_write = record.version() == record.expiry().version;
-        Some(HeldRecord {
-            newest: record.newest().timestamp,
-            digest: record.digest(key) as u64,
-            is_of_one_write,
-        })
-    }
-
-    fn siblings(&self, bucket: BucketId, key: &[u8]) -> Option<Record> {
-        let record = self.store.view(bucket.keyspace, self.topology.ring().token(key), key).ready()??;
-        (record.kind() == RecordKind::Siblings).then(|| record.to_record())
-    }
-
-    fn sealed(&self, bucket: BucketId) -> Timestamp {
-        self.store.sealed(bucket.keyspace, bucket.partition)
-    }
-
-    fn purged(&self, bucket: BucketId) -> Timestamp {
-        self.store.purged(bucket.keyspace, bucket.partition)
-    }
-
-    fn is_due(&self, bucket: BucketId, through: Timestamp) -> bool {
-        self.store.is_due(bucket, through)
-    }
 }
 
 impl Job for Repair {
@@ -309,6 +183,26 @@ impl Repair {
         self.machine.on_applied(pull, if is_applied { Applied::Changed } else { Applied::Never });
     }
 
+    /// A peer compares its buckets with ours by one checksum. In any doubt they count as different, and it sends their digests.
+    pub(crate) fn on_compare_sum(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        link: LinkId,
+        request: &CompareSum,
+    ) {
+        let Some(from) = cx.peers.links().inbound_peer(link) else { return };
+        let mut are_equal = false;
+        if request.tag == cx.topology.current().tag() && self.next_repair(replica).is_some() {
+            self.with_machine(cx, replica, |machine, _, view, _| {
+                are_equal = machine.on_compare_sum(from, request, view)
+            });
+        }
+        let difference = (!are_equal).then_some(Difference { index: 0, kind: DifferenceKind::Refused });
+        let result = Ok(Vec::from_iter(difference));
+        cx.out.sends.push((link, PeerMessage::Compared { id: request.id, result }));
+    }
+
     /// A peer compares its buckets with ours.
     pub(crate) fn on_compare(
         &mut self,
@@ -421,7 +315,7 @@ impl Repair {
             node: cx.config.node,
             topology: cx.topology,
             store: replica.store(),
-            links: cx.peers.links(),
+            peers: cx.peers,
             transfers: &self.transfers,
             incoming: &replica.incoming,
             is_clock_ahead,
@@ -438,8 +332,8 @@ impl Repair {
     fn apply_effect(&mut self, cx: &mut Context, replica: &mut LocalReplica, effect: Effect) {
         match effect {
             Effect::Ask { to, ticket, request, source } => {
-                let sent =
-                    PendingRead { deadline: cx.now.mono + ANSWER_WAIT, kind: ReadKind::Repair(ticket) };
+                let wait = ANSWER_WAIT + cx.peers.detector().distance(to) * ANSWER_WAIT_ROUND_TRIPS;
+                let sent = PendingRead { deadline: cx.now.mono + wait, kind: ReadKind::Repair(ticket) };
                 let if_behind = if source == Source::Any { IfBehind::Answer } else { IfBehind::Refuse };
                 let partition = request.bucket().partition;
                 if matches!(request, Request::Compare { stage: Stage::Written(_), .. })
@@ -498,6 +392,11 @@ fn message(id: u64, ring_hash: u64, request: Request) -> PeerMessage {
     match request {
         Request::Compare { stage, buckets } => {
             PeerMessage::Compare(Box::new(Compare { id, ring_hash, stage, buckets, time_left_ms }))
+        }
+        Request::CompareSum { buckets, sum } => {
+            let mut partitions: Vec<_> = buckets.iter().map(|bucket| bucket.partition).collect();
+            partitions.dedup();
+            PeerMessage::CompareSum(Box::new(CompareSum { id, tag: ring_hash, partitions, sum }))
         }
         Request::Outline { bucket, as_of, outline } => {
             let request = OutlineRequest { id, ring_hash, bucket, as_of, outline, time_left_ms };

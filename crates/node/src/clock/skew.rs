@@ -42,7 +42,8 @@ impl Clock {
 
     /// Whether no clock can have issued `stamp` yet. Clocks are known up to the latency of a message.
     pub(crate) fn is_future(&self, now: Now, peers: &Peers, stamp: Timestamp) -> bool {
-        stamp.wall_ms() > self.fastest_ms(now, peers).saturating_add(MESSAGE_MS)
+        let ahead_ms = stamp.wall_ms().saturating_sub(self.fastest_ms(now, peers).saturating_add(MESSAGE_MS));
+        ahead_ms > 0 && u128::from(ahead_ms) > peers.detector().distance_max().as_millis() / 2
     }
 
     pub(crate) fn refusal_as_behind(&self, now: Now, newest: Timestamp) -> Refusal {

@@ -6,8 +6,11 @@
 //! - a refused or reset link marks the peer down at once; its next message marks it alive at once;
 //! - silence is measured in our own running time: after a pause of this process the clocks of all links restart, so
 //!   that a stopped node marks no peer down (CASSANDRA-9183).
+//!
+//! A shard pings the shards of a peer in turn, one in each interval, so idle traffic does not grow with the square of the number
+//! of shards. Over a long link the interval and the allowed silence grow with the round trip.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_types::{Mono, NodeId, Now};
@@ -17,6 +20,13 @@ use crate::config::LivenessConfig;
 use crate::effects::{DownReason, PeerChange};
 use crate::event::{DialFailure, LinkId, LinkLoss, LinkPeer};
 
+/// A link with at least this round trip is long. Shorter delays are also caused by busy processors.
+const LONG_LINK: Duration = Duration::from_millis(20);
+/// A long link is pinged once in this many round trips.
+const PING_ROUND_TRIPS: u32 = 12;
+/// A long link may be silent for this many round trips more, which TCP needs to repeat a lost packet twice.
+const SILENCE_ROUND_TRIPS: u32 = 4;
+
 /// One peer.
 #[derive(Debug)]
 struct Peer {
@@ -24,11 +34,29 @@ struct Peer {
     since: Mono,
     down: DownReason,
     rtt_us: u32,
+    /// The shortest recent round trip. It falls at once, and at most doubles with each answer.
+    rtt_least: Option<Duration>,
+    /// When the next of its links is pinged.
+    ping_due: Mono,
     ahead_ms: i64,
     /// Its wall clock at our running time 0, if known: the lower bound in microseconds, and the estimate in milliseconds.
     wall_at_start: Option<(i64, i64)>,
     /// Not dialled again before this.
     redial_after: Mono,
+}
+
+impl Peer {
+    fn distance(&self) -> Duration {
+        self.rtt_least.filter(|rtt| *rtt >= LONG_LINK).unwrap_or_default()
+    }
+
+    fn ping_every(&self, config: &LivenessConfig) -> Duration {
+        (self.distance() * PING_ROUND_TRIPS).min(config.silent_after / 2).max(config.ping_every)
+    }
+
+    fn silent_after(&self, config: &LivenessConfig) -> Duration {
+        config.silent_after + (self.distance() * SILENCE_ROUND_TRIPS).min(config.silent_after)
+    }
 }
 
 /// An outbound link.
@@ -37,8 +65,22 @@ struct LinkState {
     peer: NodeId,
     last_received: Mono,
     ping: u64,
+    /// When ping number `ping` was first sent.
     pinged: Mono,
+    /// When it was last sent; `None` on a new link.
+    repeated: Option<Mono>,
     answered: bool,
+}
+
+impl LinkState {
+    fn next_ping(&mut self, now: Now, config: &LivenessConfig) -> PeerMessage {
+        // A lost ping is repeated with its number, so that a late answer is measured from the first.
+        if self.answered || now.mono.since(self.pinged) >= config.silent_after {
+            (self.ping, self.pinged, self.answered) = (self.ping + 1, now.mono, false);
+        }
+        self.repeated = Some(now.mono);
+        PeerMessage::Ping { number: self.ping, wall_ms: now.wall_ms }
+    }
 }
 
 /// The peers and the links to them.
@@ -75,6 +117,16 @@ impl FailureDetector {
         Some(Duration::from_micros(peer.rtt_us.into()))
     }
 
+    /// The round trip to `node` without queueing if the link is long, and otherwise zero.
+    pub(crate) fn distance(&self, node: NodeId) -> Duration {
+        self.known.get(&node).map_or(Duration::ZERO, Peer::distance)
+    }
+
+    /// The largest [distance](FailureDetector::distance) to a peer.
+    pub(crate) fn distance_max(&self) -> Duration {
+        self.known.values().map(Peer::distance).max().unwrap_or_default()
+    }
+
     /// All `members` except `me`, down.
     pub(crate) fn new(
         me: NodeId,
@@ -109,6 +161,8 @@ impl FailureDetector {
             since: now,
             down: DownReason::NotConnected,
             rtt_us: 0,
+            rtt_least: None,
+            ping_due: Mono(0),
             ahead_ms: 0,
             wall_at_start: None,
             redial_after: Mono(0),
@@ -136,7 +190,14 @@ impl FailureDetector {
     }
 
     pub(crate) fn on_outbound_up(&mut self, now: Mono, link: LinkId, peer: LinkPeer) {
-        let state = LinkState { peer: peer.node, last_received: now, ping: 0, pinged: now, answered: true };
+        let state = LinkState {
+            peer: peer.node,
+            last_received: now,
+            ping: 0,
+            pinged: now,
+            repeated: None,
+            answered: true,
+        };
         self.links.insert(link, state);
         self.ping_due = now;
         self.mark_up(now, peer.node);
@@ -188,11 +249,13 @@ impl FailureDetector {
         let Some(peer) = self.known.get_mut(&state.peer) else { return };
         let sample = u32::try_from(rtt.as_micros()).unwrap_or(u32::MAX).max(1);
         peer.rtt_us = if peer.rtt_us == 0 { sample } else { peer.rtt_us - peer.rtt_us / 8 + sample / 8 };
+        let intervals = peer.ping_every(&self.config).div_duration_f32(self.config.ping_every) as i64;
+        peer.rtt_least = Some(peer.rtt_least.map_or(rtt, |least| rtt.min(2 * least.max(LONG_LINK / 64))));
         let half_ms = u64::try_from(rtt.as_millis() / 2).unwrap_or(0);
         let theirs_ms = wall_ms.saturating_add(half_ms).cast_signed();
         peer.ahead_ms = theirs_ms - now.wall_ms.cast_signed();
         let least = least_at_start_us(now.mono, wall_ms);
-        let least = peer.wall_at_start.map_or(least, |(before, _)| least_shown(before, least));
+        let least = peer.wall_at_start.map_or(least, |(before, _)| least_shown(before, least, intervals));
         peer.wall_at_start = Some((least, theirs_ms - millis(now.mono)));
         self.compare_clocks();
     }
@@ -272,13 +335,17 @@ impl FailureDetector {
 
     /// Marks silent peers down. Returns links that were silent for so long that they must be closed.
     pub(crate) fn on_tick(&mut self, now: Mono) -> Vec<LinkId> {
-        let silent = |state: &LinkState| now.since(state.last_received) >= self.config.silent_after;
-        let silent_peers: Vec<NodeId> = self
-            .known
-            .iter()
-            .filter(|&(&node, peer)| peer.alive && self.links.values().filter(|l| l.peer == node).all(silent))
-            .map(|(&node, _)| node)
-            .collect();
+        let mut silent_peers: BTreeSet<NodeId> =
+            self.known.iter().filter(|(_, peer)| peer.alive).map(|(&node, _)| node).collect();
+        for LinkState { peer: node, last_received, .. } in self.links.values() {
+            if self
+                .known
+                .get(node)
+                .is_some_and(|peer| now.since(*last_received) < peer.silent_after(&self.config))
+            {
+                silent_peers.remove(node);
+            }
+        }
         for node in silent_peers {
             self.mark_down(now, node, DownReason::Silent);
         }
@@ -292,14 +359,19 @@ impl FailureDetector {
             return;
         }
         self.ping_due = now.mono + self.config.ping_every;
-        for (&link, state) in &mut self.links {
-            if state.answered || now.mono.since(state.pinged) >= self.config.silent_after {
-                state.ping += 1;
-                state.pinged = now.mono;
-                state.answered = false;
+        let config = &self.config;
+        let mut links: Vec<_> = self.links.iter_mut().collect();
+        links.sort_by_key(|(_, state)| state.repeated);
+        for (&link, state) in links {
+            let Some(peer) = self.known.get_mut(&state.peer) else { continue };
+            // Each link gets two chances to answer before it is closed.
+            let is_overdue = state.repeated.is_none_or(|at| now.mono.since(at) >= config.close_after * 2 / 5);
+            let is_late = !state.answered && now.mono.since(state.pinged) >= 2 * peer.distance();
+            if is_overdue || is_late || now.mono >= peer.ping_due {
+                // Half an interval early, because pings are sent only once in an interval.
+                peer.ping_due = now.mono + peer.ping_every(config).saturating_sub(config.ping_every / 2);
+                sends.push((link, state.next_ping(now, config)));
             }
-            // A lost ping is repeated with its number, so that a late answer is measured from the first.
-            sends.push((link, PeerMessage::Ping { number: state.ping, wall_ms: now.wall_ms }));
         }
     }
 
@@ -358,9 +430,9 @@ impl FailureDetector {
 /// and dropped at once if the clock was set back.
 ///
 /// A client that learned of a write through another node and writes through this one took at least as long as that answer.
-fn least_shown(before: i64, reported: i64) -> i64 {
+fn least_shown(before: i64, reported: i64, intervals: i64) -> i64 {
     if reported > before - 1_000 * MESSAGE_MS.cast_signed() {
-        reported.max(before - SLEWED_US)
+        reported.max(before - intervals * SLEWED_US)
     } else {
         reported
     }
@@ -386,7 +458,7 @@ fn millis(at: Mono) -> i64 {
 /// More than the latency of a message between nodes, milliseconds.
 pub(crate) const MESSAGE_MS: u64 = 100;
 
-/// How far a clock slewed by 500 ppm drifts between two pings.
+/// How far a clock slewed by 500 ppm drifts in one ping interval.
 const SLEWED_US: i64 = 125;
 
 /// A peer as this shard sees it.
@@ -409,157 +481,4 @@ pub struct PeerView {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use quorate_types::Generation;
-
-    const ME: NodeId = NodeId(1);
-    const PEER: NodeId = NodeId(2);
-
-    fn at(ms: u64) -> Mono {
-        Mono(ms * 1_000_000)
-    }
-
-    fn far_end() -> LinkPeer {
-        LinkPeer { node: PEER, generation: Generation(1), shard: 0, shards: 1 }
-    }
-
-    fn connected() -> FailureDetector {
-        let mut peers = FailureDetector::new(ME, [ME, PEER], LivenessConfig::default());
-        peers.on_time(at(0));
-        peers.on_outbound_up(at(0), LinkId(1), far_end());
-        assert_eq!(peers.take_changes(), [PeerChange { peer: PEER, down: None }]);
-        peers
-    }
-
-    /// Runs to `to`, ticking as often as pings go out.
-    fn run(peers: &mut FailureDetector, from: u64, to: u64) -> Vec<LinkId> {
-        let mut dead = Vec::new();
-        for ms in (from..=to).step_by(250) {
-            peers.on_time(at(ms));
-            dead = peers.on_tick(at(ms));
-        }
-        dead
-    }
-
-    #[test]
-    fn a_silent_peer_is_down_after_two_seconds_and_alive_at_its_next_word() {
-        let mut peers = connected();
-        run(&mut peers, 0, 1_750);
-        assert!(peers.is_alive(PEER));
-        run(&mut peers, 2_000, 2_000);
-        assert!(!peers.is_alive(PEER));
-        assert_eq!(peers.take_changes(), [PeerChange { peer: PEER, down: Some(DownReason::Silent) }]);
-        peers.on_answer_received(at(2_100), LinkId(1));
-        assert!(peers.is_alive(PEER));
-    }
-
-    #[test]
-    fn a_pause_of_our_own_convicts_nobody() {
-        let mut peers = connected();
-        run(&mut peers, 0, 1_000);
-        for pause_end in [31_000, 62_000] {
-            run(&mut peers, pause_end, pause_end);
-            assert!(peers.is_alive(PEER), "{pause_end}");
-        }
-        // Our own running time goes on counting.
-        run(&mut peers, 62_250, 64_000);
-        assert!(!peers.is_alive(PEER));
-    }
-
-    #[test]
-    fn a_refused_dial_and_the_loss_of_the_last_link_mean_down_at_once() {
-        let mut peers = connected();
-        peers.on_dial_failed(at(5), PEER, DialFailure::TimedOut);
-        assert!(peers.is_alive(PEER), "one shard's dial timed out, another link is up");
-        peers.on_dial_failed(at(6), PEER, DialFailure::Refused);
-        assert!(!peers.is_alive(PEER));
-        let mut peers = connected();
-        peers.on_outbound_up(at(1), LinkId(2), far_end());
-        peers.on_link_down(at(2), LinkId(1), LinkLoss::Reset);
-        assert!(peers.is_alive(PEER));
-        peers.on_link_down(at(3), LinkId(2), LinkLoss::Reset);
-        assert!(!peers.is_alive(PEER));
-        let view = peers.views().next().unwrap();
-        assert_eq!(view.why_down, Some(DownReason::LinkLost(LinkLoss::Reset)));
-    }
-
-    #[test]
-    fn a_peer_that_is_down_and_talks_to_us_is_to_be_dialled_but_not_with_every_message() {
-        let mut peers = FailureDetector::new(ME, [ME, PEER], LivenessConfig::default());
-        let redialled: Vec<bool> = [0, 10, 249, 250].map(|ms| peers.on_inbound_message(at(ms), PEER)).into();
-        assert_eq!(redialled, [true, false, false, true]);
-        peers.on_outbound_up(at(300), LinkId(1), far_end());
-        assert!(!peers.on_inbound_message(at(900), PEER));
-        assert!(!peers.on_inbound_message(at(900), NodeId(77)), "no member");
-    }
-
-    #[test]
-    fn a_link_silent_for_very_long_is_to_be_closed() {
-        let mut peers = connected();
-        assert_eq!(run(&mut peers, 0, 9_750), []);
-        assert_eq!(run(&mut peers, 10_000, 10_000), [LinkId(1)]);
-    }
-
-    #[test]
-    fn pings_go_out_at_their_pace_and_pongs_measure_the_round_trip_and_the_clock() {
-        let mut peers = connected();
-        let now = |ms| Now { mono: at(ms), wall_ms: 5_000 + ms };
-        let mut sends = Vec::new();
-        for ms in [0, 100, 249, 250] {
-            peers.pings(now(ms), &mut sends);
-            peers.on_pong(now(ms + 4), LinkId(1), 1, 5_000 + ms + 700);
-        }
-        let numbers: Vec<_> = sends
-            .iter()
-            .map(|(_, m)| match m {
-                PeerMessage::Ping { number, .. } => *number,
-                other => panic!("{other:?}"),
-            })
-            .collect();
-        assert_eq!(numbers, [1, 2]);
-        let view = peers.views().next().unwrap();
-        assert_eq!((view.rtt_us, view.clock_ahead_ms), (4_000, 698));
-    }
-
-    #[test]
-    fn a_slow_answer_says_nothing_of_a_clock_and_one_that_was_set_back_is_followed_at_once() {
-        let mut peers = connected();
-        let mut shown = Vec::new();
-        // Round by round: how long the answer took on its way back, and how far the peer's clock is ahead.
-        for (round, (took_ms, ahead_ms)) in (1..).zip([(1, 3_000), (60, 3_000), (0, 3_000), (1, 1_000)]) {
-            let sent = Now { mono: at(round * 250), wall_ms: 5_000 + round * 250 };
-            peers.pings(sent, &mut Vec::new());
-            let received =
-                Now { mono: sent.mono + Duration::from_millis(took_ms), wall_ms: sent.wall_ms + took_ms };
-            peers.on_pong(received, LinkId(1), round, sent.wall_ms + ahead_ms);
-            shown.push(peers.fastest_us(received, 5_000) / 1_000 - received.wall_ms);
-        }
-        assert_eq!(shown, [2_998, 2_998, 2_999, 998]);
-    }
-
-    #[test]
-    fn it_takes_two_peers_to_outvote_our_own_clock_and_a_jump_of_it_shows_at_once() {
-        let nodes = [ME, PEER, NodeId(3), NodeId(4)];
-        let mut peers = FailureDetector::new(ME, nodes, LivenessConfig::default());
-        let now = Now { mono: at(1_000), wall_ms: 500_000 };
-        for (link, node) in (1..).zip(nodes).skip(1) {
-            peers.on_outbound_up(at(1_000), LinkId(link), LinkPeer { node, ..far_end() });
-        }
-        peers.pings(now, &mut Vec::new());
-        let lead = |peers: &FailureDetector, ms, wall_ms| peers.ahead_of_most(at(ms), wall_ms);
-        peers.on_pong(now, LinkId(2), 1, 500_000);
-        assert_eq!(lead(&peers, 1_000, 900_000), None, "one against one");
-        peers.on_pong(now, LinkId(3), 1, 500_200);
-        assert_eq!(lead(&peers, 1_000, 500_700), Some(500), "behind both");
-        assert_eq!(lead(&peers, 1_000, 500_100), None, "behind one of two");
-        peers.on_pong(now, LinkId(4), 1, 100_000);
-        assert_eq!(lead(&peers, 1_000, 500_700), Some(500), "a slow clock marks no other one wrong");
-        assert_eq!(lead(&peers, 3_000, 502_000), None);
-        assert_eq!(lead(&peers, 3_000, 4_102_200), Some(3_600_000));
-        peers.on_link_down(at(3_000), LinkId(3), LinkLoss::Closed);
-        assert_eq!(lead(&peers, 3_000, 4_102_000), Some(3_600_000));
-        peers.on_link_down(at(3_000), LinkId(2), LinkLoss::Closed);
-        assert_eq!(lead(&peers, 3_000, 4_102_000), None);
-    }
-}
+mod tests;

@@ -398,6 +398,7 @@ impl Shard {
                 out.sends.push((link, PeerMessage::DotIssued { id, result }));
             }
             PeerMessage::Compare(compare) => self.jobs.repair.on_compare(cx, replica, link, &compare),
+            PeerMessage::CompareSum(sum) => self.jobs.repair.on_compare_sum(cx, replica, link, &sum),
             PeerMessage::Outline(request) => self.jobs.repair.on_outline(cx, replica, link, *request),
             PeerMessage::Truncate { keyspace, mark, time_left_ms } => {
                 replica.on_truncate(cx, link, keyspace, mark, time_left_ms);

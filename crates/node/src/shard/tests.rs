@@ -124,7 +124,10 @@ impl World {
             // Pulls are not answered: an incomplete node stays incomplete.
             if matches!(
                 message,
-                PeerMessage::Compare(_) | PeerMessage::Outline(_) | PeerMessage::ReadPage { .. }
+                PeerMessage::Compare(_)
+                    | PeerMessage::CompareSum(_)
+                    | PeerMessage::Outline(_)
+                    | PeerMessage::ReadPage { .. }
             ) {
                 continue;
             }

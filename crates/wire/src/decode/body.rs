@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_bytes::Bytes as Slice;
 
 use crate::{
-    Acks, BatchRange, CombinedProposal, Compare, FullIf, Inventory, Kind, LinkEpoch, Message, OutlineRequest,
+    Acks, BatchRange, CombinedProposal, Compare, CompareSum, FullIf, Inventory, Kind, LinkEpoch, Message, OutlineRequest,
     PageOutcome, PageResult, PeerMessage, ReadResult, ReplicaWrite, Request, RequestBody, Response,
     ResponseBody, ScanScope, WireError, WriteBatch,
 };
@@ -85,6 +85,8 @@ impl<'a> Body<'a> {
             Kind::Broadcast => self.take().map(|(id, request)| PeerMessage::Broadcast { id, request }),
             Kind::BroadcastReply => self.take().map(|(id, reply)| PeerMessage::BroadcastReply { id, reply }),
             Kind::Compare => self.compare(),
+            Kind::CompareSum => self.compare_sum(),
+            Kind::Identical => self.take().map(|as_of_ms| PeerMessage::Identical { as_of_ms }),
             Kind::Compared => self.take().map(|(id, result)| PeerMessage::Compared { id, result }),
             Kind::Outline => self.outline(),
             Kind::Outlined => self.take().map(|(id, result)| PeerMessage::Outlined { id, result }),
@@ -220,6 +222,12 @@ impl<'a> Body<'a> {
         let mut partitions = compare.buckets.iter().map(|summary| summary.bucket.partition);
         partitions.try_for_each(|partition| self.partition(partition).map(drop))?;
         Ok(PeerMessage::Compare(Box::new(compare)))
+    }
+
+    fn compare_sum(&mut self) -> Result<PeerMessage, WireError> {
+        let compare: CompareSum = self.take()?;
+        compare.partitions.iter().try_for_each(|partition| self.partition(*partition).map(drop))?;
+        Ok(PeerMessage::CompareSum(Box::new(compare)))
     }
 
     fn inventory(&mut self) -> Result<PeerMessage, WireError> {

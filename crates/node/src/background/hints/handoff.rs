@@ -1,13 +1,10 @@
 //! The hint dispatcher: replays stored hints to their targets as soon as these are alive.
 //!
-//! ```text
-//!         target ready, hints on disk              page read                    all settled
-//!  Idle ───────────────────────────────► Reading ───────────► Sending ─┬─ all delivered ───────► Idle, page by page
-//!   ▲        (not before `not_before`)              nothing: Idle      └─ some not: back off ──► Idle, same place
-//! ```
+//! Hints are read from disk and sent page by page. A near target has one page in flight, and a distant one several. Pages end in
+//! their order. If one is not delivered completely, the later ones are given up, and sending resumes there after a pause.
 //!
 //! Invariants:
-//! - a target is served by one shard, one page at a time, in the order of its log;
+//! - a target is served by one shard, in the order of its log;
 //! - a hint is deleted only when every replica that it was sent to acknowledged it, or when it can never be delivered
 //!   (expired, or refused permanently), and only together with all before it: a crash or a lost acknowledgement
 //!   repeats hints but never skips one;
@@ -17,7 +14,7 @@
 //! Sources: Cassandra's hints after CASSANDRA-6230, -11960 (resumable), -14309 (window from the oldest hint);
 //! Scylla's replay storms after a replace (scylladb#7976) for credit and rate.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use quorate_coordinator::WriteResult;
@@ -29,8 +26,9 @@ use crate::cross_shard::HintSlot;
 use crate::effects::HintCommand;
 use crate::event::HintBacklog;
 
-/// After this time without an answer, a page is requested again.
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// One more page may be in flight for each of these in the round trip to the target.
+const DISTANCE_PER_PAGE: Duration = Duration::from_millis(15);
+const PAGES_IN_FLIGHT_MAX: usize = 12;
 /// Credit grows by this much per delivered page, up to the maximum.
 const CREDIT_STEP: u32 = 64 << 10;
 
@@ -56,29 +54,32 @@ struct Progress {
 
 #[derive(Debug)]
 struct Page {
+    number: u64,
     hints: Vec<Progress>,
-    /// Hints with copies in flight, plus one while the page is being sent.
+    /// Hints with copies in flight.
     open: usize,
+    /// Whether all its hints were sent.
+    is_sent: bool,
     bytes: u64,
-    started: Mono,
-}
-
-#[derive(Debug)]
-enum State {
-    Idle,
-    Reading { since: Mono },
-    Sending(Page),
 }
 
 #[derive(Debug)]
 struct Target {
     backlog: HintBacklog,
-    state: State,
+    /// Whether the disk has yet to answer a request for a page.
+    is_reading: bool,
+    /// The pages in flight, oldest first.
+    pages: VecDeque<Page>,
+    pages_max: usize,
+    /// The last hint that was delivered.
     position: HintNumber,
+    /// The number of the newest page.
     page: u64,
+    /// The number of pages that have failed.
+    failures: usize,
     /// The page size limit, adapted to earlier successes.
     window: u32,
-    /// The page size limit that the target last granted.
+    /// The bytes in flight that the target last granted.
     granted: u32,
     backoff: Duration,
     not_before: Mono,
@@ -121,7 +122,10 @@ impl Handoff {
     pub(crate) fn on_backlog(&mut self, now: Mono, target: NodeId, backlog: HintBacklog) {
         let fresh = Target {
             backlog,
-            state: State::Idle,
+            is_reading: false,
+            pages: VecDeque::new(),
+            pages_max: 1,
+            failures: 0,
             position: HintNumber(0),
             page: 0,
             window: self.config.page_bytes_max.min(CREDIT_STEP * 4),
@@ -147,22 +151,36 @@ impl Handoff {
         }
     }
 
+    /// Lets as many pages be in flight to `target` as fill a link with this round trip.
+    pub(crate) fn set_distance(&mut self, target: NodeId, distance: Duration) {
+        if let Some(known) = self.targets.get_mut(&target) {
+            known.pages_max =
+                (1 + distance.div_duration_f32(DISTANCE_PER_PAGE) as usize).min(PAGES_IN_FLIGHT_MAX);
+        }
+    }
+
+    /// How many pages for `target` have failed.
+    pub(crate) fn failures(&self, target: NodeId) -> usize {
+        self.targets.get(&target).map_or(0, |known| known.failures)
+    }
+
     /// Requests the next page for each target that is due and `ready`.
     pub(crate) fn poll(&mut self, now: Mono, ready: impl Fn(NodeId) -> bool, out: &mut Vec<HintCommand>) {
         let (config, (shard, shards)) = (self.config, self.shard);
         let owned = |target: NodeId| target.0 as usize % shards == shard;
         for (&target, known) in self.targets.iter_mut().filter(|&(&target, _)| owned(target)) {
             if known.is_due(now) && ready(target) {
-                known.state = State::Reading { since: now };
+                known.is_reading = true;
                 let bytes_max = known.window.min(known.granted).max(config.page_bytes_min);
                 let bytes_max = if rarely!("handoff.small_page") { 1 } else { bytes_max };
-                out.push(HintCommand::ReadPage { target, after: known.position, bytes_max });
+                let last_sent = known.pages.back().and_then(|page| page.hints.last());
+                let after = last_sent.map_or(known.position, |hint| hint.number);
+                out.push(HintCommand::ReadPage { target, after, bytes_max });
             }
         }
     }
 
     /// A page was read. Returns the hints to send, without expired ones; call [`Handoff::on_sent`] when they are sent.
-    ///
     pub(crate) fn on_page(
         &mut self,
         now: Now,
@@ -172,14 +190,24 @@ impl Handoff {
         let window_ms = u64::try_from(self.config.window.as_millis()).unwrap_or(u64::MAX);
         let mut opened = Vec::new();
         let Some(known) = self.targets.get_mut(&target) else { return opened };
-        let State::Reading { .. } = known.state else { return opened };
+        if !std::mem::take(&mut known.is_reading) {
+            return opened;
+        }
         if hints.is_empty() {
-            known.state = State::Idle;
-            known.backlog = HintBacklog::default();
+            known.backlog.durable = known.hints_in_flight();
+            if known.pages.is_empty() {
+                known.backlog = HintBacklog::default();
+            }
             return opened;
         }
         known.page += 1;
-        let mut page = Page { hints: Vec::with_capacity(hints.len()), open: 1, bytes: 0, started: now.mono };
+        let mut page = Page {
+            number: known.page,
+            hints: Vec::with_capacity(hints.len()),
+            open: 0,
+            is_sent: false,
+            bytes: 0,
+        };
         for (index, (number, hint)) in (0..).zip(hints) {
             page.bytes += hint.encoded_len() as u64;
             let is_expired = hint.created_wall_ms.saturating_add(window_ms) <= now.wall_ms;
@@ -189,15 +217,16 @@ impl Handoff {
                 opened.push((HintSlot { target, page: known.page, index }, hint));
             }
         }
-        known.state = State::Sending(page);
+        known.not_before =
+            now.mono + Duration::from_nanos(page.bytes.saturating_mul(1_000_000_000) / self.rate);
+        known.pages.push_back(page);
         opened
     }
 
     /// A page could not be read. It is tried again later.
     pub(crate) fn on_page_failed(&mut self, now: Mono, target: NodeId) {
         let Some(known) = self.targets.get_mut(&target) else { return };
-        if let State::Reading { .. } = known.state {
-            known.state = State::Idle;
+        if std::mem::take(&mut known.is_reading) {
             known.has_failed(now, &self.config);
         }
     }
@@ -237,22 +266,23 @@ impl Handoff {
         page.open -= usize::from(waiting == 0);
     }
 
-    /// All hints of the page for `target` were sent.
+    /// All hints of the newest page for `target` were sent.
     pub(crate) fn on_sent(&mut self, target: NodeId) {
-        if let Some(Target { state: State::Sending(page), .. }) = self.targets.get_mut(&target) {
-            page.open -= 1;
+        if let Some(page) = self.targets.get_mut(&target).and_then(|known| known.pages.back_mut()) {
+            page.is_sent = true;
         }
     }
 
-    /// Ends the pages without hints in flight. Returns their results.
-    pub(crate) fn finish(&mut self, now: Mono, out: &mut Vec<HintCommand>) -> Vec<PageEnd> {
-        let (config, rate) = (self.config, self.rate);
-        let ends = self.targets.iter_mut().filter_map(|(&target, known)| {
-            let (end, through) = known.finish(now, rate, &config)?;
-            out.extend(through.map(|through| HintCommand::Delivered { target, through }));
-            Some(end)
-        });
-        ends.collect()
+    /// Ends the oldest pages that have no hints in flight. Returns their targets and results.
+    pub(crate) fn finish(&mut self, now: Mono, out: &mut Vec<HintCommand>) -> Vec<(NodeId, PageEnd)> {
+        let mut ends = Vec::new();
+        for (&target, known) in &mut self.targets {
+            while let Some((end, through)) = known.finish(now, &self.config) {
+                out.extend(through.map(|through| HintCommand::Delivered { target, through }));
+                ends.push((target, end));
+            }
+        }
+        ends
     }
 
     /// Whether a new hint for `target` lies within `hint_window` of its oldest one.
@@ -274,39 +304,40 @@ impl Handoff {
 
     /// When to poll again for a target that is `ready`.
     pub(crate) fn next_timer(&self, ready: impl Fn(NodeId) -> bool) -> Option<Mono> {
-        let mine = self.targets.iter().filter(|&(&target, _)| self.serves(target) && ready(target));
-        mine.filter_map(|(_, known)| known.due_at()).min()
+        let due = self.targets.iter().filter_map(|(&target, known)| Some((target, known.due_at()?)));
+        due.filter(|&(target, _)| self.serves(target) && ready(target)).map(|(_, at)| at).min()
     }
 
     fn page(&mut self, slot: HintSlot) -> Option<(&mut Page, usize)> {
-        let known = self.targets.get_mut(&slot.target).filter(|known| known.page == slot.page)?;
-        let State::Sending(page) = &mut known.state else { return None };
+        let page =
+            self.targets.get_mut(&slot.target)?.pages.iter_mut().find(|page| page.number == slot.page)?;
         Some((page, slot.index as usize))
     }
 }
 
 impl Target {
+    fn hints_in_flight(&self) -> u64 {
+        self.pages.iter().map(|page| page.hints.len() as u64).sum()
+    }
+
     fn due_at(&self) -> Option<Mono> {
-        match self.state {
-            State::Idle if self.backlog.durable > 0 => Some(self.not_before),
-            State::Reading { since } => Some(since + READ_TIMEOUT),
-            _ => None,
+        if self.is_reading || self.backlog.durable <= self.hints_in_flight() {
+            return None;
         }
+        let bytes = self.pages.iter().map(|page| page.bytes).sum::<u64>() + u64::from(self.window);
+        let has_room = self.pages.len() < self.pages_max && bytes <= u64::from(self.granted);
+        (self.pages.is_empty() || has_room).then_some(self.not_before)
     }
 
     fn is_due(&self, now: Mono) -> bool {
         self.due_at().is_some_and(|at| at <= now)
     }
 
-    /// Ends the page if no hint is in flight. Returns its result and the last hint that can be deleted.
-    fn finish(
-        &mut self,
-        now: Mono,
-        rate: u64,
-        config: &HandoffConfig,
-    ) -> Option<(PageEnd, Option<HintNumber>)> {
-        let State::Sending(page) = &self.state else { return None };
-        let mut is_open = page.open > 0;
+    /// Ends the oldest page if none of its hints is in flight. Returns its result and the last hint that can be deleted.
+    fn finish(&mut self, now: Mono, config: &HandoffConfig) -> Option<(PageEnd, Option<HintNumber>)> {
+        // The page that is being read follows those in flight. Were they given up now, it would skip their hints.
+        let page = self.pages.front().filter(|_| !self.is_reading)?;
+        let mut is_open = page.open > 0 || !page.is_sent;
         mutant!(HintDeletedBeforeAck => is_open = false);
         if is_open {
             return None;
@@ -320,31 +351,30 @@ impl Target {
             expired: count(HintState::Expired),
             complete: done.clone().count() == page.hints.len(),
         };
-        let not_before = page.started + Duration::from_nanos(page.bytes.saturating_mul(1_000_000_000) / rate);
-        self.state = State::Idle;
+        self.pages.pop_front();
         self.position = through.unwrap_or(self.position);
         self.backlog.durable = self.backlog.durable.saturating_sub(end.done());
         if end.complete {
-            self.has_succeeded(not_before, config);
+            self.has_succeeded(config);
         } else {
             // A target that accepted part of the page gets smaller pages, not a longer delay.
             if end.done() > 0 {
                 self.backoff = config.backoff_min;
             }
             self.has_failed(now, config);
-            self.not_before = self.not_before.max(not_before);
+            self.pages.clear();
         }
         Some((end, through))
     }
 
-    fn has_succeeded(&mut self, not_before: Mono, config: &HandoffConfig) {
-        self.not_before = not_before;
+    fn has_succeeded(&mut self, config: &HandoffConfig) {
         self.backoff = config.backoff_min;
         self.window = self.window.saturating_add(CREDIT_STEP).min(config.page_bytes_max);
     }
 
     fn has_failed(&mut self, now: Mono, config: &HandoffConfig) {
-        self.not_before = now + self.backoff;
+        self.failures += 1;
+        self.not_before = self.not_before.max(now + self.backoff);
         self.backoff = (self.backoff * 2).min(config.backoff_max);
         self.window = (self.window / 2).max(config.page_bytes_min);
     }

@@ -240,7 +240,12 @@ impl World {
     fn send(&mut self, from: usize, link: LinkId, message: PeerMessage) {
         let (dialler, dialled) = (link.0 as usize / NODES, link.0 as usize % NODES);
         let to = if from == dialler { dialled } else { dialler };
-        if to == COURIER || matches!(message, PeerMessage::Ping { .. } | PeerMessage::Compare(_)) {
+        if to == COURIER
+            || matches!(
+                message,
+                PeerMessage::Ping { .. } | PeerMessage::Compare(_) | PeerMessage::CompareSum(_)
+            )
+        {
             return;
         }
         if let Some((_, held)) = self.held.get_mut(&(from, to)).filter(|(filter, _)| filter(&message)) {

@@ -2,9 +2,9 @@
 
 use quorate_types::{AsOf, BucketId, ListedKey, PartitionId, RangeCount, Refusal, Timestamp};
 use quorate_wire::{
-    BucketSummary, Compare, Difference, DifferenceKind, DifferingPartition, DifferingReplica, KeyspaceRepair,
-    Outline, OutlineRequest, Outlined, PeerMessage, RepairView, Request, RequestBody, Response, ResponseBody,
-    Stage,
+    BucketSummary, Compare, CompareSum, Difference, DifferenceKind, DifferingPartition, DifferingReplica,
+    KeyspaceRepair, Outline, OutlineRequest, Outlined, PeerMessage, RepairView, Request, RequestBody,
+    Response, ResponseBody, Stage,
 };
 
 use super::{KS, N2};
@@ -42,6 +42,13 @@ pub fn repairs() -> Vec<PeerMessage> {
             purged,
         }),
         outlined(Outlined::Refused(Refusal::NotReplica)),
+        PeerMessage::CompareSum(Box::new(CompareSum {
+            id: 7,
+            tag: 0x77,
+            partitions: vec![PartitionId(700)],
+            sum: 77,
+        })),
+        PeerMessage::Identical { as_of_ms: 900 },
     ]
 }
 

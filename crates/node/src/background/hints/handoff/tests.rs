@@ -47,7 +47,7 @@ fn open(handoff: &mut Handoff, ms: u64, numbers: &[u64]) -> Vec<HintSlot> {
 
 fn finish(handoff: &mut Handoff, ms: u64) -> (Option<PageEnd>, Vec<HintCommand>) {
     let mut out = Vec::new();
-    (handoff.finish(at(ms), &mut out).pop(), out)
+    (handoff.finish(at(ms), &mut out).pop().map(|(_, end)| end), out)
 }
 
 fn complete(delivered: u64) -> PageEnd {
@@ -234,4 +234,35 @@ fn an_empty_page_ends_it_until_new_hints_are_stored() {
     assert_eq!(handoff.next_timer(|_| true), None);
     handoff.on_backlog(at(60), TARGET, backlog(1));
     assert_eq!(poll(&mut handoff, 60).len(), 1);
+}
+
+#[test]
+fn a_long_link_has_several_pages_in_flight_which_are_deleted_in_order() {
+    let mut handoff = handoff();
+    handoff.set_distance(TARGET, Duration::from_millis(35));
+    let slots = [1, 2, 3].map(|number| open(&mut handoff, 50 + number, &[number])[0]);
+    assert_eq!(poll(&mut handoff, 60), []);
+    handoff.on_result(slots[1], &WriteResult::Acked);
+    assert_eq!(finish(&mut handoff, 90), (None, Vec::new()));
+    handoff.on_result(slots[0], &WriteResult::Acked);
+    assert_eq!(finish(&mut handoff, 91).1, [delivered(1), delivered(2)].concat());
+    let next = HintCommand::ReadPage { target: TARGET, after: HintNumber(3), bytes_max: 384 << 10 };
+    assert_eq!(poll(&mut handoff, 92), [next]);
+}
+
+#[test]
+fn a_failed_page_is_not_skipped_by_a_later_one_that_was_being_read() {
+    let mut handoff = handoff();
+    handoff.set_distance(TARGET, Duration::from_millis(250));
+    let first = open(&mut handoff, 50, &[1])[0];
+    assert_eq!(poll(&mut handoff, 51).len(), 1);
+    handoff.on_result(first, &WriteResult::Lost);
+    assert_eq!(finish(&mut handoff, 52).1, []);
+    let second = handoff.on_page(now(53), TARGET, vec![hint(2)])[0].0;
+    handoff.on_copy(second);
+    handoff.on_sent(TARGET);
+    handoff.on_result(second, &WriteResult::Acked);
+    assert_eq!(finish(&mut handoff, 54), (Some(in_part(0)), Vec::new()));
+    let again = HintCommand::ReadPage { target: TARGET, after: HintNumber(0), bytes_max: 128 << 10 };
+    assert_eq!(poll(&mut handoff, 1_000), [again]);
 }
