@@ -6,6 +6,7 @@
 
 pub(crate) mod forwards;
 pub(crate) mod hints;
+mod lag;
 mod lost_values;
 mod promises;
 mod purges;
@@ -80,6 +81,7 @@ macro_rules! jobs {
 
 jobs! {
     Periodic => lost_values::LostValueFetches,
+    Periodic => lag::Lag,
     BeforeReads => promises::Promises,
     AfterReads => hints::Hints,
     WhenLoaded => repair::Repair,

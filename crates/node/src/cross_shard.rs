@@ -70,6 +70,11 @@ pub(crate) enum Update {
     /// To the shard of its key: a hint whose partition has moved to this node.
     Hint(HintSlot, KeyedRecord),
     HintResult(HintSlot, WriteResult),
+    /// To all shards: the buckets that this one compares were identical as of this wall time.
+    Identical {
+        shard: usize,
+        as_of_ms: u64,
+    },
 }
 
 /// The state of one shard's copies in one epoch.

@@ -203,7 +203,7 @@ pub enum Event {
         /// The backlog on disk now.
         backlog: HintBacklog,
     },
-    /// Hints found on disk at the start; every shard gets this.
+    /// Hints found on disk at the start, or left after a damaged log was set aside; every shard gets this.
     HintsFound {
         /// The node that they are for.
         target: NodeId,

@@ -66,6 +66,14 @@ pub(crate) enum JobResult {
     Transferred(BucketId),
     /// This node is no longer a replica of the bucket.
     MovedAway(BucketId),
+    /// A hint for a node of another data centre goes to disk. Its write is from this wall time.
+    RemoteHintKept { target: NodeId, written_ms: u64 },
+    /// The hints on disk for a node have changed. The oldest was stored at this wall time.
+    HintsStored { target: NodeId, oldest_ms: Option<u64> },
+    /// Some hints for this node may never be delivered.
+    HintsDropped(NodeId),
+    /// All buckets that this shard compares were identical as of this wall time.
+    Identical { as_of_ms: u64 },
     /// A bucket was removed from the store.
     Dropped(BucketId),
     /// The replica accepted a write as a stand-in, as record `sequence` of the log.

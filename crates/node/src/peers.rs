@@ -86,7 +86,7 @@ impl Peers {
     /// The longest round trip to a live peer. O(members).
     pub(crate) fn round_trip_max(&self) -> Duration {
         let alive = self.detector.views().filter(|peer| peer.alive);
-        Duration::from_micros(alive.map(|peer| peer.rtt_us).max().unwrap_or(0).into())
+        alive.filter_map(|peer| self.round_trip(peer.node)).max().unwrap_or_default()
     }
 
     pub(crate) fn links(&self) -> &Links {

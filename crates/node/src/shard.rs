@@ -103,6 +103,9 @@ impl Shard {
     ) -> Shard {
         let (cluster, active) = Cluster::new(&config, start);
         let mut shard = Shard { cluster, ..Shard::with_topology(config, active, store, clock_start) };
+        if clock_start > Timestamp(0) {
+            shard.jobs.lag.on_restart();
+        }
         // The jobs only look at the store here: they need no time, and have no effects.
         shard.notify(Now { mono: Mono(0), wall_ms: 0 }, JobResult::Started, &mut Effects::new());
         shard
@@ -181,10 +184,12 @@ impl Shard {
             Event::DiskFull(true) => replica.storage.set_disk_level(SpaceLevel::Exhausted),
             Event::DiskFull(false) => replica.storage.set_disk_level(SpaceLevel::Ample),
             Event::HintsStored { target, settled, refused, backlog } => {
-                replica.backlog.on_hints_stored(cx.counters, settled, refused);
+                replica.backlog.on_hints_stored(cx, target, settled, refused);
+                cx.notify_jobs(JobResult::HintsStored { target, oldest_ms: backlog.oldest_wall_ms });
                 self.jobs.hints.handoff_mut().on_backlog(now.mono, target, backlog);
             }
             Event::HintsFound { target, backlog } => {
+                cx.notify_jobs(JobResult::HintsDropped(target));
                 self.jobs.hints.handoff_mut().on_backlog(now.mono, target, backlog);
             }
             Event::HintPage { target, hints } => self.jobs.hints.on_page(cx, replica, target, hints),
@@ -322,6 +327,9 @@ impl Shard {
                 }
                 Update::HintResult(slot, result) if self.jobs.hints.handoff().serves(slot.target) => {
                     self.jobs.hints.on_hint_result(slot, &result);
+                }
+                Update::Identical { shard, as_of_ms } => {
+                    self.jobs.lag.on_shard_identical(&self.shared.context(now, out), shard, as_of_ms);
                 }
                 Update::Hint(..) | Update::HintResult(..) => {}
             },

@@ -1,6 +1,7 @@
 //! The status of a shard, for `status` and metrics.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use quorate_coordinator::{Counters, InFlight};
 use quorate_store::Totals;
@@ -29,6 +30,8 @@ pub struct ShardStatus {
     pub hints: Vec<(NodeId, HintBacklog)>,
     /// Hints of this shard that are not on disk yet.
     pub hints_pending: u64,
+    /// The replication lag of each other data centre with copies.
+    pub replication_lag: Vec<(String, Duration)>,
     /// Requests in flight at its coordinator.
     pub in_flight: InFlight,
     /// Log records that are not applied yet.

@@ -149,6 +149,15 @@ impl ShardTopology {
         if may_read { Ok(()) } else { Err(Refusal::CatchingUp) }
     }
 
+    /// Whether `node` is a member in another data centre.
+    pub(crate) fn is_remote(&self, node: NodeId) -> bool {
+        let topology = self.current();
+        topology.has_datacenters()
+            && topology
+                .datacenter_of(node)
+                .is_some_and(|other| Some(other) != topology.datacenter_of(self.node))
+    }
+
     /// The partitions of this shard.
     pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
         (self.shard..PARTITIONS).step_by(self.shards).map(|partition| PartitionId(partition as u16))

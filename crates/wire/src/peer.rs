@@ -12,8 +12,8 @@ use bytes::Bytes;
 use quorate_types::{KeyspaceId, PageStart, PartitionId, Refusal, Timestamp, TruncationMark};
 
 use crate::{
-    Acks, Broadcast, BroadcastReply, CombinedProposal, Compare, CompareSum, Difference, DotRequest, FullIf, Gossip,
-    Inventory, IssuedDot, OutlineRequest, Outlined, PageResult, Promise, Proposal, ReadResult, Room,
+    Acks, Broadcast, BroadcastReply, CombinedProposal, Compare, CompareSum, Difference, DotRequest, FullIf,
+    Gossip, Inventory, IssuedDot, OutlineRequest, Outlined, PageResult, Promise, Proposal, ReadResult, Room,
     ScanScope, TopologyMessage, Traced, Vote, WriteBatch,
 };
 

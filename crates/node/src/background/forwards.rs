@@ -64,7 +64,7 @@ impl Forwarder<'_> {
                 topology.datacenter_of(*replica) == datacenter && !topology.is_lost(*replica)
             })
         };
-        if !is_far(cx, node) {
+        if !cx.topology.is_remote(node) {
             return replicas().for_each(|to| self.send(cx, to, write.clone(), Purpose::Hint));
         }
         let is_linked = |node| cx.peers.links().speaking_to(node, partition, PROTOCOL_DATACENTERS).is_some();
@@ -80,8 +80,8 @@ impl Forwarder<'_> {
         let Some(keyspace) = cx.topology.current().keyspace(write.keyspace) else { return };
         cx.counters.forwards_received += 1;
         for to in keyspace.replica_sets(write.token.partition()).replicas() {
-            mutant!(datacenters::ForwardedAgain if is_far(cx, to) => self.send(cx, to, write.clone(), Purpose::Hint));
-            if to != cx.config.node && !is_far(cx, to) {
+            mutant!(datacenters::ForwardedAgain if cx.topology.is_remote(to) => self.send(cx, to, write.clone(), Purpose::Hint));
+            if to != cx.config.node && !cx.topology.is_remote(to) {
                 self.send(cx, to, write.clone(), Purpose::Hint);
             }
         }
@@ -103,13 +103,7 @@ impl Forwarder<'_> {
         let number = *last_number;
         in_flight.insert(number, (to, write.clone()));
         let mutation = Mutation { write, purpose, waiter: Waiter::Forward(number) };
-        let result = if to == cx.config.node {
-            self.replica.write(cx, mutation)
-        } else {
-            let wait_ms = u32::try_from(cx.config.handoff.wait.as_millis()).unwrap_or(u32::MAX);
-            cx.write_remote(to, mutation, wait_ms, None).err().map(WriteResult::Refused)
-        };
-        if let Some(result) = result {
+        if let Some(result) = self.replica.deliver(cx, to, mutation) {
             self.on_result(cx, number, &result);
         }
     }
@@ -120,23 +114,18 @@ impl Forwarder<'_> {
         match result {
             WriteResult::Acked => {}
             // It would refuse the hint too, which would hold up those behind it.
-            WriteResult::Refused(why) if why.is_memory_full() && !is_far(cx, to) => {}
+            WriteResult::Refused(why) if why.is_memory_full() && !cx.topology.is_remote(to) => {}
             WriteResult::Refused(_) | WriteResult::Lost => self.keep_hint(cx, to, write),
         }
     }
 
     /// `hinted_handoff` applies only within a data centre: between them, hints are part of replication and of its lag.
     fn keep_hint(&mut self, cx: &mut Context, to: NodeId, write: KeyedRecord) {
-        mutant!(datacenters::ForwarderKeepsNoHint if !is_far(cx, to) => return);
+        mutant!(datacenters::ForwarderKeepsNoHint if !cx.topology.is_remote(to) => return);
         let keyspace = cx.topology.current().keyspace(write.keyspace);
-        if keyspace.is_some_and(|keyspace| keyspace.policy().hinted_handoff || is_far(cx, to)) {
+        if keyspace.is_some_and(|keyspace| keyspace.policy().hinted_handoff || cx.topology.is_remote(to)) {
             cx.counters.forwards_hinted += 1;
             self.hints.keep(cx, self.replica, to, write);
         }
     }
-}
-
-fn is_far(cx: &Context, node: NodeId) -> bool {
-    let topology = cx.topology.current();
-    topology.datacenter_of(node) != topology.datacenter_of(cx.config.node)
 }

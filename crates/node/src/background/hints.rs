@@ -5,14 +5,17 @@
 //! coordinates a put at QUORUM. When n3 is alive again, n1 reads its hints page by page, sends them as writes, and deletes
 //! a page once it is acknowledged. A hint keeps its version, so delivering it twice is harmless. If its partition has moved
 //! meanwhile, it goes to the current replicas.
+//!
+//! A hint for a node of another data centre is a hint for that whole data centre. It is [forwarded](super::forwards) to any live
+//! replica there, which passes it on, so it crosses the long link once.
 
 mod handoff;
 
 use quorate_coordinator::WriteResult;
-use quorate_membership::Topology;
 use quorate_store::disk::SpaceLevel;
 use quorate_store::{Hint, HintNumber};
 use quorate_types::{KeyedRecord, Mono, NodeId, Refusal, crash_point, rarely};
+use quorate_wire::Purpose;
 
 use self::handoff::Handoff;
 use super::Job;
@@ -24,7 +27,7 @@ use crate::outcome::JobResult;
 use crate::peers::Peers;
 use crate::replica::LocalReplica;
 use crate::topology::ShardTopology;
-use crate::waiter::Waiter;
+use crate::waiter::{Mutation, Waiter};
 
 /// The delivery of the hints on this node's disk.
 #[derive(Debug)]
@@ -42,9 +45,7 @@ impl Job for Hints {
     }
 
     fn next_timer(&self, topology: &ShardTopology, peers: &Peers, replica: &LocalReplica) -> Option<Mono> {
-        self.handoff
-            .next_timer(|target| is_ready(topology.current(), peers, target))
-            .filter(|_| !replica.is_ending())
+        self.handoff.next_timer(|target| is_ready(topology, peers, target)).filter(|_| !replica.is_ending())
     }
 
     /// Ends finished pages and requests the next ones.
@@ -55,16 +56,19 @@ impl Job for Hints {
         while let Some((slot, result)) = self.results.pop() {
             cx.out.topology_updates.push(Update::HintResult(slot, result).into());
         }
-        for (_, end) in self.handoff.finish(cx.now.mono, &mut cx.out.hints) {
+        for (target, end) in self.handoff.finish(cx.now.mono, &mut cx.out.hints) {
             cx.counters.hints_replayed += end.delivered;
             cx.counters.hints_dropped += end.dropped;
             cx.counters.hints_expired += end.expired;
             cx.counters.hint_pages_failed += u64::from(!end.complete);
+            if end.dropped + end.expired > 0 {
+                cx.notify_jobs(JobResult::HintsDropped(target));
+            }
             if end.complete {
                 crash_point!("handoff.page_done");
             }
         }
-        let (topology, peers) = (cx.topology.current(), &*cx.peers);
+        let (topology, peers) = (cx.topology, &*cx.peers);
         self.handoff.poll(cx.now.mono, |target| is_ready(topology, peers, target), &mut cx.out.hints);
     }
 
@@ -102,16 +106,18 @@ impl Hints {
             return cx.counters.hints_for_self += 1;
         }
         // The nodes that replace it pull the write.
-        if cx.topology.current().is_lost(target) {
+        if cx.topology.current().is_lost(target) && !cx.topology.is_remote(target) {
             return;
         }
         let KeyedRecord { keyspace, key, record, .. } = hint;
         // The writes that were in progress when the disk filled must not take the room that is kept for deletions.
         if replica.store().disk_room().level >= SpaceLevel::Full && has_value(&record) {
-            return cx.counters.hints_refused += 1;
+            cx.counters.hints_refused += 1;
+            return cx.notify_jobs(JobResult::HintsDropped(target));
         }
         if !self.handoff.is_within_window(cx.now.wall_ms, target) {
-            return cx.counters.hints_beyond_window += 1;
+            cx.counters.hints_beyond_window += 1;
+            return cx.notify_jobs(JobResult::HintsDropped(target));
         }
         let hint = Hint { keyspace, key, record, created_wall_ms: cx.now.wall_ms };
         replica.backlog.append_hint(cx, target, hint);
@@ -140,6 +146,15 @@ impl Hints {
             return self.handoff.on_dropped(slot);
         };
         let owners = keyspace.replica_sets(write.token.partition());
+        if cx.topology.is_remote(slot.target) {
+            let datacenter = topology.datacenter_of(slot.target);
+            let there =
+                |owner: &NodeId| topology.datacenter_of(*owner) == datacenter && !topology.is_lost(*owner);
+            let replicas: Vec<NodeId> = owners.replicas().filter(there).collect();
+            if !replicas.is_empty() {
+                return self.forward(cx, replica, slot, replicas, write);
+            }
+        }
         if owners.contains(slot.target) && !topology.is_lost(slot.target) {
             return self.send_copy(cx, replica, slot, slot.target, write);
         }
@@ -155,6 +170,27 @@ impl Hints {
             } else {
                 replica.backlog.append_hint(cx, owner, hint.clone());
             }
+        }
+    }
+
+    /// Sends a hint to one of its `replicas` in another data centre. After each failed page it is the next one's turn.
+    fn forward(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        slot: HintSlot,
+        mut replicas: Vec<NodeId>,
+        write: KeyedRecord,
+    ) {
+        self.handoff.on_copy(slot);
+        replicas.retain(|node| cx.peers.is_alive(*node));
+        let mutation = Mutation { write, purpose: Purpose::Forward, waiter: Waiter::Handoff(slot) };
+        let result = match self.handoff.failures(slot.target).checked_rem(replicas.len()) {
+            Some(turn) => replica.deliver(cx, replicas[turn], mutation),
+            None => Some(WriteResult::Refused(Refusal::Unreachable)),
+        };
+        if let Some(result) = result {
+            self.on_hint_result(slot, &result);
         }
     }
 
@@ -192,7 +228,8 @@ impl Hints {
         owner: NodeId,
         write: KeyedRecord,
     ) {
-        if let Some(result) = replica.deliver(cx, owner, write, Waiter::Handoff(slot)) {
+        let mutation = Mutation { write, purpose: Purpose::Hint, waiter: Waiter::Handoff(slot) };
+        if let Some(result) = replica.deliver(cx, owner, mutation) {
             self.on_hint_result(slot, &result);
         }
     }
@@ -203,9 +240,14 @@ fn write_of(topology: &ShardTopology, hint: &Hint) -> KeyedRecord {
     KeyedRecord { keyspace, token: topology.ring().token(&key), key, record }
 }
 
-/// Whether hints for `target` can be sent: it is alive, or it is gone and its hints go to the current owners.
-fn is_ready(topology: &Topology, peers: &Peers, target: NodeId) -> bool {
-    peers.is_alive(target) || topology.is_lost(target)
+/// Whether hints for `target` can be sent: it is alive, it is gone and its hints go to the current owners, or another node of its
+/// remote data centre is alive.
+fn is_ready(topology: &ShardTopology, peers: &Peers, target: NodeId) -> bool {
+    let current = topology.current();
+    let mut neighbours = current.within(current.datacenter_of(target), current.voters());
+    peers.is_alive(target)
+        || current.is_lost(target)
+        || (topology.is_remote(target) && neighbours.any(|node| peers.is_alive(node)))
 }
 
 /// This node's position among the members, and their number.

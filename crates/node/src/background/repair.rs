@@ -94,6 +94,9 @@ impl Job for Repair {
             }
         }
         while self.next_repair(replica).is_some_and(|due| due <= cx.now.mono) {
+            if let Some(as_of_ms) = self.machine.take_identical_ms() {
+                cx.notify_jobs(JobResult::Identical { as_of_ms });
+            }
             self.with_machine(cx, replica, |machine, now, view, effects| machine.poll(now, view, effects));
         }
     }
@@ -195,7 +198,7 @@ impl Repair {
         let mut are_equal = false;
         if request.tag == cx.topology.current().tag() && self.next_repair(replica).is_some() {
             self.with_machine(cx, replica, |machine, _, view, _| {
-                are_equal = machine.on_compare_sum(from, request, view)
+                are_equal = machine.on_compare_sum(from, request, view);
             });
         }
         let difference = (!are_equal).then_some(Difference { index: 0, kind: DifferenceKind::Refused });

@@ -27,6 +27,7 @@ use quorate_store::{Access, Page, Ticket};
 use quorate_types::{
     BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PageStart, Timestamp, crash_point, mutant,
 };
+use quorate_wire::Purpose;
 
 use super::Job;
 use crate::config::ShardConfig;
@@ -35,7 +36,7 @@ use crate::outcome::{JobResult, Outcome};
 use crate::peers::Peers;
 use crate::replica::LocalReplica;
 use crate::topology::ShardTopology;
-use crate::waiter::Waiter;
+use crate::waiter::{Mutation, Waiter};
 
 /// The time between two steps, and after one that failed or found nothing to do.
 const STEP: Duration = Duration::from_millis(5);
@@ -325,7 +326,12 @@ impl SurplusBuckets {
             let write = KeyedRecord { keyspace, token: cx.topology.ring().token(&key), key, record };
             records += 1 + (write.bytes() >> 10);
             for owner in owners {
-                if let Some(result) = replica.deliver(cx, *owner, write.clone(), Waiter::Surplus(bucket)) {
+                let mutation = Mutation {
+                    write: write.clone(),
+                    purpose: Purpose::Hint,
+                    waiter: Waiter::Surplus(bucket),
+                };
+                if let Some(result) = replica.deliver(cx, *owner, mutation) {
                     self.on_handed_over(cx, bucket, &result);
                 }
             }

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use quorate_membership::Topology;
-use quorate_types::{NodeId, PartitionId};
+use quorate_types::{Mono, NodeId, PartitionId};
 use quorate_wire::LinkEpoch;
 
 use super::inbound::Inbound;
@@ -168,6 +168,11 @@ impl Links {
     pub(crate) fn in_flight(&self, peer: NodeId) -> u64 {
         let links = self.outbound.iter().flatten().filter(|(_, link)| link.node() == peer);
         links.map(|(_, link)| link.in_flight()).sum()
+    }
+
+    /// For each link with unanswered writes, its peer and when the oldest was sent.
+    pub(crate) fn oldest_writes(&self) -> impl Iterator<Item = (NodeId, Mono)> {
+        self.outbound.iter().flatten().filter_map(|(_, link)| Some((link.node(), link.oldest_write()?)))
     }
 
     /// An inbound link.

@@ -34,7 +34,7 @@ struct Peer {
     since: Mono,
     down: DownReason,
     rtt_us: u32,
-    /// The shortest recent round trip. It falls at once, and at most doubles with each answer.
+    /// The shortest recent round trip. It falls at once, and rises by at most a quarter with each answer.
     rtt_least: Option<Duration>,
     /// When the next of its links is pinged.
     ping_due: Mono,
@@ -113,8 +113,9 @@ impl FailureDetector {
         if node == self.me {
             return Some(Duration::ZERO);
         }
-        let peer = self.known.get(&node).filter(|peer| peer.rtt_us > 0)?;
-        Some(Duration::from_micros(peer.rtt_us.into()))
+        let peer = self.known.get(&node)?;
+        // One answer after a pause would inflate the average for many seconds.
+        Some(Duration::from_micros(peer.rtt_us.into()).min(peer.rtt_least? * 4))
     }
 
     /// The round trip to `node` without queueing if the link is long, and otherwise zero.
@@ -250,7 +251,7 @@ impl FailureDetector {
         let sample = u32::try_from(rtt.as_micros()).unwrap_or(u32::MAX).max(1);
         peer.rtt_us = if peer.rtt_us == 0 { sample } else { peer.rtt_us - peer.rtt_us / 8 + sample / 8 };
         let intervals = peer.ping_every(&self.config).div_duration_f32(self.config.ping_every) as i64;
-        peer.rtt_least = Some(peer.rtt_least.map_or(rtt, |least| rtt.min(2 * least.max(LONG_LINK / 64))));
+        peer.rtt_least = Some(peer.rtt_least.map_or(rtt, |least| rtt.min(least.max(LONG_LINK / 20) * 5 / 4)));
         let half_ms = u64::try_from(rtt.as_millis() / 2).unwrap_or(0);
         let theirs_ms = wall_ms.saturating_add(half_ms).cast_signed();
         peer.ahead_ms = theirs_ms - now.wall_ms.cast_signed();
@@ -281,6 +282,12 @@ impl FailureDetector {
         let least = 1_000 * now.wall_ms.cast_signed() - micros(now.mono);
         let is_set_back = self.own_at_start_us >= least + 1_000;
         self.own_at_start_us = if is_set_back { least } else { self.own_at_start_us.max(least) };
+        self.corrected(now, skew_max_ms)
+    }
+
+    /// What [`FailureDetector::judge_clock`] returns, without taking note of our clock.
+    #[inline]
+    pub(crate) fn corrected(&self, now: Now, skew_max_ms: u64) -> Now {
         let shows = |at_start_ms: i64| u64::try_from(at_start_ms + millis(now.mono)).ok();
         let most = self.most_at_start_ms.and_then(shows);
         let most = most.filter(|most| now.wall_ms > most.saturating_add(skew_max_ms));

@@ -37,6 +37,7 @@ pub(crate) type Settled<W> = (W, WriteResult);
 struct Batch<W> {
     waiters: Vec<W>,
     bytes: usize,
+    sent: Mono,
     expires: Mono,
 }
 
@@ -166,7 +167,7 @@ impl<W: Copy> Outbound<W> {
         self.bytes += bytes;
         self.writes += waiters.len() as u64;
         self.batches += 1;
-        self.sent.push_back(Some(Batch { waiters, bytes, expires }));
+        self.sent.push_back(Some(Batch { waiters, bytes, sent: now, expires }));
         self.closed.push((batch, std::mem::take(&mut self.open_traces)));
     }
 
@@ -262,6 +263,11 @@ impl<W: Copy> Outbound<W> {
     /// The number of unanswered writes and reads.
     pub(crate) fn in_flight(&self) -> u64 {
         self.writes + self.open_waiters.len() as u64 + self.reads.len() as u64
+    }
+
+    /// When the oldest unanswered write was sent.
+    pub(crate) fn oldest_write(&self) -> Option<Mono> {
+        self.sent.iter().flatten().next().map(|batch| batch.sent)
     }
 
     /// The peer at the other end.

@@ -1,14 +1,16 @@
 //! Counts the writes of peers and the hints that wait for the disk, and limits the former.
 
+use std::collections::BTreeMap;
+
 use quorate_coordinator::WriteResult;
 use quorate_store::Hint;
-use quorate_types::{NodeId, Refusal, crash_point, rarely};
+use quorate_types::{NodeId, Refusal, crash_point, mutant, rarely};
 
 use crate::checks::overloaded;
 use crate::config::ShardConfig;
 use crate::context::Context;
-use crate::counters::NodeCounters;
 use crate::effects::HintCommand;
+use crate::outcome::JobResult;
 use crate::peers::Peers;
 use crate::waiter::PeerWrite;
 
@@ -18,6 +20,8 @@ pub(crate) struct Backlog {
     peer_writes: usize,
     peer_bytes: usize,
     hints: u64,
+    /// The hints for nodes of other data centres, which are not among `hints`.
+    remote_hints: BTreeMap<NodeId, u64>,
 }
 
 impl Backlog {
@@ -25,8 +29,18 @@ impl Backlog {
         self.peer_writes
     }
 
+    /// The hints for this data centre. Only these make a node refuse writes.
     pub(crate) fn hints(&self) -> u64 {
+        mutant!(datacenters::FarHintsRefuseWrites => return self.all_hints());
         self.hints
+    }
+
+    pub(crate) fn all_hints(&self) -> u64 {
+        self.hints + self.remote_hints.values().sum::<u64>()
+    }
+
+    pub(crate) fn has_remote_hints_for(&self, target: NodeId) -> bool {
+        self.remote_hints.contains_key(&target)
     }
 
     pub(super) fn add_peer_write(&mut self, bytes: usize) {
@@ -69,15 +83,32 @@ impl Backlog {
         u32::try_from(free / 8).unwrap_or(u32::MAX)
     }
 
+    /// Hands a hint to the disk. One for another data centre is dropped if too many of those wait already.
     pub(crate) fn append_hint(&mut self, cx: &mut Context, target: NodeId, hint: Hint) {
+        if !cx.topology.is_remote(target) {
+            self.hints += 1;
+        } else if self.all_hints() - self.hints < cx.config.limits.hints_pending_max {
+            *self.remote_hints.entry(target).or_default() += 1;
+            let written_ms = hint.record.newest().timestamp.wall_ms();
+            cx.notify_jobs(JobResult::RemoteHintKept { target, written_ms });
+        } else {
+            cx.counters.hints_refused += 1;
+            return cx.notify_jobs(JobResult::HintsDropped(target));
+        }
         cx.counters.hints_appended += 1;
-        self.hints += 1;
         cx.out.hints.push(HintCommand::Append { target, hint });
         crash_point!("hint.taken");
     }
 
-    pub(crate) fn on_hints_stored(&mut self, counters: &mut NodeCounters, settled: u64, refused: u64) {
-        self.hints = self.hints.saturating_sub(settled);
-        counters.hints_refused += refused;
+    pub(crate) fn on_hints_stored(&mut self, cx: &mut Context, target: NodeId, settled: u64, refused: u64) {
+        let remote = self.remote_hints.remove(&target).unwrap_or(0);
+        if remote > settled {
+            self.remote_hints.insert(target, remote - settled);
+        }
+        self.hints = self.hints.saturating_sub(settled.saturating_sub(remote));
+        if refused > 0 {
+            cx.counters.hints_refused += refused;
+            cx.notify_jobs(JobResult::HintsDropped(target));
+        }
     }
 }

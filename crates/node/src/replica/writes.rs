@@ -86,10 +86,8 @@ impl LocalReplica {
         &mut self,
         cx: &mut Context,
         owner: NodeId,
-        write: KeyedRecord,
-        waiter: Waiter,
+        mutation: Mutation,
     ) -> Option<WriteResult> {
-        let mutation = Mutation { write, purpose: Purpose::Hint, waiter };
         if owner != cx.config.node {
             let wait_ms = u32::try_from(cx.config.handoff.wait.as_millis()).unwrap_or(u32::MAX);
             cx.write_remote(owner, mutation, wait_ms, None).err().map(WriteResult::Refused)

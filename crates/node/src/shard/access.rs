@@ -1,5 +1,7 @@
 //! What a driver can read and set between ticks.
 
+use std::time::Duration;
+
 use quorate_store::disk::DiskRoom;
 use quorate_store::{Changes, LostValue, MemoryLimits, Store};
 use quorate_types::{KeyspaceId, Mono, Now, PartitionId, Timestamp};
@@ -40,7 +42,7 @@ impl Shard {
         let clients_idle = self.requests.is_idle()
             && self.forwards.is_idle()
             && self.deferred.is_empty()
-            && self.replica.backlog.hints() == 0;
+            && self.replica.backlog.all_hints() == 0;
         match self.replica.draining() {
             None => false,
             Some(Drain::Clients) => clients_idle,
@@ -75,7 +77,8 @@ impl Shard {
             surplus_buckets: self.jobs.surplus_buckets.len() as u64,
             peers: peers.collect(),
             hints: self.jobs.hints.handoff().backlogs().collect(),
-            hints_pending: self.replica.backlog.hints(),
+            hints_pending: self.replica.backlog.all_hints(),
+            replication_lag: self.replication_lag(now),
             in_flight: self.requests.coordinator().in_flight(),
             log_pending: self.replica.log().len() as u64,
             sessions: self.requests.sessions().len() as u64,
@@ -86,6 +89,12 @@ impl Shard {
                 .chain(self.requests.coordinator().counters().entries())
                 .collect(),
         }
+    }
+
+    /// For each other data centre with copies, how far it is behind the writes that this shard has coordinated.
+    pub fn replication_lag(&self, now: Now) -> Vec<(String, Duration)> {
+        let now = self.shared.peers.detector().corrected(now, self.shared.clock.skew_max_ms());
+        self.jobs.lag.by_datacenter(now, &self.shared.topology, &self.shared.peers)
     }
 
     /// Its counters, without those of the coordinator.

@@ -399,6 +399,9 @@ impl Shard {
             }
             PeerMessage::Compare(compare) => self.jobs.repair.on_compare(cx, replica, link, &compare),
             PeerMessage::CompareSum(sum) => self.jobs.repair.on_compare_sum(cx, replica, link, &sum),
+            PeerMessage::Identical { as_of_ms } => {
+                self.jobs.lag.on_node_identical(cx.topology.current(), peer, as_of_ms);
+            }
             PeerMessage::Outline(request) => self.jobs.repair.on_outline(cx, replica, link, *request),
             PeerMessage::Truncate { keyspace, mark, time_left_ms } => {
                 replica.on_truncate(cx, link, keyspace, mark, time_left_ms);

@@ -454,10 +454,11 @@ section! {
         /// Maximum disk space for the hints for one node. Further hints are dropped.
         hints_bytes_per_target_max: ByteSize = mib(256), mib(1) => ByteSize(1 << 40);
         /// Maximum number of hints that wait to be written to disk. Beyond that, writes are refused before anything is sent.
+        /// As many again may wait for other data centres. Further ones for those are dropped, and no write is refused.
         hints_pending_max: usize = 16_384, 1 => 1_048_576;
         /// Size of a hint file.
         hint_segment_bytes: ByteSize = mib(4), kib(64) => mib(256);
-        /// Bytes of hints in transit to one node, unless it grants fewer.
+        /// Bytes of hints in transit to one node, unless it grants fewer. A long link gets up to 12 times as many.
         hint_credit_bytes: ByteSize = mib(1), kib(64) => mib(16);
     }
 }

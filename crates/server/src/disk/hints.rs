@@ -7,7 +7,7 @@
 //!
 //! It first reads the logs, while the node already serves. Commands wait until then, and the shards know of no backlog.
 //!
-//! The queue is bounded by the shards: each has at most `hints_pending_max` appends and one page for each target in it.
+//! The queue is bounded by the shards: each has at most twice `hints_pending_max` appends and one page for each target in it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -211,6 +211,7 @@ impl HintThread {
                 "a hint log is damaged and was set aside: repair brings its writes to the target. Check the disk; the moved \
                  files can be deleted"
             );
+            self.notify_all(|_| Event::HintsFound { target, backlog: HintBacklog::default() });
             self.batch_for(target);
         }
         if !self.changed.is_empty() {

@@ -87,6 +87,14 @@ fn oldest_hints(snapshot: &Snapshot) -> Vec<Sample> {
     per_target(snapshot, age)
 }
 
+fn replication_lag(snapshot: &Snapshot) -> Vec<Sample> {
+    snapshot
+        .status
+        .replication_lag()
+        .map(|(datacenter, lag)| Sample::of(datacenter, lag.as_secs_f64()))
+        .collect()
+}
+
 fn node(snapshot: &Snapshot) -> Vec<Sample> {
     let status = &snapshot.status;
     vec![Sample {
@@ -243,6 +251,8 @@ metrics! {
         "Records that this node holds for replicas that were down (sloppy quorum).";
     Peers Gauge "quorate_peer_suspicion" ["peer"] = Found(suspicion),
         "Phi of the failure detector, from the peer's heartbeats; above 8 the peer is suspected.";
+    Peers Gauge "quorate_replication_lag_seconds" ["datacenter"] = Found(replication_lag),
+        "Age of the oldest write of this coordinator that the data centre has not acknowledged. After a restart or a dropped hint, the time since all copies were identical, until they are again.";
     Hints Gauge "quorate_hints_durable" ["target"] = Found(|s| per_target(s, |hints| Some(hints.durable))),
         "Hints on disk that wait for their target.";
     Hints Gauge "quorate_hints_bytes" ["target"] = Found(|s| per_target(s, |hints| Some(hints.bytes))),

@@ -126,6 +126,11 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
         for (name, value) in &part.counters {
             *sums.entry((*name).to_owned()).or_default() += value;
         }
+        for (datacenter, lag) in &part.replication_lag {
+            let longest =
+                sums.entry(format!("{}{datacenter}", quorate_wire::REPLICATION_LAG_PREFIX)).or_default();
+            *longest = (lag.as_millis() as u64).max(*longest);
+        }
         let in_flight = &part.in_flight;
         for (name, value) in [
             ("hints_pending", part.hints_pending),

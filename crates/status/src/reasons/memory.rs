@@ -35,8 +35,8 @@ pub(super) const REASONS: &[Reason] = &[
         severity: Severity::Warning,
         fails_readiness: false,
         alert: Alert::warning("QuoratePurgesHeldBack", "5m"),
-        meaning: "Deleted and expired keys stay in memory, because one of their replicas is down.",
-        action: "Start that node, or give it up with the command that `kvctl status` shows.",
+        meaning: "Deleted and expired keys stay in memory, because one of their replicas is down or its data centre is cut off.",
+        action: "Start that node or restore the link. If it is gone for good, give it up with the command that `kvctl status` shows.",
         check: Check::Cluster(purges_held_back),
     },
     Reason {

@@ -10,9 +10,9 @@ use serde::Deserialize;
 use serde_bytes::Bytes as Slice;
 
 use crate::{
-    Acks, BatchRange, CombinedProposal, Compare, CompareSum, FullIf, Inventory, Kind, LinkEpoch, Message, OutlineRequest,
-    PageOutcome, PageResult, PeerMessage, ReadResult, ReplicaWrite, Request, RequestBody, Response,
-    ResponseBody, ScanScope, WireError, WriteBatch,
+    Acks, BatchRange, CombinedProposal, Compare, CompareSum, FullIf, Inventory, Kind, LinkEpoch, Message,
+    OutlineRequest, PageOutcome, PageResult, PeerMessage, ReadResult, ReplicaWrite, Request, RequestBody,
+    Response, ResponseBody, ScanScope, WireError, WriteBatch,
 };
 
 /// The fewest bytes of a write in a batch: keyspace, key of one byte, version, no value, no expiry, purpose, time.

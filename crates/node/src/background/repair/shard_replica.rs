@@ -80,6 +80,10 @@ impl Replica for ShardReplica<'_> {
         self.peers.links().speaking_to(node, partition, PROTOCOL_ORDER).is_some()
     }
 
+    fn is_remote(&self, node: NodeId) -> bool {
+        self.topology.is_remote(node)
+    }
+
     fn distance(&self, node: NodeId) -> Duration {
         self.peers.detector().distance(node)
     }

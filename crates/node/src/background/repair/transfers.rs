@@ -6,7 +6,7 @@
 //!
 //! Invariants:
 //! - a bucket is complete when it was pulled from *every* other replica that is not lost, and that is durable here: a write
-//!   acknowledged at ONE may be on any of them;
+//!   acknowledged at ONE may be on any of them. The nearest is pulled first, so remote ones usually only send a digest;
 //! - a move that has no [room](crate::replica::headroom) stays begun, and is pulled again when there is room;
 //! - a transfer begins again when its partition changes;
 //! - where keyspaces share a layout, their [inventory](inventories) is pulled first, and adds the buckets that are in use;
@@ -74,6 +74,8 @@ impl Transfer {
         let mut sources: BTreeMap<_, _> = sources.map(|other| (*other, SourceReplica::default())).collect();
         let phase = if replicas.contains(&node) { Phase::Pulling } else { Phase::New };
         mutant!(FinishWithoutPull if phase == Phase::New => sources.clear());
+        let is_near = |other: &NodeId| topology.datacenter_of(*other) == topology.datacenter_of(node);
+        mutant!(datacenters::PullFromOwnDatacenter if sources.keys().any(is_near) => sources.retain(|other, _| is_near(other)));
         Transfer {
             changed: keyspace.changed(partition),
             phase,
