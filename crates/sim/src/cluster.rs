@@ -16,6 +16,7 @@ mod backups;
 mod changes;
 pub mod client;
 mod control;
+mod datacenters;
 mod disks;
 mod hint_writer;
 mod inspect;
@@ -51,9 +52,11 @@ use changes::Changes;
 use client::Clients;
 pub(crate) use client::put_body;
 pub use client::{ClientResponse, WriteResult};
+pub use datacenters::Datacenters;
 pub use disks::DiskImage;
 pub(crate) use disks::{files, is_run};
 pub(crate) use inspect::{Contents, counter_names};
+pub(crate) use invariants::counted_groups;
 use invariants::{Invariants, check_slow_requests};
 use links::Links;
 pub(crate) use machine::DiskEvent;
@@ -72,6 +75,10 @@ use tasks::{Task, Work};
 
 /// How long after a crash its links are reset. Until then the frames that were sent before still arrive.
 const DETECTION_DELAY: Duration = Duration::from_millis(5);
+
+/// How long new nodes run before the first request, and how many round trips between data centres are added to that.
+const START_TIME: Duration = Duration::from_secs(3);
+const START_ROUND_TRIPS: u32 = 4;
 
 /// A simulated cluster with its network and clock.
 pub struct Cluster {
@@ -120,16 +127,34 @@ impl Cluster {
     /// # Panics
     /// If `spec` is invalid, with or without the spares.
     pub fn start_with(seed: u64, spec: ClusterSpec, membership: Membership, faults: LinkFaults) -> Cluster {
-        let founders = membership.founders(&spec);
-        spec.check().and(founders.check()).expect("a specification that was checked");
-        let listed = listed(seed, &founders);
+        Cluster::start_in_datacenters(seed, spec, membership, Datacenters::default(), faults)
+    }
+
+    /// [`Cluster::start_with`] in several data centres.
+    ///
+    /// # Panics
+    /// As [`Cluster::start_with`], and if `datacenters` does not fit the nodes.
+    pub fn start_in_datacenters(
+        seed: u64,
+        spec: ClusterSpec,
+        membership: Membership,
+        datacenters: Datacenters,
+        faults: LinkFaults,
+    ) -> Cluster {
+        let listed = listed(seed, &spec, membership, &datacenters).expect("a specification that was checked");
+        let (founders, start_time) =
+            (spec.nodes - membership.spares, START_TIME + START_ROUND_TRIPS * datacenters.round_trip());
         let streams = Streams::new(seed);
         let mut cluster = Cluster {
             membership,
             storage: Storage::default(),
             kernel: Kernel::new(streams, spec.order, Mono(1_000_000_000)),
             replicas: Replicas::default(),
-            links: Links::new(Network::new(streams.number("network", &[]), faults), spec.tuning.protocol),
+            links: Links::new(
+                Network::new(streams.number("network", &[]), faults),
+                spec.tuning.protocol,
+                datacenters,
+            ),
             clients: Clients::default(),
             incidents: Incidents::default(),
             invariants: Invariants::new(listed, Duration::from_millis(spec.tuning.purge_delay_ms)),
@@ -137,10 +162,10 @@ impl Cluster {
             spec,
         };
         (0..cluster.spec.nodes).for_each(|_| cluster.replicas.add(streams, &cluster.spec));
-        for nodes in [1..=founders.nodes, founders.nodes + 1..=cluster.spec.nodes] {
+        for nodes in [1..=founders, founders + 1..=cluster.spec.nodes] {
             if !nodes.is_empty() {
                 nodes.for_each(|k| cluster.restart(k));
-                cluster.run_for(Duration::from_secs(3));
+                cluster.run_for(start_time);
             }
         }
         cluster

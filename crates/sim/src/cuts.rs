@@ -4,6 +4,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::Datacenters;
+
 /// A set of cut links between nodes, which are numbered from 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -21,13 +23,19 @@ pub enum Cut {
     Bridge { over: usize },
     /// Each node reaches only its neighbours on a ring: a majority, but each another one.
     Ring,
+    /// The data centre with this name is cut off from the others.
+    Datacenter(String),
 }
 
 impl Cut {
-    /// The directed links that are cut between `nodes` nodes.
+    /// The directed links that are cut between `nodes` nodes of one data centre.
     pub fn links(&self, nodes: usize) -> Vec<(usize, usize)> {
+        self.links_in(nodes, &Datacenters::default())
+    }
+
+    pub(crate) fn links_in(&self, nodes: usize, datacenters: &Datacenters) -> Vec<(usize, usize)> {
         let all = (1..=nodes).flat_map(|a| (1..=nodes).map(move |b| (a, b))).filter(|(a, b)| a != b);
-        all.filter(|(a, b)| self.cuts(nodes, *a, *b)).collect()
+        all.filter(|(a, b)| self.cuts(nodes, datacenters, *a, *b)).collect()
     }
 
     /// The nodes that it names.
@@ -36,11 +44,11 @@ impl Cut {
             Cut::OneWay { from: a, to: b } | Cut::Partial { a, b } => vec![*a, *b],
             Cut::Sides { side } | Cut::Mute { side } => side.clone(),
             Cut::Bridge { over } => vec![*over],
-            Cut::Ring => Vec::new(),
+            Cut::Ring | Cut::Datacenter(_) => Vec::new(),
         }
     }
 
-    fn cuts(&self, nodes: usize, a: usize, b: usize) -> bool {
+    fn cuts(&self, nodes: usize, datacenters: &Datacenters, a: usize, b: usize) -> bool {
         match self {
             Cut::OneWay { from, to } => (a, b) == (*from, *to),
             Cut::Partial { a: one, b: other } => (a, b) == (*one, *other) || (b, a) == (*one, *other),
@@ -50,6 +58,7 @@ impl Cut {
                 let half = |k: usize| (k + nodes - over) % nodes <= nodes / 2;
                 a != *over && b != *over && half(a) != half(b)
             }
+            Cut::Datacenter(name) => (datacenters.of(a) == name) != (datacenters.of(b) == name),
             Cut::Ring => {
                 let apart = (a + nodes - b) % nodes;
                 // Neighbours on both sides until the majority is full.

@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_types::PartitionId;
 use serde_json::{Value, json};
 
-use crate::cluster::{listed, node_id};
+use crate::cluster::node_id;
 use crate::observe::{MessageEvent, Observer, RunEvent};
 use crate::plan::Plan;
 use crate::run::Report;
@@ -27,8 +27,12 @@ impl<W: Write> EventWriter<W> {
         let nodes: Vec<Value> = (1..=plan.cluster.nodes)
             .map(|k| json!({ "number": k, "name": format!("n{k}"), "id": node_id(k).to_string() }))
             .collect();
-        let spaces: Vec<Value> =
-            plan.cluster.keyspaces.iter().map(|space| json!({ "name": space.name, "n": space.n })).collect();
+        let spaces: Vec<Value> = plan
+            .cluster
+            .keyspaces
+            .iter()
+            .map(|space| json!({ "name": space.name, "n": plan.datacenters.total_copies(space.n) }))
+            .collect();
         writer.line(&json!({ "sim": {
             "version": FORMAT_VERSION, "seed": plan.seed, "about": plan.about, "run_ms": plan.run_ms,
             "nodes": nodes, "keyspaces": spaces, "replicas": replica_table(plan),
@@ -60,14 +64,15 @@ impl<W: Write> EventWriter<W> {
 
 /// For each partition its replicas at the largest `n`, as indexes into the nodes: one byte each, in base64.
 fn replica_table(plan: &Plan) -> String {
-    let listed = listed(plan.seed, &plan.membership.founders(&plan.cluster));
-    let n = plan.cluster.keyspaces.iter().map(|space| space.n).max().unwrap_or(0);
+    let listed = plan.first_topology().expect("a plan that was checked");
+    let widest =
+        listed.keyspaces().max_by_key(|keyspace| keyspace.policy().n).expect("a plan has a keyspace");
     let ids: Vec<_> = (1..=plan.cluster.nodes).map(node_id).collect();
     let mut table = Vec::new();
     for partition in PartitionId::all() {
         let index =
             |replica: &_| ids.iter().position(|id| id == replica).expect("a node of the cluster") as u8;
-        table.extend(listed.ring().replicas(partition, n).iter().map(index));
+        table.extend(widest.replicas(partition).iter().map(index));
     }
     BASE64_STANDARD.encode(table)
 }

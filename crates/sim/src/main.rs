@@ -1,5 +1,6 @@
 //! `cargo run --release -p quorate-sim --features mutants -- mutants [NAME…] [--ranges N] [--seeds N]`: searches for
 //! each planted bug in several ranges of seeds, and prints how many seeds it took, and the violation that showed it.
+//! With `--plan FILE` it runs only that plan, which helps to write a scenario for a bug.
 //!
 //! Exit code 0: all were found in every range; 1: not all; 2: invalid arguments.
 
@@ -10,7 +11,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use quorate_sim::mutants::{Mutant, SEEDS_MAX, Search, search};
-use quorate_sim::run::silence_panics;
+use quorate_sim::plan::Plan;
+use quorate_sim::run::{run, silence_panics};
 
 /// The default number of ranges.
 const RANGES: u64 = 5;
@@ -23,10 +25,11 @@ struct Args {
     mutants: Vec<Mutant>,
     ranges: u64,
     seeds_max: u64,
+    plan: Option<Plan>,
 }
 
 fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
-    let mut args = Args { mutants: Vec::new(), ranges: RANGES, seeds_max: SEEDS_MAX };
+    let mut args = Args { mutants: Vec::new(), ranges: RANGES, seeds_max: SEEDS_MAX, plan: None };
     if words.next().as_deref() != Some("mutants") {
         return Err("the first argument must be `mutants`".to_owned());
     }
@@ -35,17 +38,42 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
         match word.as_str() {
             "--ranges" => args.ranges = number().ok_or("--ranges must be a number above 0")?,
             "--seeds" => args.seeds_max = number().ok_or("--seeds must be a number above 0")?,
+            "--plan" => args.plan = Some(read_plan(&words.next().ok_or("--plan needs a file")?)?),
             name => {
                 let known = Mutant::all().into_iter().find(|mutant| mutant.to_string() == name);
                 args.mutants.push(known.ok_or(format!("there is no mutant {name}"))?);
             }
         }
     }
-    if args.mutants.is_empty() {
+    if args.mutants.is_empty() && args.plan.is_none() {
         args.mutants = Mutant::all();
-        args.mutants.retain(|mutant| *mutant != FOUND_BY_REGRESSION);
+        // Each bug of data centres has a scenario too.
+        args.mutants
+            .retain(|mutant| *mutant != FOUND_BY_REGRESSION && !matches!(mutant, Mutant::Datacenters(_)));
     }
     Ok(args)
+}
+
+#[allow(clippy::disallowed_methods, reason = "the file is read before the run")]
+fn read_plan(path: &str) -> Result<Plan, String> {
+    let text = std::fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))?;
+    Plan::parse(&text).map_err(|error| format!("{path}: {error}"))
+}
+
+/// Prints how `plan` finds each of `mutants`. Returns whether it finds all, and passes without them.
+fn finds_all(plan: &Plan, mutants: &[Mutant]) -> bool {
+    let report = run(plan);
+    if !report.passed() {
+        println!("the plan fails without any planted bug:\n{}", report.text);
+        return false;
+    }
+    let mut has_found_all = true;
+    for mutant in mutants {
+        let violations = mutant.run(plan).violations;
+        println!("{mutant}: {}", violations.first().map_or("missed", |first| &first.what));
+        has_found_all &= !violations.is_empty();
+    }
+    has_found_all
 }
 
 /// The line of one mutant, and whether it was found in every range.
@@ -76,11 +104,14 @@ fn main() -> ExitCode {
     let args = match parse(std::env::args().skip(1)) {
         Ok(args) => args,
         Err(why) => {
-            eprintln!("{why}\nusage: mutants [NAME…] [--ranges N] [--seeds N]");
+            eprintln!("{why}\nusage: mutants [NAME…] [--ranges N] [--seeds N] [--plan FILE]");
             return ExitCode::from(2);
         }
     };
     silence_panics();
+    if let Some(plan) = &args.plan {
+        return if finds_all(plan, &args.mutants) { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    }
     println!(
         "{:<26} median  worst  found by ({} ranges of at most {} seeds)",
         "mutant", args.ranges, args.seeds_max

@@ -7,7 +7,7 @@
 use std::fmt;
 
 use quorate_types::mutants as cluster;
-use quorate_types::mutants::programs;
+use quorate_types::mutants::{datacenters, programs};
 use quorate_wal::mutants as log;
 
 #[doc(hidden)]
@@ -27,6 +27,8 @@ pub enum Mutant {
     Cluster(cluster::Mutant),
     /// Of the execution of programs.
     Programs(programs::Mutant),
+    /// Of several data centres.
+    Datacenters(datacenters::Mutant),
     /// Of the log.
     Log(log::Mutant),
 }
@@ -48,11 +50,16 @@ const OF_THE_LOG: &[log::Mutant] = &[
 ];
 
 impl Mutant {
-    /// All of the cluster and of programs, and [`OF_THE_LOG`].
+    /// All of the cluster, of programs and of data centres, and [`OF_THE_LOG`].
     pub fn all() -> Vec<Mutant> {
         let of_the_cluster = cluster::Mutant::ALL.iter().copied().map(Mutant::Cluster);
         let of_programs = programs::Mutant::ALL.iter().copied().map(Mutant::Programs);
-        of_the_cluster.chain(of_programs).chain(OF_THE_LOG.iter().copied().map(Mutant::Log)).collect()
+        let of_datacenters = datacenters::Mutant::ALL.iter().copied().map(Mutant::Datacenters);
+        of_the_cluster
+            .chain(of_programs)
+            .chain(of_datacenters)
+            .chain(OF_THE_LOG.iter().copied().map(Mutant::Log))
+            .collect()
     }
 
     /// Runs `plan` with only this bug.
@@ -60,6 +67,7 @@ impl Mutant {
         match self {
             Mutant::Cluster(mutant) => cluster::with(Some(mutant), || run(plan)),
             Mutant::Programs(mutant) => programs::with(Some(mutant), || run(plan)),
+            Mutant::Datacenters(mutant) => datacenters::with(Some(mutant), || run(plan)),
             Mutant::Log(mutant) => log::with(Some(mutant), || run(plan)),
         }
     }
@@ -70,6 +78,7 @@ impl fmt::Display for Mutant {
         match self {
             Mutant::Cluster(mutant) => write!(f, "{mutant:?}"),
             Mutant::Programs(mutant) => write!(f, "{mutant:?}"),
+            Mutant::Datacenters(mutant) => write!(f, "{mutant:?}"),
             Mutant::Log(mutant) => write!(f, "wal::{mutant:?}"),
         }
     }
@@ -97,11 +106,13 @@ pub enum Search {
     Ours(u64),
 }
 
-/// Searches for `mutant` in the seeds of a range.
+/// Searches for `mutant` in the seeds of a range, in plans that have data centres only if it needs them.
 pub fn search(mutant: Mutant, range: u64, seeds_max: u64) -> Search {
-    for i in 0..seeds_max {
-        let seed = (range + 1) * RANGE + i;
-        let plan = Plan::draw(seed, Shape::default());
+    let needs_datacenters = matches!(mutant, Mutant::Datacenters(_));
+    let draw = if needs_datacenters { Plan::draw } else { Plan::draw_in_one_datacenter };
+    let seeds = ((range + 1) * RANGE..).filter(|seed| !needs_datacenters || Plan::draws_datacenters(*seed));
+    for (i, seed) in (0..seeds_max).zip(seeds) {
+        let plan = draw(seed, Shape::default());
         let report = mutant.run(&plan);
         let Some(first) = report.violations.first() else { continue };
         if !run(&plan).passed() {

@@ -9,6 +9,7 @@ mod atomic;
 mod changes;
 mod combinations;
 mod crash_points;
+mod datacenters;
 mod disks;
 mod draw;
 mod expect;
@@ -25,11 +26,12 @@ mod storage;
 
 use std::time::Duration;
 
+use quorate_node::Topology;
 use quorate_types::{Consistency, TomlFault, toml_faults};
 use serde::{Deserialize, Serialize};
 use toml::de::DeTable;
 
-use crate::cluster::{ClusterSpec, Membership, Storage};
+use crate::cluster::{ClusterSpec, Datacenters, Membership, Storage, listed};
 #[doc(hidden)]
 pub use crate::deprecated::plan::*;
 use crate::history::text;
@@ -71,6 +73,9 @@ pub struct Plan {
     /// Its first members.
     #[serde(default, skip_serializing_if = "Membership::is_default")]
     pub membership: Membership,
+    /// Its data centres.
+    #[serde(default, skip_serializing_if = "Datacenters::is_default")]
+    pub datacenters: Datacenters,
     /// How its nodes use memory and disk.
     #[serde(default, skip_serializing_if = "Storage::is_default")]
     pub storage: Storage,
@@ -306,6 +311,11 @@ impl Plan {
         toml::to_string(self).expect("numbers, words and tables")
     }
 
+    /// The topology that its cluster starts with.
+    pub(crate) fn first_topology(&self) -> Result<Topology, PlanInvalid> {
+        listed(self.seed, &self.cluster, self.membership, &self.datacenters).map_err(PlanInvalid::Cluster)
+    }
+
     /// The faults, with their times.
     pub fn faults(&self) -> impl Iterator<Item = (u64, &Fault)> {
         self.steps.iter().filter_map(|step| match &step.act {
@@ -386,7 +396,7 @@ mod tests {
 
     #[test]
     fn a_plan_is_the_same_after_it_was_written_to_a_file_and_read() {
-        for seed in 0..20 {
+        for seed in (0..15).chain((100..200).step_by(5)) {
             let plan = Plan::draw(seed, Shape::default());
             assert_eq!(Plan::parse(&plan.to_toml()).unwrap(), plan, "seed {seed}");
         }

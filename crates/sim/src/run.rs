@@ -12,6 +12,7 @@ mod atomic;
 mod checks;
 mod conditions;
 mod context;
+mod datacenters;
 mod disks;
 mod faults;
 mod full_disks;
@@ -42,6 +43,7 @@ use crate::plan::{Action, ClientRequest, Condition, FIRST_RELAY_CLIENT, Plan, Re
 use atomic::AtomicKeys;
 use conditions::unmet;
 use context::Context;
+use datacenters::{Lags, record_layout};
 use faults::Faults;
 use operator::Operator;
 use processes::Processes;
@@ -66,6 +68,7 @@ struct Run<'a> {
     sessions: Sessions,
     relays: Relays,
     operator: Operator,
+    lags: Lags,
 }
 
 /// Runs a plan.
@@ -116,10 +119,12 @@ pub fn silence_panics() {
 }
 
 impl<'a> Run<'a> {
-    fn new(cx: Context<'a>) -> Run<'a> {
-        let (atomic, operator) = (AtomicKeys::new(&cx), Operator::new(Arc::clone(cx.cluster.topology())));
+    fn new(mut cx: Context<'a>) -> Run<'a> {
+        let topology = Arc::clone(cx.cluster.topology());
+        record_layout(&mut cx, &topology);
+        let (atomic, operator, lags) = (AtomicKeys::new(&cx), Operator::new(topology), Lags::new(&cx));
         let (faults, processes, requests, programs, sessions, relays) = Default::default();
-        Run { cx, faults, processes, requests, atomic, programs, sessions, relays, operator }
+        Run { cx, faults, processes, requests, atomic, programs, sessions, relays, operator, lags }
     }
 
     fn run(&mut self) {
@@ -157,6 +162,7 @@ impl<'a> Run<'a> {
             self.take_answers();
             self.processes.take_crashes(&mut self.cx);
             self.cx.recorder.sample_copies(&self.cx.cluster);
+            self.lags.check(&mut self.cx);
             self.faults.end_due(&mut self.cx);
             self.processes.restart_stopped(&mut self.cx);
             self.operator.request_changes(&mut self.cx);
@@ -212,8 +218,9 @@ impl<'a> Run<'a> {
                 || self.atomic.on_answer(&mut self.cx, &answer)
                 || self.programs.on_answer(&mut self.cx, &answer)
                 || self.sessions.on_answer(&mut self.cx, &answer))
+                && let Some(op) = self.requests.on_answer(&mut self.cx, &answer)
             {
-                self.requests.on_answer(&mut self.cx, &answer);
+                self.lags.on_answer(&self.cx, op);
             }
         }
     }

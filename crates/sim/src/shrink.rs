@@ -5,7 +5,7 @@
 //! Random streams have names, so removing a step does not change the others.
 
 use crate::cluster::{ClusterSpec, KeyspaceSpec, Membership, Storage, Tuning};
-use crate::plan::Change::Alter;
+use crate::plan::Change::{Alter, Place};
 use crate::plan::{Action, ClientRequest, Plan, SessionRequest};
 
 /// The outcome of shrinking.
@@ -143,7 +143,7 @@ fn without_space(plan: &Plan, gone: usize) -> Plan {
     plan.steps.retain_mut(|step| match &mut step.act {
         Action::Ask(ClientRequest { space, .. })
         | Action::Session(SessionRequest { ask: ClientRequest { space, .. }, .. })
-        | Action::Change { what: Alter { space, .. }, .. } => {
+        | Action::Change { what: Alter { space, .. } | Place { space, .. }, .. } => {
             std::mem::replace(space, *space - usize::from(*space > gone)) != gone
         }
         _ => true,

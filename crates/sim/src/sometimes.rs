@@ -9,8 +9,11 @@ use crate::plan::Fault;
 
 /// The names of all faults, recoveries, reachable limits and named points.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    Fault::NAMES.iter().chain(COUNTERS).copied().chain(Point::all().map(Point::name))
+    Fault::NAMES.iter().chain(COUNTERS).chain(OF_DATACENTERS).copied().chain(Point::all().map(Point::name))
 }
+
+/// Counters of plans with data centres.
+pub const OF_DATACENTERS: &[&str] = &["local request checked", "crossings of a write checked", "lag checked"];
 
 /// Counters of runs, nodes and the network.
 const COUNTERS: &[&str] = &[

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_checker::history::{DatacentersEvent, NodeLocation};
 use quorate_client::{Client, Options};
 use quorate_types::KeyspacePolicy;
+use quorate_wire::{KeyspaceSpec, TopologyMember};
 use tokio::sync::oneshot;
 
 use crate::cluster::session::Session;
@@ -21,6 +23,9 @@ pub struct Placements {
     last: Option<(Option<u64>, u64)>,
     /// What is not recorded yet.
     pending: Vec<KeyspacePolicy>,
+    /// The data centres at first and after each change. They are recorded once the cluster has had more than one.
+    layouts: Vec<DatacentersEvent>,
+    has_datacenters: bool,
 }
 
 impl Placements {
@@ -30,6 +35,8 @@ impl Placements {
             keyspace: keyspace.to_owned(),
             last: None,
             pending: Vec::new(),
+            layouts: Vec::new(),
+            has_datacenters: false,
         }
     }
 
@@ -39,6 +46,19 @@ impl Placements {
         let entry = topology.keyspaces.iter().find(|entry| entry.spec.name == self.keyspace)?;
         let (policy, places) = (entry.spec.policy, &topology.layouts.get(usize::from(entry.layout))?.places);
         let now = (topology.history.last().map(|change| change.epoch), topology.copies_moved);
+        self.has_datacenters |= topology.members.windows(2).any(|two| two[0].datacenter != two[1].datacenter);
+        if self.last != Some(now) {
+            let layout = layout(&topology.members, &entry.spec);
+            if self.last.is_none() && !places.is_empty() {
+                // Copies are moving from places that are not known, so no data centre is sure to have any.
+                self.layouts.push(DatacentersEvent {
+                    copies: [(String::new(), 1)].into(),
+                    home: None,
+                    ..layout.clone()
+                });
+            }
+            self.layouts.push(layout);
+        }
         if self.last.replace(now).map_or(policy.sloppy || !places.is_empty(), |last| last != now) {
             let other_n =
                 places.values().map(|place| place.replicas.len()).max_by_key(|n| n.abs_diff(policy.n));
@@ -57,6 +77,9 @@ impl Placements {
                 is_last = tokio::time::timeout(POLL_INTERVAL, &mut stopped).await.is_ok();
                 self.poll().await;
                 self.pending.drain(..).for_each(|policy| recorder.placement(policy));
+                if self.has_datacenters {
+                    self.layouts.drain(..).for_each(|layout| recorder.datacenters(layout));
+                }
             }
         });
         async {
@@ -64,4 +87,11 @@ impl Placements {
             task.await.expect("it is not aborted and does not panic");
         }
     }
+}
+
+fn layout(members: &[TopologyMember], spec: &KeyspaceSpec) -> DatacentersEvent {
+    let locate =
+        |member: &TopologyMember| NodeLocation { node: member.node, datacenter: member.datacenter.clone() };
+    let (members, home) = (members.iter().map(locate).collect(), spec.options.home.clone());
+    DatacentersEvent { at_ns: 0, keyspace: None, members, copies: spec.copies().0, home }
 }

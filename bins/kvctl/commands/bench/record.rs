@@ -14,8 +14,8 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use quorate_checker::history::{
-    Complete, Event, FORMAT_VERSION, Header, Initial, Invoke, NodeEvent, NodeEventKind, NodeName, Outcome,
-    PlacementEvent, Promise, Request, Sync, Writer,
+    Complete, DatacentersEvent, Event, FORMAT_VERSION, Header, Initial, Invoke, NodeEvent, NodeEventKind,
+    NodeName, Outcome, PlacementEvent, Promise, Request, Sync, Writer,
 };
 use quorate_client::{ClientError, DataState, Read, Reply, Written};
 use quorate_server::config::{self, Config};
@@ -111,6 +111,12 @@ impl Recorder {
         let mut state = self.state();
         let (at_ns, n, sloppy) = (self.now(), policy.n as u8, policy.sloppy);
         state.write(&Event::Placement(PlacementEvent { at_ns, keyspace: None, n, sloppy }));
+    }
+
+    /// Records where the keyspace has its copies, with the present time.
+    pub fn datacenters(&self, layout: DatacentersEvent) {
+        let mut state = self.state();
+        state.write(&Event::Datacenters(DatacentersEvent { at_ns: self.now(), ..layout }));
     }
 
     /// A read is answered.

@@ -166,6 +166,11 @@ impl Cluster {
         self.links.network.set_faults(node_id(from), node_id(to), faults);
     }
 
+    /// Sets the round trip between data centres.
+    pub fn set_round_trip(&mut self, round_trip: Duration) {
+        self.links.datacenters.rtt_ms = round_trip.as_millis() as u64;
+    }
+
     /// Frames take 1 to 50 ms.
     pub fn slow_network(&mut self) {
         let (least, most) = (Duration::from_millis(1), Duration::from_millis(50));

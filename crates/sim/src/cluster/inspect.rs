@@ -4,6 +4,7 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_coordinator::Counters;
 use quorate_node::{ActiveTopology, NodeCounters, Queue, Topology};
@@ -72,6 +73,10 @@ impl Cluster {
 
     pub(crate) fn invariants(&self) -> &Invariants {
         &self.invariants
+    }
+
+    pub(crate) fn number_of(&self, node: NodeId) -> usize {
+        self.replicas.number_of(node)
     }
 
     pub(crate) fn replica(&self, k: usize) -> &Replica {
@@ -389,6 +394,25 @@ impl Cluster {
             bound,
         });
         seen.collect()
+    }
+
+    /// How far `datacenter` is behind the writes that replica `k` has coordinated, as that replica reports it.
+    pub fn lag(&self, k: usize, datacenter: &str) -> Duration {
+        let of_shard = self.replicas[k].shards().iter().filter_map(|shard| {
+            let name = self.links.datacenters.name_in(&shard.active_topology().topology, datacenter);
+            Some(shard.replication_lag(self.now_at(k)).into_iter().find(|(of, _)| of == name)?.1)
+        });
+        of_shard.max().unwrap_or_default()
+    }
+
+    /// The number of links that replica `k` has dialled or accepted.
+    pub fn links_at(&self, k: usize) -> usize {
+        self.links.count_at(k)
+    }
+
+    /// The counts of the frames from one node to another.
+    pub fn link_statistics(&self, from: usize, to: usize) -> NetworkStatistics {
+        self.links.network.link_statistics(node_id(from), node_id(to))
     }
 
     /// The counts of frames.

@@ -16,6 +16,7 @@
 //! | P1 | a bucket is purged only after all its replicas were sealed for `purge_delay`; no pull outlasts that | [`copies`] |
 
 mod copies;
+mod levels;
 mod logged;
 mod promises;
 mod requests;
@@ -31,7 +32,7 @@ use quorate_node::{ActiveTopology, Effects, LinkId, Topology, TopologyUpdate};
 use quorate_ring::Ring;
 use quorate_store::Store;
 use quorate_store::log::{self, LogEntry};
-use quorate_types::{BucketId, KeyVote, KeyspaceId, Mono, PartitionId};
+use quorate_types::{BucketId, KeyVote, KeyspaceId, Mono, PartitionId, Version};
 use quorate_wire::{PeerMessage, Request};
 
 use super::links::{Links, Route};
@@ -41,6 +42,7 @@ use super::tasks::ShardId;
 use logged::Logged;
 use promises::Promises;
 
+pub(crate) use levels::counted_groups;
 pub(super) use requests::check_slow_requests;
 
 /// A link and the id of a read on it.
@@ -131,6 +133,11 @@ impl Invariants {
         &self.promises
     }
 
+    /// The receiver of each message that has carried a write from one data centre to another.
+    pub fn far_receivers(&self, key: &[u8], version: Version) -> &[usize] {
+        self.requests.far_receivers.get(&(Bytes::copy_from_slice(key), version)).map_or(&[], Vec::as_slice)
+    }
+
     pub fn end(&mut self) {
         self.have_ended = true;
     }
@@ -200,6 +207,9 @@ impl Invariants {
             let Some((peer, _)) = links.other_end(link, shard) else { continue };
             self.requests.check_read(cx, link, k, message);
             self.requests.note_sent_writes(cx, shard, peer, message);
+            if links.is_far(k, peer) {
+                self.requests.note_far_writes(peer, message);
+            }
             self.copies.check_pull(cx, Route { link, shard, peer }, message);
             self.promises.note_proposal(link, k, message);
             self.single_steps.check_sent(cx, k, message);

@@ -12,9 +12,9 @@ use quorate_transport::memory::{Endpoint, Network};
 use quorate_types::{Mono, NodeId};
 use quorate_wire::{LinkEpoch, Message, PeerMessage, decode};
 
-use super::node_id;
 use super::replica::Replicas;
 use super::tasks::{ShardId, Task};
+use super::{Datacenters, node_id};
 use crate::kernel::Kernel;
 use crate::observe::MessageEvent;
 
@@ -41,6 +41,7 @@ pub(super) struct Links {
     dialled: u64,
     protocol: u16,
     pub network: Network,
+    pub datacenters: Datacenters,
     /// How often each directed link is cut.
     cut: BTreeMap<(usize, usize), usize>,
     /// Directed links on which messages are held back.
@@ -54,9 +55,21 @@ pub(super) struct Links {
 }
 
 impl Links {
-    pub fn new(network: Network, protocol: u16) -> Links {
+    pub fn new(network: Network, protocol: u16, datacenters: Datacenters) -> Links {
         let (up, half_open, dialled, cut, clogged, unseen, late_messages, messages) = Default::default();
-        Links { up, half_open, dialled, protocol, network, cut, clogged, unseen, late_messages, messages }
+        Links {
+            up,
+            half_open,
+            dialled,
+            protocol,
+            network,
+            datacenters,
+            cut,
+            clogged,
+            unseen,
+            late_messages,
+            messages,
+        }
     }
 
     pub fn record_messages(&mut self) {
@@ -69,6 +82,16 @@ impl Links {
 
     pub fn late_messages(&self, k: usize) -> u64 {
         self.late_messages.get(&k).copied().unwrap_or(0)
+    }
+
+    /// Whether two nodes are in different data centres.
+    pub fn is_far(&self, k: usize, other: usize) -> bool {
+        self.datacenters.of(k) != self.datacenters.of(other)
+    }
+
+    /// The number of links that node `k` has dialled or accepted.
+    pub fn count_at(&self, k: usize) -> usize {
+        self.up.values().filter(|(from, to)| from.0 == k || to.0 == k).count()
     }
 
     /// The node at the other end of `link`, which may have stopped.
@@ -220,9 +243,16 @@ impl Links {
                 let (kind, bytes) = (message.kind(), frame.len());
                 messages.push(MessageEvent { at: now, from: k, to, kind, bytes, arrived: false });
             }
+            let distance =
+                if self.is_far(k, to) { self.datacenters.round_trip() / 2 } else { Duration::ZERO };
             let (from, to) = (endpoint(k, shard), endpoint(to, to_shard));
             // The simulated network has no connections, so each frame begins with the id of its link.
-            self.network.send(now, from, to, [&link.0.to_be_bytes()[..], &frame[..]].concat().into());
+            self.network.send(
+                now + distance,
+                from,
+                to,
+                [&link.0.to_be_bytes()[..], &frame[..]].concat().into(),
+            );
         }
     }
 

@@ -7,11 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_node::{ActiveTopology, MembershipConfig, Topology};
-use quorate_ring::{Member, Ring};
 use quorate_types::{BucketId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterSpec, node_id};
+use super::{ClusterSpec, Datacenters, node_id};
 use crate::random::Streams;
 
 /// Which nodes are members at first, and how members change.
@@ -38,23 +37,22 @@ impl Membership {
         let replace_after = self.replace_after_ms.map(Duration::from_millis);
         MembershipConfig { replace_after, moves_max: self.moves_max.unwrap_or(default.moves_max), ..default }
     }
-
-    /// The specification of the first members alone.
-    pub(crate) fn founders(self, spec: &ClusterSpec) -> ClusterSpec {
-        spec.clone().with_nodes(spec.nodes.saturating_sub(self.spares))
-    }
 }
 
-/// The first topology of a cluster with a valid specification.
-pub(crate) fn listed(seed: u64, founders: &ClusterSpec) -> Topology {
-    let members: Vec<_> = (1..=founders.nodes).map(|k| Member::new(node_id(k), 1.0, None)).collect();
-    let keyspaces: Vec<_> = founders.keyspaces.iter().map(|space| (space.id(), space.n)).collect();
-    let hash_seed = Streams::new(seed).number("ring", &[]);
-    let ring = Ring::build(hash_seed, &members, &keyspaces).expect("a checked specification makes a ring");
-    let specs =
-        founders.keyspaces.iter().map(|space| quorate_wire::KeyspaceSpec::new(&space.name, space.policy()));
-    let name = |node| (1..=founders.nodes).find(|k| node_id(*k) == node).map(|k| format!("n{k}"));
-    Topology::listed(Arc::new(ring), specs.collect(), |node| (name(node).unwrap_or_default(), String::new()))
+/// The first topology of a cluster, or why there can be no such cluster.
+pub(crate) fn listed(
+    seed: u64,
+    spec: &ClusterSpec,
+    membership: Membership,
+    datacenters: &Datacenters,
+) -> Result<Topology, String> {
+    // The copies in data centres replace `n`.
+    let spec = if datacenters.is_default() { spec.clone() } else { spec.clone().with_n(1) };
+    spec.check()?;
+    datacenters.check(spec.nodes)?;
+    let founders = spec.clone().with_nodes(spec.nodes.saturating_sub(membership.spares));
+    founders.check().map_err(|why| format!("without the spares, {why}"))?;
+    datacenters.first_topology(Streams::new(seed).number("ring", &[]), &founders)
 }
 
 /// All topologies that nodes have had.

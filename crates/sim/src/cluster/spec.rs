@@ -280,7 +280,7 @@ impl ClusterSpec {
                 Err(format!("{what} = {value} is not within 1 to {most}"))
             }
         };
-        within("nodes", self.nodes, 32)?;
+        within("nodes", self.nodes, 128)?;
         within("shards", self.shards, 8)?;
         within("the number of keyspaces", self.keyspaces.len(), 8)?;
         self.keyspaces.iter().try_for_each(|space| within("n", space.n, self.nodes.min(7)))?;

@@ -1,11 +1,13 @@
 //! Operators' changes of members and keyspaces, and random ones for a plan.
 
+use std::collections::BTreeMap;
+
+use quorate_node::Topology;
 use quorate_types::Consistency;
-use quorate_wire::{Capacity, KeyspaceSettings, NodeSettings};
+use quorate_wire::{Capacity, ClusterChange, Copies, KeyspaceEdit, KeyspaceSettings, NodeSettings};
 use serde::{Deserialize, Serialize};
 
 use super::{Action, Fault, Plan, Restart, Step};
-use crate::cluster::ClusterSpec;
 use crate::random::{Stream, pick};
 
 /// A change, as by `kvctl topology` or `kvctl keyspace`.
@@ -43,6 +45,25 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         sloppy: Option<bool>,
     },
+    /// Changes the copies of a keyspace in the named data centres, or its home, which may be `none`.
+    Place {
+        #[serde(default)]
+        space: usize,
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        copies: BTreeMap<String, u8>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        home: Option<String>,
+    },
+    /// Adds all nodes of a data centre.
+    AddDatacenter { name: String },
+    /// Renames a data centre. Later steps still use its first name.
+    RenameDatacenter { name: String, to: String },
+    /// Removes all members of a data centre.
+    RemoveDatacenter {
+        name: String,
+        #[serde(default)]
+        lost: bool,
+    },
 }
 
 impl Change {
@@ -52,31 +73,55 @@ impl Change {
             Change::Add { node } | Change::Remove { node, .. } | Change::Set { node, .. } => vec![*node],
             Change::Replace { node, with, .. } => vec![*node, *with],
             Change::Force { lost } => lost.clone(),
-            Change::Undo | Change::Alter { .. } => Vec::new(),
+            Change::Undo
+            | Change::Alter { .. }
+            | Change::Place { .. }
+            | Change::AddDatacenter { .. }
+            | Change::RenameDatacenter { .. }
+            | Change::RemoveDatacenter { .. } => Vec::new(),
         }
     }
 
-    /// The request for it.
-    pub fn request(&self, cluster: &ClusterSpec) -> quorate_wire::Change {
-        use quorate_wire::Change as Request;
+    /// The request for it, with the names that the data centres have in `topology`.
+    pub fn request(&self, plan: &Plan, topology: &Topology) -> ClusterChange {
+        use quorate_wire::Change as Basic;
         let name = |node: usize| format!("n{node}");
         let named = |node| NodeSettings::named(&name(node));
+        let present = |datacenter: &str| plan.datacenters.name_in(topology, datacenter).to_owned();
+        let add = |datacenter, nodes: &[usize]| ClusterChange::AddToDatacenter {
+            datacenter: present(datacenter),
+            nodes: nodes.iter().copied().map(named).collect(),
+        };
         match *self {
-            Change::Add { node } => Request::Add(vec![named(node)]),
-            Change::Remove { node, lost } => Request::Remove { names: vec![name(node)], is_lost: lost },
+            Change::Add { node } if plan.datacenters.is_default() => Basic::Add(vec![named(node)]).into(),
+            Change::Add { node } => add(plan.datacenters.of(node), &[node]),
+            Change::Remove { node, lost } => Basic::Remove { names: vec![name(node)], is_lost: lost }.into(),
             Change::Replace { node, with, lost } => {
-                Request::Replace { name: name(node), with: named(with), is_lost: lost }
+                Basic::Replace { name: name(node), with: named(with), is_lost: lost }.into()
             }
-            Change::Set { node, capacity } => Request::Set(vec![NodeSettings {
-                capacity: Some(Capacity::from(f64::from(capacity))),
-                ..named(node)
-            }]),
-            Change::Undo => Request::Undo,
-            Change::Force { ref lost } => Request::Force(lost.iter().copied().map(name).collect()),
-            Change::Alter { space, n, sloppy } => Request::AlterKeyspace {
-                name: cluster.keyspaces[space].name.clone(),
-                settings: KeyspaceSettings { n, sloppy, ..KeyspaceSettings::default() },
-            },
+            Change::Set { node, capacity } => {
+                let capacity = Some(Capacity::from(f64::from(capacity)));
+                Basic::Set(vec![NodeSettings { capacity, ..named(node) }]).into()
+            }
+            Change::Undo => Basic::Undo.into(),
+            Change::Force { ref lost } => Basic::Force(lost.iter().copied().map(name).collect()).into(),
+            Change::Alter { space, n, sloppy } => {
+                let settings = KeyspaceSettings { n, sloppy, ..KeyspaceSettings::default() };
+                Basic::AlterKeyspace { name: plan.cluster.keyspaces[space].name.clone(), settings }.into()
+            }
+            Change::Place { space, ref copies, ref home } => {
+                let mut edit = KeyspaceEdit::default();
+                edit.copies = Copies(copies.iter().map(|(name, count)| (present(name), *count)).collect());
+                edit.home = home.as_deref().map(present);
+                ClusterChange::AlterKeyspace { name: plan.cluster.keyspaces[space].name.clone(), edit }
+            }
+            Change::AddDatacenter { ref name } => add(name, plan.datacenters.nodes_in(name)),
+            Change::RenameDatacenter { ref name, ref to } => {
+                ClusterChange::RenameDatacenter { name: present(name), to: to.clone() }
+            }
+            Change::RemoveDatacenter { ref name, lost } => {
+                ClusterChange::RemoveDatacenter { name: present(name), is_lost: lost }
+            }
         }
     }
 }
@@ -150,7 +195,7 @@ fn lose(draw: &mut Stream, plan: &mut Plan, at_ms: u64, node: usize) {
 }
 
 impl Plan {
-    fn add_change(&mut self, draw: &mut Stream, at_ms: u64, what: Change) {
+    pub(super) fn add_change(&mut self, draw: &mut Stream, at_ms: u64, what: Change) {
         self.steps.push(Step { at_ms, act: Action::Change { by: self.random_node(draw), what } });
     }
 

@@ -6,7 +6,7 @@ use quorate_types::Consistency;
 
 use super::{
     Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart, Step, changes, combinations,
-    crash_points, disks, inspections, relays,
+    crash_points, datacenters, disks, inspections, relays,
 };
 use crate::clocks::ClockError;
 use crate::cluster::{ClusterSpec, KeyspaceSpec, ReadRepairPolicy, Tuning};
@@ -70,13 +70,54 @@ const STAGES: &[(&str, Stage)] = &[
     ("plan: programs", super::programs::requests),
 ];
 
+/// The stages of a plan with data centres. They leave out most faults of storage, which concern one node.
+const DATACENTER_STAGES: &[(&str, Stage)] = &[
+    ("plan: data centres", datacenters::layout),
+    ("plan: linearizable", linearizable),
+    ("plan: lost disks", lost_disks),
+    ("plan: faults", faults),
+    ("plan: points", crash_points::crashes),
+    ("plan: clients", asks),
+    ("plan: duplicates", again),
+    ("plan: looks", inspections::inspections),
+    ("plan: truncations", inspections::truncations),
+    ("plan: atomic", super::atomic::requests),
+    ("plan: quorum puts", super::atomic::quorum_puts),
+    ("plan: relays", relays::relays),
+    ("plan: slow changes", relays::slow_changes),
+    ("plan: repair", repair),
+    ("plan: fewer faults", datacenters::fewer_faults),
+    ("plan: changes", datacenters::changes),
+    ("plan: sessions", super::sessions::requests),
+    ("plan: programs", super::programs::requests),
+    ("plan: levels", datacenters::levels),
+    ("plan: cuts", datacenters::cuts),
+];
+
 impl Plan {
+    /// Whether the plan of a seed has data centres, unless the number of nodes is given: every fifth from 100 on.
+    pub fn draws_datacenters(seed: u64) -> bool {
+        seed >= 100 && seed.is_multiple_of(5)
+    }
+
     /// The plan of a seed.
     pub fn draw(seed: u64, shape: Shape) -> Plan {
+        if Plan::draws_datacenters(seed) && shape.nodes.is_none() {
+            Plan::draw_stages(seed, shape, DATACENTER_STAGES)
+        } else {
+            Plan::draw_in_one_datacenter(seed, shape)
+        }
+    }
+
+    pub(crate) fn draw_in_one_datacenter(seed: u64, shape: Shape) -> Plan {
+        Plan::draw_stages(seed, shape, STAGES)
+    }
+
+    fn draw_stages(seed: u64, shape: Shape, stages: &[(&str, Stage)]) -> Plan {
         let streams = Streams::new(seed);
         let cluster = cluster(&mut streams.stream("plan: cluster", &[]), shape);
         let mut plan = Plan { seed, run_ms: shape.run_ms, cluster, ..Plan::default() };
-        for (name, stage) in STAGES {
+        for (name, stage) in stages {
             stage(&mut streams.stream(name, &[]), &mut plan);
         }
         plan.steps.sort_by_key(|step| step.at_ms);

@@ -101,6 +101,17 @@ pub enum Condition {
     },
     /// Every other running node suspects exactly these members.
     Suspected(Vec<usize>),
+    /// The largest lag that a running node reports for a data centre is within bounds.
+    Lag {
+        /// The data centre.
+        datacenter: String,
+        /// The smallest value.
+        #[serde(default)]
+        least_ms: u64,
+        /// The largest value.
+        #[serde(default = "unlimited")]
+        most_ms: u64,
+    },
 }
 
 impl Condition {
@@ -118,6 +129,7 @@ impl Condition {
             | Condition::Happened { .. }
             | Condition::Copies { .. }
             | Condition::Tombstones { .. }
+            | Condition::Lag { .. }
             | Condition::Equal => Vec::new(),
         }
     }
@@ -213,6 +225,12 @@ impl fmt::Display for Condition {
                 write!(f, "{count} replicas of {key} hold the value of #{of}")
             }
             Condition::Tombstones { key, count } => write!(f, "{count} replicas of {key} hold a tombstone"),
+            Condition::Lag { datacenter, least_ms, most_ms: u64::MAX } => {
+                write!(f, "the lag of {datacenter} is at least {least_ms} ms")
+            }
+            Condition::Lag { datacenter, least_ms, most_ms } => {
+                write!(f, "the lag of {datacenter} is {least_ms} to {most_ms} ms")
+            }
             Condition::Equal => f.write_str("all copies are equal"),
             Condition::Up(node) => write!(f, "n{node} is up"),
             Condition::Members(nodes) => write!(f, "the members are {nodes:?}, and nothing moves"),

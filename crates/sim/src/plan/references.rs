@@ -1,15 +1,16 @@
 //! Checks that everything a plan refers to exists: nodes, keyspaces, requests, counters, orders of replicas.
 
-use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_ring::Ring;
-use quorate_types::{Key, PartitionId};
+use quorate_node::Topology;
+use quorate_types::{BucketId, Key, KeyspaceId, PartitionId};
 
 use super::{
-    Action, Change, ClientRequest, Condition, Expect, Load, PlacedKey, Plan, PlanInvalid, RequestKind, Step,
+    Action, Change, ClientRequest, Condition, Expect, Fault, Load, PlacedKey, Plan, PlanInvalid, RequestKind,
+    Step,
 };
-use crate::cluster::{ClusterSpec, listed, node_id};
+use crate::cluster::{ClusterSpec, node_id};
+use crate::cuts::Cut;
 
 /// A ring of 4,096 partitions usually has every order of replicas if there are at most this many.
 const ORDERS_MAX: usize = 250;
@@ -17,13 +18,10 @@ const ORDERS_MAX: usize = 250;
 impl Plan {
     /// Checks that it can be run.
     pub(crate) fn check(&self) -> Result<(), PlanInvalid> {
-        self.cluster.check().map_err(PlanInvalid::Cluster)?;
-        let founders = self.membership.founders(&self.cluster);
-        founders.check().map_err(|why| PlanInvalid::Cluster(format!("without the spares, {why}")))?;
-        let topology = LazyCell::new(|| listed(self.seed, &founders));
+        let topology = self.first_topology()?;
         self.keys
             .iter()
-            .try_for_each(|key| key.check(&founders, topology.ring()))
+            .try_for_each(|key| key.check(&topology, self.cluster.keyspaces[0].id()))
             .map_err(PlanInvalid::Cluster)?;
         for (place, load) in (1..).zip(&self.loads) {
             load.check(self.cluster.nodes).map_err(|what| PlanInvalid::Load { place, what })?;
@@ -33,6 +31,11 @@ impl Plan {
         for (place, Step { at_ms, act: action }) in (1..).zip(&self.steps) {
             let wrong = |what| PlanInvalid::Step { place, at_ms: *at_ms, what };
             earlier.check(action, &self.cluster).map_err(wrong)?;
+            if let Some(name) =
+                datacenter_of(action).filter(|name| self.datacenters.nodes_in(name).is_empty())
+            {
+                return Err(wrong(format!("there is no data centre {name:?}")));
+            }
         }
         Ok(())
     }
@@ -74,7 +77,9 @@ impl EarlierRequests {
                 wanted.unknown_name().map_or(Ok(()), Err)?;
                 wanted.nodes()
             }
-            Action::Change { what: Change::Alter { space, .. }, .. } if *space >= cluster.keyspaces.len() => {
+            Action::Change { what: Change::Alter { space, .. } | Change::Place { space, .. }, .. }
+                if *space >= cluster.keyspaces.len() =>
+            {
                 return Err(format!("there is no keyspace {space}"));
             }
             Action::Change { by, what } => [what.nodes(), vec![*by]].concat(),
@@ -139,6 +144,17 @@ impl EarlierRequests {
     }
 }
 
+/// The data centre whose nodes an action needs. The cluster itself refuses other changes with unknown names.
+fn datacenter_of(action: &Action) -> Option<&str> {
+    match action {
+        Action::Fault(Fault::Cut { ways: Cut::Datacenter(name), .. })
+        | Action::Change { what: Change::AddDatacenter { name }, .. }
+        | Action::Until { wanted: Condition::Lag { datacenter: name, .. }, .. }
+        | Action::Throughout { wanted: Condition::Lag { datacenter: name, .. }, .. } => Some(name),
+        _ => None,
+    }
+}
+
 fn check_nodes(named: &[usize], nodes: usize) -> Result<(), String> {
     let unknown = named.iter().find(|node| !(1..=nodes).contains(*node));
     unknown.map_or(Ok(()), |node| Err(format!("there is no node {node}")))
@@ -154,15 +170,16 @@ impl Load {
 }
 
 impl PlacedKey {
-    fn check(&self, cluster: &ClusterSpec, ring: &Ring) -> Result<(), String> {
+    fn check(&self, topology: &Topology, keyspace: KeyspaceId) -> Result<(), String> {
         let PlacedKey { name, replicas } = self;
-        let n = cluster.keyspaces[0].n;
+        let replicas_of = |partition| topology.replicas(BucketId { keyspace, partition });
+        let (nodes, n) = (topology.members().len(), replicas_of(PartitionId(0)).len());
         let distinct: BTreeSet<_> = replicas.iter().collect();
-        let are_nodes = check_nodes(replicas, cluster.nodes).is_ok();
+        let are_nodes = check_nodes(replicas, nodes).is_ok();
         if distinct.len() < replicas.len() || replicas.len() > n || !are_nodes {
             return Err(format!("the key {name} can't have the replicas {replicas:?} with n = {n}"));
         }
-        let orders: usize = (0..replicas.len()).map(|taken| cluster.nodes - taken).product();
+        let orders: usize = (0..replicas.len()).map(|taken| nodes - taken).product();
         if orders > ORDERS_MAX {
             return Err(format!(
                 "the replicas of the key {name} have one of {orders} possible orders, and a ring may lack some if \
@@ -170,7 +187,7 @@ impl PlacedKey {
             ));
         }
         let wanted: Vec<_> = replicas.iter().map(|k| node_id(*k)).collect();
-        if !PartitionId::all().any(|partition| ring.replicas(partition, n).starts_with(&wanted)) {
+        if !PartitionId::all().any(|partition| replicas_of(partition).starts_with(&wanted)) {
             return Err(format!(
                 "no partition has the replicas {replicas:?} of the key {name}: use another order, or more nodes"
             ));
@@ -219,6 +236,23 @@ mod tests {
         let keys = "key = [{ name = \"k\", replicas = [1, 2] }, { name = \"j\", replicas = [1, 3] }]";
         let is = refused(&format!("{keys}\n[cluster]\nnodes = 3\nkeyspaces = [{{ n = 2 }}]\n"));
         assert!(is.contains("no partition has the replicas"), "{is}");
+    }
+
+    #[test]
+    fn data_centres_must_fit_the_nodes_and_the_steps() {
+        let with = |us: &str, copies: u8, rest: &str| {
+            refused(&format!(
+                "[datacenters]\nnodes = {{ eu = [1, 2], us = {us} }}\ncopies.us = {copies}\n{rest}"
+            ))
+        };
+        let cut = "[[step]]\nat_ms = 5\ndo.fault.cut = { ways.datacenter = \"mars\", ms = 1 }";
+        assert_eq!(with("[3, 4]", 2, ""), "accepted");
+        assert_eq!(
+            with("[2, 3]", 2, ""),
+            "invalid cluster: datacenters.nodes must list each of the nodes 1 to 4 once"
+        );
+        assert!(with("[3, 4]", 3, "").starts_with("invalid cluster: "));
+        assert_eq!(with("[3, 4]", 2, cut), "step 1 (at 5 ms): there is no data centre \"mars\"");
     }
 
     #[test]

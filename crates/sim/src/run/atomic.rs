@@ -9,7 +9,7 @@
 //! answer (O3). Until such a put is acknowledged it may move to another version, so reads and false conditions that may
 //! have seen it under an earlier one are left out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_checker::atomic::{Action, Answer, OPERATIONS_MAX, Operation, is_linearizable};
@@ -178,7 +178,7 @@ fn majorities(cx: &Context<'_>, key: &Key) -> &'static [Consistency] {
     if cx.plan.may_be_sloppy(key.space) {
         &[Consistency::All, Consistency::Linearizable]
     } else {
-        &[Consistency::Quorum, Consistency::All, Consistency::Linearizable]
+        &[Consistency::Quorum, Consistency::EachQuorum, Consistency::All, Consistency::Linearizable]
     }
 }
 
@@ -198,9 +198,13 @@ fn must_be_linearizable(cx: &Context<'_>, key: &Key, known: &AtomicKey) -> bool 
 
 /// Whether no acknowledged change of the key may be lost, if a key with several replicas survives `lost_disks_max`.
 pub(super) fn keeps_changes(cx: &Context<'_>, key: &Key, lost_disks_max: usize) -> bool {
-    let count = |what| cx.recorder.history.observed().nodes.iter().filter(|event| event.what == what).count();
-    let bucket = cx.bucket_of(key);
-    let is_replicated = cx.topologies().after(0).all(|topology| topology.replicas(bucket).len() > 1);
+    let voters: Vec<_> = cx.groups_ever_counted(key, Consistency::Quorum, 1).collect();
+    let is_replicated = voters.iter().all(|group| group.len() > 1);
+    // Disks outside the home do not matter.
+    let datacenters: BTreeSet<_> = voters.iter().flatten().map(|k| cx.plan.datacenters.of(*k)).collect();
+    let may_vote = |node| datacenters.contains(cx.plan.datacenters.of(cx.cluster.number_of(node)));
+    let events = &cx.recorder.history.observed().nodes;
+    let count = |what| events.iter().filter(|event| event.what == what && may_vote(event.node)).count();
     count(NodeEventKind::Wipe) <= lost_disks_max * usize::from(is_replicated)
         && count(NodeEventKind::OldDisk) == 0
         && !cx

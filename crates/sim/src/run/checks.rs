@@ -14,7 +14,7 @@ use super::liveness::{LAST_KEYS, check_overwrites};
 use super::recorder::Key;
 use super::requests::{Intent, Op, READER, WRITER, value};
 use super::sessions::circumstances;
-use super::{Run, full_disks, full_memory};
+use super::{Run, datacenters, full_disks, full_memory};
 use crate::cluster::{KeyspaceSpec, ReadRepairPolicy};
 use crate::history::{Event, NodeEventKind, StateTime};
 use crate::plan::{ClientRequest, RequestKind};
@@ -28,6 +28,10 @@ impl Run<'_> {
     /// All checks. Their order matters, because some change the data that later ones look at.
     pub(super) fn check(&mut self) {
         self.requests.check_expectations(&mut self.cx, &self.atomic);
+        datacenters::check(&mut self.cx);
+        // The requests of the checks follow each other quickly.
+        self.cx.cluster.set_round_trip(Duration::ZERO);
+        self.run_for(self.cx.plan.datacenters.round_trip());
         self.check_atomic_keys();
         self.programs.check(&mut self.cx);
         self.wait_for_repair();

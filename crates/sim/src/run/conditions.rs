@@ -32,11 +32,15 @@ pub(super) fn unmet(
             exactly(copies_of(cx, requests, atomic, key, of) as u64, count as u64)
         }
         Condition::Tombstones { ref key, count } => exactly(tombstones(cx, key) as u64, count as u64),
+        Condition::Lag { ref datacenter, least_ms, most_ms } => {
+            let lag = cx.running().map(|k| cx.cluster.lag(k, datacenter)).max().unwrap_or_default();
+            within(lag.as_millis() as u64, least_ms, most_ms)
+        }
         Condition::Equal => (!cx.cluster.converged()).then(|| "they are not".to_owned()),
         Condition::Up(node) => (!cx.cluster.is_up(node)).then(|| "it is not".to_owned()),
         Condition::Members(ref nodes) => {
-            let ring = cx.cluster.topology().ring();
-            let members: Vec<usize> = cx.nodes().filter(|k| ring.contains(node_id(*k))).collect();
+            let members: Vec<usize> =
+                cx.nodes().filter(|k| cx.cluster.topology().is_active(node_id(*k))).collect();
             if are_same(&members, nodes) {
                 cx.cluster.unbalanced()
             } else {

@@ -5,14 +5,14 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use quorate_transport::memory::LinkFaults;
-use quorate_types::{BucketId, Mono, Record, Timestamp};
+use quorate_types::{BucketId, Consistency, Mono, Record, Timestamp};
 use quorate_wire::{Request, RequestBody};
 
 use super::Tally;
 use super::recorder::{Key, Recorder};
 use super::report::Violation;
 use crate::check::check;
-use crate::cluster::{Cluster, Topologies};
+use crate::cluster::{Cluster, Topologies, counted_groups, node_id};
 use crate::history::{KeyName, NodeEventKind};
 use crate::kernel::TraceEvent;
 use crate::observe::{Observer, RunEvent};
@@ -56,8 +56,13 @@ pub(super) struct Sent {
 
 impl<'a> Context<'a> {
     pub fn new(plan: Plan, observer: Option<&'a mut dyn Observer>) -> Context<'a> {
-        let mut cluster =
-            Cluster::start_with(plan.seed, plan.cluster.clone(), plan.membership, LinkFaults::default());
+        let mut cluster = Cluster::start_in_datacenters(
+            plan.seed,
+            plan.cluster.clone(),
+            plan.membership,
+            plan.datacenters.clone(),
+            LinkFaults::default(),
+        );
         cluster.set_storage(plan.storage);
         let begin = cluster.now().mono;
         let mut recorder = Recorder::new(&plan, begin);
@@ -119,6 +124,24 @@ impl<'a> Context<'a> {
 
     pub fn replicas_of(&self, key: &Key) -> Vec<usize> {
         self.cluster.replicas_in(key.space, key.name.as_bytes())
+    }
+
+    /// The groups of replicas that a request through node `by` counts, in one topology of the run after the other.
+    pub fn groups_ever_counted(
+        &self,
+        key: &Key,
+        level: Consistency,
+        by: usize,
+    ) -> impl Iterator<Item = Vec<usize>> {
+        let bucket = self.bucket_of(key);
+        let groups =
+            self.topologies().after(0).flat_map(move |it| counted_groups(it, bucket, level, node_id(by)));
+        groups.map(|group| group.into_iter().map(|node| self.cluster.number_of(node)).collect())
+    }
+
+    /// The replicas of a key that QUORUM counts at the end.
+    pub fn voters_of(&self, key: &Key) -> Vec<usize> {
+        self.groups_ever_counted(key, Consistency::Quorum, 1).last().unwrap_or_default()
     }
 
     /// What each running replica of a key holds.

@@ -76,7 +76,8 @@ impl Faults {
                 cx.record_node(*node, NodeEventKind::ClockMoved);
             }
             Fault::Cut { ways, ms, flap_ms } => {
-                let (links, until) = (ways.links(cx.plan.cluster.nodes), cx.after(*ms));
+                let (links, until) =
+                    (ways.links_in(cx.plan.cluster.nodes, &cx.plan.datacenters), cx.after(*ms));
                 for (from, to) in &links {
                     cx.cluster.cut(*from, *to);
                 }

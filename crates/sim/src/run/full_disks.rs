@@ -42,7 +42,7 @@ pub(super) struct Client<'a> {
 
 impl Client<'_> {
     pub(super) fn new(cluster: &mut Cluster) -> Client<'_> {
-        let is_member = |k: &usize| cluster.topology().ring().contains(node_id(*k));
+        let is_member = |k: &usize| cluster.topology().is_active(node_id(*k));
         Client { members: (1..=cluster.spec().nodes).filter(is_member).collect(), cluster, changes: 0 }
     }
 

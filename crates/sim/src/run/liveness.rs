@@ -41,7 +41,7 @@ pub(super) fn check_overwrites(run: &mut Run<'_>) {
     let turn = run.cx.plan.seed as usize;
     let with_turn = |wanted| keys.iter().filter_map(move |keys| keys.get((turn + wanted) % KEYS));
     with_turn(0).for_each(|key| overwrite(run, key));
-    let replicas_of = |key: &Key| run.cx.replicas_of(key);
+    let replicas_of = |key: &Key| run.cx.voters_of(key);
     let spare: Vec<&Key> = with_turn(1).filter(|key| replicas_of(key).len() > 2).collect();
     if let Some(replicas) = spare.last().map(|key| replicas_of(key)) {
         run.cx.cluster.kill(replicas[turn / KEYS % replicas.len()]);
@@ -117,7 +117,8 @@ fn versions(cx: &Context<'_>, key: &Key) -> impl Iterator<Item = Option<Version>
 
 /// The newest version of `key`, if a majority lacks it. A put at QUORUM need not meet such a write, and may lose to it.
 fn newest_of_a_minority(cx: &Context<'_>, key: &Key) -> Option<Version> {
-    let (newest, replicas) = (versions(cx, key).max()?, cx.replicas_of(key));
-    let lacking = versions(cx, key).filter(|version| *version < newest).count();
+    let (newest, replicas) = (versions(cx, key).max()?, cx.voters_of(key));
+    let version = |k| Some(cx.cluster.copy_in(key.space, k, key.name.as_bytes())?.newest());
+    let lacking = replicas.iter().filter(|k| cx.cluster.is_up(**k) && version(**k) < newest).count();
     newest.filter(|_| 2 * lacking > replicas.len())
 }

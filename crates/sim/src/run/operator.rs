@@ -9,6 +9,7 @@ use quorate_types::{Mono, PartitionId};
 use quorate_wire::{Admin, AdminReply, ChangeRefusedKind, RequestBody, ResponseBody};
 
 use super::context::Context;
+use super::datacenters::record_layout;
 use crate::cluster::{ClientResponse, node_id};
 use crate::history::{Event, NodeEventKind, PlacementEvent};
 use crate::observe::RunEvent;
@@ -60,7 +61,7 @@ impl Operator {
         }
         for (id, (change, by, _)) in due {
             if cx.cluster.is_up(by) {
-                let admin = Admin::Apply { id, change: change.request(&cx.plan.cluster) };
+                let admin = Admin::apply(id, change.request(&cx.plan, cx.cluster.topology()));
                 let sent = cx.send(OPERATOR, by, TIMEOUT_MS, RequestBody::Admin(Box::new(admin)));
                 self.sent.insert(sent.request.number, id);
             }
@@ -112,6 +113,7 @@ impl Operator {
             cx.recorder
                 .record(cx.now(), |at_ns| Event::Placement(PlacementEvent { at_ns, keyspace, n, sloppy }));
         }
+        record_layout(cx, new);
         for k in cx.nodes() {
             let has_disk = old.member(node_id(k)).is_some_and(|member| member.disk.is_some());
             if has_disk && new.is_lost(node_id(k)) && !old.is_lost(node_id(k)) {

@@ -318,7 +318,7 @@ pub fn history_header(plan: &Plan) -> Header {
         plan.faults().map(|(at_ms, fault)| format!("{at_ms} ms {}", fault.to_toml())).collect();
     let promise = |space: &KeyspaceSpec| Promise {
         read_repair: Some(space.read_repair),
-        ..Promise::of(&space.name, space.n as u8)
+        ..Promise::of(&space.name, plan.datacenters.total_copies(space.n) as u8)
     };
     Header {
         version: FORMAT_VERSION,

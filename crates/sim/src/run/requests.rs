@@ -1,6 +1,7 @@
 //! Requests of clients and their answers, duplicates and retries.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{Consistency, PageStart, PartitionId, Version};
@@ -47,13 +48,14 @@ pub(crate) struct Op {
     pub intent: Intent,
     pub client: u64,
     pub by: usize,
+    pub time_left: Duration,
     /// The operation that this one retries.
     pub retry_of: Option<usize>,
 }
 
 impl Op {
     pub fn new(key: Key, level: Consistency, intent: Intent) -> Op {
-        Op { key, level, intent, client: 0, by: 0, retry_of: None }
+        Op { key, level, intent, client: 0, by: 0, time_left: Duration::ZERO, retry_of: None }
     }
 
     pub fn writes(&self) -> bool {
@@ -133,6 +135,7 @@ impl Requests {
         if !matches!(op.intent, Intent::Page { .. }) {
             cx.cluster.track(op.key.space, &op.key.name);
         }
+        let op = Op { time_left: Duration::from_millis(time_left_ms.into()), ..op };
         let op = cx.recorder.begin(cx.now(), op, sent.session, sent.request.number);
         if must_fail {
             self.must_fail.insert(op);
@@ -166,12 +169,13 @@ impl Requests {
         }
     }
 
-    /// Records an answer, and retries an indeterminate write with its version.
-    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) {
+    /// Records an answer, and retries an indeterminate write with its version. Returns the operation that it answers.
+    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) -> Option<usize> {
         if let Some(key) = self.explains.remove(&(answer.session, answer.number)) {
-            return check_explanation(cx, &key, answer);
+            check_explanation(cx, &key, answer);
+            return None;
         }
-        let Some(op) = cx.recorder.complete(answer) else { return };
+        let op = cx.recorder.complete(answer)?;
         let outcome = cx.recorder.outcome(op);
         let is_written = matches!(outcome, Some(Outcome::Written { .. }));
         if self.expected.get(&op).is_some_and(|expect| !self.is_expected(&cx.recorder, *expect, outcome)) {
@@ -192,15 +196,24 @@ impl Requests {
         } else if request.retry_of.is_none() && op % 2 == 0 && is_written {
             self.probe(cx, op);
         }
+        Some(op)
     }
 
-    /// Reads a write that was just acknowledged at QUORUM through another replica: an acknowledgement that came too
-    /// early shows at once or not at all.
+    /// Reads a write that was just acknowledged through another replica, from a majority that must have it: an
+    /// acknowledgement that came too early shows at once or not at all.
     fn probe(&mut self, cx: &mut Context<'_>, op: usize) {
-        let by = 1 + op / 2 % cx.plan.cluster.nodes;
+        let (write, datacenters) = (&cx.recorder.ops[op], &cx.plan.datacenters);
+        let near = datacenters.nodes_in(datacenters.of(write.by));
+        let by = if write.level.is_local() && !near.is_empty() {
+            near[op / 2 % near.len()]
+        } else {
+            1 + op / 2 % cx.plan.cluster.nodes
+        };
+        let level =
+            if write.level.uses_datacenters() { Consistency::LocalQuorum } else { Consistency::Quorum };
         if !cx.is_quiescent && !cx.plan.is_scenario() && cx.cluster.is_up(by) {
             let key = cx.recorder.ops[op].key.clone();
-            self.send_extra(cx, Op::new(key, Consistency::Quorum, Intent::Get), PROBER, by);
+            self.send_extra(cx, Op::new(key, level, Intent::Get), PROBER, by);
         }
     }
 

@@ -5,7 +5,7 @@ mod guarantees;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_types::{CausalContext, ReadOutcome, Version, WriteOutcome};
+use quorate_types::{CausalContext, Consistency, ReadOutcome, Version, WriteOutcome};
 use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
 use super::context::Context;
@@ -148,7 +148,11 @@ pub(super) fn circumstances(cx: &Context<'_>, key: &Key) -> Circumstances {
             .iter()
             .filter(|it| matches!(it.what, NodeEventKind::Wipe | NodeEventKind::OldDisk))
             .count(),
-        replicas: topologies().map(|topology| topology.replicas(bucket).len()).min().unwrap_or(1),
+        replicas: cx
+            .groups_ever_counted(key, Consistency::EachQuorum, 1)
+            .map(|group| group.len())
+            .min()
+            .unwrap_or(1),
         was_sloppy: topologies().filter_map(|it| it.keyspace(bucket.keyspace)).any(|it| it.entry.was_sloppy),
         // A key that was never written reads as the tombstone of the last truncation.
         truncated: running.filter_map(|k| Some(cx.cluster.copy_in(key.space, k, b"\0")?.version)).max(),

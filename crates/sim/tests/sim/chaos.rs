@@ -2,12 +2,14 @@
 //!
 //! `CHAOS_SEED=17 cargo test -p quorate-sim --test sim chaos` runs one seed, `CHAOS_SEEDS=500` that many, from
 //! `CHAOS_FROM=1000` on. `CHAOS_FIRST=1` stops at the first failure, `CHAOS_MS=100000` sets the duration of each run.
+//! `CHAOS_DATACENTERS=1` runs only the seeds whose plans have data centres.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use quorate_sim::plan::{Fault, Plan, Shape};
 use quorate_sim::run::run;
+use quorate_sim::sometimes::OF_DATACENTERS;
 use quorate_sim::sweep::Sweep;
 
 use crate::number;
@@ -17,19 +19,18 @@ const SEEDS: u64 = 6;
 /// With so many seeds, every event happens that is not [`RARE`].
 const SEEDS_FOR_ALL_EVENTS: u64 = 70;
 
-/// Runs the seeds below `end` that no other thread has taken.
-fn sweep_from(next: &AtomicU64, end: u64) -> Sweep {
+/// Runs those of `seeds` that no other thread has taken.
+fn sweep_from(next: &AtomicUsize, seeds: &[u64]) -> Sweep {
     let shape = Shape { run_ms: number("CHAOS_MS").unwrap_or(9_000), ..Shape::default() };
     let mut sweep = Sweep::default();
-    for seed in std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|seed| *seed < end)
-    {
+    while let Some(&seed) = seeds.get(next.fetch_add(1, Ordering::Relaxed)) {
         let report = run(&Plan::draw(seed, shape));
         sweep.add(&report);
         if !report.passed() {
             let again = format!("CHAOS_SEED={seed} CHAOS_MS={}", shape.run_ms);
             eprintln!("{}again: {again} cargo test -p quorate-sim --test sim chaos", report.text);
             if number("CHAOS_FIRST").is_some() {
-                next.store(end, Ordering::Relaxed);
+                next.store(seeds.len(), Ordering::Relaxed);
             }
         }
     }
@@ -41,10 +42,13 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
     let one = number("CHAOS_SEED");
     let from = one.or(number("CHAOS_FROM")).unwrap_or(1);
     let count = if one.is_some() { 1 } else { number("CHAOS_SEEDS").unwrap_or(SEEDS) };
-    let (next, mut sweep) = (AtomicU64::new(from), Sweep::default());
+    let only_datacenters = number("CHAOS_DATACENTERS").is_some();
+    let is_wanted = |seed: &u64| !only_datacenters || Plan::draws_datacenters(*seed);
+    let seeds: Vec<u64> = (from..).filter(is_wanted).take(count as usize).collect();
+    let (next, mut sweep) = (AtomicUsize::new(0), Sweep::default());
     thread::scope(|scope| {
         let cores = thread::available_parallelism().map_or(1, usize::from);
-        let threads: Vec<_> = (0..cores).map(|_| scope.spawn(|| sweep_from(&next, from + count))).collect();
+        let threads: Vec<_> = (0..cores).map(|_| scope.spawn(|| sweep_from(&next, &seeds))).collect();
         for thread in threads {
             sweep.merge(thread.join().unwrap());
         }
@@ -55,7 +59,9 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
     assert!(sweep.bad.is_empty(), "{} of {count} seeds: {:?}", sweep.bad.len(), sweep.bad);
     assert!(sweep.undecided.is_empty(), "undecided: {:?}", sweep.undecided);
     if one.is_none() && count >= SEEDS_FOR_ALL_EVENTS {
-        let missing: Vec<_> = sweep.never_fired().filter(|name| !RARE.contains(name)).collect();
+        let needs_datacenters = |name| OF_DATACENTERS.contains(&name) || name == "data centre cut off";
+        let is_expected = |name| needs_datacenters(name) == only_datacenters && !RARE.contains(&name);
+        let missing: Vec<_> = sweep.never_fired().filter(|name| is_expected(*name)).collect();
         assert!(missing.is_empty(), "never happened: {missing:?}");
     }
 }

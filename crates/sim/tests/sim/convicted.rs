@@ -9,6 +9,23 @@ use quorate_sim::scenarios::Scenario;
 /// A regression, and the planted bug that resembles its original one.
 const BUGS: &[(&str, &str)] = &[
     ("clock-back-over-a-restart", "ClockGoesBack"),
+    ("dc-add", "EmptySetIsMet"),
+    ("dc-add", "LocalOfOldSetOnly"),
+    ("dc-add", "LocalOfNewSetOnly"),
+    ("dc-add", "EachSkipsNewDatacenter"),
+    ("dc-add", "PullFromOwnDatacenter"),
+    ("dc-cut", "ForwardedAgain"),
+    ("dc-cut", "ForwardCounts"),
+    ("dc-empty-disks", "IncompleteAnswersLocally"),
+    ("dc-forward-hint", "ForwarderKeepsNoHint"),
+    ("dc-hints-full", "DropResetsLag"),
+    ("dc-home", "HomeWithoutPull"),
+    ("dc-lock", "RoundAtLocalLevel"),
+    ("dc-refused-write", "ForwardBeforeMayExist"),
+    ("dc-remove", "ShrinkWithoutPull"),
+    ("dc-replace-after", "AbsentByFarVotes"),
+    ("dc-slow-hints", "FarHintsRefuseWrites"),
+    ("dc-slow-replica", "HedgeGoesFar"),
     ("expiry-races-repair", "ReplicaJudgesExpiry"),
     ("fsync-eio-retry", "wal::RetryAfterSyncError"),
     ("fsync-eio-retry", "FailedLogAcks"),
@@ -46,4 +63,11 @@ fn each_regression_fails_with_its_planted_bug_and_passes_without() {
         }
     }
     assert!(missed.is_empty(), "not detected: {missed:?}");
+}
+
+#[test]
+fn each_bug_of_data_centres_has_a_scenario() {
+    for mutant in Mutant::all().into_iter().filter(|mutant| matches!(mutant, Mutant::Datacenters(_))) {
+        assert!(BUGS.iter().any(|(_, bug)| mutant.to_string() == *bug), "{mutant}");
+    }
 }

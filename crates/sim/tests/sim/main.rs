@@ -12,6 +12,7 @@ mod disks;
 mod interleavings;
 mod inventories;
 mod keyspaces;
+mod large;
 mod linearizable;
 mod memory;
 mod points;

@@ -10,9 +10,11 @@ use quorate_node::{Effects, LinkId, Topology};
 use quorate_types::{
     BucketId, Consistency, DiskId, KeyspaceId, Mono, NodeId, PartitionId, ReadOutcome, Version, WriteOutcome,
 };
-use quorate_wire::{PageResult, PeerMessage, ReadResult, Request, RequestBody, Response, ResponseBody};
+use quorate_wire::{
+    PageResult, PeerMessage, Purpose, ReadResult, Request, RequestBody, Response, ResponseBody,
+};
 
-use super::{Context, ReadId};
+use super::{Context, ReadId, counted_groups};
 use crate::cluster::node_id;
 use crate::cluster::spec::SLOW_AFTER;
 use crate::cluster::tasks::ShardId;
@@ -35,6 +37,8 @@ pub(super) struct Requests {
     truncated: BTreeMap<(KeyspaceId, NodeId), Version>,
     /// The last epoch in which each coordinator has sent each key to each node.
     sent_in: BTreeMap<(usize, Bytes, NodeId), u64>,
+    /// The nodes to which each write was sent from another data centre, apart from read repairs.
+    pub far_receivers: BTreeMap<(Bytes, Version), Vec<usize>>,
 }
 
 impl Requests {
@@ -98,11 +102,11 @@ impl Requests {
                     || sent_in.get(&(by.0, key.clone(), node)).is_some_and(is_unchanged_since)
             };
             let has_it = |node: &&NodeId| newest(**node) >= Some(version) && is_current(**node);
-            let has_level = |set: &[NodeId]| {
+            let has_level = |set: &Vec<NodeId>| {
                 level.required(set.len()).is_ok_and(|least| set.iter().filter(has_it).count() >= least)
             };
             (keyspace.entry.was_sloppy && !matches!(level, Consistency::All | Consistency::Linearizable))
-                || keyspace.replica_sets(partition).sets().all(has_level)
+                || counted_groups(topology, bucket, level, node_id(by.0)).iter().all(has_level)
         };
         let mut topologies = cx.topologies.range(epoch..=cx.replicas.topology_of(by).epoch());
         if !topologies.any(|(_, topology)| is_met(topology)) {
@@ -152,6 +156,14 @@ impl Requests {
             self.outdated.insert((link, id), partition);
         } else if cx.replicas[at.0].shards()[0].active_topology().behind.contains(partition) {
             self.too_early.insert((link, id), partition);
+        }
+    }
+
+    /// Notes the writes of a message to node `to` from another data centre.
+    pub fn note_far_writes(&mut self, to: usize, message: &PeerMessage) {
+        let PeerMessage::Writes(batch) = message else { return };
+        for write in batch.writes.iter().filter(|write| write.purpose != Purpose::Repair) {
+            self.far_receivers.entry((write.key.clone(), write.version)).or_default().push(to);
         }
     }
 

@@ -37,7 +37,7 @@ pub(super) struct Operation {
 pub(in crate::run) struct Circumstances {
     pub has_siblings: bool,
     pub lost_disks: usize,
-    /// The fewest that the key ever had.
+    /// The fewest that the key ever had in a data centre with copies.
     pub replicas: usize,
     pub was_sloppy: bool,
     pub truncated: Option<Version>,

@@ -1,0 +1,36 @@
+//! The replicas that a level counts. This repeats the rules of the manual, and shares no code with the coordinator.
+
+use std::collections::BTreeSet;
+
+use quorate_node::Topology;
+use quorate_types::{BucketId, Consistency, DatacenterId, NodeId};
+
+/// The groups of replicas in each of which a request through `coordinator` must reach `level`.
+pub(crate) fn counted_groups(
+    topology: &Topology,
+    bucket: BucketId,
+    level: Consistency,
+    coordinator: NodeId,
+) -> Vec<Vec<NodeId>> {
+    let Some(keyspace) = topology.keyspace(bucket.keyspace) else { return Vec::new() };
+    let own = topology.datacenter_of(coordinator);
+    // A node that is no member does not know its data centre.
+    let level =
+        if own.is_none() && level == Consistency::LocalQuorum { Consistency::EachQuorum } else { level };
+    let of_set = |(set, home): (&[NodeId], Option<DatacenterId>)| {
+        let datacenters: BTreeSet<_> = set.iter().map(|node| topology.datacenter_of(*node)).collect();
+        let within = |one| set.iter().copied().filter(|node| topology.datacenter_of(*node) == one).collect();
+        match level {
+            Consistency::EachQuorum => datacenters.into_iter().map(within).collect(),
+            _ if level.is_local() && datacenters.contains(&own) => vec![within(own)],
+            _ if level != Consistency::All && home.is_some() => vec![within(home)],
+            _ => vec![set.to_vec()],
+        }
+    };
+    keyspace
+        .replica_sets(bucket.partition)
+        .sets()
+        .zip(keyspace.homes(bucket.partition))
+        .flat_map(of_set)
+        .collect()
+}

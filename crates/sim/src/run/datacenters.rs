@@ -1,0 +1,213 @@
+//! What data centres guarantee, besides the fresh reads of G1, which the checker judges:
+//!
+//! - G2: while only the links between data centres fail, local requests succeed without waiting for those links;
+//! - G3: without faults, a local write crosses once to each other data centre with copies;
+//! - G4: the lag that a node reports is never below the true one;
+//! - G5: a cut between data centres makes no member absent.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_node::Topology;
+use quorate_types::{Consistency, Mono, Version};
+use quorate_wire::MemberState;
+
+use super::context::Context;
+use super::recorder::Key;
+use super::requests::{Intent, Op};
+use crate::cluster::{Tuning, node_id};
+use crate::cuts::Cut;
+use crate::history::{DatacentersEvent, Event, NodeLocation, Outcome};
+use crate::plan::{Action, Fault, RequestKind};
+
+/// Longer than a request takes within one data centre, apart from its syncs and ticks.
+const LOCAL_DELAY: Duration = Duration::from_millis(10);
+/// The most syncs and ticks that a local request waits for.
+const LOCAL_STEPS: u32 = 8;
+/// The lag is computed from whole milliseconds.
+const LAG_RESOLUTION: Duration = Duration::from_millis(2);
+
+/// Records where each keyspace of `topology` has its copies, if the plan has data centres.
+pub(super) fn record_layout(cx: &mut Context<'_>, topology: &Topology) {
+    let datacenters = &cx.plan.datacenters;
+    let names = || datacenters.nodes.keys().map(|name| (name.clone(), datacenters.name_in(topology, name)));
+    let locate = |k| NodeLocation { node: node_id(k), datacenter: datacenters.of(k).to_owned() };
+    for keyspace in topology.keyspaces().filter(|_| !datacenters.is_default()) {
+        let (spec, members) = (keyspace.spec(), cx.nodes().map(locate).collect());
+        let copies = names().map(|(first, now)| (first, spec.copies().of(now) as u8)).collect();
+        let home = names().find(|(_, now)| spec.options.home.as_deref() == Some(now)).map(|(first, _)| first);
+        let keyspace = Some(spec.name.clone());
+        cx.recorder.record(cx.now(), |at_ns| {
+            Event::Datacenters(DatacentersEvent { at_ns, keyspace, members, copies, home })
+        });
+    }
+}
+
+/// Checks G2, G3 and G5 at the end of a run.
+pub(super) fn check(cx: &mut Context<'_>) {
+    if cx.plan.datacenters.is_default() {
+        return;
+    }
+    let is_fault = |action: &Action| matches!(action, Action::Fault(_));
+    let is_other_fault = |action: &Action| {
+        is_fault(action) && !matches!(action, Action::Fault(Fault::Cut { ways: Cut::Datacenter(_), .. }))
+    };
+    let first_change = time_of_first(cx, |action| matches!(action, Action::Change { .. }));
+    let (first_fault, first_other_fault) = (time_of_first(cx, is_fault), time_of_first(cx, is_other_fault));
+    for (id, op) in cx.recorder.ops.clone().iter().enumerate() {
+        let recorded = &cx.recorder.history.ops()[id];
+        let (begun, Some(answer)) = (recorded.begun, recorded.answers.first().cloned()) else { continue };
+        if answer.at >= first_other_fault || has_small_limits(cx) || !is_local(cx, op) {
+            continue;
+        }
+        check_availability(cx, id, answer.at.since(begun), first_change);
+        if let Outcome::Written { version, .. } = answer.outcome
+            && answer.at + cx.plan.datacenters.round_trip() + local_time_max(cx)
+                < first_fault.min(first_change)
+        {
+            check_crossings(cx, op, version);
+        }
+    }
+    if first_other_fault == Mono(u64::MAX) {
+        check_nobody_absent(cx);
+    }
+}
+
+/// A time of the history before which no step is `wanted`.
+fn time_of_first(cx: &Context<'_>, wanted: impl Fn(&Action) -> bool) -> Mono {
+    let first = cx.plan.steps.iter().find(|step| wanted(&step.act));
+    first.map_or(Mono(u64::MAX), |step| Mono(0) + Duration::from_millis(step.at_ms))
+}
+
+fn local_time_max(cx: &Context<'_>) -> Duration {
+    let tuning = &cx.plan.cluster.tuning;
+    LOCAL_DELAY + LOCAL_STEPS * Duration::from_micros(tuning.sync_us_most + tuning.turn_us)
+}
+
+/// Whether an operation needs only replicas in the data centre of its coordinator, in every topology of the run.
+fn is_local(cx: &Context<'_>, op: &Op) -> bool {
+    let near = cx.plan.datacenters.nodes_in(cx.plan.datacenters.of(op.by));
+    (op.level.is_local() || matches!(op.level, Consistency::One | Consistency::Quorum))
+        && !matches!(op.intent, Intent::Truncate | Intent::Page { .. })
+        && cx.ballots(&op.key).is_none()
+        && cx.topologies().after(0).all(|topology| topology.is_active(node_id(op.by)))
+        && cx.groups_ever_counted(&op.key, op.level, op.by).flatten().all(|k| near.contains(&k))
+}
+
+/// Whether a few concurrent requests may reach a limit within one data centre.
+fn has_small_limits(cx: &Context<'_>) -> bool {
+    let (tuning, usual) = (&cx.plan.cluster.tuning, Tuning::default());
+    tuning.peer_requests_max < usual.peer_requests_max || tuning.session_numbers < usual.session_numbers
+}
+
+/// G2. From `first_change` on, a request may wait for a new topology.
+fn check_availability(cx: &mut Context<'_>, id: usize, took: Duration, first_change: Mono) {
+    let (op, begun) = (cx.recorder.ops[id].clone(), cx.recorder.history.ops()[id].begun);
+    if op.retry_of.is_some() || op.time_left < local_time_max(cx) {
+        return;
+    }
+    cx.count("local request checked");
+    if !cx.recorder.succeeded(id) || (took > local_time_max(cx) && begun + took < first_change) {
+        let (Op { level, by, .. }, outcome) = (&op, cx.recorder.outcome(id));
+        let what = format!(
+            "#{id} at {level} needs only the data centre of n{by}, but ends after {took:?} as {outcome:?} (G2)"
+        );
+        cx.fail_key(&op.key, what);
+    }
+}
+
+/// G3. Reads that ask other data centres may repair their copies too, which does not count.
+fn check_crossings(cx: &mut Context<'_>, op: &Op, version: Version) {
+    let datacenters = &cx.plan.datacenters;
+    let others = datacenters.copies.keys().filter(|name| *name != datacenters.of(op.by));
+    let receivers = cx.cluster.invariants().far_receivers(op.key.name.as_bytes(), version);
+    let mut reached: Vec<&str> = receivers.iter().map(|k| datacenters.of(*k)).collect();
+    reached.sort_unstable();
+    if !others.eq(&reached) {
+        let what = format!("the local write {version} through n{} was sent to {reached:?} (G3)", op.by);
+        cx.fail_key(&op.key, what);
+    }
+    cx.count("crossings of a write checked");
+}
+
+/// G5.
+fn check_nobody_absent(cx: &mut Context<'_>) {
+    let members = cx.topologies().after(0).flat_map(|topology| topology.members());
+    let absent: BTreeSet<_> =
+        members.filter(|it| it.state == MemberState::Absent).map(|it| &it.name).collect();
+    if !absent.is_empty() {
+        cx.fail(format!("a cut between data centres has made {absent:?} absent (G5)"));
+    }
+}
+
+/// G4: follows each acknowledged write until every data centre with copies has logged it.
+pub(super) struct Lags {
+    /// Wrong clocks make the lag wrong, and a truncation replaces writes without a record for each.
+    is_checked: bool,
+    missing: Vec<MissingWrite>,
+}
+
+/// A write that a data centre has not received yet.
+struct MissingWrite {
+    datacenter: String,
+    key: Key,
+    version: Version,
+    acknowledged: Mono,
+    coordinator: usize,
+    incarnation: u64,
+}
+
+impl Lags {
+    pub fn new(cx: &Context<'_>) -> Lags {
+        let is_checked = !cx.plan.faults().any(|(_, fault)| matches!(fault, Fault::Clock { .. }))
+            && !cx.plan.requests().any(|request| request.what == RequestKind::Truncate);
+        Lags { is_checked, missing: Vec::new() }
+    }
+
+    /// The operation `id` was answered just now.
+    pub fn on_answer(&mut self, cx: &Context<'_>, id: usize) {
+        let Some(&Outcome::Written { version, .. }) = cx.recorder.outcome(id) else { return };
+        let (Op { key, by, .. }, datacenters) = (&cx.recorder.ops[id], &cx.plan.datacenters);
+        let others = datacenters.copies.keys().filter(|name| self.is_checked && *name != datacenters.of(*by));
+        self.missing.extend(others.map(|name| MissingWrite {
+            datacenter: name.clone(),
+            key: key.clone(),
+            version,
+            acknowledged: cx.now(),
+            coordinator: *by,
+            incarnation: cx.cluster.incarnation(*by),
+        }));
+    }
+
+    /// Compares the lag that each coordinator reports with the age of its oldest missing write.
+    pub fn check(&mut self, cx: &mut Context<'_>) {
+        self.missing.retain(|write| write.is_missing(cx));
+        let mut checked = BTreeSet::new();
+        for write in self.missing.iter().filter(|it| checked.insert((it.coordinator, &it.datacenter))) {
+            let MissingWrite { datacenter, version, coordinator, .. } = write;
+            let (lag, age) = (cx.cluster.lag(*coordinator, datacenter), cx.now().since(write.acknowledged));
+            cx.count("lag checked");
+            if lag + LAG_RESOLUTION < age && std::mem::take(&mut self.is_checked) {
+                let what = format!(
+                    "n{coordinator} reports a lag of {lag:?}, though {datacenter} lacks {version} since {age:?} (G4)"
+                );
+                cx.fail_key(&write.key, what);
+            }
+        }
+    }
+}
+
+impl MissingWrite {
+    /// Whether its coordinator must still report it: that has not stopped, and no member or keyspace has changed.
+    fn is_missing(&self, cx: &Context<'_>) -> bool {
+        let key = (cx.plan.cluster.keyspaces[self.key.space].id(), self.key.name.clone().into());
+        let lacks_it = |k: &usize| {
+            cx.cluster.invariants().logged().newest_appended(node_id(*k), &key) < Some(self.version)
+        };
+        cx.cluster.is_up(self.coordinator)
+            && cx.cluster.incarnation(self.coordinator) == self.incarnation
+            && cx.cluster.topology().is_active(node_id(self.coordinator))
+            && cx.recorder.history.observed().placements.is_empty()
+            && cx.plan.datacenters.nodes_in(&self.datacenter).iter().all(lacks_it)
+    }
+}
