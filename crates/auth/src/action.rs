@@ -58,7 +58,7 @@ impl<'a> Action<'a> {
             RequestBody::Outline { .. } => ("diff", Rights::READ),
             RequestBody::Truncate { force: false, .. } => ("truncate", Rights::WRITE),
             RequestBody::Truncate { force: true, .. } => ("truncate", Rights::WRITE.with(Rights::OPERATE)),
-            RequestBody::Ring => ("ring", Rights::LOGIN),
+            RequestBody::Ring | RequestBody::Datacenters => ("ring", Rights::LOGIN),
             RequestBody::Status => ("status", Rights::OBSERVE),
             RequestBody::Repair { start: false } => ("repair", Rights::OBSERVE),
             RequestBody::Repair { start: true } => ("repair --now", Rights::OPERATE),

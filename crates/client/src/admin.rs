@@ -57,9 +57,9 @@ impl Client {
 
     async fn await_epoch(&self, coordinator: NodeId, epoch: u64) {
         let at = |node| Options::default().coordinator(node).without_retries();
-        let Ok(ring) = self.ring(&at(coordinator)).await else { return };
+        let Ok(members) = self.datacenters(&at(coordinator)).await else { return };
         let mut polls = JoinSet::new();
-        for node in ring.value.nodes.iter().filter(|node| node.alive) {
+        for node in members.value.all.nodes.iter().filter(|node| node.alive) {
             let (client, options) = (self.clone(), at(node.node));
             let is_older = move |(name, value): &(String, u64)| name == "topology_epoch" && *value < epoch;
             polls.spawn(async move {

@@ -8,13 +8,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_transport::TransportError;
 use quorate_types::{NodeId, Refusal, Version};
-use quorate_wire::{ChangeRefusedKind, PROTOCOL_CHANGES, Request, RequestBody, Response, ResponseBody};
+use quorate_wire::{ChangeRefusedKind, Request, RequestBody, Response, ResponseBody};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::Reply;
-use crate::connection::{CallError, time_left_ms};
+use crate::connection::{CallError, Connection, time_left_ms};
+use crate::downgrade::downgrade;
 use crate::error::{Attempt, ClientError, Failure, Trail};
 use crate::inner::Inner;
 use crate::node::Node;
@@ -109,19 +109,17 @@ impl<'a> Call<'a> {
                 // The coordinator was removed after an attempt that may have been applied.
                 return Step::Failed(self.failure());
             }
+            if let (None, Err(error)) = (self.options.coordinator, routing.check_datacenter()) {
+                return Step::Failed(error);
+            }
             let node = self.options.coordinator.unwrap_or(NodeId(0));
             return Step::Failed(ClientError::UnknownCoordinator { node });
         };
-        let connection = match self.client.connection(&node, self.until).await {
+        let connection = match self.connect(&node).await {
             Ok(connection) => connection,
             Err(failure) => return self.failed_at(&node, RetryMode::OtherNode, failure),
         };
-        if connection.protocol < PROTOCOL_CHANGES {
-            drop_empty_context(&mut self.request.body);
-        }
-        if connection.protocol < quorate_wire::PROTOCOL_ORDER {
-            self.request.body.drop_scope();
-        }
+        downgrade(&mut self.request.body, connection.protocol);
         if connection.protocol < self.request.body.protocol_min() {
             let failure = Failure::Refused(Refusal::PeerTooOld { node: node.addr().to_owned() });
             let needs_one_new_node = matches!(
@@ -130,13 +128,13 @@ impl<'a> Call<'a> {
             );
             if !needs_one_new_node
                 || self.options.coordinator.is_some()
-                || self.tried.len() + 1 >= routing.nodes().len()
+                || self.tried.len() + 1 >= routing.candidates(self.target).len()
             {
                 return self.ended_at(&node, failure);
             }
             return self.failed_at(&node, RetryMode::OtherNode, failure);
         }
-        let attempt_until = self.attempt_until(routing.nodes().len());
+        let attempt_until = self.attempt_until(routing.candidates(self.target).len());
         let left = attempt_until.saturating_duration_since(Instant::now());
         self.request.time_left_ms = time_left_ms(left);
         match connection.call(&mut self.request, attempt_until).await {
@@ -151,6 +149,13 @@ impl<'a> Call<'a> {
                 }
             }
         }
+    }
+
+    async fn connect(&mut self, node: &Arc<Node>) -> Result<Arc<Connection>, Failure> {
+        let began = self.options.excludes_connecting.then(Instant::now);
+        let connection = self.client.connection(node, began.is_none().then_some(self.until)).await?;
+        self.until += began.map_or(Duration::ZERO, |began| began.elapsed());
+        Ok(connection)
     }
 
     fn on_response(&mut self, node: &Node, coordinator: NodeId, mut response: Response) -> Step {
@@ -217,7 +222,12 @@ impl<'a> Call<'a> {
             self.refresh().await;
         }
         let everywhere = self.options.coordinator.is_some()
-            || self.client.routing().nodes().iter().all(|node| self.tried.contains(&node.index));
+            || self
+                .client
+                .routing()
+                .candidates(self.target)
+                .iter()
+                .all(|node| self.tried.contains(&node.index));
         if everywhere {
             self.tried.clear();
         }
@@ -233,7 +243,7 @@ impl<'a> Call<'a> {
             self.trail.attempts[..],
             [_, Attempt { fate: Failure::NotReached(_) | Failure::DialTimedOut, .. }]
         ) && (self.options.coordinator.is_some()
-            || !self.client.routing().nodes().iter().any(|node| node.is_connected()))
+            || !self.client.routing().candidates(self.target).iter().any(|node| node.is_connected()))
     }
 
     fn pick(&self, routing: &crate::routing::Routing) -> Option<Arc<Node>> {
@@ -260,12 +270,9 @@ impl<'a> Call<'a> {
         let attempts = &self.trail.attempts;
         match attempts.last().map(|attempt| &attempt.fate) {
             Some(Failure::DialTimedOut) => true,
-            Some(Failure::NotReached(error)) => {
-                matches!(
-                    **error,
-                    TransportError::DialTimeout { .. } | TransportError::HandshakeTimeout { .. }
-                ) || attempts.len() as u32 >= self.client.config().attempts_max / 2
-            }
+            Some(Failure::NotReached(_)) => attempts.len() as u32 >= self.client.config().attempts_max / 2,
+            // Any node knows the members, and a new connection to a far one takes several round trips.
+            None => matches!(self.request.body, RequestBody::Datacenters),
             _ => false,
         }
     }
@@ -360,15 +367,6 @@ impl<'a> Call<'a> {
                 ClientError::NotConnected { trail }
             }
         }
-    }
-}
-
-/// Makes a plain get of one that has seen nothing: a cluster with an older node has no siblings.
-fn drop_empty_context(body: &mut RequestBody) {
-    if let RequestBody::CausalGet { keyspace, key, level, context } = body
-        && context.version().is_none()
-    {
-        *body = RequestBody::Get { keyspace: *keyspace, key: key.clone(), level: *level };
     }
 }
 

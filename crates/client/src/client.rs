@@ -8,12 +8,13 @@ use quorate_transport::Transport;
 use quorate_types::{
     Key, KeyspaceId, NodeId, PartitionId, ReadOutcome, Receipt, Record, Version, WriteOutcome,
 };
-use quorate_wire::{Explanation, NodeStatus, PageOutcome, RequestBody, ResponseBody, RingView};
+use quorate_wire::{Datacenters, Explanation, NodeStatus, PageOutcome, RequestBody, ResponseBody, RingView};
 use tokio::task::AbortHandle;
 
 use crate::call::Call;
 use crate::credentials::Credentials;
 use crate::discovery::follow;
+use crate::downgrade::datacenters_of;
 use crate::error::ClientError;
 use crate::inner::Inner;
 use crate::options::Options;
@@ -157,20 +158,36 @@ impl Client {
         config: ClientConfig,
         credentials: &Credentials,
     ) -> Result<Client, ClientError> {
-        Client::start(Inner::new(credentials.transport(), credentials.login().cloned(), config)).await
+        Client::start(Inner::new(credentials.transport(), credentials.login().cloned(), config), None).await
     }
 
-    /// The same over any transport.
+    /// The same in the data centre of this name, instead of that of the first endpoint. The endpoints may be in any.
+    ///
+    /// # Errors
+    /// [`ClientError::UnknownDatacenter`] if the cluster has no such data centre.
+    pub async fn connect_in(
+        datacenter: &str,
+        config: ClientConfig,
+        credentials: &Credentials,
+    ) -> Result<Client, ClientError> {
+        Client::start(
+            Inner::new(credentials.transport(), credentials.login().cloned(), config),
+            Some(datacenter),
+        )
+        .await
+    }
+
+    /// As [`Client::connect`], over any transport.
     pub async fn connect_over(
         transport: Arc<dyn Transport>,
         config: ClientConfig,
     ) -> Result<Client, ClientError> {
-        Client::start(Inner::new(transport, None, config)).await
+        Client::start(Inner::new(transport, None, config), None).await
     }
 
-    async fn start(inner: Inner) -> Result<Client, ClientError> {
+    async fn start(inner: Inner, datacenter: Option<&str>) -> Result<Client, ClientError> {
         let inner = Arc::new(inner);
-        inner.connect_any(inner.routing().nodes().to_vec()).await?;
+        inner.start(datacenter).await?;
         let follower = tokio::spawn(follow(Arc::downgrade(&inner), Arc::clone(&inner.discovery.wake)));
         Ok(Client { inner, _follower: Arc::new(AbortOnDrop(follower.abort_handle())) })
     }
@@ -265,10 +282,14 @@ impl Client {
         self.call(RequestBody::Status, options, value).await
     }
 
-    /// The ring as a node sees it: the one that `options` names, or any.
+    /// The ring of a node's data centre as that node sees it: the one that `options` names, or any.
     pub async fn ring(&self, options: &Options) -> Result<Reply<RingView>, ClientError> {
-        let value = |body| if let ResponseBody::Ring(view) = body { Some(*view) } else { None };
-        let reply = self.call(RequestBody::Ring, options, value).await?;
+        Ok(self.datacenters(options).await?.map(|view| view.local_ring()))
+    }
+
+    /// The members of all data centres as a node sees them: the one that `options` names, or any.
+    pub async fn datacenters(&self, options: &Options) -> Result<Reply<Datacenters>, ClientError> {
+        let reply = self.call(RequestBody::Datacenters, options, datacenters_of).await?;
         self.inner.adopt(&reply.value, None);
         Ok(reply)
     }
@@ -285,9 +306,19 @@ impl Client {
         self.call(body, options, Some).await
     }
 
-    /// The known nodes: number, if known, and address.
+    /// The name of the client's data centre; `None` until a node has listed the members.
+    pub fn datacenter(&self) -> Option<String> {
+        self.inner.routing().datacenter().map(str::to_owned)
+    }
+
+    /// The known nodes of the client's data centre: number, if known, and address.
     pub fn nodes(&self) -> Vec<(Option<NodeId>, String)> {
-        self.inner.routing().nodes().iter().map(|node| (node.number(), node.addr().to_owned())).collect()
+        self.inner
+            .routing()
+            .local_nodes()
+            .iter()
+            .map(|node| (node.number(), node.addr().to_owned()))
+            .collect()
     }
 
     /// Closes all connections, also those of clones. Requests in progress fail.

@@ -7,7 +7,8 @@ use quorate_types::ClusterId;
 /// The endpoints of the cluster, limits and timeouts.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
-    /// Nodes to connect to first, `host:port`. One that responds is enough, as it names the others.
+    /// Nodes to connect to first, `host:port`. One that responds is enough, as it names the others. The client uses the
+    /// data centre of the first, unless [`Client::connect_in`](crate::Client::connect_in) names one.
     pub endpoints: Vec<String>,
     /// The expected cluster; `None`: any.
     pub cluster: Option<(ClusterId, String)>,
@@ -19,7 +20,8 @@ pub struct ClientConfig {
     pub in_flight_bytes_max: usize,
     /// The default deadline of a request.
     pub deadline: Duration,
-    /// The timeout for a connection with its handshake. The first lookup of an endpoint's host name may take 15 s more.
+    /// The timeout for each step of connecting: TCP with TLS, the handshake, and fetching the ring. The first lookup
+    /// of an endpoint's host name may take 15 s more.
     pub connect_timeout: Duration,
     /// The first wait before a retry; it doubles, with jitter, up to `backoff_max`.
     pub backoff: Duration,

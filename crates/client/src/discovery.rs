@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
+use quorate_wire::Datacenters;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -57,6 +58,40 @@ pub(crate) async fn follow(client: Weak<Inner>, wake: Arc<Notify>) {
 }
 
 impl Inner {
+    /// Connects for the first time, and selects the data centre: the one `named`, or else that of the first endpoint.
+    pub(crate) async fn start(self: &Arc<Inner>, named: Option<&str>) -> Result<(), ClientError> {
+        let endpoints = self.routing().nodes().to_vec();
+        self.connect_any(endpoints.clone()).await?;
+        let routing = self.routing();
+        let Some(view) = routing.view() else {
+            // Without the members, the client can't tell which endpoints are in the data centre.
+            return if named.is_some() {
+                Err(ClientError::NotConnected { trail: Box::default() })
+            } else {
+                Ok(())
+            };
+        };
+        if let Some(name) = named {
+            self.route_in(name, view, None);
+        } else if view.by_name.len() > 1 {
+            self.route_near_first(&endpoints, view).await;
+        }
+        self.routing().check_datacenter()
+    }
+
+    /// Selects the data centre of the first endpoint that is a member, regardless of which has answered fastest.
+    async fn route_near_first(&self, endpoints: &[Arc<Node>], view: &Datacenters) {
+        for endpoint in endpoints {
+            // If the cluster knows the node by another address, only a handshake tells which member it is.
+            if endpoint.number().is_none() {
+                let _ = endpoint.first_connection(&self.dialler).await;
+            }
+            if let Some(name) = endpoint.number().and_then(|node| view.name_of(node)) {
+                return self.route_in(name, view, Some(endpoint));
+            }
+        }
+    }
+
     /// Fetches the ring over an open connection, or else from any known address.
     pub(crate) async fn refresh(self: &Arc<Inner>) {
         let refreshed = || self.discovery.refreshed.lock().unwrap_or_else(PoisonError::into_inner);
@@ -94,17 +129,23 @@ impl Inner {
         }
     }
 
-    /// Asks the nodes in turn, so that an outdated ring of one is not kept.
+    /// Asks the nodes in turn, so that an outdated ring of one is not kept. That also measures their round trips again.
     async fn fetch_from_connected(&self) -> Option<()> {
         let (routing, now) = (self.routing(), Instant::now());
-        let nodes = routing.nodes().iter().filter(|node| !node.is_in_backoff(now));
-        let open: Vec<_> = nodes.filter_map(|node| Some((node, node.open_connection()?))).collect();
-        let (node, connection) = open.get(self.next_rotation() % open.len().max(1))?;
+        let open_among = |nodes: &[Arc<Node>]| -> Vec<_> {
+            let usable = nodes.iter().filter(|node| !node.is_in_backoff(now));
+            usable.filter_map(|node| Some((Arc::clone(node), node.open_connection()?))).collect()
+        };
+        let open = [routing.local_nodes(), routing.nodes()]
+            .into_iter()
+            .map(open_among)
+            .find(|open| !open.is_empty())?;
+        let (node, connection) = &open[self.next_rotation() % open.len()];
         self.fetch_ring(node, connection).await
     }
 
     /// Fetches the ring from the first of `nodes` that responds. The next is tried after a failure or a delay.
-    pub(crate) async fn connect_any(self: &Arc<Inner>, nodes: Vec<Arc<Node>>) -> Result<(), ClientError> {
+    async fn connect_any(self: &Arc<Inner>, nodes: Vec<Arc<Node>>) -> Result<(), ClientError> {
         let (mut nodes, mut dials, mut trail) = (nodes.into_iter(), JoinSet::new(), Trail::default());
         loop {
             if let Some(node) = nodes.next() {

@@ -203,6 +203,14 @@ pub enum ClientError {
         /// The node in the options.
         node: NodeId,
     },
+    /// The data centre of the client does not exist, or was removed; nothing was sent.
+    #[error("the cluster has no data centre {name:?}; connect to one of {}", known.join(", "))]
+    UnknownDatacenter {
+        /// The name of the client's data centre.
+        name: String,
+        /// The data centres of the cluster.
+        known: Vec<String>,
+    },
     /// Unexpected response type: a bug in the node or this library. The request may be applied.
     #[error("unexpected response type from {addr}")]
     Nonsense {
@@ -239,6 +247,7 @@ impl ClientError {
             | ClientError::Overloaded { .. }
             | ClientError::Key(_)
             | ClientError::Unencodable(_)
+            | ClientError::UnknownDatacenter { .. }
             | ClientError::UnknownCoordinator { .. } => DataState::NothingSent,
             ClientError::Rejected { .. } | ClientError::ChangeRefused { .. } => DataState::NotApplied,
             ClientError::ReadTimedOut { .. } | ClientError::NoAnswer { .. } => DataState::NothingChanged,

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use quorate_transport::Transport;
 use quorate_types::NodeId;
-use quorate_wire::{Login, Request, RequestBody, ResponseBody, RingNode, RingView};
+use quorate_wire::{Datacenters, Login, Request, RequestBody, RingNode};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use crate::ClientConfig;
 use crate::connection::{Connection, time_left_ms};
 use crate::discovery::Discovery;
+use crate::downgrade::{datacenters_of, downgrade};
 use crate::error::Failure;
 use crate::lineage::KnownLineage;
 use crate::node::{Dialler, Node};
@@ -89,14 +90,17 @@ impl Inner {
     pub(crate) async fn connection(
         &self,
         node: &Arc<Node>,
-        until: Instant,
+        until: Option<Instant>,
     ) -> Result<Arc<Connection>, Failure> {
         if self.discovery.is_paused.load(Ordering::Relaxed) {
             self.discovery.is_paused.store(false, Ordering::Relaxed);
         }
         let connection =
             node.connection(&self.dialler, until).await.inspect_err(|_| self.discovery.wake.notify_one())?;
-        if connection.is_first_use() && self.routing().hash() != Some(connection.ring_hash) {
+        if connection.is_first_use()
+            && self.routing().view().is_none_or(|view| view.all.ring_hash != connection.ring_hash)
+        {
+            let until = until.unwrap_or_else(|| Instant::now() + self.config().connect_timeout);
             let _ = timeout_at(until, self.fetch_ring(node, &connection)).await;
         }
         Ok(connection)
@@ -106,19 +110,27 @@ impl Inner {
     pub(crate) async fn fetch_ring(&self, node: &Arc<Node>, connection: &Connection) -> Option<()> {
         let timeout = self.config().connect_timeout;
         let time_left_ms = time_left_ms(timeout);
-        let mut request = Request { number: 0, time_left_ms, want_receipt: false, body: RequestBody::Ring };
-        let response = connection.call(&mut request, Instant::now() + timeout).await.ok()?;
-        let ResponseBody::Ring(view) = response.body else { return None };
-        self.adopt(&view, Some(node));
+        let mut request =
+            Request { number: 0, time_left_ms, want_receipt: false, body: RequestBody::Datacenters };
+        downgrade(&mut request.body, connection.protocol);
+        let sent = Instant::now();
+        let response = connection.call(&mut request, sent + timeout).await.ok()?;
+        node.note_answer(sent);
+        self.adopt(&datacenters_of(response.body)?, Some(node));
         Some(())
     }
 
-    /// Routes by `view`, which came from `source`.
-    pub(crate) fn adopt(&self, view: &RingView, source: Option<&Arc<Node>>) {
+    /// Routes by `view`, which came from `source`, and stays in the same data centre.
+    pub(crate) fn adopt(&self, view: &Datacenters, source: Option<&Arc<Node>>) {
+        self.route_in(self.routing().datacenter_in(view), view, source);
+    }
+
+    /// Routes by the ring that `datacenter` has in `view`.
+    pub(crate) fn route_in(&self, datacenter: &str, view: &Datacenters, source: Option<&Arc<Node>>) {
         // Later handshakes name the cluster: another one may get the address of a removed node.
-        self.dialler.cluster.get_or_init(|| (view.cluster, view.cluster_name.clone()));
+        self.dialler.cluster.get_or_init(|| (view.all.cluster, view.all.cluster_name.clone()));
         let make = |shown: &RingNode| self.new_node(&shown.addr, Some(shown.node));
-        if let Some(routing) = self.routing().of_view(view, source, make) {
+        if let Some(routing) = self.routing().of_view(view, datacenter, source, make) {
             *self.routing.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(routing);
         }
     }

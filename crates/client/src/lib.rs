@@ -1,6 +1,6 @@
 //! The client of a Quorate cluster: requests in, typed outcomes out.
 //!
-//! It keeps connections to all nodes, sends concurrent requests as one frame, sends each request to the first replica of its key,
+//! It keeps connections to all nodes, sends concurrent requests as one frame, sends each request to a near replica of its key,
 //! and retries where that is safe. It has no cache and no transactions over several keys.
 //! Each request can set its consistency level.
 //!
@@ -50,6 +50,14 @@
 //! costs one more hop. If no known node responds, it tries its endpoints again, but never connects to a cluster of another name.
 //! [`Client::change`] adds and removes members and keyspaces.
 //!
+//! # Data centres
+//!
+//! A client sends reads and writes only to its data centre, which is that of its first endpoint or the one given to
+//! [`Client::connect_in`]. If no node there answers, they fail: in another data centre, `LOCAL_QUORUM` could miss the client's
+//! own writes. To fail over, connect another client. Reports and changes of the topology use any data centre.
+//!
+//! Within its data centre, the client avoids replicas whose round trip is more than 20 ms longer than that of the nearest node.
+//!
 //! # Cancellation
 //!
 //! Any future may be dropped, as `select!` and `timeout` do, and the client and its connections stay usable.
@@ -85,6 +93,7 @@ mod config;
 mod connection;
 mod credentials;
 mod discovery;
+mod downgrade;
 mod error;
 mod inner;
 mod lineage;
@@ -115,8 +124,9 @@ pub use quorate_types::{
 };
 pub use quorate_wire::{
     BitField, Change, ChangeRefused, ChangeRefusedKind, ChangeReport, Changed, ClusterChange, ClusterReport,
-    Command, CommandError, CommandResult, Condition, Copies, ExpiryCondition, ExpiryRequest, Explanation,
-    KeyspaceEdit, KeyspaceSettings, MemberState, NodeSettings, NodeStatus, Overflow, RingView, WireError,
+    Command, CommandError, CommandResult, Condition, Copies, DatacenterView, Datacenters, ExpiryCondition,
+    ExpiryRequest, Explanation, KeyspaceEdit, KeyspaceSettings, MemberState, NodeSettings, NodeStatus,
+    Overflow, RingView, WireError,
 };
 pub use repair::{CopyOutline, Round};
 pub use routing::ring_of;

@@ -1,6 +1,6 @@
 //! A node and the connections to it, which are opened on demand.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use quorate_types::{ClusterId, NodeId};
 use quorate_wire::{Hello, Login, PROTOCOL_MAX, PROTOCOL_MIN, Role};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::ClientConfig;
 use crate::connection::Connection;
@@ -41,12 +41,16 @@ pub(crate) struct Node {
     slots: Vec<Slot>,
     next_slot: AtomicUsize,
     backoff: Mutex<Backoff>,
+    /// The shortest round trip since the last handshake began, or 0 before the first.
+    round_trip_us: AtomicU32,
 }
 
 struct Slot {
     open: RwLock<Option<Arc<Connection>>>,
     /// Held while connecting; other requests wait for the result.
     dial: Semaphore,
+    /// Counts the dials that timed out, so that the requests which waited for one fail with it.
+    timeouts: AtomicU32,
 }
 
 #[derive(Default)]
@@ -57,7 +61,7 @@ struct Backoff {
 
 impl Node {
     pub(crate) fn new(addr: String, index: usize, number: Option<NodeId>, connections: usize) -> Node {
-        let slot = |_| Slot { open: RwLock::new(None), dial: Semaphore::new(1) };
+        let slot = |_| Slot { open: RwLock::new(None), dial: Semaphore::new(1), timeouts: AtomicU32::new(0) };
         Node {
             addr,
             index,
@@ -65,6 +69,7 @@ impl Node {
             slots: (0..connections.max(1)).map(slot).collect(),
             next_slot: AtomicUsize::new(0),
             backoff: Mutex::default(),
+            round_trip_us: AtomicU32::new(0),
         }
     }
 
@@ -80,6 +85,17 @@ impl Node {
     /// Sets its number.
     pub(crate) fn set_number(&self, number: NodeId) {
         let _ = self.number.set(number);
+    }
+
+    /// The time that a message takes there and back; `None` if the node was never reached.
+    pub(crate) fn round_trip(&self) -> Option<Duration> {
+        Some(Duration::from_micros(self.round_trip_us.load(Ordering::Relaxed).into()))
+            .filter(|time| !time.is_zero())
+    }
+
+    /// Records that a request which needs no other node was answered. A busy node must not seem far, so the shortest time counts.
+    pub(crate) fn note_answer(&self, sent: Instant) {
+        self.round_trip_us.fetch_min(micros_since(sent), Ordering::Relaxed);
     }
 
     /// Whether other nodes are preferred for now.
@@ -98,14 +114,14 @@ impl Node {
     /// A connection for which no request waits, so that `connect_timeout` can begin when the host name has been looked up.
     pub(crate) async fn first_connection(&self, dialler: &Dialler) -> Result<Arc<Connection>, Failure> {
         dialler.transport.look_up(&self.addr).await.map_err(|error| Failure::NotReached(Arc::new(error)))?;
-        self.connection(dialler, Instant::now() + dialler.config.connect_timeout).await
+        self.connection(dialler, None).await
     }
 
-    /// An open connection, or a new one, by `until` and within `connect_timeout`.
+    /// An open connection, or a new one, by `until`. Each step of connecting is also limited by `connect_timeout`.
     pub(crate) async fn connection(
         &self,
         dialler: &Dialler,
-        until: Instant,
+        until: Option<Instant>,
     ) -> Result<Arc<Connection>, Failure> {
         let slot = match self.slots.len() {
             1 => &self.slots[0],
@@ -114,10 +130,10 @@ impl Node {
         if let Some(connection) = slot.open() {
             return Ok(connection);
         }
-        let until = until.min(Instant::now() + dialler.config.connect_timeout);
-        let dialled = match timeout_at(until, self.dialled(slot, dialler)).await {
-            Ok(dialled) => dialled.map_err(|error| Failure::NotReached(Arc::new(error))),
-            Err(_) => Err(Failure::DialTimedOut),
+        let dialling = Box::pin(self.dial_in_turn(slot, dialler));
+        let dialled = match until {
+            Some(until) => timeout_at(until, dialling).await.unwrap_or(Err(Failure::DialTimedOut)),
+            None => dialling.await,
         };
         match &dialled {
             Ok(_) => *self.backoff() = Backoff::default(),
@@ -126,11 +142,25 @@ impl Node {
         dialled
     }
 
-    async fn dialled(&self, slot: &Slot, dialler: &Dialler) -> Result<Arc<Connection>, TransportError> {
+    async fn dial_in_turn(&self, slot: &Slot, dialler: &Dialler) -> Result<Arc<Connection>, Failure> {
+        let timeouts_before = slot.timeouts.load(Ordering::Relaxed);
         let _permit = slot.dial.acquire().await;
         if let Some(connection) = slot.open() {
             return Ok(connection);
         }
+        if slot.timeouts.load(Ordering::Relaxed) != timeouts_before {
+            return Err(Failure::DialTimedOut);
+        }
+        match self.dial(slot, dialler).await {
+            Err(TransportError::DialTimeout { .. } | TransportError::HandshakeTimeout { .. }) => {
+                slot.timeouts.fetch_add(1, Ordering::Relaxed);
+                Err(Failure::DialTimedOut)
+            }
+            dialled => dialled.map_err(|error| Failure::NotReached(Arc::new(error))),
+        }
+    }
+
+    async fn dial(&self, slot: &Slot, dialler: &Dialler) -> Result<Arc<Connection>, TransportError> {
         let (cluster, name) = dialler.cluster.get().cloned().unzip();
         let hello = Hello {
             protocol_min: PROTOCOL_MIN,
@@ -140,14 +170,14 @@ impl Node {
             dialled: self.number(),
             role: Role::Client {},
         };
-        let mut wire = dialler.transport.dial(&self.addr).await?;
-        let (welcome, lineage) = handshake::initiate_as_client(
-            &mut wire,
-            &hello,
-            dialler.login.as_ref(),
-            dialler.config.connect_timeout,
-        )
-        .await?;
+        let after = dialler.config.connect_timeout;
+        let dialled = timeout(after, dialler.transport.dial(&self.addr)).await;
+        let mut wire =
+            dialled.map_err(|_| TransportError::DialTimeout { addr: self.addr.clone(), after })??;
+        let sent = Instant::now();
+        let (welcome, lineage) =
+            handshake::initiate_as_client(&mut wire, &hello, dialler.login.as_ref(), after).await?;
+        self.round_trip_us.store(micros_since(sent), Ordering::Relaxed);
         if let Some(lineage) = lineage {
             dialler.lineage.admit(lineage).map_err(|refusal| handshake::refused(&wire, refusal))?;
         }
@@ -183,6 +213,11 @@ impl Node {
             slot.open.write().unwrap_or_else(PoisonError::into_inner).take();
         }
     }
+}
+
+/// At least 1, because 0 means that nothing was measured.
+fn micros_since(start: Instant) -> u32 {
+    u32::try_from(start.elapsed().as_micros()).unwrap_or(u32::MAX).max(1)
 }
 
 impl Slot {

@@ -17,6 +17,7 @@ pub struct Options {
     pub(crate) expiry: ExpiryRequest,
     pub(crate) version: Option<Version>,
     pub(crate) skips_room_check: bool,
+    pub(crate) excludes_connecting: bool,
 }
 
 /// Whether the reply has a receipt.
@@ -67,7 +68,15 @@ impl Options {
         self
     }
 
-    /// Sets the coordinator.
+    /// Does not count the time for connecting towards the deadline, so that a short one also suits a distant node.
+    /// `connect_timeout` limits that time.
+    #[must_use]
+    pub fn excluding_connection_time(mut self) -> Options {
+        self.excludes_connecting = true;
+        self
+    }
+
+    /// Sets the coordinator, which may be in any data centre.
     #[must_use]
     pub fn coordinator(mut self, node: NodeId) -> Options {
         self.coordinator = Some(node);

@@ -251,7 +251,10 @@ impl Requests {
                 cx.report.send_response(origin, response, cx.out);
             }
             RequestBody::Admin(admin) => cx.emit(Outcome::Admin(origin, admin, deadline)),
-            RequestBody::Status | RequestBody::Ring | RequestBody::Repair { .. } => {
+            RequestBody::Status
+            | RequestBody::Ring
+            | RequestBody::Datacenters
+            | RequestBody::Repair { .. } => {
                 return Err(Refusal::Unsupported {
                     what: "a request for the node, sent to a shard".to_owned(),
                 });

@@ -57,6 +57,7 @@ mod admin_reply;
 mod broadcast;
 mod change;
 mod cluster_change;
+mod datacenter_view;
 mod decode;
 mod dots;
 mod encode;
@@ -97,6 +98,7 @@ pub use change::{
     BitField, Changed, Command, CommandError, CommandResult, Condition, ExpiryCondition, Overflow, SENT_ONCE,
 };
 pub use cluster_change::ClusterChange;
+pub use datacenter_view::{DatacenterView, Datacenters};
 pub use decode::{Messages, decode};
 pub use dots::{DotRequest, IssuedDot};
 pub use encode::Encode;

@@ -105,7 +105,7 @@ pub enum RequestBody<B = Bytes> {
     },
     /// The node's status.
     Status,
-    /// The ring as the node sees it.
+    /// The ring of the node's data centre.
     Ring,
     /// Change when a key expires and nothing else: the coordinator reads the key first, and writes its value back
     /// under the value's own version, so that a racing write of the value is not lost. Answered by the outcome of the
@@ -206,6 +206,8 @@ pub enum RequestBody<B = Bytes> {
         /// The prefix and the further partitions.
         scope: Box<ScanScope>,
     },
+    /// The members of all data centres. Needs [`PROTOCOL_DATACENTERS`](crate::PROTOCOL_DATACENTERS).
+    Datacenters,
     /// Runs a program atomically, at most once. It has no encoding, and must stay the last variant so that it takes no number.
     #[serde(skip)]
     Program {

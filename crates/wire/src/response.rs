@@ -7,7 +7,8 @@ use quorate_types::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AdminReply, Changed, Entries, Executed, Explanation, NodeStatus, Outlined, RepairView, RingView,
+    AdminReply, Changed, Datacenters, Entries, Executed, Explanation, NodeStatus, Outlined, RepairView,
+    RingView,
 };
 
 /// The answer to one request. Exactly one is sent per request, in no particular order.
@@ -34,7 +35,7 @@ pub enum ResponseBody {
     Explain(Box<Explanation>),
     /// The status of the node.
     Status(Box<NodeStatus>),
-    /// The ring as the node sees it.
+    /// The ring of the node's data centre.
     Ring(Box<RingView>),
     /// Refused before execution: nothing was sent to any replica, nothing has changed.
     Refused(Refusal),
@@ -60,6 +61,8 @@ pub enum ResponseBody {
         /// The context of the request with this write. It has no sibling that the client has not seen.
         context: Box<CausalContext>,
     },
+    /// The members of all data centres.
+    Datacenters(Box<Datacenters>),
     /// The result of a program. It has no encoding, and must stay the last variant so that it takes no number.
     #[serde(skip)]
     Executed(Box<Executed>),

@@ -174,6 +174,7 @@ fn requests() -> Vec<(RequestBody, &'static str)> {
         (RequestBody::Truncate { keyspace, level, version, force: false }, WRITE),
         (RequestBody::Truncate { keyspace, level, version, force: true }, ADMIN_ONLY),
         (RequestBody::Ring, ALL),
+        (RequestBody::Datacenters, ALL),
         (RequestBody::Status, OBSERVE),
         (RequestBody::Repair { start: false }, OBSERVE),
         (RequestBody::Repair { start: true }, OPERATE),

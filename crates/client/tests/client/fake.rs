@@ -1,18 +1,20 @@
 //! Mock nodes with a real handshake, which count requests and give scripted answers.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_client::{Client, ClientConfig, ClientError};
 use quorate_ring::{Member, Ring};
-use quorate_transport::memory::{Fabric, FabricOptions, LinkFaults, Network};
+use quorate_transport::memory::{Delay, Fabric, FabricOptions, LinkFaults, Network};
 use quorate_transport::{Connection, Listener, Transport, handshake};
 use quorate_types::{
     Generation, KeyspaceId, Level, NodeId, ReadOutcome, Record, SessionId, Timestamp, Version, WriteOutcome,
 };
 use quorate_wire::{
-    FrameWriter, Message, Request, RequestBody, Response, ResponseBody, RingKeyspace, RingNode, RingView,
-    Welcome, decode,
+    DatacenterView, Datacenters, FrameWriter, Message, Request, RequestBody, Response, ResponseBody,
+    RingKeyspace, RingNode, RingView, Welcome, decode,
 };
 use tokio::task::JoinSet;
 
@@ -146,7 +148,7 @@ impl Fakes {
     }
 
     pub async fn connect(&self, config: ClientConfig) -> Result<Client, ClientError> {
-        Client::connect_over(Arc::new(self.fabric.node(NodeId::of_name("client"))), config).await
+        Client::connect_over(self.transport(), config).await
     }
 
     /// The node that is the first replica of `key`.
@@ -159,6 +161,25 @@ impl Fakes {
         let ring = ring_of(&self.nodes);
         let replicas = ring.replicas(ring.token(key.as_bytes()).partition(), self.nodes.len().min(3));
         self.nodes.iter().find(|node| node.number() == replicas[place]).unwrap()
+    }
+
+    /// Sets the round trip between the client and `node`.
+    pub fn set_round_trip(&self, node: &Fake, round_trip: Duration) {
+        let faults = LinkFaults { delay: Delay::Fixed(round_trip), ..LinkFaults::default() };
+        self.fabric
+            .with_network(|network, _| network.set_faults(node.number(), NodeId::of_name("client"), faults));
+    }
+
+    /// Puts each node into the data centre of that name. Call it before the first connection, and again to rename them.
+    pub fn set_datacenters(&self, names: &[&str]) {
+        for ((node, shown), name) in self.nodes.iter().zip(&mut self.view.lock().unwrap().nodes).zip(names) {
+            node.protocol.get_or_init(|| quorate_wire::PROTOCOL_DATACENTERS);
+            shown.zone = Some((*name).to_owned());
+        }
+    }
+
+    pub fn transport(&self) -> Arc<dyn Transport> {
+        Arc::new(self.fabric.node(NodeId::of_name("client")))
     }
 
     pub fn total_requests(&self) -> usize {
@@ -202,6 +223,17 @@ pub fn view_of(nodes: &[Fake]) -> RingView {
     }
 }
 
+/// Each zone of `view` is a data centre.
+fn datacenters(fake: &Fake, view: &RingView) -> Datacenters {
+    let own = view.nodes.iter().find(|node| node.name == fake.name);
+    let Some(local) = own.and_then(|node| node.zone.clone()) else { return view.clone().into() };
+    let mut by_name: BTreeMap<String, DatacenterView> = BTreeMap::new();
+    for node in &view.nodes {
+        by_name.entry(node.zone.clone().unwrap()).or_default().nodes.insert(node.node);
+    }
+    Datacenters::new(view.clone(), local, by_name)
+}
+
 async fn serve(fake: Fake, listener: Box<dyn Listener>, view: SharedView) {
     let mut conversations = JoinSet::new();
     while let Ok(connection) = listener.accept().await {
@@ -216,7 +248,7 @@ async fn converse(fake: Fake, mut connection: Connection, shared: SharedView) {
         Some(_) => return,
         None => {}
     }
-    let within = std::time::Duration::from_secs(5);
+    let within = Duration::from_secs(5);
     let Ok(hello) = handshake::receive_hello(&mut connection, within).await else { return };
     if let Some(theirs) = hello.cluster.filter(|theirs| *theirs != view.cluster) {
         let refusal = quorate_wire::HandshakeRefusal::ClusterMismatch {
@@ -259,6 +291,8 @@ fn answer_frame(fake: &Fake, connection: &Connection, view: &RingView, frame: By
         let Message::Request(request) = message.unwrap() else { panic!("a client sends requests") };
         let act = if request.body == RequestBody::Ring {
             Act::Answer(ResponseBody::Ring(Box::new(view.clone())))
+        } else if request.body == RequestBody::Datacenters {
+            Act::Answer(ResponseBody::Datacenters(Box::new(datacenters(fake, view))))
         } else {
             count += 1;
             fake.seen.lock().unwrap().requests.push(request.clone());

@@ -5,6 +5,7 @@
 
 mod changes;
 mod deadlines;
+mod distances;
 mod fake;
 mod retries;
 mod routing;

@@ -105,6 +105,7 @@ impl Outcome {
             | ResponseBody::Explain(_)
             | ResponseBody::Status(_)
             | ResponseBody::Ring(_)
+            | ResponseBody::Datacenters(_)
             | ResponseBody::Repair(_)
             | ResponseBody::Admin(_)
             | ResponseBody::Outlined { .. } => Outcome::Answered,

@@ -4,12 +4,17 @@ use std::collections::BTreeMap;
 
 use quorate_node::{ActiveTopology, Topology};
 use quorate_types::{NodeId, PartitionId};
-use quorate_wire::{KeyspaceEntry, RingKeyspace, RingNode, RingView, TopologyMember};
+use quorate_wire::{Datacenters, KeyspaceEntry, RingKeyspace, RingNode, RingView, TopologyMember};
 
 use crate::config::Config;
 use crate::state::NodeState;
 
 impl NodeState {
+    /// The members by data centre.
+    pub(crate) fn datacenters(&self) -> Datacenters {
+        self.ring_view(&self.active_topology()).into()
+    }
+
     /// The members with their vnodes: where copies are once all moves have ended. Only active members have vnodes.
     pub(crate) fn ring_view(&self, active: &ActiveTopology) -> RingView {
         let (ring, down) = (active.topology.ring(), self.peer_health.down());

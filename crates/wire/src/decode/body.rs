@@ -317,6 +317,7 @@ impl<'a> Body<'a> {
             RequestBody::Admin(ref admin) => RequestBody::Admin(admin.clone()),
             RequestBody::Status => RequestBody::Status,
             RequestBody::Ring => RequestBody::Ring,
+            RequestBody::Datacenters => RequestBody::Datacenters,
             RequestBody::Program { .. } => unreachable!("a program has no encoding"),
         })
     }

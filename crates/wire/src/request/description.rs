@@ -9,8 +9,8 @@ use quorate_types::{Consistency, KeyspaceId, PartitionId, Version};
 
 use super::ExpiryRequest;
 use super::RequestBody::{
-    self, Admin, CausalGet, CausalWrite, Change, Delete, Expire, Explain, Get, Outline, Page, Program, Put,
-    Repair, Ring, Scan, Status, Truncate,
+    self, Admin, CausalGet, CausalWrite, Change, Datacenters, Delete, Expire, Explain, Get, Outline, Page,
+    Program, Put, Repair, Ring, Scan, Status, Truncate,
 };
 use crate::{PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_MIN, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR};
 
@@ -56,7 +56,7 @@ impl<B> RequestBody<B> {
             Outline { bucket, .. } => Target::Partition(bucket.keyspace, bucket.partition),
             Truncate { keyspace, .. } | Program { keyspace, key: None, .. } => Target::Keyspace(*keyspace),
             Admin(_) => Target::Topology,
-            Status | Ring | Repair { .. } => Target::Node,
+            Status | Ring | Datacenters | Repair { .. } => Target::Node,
         }
     }
 
@@ -93,7 +93,7 @@ impl<B> RequestBody<B> {
             Change { .. } | Program { .. } => (Verb::Change, None),
             Explain { .. } => (Verb::Explain, None),
             Status => (Verb::Status, None),
-            Ring => (Verb::Ring, None),
+            Ring | Datacenters => (Verb::Ring, None),
             Repair { .. } => (Verb::Repair, None),
             Outline { .. } => (Verb::Outline, None),
             Admin(_) => (Verb::Admin, None),
@@ -119,6 +119,7 @@ impl<B> RequestBody<B> {
             Change { .. } | CausalGet { .. } | CausalWrite { .. } => PROTOCOL_CHANGES,
             Program { .. } => PROTOCOL_PROGRAMS,
             Scan { .. } => crate::PROTOCOL_ORDER,
+            Datacenters => PROTOCOL_DATACENTERS,
             Admin(admin) => admin.protocol_min(),
         }
     }
@@ -135,7 +136,7 @@ macro_rules! write_fields {
             // A program is never sent again.
             Program { .. } => None,
             // A change of the topology has an id from its first attempt on, by which the nodes recognise a repetition.
-            Admin(_) | Status | Ring | Repair { .. } => None,
+            Admin(_) | Status | Ring | Datacenters | Repair { .. } => None,
         }
     };
 }

@@ -1,6 +1,7 @@
 //! The wire format from outside: frozen bytes, laws, and what hostile bytes may cost.
 
 mod bounded;
+mod datacenter_view;
 mod frames;
 mod golden;
 mod laws;

@@ -313,6 +313,7 @@ impl TestClient {
             }),
             other @ (RequestBody::Ring
             | RequestBody::Page { .. }
+            | RequestBody::Datacenters
             | RequestBody::Repair { .. }
             | RequestBody::CausalGet { .. }
             | RequestBody::CausalWrite { .. }

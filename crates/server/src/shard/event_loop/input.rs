@@ -278,8 +278,11 @@ impl ShardLoop {
             }
             None => match request.body {
                 RequestBody::Ring => {
-                    let ring = self.state.ring_view(&self.state.active_topology());
+                    let ring = self.state.datacenters().local_ring();
                     self.respond_with(origin, ResponseBody::Ring(Box::new(ring)));
+                }
+                RequestBody::Datacenters => {
+                    self.respond_with(origin, ResponseBody::Datacenters(Box::new(self.state.datacenters())));
                 }
                 RequestBody::Repair { start } => {
                     self.state.request_repair_view(RepairRequester { origin, start });
