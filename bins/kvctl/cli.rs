@@ -3,6 +3,7 @@
 mod bench;
 mod command_line;
 mod data;
+mod demo;
 mod help;
 pub mod interchange;
 pub mod key;
@@ -17,15 +18,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::{
-    EnumValueParser, PathBufValueParser, PossibleValue, PossibleValuesParser, Resettable, TypedValueParser,
+    EnumValueParser, PathBufValueParser, PossibleValue, PossibleValuesParser, Resettable, StringValueParser,
+    TypedValueParser,
 };
 use clap::{Arg, Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use quorate_status::text::{DURATION_SYNTAX, duration_from_text};
-use quorate_types::{Level, ReadRepairPolicy, bare_value};
+use quorate_types::{Consistency, ReadRepairPolicy, bare_value};
 
 pub use self::bench::{Bench, Check, Preset};
 pub use self::command_line::CommandLine;
 pub use self::data::{Create, Del, Entry, Expire, Get, Incr, Put, Resolve, Scan, Truncate, Update};
+pub use self::demo::Demo;
 pub use self::sim::{SimReplay, SimRun, SimShape, SimShrink, SimVerb};
 use self::wal::WalVerb;
 use crate::output::exit::Exit;
@@ -35,8 +38,17 @@ pub const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Verbs that need no cluster, and the flags that they refuse.
 const OFFLINE: [&str; 5] = ["check", "sim", "wal", "completions", "man"];
-const CLUSTER_ARGS: [&str; 8] =
-    ["endpoints", "config", "timeout", "ca", "client_cert", "client_key", "user", "secret_file"];
+const CLUSTER_ARGS: [&str; 9] = [
+    "endpoints",
+    "config",
+    "local_datacenter",
+    "timeout",
+    "ca",
+    "client_cert",
+    "client_key",
+    "user",
+    "secret_file",
+];
 
 /// The grammar of the command line. Verbs that need no cluster hide the flags about it.
 pub fn grammar() -> Command {
@@ -86,6 +98,9 @@ pub struct Global {
     /// Configuration of the cluster; its nodes and seeds are the endpoints
     #[arg(long, global = true, env = "KV_CONFIG", value_parser = Unquoted(PathBufValueParser::new()), value_name = "FILE")]
     pub config: Option<PathBuf>,
+    /// Send reads and writes to this data centre [default: that of the first endpoint]
+    #[arg(long, global = true, env = "KV_LOCAL_DATACENTER", value_parser = Unquoted(StringValueParser::new()), value_name = "DC")]
+    pub local_datacenter: Option<String>,
     /// Output format
     #[arg(short, long, global = true, env = "KV_OUTPUT", value_parser = Unquoted(EnumValueParser::<Format>::new()), ignore_case = true, default_value = "table")]
     pub output: Format,
@@ -112,15 +127,16 @@ pub enum Format {
 /// The flags of a request: levels, coordinator, keyspace.
 #[derive(Args, Debug, Clone, Default)]
 pub struct RequestArgs {
-    /// Replicas that must answer a read: one, two, three, quorum, all, linearizable or a number
+    /// Replicas that must answer a read: one, two, three, quorum, all, linearizable, local_one, local_quorum,
+    /// each_quorum or a number
     #[arg(short, long, value_parser = level, value_name = "LEVEL")]
-    pub read: Option<Level>,
+    pub read: Option<Consistency>,
     /// Replicas that must have a write on disk; linearizable asks a majority for the newest version first
     #[arg(short, long, value_parser = level, value_name = "LEVEL")]
-    pub write: Option<Level>,
+    pub write: Option<Consistency>,
     /// Level of reads and writes
     #[arg(short, long, env = "KV_CONSISTENCY", value_parser = Unquoted(level), value_name = "LEVEL")]
-    pub consistency: Option<Level>,
+    pub consistency: Option<Consistency>,
     /// Send the request to this node only
     #[arg(long, value_name = "NODE")]
     pub coordinator: Option<String>,
@@ -134,12 +150,12 @@ pub struct RequestArgs {
 
 impl RequestArgs {
     /// The level of reads, if one is given.
-    pub fn read_level(&self) -> Option<Level> {
+    pub fn read_level(&self) -> Option<Consistency> {
         self.read.or(self.consistency)
     }
 
     /// The level of writes, if one is given.
-    pub fn write_level(&self) -> Option<Level> {
+    pub fn write_level(&self) -> Option<Consistency> {
         self.write.or(self.consistency)
     }
 }
@@ -332,19 +348,6 @@ pub struct Diff {
     pub keyspace: Option<String>,
 }
 
-/// `demo`
-#[derive(Args, Debug)]
-pub struct Demo {
-    /// How many nodes
-    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u8).range(1..=9))]
-    pub nodes: u8,
-    /// Data directory, kept and reused [default: a temporary one, removed at the end]
-    #[arg(long)]
-    pub dir: Option<PathBuf>,
-    #[command(flatten)]
-    pub page: PageArgs,
-}
-
 /// Where the dashboard is served.
 #[derive(Args, Debug, Clone, Copy)]
 pub struct PageArgs {
@@ -426,8 +429,8 @@ impl<P: TypedValueParser> TypedValueParser for Unquoted<P> {
     }
 }
 
-fn level(text: &str) -> Result<Level, String> {
-    text.parse::<Level>().map_err(|error| error.to_string())
+fn level(text: &str) -> Result<Consistency, String> {
+    text.parse::<Consistency>().map_err(|error| error.to_string())
 }
 
 fn read_repair() -> impl TypedValueParser<Value = ReadRepairPolicy> {
@@ -473,7 +476,7 @@ mod tests {
         let Verb::Request(Request::Get(get)) = cli.verb else { panic!("a get") };
         assert_eq!(
             (get.request.read_level(), get.request.write_level()),
-            (Some(Level::One), Some(Level::All))
+            (Some(Consistency::One), Some(Consistency::All))
         );
     }
 

@@ -2,6 +2,7 @@
 
 pub mod answer;
 pub mod confirm;
+pub mod datacenter;
 pub mod exit;
 pub mod failure;
 pub mod files;

@@ -42,6 +42,10 @@ fn usage_errors_exit_with_2_and_name_what_is_wrong() {
         (&["stauts"], "'status'"),
         (&["get", "k", "--timeout", "5"], "write a number and a unit"),
         (&["demo", "--nodes", "0"], "1..=9"),
+        (&["demo", "--datacenters", "eu:3,us:0"], "at least one node"),
+        (&["demo", "--datacenters", "eu:1,eu:1"], "only once"),
+        (&["demo", "--datacenters", "eu:200,us:200"], "at most 9 nodes"),
+        (&["demo", "--datacenters", "eu:1,us:1", "--rtt", "1s"], "at most 400ms"),
     ];
     for (args, named) in cases {
         let ran = kvctl(dir.path(), args, "");

@@ -60,9 +60,10 @@ export const kvctl = async (...args) => (await start(KVCTL, args, /http:/)).urls
 /**
  * A demo of four nodes: the addresses of its dashboard and of n1, and its shell.
  * @param {Record<string, string>} [settings] environment variables
+ * @param {string[]} flags
  */
-export async function demo(settings) {
-  const { child, urls } = await start(KVCTL, ["demo"], /^HTTP/, settings);
+export async function demo(settings, ...flags) {
+  const { child, urls } = await start(KVCTL, ["demo", ...flags], /^HTTP/, settings);
   const [url = "", n1] = urls;
   return { url, n1, type: (/** @type {string} */ line) => child.stdin.write(`${line}\n`) };
 }

@@ -81,7 +81,7 @@ pub struct Check {
     #[arg(long, value_parser = read_repair(), ignore_case = true, value_name = "POLICY")]
     pub read_repair: Option<ReadRepairPolicy>,
     /// Assume that these levels are linearizable instead of those in the history
-    #[arg(long, value_parser = level, value_delimiter = ',', value_name = "LEVEL")]
+    #[arg(long, value_parser = str::parse::<Level>, value_delimiter = ',', value_name = "LEVEL")]
     pub linearizable: Vec<Level>,
     /// Allow values from before the history
     #[arg(long)]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use quorate_types::{CausalContext, Level, Version};
+use quorate_types::{CausalContext, Consistency, Version};
 
 use super::{RequestArgs, level, positive_duration};
 use crate::cli::key::Key;
@@ -146,7 +146,7 @@ pub struct Truncate {
     pub force: bool,
     /// Replicas of each key that must have it on disk [default: the keyspace's write level]
     #[arg(short, long, value_parser = level, value_name = "LEVEL")]
-    pub write: Option<Level>,
+    pub write: Option<Consistency>,
 }
 
 /// `scan`

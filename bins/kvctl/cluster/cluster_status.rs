@@ -4,16 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_client::{Client, ClientError, Options, Round, ring_of};
+use quorate_ring::Ring;
 use quorate_status::moves::is_settled;
 use quorate_status::{ClusterStatus, NodeHealth, Topology, counter};
 use quorate_types::NodeId;
-use quorate_wire::{NodeStatus, RingNode, RingView};
+use quorate_wire::{Datacenters, NodeStatus, RingNode, RingView};
 
 use crate::cluster::session::Session;
 use crate::output::answer::Answer;
 use crate::output::failure::{RequestInfo, is_denial};
 
-/// Timeout of a node's status.
+/// Timeout of a node's status, once there is a connection.
 pub const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The same for a node that its peers see down, so that it does not delay every refresh.
 const DOWN_NODE_TIMEOUT: Duration = Duration::from_millis(100);
@@ -22,10 +23,11 @@ const DOWN_NODE_TIMEOUT: Duration = Duration::from_millis(100);
 pub async fn gather(session: &Session, verb: &'static str) -> Result<ClusterStatus, Answer> {
     let options = Options::default().deadline(session.timeout);
     let request = RequestInfo { verb, key: None, level: None };
-    let view = session.call(request, session.client.ring(&options)).await?.value;
+    let members = session.call(request, session.client.datacenters(&options)).await?.value;
+    let (ring, view) = (only_ring(&members), members.all);
     let ask = |client: Client, _, options| async move { Ok(client.status(&options).await?.value) };
     let statuses = session.call(request, ask_each(session, &view, ask)).await?;
-    let first = ClusterStatus::new(view.clone(), ring_of(&view).map(Arc::new), statuses);
+    let first = ClusterStatus::new(view.clone(), ring, statuses);
     let mut cluster = newest_placement(session, &first).await;
     if !cluster.view.nodes.iter().map(|one| one.node).eq(view.nodes.iter().map(|one| one.node)) {
         cluster.statuses = session.call(request, ask_each(session, &cluster.view, ask)).await?;
@@ -40,7 +42,7 @@ pub async fn refresh(session: &Session, last: &ClusterStatus) -> Result<ClusterS
     let down = last.lines().into_iter().filter(|line| line.health == NodeHealth::Down && line.down.is_some());
     let down: Vec<NodeId> = down.map(|line| line.node.node).collect();
     let ask = |client: Client, node, options: Options| {
-        let timeout = if down.contains(&node) { DOWN_NODE_TIMEOUT } else { NODE_TIMEOUT };
+        let timeout = if down.contains(&node) { DOWN_NODE_TIMEOUT } else { Duration::MAX };
         async move {
             let both = async { tokio::join!(client.status(&options), client.repair(Round::AsDue, &options)) };
             let Ok((status, repair)) = tokio::time::timeout(timeout, both).await else { return Ok(None) };
@@ -61,20 +63,26 @@ async fn newest_placement(session: &Session, last: &ClusterStatus) -> ClusterSta
         .iter()
         .flatten()
         .max_by_key(|status| (counter(status, "topology_epoch"), peers_up(status)));
-    let options = Options::default().deadline(NODE_TIMEOUT).without_retries();
+    let options = Options::default().deadline(NODE_TIMEOUT).excluding_connection_time().without_retries();
     let options = newest.map(|status| status.node).into_iter().fold(options, Options::coordinator);
-    let Ok(reply) = session.client.ring(&options).await else { return cluster };
-    cluster.view = reply.value;
-    let is_same_ring = cluster.view.ring_hash == last.view.ring_hash;
+    let Ok(reply) = session.client.datacenters(&options).await else { return cluster };
+    let is_same_ring = reply.value.all.ring_hash == last.view.ring_hash;
     if !is_same_ring {
-        cluster.ring = ring_of(&cluster.view).map(Arc::new);
+        cluster.ring = only_ring(&reply.value);
     }
+    cluster.view = reply.value.all;
     let epoch = newest.and_then(|status| counter(status, "topology_epoch"));
     let is_current = |known: &Arc<Topology>| Some(known.epoch()) == epoch && is_settled(known.view());
     if !(is_same_ring && last.topology.as_ref().is_some_and(is_current)) {
         cluster.topology = session.topology(&options).await.or(cluster.topology);
     }
+    cluster.ring = cluster.ring.or_else(|| Some(Arc::clone(cluster.topology.as_ref()?.ring())));
     cluster
+}
+
+/// The ring of a cluster with one data centre. With several, only the topology has the placement.
+fn only_ring(members: &Datacenters) -> Option<Arc<Ring>> {
+    (members.by_name.len() == 1).then(|| ring_of(&members.all))?.map(Arc::new)
 }
 
 /// Sends a request to each node in parallel, without retries. `None`: no answer. Fails if any node refuses the user.
@@ -83,7 +91,10 @@ pub async fn ask_each<T: Send + 'static, F: Future<Output = Result<T, ClientErro
     view: &RingView,
     ask: impl Fn(Client, NodeId, Options) -> F,
 ) -> Result<Vec<Option<T>>, ClientError> {
-    let options = Options::default().deadline(NODE_TIMEOUT.min(session.timeout)).without_retries();
+    let options = Options::default()
+        .deadline(NODE_TIMEOUT.min(session.timeout))
+        .excluding_connection_time()
+        .without_retries();
     let ask =
         |node: &RingNode| ask(session.client.clone(), node.node, options.clone().coordinator(node.node));
     let mut replies = Vec::new();

@@ -132,6 +132,7 @@ mod tests {
         Global {
             endpoints: endpoints.iter().map(|text| (*text).to_owned()).collect(),
             config: config.map(Path::to_owned),
+            local_datacenter: None,
             output: Format::Table,
             timeout: Duration::from_secs(2),
             credentials: CredentialArgs::default(),

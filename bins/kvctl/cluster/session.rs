@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_client::{Client, ClientConfig, ClientError, Options};
 use quorate_status::Topology;
-use quorate_types::{CausalContext, Level, NodeId, Refusal};
+use quorate_types::{CausalContext, Consistency, NodeId, Refusal};
 use quorate_wire::{NodeStatus, RingView};
 
 use crate::cli::{Global, RequestArgs};
@@ -32,6 +32,7 @@ pub struct Session {
     pub client: Client,
     pub endpoints: Endpoints,
     pub names: Names,
+    /// The members of all data centres.
     pub view: Option<RingView>,
     pub timeout: Duration,
     /// How long to wait for a change of the topology, if the command line limits that.
@@ -44,23 +45,33 @@ impl Session {
     /// Connects to the cluster that `global` and the working directory `here` name, or returns why that failed.
     pub async fn open(global: &Global, here: &Path) -> Result<Session, Answer> {
         let (endpoints, timeout) = (endpoints::find(global, here)?, global.timeout);
-        let client = connect(&endpoints, timeout, |_| {}).await?;
-        let options = Options::default().deadline(timeout);
-        let view = client.ring(&options).await.ok().map(|reply| reply.value);
-        let names = view.as_ref().map(Names::of).unwrap_or_default();
-        Ok(Session { client, endpoints, names, view, timeout, wait_max: None, restart: None })
+        let client = connect(&endpoints, global.local_datacenter.as_deref(), timeout, |_| {}).await?;
+        let mut session = Session {
+            client,
+            endpoints,
+            names: Names::default(),
+            view: None,
+            timeout,
+            wait_max: None,
+            restart: None,
+        };
+        session.fetch_names(timeout).await;
+        Ok(session)
     }
 
-    /// Another client of the same cluster, with connections of its own and the settings that `configure` changes.
+    /// Another client of the same data centre, with connections of its own and the settings that `configure` changes.
     pub async fn another_client(&self, configure: impl FnOnce(&mut ClientConfig)) -> Result<Client, Answer> {
-        connect(&self.endpoints, self.timeout, configure).await
+        connect(&self.endpoints, self.client.datacenter().as_deref(), self.timeout, configure).await
     }
 
     /// Fetches the names again; keeps the old ones without a quick answer.
     pub async fn refresh(&mut self) {
-        let options = Options::default().deadline(DETAILS_TIMEOUT);
-        if let Ok(reply) = self.client.ring(&options).await {
-            (self.names, self.view) = (Names::of(&reply.value), Some(reply.value));
+        self.fetch_names(DETAILS_TIMEOUT).await;
+    }
+
+    async fn fetch_names(&mut self, timeout: Duration) {
+        if let Ok(reply) = self.client.datacenters(&Options::default().deadline(timeout)).await {
+            (self.names, self.view) = (Names::of_datacenters(&reply.value), Some(reply.value.all));
         }
     }
 
@@ -72,7 +83,7 @@ impl Session {
     /// Whether the keyspace of `request` keeps concurrent values.
     pub async fn has_siblings(&self, request: &RequestArgs) -> Result<bool, ClientError> {
         let name = request.keyspace.as_deref().unwrap_or("default");
-        let options = Options::default().deadline(self.timeout).keyspace(name).level(Level::One);
+        let options = Options::default().deadline(self.timeout).keyspace(name).consistency(Consistency::One);
         let found = match self.client.topology(&options).await {
             // Without the permission to observe, a read of any key tells it.
             Err(ClientError::Rejected { reason: Refusal::Denied { .. }, .. }) => {
@@ -93,10 +104,10 @@ impl Session {
     }
 
     /// The options of a request at `level`, or an error for an unknown node or keyspace.
-    pub fn options(&self, request: &RequestArgs, level: Option<Level>) -> Result<Options, Answer> {
+    pub fn options(&self, request: &RequestArgs, level: Option<Consistency>) -> Result<Options, Answer> {
         let mut options = Options::default().deadline(self.timeout);
         if let Some(level) = level {
-            options = options.level(level);
+            options = options.consistency(level);
         }
         if let Some(keyspace) = &request.keyspace {
             self.check_keyspace(keyspace)?;
@@ -158,6 +169,10 @@ impl Session {
             (ClientError::NotConnected { .. }, Some(restart)) => {
                 failure::with_advice(request, error, &self.names, &down, restart)
             }
+            (ClientError::NotConnected { .. }, None) if !self.names.datacenters.is_empty() => {
+                let advice = "`kvctl status`; reads and writes go to another data centre only with --local-datacenter DC";
+                failure::with_advice(request, error, &self.names, &down, advice)
+            }
             _ => failure::answer(request, error, &self.names, &down),
         }
     }
@@ -173,6 +188,7 @@ impl Session {
 
 async fn connect(
     endpoints: &Endpoints,
+    datacenter: Option<&str>,
     timeout: Duration,
     configure: impl FnOnce(&mut ClientConfig),
 ) -> Result<Client, Answer> {
@@ -181,7 +197,11 @@ async fn connect(
     config.deadline = timeout;
     config.connect_timeout = config.connect_timeout.min(timeout);
     configure(&mut config);
-    Client::connect_with(config, &endpoints.credentials).await.map_err(|error| {
+    let connected = match datacenter {
+        Some(name) => Client::connect_in(name, config, &endpoints.credentials).await,
+        None => Client::connect_with(config, &endpoints.credentials).await,
+    };
+    connected.map_err(|error| {
         let request = RequestInfo { verb: "connect", key: None, level: None };
         let mut answer = failure::answer(request, &error, &Names::default(), &Vec::new());
         answer.note.extend(["  endpoints from ", &endpoints.source, "\n"]);

@@ -26,7 +26,8 @@ use crate::commands::shell::words;
 const ENV: &str = "KVCTL_COMPLETE";
 /// Timeout for fetching names from the cluster; short, because the user waits.
 const NAMES_TIMEOUT: Duration = Duration::from_millis(300);
-const LEVELS: [&str; 6] = ["one", "two", "three", "quorum", "all", "linearizable"];
+const LEVELS: [&str; 9] =
+    ["one", "two", "three", "quorum", "all", "linearizable", "local_one", "local_quorum", "each_quorum"];
 
 /// Names that arguments can have as values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -171,6 +171,7 @@ mod tests {
 
     fn global(config: Option<PathBuf>) -> Global {
         Global {
+            local_datacenter: None,
             credentials: crate::cli::security::CredentialArgs::default(),
             endpoints: Vec::new(),
             config,

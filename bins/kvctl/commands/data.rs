@@ -218,7 +218,14 @@ fn written_text(reply: &Reply<Written>, names: &Names, us: u64) -> String {
         return format!("ok  {acked} acks ({required} needed) in {}\n", elapsed(us));
     };
     let receipt::Text { queried, answered, stand_ins, hinted } = receipt::text(receipt, names);
-    let parts = [("asked ", queried), ("", answered), ("stand-in ", stand_ins), ("hint for ", hinted)];
+    let datacenters = receipt::by_datacenter(receipt, names);
+    let parts = [
+        ("", datacenters),
+        ("asked ", queried),
+        ("", answered),
+        ("stand-in ", stand_ins),
+        ("hint for ", hinted),
+    ];
     let parts = parts.iter().filter(|(_, nodes)| !nodes.is_empty());
     let nodes = parts.map(|(label, nodes)| format!("{label}{nodes}")).collect::<Vec<_>>().join("; ");
     let (replicas, by) = (receipt.replicas.len(), names.name(reply.coordinator));

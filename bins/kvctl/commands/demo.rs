@@ -35,10 +35,10 @@ pub fn run(args: &Demo, global: &Global, screen: &mut Screen<'_>) -> Ended {
         "a temporary folder; --dir D keeps it".to_owned()
     };
     writeln!(screen.out, "dashboard       {}", listener.url)?;
-    writeln!(screen.out, "starting {} replicas in this process (data: {where_to})", args.nodes)?;
+    writeln!(screen.out, "starting {} replicas in this process (data: {where_to})", args.node_count())?;
     screen.out.flush()?;
     let background = Background::start(Kind::DEMO, (!folder.kept).then(|| folder.path.clone()))?;
-    let exit = match Cluster::start(&folder.path, args.nodes).map(Arc::new) {
+    let exit = match Cluster::start(&folder.path, args).map(Arc::new) {
         Ok(cluster) => {
             let exit = serve(&cluster, listener, &background, global, screen);
             cluster.end();
@@ -59,7 +59,13 @@ fn serve(
     screen: &mut Screen<'_>,
 ) -> Ended {
     let (endpoints, config) = (Vec::new(), Some(cluster.file.clone()));
-    let global = &Global { endpoints, config, credentials: CredentialArgs::default(), ..*global };
+    let global = &Global {
+        endpoints,
+        config,
+        local_datacenter: None,
+        credentials: CredentialArgs::default(),
+        ..*global
+    };
     let (session, took) = background.handle.block_on(connect(cluster, global))?;
     let status = background.handle.block_on(gather(&session, "demo"))?;
     let frontend = frontend(session.clone(), status, Arc::clone(&cluster.feed))
@@ -69,7 +75,7 @@ fn serve(
     background
         .handle
         .block_on(async { listener.serve(frontend, screen).map(|serving| dashboard.spawn(serving)) })?;
-    print_banner(cluster, took, screen)?;
+    print_banner(cluster, &session, took, screen)?;
     Shell::open(Some(cluster), session, global, background)?.run(screen)
 }
 
@@ -86,7 +92,7 @@ async fn connect(cluster: &Cluster, global: &Global) -> Result<(Session, Duratio
     let restart = Some("`fault restart n1` starts a killed node again");
     let session = Session { restart, ..Session::open(global, Path::new("")).await? };
     for name in unstarted_members(cluster, &session).iter().filter(|name| cluster.was_added(name)) {
-        cluster.add(name).map_err(|why| failed(&why))?;
+        cluster.add(name, &session).map_err(|why| failed(&why))?;
     }
     for name in cluster.names().into_iter().filter(|name| session.node(name).is_ok()) {
         if seen_as(cluster, &session, &name, Liveness::Up).await.is_none() {
@@ -96,11 +102,19 @@ async fn connect(cluster: &Cluster, global: &Global) -> Result<(Session, Duratio
     Ok((session, started.elapsed()))
 }
 
-fn print_banner(cluster: &Cluster, took: Duration, screen: &mut Screen<'_>) -> io::Result<()> {
+fn print_banner(
+    cluster: &Cluster,
+    session: &Session,
+    took: Duration,
+    screen: &mut Screen<'_>,
+) -> io::Result<()> {
     let started: Vec<String> =
         cluster.started().iter().map(|(name, took)| format!("{name} ok {}ms", took.as_millis())).collect();
-    let met =
-        format!("all see each other after {}ms, n = {}", took.as_millis(), cluster.config.keyspaces[0].n);
+    let met = format!(
+        "all see each other after {}ms, n = {}",
+        took.as_millis(),
+        cluster.config.configured_keyspaces()[0].policy.n
+    );
     let met = format!("  {}   {met}\n", started.join("   "));
     let met = screen.wrapped(met, 2);
     write!(screen.out, "{met}")?;
@@ -114,7 +128,17 @@ fn print_banner(cluster: &Cluster, took: Duration, screen: &mut Screen<'_>) -> i
     }
     writeln!(screen.out, "another shell   kvctl --config {} status", cluster.file.display())?;
     // Commands to paste. With fewer than three nodes none may fail.
-    let fault = cluster.names().get(2).map(|name| format!("                fault kill {name}\n"));
+    let fault = match session
+        .names
+        .datacenters
+        .values()
+        .filter(|name| session.client.datacenter().as_ref() != Some(name))
+        .min()
+    {
+        Some(far) => Some(format!("cut {far}")),
+        None => cluster.names().get(2).map(|name| format!("kill {name}")),
+    };
+    let fault = fault.map(|fault| format!("                fault {fault}\n"));
     writeln!(screen.out, "try             put hello world")?;
     write!(screen.out, "{}", fault.unwrap_or_default())?;
     writeln!(screen.out, "                get hello\n                explain hello\n                help")?;

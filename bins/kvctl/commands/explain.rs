@@ -1,8 +1,9 @@
 //! `explain`: the replicas of a key, their copies, and what a read returns.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use quorate_types::{Level, Version};
+use quorate_types::{Consistency, Version};
 use quorate_wire::{CopyView, Explanation, ReplicaView};
 use serde_json::{Value, json};
 
@@ -12,6 +13,20 @@ use crate::output::answer::Answer;
 use crate::output::exit::Exit;
 use crate::output::failure::RequestInfo;
 use crate::output::text::{Names, bytes, counted, elapsed, json_bytes, time};
+
+/// The levels that a verdict describes, with one data centre and with several.
+const LEVELS: &[Consistency] = &[Consistency::One, Consistency::Quorum, Consistency::All];
+const LOCAL_LEVELS: &[Consistency] = &[Consistency::LocalOne, Consistency::LocalQuorum];
+
+/// The replicas in one data centre.
+#[derive(Default)]
+struct Group<'a> {
+    replicas: Vec<&'a ReplicaView>,
+    /// How many of them are not incoming.
+    n: u8,
+    /// How many of them have the newest version.
+    current: usize,
+}
 
 /// Explains a key.
 pub async fn explain(session: &Session, args: &Get) -> Result<Answer, Answer> {
@@ -29,11 +44,18 @@ fn render(key: &[u8], explanation: &Explanation, coordinator: &str, names: &Name
         token.0
     );
     let width = replicas.iter().map(|replica| names.name(replica.node).chars().count()).max().unwrap_or(0);
-    for (place, replica) in replicas.iter().enumerate() {
-        let (name, role) = (names.name(replica.node), role(place, *n));
-        let _ = writeln!(text, "  {name:width$}  {role:9}  {}", replica_text(replica, explanation, names));
+    let mut rows = Vec::new();
+    for (datacenter, group) in groups(explanation, names) {
+        text.extend(datacenter.map(|name| format!("data centre {name}\n")));
+        for (place, replica) in group.replicas.iter().enumerate() {
+            let (name, role) = (names.name(replica.node), role(place, group.n));
+            let _ =
+                writeln!(text, "  {name:width$}  {role:9}  {}", replica_text(replica, explanation, names));
+            rows.push(replica_json(replica, &role, explanation, names));
+        }
+        let levels = if datacenter.is_some() { LOCAL_LEVELS } else { LEVELS };
+        let _ = writeln!(text, "verdict: {}", verdict(explanation, &group, levels, names));
     }
-    let _ = writeln!(text, "verdict: {}", verdict(explanation, names));
     let fields = json!({
         "verb": "explain",
         "key": json_bytes(key),
@@ -43,9 +65,21 @@ fn render(key: &[u8], explanation: &Explanation, coordinator: &str, names: &Name
         "coordinator": coordinator,
         "winner": winner.map_or(Value::Null, |version| names.version_json(version)),
         "current_replicas": current(explanation).count(),
-        "replicas": (0..replicas.len()).map(|place| replica_json(place, explanation, names)).collect::<Vec<_>>(),
+        "replicas": rows,
     });
     Answer::new(Exit::Ok, text, fields)
+}
+
+/// The replicas by data centre. If the cluster has only one, it has no name.
+fn groups<'a>(explanation: &'a Explanation, names: &'a Names) -> BTreeMap<Option<&'a String>, Group<'a>> {
+    let mut groups: BTreeMap<_, Group<'_>> = BTreeMap::new();
+    for (place, replica) in explanation.replicas.iter().enumerate() {
+        let group = groups.entry(names.datacenters.get(&replica.node)).or_default();
+        group.replicas.push(replica);
+        group.n += u8::from(place < usize::from(explanation.n));
+        group.current += usize::from(is_current(replica, explanation));
+    }
+    groups
 }
 
 /// The name of a place in the preference list. While a partition moves, its future replicas follow the `n` present ones.
@@ -128,32 +162,37 @@ pub fn copy_text(copy: &CopyView, names: &Names) -> String {
     }
 }
 
-fn verdict(explanation: &Explanation, names: &Names) -> String {
-    let n = usize::from(explanation.n);
+fn verdict(explanation: &Explanation, group: &Group<'_>, levels: &[Consistency], names: &Names) -> String {
+    if group.n == 0 {
+        return "reads use the other data centres until the first copy has arrived".to_owned();
+    }
     let state = match explanation.winner {
-        Some(_) => format!("{} of {n} replicas have the newest version", current(explanation).count()),
+        Some(_) => format!("{} of {} replicas have the newest version", group.current, group.n),
         None => "no replica that answered has the key".to_owned(),
     };
-    let results =
-        [Level::One, Level::Quorum, Level::All].map(|level| (level, read_result(explanation, level, names)));
-    let (_, first) = &results[0];
-    if results.iter().all(|(_, result)| result == first) {
-        return format!("{state}; a read at any level {first}");
+    let result = |level: &Consistency| read_result(explanation, group, *level, names);
+    let first = result(&levels[0]);
+    if levels.iter().all(|level| result(level) == first) {
+        let kind = if levels == LOCAL_LEVELS { "a local" } else { "any" };
+        return format!("{state}; a read at {kind} level {first}");
     }
-    let results = results.map(|(level, result)| format!("at {level} {result}"));
+    let results: Vec<_> = levels.iter().map(|level| format!("at {level} {}", result(level))).collect();
     format!("{state}; a read {}", results.join(", "))
 }
 
-/// The result of a read at `level`, whichever replicas it asks.
-fn read_result(explanation: &Explanation, level: Level, names: &Names) -> String {
-    let silent = explanation.replicas.iter().filter(|replica| !is_answering(replica));
-    let answering = explanation.replicas.len() - silent.clone().count();
-    let behind = answering - current(explanation).count();
-    match level.required(usize::from(explanation.n)) {
+/// The result of a read at `level`, whichever replicas of `group` it asks.
+fn read_result(explanation: &Explanation, group: &Group<'_>, level: Consistency, names: &Names) -> String {
+    let silent = group.replicas.iter().filter(|replica| !is_answering(replica));
+    let answering = group.replicas.len() - silent.clone().count();
+    let behind = answering - group.current;
+    match level.required(usize::from(group.n)) {
+        // The data centre may only be cut off from the coordinator.
+        _ if level.is_local() && answering == 0 => "can't be judged from here".to_owned(),
         Ok(required) if required > answering => {
             format!("fails without {}", names.list(silent.map(|replica| replica.node)))
         }
         _ if explanation.winner.is_none() => "finds nothing".to_owned(),
+        _ if level.is_local() && group.current == 0 => "misses it".to_owned(),
         Ok(required) if required > behind || required == answering => "returns it".to_owned(),
         _ => "may miss it".to_owned(),
     }
@@ -163,10 +202,12 @@ fn is_answering(replica: &ReplicaView) -> bool {
     !matches!(replica.copy, CopyView::Silent | CopyView::Refused(_))
 }
 
-fn replica_json(place: usize, explanation: &Explanation, names: &Names) -> Value {
-    let replica = &explanation.replicas[place];
+fn replica_json(replica: &ReplicaView, role: &str, explanation: &Explanation, names: &Names) -> Value {
     let mut fields = copy_json(&replica.copy, names);
-    fields["role"] = json!(role(place, explanation.n));
+    fields["role"] = json!(role);
+    if let Some(name) = names.datacenters.get(&replica.node) {
+        fields["datacenter"] = json!(name);
+    }
     fields["node"] = json!(names.name(replica.node));
     fields["alive"] = json!(replica.alive);
     fields["elapsed_us"] = json!(replica.elapsed_us);

@@ -3,11 +3,11 @@
 use std::fmt::Write;
 
 use anstyle::Style;
-use quorate_client::ring_of;
+use quorate_client::{Options, ring_of};
 use quorate_status::moves::state_name;
 use quorate_status::{ClusterStatus, NodeSummary, counter};
 use quorate_types::PARTITIONS;
-use quorate_wire::{NodeStatus, RingView};
+use quorate_wire::{Datacenters, NodeStatus, RingView};
 use serde_json::{Value, json};
 
 use crate::cli::Ring;
@@ -15,6 +15,7 @@ use crate::cluster::cluster_status::gather;
 use crate::cluster::session::Session;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
+use crate::output::failure::RequestInfo;
 use crate::output::table::{Side, Table};
 use crate::output::terminal::{BAD, Terminal, WARNING};
 use crate::output::text::{Names, age, bytes, count, elapsed, time};
@@ -50,6 +51,7 @@ fn render_nodes(cluster: &ClusterStatus, terminal: Option<Terminal>) -> Answer {
     for line in &lines {
         table.row(node_row(line));
     }
+    table.insert_column(2, "DC", lines.iter().map(|line| line.datacenter));
     let text = format!(
         "{}S = Up/Suspect/Down + Normal/Leaving; HINTS for it on others; RTT from peers\n",
         table.fitted(terminal, &OPTIONAL_COLUMNS)
@@ -113,6 +115,9 @@ pub fn node_json(line: &NodeSummary<'_>) -> Value {
         "membership": state_name(line.membership),
         "hints_for_it": line.hints,
     });
+    if let Some(name) = line.datacenter {
+        fields["datacenter"] = json!(name);
+    }
     if let Some((ms, why)) = &line.down {
         fields["down_us"] = json!(ms * 1000);
         fields["down_reason"] = json!(why);
@@ -159,10 +164,42 @@ pub async fn ring(session: &Session, args: &Ring, terminal: Option<Terminal>) ->
     args.node.as_deref().map(|name| session.node(name)).transpose()?;
     let cluster = gather(session, "ring").await?;
     let note = cluster.progress().map(|progress| format!("kvctl: these are the shares after {progress}\n"));
-    Ok(render_ring(&cluster.view, args, terminal).with_note(note.unwrap_or_default()))
+    let request = RequestInfo { verb: "ring", key: None, level: None };
+    let answer = if session.names.datacenters.is_empty() {
+        render_ring(&cluster.view, args, terminal)
+    } else {
+        let members = session.call(request, session.client.datacenters(&Options::default())).await?.value;
+        render_rings(&members, cluster.n(), args, terminal)
+    };
+    Ok(answer.with_note(note.unwrap_or_default()))
+}
+
+/// A table for each data centre. `n` is the largest number of copies in all of them together.
+fn render_rings(members: &Datacenters, n: usize, args: &Ring, terminal: Option<Terminal>) -> Answer {
+    let (mut tables, mut rows) = (Vec::new(), Vec::new());
+    for (name, datacenter) in &members.by_name {
+        let mut view = members.ring_of(name);
+        view.keyspaces.retain(|keyspace| datacenter.copies.contains_key(&keyspace.id));
+        let (table, of_ring) =
+            shares(&view, datacenter.copies.values().max().map_or(0, |n| usize::from(*n)), args, terminal);
+        tables.extend((!of_ring.is_empty()).then(|| format!("data centre {name}\n{table}")));
+        for mut row in of_ring {
+            row["datacenter"] = json!(name);
+            rows.push(row);
+        }
+    }
+    ring_answer(&members.all, n, tables.join("\n"), rows)
 }
 
 fn render_ring(view: &RingView, args: &Ring, terminal: Option<Terminal>) -> Answer {
+    // The keyspace with the most replicas decides the load.
+    let n = view.keyspaces.iter().map(|keyspace| usize::from(keyspace.n)).max().unwrap_or(1);
+    let (text, rows) = shares(view, n, args, terminal);
+    ring_answer(view, n, text, rows)
+}
+
+/// The shares of the nodes in one ring with `n` replicas, as text and as JSON.
+fn shares(view: &RingView, n: usize, args: &Ring, terminal: Option<Terminal>) -> (String, Vec<Value>) {
     let (l, r) = (Side::Left, Side::Right);
     let mut table = Table::new(&[
         ("NODE", l),
@@ -174,10 +211,7 @@ fn render_ring(view: &RingView, args: &Ring, terminal: Option<Terminal>) -> Answ
         ("HOLDS", r),
         ("LOAD", r),
     ]);
-    // The keyspace with the most replicas decides the load.
-    let widest = view.keyspaces.iter().max_by_key(|keyspace| keyspace.n);
-    let n = widest.map_or(1, |keyspace| usize::from(keyspace.n));
-    let ownership = ring_of(view).map(|ring| ring.ownership(n)).unwrap_or_default();
+    let ownership = ring_of(view).filter(|_| n > 0).map(|ring| ring.ownership(n)).unwrap_or_default();
     let mut nodes: Vec<_> =
         view.nodes.iter().filter(|node| args.node.as_ref().is_none_or(|name| *name == node.name)).collect();
     nodes.sort_by(|a, b| a.name.cmp(&b.name));
@@ -218,6 +252,10 @@ fn render_ring(view: &RingView, args: &Ring, terminal: Option<Terminal>) -> Answ
         table.fitted(terminal, &["CAPACITY", "ZONE", "VNODES", "ADDRESS"]),
         view.ring_hash
     );
+    (text, rows)
+}
+
+fn ring_answer(view: &RingView, n: usize, text: String, rows: Vec<Value>) -> Answer {
     let ring = format!("{:016x}", view.ring_hash);
     let fields = json!({ "verb": "ring", "cluster": view.cluster_name, "ring": ring, "n": n, "nodes": rows });
     Answer::new(Exit::Ok, text, fields).with_rows(rows)

@@ -47,6 +47,11 @@ const DEMO_HELP: &str = "  fault kill NODE      its threads stop, nothing is flu
   fault start NODE     starts a new node, after `topology add NODE`
 ";
 
+const DATACENTER_HELP: &str =
+    "  data centres: the levels local_one, local_quorum, each_quorum; --local-datacenter DC\n";
+const DATACENTER_DEMO_HELP: &str =
+    "  fault cut DC         disconnects a data centre from the others;  fault heal\n";
+
 /// The texts in which the two shells differ.
 #[derive(Clone, Copy)]
 pub struct Kind {
@@ -181,6 +186,9 @@ impl<'a> Shell<'a> {
         }
         if words.is_empty() || words == ["?"] || words == ["help"] {
             write!(screen.out, "{HELP}{}", self.demo.map_or("", |_| DEMO_HELP))?;
+            if !self.session.names.datacenters.is_empty() {
+                write!(screen.out, "{}{DATACENTER_HELP}", self.demo.map_or("", |_| DATACENTER_DEMO_HELP))?;
+            }
             return Ok(Exit::Ok);
         }
         let words = ["kvctl".to_owned()].into_iter().chain(words).map(OsString::from).collect();

@@ -11,6 +11,7 @@ use crate::cli::Status;
 use crate::cluster::cluster_status::gather;
 use crate::cluster::session::Session;
 use crate::output::answer::{Answer, Ended, Screen};
+use crate::output::datacenter;
 use crate::output::exit::Exit;
 use crate::output::terminal::{BAD, GOOD, Terminal, WARNING};
 use crate::output::text::{age, count, counted, time, wall_ms};
@@ -116,6 +117,7 @@ fn text(cluster: &ClusterStatus, health: ClusterHealth) -> String {
             empty.join(", ")
         );
     }
+    text.extend(cluster.datacenters().iter().flat_map(datacenter::lines).map(|line| line + "\n"));
     coverage_text(cluster, &mut text);
     text.extend(cluster.tls().map(|tls| format!("TLS   {}\n", tls.text())));
     let _ = writeln!(text, "{}", totals_text(cluster));
@@ -138,14 +140,18 @@ fn rings_text(cluster: &ClusterStatus) -> String {
 fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
     for covered in cluster.coverage().iter().filter(|covered| covered.lacking == 0) {
         let keyspace = covered.keyspace;
+        let copies = covered.spec.map_or_else(
+            || format!("n={}", keyspace.n),
+            |spec| format!("{} home={}", spec.copies(), spec.options.home.as_deref().unwrap_or("none")),
+        );
         let fewer = match covered.reduced {
             0 => String::new(),
             reduced => format!("; {} have fewer than {} up", count(reduced as u64), keyspace.n),
         };
         let _ = writeln!(
             text,
-            "OK    keyspace {} (n={} r={} w={}): all partitions have enough replicas for its levels{fewer}",
-            keyspace.name, keyspace.n, keyspace.read, keyspace.write
+            "OK    keyspace {} ({copies} r={} w={}): all partitions have enough replicas for its levels{fewer}",
+            keyspace.name, covered.read, covered.write
         );
     }
 }
@@ -178,8 +184,8 @@ fn fields(cluster: &ClusterStatus, health: ClusterHealth) -> Value {
             json!({
                 "name": covered.keyspace.name,
                 "n": covered.keyspace.n,
-                "read": covered.keyspace.read.to_string(),
-                "write": covered.keyspace.write.to_string(),
+                "read": covered.read.to_string(),
+                "write": covered.write.to_string(),
                 "partitions": PARTITIONS,
                 "partitions_lacking": covered.lacking,
                 "partitions_reduced": covered.reduced,
@@ -187,7 +193,7 @@ fn fields(cluster: &ClusterStatus, health: ClusterHealth) -> Value {
         })
         .collect::<Vec<_>>();
     let rings: Vec<String> = cluster.rings().keys().map(|hash| format!("{hash:016x}")).collect();
-    json!({
+    let mut fields = json!({
         "verb": "status",
         "cluster": cluster.view.cluster_name,
         "verdict": health.name(),
@@ -197,7 +203,11 @@ fn fields(cluster: &ClusterStatus, health: ClusterHealth) -> Value {
         "nodes": nodes,
         "keyspaces": keyspaces,
         "tls": cluster.tls(),
-    })
+    });
+    if let several @ [_, ..] = &cluster.datacenters()[..] {
+        fields["datacenters"] = json!(several);
+    }
+    fields
 }
 
 #[cfg(test)]

@@ -78,7 +78,7 @@ fn connect(cli: &Cli, here: &Path, nodes: &Nodes) -> Result<(Vec<Arc<Link>>, Nam
         let session = Session::open(&cli.global, here).await?;
         let options = Options::default().deadline(timeout);
         let request = crate::output::failure::RequestInfo { verb: "connect", key: None, level: None };
-        let view = session.call(request, session.client.ring(&options)).await?.value;
+        let view = session.call(request, session.client.datacenters(&options)).await?.value.all;
         for name in nodes.only.iter().chain(&nodes.skip) {
             session.node(name)?;
         }

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use quorate_client::{Attempt, ChangeRefusedKind, ClientError, DataState, Failure, Trail};
 use quorate_transport::TransportError;
-use quorate_types::{Level, NodeId, Refusal};
+use quorate_types::{Consistency, NodeId, Receipt, Refusal};
 use quorate_wire::HandshakeRefusal;
 use serde_json::{Value, json};
 
@@ -22,7 +22,7 @@ pub struct RequestInfo<'a> {
     /// The key, if it has one.
     pub key: Option<&'a [u8]>,
     /// The level, if one was given.
-    pub level: Option<Level>,
+    pub level: Option<Consistency>,
 }
 
 /// Nodes that are down according to another node: `n3 down 41s`.
@@ -72,6 +72,7 @@ pub fn exit(error: &ClientError) -> Exit {
         | ClientError::Key(_)
         | ClientError::Unencodable(_)
         | ClientError::UnknownCoordinator { .. }
+        | ClientError::UnknownDatacenter { .. }
         | ClientError::ChangeRefused { .. } => Exit::Usage,
         _ => Exit::Bug,
     }
@@ -91,6 +92,7 @@ pub fn kind(error: &ClientError) -> &'static str {
         | ClientError::Key(_)
         | ClientError::Unencodable(_)
         | ClientError::UnknownCoordinator { .. }
+        | ClientError::UnknownDatacenter { .. }
         | ClientError::ChangeRefused { .. } => "rejected",
         _ => "bug",
     }
@@ -155,7 +157,11 @@ fn write_attempts(trail: &Trail, names: &Names, note: &mut String) {
         }
     }
     for (node, refusal) in &receipt.refused {
-        let _ = writeln!(note, "  refused: {}: {refusal}", names.name(*node));
+        let _ = if receipt.unavailable_datacenter() == Some(refusal) {
+            writeln!(note, "  cause: {refusal}")
+        } else {
+            writeln!(note, "  refused: {}: {refusal}", names.name(*node))
+        };
     }
 }
 
@@ -218,7 +224,12 @@ fn advice(request: RequestInfo<'_>, error: &ClientError) -> String {
         ClientError::NotConnected { .. } => {
             "start a node (`replica`, `systemctl start quorate`), name one with --endpoints, or `kvctl demo`".to_owned()
         }
-        ClientError::Unavailable { .. } if request.level == Some(Level::One) => "`kvctl status`".to_owned(),
+        ClientError::Unavailable { trail, .. }
+            if matches!(request.level, Some(Consistency::One | Consistency::LocalOne))
+                || trail.receipt.as_deref().and_then(Receipt::unavailable_datacenter).is_some() =>
+        {
+            "`kvctl status`".to_owned()
+        }
         ClientError::Unavailable { .. } => format!("a lower level ({level_flag} one), or `kvctl status`"),
         ClientError::Overloaded { reason, .. } if *reason == Refusal::value_unreadable() => "`kvctl lost list`".to_owned(),
         ClientError::Overloaded { .. } => "again in a moment; `kvctl status` shows which limit was hit".to_owned(),
@@ -232,6 +243,7 @@ fn advice(request: RequestInfo<'_>, error: &ClientError) -> String {
         ClientError::ReadTimedOut { .. } | ClientError::NoAnswer { .. } => {
             "again, with a longer --timeout or a lower level; `kvctl status` shows who is down".to_owned()
         }
+        ClientError::UnknownDatacenter { .. } => "another --local-datacenter (KV_LOCAL_DATACENTER)".to_owned(),
         ClientError::UnknownCoordinator { .. } => "one of the nodes that `kvctl nodes` shows".to_owned(),
         ClientError::ChangeRefused { reason, .. } => reason.advice.clone(),
         ClientError::ChangeUndecided { .. } => "`kvctl topology` shows the last change; repeat it if it is missing".to_owned(),
@@ -378,7 +390,7 @@ mod tests {
     use crate::output::answer::tests::shown;
 
     fn put_all() -> RequestInfo<'static> {
-        RequestInfo { verb: "put", key: Some(b"k"), level: Some(Level::All) }
+        RequestInfo { verb: "put", key: Some(b"k"), level: Some(Consistency::All) }
     }
 
     #[test]

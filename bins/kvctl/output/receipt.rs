@@ -1,5 +1,6 @@
 //! Renders a receipt, as text and as JSON.
 
+use quorate_status::answers_by_datacenter;
 use quorate_types::{NodeId, NodeTiming, Receipt};
 use serde_json::{Value, json};
 
@@ -22,6 +23,15 @@ pub fn text(receipt: &Receipt, names: &Names) -> Text {
     Text { queried: list(&receipt.queried), answered: list(&replicas), stand_ins: list(&stand_ins), hinted }
 }
 
+/// `2/3 in eu, 0/3 in us`; empty if the cluster has one data centre.
+pub fn by_datacenter(receipt: &Receipt, names: &Names) -> String {
+    let counts = answers_by_datacenter(receipt, &names.datacenters).into_iter();
+    counts
+        .map(|(name, (answered, replicas))| format!("{answered}/{replicas} in {name}"))
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
 pub fn json(receipt: &Receipt, names: &Names) -> Value {
     let name = |node: &NodeId| json!(names.name(*node));
     let timing = |timing: &NodeTiming| {
@@ -35,7 +45,7 @@ pub fn json(receipt: &Receipt, names: &Names) -> Value {
         quorate_types::ReadRepair::Blocking(nodes) => nodes.iter().map(name).collect(),
         quorate_types::ReadRepair::None => Vec::new(),
     };
-    json!({
+    let mut fields = json!({
         "coordinator": names.name(receipt.coordinator),
         "replicas": receipt.replicas.iter().map(name).collect::<Vec<_>>(),
         "queried": receipt.queried.iter().map(timing).collect::<Vec<_>>(),
@@ -44,5 +54,9 @@ pub fn json(receipt: &Receipt, names: &Names) -> Value {
         "hinted": receipt.hinted.iter().map(name).collect::<Vec<_>>(),
         "refused": receipt.refused.iter().map(|(node, why)| json!({ "node": names.name(*node), "reason": why.to_string() })).collect::<Vec<_>>(),
         "repaired": repaired,
-    })
+    });
+    for (name, (answered, replicas)) in answers_by_datacenter(receipt, &names.datacenters) {
+        fields["datacenters"][name] = json!({ "answered": answered, "replicas": replicas });
+    }
+    fields
 }

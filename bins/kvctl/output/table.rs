@@ -34,6 +34,21 @@ impl Table {
         self.rows.push(cells);
     }
 
+    /// Inserts a column before the one at `place`, unless no row has a cell for it.
+    pub fn insert_column<'a>(
+        &mut self,
+        place: usize,
+        title: &str,
+        cells: impl Iterator<Item = Option<&'a str>> + Clone,
+    ) {
+        if cells.clone().any(|cell| cell.is_some()) {
+            self.columns.insert(place, (title.to_owned(), Side::Left));
+            for (row, cell) in self.rows.iter_mut().zip(cells) {
+                row.insert(place, cell.unwrap_or("-").to_owned());
+            }
+        }
+    }
+
     /// Whether it has no rows.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()

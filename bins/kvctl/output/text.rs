@@ -9,7 +9,7 @@ use quorate_interchange::json::JsonCollection;
 use quorate_server::config::Config;
 pub use quorate_status::text::{age, bytes, count, counted};
 use quorate_types::{KeyspaceId, NodeId, TruncationMark, Version};
-use quorate_wire::RingView;
+use quorate_wire::{Datacenters, RingView};
 use serde_json::{Value, json};
 
 /// A measured duration: `740us`, `1.2ms`, `3.41s`.
@@ -87,6 +87,8 @@ pub fn json_value(value: &[u8]) -> Value {
 pub struct Names {
     nodes: BTreeMap<NodeId, String>,
     keyspaces: BTreeMap<KeyspaceId, String>,
+    /// The data centre of each node; empty if there is only one.
+    pub datacenters: BTreeMap<NodeId, String>,
 }
 
 impl Names {
@@ -94,7 +96,15 @@ impl Names {
     pub fn of(view: &RingView) -> Names {
         let nodes = view.nodes.iter().map(|node| (node.node, node.name.clone())).collect();
         let keyspaces = view.keyspaces.iter().map(|keyspace| (keyspace.id, keyspace.name.clone()));
-        Names { nodes, keyspaces: keyspaces.collect() }
+        Names { nodes, keyspaces: keyspaces.collect(), datacenters: BTreeMap::new() }
+    }
+
+    /// The names in a whole cluster.
+    pub fn of_datacenters(view: &Datacenters) -> Names {
+        let several = view.by_name.iter().filter(|_| view.by_name.len() > 1);
+        let members =
+            several.flat_map(|(name, datacenter)| datacenter.nodes.iter().map(|node| (*node, name.clone())));
+        Names { datacenters: members.collect(), ..Names::of(&view.all) }
     }
 
     /// The names in a configuration.
@@ -104,6 +114,7 @@ impl Names {
         Names {
             nodes: nodes.collect(),
             keyspaces: keyspaces.map(|name| (KeyspaceId::of_name(name), name.clone())).collect(),
+            datacenters: BTreeMap::new(),
         }
     }
 

@@ -130,7 +130,7 @@ pub enum ClientError {
         trail: Box<Trail>,
     },
     /// Fewer replicas than the level needs are alive. Nothing was sent.
-    #[error("replicas needed: {required}, alive: {alive}")]
+    #[error("replicas needed: {required}, alive: {alive}{}", datacenter_text(trail))]
     Unavailable {
         /// Needed.
         required: u8,
@@ -148,7 +148,7 @@ pub enum ClientError {
         trail: Box<Trail>,
     },
     /// Too few replicas acknowledged a write: it may be applied.
-    #[error("{acked} of {required} replicas acknowledged the write")]
+    #[error("{acked} of {required} replicas acknowledged the write{}", datacenter_text(trail))]
     Indeterminate {
         /// Acknowledged.
         acked: u8,
@@ -168,7 +168,7 @@ pub enum ClientError {
         trail: Box<Trail>,
     },
     /// Too few replicas answered a read in time.
-    #[error("{answered} of {required} replicas answered in time")]
+    #[error("{answered} of {required} replicas answered in time{}", datacenter_text(trail))]
     ReadTimedOut {
         /// Replicas that answered.
         answered: u8,
@@ -231,6 +231,11 @@ pub enum ClientError {
         /// All attempts.
         trail: Box<Trail>,
     },
+}
+
+fn datacenter_text(trail: &Trail) -> String {
+    let cause = trail.receipt.as_deref().and_then(Receipt::unavailable_datacenter);
+    cause.map_or_else(String::new, |cause| format!(": {cause}"))
 }
 
 fn attempts_text(trail: &Trail) -> String {

@@ -13,14 +13,15 @@ export function copiesTable(view, copies) {
   if (copies.error) return element("p", { class: "empty" }, "The copies of ", name, ` are unknown: ${copies.error}`);
   const heads = ["Replica", "Copy", view.recorded ? "Value" : "Size", "Version"].map((title) => columnHead(title));
   const rows = copies.replicas.map(({ node, copy }) => {
-    const isDown = view.nodes.some(({ id, state }) => id === node && state === "down");
+    const member = view.nodes.find(({ id }) => id === node);
+    const isDown = member?.state === "down";
     const clock = copy.clock?.map((pair) => `(${pair.join(", ")})`).join(" ");
     const bytes = copy.siblings?.reduce((sum, one) => sum + one.value_bytes, 0) ?? copy.value_bytes;
     const note = isDown ? "node is down" : (copy.reason ?? clock ?? expiry(copy, view.at_ms));
     return element(
       "tr",
       { "data-id": node },
-      element("th", { scope: "row" }, node),
+      element("th", { scope: "row" }, node, member?.datacenter && element("small", {}, `in ${member.datacenter}`)),
       element("td", {}, status(copy, copies.winner), note && element("small", {}, note)),
       element("td", { class: "value" }, copy.value ?? size(bytes)),
       element("td", { class: "version muted" }, copy.version ?? "–"),

@@ -2,6 +2,7 @@
 
 import { charts } from "./charts.js";
 import { copiesTable } from "./copies.js";
+import { datacentersTable } from "./datacenters.js";
 import { byId, render } from "./dom.js";
 import { eventItems } from "./events.js";
 import { keyspacesTable } from "./keyspaces.js";
@@ -23,8 +24,11 @@ export function draw(view, table, copies, samples) {
   byId("main").hidden = false;
   byId("snapshots-panel").hidden = !view.details;
   byId("history-panel").hidden = !view.details?.history.length;
+  byId("datacenters-panel").hidden = !view.datacenters;
+  byId("datacenter-levels").hidden = !view.datacenters;
   drawVerdict(view);
   render("charts", charts(view, samples));
+  render("datacenters", view.datacenters && datacentersTable(view));
   render("nodes-summary", `${view.nodes.filter((node) => node.state === "up").length} of ${view.nodes.length} up`);
   render("nodes", nodesTable(view));
   render("node-reasons", nodeReasons(view));

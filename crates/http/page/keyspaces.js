@@ -16,13 +16,20 @@ export function keyspacesTable({ keyspaces, details, nodes }) {
       ["Keyspace", "", ({ name }) => name],
       ["Keys", "number keys", ({ keys }) => figure(count, keys)],
       ["Size", "number size", ({ bytes }) => figure(size, bytes)],
-      ["Replicas", "number", ({ n }) => count(n)],
+      ["Replicas", "number", ({ n, copies }) => (copies ? copiesText(copies) : count(n))],
+      ["Home", "", ({ home }) => home],
       ["Read", "", ({ read }) => read],
       ["Write", "", ({ write }) => write],
       ["Unavailable", "", ({ partitions_lacking: lacking }) => !!lacking && badge("bad", plural(lacking, "partition"))],
       ["Settings", "settings muted", ({ settings }) => settings && describe(settings)],
     ],
   );
+}
+
+/** @param {Record<string, number>} copies by data centre */
+function copiesText(copies) {
+  const phrases = Object.entries(copies).map(([datacenter, number]) => `${number} in ${datacenter}`);
+  return phrases.join(", ");
 }
 
 /** @param {KeyspaceSettings} settings */

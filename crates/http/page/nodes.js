@@ -32,14 +32,17 @@ export const stateOf = ({ state, fault }) => (fault && state !== "up" ? FAULT_ST
 export function nodesTable(view) {
   /** In a table that scrolls, problems are first. @param {NodeView} node */
   const rank = (node) => Number(isLarge(view) && node.state === "up");
+  /** @param {NodeView} a @param {NodeView} b */
+  const byDatacenter = (a, b) => byName(a.datacenter ?? "", b.datacenter ?? "");
   return dataTable(
-    view.nodes.toSorted((a, b) => rank(a) - rank(b) || byName(a.id, b.id)),
+    view.nodes.toSorted((a, b) => rank(a) - rank(b) || byDatacenter(a, b) || byName(a.id, b.id)),
     // The buttons are first, so that narrow screens show them.
     [
       ["Node", "", ({ id }) => (view.details ? openButton(id) : id)],
       ["State", "state", (node) => badge(STATE_TONES[node.state], stateOf(node))],
       ["Faults", "actions", (node) => node.actions.length > 0 && faultButtons(node)],
       ["Address", "muted", (node) => view.nodes.every(({ actions }) => !actions.length) && node.addr],
+      ["DC", "muted", (node) => node.datacenter],
       ["Zone", "muted", (node) => node.zone],
       ["Since", "number", (node) => duration(node.since_ms)],
       ["Keys", "number keys", (node) => count(node.keys)],

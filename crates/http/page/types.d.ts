@@ -12,7 +12,9 @@ interface View {
   seen_by?: string | null;
   at_ms: number;
   verdict: { word: "healthy" | "degraded" | "impaired"; reasons: string[] };
-  keyspaces: { name: string; n: number; read?: string; write?: string; partitions_lacking?: number }[];
+  /** Only if there are several. */
+  datacenters?: Datacenter[];
+  keyspaces: Keyspace[];
   nodes: NodeView[];
   latency_bounds_us: number[];
   /** By sender and receiver. A row of null is unknown; a cell of null is not reached. */
@@ -36,6 +38,26 @@ interface LiveView extends View {
   may: { keys: boolean; fault: boolean; fault_ms_max: number | null };
 }
 
+interface Datacenter {
+  name: string;
+  nodes: number;
+  nodes_up: number;
+  lag_ms: number | null;
+  /** By the name of each other data centre; null if no link is up. */
+  rtt_us: Record<string, number | null>;
+  loss_stops: string[];
+}
+
+interface Keyspace {
+  name: string;
+  n: number;
+  copies?: Record<string, number>;
+  home?: string;
+  read?: string;
+  write?: string;
+  partitions_lacking?: number;
+}
+
 interface NodeView {
   id: string;
   state: "up" | "suspect" | "down";
@@ -52,6 +74,7 @@ interface NodeView {
   repairs: number[] | null;
   membership?: "active" | "leaving" | "lost" | "absent";
   addr?: string;
+  datacenter?: string;
   zone?: string | null;
   fault?: { kind: Exclude<FaultAction, "recover">; until_ms: number | null } | null;
   bytes?: number | null;

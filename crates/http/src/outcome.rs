@@ -11,7 +11,7 @@
 //! | 507 | the node's disk is full | failed |
 
 use axum::http::StatusCode;
-use quorate_types::{ReadOutcome, Record, Refusal, Version, WriteOutcome};
+use quorate_types::{ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome};
 use quorate_wire::{PageOutcome, RequestBody, ResponseBody};
 
 use crate::problem::Problem;
@@ -82,6 +82,14 @@ pub(crate) fn keep_unknown(attempt: &RequestBody, problem: Problem) -> Problem {
         problem.detail()
     );
     Problem::unknown("write-unacknowledged", detail).with("version", Retry::of(attempt, *id, None).to_text())
+}
+
+/// `problem` with the data centre that lacks replicas, if `receipt` names one.
+pub(crate) fn with_datacenter(problem: Problem, receipt: Option<&Receipt>) -> Problem {
+    match receipt.and_then(Receipt::unavailable_datacenter) {
+        Some(why) => problem.with_advice(&format!("Cause: {why}")),
+        None => problem,
+    }
 }
 
 /// The result of a get.

@@ -23,6 +23,7 @@ const FILES: &[(&str, &[u8])] = files![
     "bytes.js",
     "charts.js",
     "copies.js",
+    "datacenters.js",
     "dialog.js",
     "dom.js",
     "draw.js",

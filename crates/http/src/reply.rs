@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use quorate_interchange::json::JsonCollection;
+use quorate_status::answers_by_datacenter;
 use quorate_types::{KeyspaceId, Receipt, Version};
 use serde::Serialize;
 
@@ -20,6 +21,7 @@ use crate::names::Names;
 pub(crate) const COORDINATOR: HeaderName = HeaderName::from_static("x-kv-coordinator");
 pub(crate) const ABSENT: HeaderName = HeaderName::from_static("x-kv-absent");
 const REPLICAS: HeaderName = HeaderName::from_static("x-kv-replicas");
+const DATACENTERS: HeaderName = HeaderName::from_static("x-kv-datacenters");
 const STAND_INS: HeaderName = HeaderName::from_static("x-kv-stand-ins");
 pub(crate) const SUPERSEDED: HeaderName = HeaderName::from_static("x-kv-superseded");
 const TIMESTAMP: HeaderName = HeaderName::from_static("x-kv-timestamp");
@@ -152,6 +154,12 @@ pub(crate) fn add_receipt(headers: &mut HeaderMap, names: &Names, receipt: &Rece
         REPLICAS,
         &format!("{}/{}", receipt.answered.len() - stand_ins.len(), receipt.replicas.len()),
     );
+    if !names.datacenters.is_empty() {
+        let counts = answers_by_datacenter(receipt, &names.datacenters).into_iter();
+        let counts: Vec<String> =
+            counts.map(|(name, (answered, replicas))| format!("{name}={answered}/{replicas}")).collect();
+        add(headers, DATACENTERS, &counts.join(", "));
+    }
     if !stand_ins.is_empty() {
         add(headers, STAND_INS, &stand_ins.join(", "));
     }

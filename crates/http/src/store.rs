@@ -83,7 +83,11 @@ pub(crate) async fn get(State(frontend): Shared, request: Request) -> Result<Res
         ResponseBody::Refused(why) if why == Refusal::behind_session() => {
             return Err(stale(&frontend, target, &seen).await);
         }
-        body => read_response(&target, &outcome::read(body)?, format, &parts.headers)?,
+        body => {
+            let read = outcome::read(body)
+                .map_err(|problem| outcome::with_datacenter(problem, reply.receipt.as_deref()))?;
+            read_response(&target, &read, format, &parts.headers)?
+        }
     };
     if let Some(receipt) = reply.receipt {
         reply::add_receipt(response.headers_mut(), &names, &receipt);
@@ -249,7 +253,9 @@ async fn write(
             Some(version) if changed.is_written => Written { version, expires_at_ms: changed.expires_at_ms },
             present => return Err(condition::unmet(&parts.headers, present)),
         },
-        body => outcome::written(&attempt, body.clone()).map_err(failed)?,
+        body => outcome::written(&attempt, body.clone())
+            .map_err(|problem| outcome::with_datacenter(problem, reply.receipt.as_deref()))
+            .map_err(failed)?,
     };
     let mut response = reply::empty(StatusCode::NO_CONTENT);
     if let ResponseBody::SiblingWritten { context, .. } = reply.body {

@@ -4,7 +4,9 @@ use axum::extract::{Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use quorate_types::{Expiry, Version};
-use quorate_wire::{CopyView, Explanation, NodeStatus, RequestBody, ResponseBody, RingNode, RingView};
+use quorate_wire::{
+    CopyView, Explanation, KeyspaceSpec, NodeStatus, RequestBody, ResponseBody, RingNode, RingView,
+};
 use serde_json::{Value, json};
 
 use crate::frontend::{Frontend, RequestOptions, Shared};
@@ -26,20 +28,21 @@ pub(crate) async fn cluster(State(frontend): Shared, request: Request) -> Result
         "ring_hash": hex(ring.ring_hash),
         "nodes": ring.nodes.len(),
         "alive": alive,
-        "keyspaces": keyspaces_of(&ring),
+        "keyspaces": keyspaces_of(&ring, &frontend.node.names()),
     })))
 }
 
 /// `GET /api/v1/keyspaces`.
 pub(crate) async fn keyspaces(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
     let ring = ring_of(&frontend, request.uri()).await?;
-    Ok(ok(&json!({ "keyspaces": keyspaces_of(&ring) })))
+    Ok(ok(&json!({ "keyspaces": keyspaces_of(&ring, &frontend.node.names()) })))
 }
 
 /// `GET /api/v1/nodes`.
 pub(crate) async fn nodes(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
     let ring = ring_of(&frontend, request.uri()).await?;
-    let nodes: Vec<Value> = ring.nodes.iter().map(node).collect();
+    let names = frontend.node.names();
+    let nodes: Vec<Value> = ring.nodes.iter().map(|member| node(member, &names)).collect();
     let TopologyStatus { epoch, partitions_behind, catch_up_seconds_left } = frontend.node.topology();
     Ok(ok(&json!({
         "seen_by": frontend.info.node,
@@ -53,8 +56,9 @@ pub(crate) async fn nodes(State(frontend): Shared, request: Request) -> Result<R
 /// `GET /api/v1/ring`: the nodes with their vnodes.
 pub(crate) async fn ring(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
     let ring = ring_of(&frontend, request.uri()).await?;
+    let names = frontend.node.names();
     let with_vnodes = |member: &RingNode| {
-        let mut value = node(member);
+        let mut value = node(member, &names);
         value["vnodes"] = member.vnodes.iter().map(|partition| partition.0).collect();
         value
     };
@@ -96,7 +100,9 @@ pub(crate) async fn view(frontend: &Frontend, uri: &Uri, body: RequestBody) -> R
 }
 
 async fn ring_of(frontend: &Frontend, uri: &Uri) -> Result<RingView, Problem> {
-    match view(frontend, uri, RequestBody::Ring).await? {
+    match view(frontend, uri, RequestBody::Datacenters).await? {
+        ResponseBody::Datacenters(view) => Ok(view.all),
+        // From a node of an earlier release, through `kvctl dashboard`.
         ResponseBody::Ring(ring) => Ok(*ring),
         other => Err(outcome::failure(&other)),
     }
@@ -117,8 +123,8 @@ fn hex(number: u64) -> String {
     format!("{number:016x}")
 }
 
-fn node(member: &RingNode) -> Value {
-    json!({
+fn node(member: &RingNode, names: &Names) -> Value {
+    let fields = json!({
         "id": member.name,
         "number": member.node.to_string(),
         "addr": member.addr,
@@ -127,16 +133,19 @@ fn node(member: &RingNode) -> Value {
         "alive": member.alive,
         "vnodes_count": member.vnodes.len(),
         "owned_partitions": member.owned_partitions,
-    })
+    });
+    names.with_datacenter(member.node, fields)
 }
 
-fn keyspaces_of(ring: &RingView) -> Vec<Value> {
+fn keyspaces_of(ring: &RingView, names: &Names) -> Vec<Value> {
     let keyspace = |keyspace: &quorate_wire::RingKeyspace| {
+        // The ring has only the levels that released clients know.
+        let spec = names.specs.get(&keyspace.id);
         json!({
             "name": keyspace.name,
             "n": keyspace.n,
-            "read": keyspace.read.to_string(),
-            "write": keyspace.write.to_string(),
+            "read": spec.map_or(keyspace.read.into(), KeyspaceSpec::read_level).to_string(),
+            "write": spec.map_or(keyspace.write.into(), KeyspaceSpec::write_level).to_string(),
         })
     };
     ring.keyspaces.iter().map(keyspace).collect()
@@ -144,13 +153,14 @@ fn keyspaces_of(ring: &RingView) -> Vec<Value> {
 
 fn explained(explanation: &Explanation, names: &Names) -> Value {
     let replica = |view: &quorate_wire::ReplicaView| {
-        json!({
+        let fields = json!({
             "node": names.name(view.node),
             "alive": view.alive,
             "elapsed_us": view.elapsed_us,
             "hints_here": view.hints_here,
             "copy": copy(&view.copy, names),
-        })
+        });
+        names.with_datacenter(view.node, fields)
     };
     json!({
         "token": hex(explanation.token.0),

@@ -2,7 +2,7 @@
 //!
 //! | write level | requests |
 //! |---|---|
-//! | below a majority; sloppy keyspaces; siblings; `UNLINK` | a read to count the key, then a delete |
+//! | below a majority; levels of data centres; sloppy keyspaces; siblings; `UNLINK` | a read to count the key, then a delete |
 //! | a majority | a change, which deletes the key if it exists |
 //! | above a majority, or a majority in a session | a read at that level, the change, and a last request that brings the deletion to the level |
 //!
@@ -23,6 +23,7 @@ use quorate_wire::{Command, Condition, RequestBody, ResponseBody};
 
 use crate::key_request::RequestOptions;
 use crate::outcome;
+use crate::settings::DatacenterSettings;
 
 /// How keys are deleted by a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,9 +37,20 @@ pub(crate) struct AtomicPlan {
 
 impl AtomicPlan {
     /// `None` if a `DEL` at `level` is a read and a delete.
-    pub(crate) fn of(policy: KeyspacePolicy, level: Option<Consistency>) -> Option<AtomicPlan> {
-        let level = level.unwrap_or(policy.write_level.into());
-        let (required, majority) = (level.required(policy.n).ok()? as u8, policy.n as u8 / 2 + 1);
+    pub(crate) fn of(
+        policy: KeyspacePolicy,
+        datacenters: Option<&DatacenterSettings>,
+        level: Option<Consistency>,
+    ) -> Option<AtomicPlan> {
+        let (default, voters) = datacenters
+            .map_or((policy.write_level.into(), policy.n), |it| (it.write_level, it.home_replicas));
+        let level = level.unwrap_or(default);
+        if datacenters.is_some() && level.uses_datacenters() {
+            // The majority of a change may be far away, and need not overlap with those of this level.
+            return None;
+        }
+        let counted = if level == Consistency::All { policy.n } else { voters };
+        let (required, majority) = (level.required(counted).ok()? as u8, voters as u8 / 2 + 1);
         let is_repaired = policy.read_repair_at(level.level()) == ReadRepairPolicy::Blocking;
         (required >= majority && !policy.sloppy && !policy.has_siblings()).then_some(AtomicPlan {
             level,

@@ -177,7 +177,7 @@ impl View<'_> {
     fn kv(&self) -> Vec<Field<'_>> {
         let peers = &self.status.peers;
         let hints: u64 = self.status.hints.iter().map(|hint| hint.durable).sum();
-        vec![
+        let mut fields = vec![
             ("kv_cluster", self.about.cluster.clone()),
             ("kv_node", self.about.node.clone()),
             ("kv_keyspace", self.about.keyspace.clone()),
@@ -189,7 +189,11 @@ impl View<'_> {
             ("kv_wal_sync", self.status.wal.sync.clone()),
             ("kv_wal_sync_us", self.status.wal.sync_us.to_string()),
             ("kv_keys_estimated", self.keys.to_string()),
-        ]
+        ];
+        fields.extend(
+            self.about.datacenters.as_ref().map(|datacenters| ("kv_datacenter", datacenters.local.clone())),
+        );
+        fields
     }
 }
 

@@ -175,6 +175,8 @@ pub(crate) struct KeyRequest {
     answer: Option<ResponseBody>,
     /// Whether it repeated a write, and the key had a newer version by then.
     pub(crate) is_superseded: bool,
+    /// If it has failed for lack of replicas: the data centre that lacks them, and what to do.
+    pub(crate) cause: Option<Box<quorate_types::Refusal>>,
 }
 
 impl KeyRequest {
@@ -212,7 +214,17 @@ impl KeyRequest {
             RequestBody::Program { program, .. } => program.bytes() as u32,
             other => other.value().map_or(0, Bytes::len) as u32,
         };
-        KeyRequest { operation, token, mode, key, options, sent_bytes, answer: None, is_superseded: false }
+        KeyRequest {
+            operation,
+            token,
+            mode,
+            key,
+            options,
+            sent_bytes,
+            answer: None,
+            is_superseded: false,
+            cause: None,
+        }
     }
 
     pub(crate) fn keyspace(&self) -> KeyspaceId {
@@ -441,7 +453,8 @@ impl KeyRequest {
         counts: &mut Counts,
         w: &mut Writer<'_>,
     ) {
-        if let Some(error) = self.error() {
+        if let Some(mut error) = self.error() {
+            error.extend(self.cause.as_ref().map(|cause| format!("; {cause}")));
             return w.error(&error);
         }
         let (record, value) = (self.record(), self.value());

@@ -98,7 +98,7 @@ pub use parse::ProtocolError;
 pub use program::broadcast_of;
 pub use push::Push;
 pub use script_cache::ScriptCache;
-pub use settings::{ClientInfo, Peer, REDIS_VERSION, ServerInfo, Settings};
+pub use settings::{ClientInfo, DatacenterSettings, Peer, REDIS_VERSION, ServerInfo, Settings};
 pub use subscriptions::{Confirmation, SubscriptionChange, Subscriptions};
 
 /// The former name of [`ServerInfo`].

@@ -169,6 +169,8 @@ impl Pipeline {
     pub(crate) fn on_response(&mut self, response: Response, context: &Context, effects: &mut Effects) {
         let Response { number: id, body, receipt } = response;
         let (position, request) = command_and_request(id);
+        let cause =
+            receipt.as_ref().and_then(|receipt| receipt.unavailable_datacenter().cloned().map(Box::new));
         let is_superseded = self.last.keep_receipt(receipt);
         let Some(entry) = self.pending.at(position) else { return };
         match &mut entry.work {
@@ -177,7 +179,7 @@ impl Pipeline {
                 self.on_joined_response(token, body, context, effects);
             }
             Work::One(one) => {
-                one.is_superseded = is_superseded;
+                (one.is_superseded, one.cause) = (is_superseded, cause);
                 self.last.seen.record(one, &body, &mut effects.counts);
                 if let Some(body) = one.on_response(body) {
                     context.submit(id, body, effects);

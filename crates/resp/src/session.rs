@@ -58,13 +58,12 @@ pub(crate) struct LastResults {
 impl LastResults {
     /// Keeps the receipt of a response, if it has one. Returns whether it is that of a superseded write.
     pub(crate) fn keep_receipt(&mut self, receipt: Option<Box<Receipt>>) -> bool {
-        let is_superseded =
-            |receipt: &Option<Box<Receipt>>| receipt.as_deref().is_some_and(Receipt::is_superseded);
-        // Such a receipt comes also while receipts are off, and must not be taken for that of a later write.
-        if receipt.is_some() || is_superseded(&self.receipt) {
+        // Such a receipt comes also while receipts are off, and must not be taken for that of a later request.
+        let is_unasked = |last: &Receipt| last.is_superseded() || last.unavailable_datacenter().is_some();
+        if receipt.is_some() || self.receipt.as_deref().is_some_and(is_unasked) {
             self.receipt = receipt;
         }
-        is_superseded(&self.receipt)
+        self.receipt.as_deref().is_some_and(Receipt::is_superseded)
     }
 }
 

@@ -63,6 +63,21 @@ pub struct ServerInfo {
     pub appendfsync: &'static str,
     /// The names of the members.
     pub names: BTreeMap<NodeId, String>,
+    /// `None` if the cluster has only one data centre.
+    pub datacenters: Option<DatacenterSettings>,
+}
+
+/// What commands need to know in a cluster with several data centres.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DatacenterSettings {
+    /// The name of the node's data centre.
+    pub local: String,
+    /// The data centre of each member.
+    pub of_members: BTreeMap<NodeId, String>,
+    /// The keyspace's default level of writes.
+    pub write_level: Consistency,
+    /// How many replicas of a key decide a compare-and-set: those in the keyspace's home, or else all.
+    pub home_replicas: usize,
 }
 
 impl ServerInfo {
@@ -86,9 +101,11 @@ impl ServerInfo {
         self.names.get(&node).cloned().unwrap_or_else(|| node.to_string())
     }
 
-    /// The name and number of `node`.
+    /// The name and number of `node`, and its data centre if there are several.
     pub(crate) fn named(&self, node: NodeId) -> String {
-        self.names.get(&node).map_or_else(|| node.to_string(), |name| format!("{name} {node}"))
+        let datacenter = self.datacenters.as_ref().and_then(|datacenters| datacenters.of_members.get(&node));
+        let place = datacenter.map_or_else(String::new, |name| format!(" in {name}"));
+        self.names.get(&node).map_or_else(|| node.to_string(), |name| format!("{name} {node}{place}"))
     }
 }
 

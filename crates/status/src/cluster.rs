@@ -17,7 +17,7 @@ use crate::moves;
 pub struct ClusterStatus {
     /// Members and keyspaces.
     pub view: RingView,
-    /// The placement; `None` if `view` is invalid.
+    /// The placement; `None` if `view` is invalid. With several data centres it is that of one, and `topology` has all.
     pub ring: Option<Arc<Ring>>,
     /// Where the copies are while they move; `None` if the node asked runs release 0.1.0.
     pub topology: Option<Arc<Topology>>,
@@ -35,6 +35,8 @@ pub struct ClusterStatus {
 pub struct NodeSummary<'a> {
     /// Its name and address.
     pub node: &'a RingNode,
+    /// Its data centre; `None` if the cluster has only one.
+    pub datacenter: Option<&'a str>,
     /// Its own status; `None`: no answer.
     pub status: Option<&'a NodeStatus>,
     /// Whether it is up.
@@ -49,7 +51,7 @@ pub struct NodeSummary<'a> {
     pub hints: u64,
     /// How long it has been down, in milliseconds, and why, according to its peers.
     pub down: Option<(u64, String)>,
-    /// What each peer reports about it.
+    /// What each peer reports about it. Those of other data centres count only if no node of its own has answered.
     pub seen: Vec<&'a PeerStatus>,
 }
 
@@ -91,11 +93,17 @@ impl ClusterStatus {
         }
     }
 
-    /// The nodes in the order of their names.
+    /// The nodes in the order of their data centres and names.
     pub fn lines(&self) -> Vec<NodeSummary<'_>> {
         let mut seen: BTreeMap<NodeId, Vec<&PeerStatus>> = BTreeMap::new();
-        for peer in self.connected().flat_map(|status| &status.peers) {
-            seen.entry(peer.node).or_default().push(peer);
+        let answering = self.answering_datacenters();
+        for status in self.connected() {
+            // During a cut each side sees the other down, although both serve their clients.
+            let own = self.datacenter_of(status.node);
+            let counts = |name: &str| own == Some(name) || !answering.contains(name);
+            for peer in status.peers.iter().filter(|peer| self.datacenter_of(peer.node).is_none_or(counts)) {
+                seen.entry(peer.node).or_default().push(peer);
+            }
         }
         let nodes = self.view.nodes.iter().zip(&self.statuses);
         let mut lines: Vec<_> = nodes
@@ -103,12 +111,12 @@ impl ClusterStatus {
                 self.line(node, status.as_ref(), seen.remove(&node.node).unwrap_or_default())
             })
             .collect();
-        lines.sort_by(|a, b| a.node.name.cmp(&b.node.name));
+        lines.sort_by_key(|line| (line.datacenter, &line.node.name));
         lines
     }
 
     fn line<'a>(
-        &self,
+        &'a self,
         node: &'a RingNode,
         status: Option<&'a NodeStatus>,
         seen: Vec<&'a PeerStatus>,
@@ -134,7 +142,8 @@ impl ClusterStatus {
         let serves_peers = health == NodeHealth::Up || is_reached;
         let member = self.topology.as_ref().and_then(|topology| topology.member(node.node));
         let membership = member.map_or(MemberState::Active, |member| member.state);
-        NodeSummary { node, status, health, membership, serves_peers, fault, hints, down, seen }
+        let datacenter = self.datacenter_of(node.node);
+        NodeSummary { node, datacenter, status, health, membership, serves_peers, fault, hints, down, seen }
     }
 
     /// The nodes whose reports about others count. An isolated node sees all others down, which says nothing about them.

@@ -1,21 +1,37 @@
 //! Where the copies are now, and how many partitions have enough replicas up.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_membership::ReplicaSets;
-use quorate_types::{Level, NodeId, PARTITIONS, PartitionId};
-use quorate_wire::RingKeyspace;
+use quorate_membership::{Placement, ReplicaSets};
+use quorate_types::{Consistency, DatacenterId, NodeId, PARTITIONS, PartitionId};
+use quorate_wire::{KeyspaceSpec, RingKeyspace};
 
 use crate::cluster::{ClusterStatus, NodeSummary};
 
 /// The availability of a keyspace.
+#[derive(Clone)]
 pub struct Coverage<'a> {
     /// The keyspace.
     pub keyspace: &'a RingKeyspace,
+    /// Its default level of reads.
+    pub read: Consistency,
+    /// Its default level of writes.
+    pub write: Consistency,
+    /// Its definition with copies and home; `None` if the cluster has only one data centre.
+    pub spec: Option<&'a KeyspaceSpec>,
+    /// The data centres in which requests lack replicas; empty if the cluster has only one.
+    pub lacking_in: BTreeSet<&'a str>,
     /// Partitions with fewer replicas up than the keyspace's levels need. Stand-ins count where the levels allow them.
     pub lacking: usize,
     /// Partitions with fewer than `n` replicas up.
     pub reduced: usize,
+}
+
+/// The replicas that the coordinators of one data centre can use.
+struct Reach<'a> {
+    /// `None` if the cluster has only one, or no node has answered.
+    datacenter: Option<&'a str>,
+    up: Vec<NodeId>,
 }
 
 impl ClusterStatus {
@@ -26,12 +42,13 @@ impl ClusterStatus {
 
     /// The replicas before and after the exchange under way; the same twice if there is none.
     fn replica_sets(&self, keyspace: &RingKeyspace, partition: PartitionId) -> [&[NodeId]; 2] {
-        let placement = self.topology.as_ref().and_then(|topology| topology.keyspace(keyspace.id));
-        match (placement.map(|placement| placement.replica_sets(partition)), &self.ring) {
+        match (self.placement(keyspace).map(|placement| placement.replica_sets(partition)), &self.ring) {
             (Some(ReplicaSets::Joint(old, new)), _) => [old, new],
             (Some(ReplicaSets::Settled(replicas)), _) => [replicas; 2],
-            (None, Some(ring)) => [ring.replicas(partition, keyspace.n.into()); 2],
-            (None, None) => [&[]; 2],
+            (None, Some(ring)) if self.topology_with_datacenters().is_none() => {
+                [ring.replicas(partition, keyspace.n.into()); 2]
+            }
+            (None, _) => [&[]; 2],
         }
     }
 
@@ -56,52 +73,126 @@ impl ClusterStatus {
         let up: Vec<NodeId> = self.lines().iter().filter(answers).map(|line| line.node.node).collect();
         let mut keyspaces: Vec<_> = self.view.keyspaces.iter().filter(|_| self.ring.is_some()).collect();
         keyspaces.sort_by_key(|keyspace| &keyspace.name);
+        let reaches: Vec<_> =
+            self.answering_datacenters().into_iter().map(|name| self.reach(name, &up)).collect();
+        let reaches =
+            if reaches.is_empty() { vec![Reach { datacenter: None, up: up.clone() }] } else { reaches };
         let mut all: Vec<Coverage<'_>> = Vec::new();
         for keyspace in keyspaces {
             all.push(match all.iter().find(|known| self.are_alike(known.keyspace, keyspace)) {
-                Some(known) => Coverage { keyspace, ..*known },
-                None => self.covered(keyspace, &up),
+                Some(known) => Coverage { keyspace, spec: self.spec(keyspace), ..known.clone() },
+                None => self.covered(keyspace, &up, &reaches),
             });
         }
         all
     }
 
+    /// The nodes of `up`, without those that all nodes of the data centre `name` see down.
+    fn reach<'a>(&self, name: &'a str, up: &[NodeId]) -> Reach<'a> {
+        let mut is_reached: BTreeMap<NodeId, bool> = BTreeMap::new();
+        for (_, peer) in self.links_from(name) {
+            *is_reached.entry(peer.node).or_default() |= peer.alive;
+        }
+        Reach {
+            datacenter: Some(name),
+            up: up.iter().copied().filter(|node| is_reached.get(node) != Some(&false)).collect(),
+        }
+    }
+
+    pub(crate) fn placement(&self, keyspace: &RingKeyspace) -> Option<Placement<'_>> {
+        self.topology.as_ref()?.keyspace(keyspace.id)
+    }
+
+    fn spec(&self, keyspace: &RingKeyspace) -> Option<&KeyspaceSpec> {
+        Some(self.topology_with_datacenters()?.keyspace(keyspace.id)?.spec())
+    }
+
+    /// The default levels of reads and writes. The ring has only those that released clients know.
+    fn levels(&self, keyspace: &RingKeyspace) -> [Consistency; 2] {
+        match self.placement(keyspace).map(Placement::spec) {
+            Some(spec) => [spec.read_level(), spec.write_level()],
+            None => [keyspace.read.into(), keyspace.write.into()],
+        }
+    }
+
     /// Whether two keyspaces have the same replicas and need as many of them, so that one count serves both.
     fn are_alike(&self, one: &RingKeyspace, other: &RingKeyspace) -> bool {
         let needs = |keyspace: &RingKeyspace| {
-            let placement = self.topology.as_ref().and_then(|topology| topology.keyspace(keyspace.id));
             (
                 keyspace.n,
-                keyspace.read,
-                keyspace.write,
-                placement.map(|it| (it.entry.layout, it.policy().sloppy)),
+                self.levels(keyspace),
+                self.placement(keyspace).map(|it| (it.entry.layout, it.policy().sloppy)),
             )
         };
         needs(one) == needs(other)
     }
 
-    fn covered<'a>(&self, keyspace: &'a RingKeyspace, up: &[NodeId]) -> Coverage<'a> {
-        let policy =
-            self.topology.as_ref().and_then(|topology| Some(topology.keyspace(keyspace.id)?.policy()));
-        let alive = |set: &[NodeId]| set.iter().filter(|node| up.contains(node)).count();
-        let is_met = |level: Level, set: &[NodeId]| {
-            let is_sloppy = policy.is_some_and(|policy| policy.is_sloppy_at(level));
-            level
-                .required(set.len())
-                .is_ok_and(|required| required <= if is_sloppy { up.len() } else { alive(set) })
+    fn covered<'a>(
+        &'a self,
+        keyspace: &'a RingKeyspace,
+        up: &[NodeId],
+        reaches: &[Reach<'a>],
+    ) -> Coverage<'a> {
+        let ([read, write], spec) = (self.levels(keyspace), self.spec(keyspace));
+        let mut covered =
+            Coverage { keyspace, read, write, spec, lacking_in: BTreeSet::new(), lacking: 0, reduced: 0 };
+        // A data centre without copies, such as that of a witness, counts only if no other has answered.
+        let has_copies = |reach: &&Reach<'_>| {
+            spec.zip(reach.datacenter).is_some_and(|(spec, name)| spec.copies().of(name) > 0)
         };
-        let mut covered = Coverage { keyspace, lacking: 0, reduced: 0 };
+        let (with_copies, without): (Vec<_>, Vec<_>) = reaches.iter().partition(has_copies);
+        let reaches = if with_copies.is_empty() { without } else { with_copies };
         // With all nodes up and no moves, one partition stands for all. Health checks and scrapes take this path.
-        let is_uniform = up.len() == self.view.nodes.len()
+        let is_uniform = reaches.iter().all(|reach| reach.up.len() == self.view.nodes.len())
             && self.topology.as_ref().is_some_and(|topology| topology.is_balanced());
         let step = if is_uniform { PARTITIONS } else { 1 };
+        // Many partitions have the same replicas.
+        let mut partitions: BTreeMap<_, usize> = BTreeMap::new();
         for partition in PartitionId::all().take(PARTITIONS / step) {
-            let sets = self.replica_sets(keyspace, partition);
-            let is_served = sets.iter().all(|set| is_met(keyspace.read, set) && is_met(keyspace.write, set));
-            covered.lacking += step * usize::from(!is_served);
-            covered.reduced += step * usize::from(alive(sets[0]) < usize::from(keyspace.n));
+            let [old, new] = self.replica_sets(keyspace, partition);
+            let [old_home, new_home] =
+                self.placement(keyspace).map_or([None; 2], |placement| placement.homes(partition));
+            *partitions.entry([(old, old_home), (new, new_home)]).or_default() += step;
+        }
+        for (sets @ [(holders, _), _], count) in partitions {
+            let lacks = |reach: &&&Reach<'_>| {
+                !sets.iter().all(|(set, home)| self.is_served(keyspace, set, *home, reach))
+            };
+            let mut lacking = reaches.iter().filter(lacks).peekable();
+            covered.lacking += count * usize::from(lacking.peek().is_some());
+            covered.lacking_in.extend(lacking.filter_map(|reach| reach.datacenter));
+            let alive = holders.iter().filter(|node| up.contains(node)).count();
+            covered.reduced += count * usize::from(alive < usize::from(keyspace.n));
         }
         covered
+    }
+
+    /// Whether the replicas `set` meet the default levels of `keyspace`.
+    fn is_served(
+        &self,
+        keyspace: &RingKeyspace,
+        set: &[NodeId],
+        home: Option<DatacenterId>,
+        reach: &Reach<'_>,
+    ) -> bool {
+        let datacenter_of = |node: &NodeId| self.topology_with_datacenters()?.datacenter_of(*node);
+        self.levels(keyspace).into_iter().all(|level| {
+            let mut replicas: Vec<_> =
+                set.iter().map(|node| (datacenter_of(node), reach.up.contains(node))).collect();
+            if self
+                .placement(keyspace)
+                .is_some_and(|placement| placement.policy().is_sloppy_at(level.level()))
+            {
+                for stand_in in reach.up.iter().filter(|node| !set.contains(node)).map(datacenter_of) {
+                    if let Some((_, answers)) =
+                        replicas.iter_mut().find(|replica| **replica == (stand_in, false))
+                    {
+                        *answers = true;
+                    }
+                }
+            }
+            level.is_met(&replicas, reach.datacenter.map(DatacenterId::of_name), home.map(Some))
+        })
     }
 }
 

@@ -83,9 +83,10 @@ fn keyspaces(cluster: &ClusterStatus) -> Vec<Value> {
     let settings = cluster.topology.iter().flat_map(|topology| admin_json::keyspaces(topology.view()));
     let mut settings: Map<String, Value> =
         settings.filter_map(|fields| Some((fields["name"].as_str()?.to_owned(), fields))).collect();
-    let mut copies_by_n = BTreeMap::new();
-    let describe = |RingKeyspace { id, name, n, .. }: &RingKeyspace| {
-        let copies = *copies_by_n.entry(*n).or_insert_with(|| copies_reported(cluster, *id, *n));
+    let mut copies_by_layout = BTreeMap::new();
+    let describe = |keyspace @ RingKeyspace { id, name, n, .. }: &RingKeyspace| {
+        let layout = (*n, cluster.placement(keyspace).map(|placement| placement.entry.layout));
+        let copies = *copies_by_layout.entry(layout).or_insert_with(|| copies_reported(cluster, keyspace));
         let once = |total: u64| (total.saturating_mul(PARTITIONS as u64) + copies / 2).checked_div(copies);
         let (keys, bytes) = totals.get(id).copied().unwrap_or_default();
         json!({ "name": name, "keys": once(keys), "bytes": once(bytes), "settings": settings.remove(name) })
@@ -93,15 +94,10 @@ fn keyspaces(cluster: &ClusterStatus) -> Vec<Value> {
     cluster.view.keyspaces.iter().map(describe).collect()
 }
 
-/// How many copies of the partitions of a keyspace with `n` replicas are on the nodes that answered.
-fn copies_reported(cluster: &ClusterStatus, keyspace: KeyspaceId, n: u8) -> u64 {
-    let Some(ring) = &cluster.ring else { return 0 };
+/// How many copies of the partitions of a keyspace are on the nodes that answered.
+fn copies_reported(cluster: &ClusterStatus, keyspace: &RingKeyspace) -> u64 {
     let answered: BTreeSet<NodeId> = cluster.statuses.iter().flatten().map(|status| status.node).collect();
-    let placement = cluster.topology.as_ref().and_then(|topology| topology.keyspace(keyspace));
-    let replicas = PartitionId::all().flat_map(|partition| match &placement {
-        Some(placement) => placement.replicas(partition),
-        None => ring.replicas(partition, usize::from(n)),
-    });
+    let replicas = PartitionId::all().flat_map(|partition| cluster.holders(keyspace, partition));
     replicas.filter(|node| answered.contains(*node)).count() as u64
 }
 

@@ -28,6 +28,7 @@
 pub mod admin_json;
 mod cluster;
 mod coverage;
+mod datacenters;
 mod details;
 mod events;
 mod fault;
@@ -44,6 +45,7 @@ mod view;
 
 pub use cluster::{ClusterHealth, ClusterStatus, NodeHealth, NodeSummary, counter};
 pub use coverage::Coverage;
+pub use datacenters::{DatacenterSummary, answers_by_datacenter};
 pub use events::{Event, EventKind, EventLog};
 pub use fault::{Fault, FaultAction};
 pub use node_settings::node_settings;

@@ -219,7 +219,14 @@ impl Coverage<'_> {
     /// How many partitions are unavailable; `None` if none is.
     pub fn shortage(&self) -> Option<String> {
         let (lacking, all) = (self.lacking as u64, count(PARTITIONS as u64));
-        (lacking > 0)
-            .then(|| format!("{} of {all} partitions have too few replicas for its levels", count(lacking)))
+        let places: Vec<String> =
+            self.lacking_in.iter().map(|name| format!(" in data centre {name}")).collect();
+        (lacking > 0).then(|| {
+            format!(
+                "{} of {all} partitions have too few replicas for its levels{}",
+                count(lacking),
+                places.join(" and")
+            )
+        })
     }
 }

@@ -10,6 +10,7 @@ use serde::{Serialize, Serializer};
 
 use crate::cluster::{ClusterHealth, ClusterStatus, NodeHealth, NodeSummary, counter};
 use crate::coverage::Coverage;
+use crate::datacenters::DatacenterSummary;
 use crate::fault::{Fault, FaultAction};
 use crate::moves::state_name;
 use crate::requests::{BUCKETS, Requests};
@@ -23,6 +24,8 @@ pub struct View {
     pub n: usize,
     pub at_ms: u64,
     pub verdict: Verdict,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub datacenters: Vec<DatacenterSummary>,
     pub keyspaces: Vec<Keyspace>,
     pub nodes: Vec<NodeView>,
     pub rtt_us: Vec<Option<Vec<Option<u32>>>>,
@@ -41,6 +44,10 @@ pub struct Verdict {
 pub struct Keyspace {
     pub name: String,
     pub n: u8,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copies: Option<BTreeMap<String, u8>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub home: Option<String>,
     pub read: String,
     pub write: String,
     pub partitions_lacking: usize,
@@ -52,6 +59,8 @@ pub struct Keyspace {
 pub struct NodeView {
     pub id: String,
     pub addr: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub datacenter: Option<String>,
     pub zone: Option<String>,
     pub state: NodeHealth,
     #[serde(serialize_with = "by_name")]
@@ -131,6 +140,7 @@ impl View {
             n: cluster.n(),
             at_ms,
             verdict: Verdict { word: cluster.health(), reasons: cluster.reasons() },
+            datacenters: cluster.datacenters(),
             keyspaces: cluster.coverage().iter().map(keyspace).collect(),
             nodes,
             rtt_us: lines.iter().map(|line| Some(round_trips(line.status?, &lines))).collect(),
@@ -168,8 +178,10 @@ fn keyspace(covered: &Coverage<'_>) -> Keyspace {
     Keyspace {
         name: covered.keyspace.name.clone(),
         n: covered.keyspace.n,
-        read: covered.keyspace.read.to_string(),
-        write: covered.keyspace.write.to_string(),
+        copies: covered.spec.map(|spec| spec.copies().0),
+        home: covered.spec.and_then(|spec| spec.options.home.clone()),
+        read: covered.read.to_string(),
+        write: covered.write.to_string(),
         partitions_lacking: covered.lacking,
         partitions_reduced: covered.reduced,
     }
@@ -184,6 +196,7 @@ fn node(cluster: &ClusterStatus, line: &NodeSummary<'_>) -> NodeView {
     NodeView {
         id: node.name.clone(),
         addr: node.addr.clone(),
+        datacenter: line.datacenter.map(str::to_owned),
         zone: node.zone.clone(),
         state: line.health,
         membership: line.membership,

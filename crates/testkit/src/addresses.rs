@@ -28,12 +28,26 @@ impl Addresses {
 
     /// The `[[node]]` tables of nodes n1, n2 and so on. Each data directory has the name of its node.
     pub fn to_toml(&self) -> String {
-        let table = |(k, [addr, resp, http]): (usize, &[SocketAddr; 3])| {
+        self.tables((1..=self.addrs.len()).map(|k| (format!("n{k}"), None)))
+    }
+
+    /// The same for data centres with these numbers of nodes: eu1, eu2 and so on in `eu`.
+    pub fn to_toml_in(&self, datacenters: &[(&str, u8)]) -> String {
+        self.tables(
+            datacenters
+                .iter()
+                .flat_map(|&(name, nodes)| (1..=nodes).map(move |k| (format!("{name}{k}"), Some(name)))),
+        )
+    }
+
+    fn tables<'a>(&self, nodes: impl Iterator<Item = (String, Option<&'a str>)>) -> String {
+        let table = |((id, datacenter), [addr, resp, http]): ((String, Option<&str>), &[SocketAddr; 3])| {
+            let datacenter = datacenter.map_or_else(String::new, |name| format!("datacenter = {name:?}\n"));
             format!(
-                "\n[[node]]\nid = \"n{k}\"\naddr = \"{addr}\"\nresp_addr = \"{resp}\"\nhttp_addr = \"{http}\"\ndata_dir = \"n{k}\"\n"
+                "\n[[node]]\nid = {id:?}\naddr = \"{addr}\"\nresp_addr = \"{resp}\"\nhttp_addr = \"{http}\"\ndata_dir = {id:?}\n{datacenter}"
             )
         };
-        (1..).zip(self.addrs.as_chunks().0).map(table).collect()
+        nodes.zip(self.addrs.as_chunks().0).map(table).collect()
     }
 }
 

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
-use std::{fmt, thread};
+use std::{fmt, io, thread};
 
-use quorate_client::{Client, ClientConfig, ClientError, NodeId};
+use quorate_client::{Client, ClientConfig, ClientError, Credentials, NodeId};
 use quorate_server::config::{ByteSize, Config, NodeConfig, Origin};
 use quorate_server::{Replica, StartOptions, raise_descriptor_limit};
 use tempfile::TempDir;
@@ -21,6 +21,10 @@ pub struct Cluster {
     running: BTreeMap<NodeId, Node>,
     /// The pairs that a partition separates, in both orders.
     cut: BTreeSet<(NodeId, NodeId)>,
+    /// The data centres that are cut off from all others.
+    cut_off: Vec<String>,
+    /// The round trip between data centres.
+    round_trip: Duration,
     /// After `running`, so that it is dropped when the nodes have ended.
     resources: Option<(TempDir, Addresses)>,
 }
@@ -39,11 +43,29 @@ impl Cluster {
 
     /// [`Cluster::start`] with sections of a `cluster.toml`, such as `[resp]`. Any `[[keyspace]]` replaces the default one.
     pub fn start_with(nodes: u8, toml: &str) -> Result<Cluster, Error> {
-        let (dir, addresses) = (TempDir::with_prefix("quorate-")?, Addresses::reserve(nodes)?);
+        let addresses = Addresses::reserve(nodes)?;
+        let keyspace = format!("[[keyspace]]\nn = {}\n", nodes.clamp(1, 3));
+        Cluster::start_on(&[toml, &addresses.to_toml()].concat(), &keyspace, addresses)
+    }
+
+    /// [`Cluster::start_with`] for data centres with these numbers of nodes: eu1, eu2 and so on in `eu`. The default keyspace
+    /// is that of [`keyspace_in`].
+    pub fn start_datacenters(datacenters: &[(&str, u8)], toml: &str) -> Result<Cluster, Error> {
+        let nodes = datacenters.iter().try_fold(0, |sum: u8, (_, nodes)| sum.checked_add(*nodes));
+        let addresses =
+            Addresses::reserve(nodes.ok_or_else(|| io::Error::other("there are addresses for 255 nodes"))?)?;
+        Cluster::start_on(
+            &[toml, &addresses.to_toml_in(datacenters)].concat(),
+            &keyspace_in(datacenters),
+            addresses,
+        )
+    }
+
+    fn start_on(toml: &str, default_keyspace: &str, addresses: Addresses) -> Result<Cluster, Error> {
+        let dir = TempDir::with_prefix("quorate-")?;
         let has_keyspace = toml.lines().any(|line| line.trim_start().starts_with("[[keyspace]]"));
-        let keyspace =
-            if has_keyspace { String::new() } else { format!("[[keyspace]]\nn = {}\n", nodes.clamp(1, 3)) };
-        let mut config = Config::parse(&[toml, &addresses.to_toml(), &keyspace].concat(), dir.path())?;
+        let mut config =
+            Config::parse(&[toml, if has_keyspace { "" } else { default_keyspace }].concat(), dir.path())?;
         // Few threads and small files: many tests run at once.
         config.server.shards = config.server.shards.max(1);
         if ["wal.segment_bytes", "limits.value_bytes_max"]
@@ -64,7 +86,14 @@ impl Cluster {
         raise_descriptor_limit();
         let started = in_threads(&config.nodes, |node| Ok((node.number(), start(&config, &node.id)?)));
         let running = started.into_iter().collect::<Result<_, Error>>()?;
-        Ok(Cluster { config, running, cut: BTreeSet::new(), resources: None })
+        Ok(Cluster {
+            config,
+            running,
+            cut: BTreeSet::new(),
+            cut_off: Vec::new(),
+            round_trip: Duration::ZERO,
+            resources: None,
+        })
     }
 
     /// Its configuration, with the address and data directory of each node.
@@ -74,7 +103,12 @@ impl Cluster {
 
     /// A new client of all nodes. Needs a tokio runtime.
     pub async fn client(&self) -> Result<Client, ClientError> {
-        Client::connect(ClientConfig::new(self.config.nodes.iter().map(|node| &node.addr))).await
+        Client::connect(self.client_config()).await
+    }
+
+    /// A new client in this data centre. That of [`Cluster::client`] is in the first.
+    pub async fn client_in(&self, datacenter: &str) -> Result<Client, ClientError> {
+        Client::connect_in(datacenter, self.client_config(), &Credentials::default()).await
     }
 
     /// `redis://HOST:PORT` of a node.
@@ -137,8 +171,23 @@ impl Cluster {
         self.apply_partitions();
     }
 
-    /// Ends all partitions.
+    /// Disconnects a data centre from all others. Clients reach all nodes. Panics if no node is configured to be in it.
+    pub fn cut_off(&mut self, datacenter: &str) {
+        let exists = self.config.nodes.iter().any(|node| self.config.datacenter(&node.id) == datacenter);
+        assert!(exists, "no data centre {datacenter:?} in {self:?}");
+        self.cut_off.push(datacenter.to_owned());
+        self.apply_partitions();
+    }
+
+    /// Delays the messages between nodes of different data centres. Those of clients are not delayed.
+    pub fn set_round_trip(&mut self, round_trip: Duration) {
+        self.round_trip = round_trip;
+        self.apply_partitions();
+    }
+
+    /// Ends all partitions, also between data centres.
     pub fn heal(&mut self) {
+        self.cut_off.clear();
         self.cut.clear();
         self.apply_partitions();
     }
@@ -164,10 +213,14 @@ impl Cluster {
         in_threads(std::mem::take(&mut self.running).into_values(), |node| node.replica.shut_down());
     }
 
+    fn client_config(&self) -> ClientConfig {
+        ClientConfig::new(self.config.nodes.iter().map(|node| &node.addr))
+    }
+
     fn is_settled(&self, replica: &Replica) -> bool {
         let is_unreachable = |peer: &NodeId| {
             self.running.get(peer).is_none_or(|peer| peer.is_paused)
-                || self.cut.contains(&(replica.node(), *peer))
+                || (*peer != replica.node() && replica.blocks(*peer))
         };
         let down: BTreeSet<NodeId> =
             self.config.nodes.iter().map(NodeConfig::number).filter(is_unreachable).collect();
@@ -177,6 +230,7 @@ impl Cluster {
     fn apply_partitions(&self) {
         for (id, node) in &self.running {
             node.replica.block_peers(self.cut.iter().filter(|(from, _)| from == id).map(|(_, to)| *to));
+            node.replica.set_datacenter_links(self.round_trip, &self.cut_off);
         }
     }
 
@@ -197,6 +251,17 @@ impl fmt::Debug for Cluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.config.nodes.iter().map(|node| (&node.id, &node.addr))).finish()
     }
+}
+
+/// The `[[keyspace]]` table of `default` for data centres with these numbers of nodes. It has up to three copies in each, its
+/// home in the first, and the level `LOCAL_QUORUM`.
+pub fn keyspace_in(datacenters: &[(&str, u8)]) -> String {
+    let copies: Vec<String> =
+        datacenters.iter().map(|(name, nodes)| format!("{name:?} = {}", nodes.min(&3))).collect();
+    let (copies, home) = (copies.join(", "), datacenters.first().map_or("", |(name, _)| name));
+    format!(
+        "[[keyspace]]\ncopies = {{ {copies} }}\nhome = {home:?}\nread = \"LOCAL_QUORUM\"\nwrite = \"LOCAL_QUORUM\"\n"
+    )
 }
 
 fn start(config: &Config, node: &str) -> Result<Node, Error> {

@@ -31,6 +31,8 @@
 //! | [`Cluster::kill`] | SIGKILL | [`Cluster::restart`] |
 //! | [`Cluster::pause`] | SIGSTOP | [`Cluster::resume`] |
 //! | [`Cluster::partition`] | a firewall between nodes that resets connections | [`Cluster::heal`] |
+//! | [`Cluster::cut_off`] | the same around a data centre | [`Cluster::heal`] |
+//! | [`Cluster::set_round_trip`] | a long link between data centres | a round trip of zero |
 //!
 //! # Guaranteed
 //! - Each cluster has its own loopback addresses and directory, so tests can run in parallel.
@@ -49,7 +51,7 @@ mod cluster;
 mod error;
 
 pub use addresses::Addresses;
-pub use cluster::Cluster;
+pub use cluster::{Cluster, keyspace_in};
 pub use error::Error;
 pub use quorate_client as client;
 pub use quorate_server::Replica;

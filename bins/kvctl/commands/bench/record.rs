@@ -19,7 +19,7 @@ use quorate_checker::history::{
 };
 use quorate_client::{ClientError, DataState, Read, Reply, Written};
 use quorate_server::config::{self, Config};
-use quorate_types::{Key, KeyspacePolicy, Level, NodeId};
+use quorate_types::{Consistency, Key, KeyspacePolicy, NodeId};
 use quorate_wire::RingView;
 
 use crate::cli::Bench;
@@ -43,8 +43,8 @@ pub struct Recorder {
 /// The levels of reads and writes.
 #[derive(Clone, Copy, Debug)]
 pub struct Levels {
-    pub read: Level,
-    pub write: Level,
+    pub read: Consistency,
+    pub write: Consistency,
 }
 
 struct State {
@@ -139,14 +139,13 @@ impl Recorder {
         self.end(id, reply, written);
     }
 
-    fn begin(&self, client: u64, level: Level, ask: impl FnOnce(u64) -> Request) -> u64 {
+    fn begin(&self, client: u64, level: Consistency, ask: impl FnOnce(u64) -> Request) -> u64 {
         let mut state = self.state();
         state.operations += 1;
         let id = state.operations;
         let (session, keyspace, coordinator, retry_of) = (Some(client), None, None, None);
         let (at_ns, ask) = (self.now(), ask(id));
-        let invoke =
-            Invoke { at_ns, id, client, session, keyspace, level: level.into(), coordinator, retry_of, ask };
+        let invoke = Invoke { at_ns, id, client, session, keyspace, level, coordinator, retry_of, ask };
         state.write(&Event::Invoke(invoke));
         id
     }
@@ -221,8 +220,8 @@ pub fn header(args: &Bench, view: &RingView, config: Option<&Config>) -> Option<
     let name = args.request.keyspace.as_deref().unwrap_or("default");
     let keyspace = view.keyspaces.iter().find(|keyspace| keyspace.name == name)?;
     let levels = Levels {
-        read: args.request.read_level().unwrap_or(keyspace.read),
-        write: args.request.write_level().unwrap_or(keyspace.write),
+        read: args.request.read_level().unwrap_or(keyspace.read.into()),
+        write: args.request.write_level().unwrap_or(keyspace.write.into()),
     };
     let known = config.and_then(|config| config.keyspace(name));
     let read_repair = known.map(|known| known.read_repair);

@@ -8,8 +8,11 @@ use std::time::Duration;
 use quorate_http::{BoxFuture, Faults, Feed};
 use quorate_server::config::Config;
 use quorate_status::{Event, EventKind, Fault, FaultAction};
-use quorate_testkit::Addresses;
+use quorate_testkit::{Addresses, Replica, keyspace_in};
+use quorate_types::NodeId;
 
+use crate::cli::Demo;
+use crate::cluster::session::Session;
 use crate::commands::dashboard::new_feed;
 use crate::output::text::{wall_ms, with_causes};
 
@@ -30,6 +33,9 @@ pub struct Cluster {
     /// This and `names` are not in `groups`, so that the dashboard does not wait for a node's start.
     faults: Mutex<BTreeMap<String, Fault>>,
     names: Mutex<Vec<String>>,
+    /// The round trip between data centres, and the names of those that are cut off.
+    round_trip: Duration,
+    cut_off: Mutex<Vec<String>>,
 }
 
 /// The nodes of one configuration file: the founders, or one node that was added later.
@@ -49,33 +55,45 @@ impl Group {
 }
 
 impl Cluster {
-    /// `count` nodes n1… with their data below `dir`, which also gets the `cluster.toml` that describes them.
-    pub fn start(dir: &Path, count: u8) -> Result<Cluster, String> {
+    /// The nodes that `args` asks for, with their data below `dir`, which also gets the `cluster.toml` that describes them.
+    pub fn start(dir: &Path, args: &Demo) -> Result<Cluster, String> {
         let file = dir.join("cluster.toml");
-        let (text, addresses) = config_text(&file, count)?;
+        let (text, addresses) = config_text(&file, args.node_count(), &args.datacenters())?;
         let founders = Group::start(&file, &text, addresses)?;
         let config = founders.nodes.config().clone();
         let names = Mutex::new(config.nodes.iter().map(|node| node.id.clone()).collect());
-        Ok(Cluster {
+        let cluster = Cluster {
             config,
             file,
             feed: new_feed(),
             groups: vec![founders].into(),
             faults: Mutex::default(),
             names,
-        })
+            round_trip: args.rtt.unwrap_or_default(),
+            cut_off: Mutex::default(),
+        };
+        cluster.update_links(&lock(&cluster.groups));
+        Ok(cluster)
     }
 
     /// Starts a member that is not a founder, with the other nodes as its seeds. Returns what was done.
-    pub fn add(&self, name: &str) -> Result<String, String> {
+    pub fn add(&self, name: &str, session: &Session) -> Result<String, String> {
         let mut groups = lock(&self.groups);
         let others = groups.iter().flat_map(|group| &group.nodes.config().nodes);
         let seeds: Vec<&str> = others.map(|node| node.addr.as_str()).collect();
         let addresses = Addresses::reserve(1).map_err(|error| format!("no free addresses: {error}"))?;
         let node = addresses.to_toml().replace("id = \"n1\"", &format!("id = {name:?}"));
-        let node = node.replace("data_dir = \"n1\"", &format!("data_dir = \"added-{name}\""));
+        let mut node = node.replace("data_dir = \"n1\"", &format!("data_dir = \"added-{name}\""));
+        node.extend(
+            session
+                .names
+                .datacenters
+                .get(&NodeId::of_name(name))
+                .map(|name| format!("datacenter = {name:?}\n")),
+        );
         let text = format!("{CONFIG_START}seeds = {seeds:?}\njoin_timeout = \"10s\"\n{node}{CONFIG_END}");
         groups.push(Group::start(&self.file_of_added(name), &text, addresses)?);
+        self.update_links(&groups);
         lock(&self.names).push(name.to_owned());
         Ok(format!("{name} started"))
     }
@@ -122,6 +140,7 @@ impl Cluster {
                 return Err(format!("{name} is {state} already; `fault recover {name}` brings it back"));
             }
         };
+        self.update_links(&groups);
         match action {
             FaultAction::Recover => lock(&self.faults).remove(name),
             kind => lock(&self.faults).insert(name.to_owned(), Fault { kind, until_ms: None }),
@@ -129,6 +148,28 @@ impl Cluster {
         let event = if action == FaultAction::Fail { "killed: its data stays on disk" } else { done };
         self.feed.log(Event::of_node(wall_ms(), EventKind::Fault, name, format!("{name} {event}")));
         Ok(format!("{name} {done}"))
+    }
+
+    /// Disconnects a data centre from all others.
+    pub fn cut_off(&self, datacenter: &str) {
+        lock(&self.cut_off).push(datacenter.to_owned());
+        self.update_links(&lock(&self.groups));
+    }
+
+    /// Ends all cuts between data centres. Returns whether there was one.
+    pub fn heal(&self) -> bool {
+        let healed = std::mem::take(&mut *lock(&self.cut_off));
+        self.update_links(&lock(&self.groups));
+        !healed.is_empty()
+    }
+
+    /// Whether a cut between data centres separates two running nodes.
+    pub fn are_apart(&self, one: &str, other: &str) -> bool {
+        replicas(&lock(&self.groups)).any(|node| node.name() == one && node.blocks(NodeId::of_name(other)))
+    }
+
+    fn update_links(&self, groups: &[Group]) {
+        replicas(groups).for_each(|node| node.set_datacenter_links(self.round_trip, &lock(&self.cut_off)));
     }
 
     /// The fault of a node, or an error if there is no such node.
@@ -189,29 +230,45 @@ impl Faults for Cluster {
     }
 }
 
+fn replicas(groups: &[Group]) -> impl Iterator<Item = &Replica> {
+    groups.iter().flat_map(|Group { nodes, .. }| {
+        nodes.config().nodes.iter().filter_map(|node| nodes.replica(&node.id))
+    })
+}
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The configuration of `count` nodes on addresses that are free now; refused if `file` describes another cluster.
-fn config_text(file: &Path, count: u8) -> Result<(String, Addresses), String> {
+fn config_text(file: &Path, count: u8, datacenters: &[(&str, u8)]) -> Result<(String, Addresses), String> {
     if file.exists() {
         let earlier = Config::load(file).map_err(|error| error.to_string())?;
         let (name, nodes) = (&earlier.cluster.name, earlier.nodes.len());
-        if name != "demo" || nodes != usize::from(count) {
+        let places: Vec<&str> = earlier.nodes.iter().map(|node| earlier.datacenter(&node.id)).collect();
+        let mut sizes: Vec<_> =
+            places.chunk_by(PartialEq::eq).map(|same| (same[0], same.len() as u8)).collect();
+        sizes.retain(|(name, _)| earlier.node(&format!("{name}1")).is_some());
+        let flag = size_flag(nodes, &sizes);
+        if name != "demo" || flag != size_flag(count.into(), datacenters) {
             return Err(format!(
-                "{} is of cluster {name:?} with {nodes} nodes; take another --dir, or --nodes {nodes} if it was a demo",
+                "{} is of cluster {name:?} with {nodes} nodes; take another --dir, or {flag} if it was a demo",
                 file.display()
             ));
         }
     }
     let addresses = Addresses::reserve(count).map_err(|error| format!("no free addresses: {error}"))?;
-    let n = count.min(3);
-    let text = format!(
-        "{CONFIG_START}{}\n[[keyspace]]\nname = \"default\"\nn = {n}\n{CONFIG_END}",
-        addresses.to_toml()
-    );
-    Ok((text, addresses))
+    let (nodes, keyspace) = match datacenters {
+        [] => (addresses.to_toml(), format!("[[keyspace]]\nname = \"default\"\nn = {}\n", count.min(3))),
+        _ => (addresses.to_toml_in(datacenters), keyspace_in(datacenters)),
+    };
+    Ok((format!("{CONFIG_START}{nodes}\n{keyspace}{CONFIG_END}"), addresses))
+}
+
+/// The flag that starts a demo with these nodes.
+fn size_flag(nodes: usize, datacenters: &[(&str, u8)]) -> String {
+    let sizes: Vec<String> = datacenters.iter().map(|(name, nodes)| format!("{name}:{nodes}")).collect();
+    if sizes.is_empty() { format!("--nodes {nodes}") } else { format!("--datacenters {}", sizes.join(",")) }
 }
 
 #[cfg(test)]
@@ -223,16 +280,16 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("cluster.toml");
         for count in 1..=9 {
-            let (text, _) = config_text(&file, count).unwrap();
+            let (text, _) = config_text(&file, count, &[]).unwrap();
             let config = Config::parse(&text, dir.path()).unwrap();
             assert_eq!(
                 (config.nodes.len(), config.keyspaces[0].n),
                 (usize::from(count), usize::from(count.min(3)))
             );
         }
-        std::fs::write(&file, config_text(&file, 4).unwrap().0).unwrap();
-        assert!(config_text(&file, 4).is_ok());
-        let refused = config_text(&file, 3).unwrap_err();
+        std::fs::write(&file, config_text(&file, 4, &[]).unwrap().0).unwrap();
+        assert!(config_text(&file, 4, &[]).is_ok());
+        let refused = config_text(&file, 3, &[]).unwrap_err();
         assert!(
             refused.contains("of cluster \"demo\" with 4 nodes; take another --dir, or --nodes 4"),
             "{refused}"

@@ -1,5 +1,6 @@
 //! Faults of the demo's nodes, and when the others detect them.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::Subcommand;
@@ -20,6 +21,19 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// `fault`
 #[derive(Subcommand, Debug)]
 pub enum Fault {
+    #[command(flatten)]
+    Node(NodeFault),
+    /// Disconnects a data centre from the others; clients still reach it
+    Cut {
+        #[arg(value_name = "DC")]
+        datacenter: String,
+    },
+    /// Connects all data centres again
+    Heal,
+}
+
+#[derive(Subcommand, Debug)]
+pub enum NodeFault {
     /// Ends its threads as SIGKILL does: nothing is flushed, its sockets are reset
     #[command(visible_alias = "fail")]
     Kill { node: String },
@@ -52,8 +66,54 @@ impl Fault {
         background: &Background,
     ) -> Result<String, String> {
         let started = Instant::now();
+        let datacenters: BTreeSet<&str> = session.names.datacenters.values().map(String::as_str).collect();
+        let said = match self {
+            Fault::Node(fault) => return fault.inject(cluster, session, background),
+            _ if datacenters.is_empty() => {
+                return Err(
+                    "there is only one data centre; start the demo with --datacenters eu:3,us:3".to_owned()
+                );
+            }
+            Fault::Cut { datacenter } if datacenters.contains(datacenter.as_str()) => {
+                cluster.cut_off(datacenter);
+                format!("{datacenter} is cut off until `fault heal`")
+            }
+            Fault::Cut { datacenter } => {
+                return Err(format!(
+                    "no data centre {datacenter:?}; they are {}",
+                    Vec::from_iter(datacenters).join(", ")
+                ));
+            }
+            Fault::Heal if cluster.heal() => "the data centres are connected again".to_owned(),
+            Fault::Heal => {
+                return Err(
+                    "no data centre is cut off; `fault recover NODE` ends the fault of a node".to_owned()
+                );
+            }
+        };
+        let detected = async {
+            for name in working_members(cluster, session) {
+                seen_as(cluster, session, &name, Liveness::Up).await?;
+            }
+            Some(())
+        };
+        Ok(match background.unless_interrupted(detected).flatten() {
+            Some(()) => format!("{said}; all nodes see that after {}", elapsed(micros(started.elapsed()))),
+            None => format!("{said}; not all nodes have detected it yet"),
+        })
+    }
+}
+
+impl NodeFault {
+    fn inject(
+        &self,
+        cluster: &Cluster,
+        session: &Session,
+        background: &Background,
+    ) -> Result<String, String> {
+        let started = Instant::now();
         let (name, said, wanted) = self.apply(cluster, session)?;
-        if working_peers(cluster, session, name).is_empty() {
+        if working_members(cluster, session).iter().all(|other| other == name) {
             return Ok(format!("{said}; no other node is up"));
         }
         if session.node(name).is_err() {
@@ -71,22 +131,22 @@ impl Fault {
     /// Injects the fault. Returns the node, what was done, and how the others will see the node.
     fn apply(&self, cluster: &Cluster, session: &Session) -> Result<(&str, String, Liveness), String> {
         let (name, action) = match self {
-            Fault::Restart { node } | Fault::Recover { node } if !cluster.names().contains(node) => {
+            NodeFault::Restart { node } | NodeFault::Recover { node } if !cluster.names().contains(node) => {
                 if !unstarted_members(cluster, session).contains(node) {
                     return Err(format!("no node {node:?}; for a new one, run `topology add {node}` first"));
                 }
-                return Ok((node, cluster.add(node)?, Liveness::Up));
+                return Ok((node, cluster.add(node, session)?, Liveness::Up));
             }
-            Fault::Restart { node } if cluster.fault(node)? != Some(FaultAction::Fail) => {
+            NodeFault::Restart { node } if cluster.fault(node)? != Some(FaultAction::Fail) => {
                 return Err(format!("{node} is running; `fault kill {node}` first"));
             }
-            Fault::Resume { node } if cluster.fault(node)? != Some(FaultAction::Pause) => {
+            NodeFault::Resume { node } if cluster.fault(node)? != Some(FaultAction::Pause) => {
                 return Err(format!("{node} is not paused"));
             }
-            Fault::Kill { node } => (node, FaultAction::Fail),
-            Fault::Pause { node } => (node, FaultAction::Pause),
-            Fault::Isolate { node } => (node, FaultAction::Isolate),
-            Fault::Recover { node } | Fault::Restart { node } | Fault::Resume { node } => {
+            NodeFault::Kill { node } => (node, FaultAction::Fail),
+            NodeFault::Pause { node } => (node, FaultAction::Pause),
+            NodeFault::Isolate { node } => (node, FaultAction::Isolate),
+            NodeFault::Recover { node } | NodeFault::Restart { node } | NodeFault::Resume { node } => {
                 (node, FaultAction::Recover)
             }
         };
@@ -101,16 +161,18 @@ pub fn unstarted_members(cluster: &Cluster, session: &Session) -> Vec<String> {
     members.filter(|name| !cluster.names().contains(name)).collect()
 }
 
-/// The members other than `name` that have no fault.
-fn working_peers(cluster: &Cluster, session: &Session, name: &str) -> Vec<String> {
+/// The members that have no fault.
+fn working_members(cluster: &Cluster, session: &Session) -> Vec<String> {
     let works = |other: &String| cluster.fault(other) == Ok(None) && session.node(other).is_ok();
-    cluster.names().into_iter().filter(|other| other != name && works(other)).collect()
+    cluster.names().into_iter().filter(works).collect()
 }
 
-/// Waits until all nodes without a fault see `name` as `wanted`; if up, until it sees them too. `None`: timeout.
+/// Waits until all nodes without a fault see `name` as `wanted`; if up, until it sees them too. Those beyond a cut must
+/// see it down. `None`: timeout.
 pub async fn seen_as(cluster: &Cluster, session: &Session, name: &str, wanted: Liveness) -> Option<()> {
     let give_up = Instant::now() + DETECTION_TIMEOUT;
-    for peer in working_peers(cluster, session, name) {
+    for peer in working_members(cluster, session).into_iter().filter(|peer| peer != name) {
+        let wanted = if cluster.are_apart(&peer, name) { Liveness::Down } else { wanted };
         while liveness(session, &peer, name).await != Some(wanted)
             || wanted == Liveness::Up && liveness(session, name, &peer).await != Some(wanted)
         {

@@ -13,7 +13,9 @@ use crate::cli::{CommandLine, Global};
 /// Whether `line` needs another connection than that of the shell.
 pub fn has_own_connection(line: &CommandLine) -> bool {
     names_cluster(line)
-        || ["ca", "client_cert", "client_key", "user", "secret_file"].iter().any(|id| line.has(id))
+        || ["local_datacenter", "ca", "client_cert", "client_key", "user", "secret_file"]
+            .iter()
+            .any(|id| line.has(id))
 }
 
 /// Whether `line` is meant for a cluster that it names itself.
@@ -34,9 +36,10 @@ pub fn command(line: &CommandLine, shell: &Global) -> Command {
         return kvctl;
     }
     let CredentialArgs { ca, client_cert, client_key, user, secret_file } = shell.credentials.clone();
-    let variables: [(_, Option<OsString>); 7] = [
+    let variables: [(_, Option<OsString>); 8] = [
         ("KV_ENDPOINTS", Some(shell.endpoints.join(",").into())),
         ("KV_CONFIG", shell.config.clone().map(Into::into)),
+        ("KV_LOCAL_DATACENTER", shell.local_datacenter.clone().map(Into::into)),
         ("KV_CACERT", ca.map(Into::into)),
         ("KV_CLIENT_CERT", client_cert.map(Into::into)),
         ("KV_CLIENT_KEY", client_key.map(Into::into)),

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use crate::commands::nodes::painted;
 use crate::output::answer::Answer;
+use crate::output::datacenter;
 use crate::output::exit::Exit;
 use crate::output::table::{Side, Table};
 use crate::output::terminal::{BAD, GOOD, Terminal, WARNING};
@@ -133,11 +134,14 @@ impl Sample {
         let repairs = cell(rates.map(|rates| rates.repairs_per_second), rate);
         let hints = counted(nodes.iter().map(|node| node.hints).sum(), "hint");
         let first = terminal.cut(&format!("{cluster} {word} {up} of {all} up  epoch {epoch}  {now}"));
-        vec![
+        let mut lines = vec![
             first.replacen(&word, &terminal.paint(style, &word), 1),
             terminal.cut(&format!("{requests} requests/s  {errors} errors/s  p50 {p50}  p99 {p99}")),
             terminal.cut(&format!("{hints}  {repairs} repairs/s  {}", self.copies())),
-        ]
+        ];
+        lines
+            .extend(self.view.datacenters.iter().flat_map(datacenter::lines).map(|line| terminal.cut(&line)));
+        lines
     }
 
     fn copies(&self) -> String {
@@ -163,7 +167,7 @@ impl Sample {
         nodes.sort_by_key(|(node, rates)| {
             (Reverse(ORDERS[order].1(node, rates.unwrap_or_default())), node.state == NodeHealth::Up)
         });
-        for (node, rates) in nodes {
+        for &(node, rates) in &nodes {
             let rest = [
                 cell(node.keys, short),
                 cell(node.sync_us.map(u64::from), elapsed),
@@ -177,6 +181,7 @@ impl Sample {
                     .chain(rest),
             );
         }
+        table.insert_column(2, "DC", nodes.iter().map(|(node, _)| node.datacenter.as_deref()));
         let text = table.fitted(Some(terminal), &OPTIONAL_COLUMNS);
         painted(&text.lines().map(|line| terminal.cut(line) + "\n").collect::<String>(), terminal)
     }

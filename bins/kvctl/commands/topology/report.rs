@@ -50,10 +50,11 @@ impl<'a> AdminSession<'a> {
     pub(super) async fn newest(&self) -> Result<ClusterReport, Answer> {
         let mut reports = Vec::new();
         if self.coordinator.is_none()
-            && let Ok(ring) = self.session.client.ring(&self.options(self.session.timeout)).await
+            && let Ok(members) = self.session.client.datacenters(&self.options(self.session.timeout)).await
         {
             let ask = |client: Client, _, options| async move { Ok(client.topology(&options).await?.value) };
-            reports = self.session.call(self.request, ask_each(self.session, &ring.value, ask)).await?;
+            reports =
+                self.session.call(self.request, ask_each(self.session, &members.value.all, ask)).await?;
         }
         match reports
             .into_iter()
@@ -69,10 +70,10 @@ impl<'a> AdminSession<'a> {
     pub(super) async fn obstacles(&self, report: &ClusterReport) -> Vec<String> {
         let mut obstacles = moves::obstacles(report);
         if report.moves.partitions > 0
-            && let Ok(ring) = self.session.client.ring(&self.options(self.session.timeout)).await
+            && let Ok(members) = self.session.client.datacenters(&self.options(self.session.timeout)).await
         {
             let ask = |client: Client, _, options| async move { Ok(client.status(&options).await?.value) };
-            let statuses = ask_each(self.session, &ring.value, ask).await.unwrap_or_default();
+            let statuses = ask_each(self.session, &members.value.all, ask).await.unwrap_or_default();
             obstacles
                 .extend(statuses.iter().flatten().flat_map(|node| moves::obstacles_of(node, &report.moves)));
         }

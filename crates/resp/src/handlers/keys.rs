@@ -36,7 +36,9 @@ pub(super) fn start(call: &mut Call<'_>, statement: Statement, args: &Args<'_>) 
         Statement::CountExisting(_) => on_each(call, ForEach::Exists, args),
         Statement::Unlink => on_each(call, ForEach::Unlink, args),
         Statement::Delete => {
-            let plan = call.context.policy.and_then(|policy| AtomicPlan::of(policy, options.write));
+            let datacenters = call.context.settings.about.datacenters.as_ref();
+            let plan =
+                call.context.policy.and_then(|policy| AtomicPlan::of(policy, datacenters, options.write));
             on_each(call, ForEach::Del(plan), args)
         }
     }

@@ -36,7 +36,10 @@ impl Pipeline {
             self.forget_writes(wait);
             return self.advance(context, effects);
         };
-        let read = Some(Consistency::Exactly(wait.wanted()));
+        // A number as the level counts only the replicas in the keyspace's home.
+        let datacenters = context.settings.about.datacenters.as_ref();
+        let exceeds_home = datacenters.is_some_and(|it| usize::from(wait.wanted()) > it.home_replicas);
+        let read = Some(if exceeds_home { Consistency::All } else { Consistency::Exactly(wait.wanted()) });
         let options = RequestOptions {
             keyspace: context.settings.keyspace,
             read,

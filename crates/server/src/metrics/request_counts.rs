@@ -11,7 +11,7 @@
 use quorate_coordinator::{Origin, Tag};
 use quorate_status::Requests;
 use quorate_types::{Consistency, KeyspaceId, Mono};
-use quorate_wire::{RequestBody, ResponseBody, RingKeyspace, Verb};
+use quorate_wire::{KeyspaceEntry, RequestBody, ResponseBody, Verb};
 
 use super::latency::LatencyHistogram;
 use super::request_labels::{LEVELS, Labels, Outcome, Protocol};
@@ -115,7 +115,7 @@ pub(crate) struct Meter {
 impl Meter {
     /// For these keyspaces, and listeners with levels of their own.
     pub(crate) fn new(
-        keyspaces: &[RingKeyspace],
+        keyspaces: &[KeyspaceEntry],
         listeners: &[(Option<Consistency>, Option<Consistency>)],
     ) -> Meter {
         let mut meter = Meter { keyspaces: Vec::new(), counts: RequestCounts::new() };
@@ -128,14 +128,10 @@ impl Meter {
     }
 
     /// Replaces the keyspaces. The counts stay.
-    pub(crate) fn set_keyspaces(&mut self, keyspaces: &[RingKeyspace]) {
-        self.keyspaces = keyspaces
-            .iter()
-            .map(|keyspace| (keyspace.id, keyspace.read.into(), keyspace.write.into()))
-            .collect();
-        self.show_levels(
-            keyspaces.iter().map(|keyspace| (Some(keyspace.read.into()), Some(keyspace.write.into()))),
-        );
+    pub(crate) fn set_keyspaces(&mut self, keyspaces: &[KeyspaceEntry]) {
+        let specs = keyspaces.iter().map(|keyspace| &keyspace.spec);
+        self.keyspaces = specs.clone().map(|spec| (spec.id, spec.read_level(), spec.write_level())).collect();
+        self.show_levels(specs.map(|spec| (Some(spec.read_level()), Some(spec.write_level()))));
     }
 
     /// Shows the counts of these read and write levels before their first request.
@@ -187,14 +183,15 @@ impl Meter {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use quorate_types::{Level, Refusal, SessionId};
+    use quorate_types::{KeyspacePolicy, Level, Refusal, SessionId};
 
     use super::*;
 
     fn meter() -> Meter {
-        let id = KeyspaceId(1);
-        let (read, write) = (Level::One, Level::Quorum);
-        let keyspace = RingKeyspace { id, name: "default".into(), n: 3, read, write };
+        let policy = KeyspacePolicy { read_level: Level::One, ..KeyspacePolicy::default() };
+        let mut spec = quorate_wire::KeyspaceSpec::new("default", policy);
+        spec.id = KeyspaceId(1);
+        let keyspace = KeyspaceEntry { spec, layout: 0, cleared: None, was_sloppy: false };
         Meter::new(&[keyspace], &[(None, None), (Some(Consistency::Two), None)])
     }
 

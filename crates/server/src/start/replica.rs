@@ -168,6 +168,17 @@ impl Replica {
         self.state.block_peers(peers.into_iter().collect());
     }
 
+    /// Delays what arrives from other data centres by half of `round_trip`, and blocks the links that leave those in
+    /// `cut_off`. Call it for all nodes. Replaces the settings of the previous call.
+    pub fn set_datacenter_links(&self, round_trip: std::time::Duration, cut_off: &[String]) {
+        self.state.set_datacenter_links(round_trip, cut_off.to_vec());
+    }
+
+    /// Whether an injected fault blocks its links to `peer`.
+    pub fn blocks(&self, peer: NodeId) -> bool {
+        self.state.is_blocked(peer)
+    }
+
     /// Pauses all threads, as SIGSTOP does. Sockets stay open.
     pub fn pause(&self) {
         self.state.set_fault(Some(Fault { kind: FaultAction::Pause, until_ms: None }));

@@ -116,8 +116,8 @@ pub(crate) fn resp(state: &NodeState, listener: &RespListener, port: u16) -> Set
         limits: resp_limits(config),
         keyspace: KeyspaceId::of_name(&config.resp.keyspace),
         hash_seed: identity.cluster.0,
-        read: listener.read.map(Into::into),
-        write: listener.write.map(Into::into),
+        read: listener.read,
+        write: listener.write,
         password: None,
         cluster: config.resp.cluster.then(|| cluster_map(config, identity, listener, port)),
         about: quorate_resp::ServerInfo {

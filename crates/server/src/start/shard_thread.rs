@@ -63,9 +63,7 @@ impl ShardThread {
         let shard = super::scripts::with_interpreter(shard, &state);
         let config = &state.info.config;
         let listeners = config.nodes.iter().flat_map(|node| &node.resp_addr.0);
-        let levels: Vec<_> = listeners
-            .map(|listener| (listener.read.map(Into::into), listener.write.map(Into::into)))
-            .collect();
+        let levels: Vec<_> = listeners.map(|listener| (listener.read, listener.write)).collect();
         ShardLoop {
             index,
             log: ShardLog::new(&state, index),
@@ -85,7 +83,7 @@ impl ShardThread {
             effects: Effects::new(),
             refused: Vec::new(),
             draining: Draining::No,
-            meter: Meter::new(&state.info.keyspaces(), &levels),
+            meter: Meter::new(&state.info.topology().view().keyspaces, &levels),
             now: Now::default(),
             limits_reported: LimitsReached::default(),
             state,

@@ -1,5 +1,6 @@
 //! The injected fault of a node. There is at most one; it is not saved, so a restart ends it.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_status::{Fault, FaultAction};
@@ -16,6 +17,10 @@ pub(crate) struct FaultState {
     active: Mutex<Option<Fault>>,
     /// Peers on the other side of an injected partition.
     blocked: Mutex<Vec<NodeId>>,
+    /// The names of the data centres that are cut off from all others.
+    cut_off: Mutex<Vec<String>>,
+    /// The delay that is added to frames from other data centres. Every read of a link checks it, so it has no lock.
+    delay_us: AtomicU64,
     /// Asks the process to kill the node and to start it again after this time. No receiver: the node
     /// is part of another program.
     pub(crate) restart_after: watch::Sender<Duration>,
@@ -33,7 +38,30 @@ impl NodeState {
 
     /// Whether links to `peer` are refused, by an isolation or a partition.
     pub(crate) fn is_blocked(&self, peer: NodeId) -> bool {
-        self.is_isolated() || self.faults.blocked.lock().contains(&peer)
+        let is_cut = |ends: [String; 2]| self.faults.cut_off.lock().iter().any(|name| ends.contains(name));
+        self.is_isolated()
+            || self.faults.blocked.lock().contains(&peer)
+            || self.datacenters_apart(peer).is_some_and(is_cut)
+    }
+
+    /// The injected delay of frames from `peer`.
+    pub(crate) fn injected_delay(&self, peer: NodeId) -> Option<Duration> {
+        let delay_us = self.faults.delay_us.load(Ordering::Relaxed);
+        (delay_us > 0 && self.datacenters_apart(peer).is_some()).then(|| Duration::from_micros(delay_us))
+    }
+
+    /// The data centres of this node and of `peer`, if they differ.
+    fn datacenters_apart(&self, peer: NodeId) -> Option<[String; 2]> {
+        let topology = self.info.topology();
+        let [own, other] =
+            [&topology.member(self.identity.node)?.datacenter, &topology.member(peer)?.datacenter];
+        (own != other).then(|| [own.clone(), other.clone()])
+    }
+
+    pub(crate) fn set_datacenter_links(&self, round_trip: Duration, cut_off: Vec<String>) {
+        self.faults.delay_us.store((round_trip / 2).as_micros() as u64, Ordering::Relaxed);
+        *self.faults.cut_off.lock() = cut_off;
+        self.send_to_all(|| ShardMessage::CloseLinks);
     }
 
     pub(crate) fn block_peers(&self, peers: Vec<NodeId>) {

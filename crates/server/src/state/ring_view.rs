@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use quorate_node::{ActiveTopology, Topology};
-use quorate_types::{NodeId, PartitionId};
-use quorate_wire::{Datacenters, KeyspaceEntry, RingKeyspace, RingNode, RingView, TopologyMember};
+use quorate_types::{DEFAULT_DATACENTER, NodeId, PartitionId};
+use quorate_wire::{
+    DatacenterView, Datacenters, KeyspaceEntry, RingKeyspace, RingNode, RingView, TopologyMember,
+};
 
 use crate::config::Config;
 use crate::state::NodeState;
@@ -12,10 +14,33 @@ use crate::state::NodeState;
 impl NodeState {
     /// The members by data centre.
     pub(crate) fn datacenters(&self) -> Datacenters {
-        self.ring_view(&self.active_topology()).into()
+        let active = self.active_topology();
+        let mut by_name: BTreeMap<String, DatacenterView> = BTreeMap::new();
+        for member in active.topology.members() {
+            by_name.entry(member.datacenter.clone()).or_default().nodes.insert(member.node);
+        }
+        for datacenter in active.topology.datacenters() {
+            let copies = datacenter
+                .ring
+                .iter()
+                .flat_map(|ring| ring.keyspaces())
+                .map(|&(keyspace, n)| (keyspace, n as u8));
+            by_name.entry(datacenter.name.clone()).or_default().copies.extend(copies);
+        }
+        Datacenters::new(self.ring_view(&active), self.local_datacenter(&active.topology).to_owned(), by_name)
     }
 
-    /// The members with their vnodes: where copies are once all moves have ended. Only active members have vnodes.
+    /// The name of the data centre to which this node sends its clients. One that is no member goes by its configuration.
+    pub(crate) fn local_datacenter<'a>(&self, topology: &'a Topology) -> &'a str {
+        let (members, configured) = (topology.members(), self.info.config.datacenter(&self.identity.name));
+        let neighbour = || members.iter().find(|member| member.datacenter == configured).or(members.first());
+        topology
+            .member(self.identity.node)
+            .or_else(neighbour)
+            .map_or(DEFAULT_DATACENTER, |member| &member.datacenter)
+    }
+
+    /// All members with their vnodes: where copies are once all moves have ended. Only active members have vnodes.
     pub(crate) fn ring_view(&self, active: &ActiveTopology) -> RingView {
         let (ring, down) = (active.topology.ring(), self.peer_health.down());
         let node = |member: &TopologyMember| RingNode {
@@ -31,13 +56,15 @@ impl NodeState {
         let members = active.topology.members().iter();
         let mut nodes: BTreeMap<NodeId, RingNode> =
             members.map(|member| (member.node, node(member))).collect();
-        for partition in PartitionId::all() {
-            nodes.entry(ring.replicas(partition, 1)[0]).and_modify(|node| node.owned_partitions += 1);
+        for ring in active.topology.datacenters().iter().filter_map(|datacenter| datacenter.ring.as_ref()) {
+            for partition in PartitionId::all() {
+                nodes.entry(ring.replicas(partition, 1)[0]).and_modify(|node| node.owned_partitions += 1);
+            }
         }
         RingView {
             cluster: self.identity.cluster,
             cluster_name: self.identity.cluster_name.clone(),
-            ring_hash: ring.hash(),
+            ring_hash: active.topology.ring_hash(),
             hash_seed: ring.seed(),
             nodes: nodes.into_values().collect(),
             keyspaces: keyspaces(&self.info.config, &active.topology),

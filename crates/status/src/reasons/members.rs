@@ -1,9 +1,11 @@
 //! Reasons that concern the members, their links and their clocks.
 
-use quorate_wire::NodeStatus;
+use std::collections::BTreeMap;
+
+use quorate_wire::{NodeStatus, PeerStatus};
 
 use super::{Alert, Check, Reason, Severity, labelled, nonzero};
-use crate::cluster::{ClusterStatus, NodeSummary};
+use crate::cluster::{ClusterStatus, NodeHealth, NodeSummary};
 use crate::coverage::Coverage;
 use crate::text::{age, counted};
 
@@ -25,6 +27,15 @@ pub(super) const REASONS: &[Reason] = &[
         meaning: "A member is down, or some nodes can't reach it.",
         action: "`kvctl status` shows the cause. If both nodes are up, check the network between them.",
         check: Check::Cluster(nodes_down),
+    },
+    Reason {
+        name: "datacenter-unreachable",
+        severity: Severity::Degraded,
+        fails_readiness: false,
+        alert: Alert::critical("QuorateDatacenterUnreachable", "5m"),
+        meaning: "A data centre is down, or links between data centres are.",
+        action: "Check the network between them. Requests at local levels continue; `kvctl status` shows what does not.",
+        check: Check::Cluster(datacenters_unreachable),
     },
     Reason {
         name: "node-lost",
@@ -112,6 +123,33 @@ fn nodes_down(cluster: &ClusterStatus) -> Vec<String> {
         hints => Some(format!("{}, {} for it", line.outage()?, counted(hints, "hint"))),
     };
     cluster.lines().iter().filter_map(outage).collect()
+}
+
+/// A single node that is down is left to [`nodes_down`].
+fn datacenters_unreachable(cluster: &ClusterStatus) -> Vec<String> {
+    let (lines, mut cases) = (cluster.lines(), Vec::new());
+    for from in cluster.answering_datacenters() {
+        let mut links: BTreeMap<&str, Vec<&PeerStatus>> = BTreeMap::new();
+        cluster.links_from(from).for_each(|(to, peer)| links.entry(to).or_default().push(peer));
+        for (to, peers) in links {
+            let is_unreached = |line: &&NodeSummary<'_>| {
+                line.health == NodeHealth::Up
+                    && peers.iter().any(|peer| peer.node == line.node.node && !peer.alive)
+            };
+            let unreached: Vec<&str> =
+                lines.iter().filter(is_unreached).map(|line| &*line.node.name).collect();
+            if peers.iter().all(|peer| !peer.alive) {
+                let since_ms = peers.iter().map(|peer| peer.since_ms).min().unwrap_or(0);
+                cases.push(format!("data centre {from} has not reached {to} for {}", age(since_ms)));
+            } else if !unreached.is_empty() {
+                cases.push(format!(
+                    "some links from data centre {from} to {} in {to} are down",
+                    unreached.join(", ")
+                ));
+            }
+        }
+    }
+    cases
 }
 
 fn nodes_lost(cluster: &ClusterStatus) -> Vec<String> {

@@ -28,7 +28,7 @@ impl ShardLoop {
             Remote::Client(client, permit) => {
                 let Some(client) = security.policy().renew(&client) else { return };
                 let in_flight = Arc::new(InFlightLimit::default());
-                let reader = Reader { id, inbox, in_flight: Some(Arc::clone(&in_flight)) };
+                let reader = Reader { id, inbox, in_flight: Some(Arc::clone(&in_flight)), peer: None };
                 let kept = (permit, security.clients.add(client.caller.tls.as_ref()));
                 let reader = tokio::spawn(reader.run(connection.source, kept)).abort_handle();
                 self.connections.add(id, connection.sink, ConnectionKind::Client(in_flight, client), reader);
@@ -38,7 +38,8 @@ impl ShardLoop {
                 if self.state.is_blocked(peer.node) || !kind.renew(&security.policy()) {
                     return connection.sink.reset();
                 }
-                let reader = Reader { id, inbox, in_flight: None };
+                let reader =
+                    Reader { id, inbox, in_flight: None, peer: Some((peer.node, Arc::clone(&self.state))) };
                 let kept = (ended, security.links.add(connection.tls().as_ref()));
                 let reader = tokio::spawn(reader.run(connection.source, kept)).abort_handle();
                 self.connections.add(id, connection.sink, kind, reader);

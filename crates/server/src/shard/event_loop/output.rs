@@ -97,7 +97,7 @@ impl ShardLoop {
     pub(super) fn follow_topology(&mut self, active: &ActiveTopology) {
         self.links.set_topology(active);
         self.redis.follow_topology(active);
-        self.meter.set_keyspaces(&self.state.info.keyspaces());
+        self.meter.set_keyspaces(&active.topology.view().keyspaces);
     }
 
     fn log_slow(&mut self, slow: &SlowAnswer, body: &ResponseBody) {

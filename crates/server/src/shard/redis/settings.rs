@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_membership::Placement;
 use quorate_node::ActiveTopology;
-use quorate_resp::{ClusterEndpoint, Settings};
+use quorate_resp::{ClusterEndpoint, DatacenterSettings, Settings};
 use quorate_types::{KeyspaceId, KeyspacePolicy, PartitionId};
 use quorate_wire::{MemberState, TopologyMember};
 
@@ -49,9 +49,19 @@ fn derived(listener: &Settings, name: &str, state: &NodeState, active: &ActiveTo
     let (mut settings, members) = (listener.clone(), active.topology.members());
     (settings.keyspace, settings.about.keyspace) = (KeyspaceId::of_name(name), name.to_owned());
     settings.about.names = members.iter().map(|member| (member.node, member.name.clone())).collect();
+    let local = state.local_datacenter(&active.topology);
     if let Some(keyspace) = active.topology.keyspace(settings.keyspace) {
         settings.about.has_siblings = keyspace.policy().has_siblings();
         settings.about.replicas = keyspace.goal(PartitionId(0)).len();
+        settings.about.datacenters = active.topology.has_datacenters().then(|| {
+            let spec = keyspace.spec();
+            DatacenterSettings {
+                local: local.to_owned(),
+                of_members: members.iter().map(|member| (member.node, member.datacenter.clone())).collect(),
+                write_level: spec.write_level(),
+                home_replicas: spec.counted_copies(),
+            }
+        });
         settings.about.partitions_held =
             PartitionId::all().filter(|at| keyspace.is_held_by(*at, state.identity.node)).count();
     }
@@ -64,7 +74,8 @@ fn derived(listener: &Settings, name: &str, state: &NodeState, active: &ActiveTo
             alike.endpoint(member.node, &endpoints.addr)
         };
         // Clients should stop using a member that leaves before it is shut down.
-        let staying = members.iter().filter(|member| member.state == MemberState::Active);
+        let staying =
+            members.iter().filter(|member| member.state == MemberState::Active && member.datacenter == local);
         alone.with_endpoints(
             staying
                 .filter_map(|member| alone.endpoint(member.node).cloned().or_else(|| endpoint(member)))
