@@ -3,6 +3,12 @@
 use crate::transcript::replay;
 
 #[test]
+#[cfg_attr(not(all_tests), ignore = "takes several seconds: needs QUORATE_TESTS=all")]
+fn every_command_of_the_page_on_data_centres_answers_as_shown() {
+    replay("../../docs/operations/datacenters.md");
+}
+
+#[test]
 #[cfg_attr(not(all_tests), ignore = "uses curl or redis-cli: needs QUORATE_TESTS=all")]
 fn every_command_of_the_manual_answers_as_shown() {
     replay("../../docs/operations/topology.md");

@@ -182,3 +182,23 @@ fn an_added_node_is_started_replaces_another_as_advised_and_is_there_in_the_next
     let next = kvctl(dir.path(), &demo, "get k -r all --coordinator n3 --timeout 30s\n");
     assert_eq!(next.out.lines().last(), Some("v"), "{}", next.err);
 }
+
+#[test]
+fn both_data_centres_of_a_demo_write_while_their_link_is_cut() {
+    let dir = tempfile::tempdir().unwrap();
+    let script = "fault cut usa\nfault cut us\nput k west --local-datacenter us\nget k\nstatus\nring\nfault heal\n\
+                  get k -r each_quorum\nget k --local-datacenter usa\n";
+    let ran = kvctl(dir.path(), &["demo", "--datacenters", "eu:1,us:1", "--rtt", "10ms"], script);
+    for part in [
+        "by us1 (0/1 in eu, 1/1 in us; ",
+        "degraded   2 nodes: 2 up",
+        "no link to us\n",
+        "data centre us\nNODE",
+        "\nwest\n",
+    ] {
+        assert!(ran.out.contains(part), "no {part:?} in {}{}", ran.out, ran.err);
+    }
+    for part in ["\"usa\"; they are eu, us", "key \"k\" not found", "\"usa\"; connect to one of eu, us"] {
+        assert!(ran.err.contains(part), "no {part:?} in {}", ran.err);
+    }
+}

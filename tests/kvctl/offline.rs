@@ -33,7 +33,7 @@ fn without_a_cluster_the_exit_is_3_and_the_text_says_what_was_tried_and_what_to_
 #[test]
 fn usage_errors_exit_with_2_and_name_what_is_wrong() {
     let dir = tempfile::tempdir().unwrap();
-    let cases: [(&[&str], &str); 5] = [
+    let cases: [(&[&str], &str); 9] = [
         (&["get"], "<KEY>"),
         (
             &["get", "k", "-r", "most"],

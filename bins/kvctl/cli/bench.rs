@@ -8,7 +8,7 @@ use quorate_server::config::ByteSize;
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{Level, ReadRepairPolicy};
 
-use super::{RequestArgs, duration, level, read_repair};
+use super::{RequestArgs, duration, read_repair};
 
 /// `bench`
 #[derive(Args, Debug, Clone)]

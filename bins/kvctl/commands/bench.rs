@@ -154,7 +154,9 @@ async fn recorder(
     if (args.value_size as usize) < UNIQUE_BYTES {
         return Err(report::too_small(UNIQUE_BYTES));
     }
-    let header = session.view.as_ref().and_then(|view| record::header(args, view, config));
+    let topology = session.topology(&Options::default()).await;
+    let header =
+        session.view.as_ref().and_then(|view| record::header(args, view, topology.as_deref(), config));
     let Some((mut header, levels)) = header else { return Err(report::no_ring()) };
     let (promise, options) = (&mut header.keyspaces[0], Options::default());
     let mut placements = Placements::new(session, &promise.name);

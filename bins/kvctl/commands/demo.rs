@@ -110,11 +110,8 @@ fn print_banner(
 ) -> io::Result<()> {
     let started: Vec<String> =
         cluster.started().iter().map(|(name, took)| format!("{name} ok {}ms", took.as_millis())).collect();
-    let met = format!(
-        "all see each other after {}ms, n = {}",
-        took.as_millis(),
-        cluster.config.configured_keyspaces()[0].policy.n
-    );
+    let n = session.view.iter().flat_map(|view| &view.keyspaces).next().map_or(0, |keyspace| keyspace.n);
+    let met = format!("all see each other after {}ms, n = {n}", took.as_millis());
     let met = format!("  {}   {met}\n", started.join("   "));
     let met = screen.wrapped(met, 2);
     write!(screen.out, "{met}")?;

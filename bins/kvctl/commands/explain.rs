@@ -323,7 +323,9 @@ mod tests {
             let views = (1..).zip(copies).map(|(node, copy)| view(node, copy)).collect::<Vec<_>>();
             let winner = views.iter().any(|view| view.copy == held()).then_some(version);
             let (token, partition) = (Token(1), PartitionId(0));
-            verdict(&Explanation { token, partition, n: 3, replicas: views, winner }, &Names::default())
+            let (explanation, names) =
+                (Explanation { token, partition, n: 3, replicas: views, winner }, Names::default());
+            verdict(&explanation, &groups(&explanation, &names)[&None], LEVELS, &names)
         };
         let (absent, silent) = (CopyView::Absent, CopyView::Silent);
         let state = "of 3 replicas have the newest version; a read";

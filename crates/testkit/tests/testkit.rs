@@ -1,20 +1,35 @@
 //! The cluster and its faults, as a Redis client sees them.
 
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
+use std::time::Duration;
 
 use quorate_testkit::Cluster;
+use quorate_testkit::client::{Consistency, Options};
 
 /// Long timeouts, so that a busy machine fails no request.
 const PATIENT: &str = "[limits]\nrequest_deadline = \"60s\"";
 
-/// The first word of the reply to a command.
-fn ask(url: &str, command: &str) -> String {
+fn send(url: &str, command: &str) -> TcpStream {
     let (_, addr) = url.split_once("://").expect("a URL");
     let mut stream = TcpStream::connect(addr).expect("the node listens");
     write!(stream, "{command}\r\n").expect("sent");
-    let line = BufReader::new(stream).lines().next().expect("a reply").expect("text");
+    stream
+}
+
+/// The first word of the reply to a command.
+fn ask(url: &str, command: &str) -> String {
+    let line = BufReader::new(send(url, command)).lines().next().expect("a reply").expect("text");
     line.split(' ').next().unwrap_or_default().to_owned()
+}
+
+/// Asserts that the replies to `requests`, of which the last closes the connection, have all `parts`.
+fn assert_replies(url: &str, requests: &str, parts: &[&str]) {
+    let (mut stream, mut replies) = (send(url, requests), String::new());
+    stream.read_to_string(&mut replies).expect("text");
+    for part in parts {
+        assert!(replies.contains(part), "no {part:?} in {replies}");
+    }
 }
 
 fn writes(cluster: &Cluster, node: &str) -> bool {
@@ -68,4 +83,49 @@ fn an_error_in_the_configuration_has_the_line_of_the_callers_text() {
 #[should_panic(expected = "no node \"n2\" in {\"n1\": ")]
 fn an_unknown_name_panics_with_the_known_ones() {
     Cluster::start(1).unwrap().kill("n2");
+}
+
+#[tokio::test]
+async fn a_data_centre_that_is_cut_off_stays_ready_and_serves_local_levels_at_every_front_end() {
+    let toml = format!("{PATIENT}\n[resp]\ncluster = true");
+    let mut cluster = Cluster::start_datacenters(&[("eu", 1), ("us", 2)], &toml).unwrap();
+    let (redis, http) = (cluster.redis_url("us1"), cluster.http_url("us1"));
+    let request = |line: &str| format!("{line} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n");
+    let (client, local) =
+        (cluster.client_in("us").await.unwrap(), Options::default().deadline(Duration::from_mins(1)));
+    let each = local.clone().consistency(Consistency::EachQuorum).with_receipt();
+    cluster.set_round_trip(Duration::from_millis(40));
+    let receipt = client.put("k", "v", &each).await.unwrap().receipt.unwrap();
+    assert!(receipt.answered[2].elapsed_us >= 40_000, "the delay is a lower bound: {receipt:?}");
+    assert_replies(
+        &redis,
+        "SET w v\r\nWAIT 2 0\r\nCLUSTER INFO\r\nQUIT",
+        &["+OK\r\n:2\r\n", "cluster_known_nodes:2"],
+    );
+
+    cluster.cut_off("us");
+    cluster.restart("us2").unwrap();
+    cluster.settle().unwrap();
+    let cause = "too few replicas answer in data centre eu";
+    assert_eq!(client.put("r", "v", &local).await.unwrap().value.acked, 2);
+    assert!(client.put("r", "v", &each).await.unwrap_err().to_string().contains(cause));
+    assert_replies(
+        &redis,
+        "DEL k\r\nINCR n\r\nINFO\r\nQUIT",
+        &[":1\r\n-NOREPLICAS", cause, "kv_datacenter:us"],
+    );
+    for (line, parts) in [
+        ("GET /health/ready", &["200 OK"][..]),
+        ("GET /api/v1/store/r", &["200 OK", "x-kv-datacenters: eu=0/1, us=2/2"]),
+        ("GET /api/v1/store/r?level=each_quorum", &["503 ", cause]),
+        ("GET /api/v1/nodes", &[r#""datacenter":"eu""#]),
+        ("GET /api/v1/keyspaces", &["LOCAL_QUORUM"]),
+        ("GET /metrics", &[r#"level="LOCAL_QUORUM""#, r#"{reason="datacenter-unreachable"} 1"#]),
+    ] {
+        assert_replies(&http, &request(line), parts);
+    }
+
+    cluster.heal();
+    cluster.settle().unwrap();
+    assert_eq!(ask(&redis, "INCR n"), ":1");
 }

@@ -19,8 +19,9 @@ use quorate_checker::history::{
 };
 use quorate_client::{ClientError, DataState, Read, Reply, Written};
 use quorate_server::config::{self, Config};
+use quorate_status::Topology;
 use quorate_types::{Consistency, Key, KeyspacePolicy, NodeId};
-use quorate_wire::RingView;
+use quorate_wire::{KeyspaceSpec, RingView};
 
 use crate::cli::Bench;
 use crate::commands::bench::mixed::Overrides;
@@ -216,12 +217,27 @@ fn failed(error: &ClientError) -> Outcome {
 }
 
 /// The header of a bench on the cluster of `view`; settings that nodes do not send come from `config`, if there is one.
-pub fn header(args: &Bench, view: &RingView, config: Option<&Config>) -> Option<(Header, Levels)> {
+pub fn header(
+    args: &Bench,
+    view: &RingView,
+    topology: Option<&Topology>,
+    config: Option<&Config>,
+) -> Option<(Header, Levels)> {
     let name = args.request.keyspace.as_deref().unwrap_or("default");
     let keyspace = view.keyspaces.iter().find(|keyspace| keyspace.name == name)?;
+    // The ring has only the levels that released clients know.
+    let spec = topology.and_then(|topology| Some(topology.keyspace(keyspace.id)?.spec()));
     let levels = Levels {
-        read: args.request.read_level().unwrap_or(keyspace.read.into()),
-        write: args.request.write_level().unwrap_or(keyspace.write.into()),
+        read: args
+            .request
+            .read_level()
+            .or(spec.map(KeyspaceSpec::read_level))
+            .unwrap_or(keyspace.read.into()),
+        write: args
+            .request
+            .write_level()
+            .or(spec.map(KeyspaceSpec::write_level))
+            .unwrap_or(keyspace.write.into()),
     };
     let known = config.and_then(|config| config.keyspace(name));
     let read_repair = known.map(|known| known.read_repair);

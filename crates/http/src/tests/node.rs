@@ -189,7 +189,7 @@ impl Node for FakeNode {
         Arc::new(Names {
             nodes: [(N1, "n1".to_owned())].into(),
             keyspaces: ["default", "other"].map(str::to_owned).into(),
-            ..Names::default()..Names::default()
+            ..Names::default()
         })
     }
 
