@@ -6,6 +6,7 @@
 
 mod write_path {
     pub(crate) mod changes;
+    pub(crate) mod checkpoints;
     pub(crate) mod cluster;
     pub(crate) mod coordinate;
     pub(crate) mod encode;
@@ -21,6 +22,7 @@ fn main() {
     let mut criterion = Criterion::default().configure_from_args();
     write_path::encode::benches(&mut criterion);
     write_path::holding::benches(&mut criterion);
+    write_path::checkpoints::benches(&mut criterion);
     write_path::coordinate::benches(&mut criterion);
     write_path::log::benches(&mut criterion);
     write_path::quorum::benches(&mut criterion);

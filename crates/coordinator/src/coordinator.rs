@@ -247,12 +247,15 @@ impl Coordinator {
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.evict_stragglers(&mut context, request.bytes);
         match plan(&context, live, &request) {
-            Ok(plan) => {
-                let mut tracker = Tracker::planned(&context, write.origin, &plan);
-                if write.want_receipt {
-                    tracker.keep_receipt(&context);
-                }
-                self.writes.start(&mut context, write, &plan, tracker);
+            Ok(ref plan) => {
+                let ClientWrite { origin, want_receipt, .. } = write;
+                self.writes.start(&mut context, write, plan, |context| {
+                    let mut tracker = Tracker::planned(context, origin, plan);
+                    if want_receipt {
+                        tracker.keep_receipt(context);
+                    }
+                    tracker
+                });
             }
             Err(why) => context.refuse_unserved(write.origin, why, declined_write),
         }

@@ -123,7 +123,7 @@ impl Queries {
                 (tracker.started, tracker.refusals) = (context.now.mono, Vec::new());
                 context.shared.load.unanswered -= 1;
                 crash_point!("linearizable.second");
-                writes.start(context, write.stamped(version, Attempt::First), &plan, tracker);
+                writes.start(context, write.stamped(version, Attempt::First), &plan, |_| tracker);
             }
             Err(reason) => self.fail(context, slot, reason),
         }

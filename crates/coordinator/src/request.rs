@@ -152,10 +152,11 @@ pub struct ClientWrite {
 }
 
 impl ClientWrite {
-    /// The record that is sent to the replicas.
-    pub(crate) fn record(&self) -> Record {
+    /// Moves the value into the record that is sent to the replicas.
+    #[inline]
+    pub(crate) fn take_record(&mut self) -> Record {
         let ClientWrite { version, expires_at_ms, .. } = *self;
-        let Some(value) = self.value.clone() else { return Record::tombstone(version) };
+        let Some(value) = self.value.take() else { return Record::tombstone(version) };
         match self.part {
             RecordPart::Both => Record::put(version, value, expires_at_ms),
             RecordPart::Value { expiry } | RecordPart::Siblings { expiry, .. } => {

@@ -49,6 +49,7 @@ pub(crate) struct Tracker {
 }
 
 impl Tracker {
+    #[inline]
     pub(crate) fn new(context: &Context, origin: Origin, quorum: Quorum) -> Tracker {
         Tracker {
             origin,
@@ -71,7 +72,9 @@ impl Tracker {
 
     #[inline]
     pub(crate) fn planned(context: &Context, origin: Origin, plan: &Plan) -> Tracker {
-        Tracker { owners: owners(context, plan), ..Tracker::new(context, origin, plan.quorum) }
+        let mut tracker = Tracker::new(context, origin, plan.quorum);
+        tracker.owners = owners(context, plan);
+        tracker
     }
 
     /// The replica at a position of a write, even if another node stands in for it.

@@ -52,22 +52,27 @@ impl Writes {
         Writes { tasks: Slab::new(Kind::Write), stragglers: VecDeque::new(), straggling: 0 }
     }
 
-    /// `tracker` is new, or that of the first phase of a LINEARIZABLE write.
+    /// `tracker` returns a new one, or that of the first phase of a LINEARIZABLE write.
     #[inline]
-    pub(crate) fn start(&mut self, context: &mut Context, write: ClientWrite, plan: &Plan, tracker: Tracker) {
-        self.begin(context, WriteTask::new(write, plan, tracker), plan.alive);
+    pub(crate) fn start(
+        &mut self,
+        context: &mut Context,
+        write: ClientWrite,
+        plan: &Plan,
+        tracker: impl FnOnce(&Context) -> Tracker,
+    ) {
+        self.begin(context, plan.alive, |context| WriteTask::new(write, plan, tracker(context)));
     }
 
+    /// Stores and sends the task that `make` returns. It is large, so it is made only when its place is known.
     #[inline]
-    fn begin(&mut self, context: &mut Context, task: WriteTask, alive: ReplicaMask) {
+    fn begin(&mut self, context: &mut Context, alive: ReplicaMask, make: impl FnOnce(&Context) -> WriteTask) {
+        let (slot, task) = self.tasks.insert_with(|| make(context));
         context.shared.load.enter(task.bytes());
-        let deadline = task.deadline;
-        let slot = self.tasks.insert(task);
-        let task = self.tasks.get_mut(slot).expect("it was just inserted");
         task.send(context, slot, alive);
         crash_point!("write.sent");
         mutant!(order::EarlyHint => task.hint(context));
-        context.wake(deadline, slot);
+        context.wake(task.deadline, slot);
     }
 
     pub(crate) fn on_write_result(
@@ -104,7 +109,7 @@ impl Writes {
         };
         let Some(task) = self.withdraw(context, slot) else { return };
         context.counters().writes_restamped += 1;
-        self.begin(context, task.restamped(stamp).replanned(context, &plan), plan.alive);
+        self.begin(context, plan.alive, |context| task.restamped(stamp).replanned(context, &plan));
     }
 
     /// The write as a change. It stays here only if it can continue after a round that does not decide it.
@@ -157,7 +162,7 @@ impl Writes {
         };
         let Some(task) = self.withdraw(context, slot) else { return };
         context.counters().requests_replanned += 1;
-        self.begin(context, task.replanned(context, &plan), plan.alive);
+        self.begin(context, plan.alive, |context| task.replanned(context, &plan));
     }
 
     /// Removes a write that will be sent again from a new slot: late answers to the old one find nothing.

@@ -75,7 +75,8 @@ impl<'a> Placement<'a> {
     /// Whether `node` has or is getting a copy.
     #[inline]
     pub fn is_held_by(self, partition: PartitionId, node: NodeId) -> bool {
-        self.replica_sets(partition).contains(node)
+        (self.layout.places.is_empty() && self.target.is_all_on(node))
+            || self.replica_sets(partition).contains(node)
     }
 
     /// The epoch in which the replicas of `partition` last changed, or one of them got another disk; 0: never.

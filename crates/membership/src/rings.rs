@@ -75,6 +75,13 @@ impl Target {
         }
     }
 
+    /// Whether `node` is known to be a replica of every partition, which saves the lookup of one.
+    #[inline]
+    pub(crate) fn is_all_on(&self, node: NodeId) -> bool {
+        matches!(&self.lists, PreferenceLists::OfRing(ring) if ring.members().len() == self.width)
+            && self.replicas(PartitionId(0)).contains(&node)
+    }
+
     /// Whether a QUORUM counts the replicas of several data centres.
     pub(crate) fn has_global_quorum(&self) -> bool {
         self.home.is_none() && matches!(self.lists, PreferenceLists::Joined(_))

@@ -6,6 +6,8 @@
 //! - `hash` covers everything that two nodes must agree on to serve together: members with capacity, zone and tokens, the
 //!   seed of the token hash, the keyspaces with their `n`. Not: addresses, liveness, the order of the input.
 
+use std::collections::BTreeMap;
+
 use quorate_types::{KeyspaceId, NodeId, PARTITIONS, PartitionId, Token, limits::REPLICAS_MAX};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -23,8 +25,10 @@ pub struct Ring {
     vnodes: Vnodes,
     /// Each keyspace with its number of replicas, sorted by id.
     keyspaces: Vec<(KeyspaceId, usize)>,
-    /// `width` nodes per partition, nearest first.
-    table: Vec<NodeId>,
+    /// The distinct preference lists, each with `width` nodes, nearest first. A small cluster has few, which stay in the CPU cache.
+    lists: Vec<NodeId>,
+    /// Where the list of each partition begins; empty if there is only one list.
+    starts: Vec<u16>,
     width: usize,
     hash: u64,
     placement_hash: u64,
@@ -98,9 +102,18 @@ impl Ring {
         }
         let width = REPLICAS_MAX.min(nodes.len());
         let rows = preference::table(&nodes, &vnodes, width);
-        let table = rows.into_iter().map(|node| nodes.ids[usize::from(node)]).collect();
+        let (mut lists, mut known) = (Vec::new(), BTreeMap::new());
+        let mut add = |row: &[u16]| {
+            lists.extend(row.iter().map(|&node| nodes.ids[usize::from(node)]));
+            u16::try_from(lists.len() - width).expect("4,096 lists have at most 7 nodes each")
+        };
+        let mut starts: Vec<u16> =
+            rows.chunks(width).map(|row| *known.entry(row).or_insert_with(|| add(row))).collect();
+        if known.len() == 1 {
+            starts.clear();
+        }
         let (hash, placement_hash) = (hashed(seed, &members, &keyspaces), hashed(seed, &members, &[]));
-        Ring { seed, members, nodes, vnodes, keyspaces, table, width, hash, placement_hash }
+        Ring { seed, members, nodes, vnodes, keyspaces, lists, starts, width, hash, placement_hash }
     }
 
     /// The token of `key`.
@@ -115,9 +128,10 @@ impl Ring {
     ///
     /// Panics if `partition` is none of the [`PARTITIONS`].
     /// Source: Dynamo (SOSP 2007) §4.2–4.3.
+    #[inline]
     pub fn replicas(&self, partition: PartitionId, n: usize) -> &[NodeId] {
-        let first = usize::from(partition.0) * self.width;
-        &self.table[first..first + n.min(self.width)]
+        let first = self.starts.get(usize::from(partition.0)).map_or(0, |&start| usize::from(start));
+        &self.lists[first..first + n.min(self.width)]
     }
 
     /// Whether `node` holds one of the `n` copies of `partition`.

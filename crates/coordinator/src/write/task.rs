@@ -62,8 +62,8 @@ pub(crate) struct WriteTask {
 
 impl WriteTask {
     #[inline]
-    pub(super) fn new(write: ClientWrite, plan: &Plan, tracker: Tracker) -> WriteTask {
-        let (keyspace, token, record) = (write.keyspace, write.token, write.record());
+    pub(super) fn new(mut write: ClientWrite, plan: &Plan, tracker: Tracker) -> WriteTask {
+        let (keyspace, token, record) = (write.keyspace, write.token, write.take_record());
         let chosen = match (plan.level, write.attempt) {
             (Consistency::Linearizable, Attempt::First) => Stamp::Queried,
             (Consistency::Linearizable, Attempt::Retry) => Stamp::RepeatedQueried,
@@ -406,7 +406,9 @@ impl WriteTask {
     /// Emits hints for replicas that missed the write, if it may exist somewhere, and forwards it to other data centres. Not
     /// before the answer is decided: either could deliver a version that the write has given up.
     fn hint_the_missed(&mut self, context: &mut Context) {
-        if self.may_exist() {
+        let has_reached_all =
+            self.missed.is_empty() && self.tracker.quorum.counted() == self.tracker.quorum.replicas.all();
+        if !has_reached_all && self.may_exist() {
             self.hint(context);
             self.forward(context);
         }

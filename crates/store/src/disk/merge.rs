@@ -182,8 +182,8 @@ impl Merger {
         self.wasteful = wasteful.collect();
     }
 
-    /// Begins a merge that is due and has room, of runs that are newer than those being merged. It prefers the one that takes the
-    /// most runs of checkpoints, and then the cheapest.
+    /// Begins a merge that is due and has room, of runs that are newer than those being merged. It prefers one that writes
+    /// nothing, then the one that takes the most runs of checkpoints, and then the cheapest.
     fn begin(&mut self, checkpoints: &Checkpoints) -> Result<Option<Merge>, DiskError> {
         let Checkpoints { io, dir, runs, catalog, truncations, options, .. } = checkpoints;
         let busy = self.merges.last().map_or(0, |merge| merge.runs.all[merge.inputs.end - 1].file.last);
@@ -208,7 +208,9 @@ impl Merger {
         let of_fresh = due.iter().map(|(inputs, _)| inputs.clone()).filter(|inputs| inputs.start >= fresh);
         let widest = of_fresh.max_by_key(Range::len).filter(|_| !self.is_urgent());
         due.splice(..0, singles);
-        due.sort_by_key(|(inputs, bytes)| (Some(inputs) != widest.as_ref(), bytes / inputs.len() as u64));
+        due.sort_by_key(|(inputs, bytes)| {
+            (*bytes > 0, Some(inputs) != widest.as_ref(), bytes / inputs.len() as u64)
+        });
         let usual_margin = options.free_bytes_min;
         let margin =
             |bytes| self.space.as_ref().map_or(usual_margin, |space| space.merge_margin(bytes, usual_margin));
