@@ -100,7 +100,7 @@ fn loss_stops(topology: &Topology, lost: DatacenterId) -> Vec<String> {
     }
     let votes_left =
         topology.voters().iter().filter(|node| topology.datacenter_of(**node) != Some(lost)).count();
-    let changes = (votes_left < topology.votes_required()).then(|| "changes of the topology".to_owned());
+    let changes = (2 * votes_left <= topology.voters().len()).then(|| "changes of the topology".to_owned());
     keyspaces
         .iter()
         .map(|(requests, names)| format!("{requests} in {}", keyspace_list(names)))
