@@ -40,6 +40,8 @@ mod replica;
 mod rounds;
 mod sources;
 mod status;
+#[cfg(test)]
+mod tests;
 mod window;
 
 pub use effect::{Answer, Applied, Effect, PullScope, Pulled, Request, Source};

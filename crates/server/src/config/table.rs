@@ -380,9 +380,10 @@ section! {
 section! {
     /// Failure detection.
     pub struct LivenessConfig = "liveness" {
-        /// Time between two pings on a link.
+        /// Time between two pings to a peer. Over a long link it grows to half of silent_after.
         ping_every: Duration = millis(250), millis(10) => secs(60);
         /// Time without a message after which a peer is down. A refused or reset connection shows it at once.
+        /// A long link gets four round trips more.
         silent_after: Duration = secs(2), millis(50) => secs(600);
     }
 }
