@@ -189,6 +189,11 @@ pub trait IoFile: Send + Sync {
         Ok(())
     }
 
+    /// [`IoFile::write_all_at`] for bytes that many small writes will replace.
+    fn fill_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
+        self.write_all_at(buf, offset)
+    }
+
     /// Fills as much of `buf` as the file has; returns the bytes filled.
     fn read_at_most(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut filled = 0;

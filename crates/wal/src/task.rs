@@ -16,12 +16,9 @@ use crate::mutants::mutant;
 use crate::segment::{BLANK_BYTES, FileRole};
 use crate::space::SegmentSize;
 
-/// Zeros are synced in pieces of this size, so a log sync waits for one piece at most. Pieces of 8 MiB delayed
+/// Zeros are written and synced in pieces of this size, so a log sync waits for one piece at most. Pieces of 8 MiB delayed
 /// it by 17 to 20 ms, for 1 % of the requests of a busy node.
-const ZERO_SYNC_BYTES: u64 = 1 << 20;
-/// The zeros of one write. Linux caches them in one folio, and ext4 visits every block of a folio whenever a part of it is written
-/// or synced. With 1 MiB, that took a fifth of the CPU time of each commit.
-const ZERO_PIECE_BYTES: usize = 64 << 10;
+const ZERO_PIECE_BYTES: usize = 1 << 20;
 
 /// Prepares or retires a segment, off the hot path.
 #[must_use = "the machine waits for `task_completed`"]
@@ -133,7 +130,7 @@ fn blank_file(io: &dyn Io, path: &Path, bytes: u64) -> io::Result<Arc<dyn IoFile
     check_room()
         .or_else(|full| if is_spare { io.remove(path).and_then(|()| check_room()) } else { Err(full) })?;
     let file = io.open(path, OpenMode::Create)?;
-    if let Err(e) = fill_zero(&*file, bytes, ZERO_SYNC_BYTES) {
+    if let Err(e) = fill_zero(&*file, bytes, ZERO_PIECE_BYTES as u64) {
         drop(file);
         // The file is not part of the log: free its space.
         drop(io.remove(path));
@@ -153,7 +150,7 @@ pub(crate) fn fill_zero(file: &dyn IoFile, bytes: u64, sync_bytes: u64) -> io::R
     let zeros = vec![0; ZERO_PIECE_BYTES.min(bytes as usize)];
     for offset in (0..bytes).step_by(ZERO_PIECE_BYTES) {
         let piece = zeros.len().min((bytes - offset) as usize);
-        file.write_all_at(&zeros[..piece], offset)?;
+        file.fill_at(&zeros[..piece], offset)?;
         let end = offset + piece as u64;
         if end == bytes || end.is_multiple_of(sync_bytes) {
             file.sync_data()?;

@@ -12,6 +12,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::{Io, IoFile, LockGuard, OpenMode};
 
+/// The largest write of [`IoFile::fill_at`]. Linux caches a write in one folio, and ext4 visits every block of a folio whenever a
+/// part of it is written or synced. With 1 MiB, that took a fifth of the CPU time of each commit.
+const FILL_BYTES_MAX: usize = 64 << 10;
+
 /// The real file system, clock and random source.
 ///
 /// On Unix, only their owner has access to the files and directories that it creates. Existing ones keep their permissions.
@@ -181,6 +185,11 @@ impl IoFile for StdFile {
             std::num::NonZeroU64::new(bytes),
             rustix::fs::Advice::DontNeed,
         );
+    }
+
+    fn fill_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
+        let offsets = (offset..).step_by(FILL_BYTES_MAX);
+        buf.chunks(FILL_BYTES_MAX).zip(offsets).try_for_each(|(piece, at)| self.write_all_at(piece, at))
     }
 
     fn sync_data(&self) -> io::Result<()> {
