@@ -28,13 +28,13 @@ pub(crate) mod voting;
 mod writes;
 
 use quorate_store::{Access, Changes, Fetched, Store, Ticket};
-use quorate_types::{Merge, Mono, crash_point, mutant};
+use quorate_types::{KeyspaceId, Merge, Mono, Token, crash_point, mutant, prefetch};
 
 use self::backlog::Backlog;
 use self::damage::Damage;
 use self::dots::Dots;
 use self::incoming::Incoming;
-use self::log_queue::{Entry, LogQueue};
+use self::log_queue::{Entry, LogQueue, PendingVote};
 use self::memory::Memory;
 use self::reads::{Reader, Reads, Waiting};
 use self::seals::Seals;
@@ -164,8 +164,24 @@ impl LocalReplica {
         let may_apply = self.storage.log.has_durable() && !matches!(self.stall, Some(Stall::Value(_)));
         if may_apply && self.storage.log.len() > 1 {
             self.storage.store.prefetch_for_writes(self.storage.log.places_ahead(READ_AHEAD));
+            if self.votes.are_used() {
+                self.storage.log.votes_ahead(2 * READ_AHEAD).for_each(prefetch);
+                self.prefetch_with_votes(
+                    self.storage
+                        .log
+                        .votes_ahead(READ_AHEAD)
+                        .map(|pending| (pending.vote.keyspace, pending.vote.token)),
+                );
+                self.storage.log.votes_ahead(READ_AHEAD).for_each(PendingVote::prefetch_bytes);
+            }
         }
         may_apply
+    }
+
+    /// Prefetches the records and the votes of up to [`READ_AHEAD`] keys.
+    pub(crate) fn prefetch_with_votes(&self, places: impl Iterator<Item = (KeyspaceId, Token)> + Clone) {
+        self.store().prefetch_for_writes(places.clone());
+        self.store().prefetch_for_writes(places.map(|(keyspace, token)| (keyspace.for_votes(), token)));
     }
 
     /// Ends the wait for a checkpoint, so that applying is tried again. Returns whether there was such a wait.

@@ -21,8 +21,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_coordinator::{
-    ClientExplain, ClientPage, ClientRead, ClientWrite, Coordinator, Effect, Interpreter, Origin, RecordPart,
-    RequestTarget, UnstampedWrite,
+    ClientChange, ClientExplain, ClientPage, ClientRead, ClientWrite, Coordinator, Effect, Interpreter,
+    Origin, RecordPart, RequestTarget, UnstampedWrite,
 };
 use quorate_membership::Topology;
 use quorate_store::Store;
@@ -91,6 +91,8 @@ pub(crate) struct Requests {
     coordinator: Coordinator,
     /// What the coordinator has asked for and the shard has not dispatched yet.
     effects: Vec<Effect>,
+    /// The changes of this tick that have not started, because their records are prefetched together.
+    arrived_changes: Vec<ClientChange>,
     sessions: Sessions,
     stamps: Stamps,
     internal: InternalRequests,
@@ -129,6 +131,7 @@ impl Requests {
         Requests {
             coordinator,
             effects: Vec::new(),
+            arrived_changes: Vec::new(),
             sessions: Sessions::new(limits.session_numbers, limits.session_slots_max, limits.session_grace),
             stamps: Stamps::default(),
             internal: InternalRequests::default(),
@@ -286,6 +289,7 @@ impl Requests {
     /// Whether no request is in flight.
     pub(crate) fn is_idle(&self) -> bool {
         self.parked() == 0
+            && self.arrived_changes.is_empty()
             && self.siblings.is_empty()
             && self.coordinator.in_flight().is_idle()
             && self.truncations.len() == 0

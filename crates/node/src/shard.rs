@@ -221,6 +221,7 @@ impl Shard {
             }
         }
         self.on_liveness_changes(now, out);
+        self.requests.start_arrived_changes(&mut self.shared.context(now, out), &mut self.replica);
         self.requests.on_tick(&self.shared.context(now, out));
         self.dispatch_effects(now, out);
         self.requests.truncator().poll(&mut self.shared.context(now, out), &mut self.replica);

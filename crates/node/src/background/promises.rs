@@ -46,11 +46,11 @@ impl Job for Promises {
     }
 
     fn poll(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
+        if replica.votes.store_due().is_some_and(|due| due <= cx.now.mono || replica.draining().is_some()) {
+            replica.votes.store_promises(&mut replica.storage);
+        }
         if self.next_timer(cx.topology, cx.peers, replica).is_none() {
             return;
-        }
-        if replica.votes.store_due().is_some_and(|due| due <= cx.now.mono) {
-            replica.votes.store_promises(&mut replica.storage);
         }
         while let Some(watched) = replica.votes.take_due_promise(cx.now) {
             close_promise(cx, replica, watched);

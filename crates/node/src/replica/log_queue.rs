@@ -78,6 +78,10 @@ impl Entry {
         }
     }
 
+    pub(super) fn vote(&self) -> Option<&PendingVote> {
+        if let Entry::Vote(pending) = self { Some(pending) } else { None }
+    }
+
     fn mutation(&self) -> Option<&Mutation> {
         if let Entry::Mutation(mutation) = self { Some(mutation) } else { None }
     }
@@ -185,6 +189,11 @@ impl LogQueue {
             .map(|mutation| (mutation.write.keyspace, mutation.write.token))
     }
 
+    /// The votes among the next `count` entries.
+    pub(super) fn votes_ahead(&self, count: usize) -> impl Iterator<Item = &PendingVote> + Clone {
+        self.entries.iter().take(count).filter_map(Entry::vote)
+    }
+
     /// Prefetches the key and value of the write that is `distance` entries from being applied, and returns its waiter. Also
     /// prefetches an entry for the next call of [`LogQueue::places_ahead`].
     #[inline]
@@ -267,6 +276,14 @@ pub(crate) struct PendingVote {
 }
 
 impl PendingVote {
+    /// Prefetches its key, chain and value.
+    pub(super) fn prefetch_bytes(&self) {
+        let value = self.record.as_ref().and_then(|record| record.value.as_ref());
+        for bytes in [Some(&self.vote.key), self.vote.record.value.as_ref(), value].into_iter().flatten() {
+            prefetch(&bytes[..bytes.len().min(PREFETCHED_BYTES_MAX)]);
+        }
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.vote.bytes() + value_bytes(self.record.as_ref())
     }

@@ -247,11 +247,9 @@ impl LocalReplica {
             (proposal.keyspace, cx.topology.ring().token(&proposal.key))
         };
         let places: Vec<(KeyspaceId, Token)> = proposals.iter().map(place_of).collect();
-        for places in places.chunks(READ_AHEAD / 2) {
+        for places in places.chunks(READ_AHEAD) {
             let owned = places.iter().filter(|(_, token)| cx.topology.owns(token.partition()));
-            self.store().read_ahead(
-                owned.flat_map(|&(keyspace, token)| [(keyspace, token), (keyspace.for_votes(), token)]),
-            );
+            self.prefetch_with_votes(owned.copied());
         }
         for ((id, proposal), (keyspace, token)) in proposals.into_iter().zip(places) {
             let accepted = self

@@ -135,7 +135,7 @@ impl Acceptor<'_> {
         let (store, &KeyedRecord { keyspace, token, ref key, ref record }) = (&self.storage.store, vote);
         check_complete(cx.topology, token)?;
         let ballot = KeyVote(record.view()).promise();
-        self.votes.check_ballot(store, (keyspace, token, key), store.vote(keyspace, token, key), ballot)
+        self.votes.check_ballot(store, (keyspace, token, key), || store.vote(keyspace, token, key), ballot)
     }
 
     /// Refuses a proposal for which the log or the disk has no room.
@@ -261,13 +261,13 @@ impl Votes {
         check_votes(store, recent.map(|promise| promise.ballot), write, purpose)
     }
 
-    /// Whether `ballot` raises the promise of a key for which the store has `vote`. Two ballots never have one timestamp: a round
+    /// Whether `ballot` raises the promise of a key with the `stored` vote. Two ballots never have one timestamp: a round
     /// uses other versions of it too.
-    fn check_ballot(
+    fn check_ballot<'a>(
         &self,
         store: &Store,
         (keyspace, token, key): (KeyspaceId, Token, &[u8]),
-        vote: Option<KeyVote<'_>>,
+        stored: impl FnOnce() -> Option<KeyVote<'a>>,
         ballot: Version,
     ) -> Result<Merge, Refusal> {
         let partition = token.partition();
@@ -275,7 +275,7 @@ impl Votes {
             store.sealed(keyspace, partition).max(votes_purged(store, BucketId { keyspace, partition })),
         );
         let recent = self.recent.get(keyspace, token, key).map(|promise| promise.ballot);
-        match recent.max(vote.map(KeyVote::promise)).unwrap_or(sealed).max(sealed) {
+        match recent.or_else(|| stored().map(KeyVote::promise)).unwrap_or(sealed).max(sealed) {
             version if version == ballot => Ok(Merge::Unchanged),
             version if version.timestamp < ballot.timestamp => Ok(Merge::Changed),
             version => Err(Refusal::Promised { version }),

@@ -13,9 +13,9 @@ use super::writes::{check_new_value, write_level};
 use super::{PendingWrite, Requests};
 use crate::checks::overloaded;
 use crate::context::Context;
-use crate::replica::LocalReplica;
 use crate::replica::log_queue::value_bytes;
 use crate::replica::voting::RECOVER_AFTER;
+use crate::replica::{LocalReplica, READ_AHEAD};
 
 impl Requests {
     pub(super) fn begin_change(
@@ -69,7 +69,7 @@ impl Requests {
             deadline,
             want_receipt,
         };
-        self.start_change(cx, replica, change);
+        self.queue_change(cx, replica, change);
         Ok(())
     }
 
@@ -115,8 +115,27 @@ impl Requests {
             deadline,
             want_receipt: request.want_receipt,
         };
-        self.start_change(cx, replica, change);
+        self.queue_change(cx, replica, change);
         Ok(())
+    }
+
+    fn queue_change(&mut self, cx: &mut Context, replica: &mut LocalReplica, change: ClientChange) {
+        self.arrived_changes.push(change);
+        if self.arrived_changes.len() == READ_AHEAD {
+            self.start_arrived_changes(cx, replica);
+        }
+    }
+
+    /// Starts the changes that have arrived in this tick.
+    pub(crate) fn start_arrived_changes(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
+        let mut arrived = std::mem::take(&mut self.arrived_changes);
+        if arrived.len() > 1 {
+            replica.prefetch_with_votes(arrived.iter().map(|change| (change.keyspace, change.token)));
+        }
+        for change in arrived.drain(..) {
+            self.start_change(cx, replica, change);
+        }
+        self.arrived_changes = arrived;
     }
 
     /// Starts a change, without a round if this node has the only copy of its key.

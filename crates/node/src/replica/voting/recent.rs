@@ -43,7 +43,7 @@ impl OpenPromise {
     }
 }
 
-/// The highest such promise of each key.
+/// The highest such promise of each key. The store never has a higher one.
 #[derive(Debug, Default)]
 pub(super) struct RecentPromises {
     table: HashTable<OpenPromise>,

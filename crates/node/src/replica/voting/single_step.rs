@@ -99,7 +99,7 @@ impl Acceptor<'_> {
     fn check_base(&mut self, token: Token, proposal: &Proposal, base: Base) -> Result<(), Refusal> {
         let (store, &Proposal { keyspace, ref key, ballot, .. }) = (&self.storage.store, proposal);
         let vote = store.vote(keyspace, token, key);
-        self.votes.check_ballot(store, (keyspace, token, key), vote, ballot)?;
+        self.votes.check_ballot(store, (keyspace, token, key), || vote, ballot)?;
         let mut versions =
             store.held(keyspace, token, key).map(|held| (held.version(), held.expiry().version));
         let mut chain = vote.and_then(KeyVote::ballot);

@@ -52,7 +52,7 @@ impl Unapplied {
                     && write.keyspace == keyspace
                     && write.key == key
                 {
-                    return Some((record, if let Entry::Vote(vote) = entry { Some(&**vote) } else { None }));
+                    return Some((record, entry.vote()));
                 }
             }
         }))
