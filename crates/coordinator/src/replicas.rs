@@ -26,13 +26,15 @@ impl Replicas {
 
     /// Sorts the nodes by `distance`; those at the same distance keep their order.
     pub(crate) fn sort_by(&mut self, distance: impl Fn(NodeId) -> u32) {
-        let order = &mut [(0, NodeId(0)); MEMBERS_MAX][..usize::from(self.len)];
-        for (entry, &node) in order.iter_mut().zip(&self.nodes) {
-            *entry = (distance(node), node);
-        }
-        order.sort_by_key(|&(distance, _)| distance);
-        for (node, entry) in self.nodes.iter_mut().zip(order) {
-            *node = entry.1;
+        // An insertion sort, which measures each node once.
+        let mut distances = [0; MEMBERS_MAX];
+        for next in 0..self.as_slice().len() {
+            let (node, own, mut at) = (self.nodes[next], distance(self.nodes[next]), next);
+            while at > 0 && distances[at - 1] > own {
+                (self.nodes[at], distances[at]) = (self.nodes[at - 1], distances[at - 1]);
+                at -= 1;
+            }
+            (self.nodes[at], distances[at]) = (node, own);
         }
     }
 
@@ -58,7 +60,7 @@ impl Replicas {
 
     /// The members for whose node `holds`.
     pub(crate) fn members_where(&self, mut holds: impl FnMut(NodeId) -> bool) -> ReplicaMask {
-        (0..self.len).filter(|&m| holds(self.node(m))).collect()
+        (0..).zip(self.as_slice()).filter_map(|(member, node)| holds(*node).then_some(member)).collect()
     }
 
     pub(crate) fn nodes_of(&self, members: ReplicaMask) -> Vec<NodeId> {
@@ -78,7 +80,9 @@ impl ReplicaMask {
     }
 
     pub(crate) fn len(self) -> u8 {
-        self.0.count_ones() as u8
+        // Baseline x86-64 has no instruction that counts bits, and most sets have only the first three positions.
+        const SMALL: [u8; 8] = [0, 1, 1, 2, 1, 2, 2, 3];
+        SMALL.get(usize::from(self.0)).copied().unwrap_or_else(|| self.0.count_ones() as u8)
     }
 
     /// The size of a majority of this set.
