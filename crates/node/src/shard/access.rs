@@ -26,9 +26,9 @@ impl Shard {
         self.replica.log().applied_through()
     }
 
-    /// Whether every record that was handed to the log is durable and applied.
+    /// Whether every record that was handed to the log is durable and in the store.
     pub fn has_applied_log(&self) -> bool {
-        self.replica.log().len() == 0
+        self.replica.log().len() == 0 && self.replica.votes.store_due().is_none()
     }
 
     /// The highest clock ceiling handed to the log: a checkpoint must contain at least this.
