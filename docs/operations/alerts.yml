@@ -18,6 +18,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: A member is down, or some nodes can't reach it."
           action: "`kvctl status` shows the cause. If both nodes are up, check the network between them."
+      - alert: QuorateDatacenterUnreachable
+        expr: "quorate_health_reason{reason=\"datacenter-unreachable\"} == 1"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: A data centre is down, or links between data centres are."
+          action: "Check the network between them. Requests at local levels continue; `kvctl status` shows what does not."
       - alert: QuorateMemberLost
         expr: "quorate_health_reason{reason=\"node-lost\"} == 1"
         for: 1h
@@ -136,8 +144,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }}: Deleted and expired keys stay in memory, because one of their replicas is down."
-          action: "Start that node, or give it up with the command that `kvctl status` shows."
+          summary: "{{ $labels.instance }}: Deleted and expired keys stay in memory, because one of their replicas is down or its data centre is cut off."
+          action: "Start that node or restore the link. If it is gone for good, give it up with the command that `kvctl status` shows."
       - alert: QuorateMovesPaused
         expr: "quorate_health_reason{reason=\"moves-paused\"} == 1"
         for: 5m
@@ -282,6 +290,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: The log is twice as large as the default of wal_bytes_max: checkpoints are too slow."
           action: "Check quorate_checkpoints_published_total and quorate_wal_replay_records."
+      - alert: QuorateReplicationLag
+        expr: "quorate_replication_lag_seconds > 60"
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: A data centre is more than a minute behind: its local reads are stale, and the writes that it lacks would be lost with this one."
+          action: "Check the link and the nodes there. After a restart or dropped hints, the lag falls only when `kvctl repair` shows all copies as identical."
       - alert: QuorateHintsWait
         expr: "quorate_hints_oldest_age_seconds > 3600"
         for: 5m
