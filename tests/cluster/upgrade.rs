@@ -268,6 +268,12 @@ fn a_released_cluster_is_upgraded_under_load_without_a_stale_read_and_founds_its
 
 #[test]
 #[ignore = "PREVIOUS_REPLICA must name the `replica` of release 0.2.0: .ci/nightly builds one"]
+fn data_centres_are_refused_until_all_members_are_upgraded() {
+    crate::transcript::replay("transcripts/placement_upgrade.md");
+}
+
+#[test]
+#[ignore = "PREVIOUS_REPLICA must name the `replica` of release 0.2.0: .ci/nightly builds one"]
 fn a_cluster_of_protocol_5_is_upgraded_under_load_and_a_node_can_go_back() {
     let path = std::env::var_os("PREVIOUS_REPLICA").expect("PREVIOUS_REPLICA names a `replica`");
     let old = Launch { program: Some(path.into()), ..Launch::default() };

@@ -25,6 +25,8 @@ pub(crate) enum CallError {
     Refused(Refusal),
     #[error("no answer in time")]
     TimedOut(#[from] Elapsed),
+    #[error("it runs an older release, which does not know this request; upgrade it")]
+    TooOld,
     #[error("unexpected response type")]
     Unexpected,
 }
@@ -42,6 +44,7 @@ impl CallError {
 /// A connection to a node of any cluster.
 pub(crate) struct NodeClient {
     connection: Connection,
+    protocol: u16,
     number: u64,
 }
 
@@ -56,8 +59,8 @@ impl NodeClient {
             dialled: None,
             role: Role::Client {},
         };
-        handshake::initiate(&mut connection, &hello, TIMEOUT).await?;
-        Ok(NodeClient { connection, number: 0 })
+        let welcome = handshake::initiate(&mut connection, &hello, TIMEOUT).await?;
+        Ok(NodeClient { connection, protocol: welcome.protocol, number: 0 })
     }
 
     pub(crate) async fn cluster_name(&mut self) -> Result<String, CallError> {
@@ -96,6 +99,9 @@ impl NodeClient {
     }
 
     async fn call(&mut self, body: RequestBody) -> Result<ResponseBody, CallError> {
+        if body.protocol_min() > self.protocol {
+            return Err(CallError::TooOld);
+        }
         self.number += 1;
         let (mut writer, mut frames) = (FrameWriter::default(), Vec::new());
         let time_left_ms = TIMEOUT.as_millis() as u32;
