@@ -166,6 +166,9 @@ fn verdict(explanation: &Explanation, group: &Group<'_>, levels: &[Consistency],
     if group.n == 0 {
         return "reads use the other data centres until the first copy has arrived".to_owned();
     }
+    if levels == LOCAL_LEVELS && !group.replicas.iter().any(|replica| is_answering(replica)) {
+        return "unknown; if it is only cut off, ask there with --local-datacenter".to_owned();
+    }
     let state = match explanation.winner {
         Some(_) => format!("{} of {} replicas have the newest version", group.current, group.n),
         None => "no replica that answered has the key".to_owned(),
@@ -186,8 +189,6 @@ fn read_result(explanation: &Explanation, group: &Group<'_>, level: Consistency,
     let answering = group.replicas.len() - silent.clone().count();
     let behind = answering - group.current;
     match level.required(usize::from(group.n)) {
-        // The data centre may only be cut off from the coordinator.
-        _ if level.is_local() && answering == 0 => "can't be judged from here".to_owned(),
         Ok(required) if required > answering => {
             format!("fails without {}", names.list(silent.map(|replica| replica.node)))
         }

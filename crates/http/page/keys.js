@@ -138,7 +138,8 @@ function valuesOf(headers, body) {
 /** @param {string} method @param {Headers} headers @param {Value[]} values */
 function success(method, headers, values) {
   const [replicas, absent] = [headers.get("x-kv-replicas")?.replace("/", " of "), headers.get("x-kv-absent")];
-  const receipt = replicas && ` Answered after ${replicas} replicas.`;
+  const datacenters = headers.get("x-kv-datacenters")?.replaceAll("=", ": ").replaceAll("/", " of ");
+  const receipt = replicas && ` Answered after ${replicas} replicas${datacenters ? ` (${datacenters})` : ""}.`;
   if (absent) return [badge("muted", "not found"), ` (${absent})`, receipt];
   if (method !== "GET") return [badge("good", method === "PUT" ? "written" : "deleted"), receipt];
   if (values.length === 1) return [badge("good", "found"), receipt, " ", downloadLink(values[0])];

@@ -163,7 +163,7 @@ mod tests {
     use quorate_wire::{KeyspaceEdit, KeyspaceSpec, RingNode};
 
     use super::*;
-    use crate::{ClusterHealth, sample};
+    use crate::{ClusterHealth, View, sample};
 
     const LOCAL: &str = "copies:eu=3,us=3 home:eu read:local_quorum write:local_quorum";
 
@@ -227,7 +227,15 @@ mod tests {
         let local = cut(cluster(6, &[], LOCAL));
         assert_eq!(
             local.reasons(),
-            ["data centre eu has not reached us for 38s", "data centre us has not reached eu for 38s"]
+            [
+                "data centre eu has had no link to data centre us for 38s",
+                "data centre us has had no link to data centre eu for 38s"
+            ]
+        );
+        let events = View::of(&local, 0).changes(&View::of(&cluster(6, &[], LOCAL), 0));
+        assert_eq!(
+            events.iter().map(|event| &event.text).collect::<Vec<_>>(),
+            ["the link between data centres eu and us is down"]
         );
         assert_eq!((local.health(), local.datacenters()[0].nodes_up), (ClusterHealth::Degraded, 3));
         assert_eq!(

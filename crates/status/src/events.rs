@@ -1,11 +1,12 @@
 //! The recent events that the dashboard lists.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use quorate_wire::{PastChange, TopologyView};
 use serde::Serialize;
 
 use crate::cluster::NodeHealth;
+use crate::datacenters::DatacenterSummary;
 use crate::moves::is_settled;
 use crate::text::counted;
 use crate::view::{NodeView, View};
@@ -30,11 +31,11 @@ pub struct Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum EventKind {
-    /// A node is up.
+    /// A node or a link between data centres is up.
     Up,
     /// A node is suspect.
     Suspect,
-    /// A node is down.
+    /// A node or a link between data centres is down.
     Down,
     /// A fault was injected or has ended.
     Fault,
@@ -123,6 +124,13 @@ impl View {
             events.extend(self.node_changes(before, now).into_iter().flatten());
         }
         let mut add = |kind, text| events.push(Event { at_ms: self.at_ms, kind, node: None, text });
+        let links_before = before.links();
+        for (link @ [one, other], is_up) in self.links() {
+            if links_before.get(&link) == Some(&!is_up) {
+                let (kind, state) = if is_up { (EventKind::Up, "up") } else { (EventKind::Down, "down") };
+                add(kind, format!("the link between data centres {one} and {other} is {state}"));
+            }
+        }
         for now in &self.repair.keyspaces {
             if before.repair.keyspaces.iter().any(|known| known.name == now.name && known.equal != now.equal)
             {
@@ -137,6 +145,17 @@ impl View {
                 .extend((old.progress.is_some() && new.progress.is_none()).then(|| moves_ended(self.at_ms)));
         }
         events
+    }
+
+    /// Whether two data centres reach each other, for each pair of which one has answered.
+    fn links(&self) -> BTreeMap<[&String; 2], bool> {
+        let mut links = BTreeMap::new();
+        for DatacenterSummary { name, rtt_us, .. } in &self.datacenters {
+            for (other, rtt_us) in rtt_us {
+                *links.entry([name.min(other), name.max(other)]).or_insert(true) &= rtt_us.is_some();
+            }
+        }
+        links
     }
 
     fn node_changes(&self, before: &View, now: &NodeView) -> [Option<Event>; 3] {

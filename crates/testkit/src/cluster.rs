@@ -218,10 +218,8 @@ impl Cluster {
     }
 
     fn is_settled(&self, replica: &Replica) -> bool {
-        let is_unreachable = |peer: &NodeId| {
-            self.running.get(peer).is_none_or(|peer| peer.is_paused)
-                || (*peer != replica.node() && replica.blocks(*peer))
-        };
+        let is_unreachable =
+            |peer: &NodeId| self.running.get(peer).is_none_or(|peer| peer.is_paused) || replica.blocks(*peer);
         let down: BTreeSet<NodeId> =
             self.config.nodes.iter().map(NodeConfig::number).filter(is_unreachable).collect();
         replica.peers_down() == down && (!down.is_empty() || replica.is_ready())

@@ -15,6 +15,7 @@ export async function a_cut_between_data_centres_is_shown_while_local_writes_go_
   await page.selectOption("#level", "LOCAL_QUORUM");
   await page.click("#put");
   await shows(page, "#copies .badge", "newest|newest|newest|missing|missing|missing");
+  await shows(page, "#answer", /us: 0 of 3/);
   await shows(page, "#verdict", "degraded");
   await screenshot(page, "datacenters");
 }

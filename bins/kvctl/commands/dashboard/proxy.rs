@@ -19,7 +19,7 @@ pub fn frontend(session: Session, cluster: ClusterStatus, feed: Arc<Feed>) -> Fr
     let keyspaces = || cluster.view.keyspaces.iter().map(|keyspace| &keyspace.name);
     let default = keyspaces().find(|name| *name == "default").or(keyspaces().next());
     let info = ServerInfo { keyspace: default.cloned().unwrap_or_default(), ..super::server_info() };
-    let last = watch::Sender::new((coordinator(&cluster), Arc::new(cluster)));
+    let last = watch::Sender::new((coordinator(&cluster, &session.client), Arc::new(cluster)));
     Frontend::for_dashboard(Arc::new(Proxy { session, last, denial: watch::Sender::default(), feed }), info)
 }
 
@@ -32,10 +32,11 @@ struct Proxy {
     feed: Arc<Feed>,
 }
 
-/// A node that is up, unless all are. The client could choose a paused node, or an isolated one, which sees no other copy.
-fn coordinator(cluster: &ClusterStatus) -> Option<NodeId> {
-    let (up, others): (Vec<_>, Vec<_>) =
-        cluster.lines().into_iter().partition(|line| line.health == NodeHealth::Up);
+/// A local node that is up, unless all are. The client could choose a paused node, or an isolated one, which sees no other copy.
+fn coordinator(cluster: &ClusterStatus, client: &Client) -> Option<NodeId> {
+    let (own, mut local) = (client.datacenter(), cluster.lines());
+    local.retain(|line| line.datacenter.is_none() || line.datacenter == own.as_deref());
+    let (up, others): (Vec<_>, Vec<_>) = local.into_iter().partition(|line| line.health == NodeHealth::Up);
     up.first().filter(|_| !others.is_empty()).map(|line| line.node.node)
 }
 
@@ -74,7 +75,7 @@ impl Node for Proxy {
             let cluster = refresh(&self.session, &last).await;
             self.denial.send_replace(cluster.as_ref().err().map(ToString::to_string));
             let cluster = cluster.ok()?;
-            self.last.send_replace((coordinator(&cluster), Arc::new(cluster.clone())));
+            self.last.send_replace((coordinator(&cluster, &self.session.client), Arc::new(cluster.clone())));
             Some(cluster)
         })
     }

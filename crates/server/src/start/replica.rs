@@ -174,9 +174,9 @@ impl Replica {
         self.state.set_datacenter_links(round_trip, cut_off.to_vec());
     }
 
-    /// Whether an injected fault blocks its links to `peer`.
+    /// Whether a partition blocks its links to `peer`. An isolation does not count.
     pub fn blocks(&self, peer: NodeId) -> bool {
-        self.state.is_blocked(peer)
+        self.state.is_partitioned_from(peer)
     }
 
     /// Pauses all threads, as SIGSTOP does. Sockets stay open.

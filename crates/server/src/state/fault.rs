@@ -38,10 +38,12 @@ impl NodeState {
 
     /// Whether links to `peer` are refused, by an isolation or a partition.
     pub(crate) fn is_blocked(&self, peer: NodeId) -> bool {
+        self.is_isolated() || self.is_partitioned_from(peer)
+    }
+
+    pub(crate) fn is_partitioned_from(&self, peer: NodeId) -> bool {
         let is_cut = |ends: [String; 2]| self.faults.cut_off.lock().iter().any(|name| ends.contains(name));
-        self.is_isolated()
-            || self.faults.blocked.lock().contains(&peer)
-            || self.datacenters_apart(peer).is_some_and(is_cut)
+        self.faults.blocked.lock().contains(&peer) || self.datacenters_apart(peer).is_some_and(is_cut)
     }
 
     /// The injected delay of frames from `peer`.

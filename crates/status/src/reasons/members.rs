@@ -140,7 +140,10 @@ fn datacenters_unreachable(cluster: &ClusterStatus) -> Vec<String> {
                 lines.iter().filter(is_unreached).map(|line| &*line.node.name).collect();
             if peers.iter().all(|peer| !peer.alive) {
                 let since_ms = peers.iter().map(|peer| peer.since_ms).min().unwrap_or(0);
-                cases.push(format!("data centre {from} has not reached {to} for {}", age(since_ms)));
+                cases.push(format!(
+                    "data centre {from} has had no link to data centre {to} for {}",
+                    age(since_ms)
+                ));
             } else if !unreached.is_empty() {
                 cases.push(format!(
                     "some links from data centre {from} to {} in {to} are down",
