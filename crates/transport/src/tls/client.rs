@@ -24,7 +24,10 @@ pub struct ClientTls {
 impl ClientTls {
     /// Accepts nodes whose certificate is of `authority` and valid for the host that is dialled. Presents `identity` on request.
     pub fn new(authority: &Authority, identity: Option<&Identity>) -> ClientTls {
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&PROVIDER))
+        // A rustls server that is offered P-384 asks for it instead of X25519, which costs another round trip.
+        let mut provider = (**PROVIDER).clone();
+        provider.kx_groups.retain(|group| group.name() != rustls::NamedGroup::secp384r1);
+        let builder = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_safe_default_protocol_versions()
             .expect("ring supports them")
             .with_root_certificates(Arc::clone(&authority.roots));
