@@ -127,11 +127,11 @@ class Node:
         connection = http.client.HTTPConnection(self.host)
         with self.connect(7380) as connection.sock:
             connection.request("GET", "/metrics")
-            response = connection.getresponse()
-            lines = response.read().decode().splitlines()
-        if response.status != 200:
-            raise ConnectionError(f"{self.name} has no metrics yet")
-        return sum(float(line.split()[-1]) for line in lines if line.startswith((f"quorate_{name} ", f"quorate_{name}{{")))
+            lines = connection.getresponse().read().decode().splitlines()
+        values = [float(line.split()[-1]) for line in lines if line.startswith((f"quorate_{name} ", f"quorate_{name}{{"))]
+        if not values:
+            raise ConnectionError(f"{self.name} does not report quorate_{name}")
+        return sum(values)
 
     def processor_seconds(self) -> float:
         threads = Path(f"/proc/{self.process.pid}/task").glob("*/schedstat")

@@ -8,9 +8,11 @@ import ctypes
 import fcntl
 import os
 import select
+import socket
 import struct
 import subprocess
 import sys
+import threading
 import time
 from collections import deque
 from collections.abc import Iterator
@@ -87,6 +89,15 @@ class Network:
     def bytes(self) -> int:
         """The bytes of all packets that have crossed in any direction, headers included."""
         return self.ask(b"bytes")
+
+    def transfer_seconds(self, size: int) -> float:
+        """How long a new TCP connection takes to carry so many bytes, which the kernel's buffers limit."""
+        with entered(self.namespaces[1]), socket.create_server(("127.28.1.1", 0)) as listener, entered(self.namespaces[0]):
+            with socket.create_connection(listener.getsockname()) as sender, listener.accept()[0] as receiver:
+                began = time.monotonic()
+                threading.Thread(target=sender.sendall, args=[bytes(size)]).start()
+                receiver.recv(size, socket.MSG_WAITALL)
+                return time.monotonic() - began
 
     def close(self) -> None:
         self.relay.communicate()

@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from cluster import Client, Command, Failure, Node, Setup, running, wait_for
+from network import Network
 
 
 @dataclass
@@ -181,6 +182,13 @@ def counter(setup: Setup) -> Rows:
         yield Errors("INCR of one key: repeated results", len(counts) - len(set(counts)), len(counts))
 
 
+def idle_bytes_per_second(network: Network, seconds: float) -> float:
+    time.sleep(4)
+    before = network.bytes()
+    time.sleep(seconds)
+    return (network.bytes() - before) / seconds
+
+
 def traffic(setup: Setup) -> Rows:
     """The bytes between two data centres, when idle and for a local write."""
     keyspaces = ["default", "db1", "db2", "db3"]
@@ -188,26 +196,22 @@ def traffic(setup: Setup) -> Rows:
         client, network = cluster.nodes[0].client(), cluster.network
         for number in range(4):
             client.require([("SELECT", str(number))])
-            load(client, records(8_000, 10))
+            load(client, records(setup.scaled(8_000), 10))
         cluster.nodes[0].require("repair --now")
-        time.sleep(5)
-        before = network.bytes()
-        time.sleep(20)
-        idle = (network.bytes() - before) / 20
+        idle = idle_bytes_per_second(network, 20)
         yield Figure("remote traffic when idle with four keyspaces, KB/s", idle / 1e3, 0.4)
     # Comparisons would fall into some measurements and not into others.
     with running(setup, [3, 3], '[repair]\nrepair_interval = "1d"\n') as cluster:
         client, network = cluster.nodes[0].client(), cluster.network
+        idle = idle_bytes_per_second(network, 10)
         for value_bytes, count, how in [(100, 1_000, "alone"), (100, 10_000, "pipelined"), (1_000, 3_000, "pipelined")]:
-            data, before, began = records(count, value_bytes), network.bytes(), time.monotonic()
+            data, before, began = records(setup.scaled(count), value_bytes), network.bytes(), time.monotonic()
             for batch in [data] if how == "pipelined" else [{key: value} for key, value in data.items()]:
                 load(client, batch)
                 time.sleep(0.001)
             time.sleep(12 * setup.round_trip)
-            after = network.bytes()
-            time.sleep(time.monotonic() - began)
-            crossed = (after - before) - (network.bytes() - after)
-            yield Figure(f"remote bytes of a local write of {value_bytes} bytes, {how}", crossed / count, 0.4)
+            crossed = network.bytes() - before - idle * (time.monotonic() - began)
+            yield Figure(f"remote bytes of a local write of {value_bytes} bytes, {how}", crossed / len(data), 0.4)
 
 
 def lag(setup: Setup) -> Rows:
@@ -279,7 +283,9 @@ def hints(setup: Setup) -> Rows:
         wait_for("the link", lambda: first.metric("peer_alive") == 2, every=0.05)
         began = time.monotonic()
         wait_for("their delivery", lambda: first.metric("hints_durable") == 0, every=0.1)
-        yield Figure(f"{megabytes(data):.0f} MB of hints, s", time.monotonic() - began, 0.3 if setup.round_trip >= 0.25 else None)
+        label, seconds = f"{megabytes(data):.0f} MB of hints, s", time.monotonic() - began
+        yield Figure(label, seconds, 0.3 if setup.round_trip >= 0.25 else None)
+        yield Figure(f"{label}, against bare TCP", seconds, None, cluster.network.transfer_seconds(int(megabytes(data) * 1e6)))
         yield wrong_copies("hints", [node], data)
 
 

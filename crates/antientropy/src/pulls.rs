@@ -20,7 +20,7 @@ use crate::replica::Replica;
 use crate::window::{Reservation, Window};
 
 /// The largest number of pulls that run at the same time. Each takes at least one of these slots.
-const SLOTS: usize = 256;
+const SLOTS: usize = 512;
 /// The slots of a pull from a near replica.
 const NEAR_SLOTS: usize = SLOTS / 16;
 /// The same while clients come first. Each pull waits for its answers, so they slow down as the nodes get busier.

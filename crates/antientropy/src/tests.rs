@@ -152,12 +152,12 @@ fn a_bucket_is_pulled_from_the_nearest_replica_first() {
 
 #[test]
 fn more_pulls_run_at_once_over_a_long_link() {
-    assert_eq!([NEAR, REMOTE].map(|source| poll(&mut pulling_from(source), 0).len()), [16, 256]);
+    assert_eq!([NEAR, REMOTE].map(|source| poll(&mut pulling_from(source), 0).len()), [16, 512]);
 }
 
 #[test]
 fn the_pages_in_flight_are_limited_by_their_size() {
-    for (value_bytes, expected) in [(100, [8, 80, 256]), (4 << 20, [8, 2, 2])] {
+    for (value_bytes, expected) in [(100, [8, 80, 512]), (4 << 20, [8, 2, 2])] {
         let mut machine = pulling_from(REMOTE);
         let record = Record::put(Version::new(Timestamp(1), REMOTE), vec![0; value_bytes], None);
         let page = Answer::Page(PageResult::Page { entries: vec![("k".into(), record)], done: false });

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use quorate_coordinator::{IfBehind, Liveness};
 use quorate_membership::Topology;
-use quorate_types::{NodeId, Now, PartitionId, Refusal, Trace, crash_point};
+use quorate_types::{Mono, NodeId, Now, PartitionId, Refusal, Trace, crash_point};
 use quorate_wire::{
     PROTOCOL_CHANGES, PROTOCOL_COMBINED, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PeerMessage, Room, Traced,
 };
@@ -29,8 +29,13 @@ use self::rooms::PeerRooms;
 use crate::config::ShardConfig;
 use crate::effects::Effects;
 use crate::event::{Direction, LinkId, LinkLoss, LinkPeer};
+use crate::timers::earliest;
 use crate::topology::ShardTopology;
 use crate::waiter::{PendingRead, ReadKind, Waiter};
+
+/// No client waits for a forward, and a small one is mostly headers. So on a busy long link it waits for others, for the round
+/// trip divided by this number.
+const FORWARD_DELAY_DIVISOR: u32 = 25;
 
 /// The links of a shard, and what they show about the nodes at their other ends.
 #[derive(Debug)]
@@ -38,6 +43,8 @@ pub(crate) struct Peers {
     links: Links,
     detector: FailureDetector,
     rooms: PeerRooms,
+    /// When the first of the waiting forwards must be sent.
+    forwards_due: Option<Mono>,
 }
 
 /// A read for a replica on another node.
@@ -71,7 +78,7 @@ impl Peers {
     pub(crate) fn new(config: &ShardConfig, topology: &Topology) -> Peers {
         let members = topology.members().iter().map(|member| member.node);
         let detector = FailureDetector::new(config.node, members, config.liveness);
-        Peers { links: Links::default(), detector, rooms: PeerRooms::default() }
+        Peers { links: Links::default(), detector, rooms: PeerRooms::default(), forwards_due: None }
     }
 
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
@@ -145,10 +152,20 @@ impl Peers {
         if self.links.inbound_speaks(link, since) { refusal } else { refusal.for_older() }
     }
 
+    /// When [`Peers::flush`] has something to send if nothing else happens.
+    pub(crate) fn next_timer(&self) -> Option<Mono> {
+        earliest(&[self.detector.next_timer(), self.forwards_due])
+    }
+
     /// Sends what was batched in this tick: per link one batch of writes, acknowledgements and a ping.
     pub(crate) fn flush(&mut self, now: Now, credit_bytes: u32, out: &mut Effects) {
+        self.forwards_due = None;
         for (link, outbound) in self.links.all_outbound() {
-            outbound.flush(now.mono, link, &mut out.sends);
+            let delay = || self.detector.distance(outbound.node()) / FORWARD_DELAY_DIVISOR;
+            match outbound.waiting_forwards().map(|since| since + delay()) {
+                Some(due) if due > now.mono => self.forwards_due = earliest(&[self.forwards_due, Some(due)]),
+                _ => outbound.flush(now.mono, link, &mut out.sends),
+            }
         }
         for (link, inbound) in self.links.all_inbound() {
             if let Some(acks) = inbound.take_acks(credit_bytes) {

@@ -266,7 +266,7 @@ impl Shard {
     pub fn next_timer(&self) -> Option<Mono> {
         earliest(&[
             self.requests.next_timer(),
-            self.shared.peers.detector().next_timer(),
+            self.shared.peers.next_timer(),
             self.cluster.next_timer(&self.shared.config),
             self.jobs.next_timer(&self.shared.topology, &self.shared.peers, &self.replica),
             self.deferred.next_timer(),

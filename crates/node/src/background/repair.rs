@@ -43,7 +43,7 @@ use crate::waiter::{PendingRead, ReadKind, Waiter};
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
 /// The wait grows by this many round trips, in which a new TCP connection reaches its full speed.
 const ANSWER_WAIT_ROUND_TRIPS: u32 = 12;
-/// Most pulls of peers that wait for this replica; each peer has up to 256 per shard.
+/// Most pulls of peers that wait for this replica; each peer has up to 512 per shard.
 const WAITING_MAX: usize = 16_384;
 /// Most entries of one answer: keys with digests, or records.
 const ENTRIES_MAX: u32 = 4_096;

@@ -13,7 +13,8 @@ use std::time::Duration;
 use quorate_coordinator::WriteResult;
 use quorate_types::{KeyedRecord, Mono, NodeId, Refusal, Trace, mutant, prefetch_after, rarely};
 use quorate_wire::{
-    Acks, BatchRange, LinkEpoch, PROTOCOL_TRACED, PartialBatch, PeerMessage, ReplicaWrite, Traced, WriteBatch,
+    Acks, BatchRange, LinkEpoch, PROTOCOL_TRACED, PartialBatch, PeerMessage, Purpose, ReplicaWrite, Traced,
+    WriteBatch,
 };
 
 use super::inbound;
@@ -27,6 +28,8 @@ const BATCH_BYTES: usize = 2 << 20;
 const BATCH_WRITES: usize = 8_192;
 /// An acknowledgement may come this much later than its writes' deadlines.
 const SLACK: Duration = Duration::from_millis(500);
+/// Forwards that fill a packet of this size don't wait for more.
+const PACKET_BYTES: usize = 1_400;
 /// Approximate size of a write on the wire and in memory besides its key and value.
 const WRITE_OVERHEAD_BYTES: usize = 64;
 
@@ -37,7 +40,7 @@ pub(crate) type Settled<W> = (W, WriteResult);
 struct Batch<W> {
     waiters: Vec<W>,
     bytes: usize,
-    sent: Mono,
+    opened: Mono,
     expires: Mono,
 }
 
@@ -56,6 +59,8 @@ pub(crate) struct Outbound<W> {
     open_traces: Traces,
     open_waiters: Vec<W>,
     open_bytes: usize,
+    /// When the first write of `open` was pushed.
+    opened: Mono,
     open_wait_ms: u32,
     closed: Vec<(WriteBatch, Traces)>,
     /// Batches from `first` on; `None`: it has its result.
@@ -81,6 +86,7 @@ impl<W: Copy> Outbound<W> {
             open_traces: Vec::new(),
             open_waiters: Vec::new(),
             open_bytes: 0,
+            opened: Mono(0),
             open_wait_ms: 0,
             closed: Vec::new(),
             sent: VecDeque::new(),
@@ -135,6 +141,7 @@ impl<W: Copy> Outbound<W> {
             self.open_traces.push((self.open.writes.len() as u32, *trace));
         }
         if self.open.writes.is_empty() {
+            self.opened = now;
             self.open.writes.reserve(self.open_waiters.capacity());
         }
         prefetch_after(self.open.writes.push_mut(write));
@@ -142,6 +149,15 @@ impl<W: Copy> Outbound<W> {
         if rarely!("link.batch_of_one") {
             self.close(now);
         }
+    }
+
+    /// If all that is unsent are a few forwards behind an unanswered batch: since when they wait.
+    #[inline]
+    pub(crate) fn waiting_forwards(&self) -> Option<Mono> {
+        let may_wait = (1..PACKET_BYTES).contains(&self.open_bytes)
+            && self.open.writes.iter().all(|write| write.purpose == Purpose::Forward)
+            && self.closed.is_empty();
+        (may_wait && self.batches > 0).then_some(self.opened)
     }
 
     /// Moves this tick's batches to `sends`.
@@ -167,7 +183,7 @@ impl<W: Copy> Outbound<W> {
         self.bytes += bytes;
         self.writes += waiters.len() as u64;
         self.batches += 1;
-        self.sent.push_back(Some(Batch { waiters, bytes, sent: now, expires }));
+        self.sent.push_back(Some(Batch { waiters, bytes, opened: self.opened, expires }));
         self.closed.push((batch, std::mem::take(&mut self.open_traces)));
     }
 
@@ -265,9 +281,14 @@ impl<W: Copy> Outbound<W> {
         self.writes + self.open_waiters.len() as u64 + self.reads.len() as u64
     }
 
-    /// When the oldest unanswered write was sent.
+    /// When the oldest unanswered write was pushed.
     pub(crate) fn oldest_write(&self) -> Option<Mono> {
-        self.sent.iter().flatten().next().map(|batch| batch.sent)
+        self.sent
+            .iter()
+            .flatten()
+            .next()
+            .map(|batch| batch.opened)
+            .or_else(|| self.open.writes.first().map(|_| self.opened))
     }
 
     /// The peer at the other end.

@@ -109,14 +109,14 @@ impl Snapshot {
             gossip.extend(part.gossip);
             repairs.push(part.repair);
         }
-        let mut status = merged(state, &statuses);
+        let status = merged(state, &statuses);
         let name = |node| state.info.name_of(node);
         gossip.retain(|row| row.node != state.identity.node && row.heartbeat.is_some());
         Snapshot {
             findings: cluster::with_own(state, Some(status.clone())).findings(),
             topology: state.info.topology(),
             gossip: gossip.into_iter().map(|row| (name(row.node), row)).collect(),
-            counters: std::mem::take(&mut status.counters).into_iter().collect(),
+            counters: status.counters.iter().cloned().collect(),
             cluster_name: state.identity.cluster_name.clone(),
             repair: repair::merged(repairs),
             requests,

@@ -203,3 +203,19 @@ proptest! {
         prop_assert_eq!(waiters, (0..pushed).collect::<Vec<_>>());
     }
 }
+
+#[test]
+fn only_small_forwards_behind_an_unanswered_batch_wait_for_others() {
+    let forward = |bytes| ReplicaWrite { purpose: Purpose::Forward, ..write(bytes) };
+    for (second, waiting) in [(forward(10), Some(Mono(5))), (forward(2_000), None), (write(10), None)] {
+        let mut link = link();
+        link.push(Mono(0), forward(10), 1, None);
+        assert_eq!(link.waiting_forwards(), None);
+        send(&mut link, &[]);
+        link.push(Mono(5), forward(10), 2, None);
+        link.push(Mono(6), second, 3, None);
+        assert_eq!(link.waiting_forwards(), waiting);
+        settle(&mut link, acks(&[(1, 1)]));
+        assert_eq!((link.waiting_forwards(), link.oldest_write()), (None, Some(Mono(5))));
+    }
+}
