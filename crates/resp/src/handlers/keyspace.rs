@@ -7,8 +7,8 @@ use crate::cursor::Cursor;
 use crate::pending::{Flush, StatusReply, Work};
 use crate::scan::{ScanOptions, ScanReply};
 
-/// The default of `COUNT` in `SCAN`.
-const SCAN_COUNT_DEFAULT: usize = 10;
+/// The default of `COUNT` in `SCAN`. Redis has 10, but here each call takes a request to every shard of several nodes.
+const SCAN_COUNT_DEFAULT: usize = 250;
 /// The maximum of `COUNT`.
 pub(crate) const SCAN_COUNT_MAX: i64 = 100_000;
 
