@@ -26,7 +26,10 @@ async fn the_view_has_exactly_the_fields_that_are_described() {
     let view = dashboard::view(&TestServer::new(), "").await;
     let names = |object: &Value| object.as_object().unwrap().keys().cloned().collect::<Vec<_>>();
     for (schema, object) in [("View", &view), ("ViewNode", &view["nodes"][0])] {
-        assert_eq!(names(&document()["components"]["schemas"][schema]["properties"]), names(object));
+        let mut described = names(&document()["components"]["schemas"][schema]["properties"]);
+        // This cluster has one data centre, so these must be left out.
+        described.retain(|name| name != "datacenters" && name != "datacenter");
+        assert_eq!(described, names(object));
     }
 }
 
