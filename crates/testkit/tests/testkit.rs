@@ -121,6 +121,7 @@ async fn a_data_centre_that_is_cut_off_stays_ready_and_serves_local_levels_at_ev
         ("GET /api/v1/nodes", &[r#""datacenter":"eu""#]),
         ("GET /api/v1/keyspaces", &["LOCAL_QUORUM"]),
         ("GET /metrics", &[r#"level="LOCAL_QUORUM""#, r#"{reason="datacenter-unreachable"} 1"#]),
+        ("GET /metrics", &[r#"quorate_replication_lag_seconds{datacenter="eu"} "#]),
     ] {
         assert_replies(&http, &request(line), parts);
     }
