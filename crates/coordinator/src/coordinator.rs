@@ -30,6 +30,7 @@ use crate::page::Pages;
 use crate::plan::{Operation, PlanRequest, choose_replicas, plan};
 use crate::query::Queries;
 use crate::read::Reads;
+use crate::read::direct::{DirectReader, KnownRoute};
 use crate::request::{
     ClientChange, ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin, PageReply,
     ReadHandle, ReadReply, StampHandle, UnstampedWrite, WriteHandle, WriteResult,
@@ -76,6 +77,7 @@ pub struct Coordinator {
     keyless: KeylessPrograms,
     queries: Queries,
     reads: Reads,
+    routes: Vec<KnownRoute>,
     pages: Pages,
     explains: Explains,
     due: Vec<Slot>,
@@ -111,6 +113,7 @@ impl Coordinator {
             keyless: KeylessPrograms::new(),
             queries: Queries::new(Kind::Query),
             reads: Reads::new(Kind::Read),
+            routes: Vec::new(),
             pages: Pages::new(Kind::Page),
             explains: Explains::new(Kind::Explain),
             due: Vec::new(),
@@ -359,6 +362,18 @@ impl Coordinator {
         let read =
             ClientRead { origin, keyspace, key, token, level: level.map(Into::into), deadline, want_receipt };
         self.start_causal_read(now, live, read, None, out);
+    }
+
+    /// For reads that the node answers without a task.
+    pub fn direct_reader<'a>(
+        &'a mut self,
+        now: Now,
+        live: &'a dyn Liveness,
+        out: &'a mut Vec<Effect>,
+    ) -> DirectReader<'a> {
+        self.routes.clear();
+        let context = Context { now, shared: &mut self.shared, out };
+        DirectReader { context, live, tasks: &mut self.reads, routes: &mut self.routes }
     }
 
     /// With a context, the read goes on until the replicas have what was `seen`, and is answered with all siblings.

@@ -56,10 +56,22 @@ struct Estimate {
 impl Latencies {
     /// `node` has answered a read after `elapsed`.
     pub(crate) fn record(&mut self, now: Mono, node: NodeId, elapsed: Duration) {
+        self.record_many(now, node, elapsed, 1);
+    }
+
+    /// The same for the reads of one message.
+    #[inline]
+    pub(crate) fn record_many(&mut self, now: Mono, node: NodeId, elapsed: Duration, reads: u32) {
+        self.answers += reads - 1;
         let nanos = u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX / 2);
         let estimate = self.update(now, node, elapsed);
         let p99 = estimate.p99_nanos.get_or_insert(nanos.saturating_mul(2).max(DOWN));
-        *p99 = if nanos > *p99 { p99.saturating_add(*p99 / UP) } else { (*p99 - *p99 / DOWN).max(DOWN) };
+        *p99 = if nanos > *p99 {
+            let step = *p99 / UP;
+            p99.saturating_add(step.saturating_mul(reads.into())).min(nanos.saturating_add(step))
+        } else {
+            (*p99 - *p99 / DOWN * u64::from(reads)).max(DOWN)
+        };
     }
 
     /// The same for a page, which says nothing about the percentile of reads.

@@ -133,6 +133,7 @@ pub use keyless::KeylessProgram;
 pub use limits::Load;
 pub use quorate_commands::Interpreter;
 pub use quorate_types::{KeyspacePolicy, ReadRepairPolicy};
+pub use read::direct::{DirectReader, ReadRoute};
 pub use request::{
     Attempt, ChangeKind, ClientChange, ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin,
     PageHandle, PageReply, ReadHandle, ReadReply, RecordPart, SentPut, StampHandle, UnstampedWrite,

@@ -24,6 +24,7 @@ use crate::plan::Plan;
 use crate::request::{ClientRead, Liveness, ReadReply, WriteResult};
 use crate::slab::{Slab, Slot};
 
+pub(crate) mod direct;
 mod hedge;
 mod merged;
 mod progress;

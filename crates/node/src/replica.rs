@@ -9,6 +9,7 @@
 
 mod backlog;
 mod compression;
+pub(crate) mod confirm;
 pub(crate) mod damage;
 mod dots;
 mod further;

@@ -7,6 +7,7 @@
 
 mod causal;
 mod changes;
+mod direct_reads;
 mod pages;
 mod read_first;
 mod route;
@@ -32,6 +33,7 @@ use quorate_types::{
 use quorate_wire::{ExpiryRequest, Request, RequestBody, Response, Target};
 
 use self::causal::check_context;
+use self::direct_reads::DirectReads;
 use self::read_first::InternalRequests;
 use self::sessions::Sessions;
 use self::siblings::SiblingWrites;
@@ -95,6 +97,7 @@ pub(crate) struct Requests {
     arrived_changes: Vec<ClientChange>,
     sessions: Sessions,
     stamps: Stamps,
+    direct: DirectReads,
     internal: InternalRequests,
     siblings: SiblingWrites,
     truncations: Truncations,
@@ -134,6 +137,7 @@ impl Requests {
             arrived_changes: Vec::new(),
             sessions: Sessions::new(limits.session_numbers, limits.session_slots_max, limits.session_grace),
             stamps: Stamps::default(),
+            direct: DirectReads::default(),
             internal: InternalRequests::default(),
             siblings: SiblingWrites::default(),
             truncations: Truncations::default(),
@@ -208,7 +212,7 @@ impl Requests {
             RequestBody::Get { keyspace, key, level } => {
                 let token = cx.topology.checked_key(&key)?;
                 let read = ClientRead { origin, keyspace, key, token, level, deadline, want_receipt };
-                self.coordinator.start_read(cx.now, cx.peers, read, &mut self.effects);
+                self.begin_read(cx, read);
             }
             RequestBody::CausalGet { keyspace, key, level, context } => {
                 let token = cx.topology.checked_key(&key)?;
@@ -268,27 +272,36 @@ impl Requests {
 
     /// Ends the requests whose deadlines have passed.
     pub(crate) fn on_tick(&mut self, cx: &Context) {
+        self.make_direct_reads_tasks(cx, Some(cx.now.mono));
         if self.coordinator.next_timer().is_some_and(|at| at <= cx.now.mono) {
             self.coordinator.on_tick(cx.now, cx.peers, &mut self.effects);
         }
     }
 
     pub(crate) fn on_peer_down(&mut self, cx: &Context, peer: NodeId) {
+        self.make_direct_reads_tasks(cx, None);
         self.coordinator.on_peer_down(cx.now, cx.peers, peer, &mut self.effects);
     }
 
     pub(crate) fn on_new_epoch(&mut self, cx: &Context) {
+        self.make_direct_reads_tasks(cx, None);
         self.coordinator.on_topology(cx.now, cx.peers, cx.topology.current(), &mut self.effects);
         self.truncations.count(cx.topology.current());
     }
 
     pub(crate) fn next_timer(&self) -> Option<Mono> {
-        earliest(&[self.coordinator.next_timer(), self.truncations.next_timer(), self.siblings.next_timer()])
+        earliest(&[
+            self.coordinator.next_timer(),
+            self.truncations.next_timer(),
+            self.direct.next_timer(),
+            self.siblings.next_timer(),
+        ])
     }
 
     /// Whether no request is in flight.
     pub(crate) fn is_idle(&self) -> bool {
         self.parked() == 0
+            && self.direct.is_idle()
             && self.arrived_changes.is_empty()
             && self.siblings.is_empty()
             && self.coordinator.in_flight().is_idle()

@@ -57,6 +57,8 @@ pub(crate) enum ReadKind {
     Key(ReadHandle),
     Page(PageHandle),
     Proposal(ReadHandle),
+    /// The batch of direct reads with this number.
+    Confirm(u64),
     /// The dot of the write with this number.
     Dot(u64),
     /// A request of anti-entropy.

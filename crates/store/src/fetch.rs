@@ -258,8 +258,16 @@ impl Store {
         token: Token,
         key: &[u8],
     ) -> Access<Result<Option<Record>, Unreadable>> {
+        match self.get_cached(keyspace, token, key) {
+            Some(record) => Access::Ready(Ok(record)),
+            None => self.get_cold(keyspace, HashedKey { token, key }),
+        }
+    }
+
+    /// The result of [`Store::get`], or `None` if the value is not in memory. Nothing is fetched.
+    pub fn get_cached(&mut self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Option<Option<Record>> {
         let (bucket, hashed) = (self.slot(token.partition()), HashedKey { token, key });
-        let Some(records) = self.keyspaces.get_mut(&keyspace) else { return Access::Ready(Ok(None)) };
+        let Some(records) = self.keyspaces.get_mut(&keyspace) else { return Some(None) };
         let is_evictable = |held: Held<'_>| held.is_cached() && held.checkpoint <= self.runs.checkpoint();
         if rarely!("store.pending")
             && self.changes.is_recording()
@@ -268,16 +276,14 @@ impl Store {
             records.evict(hashed, Heat::default());
         }
         let slot = records.buckets[bucket].find(hashed, &records.records);
-        let Some(held) = records.visible(slot) else { return Access::Ready(Ok(None)) };
-        let Some(record) = records.compressor.record(held) else {
-            return self.get_cold(keyspace, hashed);
-        };
+        let Some(held) = records.visible(slot) else { return Some(None) };
+        let record = records.compressor.record(held)?;
         self.cache.hits += 1;
         let heat = held.heat.after_read();
         if let Some(slot) = slot.filter(|_| held.is_cached() && heat != held.heat) {
             held::set_heat(records.records.get_mut(slot), heat);
         }
-        Access::Ready(Ok(Some(record)))
+        Some(Some(record))
     }
 
     fn get_cold(

@@ -83,6 +83,7 @@ const TABLE: &[(&str, Kind, &str)] = &[
     ("link.closed", R, "a link is closed after a batch"),
     ("peer.overloaded", R, "a peer's write is refused as if too many waited"),
     ("write.overloaded", R, "a client's write is refused as if too many hints waited"),
+    ("read.as_task", R, "a read that could be direct gets a task from the start"),
     ("read.digests_only", R, "one replica more is asked for a digest, however small the value"),
     ("read.hedged_at_once", R, "a read is hedged without delay"),
     ("linearizable.late", R, "the stamp of a LINEARIZABLE write comes too late"),

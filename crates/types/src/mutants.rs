@@ -221,6 +221,16 @@ pub mod datacenters {
     }
 }
 
+/// Bugs in direct reads.
+pub mod reads {
+    mutants! {
+        #[non_exhaustive]
+        NotConfirmed: "a node answers from its own copy although the level needs a second replica",
+        DifferenceIgnored: "a replica confirms a record that differs from its own",
+        ConfirmedUnchecked: "a replica confirms a record although its copy is incomplete or has moved",
+    }
+}
+
 /// Bugs in scans of many partitions.
 pub mod scans {
     mutants! {

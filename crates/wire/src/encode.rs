@@ -139,6 +139,8 @@ impl sealed::Body for PeerMessage {
             PeerMessage::ProposeReply { id, result } => out.put(&(id, result)),
             PeerMessage::ProposeCombined { tag, proposals } => out.put(&(tag, proposals)),
             PeerMessage::Accepted(ids) => out.put(ids),
+            PeerMessage::ConfirmReads(request) => out.put(request),
+            PeerMessage::ReadsConfirmed { id, except } => out.put(&(id, except)),
             PeerMessage::IssueDot { id, request } => out.put(&(id, request)),
             PeerMessage::DotIssued { id, result } => out.put(&(id, result)),
             PeerMessage::Topology(update) => out.put(update),

@@ -35,6 +35,8 @@ pub const PROTOCOL_ORDER: u16 = 6;
 pub const PROTOCOL_PROGRAMS: u16 = 6;
 /// The first protocol with [combined proposals](crate::CombinedProposal).
 pub const PROTOCOL_COMBINED: u16 = 6;
+/// The first protocol with [`ConfirmReads`](crate::ConfirmReads).
+pub const PROTOCOL_CONFIRM: u16 = 6;
 /// The first protocol with data centres, their consistency levels, and forwarded writes.
 pub const PROTOCOL_DATACENTERS: u16 = 6;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.

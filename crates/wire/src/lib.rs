@@ -57,6 +57,7 @@ mod admin_reply;
 mod broadcast;
 mod change;
 mod cluster_change;
+mod confirm;
 mod datacenter_view;
 mod decode;
 mod dots;
@@ -98,6 +99,7 @@ pub use change::{
     BitField, Changed, Command, CommandError, CommandResult, Condition, ExpiryCondition, Overflow, SENT_ONCE,
 };
 pub use cluster_change::ClusterChange;
+pub use confirm::{ConfirmReads, UnconfirmedRead};
 pub use datacenter_view::{DatacenterView, Datacenters};
 pub use decode::{Messages, decode};
 pub use dots::{DotRequest, IssuedDot};
@@ -111,8 +113,8 @@ pub use frame::{
 pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
     HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, MAGIC, PROTOCOL_CHANGES,
-    PROTOCOL_COMBINED, PROTOCOL_DATACENTERS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_PROGRAMS,
-    PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role, Welcome,
+    PROTOCOL_COMBINED, PROTOCOL_CONFIRM, PROTOCOL_DATACENTERS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER,
+    PROTOCOL_PROGRAMS, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role, Welcome,
 };
 pub use keyspace::{Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME};
 pub use lineage::Lineage;

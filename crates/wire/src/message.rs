@@ -74,6 +74,7 @@ kinds! {
     CompareSum = 60,
     Identical = 61,
     ProposeCombined = 62, Accepted = 63,
+    ConfirmReads = 64, ReadsConfirmed = 65,
 }
 
 impl Kind {

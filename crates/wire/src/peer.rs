@@ -216,6 +216,15 @@ pub enum PeerMessage {
     },
     /// The ids of combined proposals that are accepted and durable.
     Accepted(Vec<u64>),
+    /// Asks a replica whether it has the same records as the sender.
+    ConfirmReads(crate::ConfirmReads),
+    /// The reply to a `ConfirmReads`.
+    ReadsConfirmed {
+        /// The id of the request.
+        id: u64,
+        /// The reads that are not confirmed, in ascending order.
+        except: Vec<crate::UnconfirmedRead>,
+    },
     /// The sender's topology.
     Topology(Box<TopologyMessage>),
     /// A Paxos message about the next topology.

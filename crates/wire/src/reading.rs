@@ -77,6 +77,23 @@ pub enum ReadResult {
 }
 
 impl ReadResult {
+    /// The record, if it has a whole one.
+    #[inline]
+    pub fn record(&self) -> Option<&Record> {
+        match self {
+            ReadResult::Record(record) => record.as_ref(),
+            ReadResult::Chained(held) => held.record.as_ref(),
+            ReadResult::Purged(answer) => answer.0.record.as_ref(),
+            ReadResult::Digest(_) | ReadResult::Refused(_) => None,
+        }
+    }
+
+    /// The same by value.
+    #[inline]
+    pub fn into_record(self) -> Option<Record> {
+        if let ReadResult::Record(record) = self { record } else { self.record().cloned() }
+    }
+
     /// The result for a stored `record`: in full or as a digest, according to `full`.
     pub fn of(record: Option<Record>, full: FullIf) -> ReadResult {
         let FullIf::UpTo(bytes) = full else { return ReadResult::Record(record) };

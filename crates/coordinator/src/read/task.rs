@@ -110,6 +110,18 @@ impl ReadTask {
         self.hedge_later(context, slot);
     }
 
+    /// Begins as a direct read that has this node's result and has asked `peer`.
+    pub(super) fn resume(&mut self, context: &mut Context, slot: Slot, own: ReadResult, peer: NodeId) {
+        let this = context.shared.config.node;
+        for (node, full) in [(this, FullIf::Always), (peer, FullIf::UpTo(0))] {
+            if let Some(member) = self.tracker.quorum.replicas.member(node) {
+                self.progress.ask(&mut self.tracker, context.now.mono, member, full);
+            }
+        }
+        self.take(context, this, own);
+        self.begin(context, slot);
+    }
+
     /// Updates which replicas are alive.
     pub(super) fn update_alive(&mut self, context: &Context, live: &dyn Liveness) {
         self.progress.alive = context.shared.alive(live, &self.tracker.quorum.replicas);

@@ -113,7 +113,7 @@ impl Reader<'_> {
     #[expect(clippy::inline_always, reason = "the borrows of the reader then stay in registers")]
     #[inline(always)]
     fn read(&mut self, cx: &mut Context, read: &LocalRead) -> Option<ReadResult> {
-        if self.marks.is_missed(read.keyspace) || must_hold_reads(cx) {
+        if self.must_wait(cx, read.keyspace) {
             self.reads.held_back.push(DelayedRead::Key(read.clone()));
             return None;
         }
@@ -170,12 +170,28 @@ impl Reader<'_> {
     }
 
     fn result_of(&self, read: &LocalRead, record: Option<Record>) -> ReadResult {
-        let vote = self.votes.are_used().then(|| self.store.vote(read.keyspace, read.token, &read.key));
-        match (ReadResult::of(record, read.full), vote.flatten().and_then(KeyVote::chain)) {
-            (ReadResult::Record(record), chain) if read.full == FullIf::Session => {
-                let purged = self.store.purged(read.keyspace, read.token.partition());
-                ReadResult::Purged(Box::new((ChainedRecord { record, chain }, purged)))
-            }
+        let held =
+            match self.with_chain(read.keyspace, read.token, &read.key, ReadResult::of(record, read.full)) {
+                ReadResult::Record(record) if read.full == FullIf::Session => {
+                    ChainedRecord { record, chain: None }
+                }
+                ReadResult::Chained(held) if read.full == FullIf::Session => *held,
+                result => return result,
+            };
+        ReadResult::Purged(Box::new((held, self.store.purged(read.keyspace, read.token.partition()))))
+    }
+
+    /// Adds the chain of the key's recent changes to a result that has a whole record.
+    #[inline]
+    pub(crate) fn with_chain(
+        &self,
+        keyspace: KeyspaceId,
+        token: Token,
+        key: &[u8],
+        result: ReadResult,
+    ) -> ReadResult {
+        let vote = self.votes.are_used().then(|| self.store.vote(keyspace, token, key));
+        match (result, vote.flatten().and_then(KeyVote::chain)) {
             (ReadResult::Record(record), chain @ Some(_)) => {
                 ReadResult::Chained(Box::new(ChainedRecord { record, chain }))
             }
@@ -183,8 +199,36 @@ impl Reader<'_> {
         }
     }
 
+    /// Whether reads wait for a missed truncation, or until this node's disk is verified.
+    #[inline]
+    pub(super) fn must_wait(&self, cx: &Context, keyspace: KeyspaceId) -> bool {
+        self.marks.is_missed(keyspace) || must_hold_reads(cx)
+    }
+
+    pub(crate) fn prefetch(&self, keys: impl Iterator<Item = (KeyspaceId, Token)> + Clone) {
+        self.store.read_ahead(keys);
+    }
+
+    /// The record of a key, or `None` if its read would wait or be refused.
+    #[expect(clippy::option_option, reason = "the inner one is the record, as everywhere")]
+    #[inline]
+    pub(crate) fn read_cached(
+        &mut self,
+        cx: &Context,
+        keyspace: KeyspaceId,
+        token: Token,
+        key: &[u8],
+    ) -> Option<Option<Record>> {
+        if self.must_wait(cx, keyspace) || self.votes.is_lagging(keyspace, token, key) {
+            return None;
+        }
+        cx.topology.check_readable(token.partition(), IfBehind::Refuse).ok()?;
+        mutant!(ReplicaJudgesExpiry => return None);
+        self.store.get_cached(keyspace, token, key)
+    }
+
     pub(crate) fn read_page(&mut self, cx: &mut Context, read: LocalPage) {
-        if self.marks.is_missed(read.ask.keyspace) || must_hold_reads(cx) {
+        if self.must_wait(cx, read.ask.keyspace) {
             return self.reads.held_back.push(DelayedRead::Page(read));
         }
         let readable = cx.topology.check_readable(read.ask.partition, read.ask.if_behind);

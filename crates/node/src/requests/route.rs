@@ -158,6 +158,7 @@ impl Requests {
                 let result = PageResult::Refused(Refusal::Unreachable);
                 self.on_page_reply(cx, PageReply { from, handle, result });
             }
+            ReadKind::Confirm(batch) => self.on_unconfirmed(cx, from, batch),
             ReadKind::Dot(number) => self.siblings.on_unanswered(number),
             _ => cx.notify_jobs(JobResult::Unanswered(read.kind)),
         }

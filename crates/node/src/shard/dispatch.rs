@@ -54,6 +54,7 @@ impl Shard {
 
     /// Does the same as [`Shard::dispatch_effects`], and also answers all local reads.
     pub(super) fn answer_reads(&mut self, now: Now, out: &mut Effects) {
+        self.requests.run_direct_reads(&mut self.shared.context(now, out), &mut self.replica);
         self.dispatch_effects(now, out);
         while self.replica.reads.has_queued() {
             let cx = &mut self.shared.context(now, out);
@@ -335,6 +336,11 @@ impl Shard {
                     }
                 }
             }
+            PeerMessage::ReadsConfirmed { id, except } => {
+                if let Some((from, ReadKind::Confirm(batch))) = cx.peers.take_read(link, id) {
+                    self.requests.on_confirmed(cx, from, batch, except);
+                }
+            }
             PeerMessage::DotIssued { id, result } => {
                 if let Some((_, ReadKind::Dot(number))) = cx.peers.take_read(link, id) {
                     self.requests.on_dot(cx, replica, number, *result);
@@ -390,6 +396,7 @@ impl Shard {
                 }
             }
             PeerMessage::Read { .. } => replica.on_read(cx, link, peer, message),
+            PeerMessage::ConfirmReads(request) => replica.confirm_reads(cx, link, &request),
             PeerMessage::ReadPage { .. } => replica.on_read_page(cx, link, peer, message),
             PeerMessage::Propose { .. } => replica.on_propose(cx, link, peer, message),
             PeerMessage::ProposeCombined { tag, proposals } => replica.on_combined(cx, link, tag, proposals),

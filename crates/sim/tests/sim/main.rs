@@ -8,6 +8,7 @@ mod chaos;
 #[cfg(feature = "mutants")]
 mod convicted;
 mod determinism;
+mod direct_reads;
 mod disks;
 mod interleavings;
 mod inventories;

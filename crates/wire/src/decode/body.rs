@@ -10,9 +10,9 @@ use serde::Deserialize;
 use serde_bytes::Bytes as Slice;
 
 use crate::{
-    Acks, BatchRange, CombinedProposal, Compare, CompareSum, FullIf, Inventory, Kind, LinkEpoch, Message,
-    OutlineRequest, PageOutcome, PageResult, PeerMessage, ReadResult, ReplicaWrite, Request, RequestBody,
-    Response, ResponseBody, ScanScope, WireError, WriteBatch,
+    Acks, BatchRange, CombinedProposal, Compare, CompareSum, ConfirmReads, FullIf, Inventory, Kind,
+    LinkEpoch, Message, OutlineRequest, PageOutcome, PageResult, PeerMessage, ReadResult, ReplicaWrite,
+    Request, RequestBody, Response, ResponseBody, ScanScope, UnconfirmedRead, WireError, WriteBatch,
 };
 
 /// The fewest bytes of a write in a batch: keyspace, key of one byte, version, no value, no expiry, purpose, time.
@@ -99,6 +99,8 @@ impl<'a> Body<'a> {
             Kind::ProposeReply => self.take().map(|(id, result)| PeerMessage::ProposeReply { id, result }),
             Kind::ProposeCombined => self.combined_proposals(),
             Kind::Accepted => self.take().map(PeerMessage::Accepted),
+            Kind::ConfirmReads => self.confirm_reads(),
+            Kind::ReadsConfirmed => self.reads_confirmed(),
             Kind::IssueDot => self.take().map(|(id, request)| PeerMessage::IssueDot { id, request }),
             Kind::DotIssued => self.take().map(|(id, result)| PeerMessage::DotIssued { id, result }),
             Kind::Topology => self.take().map(PeerMessage::Topology),
@@ -148,9 +150,7 @@ impl<'a> Body<'a> {
 
     fn combined_proposals(&mut self) -> Result<PeerMessage, WireError> {
         let (tag, count): (u64, usize) = self.take()?;
-        if count > CombinedProposal::PER_MESSAGE_MAX.min(self.rest.len()) {
-            return Err(WireError::Body { kind: self.kind, source: postcard::Error::DeserializeBadEncoding });
-        }
+        self.check_encoding(count <= CombinedProposal::PER_MESSAGE_MAX.min(self.rest.len()))?;
         let mut proposals = Vec::with_capacity(count);
         for _ in 0..count {
             let (id, CombinedProposal::<&Slice> { keyspace, key, ballot, base, value, expires_at_ms, chain }) =
@@ -161,6 +161,21 @@ impl<'a> Body<'a> {
                 .push((id, CombinedProposal { keyspace, key, ballot, base, value, expires_at_ms, chain }));
         }
         Ok(PeerMessage::ProposeCombined { tag, proposals })
+    }
+
+    fn confirm_reads(&mut self) -> Result<PeerMessage, WireError> {
+        let (id, tag, keyspace, entries): (_, _, _, &Slice) = self.take()?;
+        let request = ConfirmReads { id, tag, keyspace, entries: self.frame.slice_ref(entries) };
+        self.check_encoding(request.is_valid())?;
+        Ok(PeerMessage::ConfirmReads(request))
+    }
+
+    fn reads_confirmed(&mut self) -> Result<PeerMessage, WireError> {
+        let (id, count): (u64, usize) = self.take()?;
+        self.check_encoding(count <= ConfirmReads::KEYS_MAX)?;
+        let except: Vec<UnconfirmedRead> = (0..count).map(|_| self.take()).collect::<Result<_, _>>()?;
+        self.check_encoding(except.is_sorted_by(|a, b| a.0 < b.0))?;
+        Ok(PeerMessage::ReadsConfirmed { id, except })
     }
 
     fn acks(&mut self) -> Result<Acks, WireError> {

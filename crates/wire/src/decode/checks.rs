@@ -42,11 +42,15 @@ impl<'a> Body<'a> {
     }
 
     pub(super) fn check_scope(&self, ScanScope { prefix, further }: &ScanScope) -> Result<(), WireError> {
-        if further.len() > FURTHER_PARTITIONS_MAX || !further.is_sorted_by(|a, b| a < b) {
-            return Err(WireError::Body { kind: self.kind, source: postcard::Error::DeserializeBadEncoding });
-        }
+        self.check_encoding(further.len() <= FURTHER_PARTITIONS_MAX && further.is_sorted_by(|a, b| a < b))?;
         further.last().map(|last| self.partition(*last)).transpose()?;
         if prefix.is_empty() { Ok(()) } else { self.check_key(prefix) }
+    }
+
+    #[expect(clippy::fn_params_excessive_bools, reason = "it is a condition, as in an assertion")]
+    pub(super) fn check_encoding(&self, is_valid: bool) -> Result<(), WireError> {
+        let source = postcard::Error::DeserializeBadEncoding;
+        if is_valid { Ok(()) } else { Err(WireError::Body { kind: self.kind, source }) }
     }
 
     pub(super) fn check_range(&self, range: BatchRange) -> Result<(), WireError> {

@@ -17,6 +17,7 @@ use quorate_wire::{
 mod admin;
 mod broadcast;
 mod changes;
+mod confirm;
 mod health;
 mod placement;
 mod repair;
@@ -97,6 +98,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("room", room::all());
     add("health", health::all());
     add("broadcast", broadcast::all());
+    add("confirm", confirm::all());
     named
 }
 

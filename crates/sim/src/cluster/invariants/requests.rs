@@ -120,6 +120,10 @@ impl Requests {
             PeerMessage::Read { id, .. } | PeerMessage::ReadPage { id, .. } => {
                 return self.sent.extend([(link, *id)]);
             }
+            PeerMessage::ConfirmReads(request) => return self.sent.extend([(link, request.id)]),
+            PeerMessage::ReadsConfirmed { id, except } => {
+                (*id, matches!(except.first(), Some((0, None | Some(ReadResult::Refused(_))))))
+            }
             PeerMessage::ReadReply { id, result } => (*id, matches!(result, ReadResult::Refused(_))),
             PeerMessage::PageReply { id, result } => (*id, matches!(result, PageResult::Refused(_))),
             _ => return,
@@ -140,6 +144,11 @@ impl Requests {
         let (id, tag, keyspace, partition) = match *message {
             PeerMessage::Read { id, ring_hash, keyspace, ref key, .. } => {
                 (id, ring_hash, keyspace, cx.partition_of(key))
+            }
+            // Of a batch, the first key is checked.
+            PeerMessage::ConfirmReads(ref request) => {
+                let Some((key, _)) = request.entries().next() else { return };
+                (request.id, request.tag, request.keyspace, cx.partition_of(key))
             }
             PeerMessage::ReadPage { id, ring_hash, keyspace, partition, .. } => {
                 (id, ring_hash, keyspace, partition)
