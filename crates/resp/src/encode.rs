@@ -2,7 +2,7 @@
 //!
 //! Invariant: keys and other input in a status or error can't end the line, as control characters are replaced.
 
-use bytes::{BufMut, BytesMut};
+use bytes::BytesMut;
 use quorate_commands::Reply;
 
 /// The protocol version.
@@ -94,8 +94,8 @@ impl<'a> Writer<'a> {
     pub fn bulk(&mut self, bytes: &[u8]) {
         self.length(b'$', bytes.len());
         self.out.reserve(bytes.len() + 2);
-        self.out.put_slice(bytes);
-        self.out.put_slice(b"\r\n");
+        self.out.extend_from_slice(bytes);
+        self.out.extend_from_slice(b"\r\n");
     }
 
     /// An array of bulk strings.
@@ -126,7 +126,7 @@ impl<'a> Writer<'a> {
 
     /// Null.
     pub fn null(&mut self) {
-        self.out.put_slice(match self.proto {
+        self.out.extend_from_slice(match self.proto {
             Proto::Resp2 => b"$-1\r\n",
             Proto::Resp3 => b"_\r\n",
         });
@@ -164,28 +164,29 @@ impl<'a> Writer<'a> {
             Proto::Resp2 => self.bulk(text.as_bytes()),
             Proto::Resp3 => {
                 self.length(b'=', text.len() + 4);
-                self.out.put_slice(b"txt:");
-                self.out.put_slice(text.as_bytes());
-                self.out.put_slice(b"\r\n");
+                self.out.extend_from_slice(b"txt:");
+                self.out.extend_from_slice(text.as_bytes());
+                self.out.extend_from_slice(b"\r\n");
             }
         }
     }
 
     fn line(&mut self, kind: u8, text: &str) {
         self.out.reserve(text.len() + 3);
-        self.out.put_u8(kind);
+        self.out.extend_from_slice(&[kind]);
         if text.bytes().any(|byte| byte.is_ascii_control()) {
             self.out.extend(text.bytes().map(|byte| if byte.is_ascii_control() { b' ' } else { byte }));
         } else {
-            self.out.put_slice(text.as_bytes());
+            self.out.extend_from_slice(text.as_bytes());
         }
-        self.out.put_slice(b"\r\n");
+        self.out.extend_from_slice(b"\r\n");
     }
 
     fn length(&mut self, kind: u8, len: usize) {
         self.number(&[kind], len as u64);
     }
 
+    #[inline]
     fn number(&mut self, before: &[u8], mut left: u64) {
         let mut digits = [0; 24];
         let mut at = digits.len() - 2;
@@ -200,7 +201,7 @@ impl<'a> Writer<'a> {
         }
         let from = at - before.len();
         digits[from..at].copy_from_slice(before);
-        self.out.put_slice(&digits[from..]);
+        self.out.extend_from_slice(&digits[from..]);
     }
 }
 

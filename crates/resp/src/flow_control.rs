@@ -54,6 +54,7 @@ impl FlowControl {
         self.barriers == 0 && self.admits_read() && self.admits_write()
     }
 
+    #[inline]
     pub(crate) fn start(&mut self, request: &KeyRequest) {
         self.barriers += usize::from(request.operation.is_barrier());
         self.reads += usize::from(request.reads());
@@ -70,8 +71,14 @@ impl FlowControl {
             return;
         }
         let bytes = request.value_bytes();
-        self.reads -= 1;
         self.buffered += bytes;
+        self.finish_read(bytes, limits);
+    }
+
+    /// A read has returned a value of this size.
+    #[inline]
+    pub(crate) fn finish_read(&mut self, bytes: usize, limits: &Limits) {
+        self.reads -= 1;
         if bytes.saturating_mul(limits.reads_max) <= limits.output_pause_bytes {
             self.window = (self.window + 1).min(limits.reads_max);
         } else {

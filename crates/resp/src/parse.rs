@@ -146,7 +146,12 @@ impl Parser {
             self.at = 0;
             match input.first() {
                 None => return Ok(Step::Incomplete { wanted: 1 }),
-                Some(b'*') => {}
+                Some(b'*') => {
+                    if let Some(bytes) = self.short_command(input, limits) {
+                        return Ok(Step::Command { bytes });
+                    }
+                    self.spans.clear();
+                }
                 Some(_) if input.starts_with(TLS_HANDSHAKE) => return Err(ProtocolError::Tls),
                 Some(_) => return inline::line(input, limits, auth),
             }
@@ -164,6 +169,26 @@ impl Parser {
         self.arguments(input, limits, auth)
     }
 
+    /// Parses a whole, valid command with short arguments, and returns its length. All other input takes the general steps.
+    #[inline]
+    fn short_command(&mut self, input: &[u8], limits: &Limits) -> Option<usize> {
+        let (count, mut rest) = short_number(&input[1..])?;
+        if !(1..=limits.arguments_max).contains(&count) {
+            return None;
+        }
+        for _ in 0..count {
+            let (length, argument) = short_number(rest.strip_prefix(b"$")?)?;
+            if length > limits.argument_bytes_max {
+                return None;
+            }
+            rest = argument.get(length as usize..)?.strip_prefix(b"\r\n")?;
+            let from = (input.len() - argument.len()) as u32;
+            self.spans.push((from, from + length));
+        }
+        Some(input.len() - rest.len()).filter(|bytes| *bytes <= limits.command_bytes_max as usize)
+    }
+
+    #[inline(never)]
     fn arguments(&mut self, input: &[u8], limits: &Limits, auth: AuthState) -> Result<Step, ProtocolError> {
         while self.left > 0 {
             let length = match self.length {
@@ -252,33 +277,28 @@ fn too_many(max: u32, auth: AuthState) -> ProtocolError {
     }
 }
 
-/// The number in the line at `from` (`None` if invalid), and the start of the next line; `None` if the line is incomplete.
-#[expect(clippy::inline_always, reason = "the call costs more than reading a short number")]
+/// A line with a number of up to three digits, which needs neither a search nor a check for overflow, and what follows it.
+#[expect(clippy::inline_always, reason = "the call costs more than reading the number")]
 #[inline(always)]
+fn short_number(input: &[u8]) -> Option<(u32, &[u8])> {
+    let digit = |byte: &u8| u32::from(byte - b'0');
+    match input {
+        [a @ b'0'..=b'9', b'\r', b'\n', rest @ ..] => Some((digit(a), rest)),
+        [a @ b'1'..=b'9', b @ b'0'..=b'9', b'\r', b'\n', rest @ ..] => Some((10 * digit(a) + digit(b), rest)),
+        [a @ b'1'..=b'9', b @ b'0'..=b'9', c @ b'0'..=b'9', b'\r', b'\n', rest @ ..] => {
+            Some((100 * digit(a) + 10 * digit(b) + digit(c), rest))
+        }
+        _ => None,
+    }
+}
+
+/// The number in the line at `from` (`None` if invalid), and the start of the next line; `None` if the line is incomplete.
 fn number_line(
     input: &[u8],
     from: usize,
     what: &'static str,
 ) -> Result<Option<(Option<i64>, usize)>, ProtocolError> {
-    // Most lengths are short, and need neither a search nor a check for overflow.
-    let digit = |byte: u8| i64::from(byte - b'0');
-    let (number, digits) = match input[from.min(input.len())..] {
-        [a @ b'0'..=b'9', b'\r', b'\n', ..] => (digit(a), 1),
-        [a @ b'1'..=b'9', b @ b'0'..=b'9', b'\r', b'\n', ..] => (10 * digit(a) + digit(b), 2),
-        [a @ b'1'..=b'9', b @ b'0'..=b'9', c @ b'0'..=b'9', b'\r', b'\n', ..] => {
-            (100 * digit(a) + 10 * digit(b) + digit(c), 3)
-        }
-        ref line => return long_number_line(line, from, what),
-    };
-    Ok(Some((Some(number), from + digits + 2)))
-}
-
-/// The same for any `line`, which begins at position `from` of the input.
-fn long_number_line(
-    line: &[u8],
-    from: usize,
-    what: &'static str,
-) -> Result<Option<(Option<i64>, usize)>, ProtocolError> {
+    let line = &input[from.min(input.len())..];
     let line = &line[..line.len().min(NUMBER_BYTES_MAX)];
     match line.iter().position(|byte| *byte == b'\r') {
         Some(end) if line.get(end + 1) == Some(&b'\n') => Ok(Some((integer(&line[..end]), from + end + 2))),

@@ -14,6 +14,8 @@ mod ring;
 mod wait;
 
 use bytes::BytesMut;
+use quorate_types::collection::has_mark;
+use quorate_types::{ReadOutcome, WriteOutcome};
 use quorate_wire::{Request, RequestBody, Response, ResponseBody, Watch};
 
 use crate::context::Context;
@@ -166,7 +168,60 @@ impl Pipeline {
     }
 
     /// Continues the command that sent the request.
+    #[inline]
     pub(crate) fn on_response(&mut self, response: Response, context: &Context, effects: &mut Effects) {
+        if self.reply_at_once(&response, context, effects).is_none() {
+            self.keep_response(response, context, effects);
+        } else if self.pending.oldest_done().is_some() {
+            self.advance(context, effects);
+        }
+    }
+
+    /// Finishes the oldest command if it is a `GET` or `SET` that has succeeded, so that the response need not be kept.
+    #[inline]
+    fn reply_at_once(&mut self, response: &Response, context: &Context, effects: &mut Effects) -> Option<()> {
+        let (position, limits) = (self.pending.oldest()?.0, &context.settings.limits);
+        let PendingCommand { proto, muted: false, work: Work::One(one) } = self.pending.at(position)? else {
+            return None;
+        };
+        if response.number != number(position, 0)
+            || response.receipt.is_some()
+            || self.last.receipt.is_some()
+            || one.is_in_session()
+            || self.flow.has_barrier()
+            || self.output.len() >= limits.output_pause_bytes
+        {
+            return None;
+        }
+        match (&one.operation, &response.body) {
+            (Operation::Get, ResponseBody::Read(outcome)) => {
+                let value = match outcome {
+                    ReadOutcome::Found { record } => {
+                        Some(record.value.as_deref().filter(|value| !has_mark(value))?)
+                    }
+                    ReadOutcome::NotFound { .. } | ReadOutcome::Deleted { .. } => None,
+                    _ => return None,
+                };
+                Writer::new(&mut self.output, *proto).bulk_or_null(value);
+                effects.counts.hits += u64::from(value.is_some());
+                effects.counts.misses += u64::from(value.is_none());
+                self.flow.finish_read(value.map_or(0, <[u8]>::len), limits);
+            }
+            (Operation::Set, ResponseBody::Write(WriteOutcome::Written { acked, .. })) => {
+                self.output.extend_from_slice(b"+OK\r\n");
+                self.flow.finish(one, limits);
+                self.last.writes.record_acked(one, *acked, context.settings.about.replicas);
+            }
+            _ => return None,
+        }
+        let (token, mode) = (one.token, one.mode);
+        self.pending.pop();
+        self.release_key(token, mode, context, effects);
+        Some(())
+    }
+
+    #[inline(never)]
+    fn keep_response(&mut self, response: Response, context: &Context, effects: &mut Effects) {
         let Response { number: id, body, receipt } = response;
         let (position, request) = command_and_request(id);
         let cause =

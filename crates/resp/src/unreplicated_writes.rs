@@ -30,10 +30,16 @@ impl UnreplicatedWrites {
         if request.mode == Mode::Read || request.changed_nothing() {
             return;
         }
+        let acked = if request.is_decided() { replicas as u8 / 2 + 1 } else { request.acked().unwrap_or(0) };
+        self.record_acked(request, acked, replicas);
+    }
+
+    /// The same for a write that `acked` replicas have.
+    #[inline]
+    pub(crate) fn record_acked(&mut self, request: &KeyRequest, acked: u8, replicas: usize) {
         if self.settled {
             *self = UnreplicatedWrites::default();
         }
-        let acked = if request.is_decided() { replicas as u8 / 2 + 1 } else { request.acked().unwrap_or(0) };
         if usize::from(acked) >= replicas {
             return;
         }

@@ -50,20 +50,28 @@ impl Inbox {
 
     /// Adds a message whose space was reserved.
     pub(crate) fn push(&self, message: ShardMessage) {
-        let is_first = {
+        self.push_counted(message, 0);
+    }
+
+    /// Adds a message with `bytes` of frames, and returns whether the inbox is within its limit.
+    fn push_counted(&self, message: ShardMessage, bytes: usize) -> bool {
+        let (is_first, frame_bytes) = {
             let mut queue = self.queue.lock();
             queue.messages.push_back(message);
-            queue.messages.len() == 1
+            queue.frame_bytes += bytes;
+            (queue.messages.len() == 1, queue.frame_bytes)
         };
         if is_first {
             self.ready.notify_one();
         }
+        frame_bytes <= self.limits.frame_bytes_max
     }
 
     /// Adds frames of `bytes`, then waits until the inbox is below its limit.
     pub(crate) async fn push_frames(&self, message: ShardMessage, bytes: usize) {
-        self.queue.lock().frame_bytes += bytes;
-        self.push(message);
+        if self.push_counted(message, bytes) {
+            return;
+        }
         loop {
             let space = self.space.notified();
             tokio::pin!(space);

@@ -12,7 +12,7 @@ pub(crate) struct LatencyHistogram {
 impl LatencyHistogram {
     pub(crate) fn record(&mut self, nanos: u64) {
         let micros = nanos.div_ceil(1_000);
-        self.buckets[LATENCY_BOUNDS_US.partition_point(|&end| end < micros)] += 1;
+        self.buckets[LATENCY_BOUNDS_US.iter().take_while(|&&end| end < micros).count()] += 1;
         self.sum_ns = self.sum_ns.saturating_add(nanos);
     }
 
