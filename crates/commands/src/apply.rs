@@ -18,24 +18,24 @@ impl KeyState {
     pub fn run_all(&mut self, commands: &[Command]) -> Vec<CommandResult> {
         // Keeping the old state makes the next edit copy the value, so it is kept only where it may be needed.
         let before = (!matches!(commands, [only] if !self.edits_prefix(only))).then(|| self.clone());
-        let mut returned = 0;
-        let run = |command| match self.run(command) {
-            CommandResult::Failed(error @ (CommandError::WrongType | CommandError::ReservedPrefix)) => {
-                Err(error)
-            }
-            CommandResult::Value(Some(value)) if *command == Command::Get => {
-                returned += value.len();
-                let too_large = CommandResult::Failed(CommandError::ResultsTooLarge);
-                Ok(if returned > VALUE_BYTES_MAX { too_large } else { CommandResult::Value(Some(value)) })
-            }
-            result => Ok(result),
-        };
-        commands.iter().map(run).collect::<Result<_, _>>().unwrap_or_else(|error| {
-            if let Some(before) = before {
-                *self = before;
-            }
-            vec![CommandResult::Failed(error); commands.len()]
-        })
+        let (mut results, mut returned) = (Vec::with_capacity(commands.len()), 0);
+        for command in commands {
+            results.push(match self.run(command) {
+                failed @ CommandResult::Failed(CommandError::WrongType | CommandError::ReservedPrefix) => {
+                    if let Some(before) = before {
+                        *self = before;
+                    }
+                    return vec![failed; commands.len()];
+                }
+                CommandResult::Value(Some(value)) if *command == Command::Get => {
+                    returned += value.len();
+                    let too_large = CommandResult::Failed(CommandError::ResultsTooLarge);
+                    if returned > VALUE_BYTES_MAX { too_large } else { CommandResult::Value(Some(value)) }
+                }
+                result => result,
+            });
+        }
+        results
     }
 
     /// Whether `command` edits the bytes in which a collection has its mark.

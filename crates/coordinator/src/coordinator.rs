@@ -174,10 +174,16 @@ impl Coordinator {
         &mut self,
         now: Now,
         change: ClientChange,
-        copy: OnlyCopy,
+        copy: &OnlyCopy,
         out: &mut Vec<Effect>,
     ) -> Option<(ReadHandle, Proposal)> {
         self.changes.direct.start(&mut Context { now, shared: &mut self.shared, out }, change, copy)
+    }
+
+    /// Prefetches a direct change whose answer is due soon.
+    #[inline]
+    pub fn prefetch_direct(&self, handle: ReadHandle) {
+        self.changes.direct.prefetch(handle.slot());
     }
 
     /// Sets the interpreter for the scripts of programs.

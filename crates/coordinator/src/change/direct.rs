@@ -7,6 +7,7 @@
 //! A change builds on the records of its key that still wait for the log. It follows them in the log, so it is answered only
 //! when they are durable too. Source: docs/adr/0023-changes-take-fewer-steps.md.
 
+use bytes::Bytes;
 use quorate_membership::ReplicaSets;
 use quorate_types::{BucketId, Consistency, Refusal, Version, crash_point, mutant};
 use quorate_wire::{ChainedRecord, Promise, Proposal};
@@ -17,7 +18,7 @@ use crate::answer::NotServed;
 use crate::context::{Context, Shared};
 use crate::plan::admit;
 use crate::quorum::Quorum;
-use crate::request::{ClientChange, ReadHandle};
+use crate::request::{ChangeKind, ClientChange, ReadHandle};
 use crate::slab::{Kind, Slab, Slot};
 use crate::tracker::Tracker;
 
@@ -62,7 +63,7 @@ impl DirectChanges {
         &mut self,
         context: &mut Context,
         change: ClientChange,
-        copy: OnlyCopy,
+        copy: &OnlyCopy,
     ) -> Option<(ReadHandle, Proposal)> {
         let ClientChange { origin, keyspace, token, deadline, .. } = change;
         if let Err(why) = admit(context, deadline, change.bytes()) {
@@ -70,39 +71,52 @@ impl DirectChanges {
             return None;
         }
         context.counters().changes_direct += 1;
-        let OnlyCopy { newest, is_applied, ballot } = copy;
-        let mut waiter = Waiter::new(context, change);
+        let (slot, ballot) = (self.waiting.insert(Waiter::new(context, change)), copy.ballot);
+        let waiter = self.waiting.get_mut(slot)?;
         waiter.round_trips = 1;
-        let batch = std::slice::from_mut(&mut waiter);
-        let draft = Draft::new(context, &newest, batch, ballot.timestamp.0 ^ token.0);
+        let batch = std::slice::from_mut(waiter);
+        let draft = Draft::new(context, &copy.newest, batch, ballot.timestamp.0 ^ token.0);
         let accept = if draft.writes() {
             draft.propose(ballot, None, batch)
-        } else if is_applied {
-            self.succeed(context, waiter);
+        } else if copy.is_applied {
+            self.on_reply(context, slot, Ok(()));
             return None;
         } else {
             ChainedRecord::default()
         };
+        if waiter.change.kind == ChangeKind::SentOnce {
+            // The next request reuses their memory while it is still in the processor's cache.
+            (waiter.change.commands, waiter.change.program) = (Vec::new(), None);
+        }
         waiter.hold(
             context,
-            accept.record.as_ref().and_then(|record| record.value.as_ref()).map_or(0, bytes::Bytes::len),
+            accept.record.as_ref().and_then(|record| record.value.as_ref()).map_or(0, Bytes::len),
         );
-        let proposal = Proposal { keyspace, key: waiter.change.key.clone(), ballot, accept: Some(accept) };
-        let slot = self.waiting.insert(waiter);
         context.wake(deadline, slot);
-        Some((slot.into(), proposal))
+        Some((
+            slot.into(),
+            Proposal { keyspace, key: waiter.change.key.clone(), ballot, accept: Some(accept) },
+        ))
     }
 
     /// The proposal is durable, or was refused before anything was logged.
     pub(super) fn on_reply(&mut self, context: &mut Context, slot: Slot, result: Result<(), Refusal>) {
-        let Some(mut waiter) = self.waiting.remove(slot) else { return };
+        let Some(waiter) = self.waiting.get_mut(slot) else { return };
         if let Err(why) = result {
             waiter.forget_proposal();
-            let tracker = new_tracker(context, &waiter);
-            return waiter.fail(context, &tracker, &NotServed::Rejected(why));
+            waiter.fail(context, &new_tracker(context, waiter), &NotServed::Rejected(why));
+        } else {
+            crash_point!("change.decided");
+            let tracker = self.tracker.get_or_insert_with(|| new_tracker(context, waiter));
+            tracker.started = waiter.started;
+            tracker.on_answer(context, 0, None);
+            waiter.succeed(context, tracker, None);
         }
-        crash_point!("change.decided");
-        self.succeed(context, waiter);
+        self.waiting.end(slot);
+    }
+
+    pub(crate) fn prefetch(&self, slot: Slot) {
+        self.waiting.prefetch(slot);
     }
 
     pub(crate) fn on_timer(&mut self, context: &mut Context, slot: Slot) {
@@ -117,14 +131,6 @@ impl DirectChanges {
                 &NotServed::Rejected(Refusal::NewestUnknown { answered: 0, required: 1 }),
             );
         }
-    }
-
-    #[inline]
-    fn succeed(&mut self, context: &mut Context, waiter: Waiter) {
-        let tracker = self.tracker.get_or_insert_with(|| new_tracker(context, &waiter));
-        tracker.started = waiter.started;
-        tracker.on_answer(context, 0, None);
-        waiter.succeed(context, tracker, None);
     }
 }
 

@@ -99,6 +99,7 @@ pub(super) struct Rounds {
 }
 
 impl Rounds {
+    #[inline]
     pub(super) fn new(context: &Context, first: Waiter, plan: &Plan) -> Rounds {
         Rounds {
             key: first.change.key.clone(),
@@ -500,9 +501,10 @@ impl Rounds {
     }
 
     fn succeed(&mut self, step: &mut Step) {
-        for waiter in self.batch.drain(..) {
+        for waiter in &mut self.batch {
             waiter.succeed(step.context, &self.tracker, self.newest.held.record.as_ref());
         }
+        self.batch.clear();
         self.failures = (0, None);
         if !self.queue.is_empty() && self.may_go_on_directly(step.context) {
             for waiter in self.queue.drain(..) {

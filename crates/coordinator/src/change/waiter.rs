@@ -62,6 +62,7 @@ impl ClientChange {
 }
 
 impl Waiter {
+    #[inline]
     pub(super) fn new(context: &mut Context, change: ClientChange) -> Waiter {
         let bytes = change.bytes();
         context.shared.load.enter(bytes);
@@ -148,7 +149,7 @@ impl Waiter {
     }
 
     /// Its round is decided, and the key has `record`.
-    pub(super) fn succeed(mut self, context: &mut Context, tracker: &Tracker, record: Option<&Record>) {
+    pub(super) fn succeed(&mut self, context: &mut Context, tracker: &Tracker, record: Option<&Record>) {
         let Some(changed) = self.result.take() else {
             let mut write = self.write().filter(|_| !self.was_proposed());
             mutant!(order::LateRefusalIgnored => write = None);
@@ -209,7 +210,7 @@ impl Waiter {
         Some(Arc::unwrap_or_clone(output))
     }
 
-    pub(super) fn fail(self, context: &mut Context, tracker: &Tracker, why: &NotServed) {
+    pub(super) fn fail(&self, context: &mut Context, tracker: &Tracker, why: &NotServed) {
         let required = self.required(tracker);
         context.counters().changes_failed += 1;
         let body = match (self.change.kind, self.id, why) {
@@ -256,13 +257,13 @@ impl Waiter {
         tracker.quorum.required_at(self.change.level)
     }
 
-    fn answer(self, context: &mut Context, round: &Tracker, body: ResponseBody) {
+    fn answer(&self, context: &mut Context, round: &Tracker, body: ResponseBody) {
         context.shared.load.bytes -= self.bytes;
         context
             .shared
             .change_effects
             .extend(self.write().map(|write| ChangeEffect::End(write, RoundEnd::Answered)));
-        let ClientChange { origin, keyspace, key, want_receipt, .. } = self.change;
+        let ClientChange { origin, keyspace, ref key, want_receipt, .. } = self.change;
         if !(want_receipt
             || self.is_superseded
             || context.shared.config.is_slow(context.now.mono, origin.tag))
@@ -280,7 +281,7 @@ impl Waiter {
         if self.is_superseded && matches!(body, ResponseBody::Write(WriteOutcome::Written { .. })) {
             tracker.mark_superseded(context);
         }
-        let receipt = tracker.finish(context, keyspace, || RequestTarget::Key(key));
+        let receipt = tracker.finish(context, keyspace, || RequestTarget::Key(key.clone()));
         context.answer(origin, body, receipt);
     }
 }

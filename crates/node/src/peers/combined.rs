@@ -37,6 +37,7 @@ impl Peers {
                     && proposals.len() < CombinedProposal::PER_MESSAGE_MAX
                     && proposal.bytes().max(proposals[0].1.bytes()) <= SHARED_BYTES_MAX =>
             {
+                proposals.reserve_exact(CombinedProposal::PER_MESSAGE_MAX - proposals.len());
                 proposals.push((id, proposal));
             }
             _ => {

@@ -189,6 +189,15 @@ impl LogQueue {
             .map(|mutation| (mutation.write.keyspace, mutation.write.token))
     }
 
+    /// The direct change that is `distance` entries from being applied.
+    pub(crate) fn direct_change_at(&self, distance: usize) -> Option<ReadHandle> {
+        if let VoteWaiter::Direct(handle) = self.entries.get(distance)?.vote()?.waiter {
+            Some(handle)
+        } else {
+            None
+        }
+    }
+
     /// The votes among the next `count` entries.
     pub(super) fn votes_ahead(&self, count: usize) -> impl Iterator<Item = &PendingVote> + Clone {
         self.entries.iter().take(count).filter_map(Entry::vote)

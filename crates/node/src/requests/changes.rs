@@ -150,7 +150,7 @@ impl Requests {
         };
         let token = change.token;
         if let Some((handle, proposal)) =
-            self.coordinator.start_direct(cx.now, change, copy, &mut self.effects)
+            self.coordinator.start_direct(cx.now, change, &copy, &mut self.effects)
         {
             replica.acceptor().accept_direct(cx, token, proposal, handle);
         }

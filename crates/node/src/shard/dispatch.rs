@@ -172,7 +172,12 @@ impl Shard {
                     Applied::Write(waiter) => {
                         self.on_write_result(now, node, waiter, WriteResult::Acked, out);
                     }
-                    Applied::Other => self.dispatch_outcomes(now, out),
+                    Applied::Other => {
+                        if let Some(later) = self.replica.log().direct_change_at(PREFETCH_DISTANCE) {
+                            self.requests.coordinator().prefetch_direct(later);
+                        }
+                        self.dispatch_outcomes(now, out);
+                    }
                     Applied::Nothing => break,
                 }
                 cx = self.shared.context(now, out);
