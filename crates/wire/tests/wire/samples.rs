@@ -2,15 +2,14 @@
 
 use bytes::Bytes;
 use quorate_types::{
-    ClusterId, Consistency, Expiry, Generation, KeyspaceId, Level, NodeId, NodeTiming, PageStart,
-    PartitionId, ReadOutcome, ReadRepair, Receipt, Record, Refusal, SessionId, SpanId, Timestamp, Token,
-    Trace, TraceId, TruncationMark, Version, WriteOutcome,
+    ClusterId, Consistency, Expiry, Generation, KeyspaceId, NodeId, NodeTiming, PageStart, PartitionId,
+    ReadOutcome, ReadRepair, Receipt, Record, Refusal, SessionId, SpanId, Timestamp, Token, Trace, TraceId,
+    TruncationMark, Version, WriteOutcome,
 };
 use quorate_wire::{
     Acks, BatchRange, CopyView, ExpiryRequest, Explanation, FullIf, HandshakeRefusal, Hello, HelloReply,
-    HintStatus, KeyspaceStatus, LinkEpoch, Message, NodeStatus, PageOutcome, PageResult, PartialBatch,
-    PeerMessage, PeerStatus, Purpose, ReadDigest, ReadResult, ReplicaView, ReplicaWrite, Request,
-    RequestBody, Response, ResponseBody, RingKeyspace, RingNode, RingView, Role, Traced, WalStatus, Welcome,
+    LinkEpoch, Message, PageOutcome, PageResult, PartialBatch, PeerMessage, Purpose, ReadDigest, ReadResult,
+    ReplicaView, ReplicaWrite, Request, RequestBody, Response, ResponseBody, Role, Traced, Welcome,
     WriteBatch,
 };
 
@@ -27,6 +26,7 @@ mod security;
 mod siblings;
 mod storage;
 mod topology;
+mod views;
 
 const KS: KeyspaceId = KeyspaceId(0x0102_0304);
 const N1: NodeId = NodeId(0xa1);
@@ -392,8 +392,8 @@ fn responses() -> Vec<Response> {
         .chain(page_outcomes().into_iter().map(ResponseBody::Page))
         .chain([
             ResponseBody::Explain(Box::new(explanation())),
-            ResponseBody::Status(Box::new(status())),
-            ResponseBody::Ring(Box::new(ring())),
+            ResponseBody::Status(Box::new(views::status())),
+            ResponseBody::Ring(Box::new(views::ring())),
             ResponseBody::Refused(Refusal::ShuttingDown),
         ])
         .chain(
@@ -467,79 +467,5 @@ fn explanation() -> Explanation {
         n: 3,
         replicas: copies.map(view).into(),
         winner: Some(version(1000)),
-    }
-}
-
-fn status() -> NodeStatus {
-    NodeStatus {
-        node: N1,
-        name: "n1".to_owned(),
-        cluster: ClusterId(0xc1),
-        generation: Generation(1700),
-        uptime_ms: 10,
-        shards: 2,
-        ring_hash: 0x77,
-        peers: vec![PeerStatus {
-            node: N2,
-            alive: false,
-            since_ms: 20,
-            rtt_us: 30,
-            in_flight: 40,
-            why_down: Some("refused".to_owned()),
-        }],
-        keyspaces: vec![KeyspaceStatus {
-            id: KS,
-            name: "default".to_owned(),
-            n: 3,
-            keys: 1,
-            tombstones: 2,
-            bytes: 3,
-        }],
-        hints: vec![HintStatus { target: N2, durable: 5, bytes: 6, oldest_wall_ms: Some(7) }],
-        wal: wal_status(),
-        counters: vec![("hints_taken".to_owned(), 8)],
-    }
-}
-
-fn wal_status() -> WalStatus {
-    WalStatus {
-        sync: "always".to_owned(),
-        inline_sync: true,
-        appended_lsn: 1,
-        durable_lsn: 2,
-        segments: 3,
-        bytes: 4,
-        syncs: 5,
-        synced_records: 6,
-        sync_us: 7,
-        checkpoint: 8,
-        replay_lsn: 9,
-        failed: None,
-    }
-}
-
-fn ring() -> RingView {
-    RingView {
-        cluster: ClusterId(0xc1),
-        cluster_name: "demo".to_owned(),
-        ring_hash: 0x77,
-        hash_seed: 0xc1,
-        nodes: vec![RingNode {
-            node: N1,
-            name: "n1".to_owned(),
-            addr: "127.0.0.1:7381".to_owned(),
-            capacity: 1.5.into(),
-            zone: Some("a".to_owned()),
-            alive: true,
-            vnodes: vec![PartitionId(0), PartitionId(200)],
-            owned_partitions: 1024,
-        }],
-        keyspaces: vec![RingKeyspace {
-            id: KS,
-            name: "default".to_owned(),
-            n: 3,
-            read: Level::Quorum,
-            write: Level::Quorum,
-        }],
     }
 }
