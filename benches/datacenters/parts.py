@@ -16,6 +16,10 @@ from dataclasses import dataclass, field
 from cluster import Client, Command, Failure, Node, Setup, running, wait_for
 from network import Network
 
+# Bulk loads must not time out while other clusters use the processors.
+PATIENT = '[limits]\nrequest_deadline = "10s"\n'
+NO_REPAIR = '[repair]\nrepair_interval = "1d"\n'
+
 
 @dataclass
 class Figure:
@@ -192,7 +196,7 @@ def idle_bytes_per_second(network: Network, seconds: float) -> float:
 def traffic(setup: Setup) -> Rows:
     """The bytes between two data centres, when idle and for a local write."""
     keyspaces = ["default", "db1", "db2", "db3"]
-    with running(setup, [3, 3], keyspaces=keyspaces) as cluster:
+    with running(setup, [3, 3], PATIENT, keyspaces) as cluster:
         client, network = cluster.nodes[0].client(), cluster.network
         for number in range(4):
             client.require([("SELECT", str(number))])
@@ -201,7 +205,7 @@ def traffic(setup: Setup) -> Rows:
         idle = idle_bytes_per_second(network, 20)
         yield Figure("remote traffic when idle with four keyspaces, KB/s", idle / 1e3, 0.4)
     # Comparisons would fall into some measurements and not into others.
-    with running(setup, [3, 3], '[repair]\nrepair_interval = "1d"\n') as cluster:
+    with running(setup, [3, 3], PATIENT + NO_REPAIR) as cluster:
         client, network = cluster.nodes[0].client(), cluster.network
         idle = idle_bytes_per_second(network, 10)
         for value_bytes, count, how in [(100, 1_000, "alone"), (100, 10_000, "pipelined"), (1_000, 3_000, "pipelined")]:
@@ -258,7 +262,7 @@ def add(setup: Setup) -> Rows:
 
 def wipe(setup: Setup) -> Rows:
     """The only node of one of three regions starts with an empty disk."""
-    with running(setup, [1, 1, 1]) as cluster:
+    with running(setup, [1, 1, 1], PATIENT) as cluster:
         node, data = cluster.nodes[2], records(20_000, 100)
         load(cluster.nodes[0].client(), data)
         cluster.nodes[0].require("repair --now")
@@ -273,7 +277,7 @@ def wipe(setup: Setup) -> Rows:
 
 def hints(setup: Setup) -> Rows:
     """The only node of one of three regions returns after it has missed writes."""
-    with running(setup, [1, 1, 1], '[repair]\nrepair_interval = "1d"\n') as cluster:
+    with running(setup, [1, 1, 1], PATIENT + NO_REPAIR) as cluster:
         first, node, data = cluster.nodes[0], cluster.nodes[2], records(setup.scaled(40_000), 1_000)
         node.kill()
         wait_for("the node to count as down", lambda: first.metric("peer_alive") == 1)
@@ -291,7 +295,7 @@ def hints(setup: Setup) -> Rows:
 
 def repair(setup: Setup) -> Rows:
     """Writes during a cut overflow the limits of hints, so anti-entropy has to bring them across."""
-    with running(setup, [3, 3], '[hints]\nhints_pending_max = 256\nhints_bytes_per_target_max = "1MiB"\n') as cluster:
+    with running(setup, [3, 3], PATIENT + '[hints]\nhints_pending_max = 256\nhints_bytes_per_target_max = "1MiB"\n') as cluster:
         first, data = cluster.nodes[0], records(setup.scaled(2_000), 20_000)
         cluster.network.cut()
         wait_for("the cut to be noticed", lambda: first.metric("peer_alive") == 2)

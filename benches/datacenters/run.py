@@ -9,7 +9,7 @@ import argparse
 import sys
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import replace
 from pathlib import Path
 
@@ -21,8 +21,8 @@ from parts import Errors, Figure, Rows
 PARTS: dict[str, Callable[[Setup], Rows]] = {
     name: getattr(parts, name) for name in ["cut", "wipe", "add", "traffic", "repair", "hints", "counter", "lag", "local", "single"]
 }
-# These measure short times, so nothing runs beside them.
-ALONE = {"lag", "local", "single"}
+# These measure short times, so they run one after the other at the end.
+ALONE = {"wipe", "hints", "lag", "local", "single"}
 COMPARED_WITH_EARLIER = {"wipe", "traffic", "hints", "single"}
 Case = tuple[str, Setup]
 
@@ -36,7 +36,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--rtt", nargs="+", type=int, default=[250, 80], metavar="MS", help="round trips (default: 250 80)")
     parser.add_argument("--scale", type=float, default=1, help="a factor for data and load (default: 1)")
     parser.add_argument("--cut-seconds", type=float, default=600, help="default: 600")
-    parser.add_argument("--jobs", type=int, default=6, help="clusters that run at the same time (default: 6)")
+    parser.add_argument("--jobs", type=int, default=8, help="clusters that run at the same time (default: 8)")
     args = parser.parse_args()
     if min(*args.rtt, args.scale, args.jobs) <= 0:
         parser.error("--rtt, --scale and --jobs must be positive")
@@ -56,6 +56,16 @@ def measure(case: Case) -> list[Figure | Errors]:
         rows.append(Errors(f"{name}: runs that could not finish", 1, 1))
     print(f"{title} took {time.monotonic() - began:.0f} s", file=sys.stderr)
     return rows
+
+
+def measure_all(cases: list[Case], jobs: int) -> dict[Case, list[Figure | Errors]]:
+    # In these, the earlier build mostly waits for the link, so they need no quiet machine and hardly disturb the others.
+    waiting = [(name, setup) for name, setup in cases if setup.is_earlier and name in ["wipe", "hints"]]
+    with ThreadPoolExecutor(jobs) as pool:
+        futures = {case: pool.submit(measure, case) for case in cases if case in waiting or case[0] not in ALONE}
+        wait(future for case, future in futures.items() if case not in waiting)
+        alone = {case: measure(case) for case in cases if case not in futures}
+    return alone | {case: future.result() for case, future in futures.items()}
 
 
 def cells(row: Figure | Errors, earlier: list[Figure | Errors]) -> list[str]:
@@ -81,10 +91,7 @@ def main() -> int:
                 earlier[name, setup] = name, replace(setup, binaries=args.earlier.resolve(), is_earlier=True)
                 cases.append(earlier[name, setup])
             cases.append((name, setup))
-    together = [case for case in cases if case[0] not in ALONE]
-    with ThreadPoolExecutor(args.jobs) as pool:
-        results = dict(zip(together, pool.map(measure, together)))
-    results |= {case: measure(case) for case in cases if case[0] in ALONE}
+    results = measure_all(cases, args.jobs)
     print("| | round trip | measured | reference | ratio | aim |\n|---|---|---|---|---|---|")
     has_failed = False
     for case, rows in results.items():

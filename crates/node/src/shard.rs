@@ -189,7 +189,7 @@ impl Shard {
                 self.jobs.hints.handoff_mut().on_backlog(now.mono, target, backlog);
             }
             Event::HintsFound { target, backlog } => {
-                cx.notify_jobs(JobResult::HintsDropped(target));
+                self.jobs.lag.on_hints_found(cx, target, backlog.oldest_wall_ms);
                 self.jobs.hints.handoff_mut().on_backlog(now.mono, target, backlog);
             }
             Event::HintPage { target, hints } => self.jobs.hints.on_page(cx, replica, target, hints),

@@ -43,6 +43,7 @@ pub(crate) struct Lag {
     /// stands for all nodes.
     dropped: BTreeMap<Option<NodeId>, u64>,
     has_restarted: bool,
+    /// The start of this process, or the oldest hint that it has found if that is older.
     started_ms: Option<u64>,
     /// As of when the buckets that each shard of this node compares were identical.
     identical_by_shard: BTreeMap<usize, u64>,
@@ -163,6 +164,14 @@ impl Lag {
     /// An earlier process of this node may have had writes in flight.
     pub(crate) fn on_restart(&mut self) {
         self.has_restarted = true;
+    }
+
+    /// Hints were found whose history is unknown, so others may be missing.
+    pub(crate) fn on_hints_found(&mut self, cx: &Context, target: NodeId, oldest_ms: Option<u64>) {
+        if cx.topology.is_remote(target) {
+            self.started_ms = self.started_ms.into_iter().chain(oldest_ms).min();
+            self.on_dropped(cx, Some(target));
+        }
     }
 
     /// A shard of this node has found all buckets that it compares identical.

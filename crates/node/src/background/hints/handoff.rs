@@ -70,7 +70,10 @@ struct Target {
     is_reading: bool,
     /// The pages in flight, oldest first.
     pages: VecDeque<Page>,
+    /// The pages that fill the link.
     pages_max: usize,
+    /// A slow link must not be flooded again: this is one after a failure, and grows with each page that is delivered.
+    pages_allowed: usize,
     /// The last hint that was delivered.
     position: HintNumber,
     /// The number of the newest page.
@@ -125,6 +128,7 @@ impl Handoff {
             is_reading: false,
             pages: VecDeque::new(),
             pages_max: 1,
+            pages_allowed: PAGES_IN_FLIGHT_MAX,
             failures: 0,
             position: HintNumber(0),
             page: 0,
@@ -325,7 +329,10 @@ impl Target {
             return None;
         }
         let bytes = self.pages.iter().map(|page| page.bytes).sum::<u64>() + u64::from(self.window);
-        let has_room = self.pages.len() < self.pages_max && bytes <= u64::from(self.granted);
+        let pages_max = self.pages_max.min(self.pages_allowed);
+        // A page with one large hint exceeds the page size.
+        let bytes_max = (u64::from(self.window) * pages_max as u64).min(self.granted.into());
+        let has_room = self.pages.len() < pages_max && bytes <= bytes_max;
         (self.pages.is_empty() || has_room).then_some(self.not_before)
     }
 
@@ -369,11 +376,13 @@ impl Target {
 
     fn has_succeeded(&mut self, config: &HandoffConfig) {
         self.backoff = config.backoff_min;
+        self.pages_allowed = (self.pages_allowed + 1).min(PAGES_IN_FLIGHT_MAX);
         self.window = self.window.saturating_add(CREDIT_STEP).min(config.page_bytes_max);
     }
 
     fn has_failed(&mut self, now: Mono, config: &HandoffConfig) {
         self.failures += 1;
+        self.pages_allowed = 1;
         self.not_before = self.not_before.max(now + self.backoff);
         self.backoff = (self.backoff * 2).min(config.backoff_max);
         self.window = (self.window / 2).max(config.page_bytes_min);

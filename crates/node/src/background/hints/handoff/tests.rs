@@ -265,4 +265,6 @@ fn a_failed_page_is_not_skipped_by_a_later_one_that_was_being_read() {
     assert_eq!(finish(&mut handoff, 54), (Some(in_part(0)), Vec::new()));
     let again = HintCommand::ReadPage { target: TARGET, after: HintNumber(0), bytes_max: 128 << 10 };
     assert_eq!(poll(&mut handoff, 1_000), [again]);
+    handoff.on_page(now(1_001), TARGET, vec![hint(1)]);
+    assert_eq!(poll(&mut handoff, 1_100), [], "one page at a time after a failure");
 }
