@@ -44,6 +44,12 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    /// Whether `node` is in another data centre. It then gets hints in every keyspace, because the lag is computed from them.
+    pub(crate) fn is_remote(&self, node: NodeId) -> bool {
+        self.topology.has_datacenters()
+            && self.topology.datacenter_of(node) != self.topology.datacenter_of(self.config.node)
+    }
+
     pub(crate) fn is_alive(&self, live: &dyn Liveness, node: NodeId) -> bool {
         (node == self.config.node || live.is_alive(node))
             && (self.lost.is_empty() || !self.lost.contains(&node))

@@ -491,7 +491,10 @@ impl Rounds {
             let (keyspace, token) = (self.plan.bucket.keyspace, self.token);
             let decided = || KeyedRecord { keyspace, token, key: self.key.clone(), record: record.clone() };
             self.tracker.forward(step.context, decided);
-            for member in down.iter().filter(|_| leaves_hints) {
+            for member in down.iter() {
+                if !leaves_hints && !step.context.shared.is_remote(self.tracker.node(member)) {
+                    continue;
+                }
                 step.context.out.push(Effect::Hint { target: self.tracker.node(member), hint: decided() });
                 step.context.counters().hints_taken += 1;
                 self.tracker.on_hint(member);

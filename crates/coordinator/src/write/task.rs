@@ -421,12 +421,12 @@ impl WriteTask {
     }
 
     pub(super) fn hint(&mut self, context: &mut Context) {
-        if !self.hinted_handoff {
-            return;
-        }
         mutant!(NoHintForDelete if self.write.record.value.is_none() => return);
         for member in self.missed.without(self.tracker.hinted).iter() {
             let target = self.tracker.owner(member);
+            if !self.hinted_handoff && !context.shared.is_remote(target) {
+                continue;
+            }
             context.out.push(Effect::Hint { target, hint: self.write.clone() });
             context.counters().hints_taken += 1;
             self.tracker.on_hint(member);

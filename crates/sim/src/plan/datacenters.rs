@@ -10,6 +10,8 @@ use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
 const NAMES: [&str; 3] = ["eu", "us", "asia"];
+/// More frequent rounds would be most of the work of a run.
+const REPAIR_INTERVAL_MS_MIN: u64 = 3_000;
 /// The nodes of each data centre.
 const SIZES: &[&[usize]] = &[&[3, 3], &[3, 3], &[3, 2], &[2, 3], &[4, 2], &[2, 2, 1], &[3, 1, 1], &[2, 2, 2]];
 
@@ -42,7 +44,7 @@ pub(super) fn changes(draw: &mut Stream, plan: &mut Plan) {
         let copies = other_copies(draw, plan, name);
         plan.add_change(draw, plan.run_ms / 4, copies);
     }
-    for _ in 0..pick(draw, &[0, 0, 0, 0, 1, 2]) {
+    for _ in 0..pick(draw, &[0, 0, 0, 0, 0, 0, 0, 0, 1, 1, 1, 2]) {
         let (at_ms, node) = (draw.below(plan.run_ms.div_ceil(2)), plan.random_node(draw));
         let name = plan.datacenters.of(node).to_owned();
         let change = match draw.below(10) {
@@ -70,7 +72,8 @@ fn other_copies(draw: &mut Stream, plan: &Plan, name: String) -> Change {
     let Datacenters { nodes, copies, home, .. } = &plan.datacenters;
     let first = copies.get(&name).copied().unwrap_or(0);
     let others: Vec<u8> = (0..=nodes[&name].len() as u8).filter(|count| *count != first).collect();
-    let count = pick(draw, &others);
+    // Each copy is a move of all partitions, so small differences are more frequent.
+    let count = std::cmp::min_by_key(pick(draw, &others), pick(draw, &others), |count| count.abs_diff(first));
     let home = home.as_deref().filter(|home| count > 0 || *home != name).unwrap_or("none").to_owned();
     Change::Place { space: plan.random_keyspace(draw), copies: [(name, count)].into(), home: Some(home) }
 }
@@ -142,6 +145,8 @@ pub(super) fn fewer_faults(draw: &mut Stream, plan: &mut Plan) {
         Action::Fault(_) => draw.below(100) < kept_percent,
         _ => true,
     });
+    plan.cluster.tuning.repair_interval_ms =
+        plan.cluster.tuning.repair_interval_ms.max(REPAIR_INTERVAL_MS_MIN);
     if kept_percent == 0 {
         let Tuning {
             repair_interval_ms, purge_delay_ms, clock_skew_max_ms, hint_bytes_per_target_max, ..

@@ -57,11 +57,12 @@ pub(super) fn check(cx: &mut Context<'_>) {
     for (id, op) in cx.recorder.ops.clone().iter().enumerate() {
         let recorded = &cx.recorder.history.ops()[id];
         let (begun, Some(answer)) = (recorded.begun, recorded.answers.first().cloned()) else { continue };
-        if answer.at >= first_other_fault || has_small_limits(cx) || !is_local(cx, op) {
+        if answer.at >= first_other_fault || has_hidden_faults(cx) || !is_local(cx, op) {
             continue;
         }
         check_availability(cx, id, answer.at.since(begun), first_change);
         if let Outcome::Written { version, .. } = answer.outcome
+            && op.retry_of.is_none()
             && answer.at + cx.plan.datacenters.round_trip() + local_time_max(cx)
                 < first_fault.min(first_change)
         {
@@ -94,10 +95,12 @@ fn is_local(cx: &Context<'_>, op: &Op) -> bool {
         && cx.groups_ever_counted(&op.key, op.level, op.by).flatten().all(|k| near.contains(&k))
 }
 
-/// Whether a few concurrent requests may reach a limit within one data centre.
-fn has_small_limits(cx: &Context<'_>) -> bool {
+/// Whether requests may fail without a fault in the plan: at small limits, or by rare branches that close links.
+fn has_hidden_faults(cx: &Context<'_>) -> bool {
     let (tuning, usual) = (&cx.plan.cluster.tuning, Tuning::default());
-    tuning.peer_requests_max < usual.peer_requests_max || tuning.session_numbers < usual.session_numbers
+    tuning.rare_branches
+        || tuning.peer_requests_max < usual.peer_requests_max
+        || tuning.session_numbers < usual.session_numbers
 }
 
 /// G2. From `first_change` on, a request may wait for a new topology.
@@ -173,7 +176,8 @@ impl Lags {
             datacenter: name.clone(),
             key: key.clone(),
             version,
-            acknowledged: cx.now(),
+            // The age of a hint is that of its version, which is ahead of the clock after a restart.
+            acknowledged: cx.after(version.timestamp.wall_ms().saturating_sub(cx.cluster.now().wall_ms)),
             coordinator: *by,
             incarnation: cx.cluster.incarnation(*by),
         }));
@@ -185,7 +189,8 @@ impl Lags {
         let mut checked = BTreeSet::new();
         for write in self.missing.iter().filter(|it| checked.insert((it.coordinator, &it.datacenter))) {
             let MissingWrite { datacenter, version, coordinator, .. } = write;
-            let (lag, age) = (cx.cluster.lag(*coordinator, datacenter), cx.now().since(write.acknowledged));
+            let (lag, age) =
+                (cx.cluster.lag(*coordinator, datacenter), cx.now().since(write.acknowledged.min(cx.now())));
             cx.count("lag checked");
             if lag + LAG_RESOLUTION < age && std::mem::take(&mut self.is_checked) {
                 let what = format!(
@@ -198,13 +203,15 @@ impl Lags {
 }
 
 impl MissingWrite {
-    /// Whether its coordinator must still report it: that has not stopped, and no member or keyspace has changed.
+    /// Whether its coordinator must still report it: that has not stopped, and no member or keyspace has changed. A lost
+    /// proposal of a round leaves no hint, so the lag does not show it.
     fn is_missing(&self, cx: &Context<'_>) -> bool {
         let key = (cx.plan.cluster.keyspaces[self.key.space].id(), self.key.name.clone().into());
         let lacks_it = |k: &usize| {
             cx.cluster.invariants().logged().newest_appended(node_id(*k), &key) < Some(self.version)
         };
         cx.cluster.is_up(self.coordinator)
+            && cx.ballots(&self.key).is_none()
             && cx.cluster.incarnation(self.coordinator) == self.incarnation
             && cx.cluster.topology().is_active(node_id(self.coordinator))
             && cx.recorder.history.observed().placements.is_empty()
