@@ -99,7 +99,8 @@ impl Cluster {
         self.request(put_body(self.keyspace(), key, value, level.into()))
     }
 
-    pub(crate) fn request(&mut self, body: RequestBody) -> Request {
+    /// A request with the next number, to send with [`Cluster::send`].
+    pub fn request(&mut self, body: RequestBody) -> Request {
         self.clients.request(body)
     }
 
