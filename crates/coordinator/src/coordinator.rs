@@ -1,29 +1,30 @@
 //! The entry point: plans requests and passes events to the write, read, page and explain tasks.
 
+mod changes;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Environment, Interpreter};
+use quorate_commands::Environment;
 use quorate_membership::Topology;
 use quorate_ring::Ring;
 use quorate_types::{
     BucketId, CausalContext, Consistency, KeyspaceId, Mono, NodeId, Now, ReadOutcome, Record, Refusal,
     TruncationMark, Version, WriteOutcome, mutant,
 };
-use quorate_wire::{ChainedRecord, PageOutcome, Promise, Proposal, ReadResult, ResponseBody};
+use quorate_wire::{ChainedRecord, PageOutcome, Promise, ReadResult, ResponseBody};
 
 use crate::answer::{NotServed, PlanError};
 use crate::change::Changes;
-use crate::change::direct::OnlyCopy;
 use crate::config::CoordinatorConfig;
 use crate::context::{Context, Shared, lost_members};
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
-use crate::effect::{ChangeEffect, Effect, RoundEnd};
+use crate::effect::Effect;
 use crate::explain::Explains;
-use crate::keyless::{KeylessProgram, KeylessPrograms};
+use crate::keyless::KeylessPrograms;
 use crate::latency::Latencies;
 use crate::limits::{HedgeBudget, Load};
 use crate::page::Pages;
@@ -32,8 +33,8 @@ use crate::query::Queries;
 use crate::read::Reads;
 use crate::read::direct::{DirectReader, KnownRoute};
 use crate::request::{
-    ClientChange, ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin, PageReply,
-    ReadHandle, ReadReply, StampHandle, UnstampedWrite, WriteHandle, WriteResult,
+    ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin, PageReply, ReadReply, StampHandle,
+    UnstampedWrite, WriteHandle, WriteResult,
 };
 use crate::slab::{Kind, Slot};
 use crate::tracker::Tracker;
@@ -150,93 +151,6 @@ impl Coordinator {
         for write in queries {
             self.start_unstamped_write(now, live, write, out);
         }
-    }
-
-    /// Starts a change, or queues it behind the others of its key.
-    pub fn start_change(
-        &mut self,
-        now: Now,
-        live: &impl Liveness,
-        change: ClientChange,
-        out: &mut Vec<Effect>,
-    ) {
-        self.changes.start(&mut Context { now, shared: &mut self.shared, out }, live, change);
-    }
-
-    /// Whether `change` needs no round: this node has the only copy of its key, and no other request is ahead of it.
-    pub fn may_start_direct(&mut self, now: Now, change: &ClientChange) -> bool {
-        self.changes.may_start_direct(now, &mut self.shared, change)
-    }
-
-    /// Runs a change for which [`Self::may_start_direct`] is true. Unless that answers it, the local replica must accept the
-    /// returned proposal before it takes any other write, and report to [`Self::on_propose_reply`].
-    pub fn start_direct(
-        &mut self,
-        now: Now,
-        change: ClientChange,
-        copy: &OnlyCopy,
-        out: &mut Vec<Effect>,
-    ) -> Option<(ReadHandle, Proposal)> {
-        self.changes.direct.start(&mut Context { now, shared: &mut self.shared, out }, change, copy)
-    }
-
-    /// Prefetches a direct change whose answer is due soon.
-    #[inline]
-    pub fn prefetch_direct(&self, handle: ReadHandle) {
-        self.changes.direct.prefetch(handle.slot());
-    }
-
-    /// Sets the interpreter for the scripts of programs.
-    pub fn set_interpreter(&mut self, interpreter: Box<dyn Interpreter>) {
-        self.shared.programs.interpreter = Some(interpreter);
-    }
-
-    /// Runs a program that has no key, and so needs no round.
-    pub fn start_keyless(&mut self, now: Now, request: KeylessProgram, out: &mut Vec<Effect>) {
-        self.keyless.start(&mut Context { now, shared: &mut self.shared, out }, request);
-    }
-
-    /// Carries out [`ChangeEffect::Continue`].
-    pub fn continue_as_change(
-        &mut self,
-        now: Now,
-        live: &impl Liveness,
-        handle: WriteHandle,
-        out: &mut Vec<Effect>,
-    ) {
-        let mut context = Context { now, shared: &mut self.shared, out };
-        if let Some(change) = self.writes.take_change(&mut context, handle.slot()) {
-            self.changes.start(&mut context, live, change);
-        }
-    }
-
-    /// Carries out [`ChangeEffect::End`].
-    pub fn on_round_end(&mut self, now: Now, handle: WriteHandle, end: RoundEnd, out: &mut Vec<Effect>) {
-        self.writes.on_round_end(&mut Context { now, shared: &mut self.shared, out }, handle.slot(), end);
-    }
-
-    /// The next action for a change. Any call may add some; they are carried out after its [`Effect`]s.
-    #[inline]
-    pub fn next_change_effect(&mut self) -> Option<ChangeEffect> {
-        self.shared.change_effects.pop_front()
-    }
-
-    /// A replica's answer to [`ChangeEffect::Propose`].
-    pub fn on_propose_reply(
-        &mut self,
-        now: Now,
-        live: &impl Liveness,
-        (from, handle): (NodeId, ReadHandle),
-        result: Result<Promise, Refusal>,
-        out: &mut Vec<Effect>,
-    ) {
-        self.changes.on_reply(
-            &mut Context { now, shared: &mut self.shared, out },
-            live,
-            handle.slot(),
-            from,
-            result,
-        );
     }
 
     /// Starts a write: sends it to all live replicas. The others get hints with the answer.

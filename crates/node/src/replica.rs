@@ -21,6 +21,7 @@ mod order;
 pub(crate) mod outline;
 mod peer_requests;
 pub(crate) mod reads;
+pub(crate) mod recent_promises;
 pub(crate) mod seals;
 mod siblings;
 mod storage;
@@ -119,7 +120,13 @@ impl LocalReplica {
     #[inline]
     pub(crate) fn reader(&mut self) -> Reader<'_> {
         let LocalReplica { reads, storage, marks, votes, .. } = self;
-        Reader { reads, store: &mut storage.store, marks, votes }
+        Reader {
+            reads,
+            store: &mut storage.store,
+            marks,
+            uses_votes: votes.are_used(),
+            promises: votes.recent(),
+        }
     }
 
     pub(crate) fn acceptor(&mut self) -> Acceptor<'_> {

@@ -20,8 +20,8 @@ use crate::outcome::{JobResult, Outcome};
 use crate::peers::Peers;
 use crate::replica::LocalReplica;
 use crate::replica::log_queue::VoteWaiter;
+use crate::replica::recent_promises::OpenPromise;
 use crate::replica::seals::before;
-use crate::replica::voting::recent::OpenPromise;
 use crate::topology::ShardTopology;
 
 /// An idle shard looks at its promises no more often.

@@ -17,8 +17,8 @@ use quorate_wire::{
 use super::READ_AHEAD;
 use super::further::with_further;
 use super::log_queue::PendingVote;
+use super::recent_promises::RecentPromises;
 use super::truncation::{Marks, send_mark};
-use super::voting::Votes;
 use crate::checks::overloaded;
 use crate::context::Context;
 use crate::counters::NodeCounters;
@@ -105,7 +105,8 @@ pub(crate) struct Reader<'a> {
     pub(super) reads: &'a mut Reads,
     pub(super) store: &'a mut Store,
     pub(super) marks: &'a Marks,
-    pub(super) votes: &'a Votes,
+    pub(super) uses_votes: bool,
+    pub(super) promises: &'a RecentPromises,
 }
 
 impl Reader<'_> {
@@ -118,7 +119,7 @@ impl Reader<'_> {
             return None;
         }
         if matches!(read.reply, ReplyTo::Coordinator(_))
-            && self.votes.is_lagging(read.keyspace, read.token, &read.key)
+            && self.promises.is_lagging(read.keyspace, read.token, &read.key)
         {
             self.reads.after_sync.push(read.clone());
             return None;
@@ -190,7 +191,7 @@ impl Reader<'_> {
         key: &[u8],
         result: ReadResult,
     ) -> ReadResult {
-        let vote = self.votes.are_used().then(|| self.store.vote(keyspace, token, key));
+        let vote = self.uses_votes.then(|| self.store.vote(keyspace, token, key));
         match (result, vote.flatten().and_then(KeyVote::chain)) {
             (ReadResult::Record(record), chain @ Some(_)) => {
                 ReadResult::Chained(Box::new(ChainedRecord { record, chain }))
@@ -219,7 +220,7 @@ impl Reader<'_> {
         token: Token,
         key: &[u8],
     ) -> Option<Option<Record>> {
-        if self.must_wait(cx, keyspace) || self.votes.is_lagging(keyspace, token, key) {
+        if self.must_wait(cx, keyspace) || self.promises.is_lagging(keyspace, token, key) {
             return None;
         }
         cx.topology.check_readable(token.partition(), IfBehind::Refuse).ok()?;
@@ -349,7 +350,7 @@ impl Reader<'_> {
         key: &[u8],
         record: &Record,
     ) -> bool {
-        self.votes.are_used()
+        self.uses_votes
             && self.store.vote(keyspace, topology.ring().token(key), key).and_then(KeyVote::ballot)
                 == Some(record.version)
     }

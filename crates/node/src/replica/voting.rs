@@ -18,7 +18,6 @@
 //! - purged votes count as a promise of their partition;
 //! - an incomplete replica does not vote: it may have lost a promise.
 
-pub(crate) mod recent;
 mod single_step;
 mod unapplied;
 
@@ -36,7 +35,6 @@ use quorate_types::{
 };
 use quorate_wire::{CHAIN_BYTES_MAX, ChainedRecord, PeerMessage, Promise, Proposal, Purpose};
 
-use self::recent::{OpenPromise, RecentPromises};
 use self::unapplied::Unapplied;
 use super::backlog::Backlog;
 use super::damage::Damage;
@@ -44,6 +42,7 @@ use super::headroom::Headroom;
 use super::log_queue::{PendingVote, VoteWaiter, value_bytes};
 use super::memory::check_has_value;
 use super::reads::{Reads, Waiting, unreadable};
+use super::recent_promises::{OpenPromise, RecentPromises};
 use super::storage::Storage;
 use crate::checks::has_value;
 use crate::config::ShardConfig;
@@ -282,13 +281,11 @@ impl Votes {
         }
     }
 
-    /// Whether a client of this node may have the answer to a change of the key that still waits for the local log.
-    #[inline]
-    pub(super) fn is_lagging(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> bool {
-        self.are_used && self.recent.get(keyspace, token, key).is_some_and(|promise| promise.is_lagging)
+    pub(super) fn recent(&self) -> &RecentPromises {
+        &self.recent
     }
 
-    /// Moves the [recent] promises to the store.
+    /// Moves the [`RecentPromises`] to the store.
     pub(crate) fn store_promises(&mut self, storage: &mut Storage) {
         for promise in self.recent.take_all() {
             let OpenPromise { keyspace, token, ref key, ballot, .. } = promise;

@@ -110,6 +110,24 @@ fn a_promise_that_is_not_in_the_store_survives_a_checkpoint_and_a_restart() {
     assert_passes(&restart_with_a_recent_promise(), "change_rounds_combined", 1);
 }
 
+#[test]
+fn only_a_change_that_is_sent_once_gets_more_time_if_its_outcome_is_open() {
+    // The simulator sends a change as `SENT_ONCE` if its id is a multiple of three.
+    let late = |id, key, expect| {
+        (500, ask(id, 1, key, &format!("{INCREMENT}, time_left_ms = 100, expect = '{expect}'")))
+    };
+    let steps = vec![
+        (400, "fault = { weather = { least_us = 70000 } }".to_owned()),
+        late(3, "once", "written"),
+        late(4, "repeatable", "indeterminate"),
+    ];
+    assert_passes(
+        &plan("the answers of the replicas come after the deadline", (3, 3), steps),
+        "change_rounds_combined",
+        2,
+    );
+}
+
 #[cfg(feature = "mutants")]
 #[test]
 fn each_planted_bug_in_the_shorter_changes_is_found() {

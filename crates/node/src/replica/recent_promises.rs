@@ -22,7 +22,7 @@ pub(crate) struct OpenPromise {
     pub(crate) key: Bytes,
     pub(crate) ballot: Version,
     /// Whether the local coordinator may answer its client before this replica has applied the proposal.
-    pub(crate) is_lagging: bool,
+    pub(super) is_lagging: bool,
 }
 
 impl OpenPromise {
@@ -57,6 +57,12 @@ impl RecentPromises {
     #[inline]
     pub(super) fn get(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Option<&OpenPromise> {
         self.table.find(token.0, |promise| promise.is_for(keyspace, token, key))
+    }
+
+    /// Whether a client of this node may have the answer to a change of the key that still waits for the local log.
+    #[inline]
+    pub(super) fn is_lagging(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> bool {
+        !self.table.is_empty() && self.get(keyspace, token, key).is_some_and(|promise| promise.is_lagging)
     }
 
     pub(super) fn newest(&self) -> Timestamp {
