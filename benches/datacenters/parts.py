@@ -176,7 +176,7 @@ def counter(setup: Setup) -> Rows:
     """INCR in three data centres without a home."""
     with running(setup, [1, 1, 1]) as cluster:
         clients = [node.client() for node in cluster.nodes]
-        # The key changes its coordinator each time, so none can use what it knows of the last round.
+        # The regions take turns, which is slower than one coordinator for all.
         took = [timed(client, ("INCR", "in turn")) for client in clients * 3]
         yield Figure("INCR without a home, median in ms, against the round trip", statistics.median(took), 2.1, setup.round_trip * 1e3)
         with ThreadPoolExecutor(3) as pool:
