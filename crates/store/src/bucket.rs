@@ -213,12 +213,10 @@ impl Bucket {
             .copied()
     }
 
-    /// Prefetches the place in the table at which the search for `token` begins.
+    /// The slot at which the table begins its search for `token`.
     #[inline]
-    pub fn prefetch_slot(&self, token: Token) {
-        let slot = self.table.get_bucket(table_hash(token) as usize & (self.table.num_buckets() - 1));
-        // A branch on a tag that is still being loaded would keep the next lookups from overlapping with this one.
-        prefetch(slot.unwrap_or(&Slot::NONE));
+    pub fn first_slot(&self, token: Token) -> Option<&Slot> {
+        self.table.get_bucket(table_hash(token) as usize & (self.table.num_buckets() - 1))
     }
 
     /// The first slot with the table's bits of `token`; no key is compared.

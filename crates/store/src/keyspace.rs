@@ -279,6 +279,6 @@ impl Keyspace {
             let token = Token::of(held::key_of(stored), self.config.hash_seed);
             (&self.buckets[self.bucket_of(token.partition())], token, &self.records)
         });
-        prefetch::tables(lookups, |_| ());
+        prefetch::tables(lookups);
     }
 }

@@ -283,13 +283,13 @@ impl Store {
             let (bucket, records) = self.bucket(keyspace, token.partition())?;
             Some((bucket, token, records))
         });
-        prefetch::tables(lookups, prefetch::record);
+        prefetch::records(&prefetch::tables(lookups));
     }
 
     /// [`Store::read_ahead`] for records that will be written.
     pub fn prefetch_for_writes(&self, places: impl Iterator<Item = (KeyspaceId, Token)>) {
         let lookups = places.filter_map(|(id, token)| Some(self.keyspaces.get(&id)?.lookup_for_write(token)));
-        prefetch::tables(lookups, prefetch::record);
+        prefetch::records(&prefetch::tables(lookups));
     }
 
     /// `key`'s record, even if it is a tombstone or expired; one allocation, for the value.

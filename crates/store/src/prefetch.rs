@@ -1,7 +1,10 @@
 //! Loads what lookups will need into the CPU cache.
 //!
 //! A lookup is four dependent cache misses: the bucket, the tags of its table, the slot, and the record. Those of different keys
-//! overlap only in a loop that does little else, so each step has its own loop.
+//! overlap only in a loop that does little else, so each step has its own loop. That is also true of prefetch instructions,
+//! because the processor waits for the translation of their addresses.
+
+use std::hint::black_box;
 
 use quorate_types::{Token, prefetch};
 
@@ -11,28 +14,41 @@ use crate::slab::Slab;
 /// Further lookups of one call are not prefetched.
 pub(crate) const LOOKUPS_MAX: usize = 32;
 /// The processor prefetches the rest of a larger record by itself when it is read.
-const RECORD_BYTES_MAX: usize = 192;
+const RECORD_BYTES_MAX: usize = 160;
 
 /// A key's bucket, and the records of its keyspace.
 pub(crate) type Lookup<'a> = (&'a Bucket, Token, &'a Slab);
 
-/// Prefetches the slots in the tables, and then calls `then` for each lookup.
+/// Prefetches the slots in the tables, and returns the lookups.
 #[inline]
-pub(crate) fn tables<'a>(lookups: impl Iterator<Item = Lookup<'a>>, then: impl FnMut(Lookup<'a>)) {
+pub(crate) fn tables<'a>(lookups: impl Iterator<Item = Lookup<'a>>) -> [Option<Lookup<'a>>; LOOKUPS_MAX] {
     let mut all = [None; LOOKUPS_MAX];
-    for (place, lookup) in all.iter_mut().zip(lookups) {
-        prefetch(lookup.0);
-        *place = Some(lookup);
-    }
-    let all = all.iter().map_while(|lookup| *lookup);
-    all.clone().for_each(|(bucket, token, _)| bucket.prefetch_slot(token));
-    all.for_each(then);
+    all.iter_mut().zip(lookups).for_each(|(place, lookup)| *place = Some(lookup));
+    let lookups = || all.iter().map_while(Option::as_ref);
+    lookups().for_each(|(bucket, ..)| prefetch(*bucket));
+    let slots = || lookups().map(|(bucket, token, _)| bucket.first_slot(*token));
+    // This loads the tags without branching on them.
+    black_box(slots().map(|slot| usize::from(slot.is_some())).sum::<usize>());
+    slots().flatten().for_each(prefetch);
+    all
 }
 
-/// Prefetches the record that a lookup will probably find.
+/// Prefetches the records that the lookups will probably find.
+pub(crate) fn records(lookups: &[Option<Lookup<'_>>; LOOKUPS_MAX]) {
+    let lookups = lookups.iter().map_while(Option::as_ref);
+    beginnings(
+        lookups.filter_map(|(bucket, token, records)| Some(records.get(bucket.probable_slot(*token)?))),
+    );
+}
+
+/// Prefetches the beginnings of the first [`LOOKUPS_MAX`] records.
 #[inline]
-pub(crate) fn record((bucket, token, records): Lookup<'_>) {
-    if let Some(stored) = bucket.probable_slot(token).map(|slot| records.get(slot)) {
-        prefetch(&stored[..stored.len().min(RECORD_BYTES_MAX)]);
+pub(crate) fn beginnings<'a>(records: impl Iterator<Item = &'a [u8]>) {
+    let (mut all, mut count) = ([&[][..]; LOOKUPS_MAX], 0);
+    for (place, record) in all.iter_mut().zip(records) {
+        *place = &record[..record.len().min(RECORD_BYTES_MAX)];
+        count += 1;
     }
+    all[..count].iter().filter_map(|record| record.first()).for_each(prefetch);
+    all[..count].iter().copied().for_each(prefetch);
 }

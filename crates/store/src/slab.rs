@@ -44,9 +44,6 @@ pub(crate) enum Pool {
 }
 
 impl Slot {
-    /// A placeholder that is never used as an address.
-    pub const NONE: Slot = Slot { index: [0; 4], len: [0; 2] };
-
     fn new(pool: Pool, index: usize, len: usize) -> Slot {
         assert!(index < 1 << POOL_BIT, "{index} records of one size in one keyspace of a shard");
         let index = index as u32 | (pool as u32) << POOL_BIT;

@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::BufMut;
@@ -76,6 +77,8 @@ pub(crate) struct Run {
     pub sections: Box<[Section]>,
     /// Those of the sections, which are searched with fewer cache misses than these.
     buckets: Box<[BucketId]>,
+    /// Where the last search in `buckets` ended. Merges, scans and loading ask for the buckets in order.
+    last_found: AtomicUsize,
     /// Whether any section is a floor, which is rare.
     pub has_floors: bool,
     /// Each with whether [`Run::take_damage`] has returned it.
@@ -113,6 +116,7 @@ impl Run {
             handle,
             sections: Box::default(),
             buckets: Box::default(),
+            last_found: AtomicUsize::new(0),
             has_floors: false,
             damage: Mutex::default(),
         }
@@ -124,7 +128,14 @@ impl Run {
     }
 
     pub fn section(&self, bucket: BucketId) -> Option<&Section> {
-        Some(&self.sections[self.buckets.binary_search(&bucket).ok()?])
+        let last = self.last_found.load(Ordering::Relaxed);
+        let found = match self.buckets[last..] {
+            [before, next, ..] if before < bucket && bucket < next => return None,
+            [_, next, ..] if next == bucket => Ok(last + 1),
+            _ => self.buckets.binary_search(&bucket),
+        };
+        self.last_found.store(found.unwrap_or_else(|next| next.saturating_sub(1)), Ordering::Relaxed);
+        Some(&self.sections[found.ok()?])
     }
 
     /// The entries of a section.

@@ -58,7 +58,7 @@ impl Compressor {
     }
 
     /// `contents` compressed, if that saves an eighth.
-    fn compress(&mut self, contents: &[u8]) -> Option<&[u8]> {
+    pub fn compress(&mut self, contents: &[u8]) -> Option<&[u8]> {
         if contents.len() < self.bytes_min {
             return None;
         }
@@ -72,6 +72,11 @@ impl Compressor {
 /// Appends a block with `contents`.
 pub(super) fn write(out: &mut Vec<u8>, id: BlockId, contents: &[u8], compressor: Option<&mut Compressor>) {
     let stored = compressor.and_then(|compressor| compressor.compress(contents)).unwrap_or(contents);
+    write_stored(out, id, contents, stored);
+}
+
+/// Appends a block with `stored`, which is `contents` or their compressed form.
+pub(super) fn write_stored(out: &mut Vec<u8>, id: BlockId, contents: &[u8], stored: &[u8]) {
     let start = out.len();
     out.put_u32_le(0);
     out.put_u32_le(stored.len() as u32);

@@ -152,9 +152,10 @@ impl RunWriter {
         let RunWriter { mut output, mut file, sections, mut compressor, .. } = self;
         file.directory_at = output.position();
         let encoded = directory::encode(&sections);
+        let stored = compressor.compress(&encoded).unwrap_or(&encoded);
         for number in 0..2 {
             let id = BlockId { run: file.id, bucket: None, number };
-            block::write(&mut output.buffer, id, &encoded, Some(&mut compressor));
+            block::write_stored(&mut output.buffer, id, &encoded, stored);
         }
         output.write()?;
         output.sync()?;
