@@ -171,14 +171,9 @@ impl Coordinator {
         self.writes.evict_stragglers(&mut context, request.bytes);
         match plan(&context, live, &request) {
             Ok(ref plan) => {
-                let ClientWrite { origin, want_receipt, .. } = write;
-                self.writes.start(&mut context, write, plan, |context| {
-                    let mut tracker = Tracker::planned(context, origin, plan);
-                    if want_receipt {
-                        tracker.keep_receipt(context);
-                    }
-                    tracker
-                });
+                let origin = write.origin;
+                self.writes
+                    .start(&mut context, write, plan, |context| Tracker::planned(context, origin, plan));
             }
             Err(why) => context.refuse_unserved(write.origin, why, declined_write),
         }

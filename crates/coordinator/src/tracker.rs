@@ -51,10 +51,20 @@ pub(crate) struct Tracker {
 impl Tracker {
     #[inline]
     pub(crate) fn new(context: &Context, origin: Origin, quorum: Quorum) -> Tracker {
+        Tracker::with_owners(context, origin, &quorum, None)
+    }
+
+    #[inline]
+    fn with_owners(
+        context: &Context,
+        origin: Origin,
+        quorum: &Quorum,
+        owners: Option<Box<Replicas>>,
+    ) -> Tracker {
         Tracker {
             origin,
             started: context.now.mono,
-            quorum,
+            quorum: *quorum,
             asked: ReplicaMask::NONE,
             waiting: ReplicaMask::NONE,
             answered: ReplicaMask::NONE,
@@ -64,7 +74,7 @@ impl Tracker {
             hinted: ReplicaMask::NONE,
             refusals: Vec::new(),
             queried: None,
-            owners: None,
+            owners,
             timings: Timings::default(),
             receipt: None,
         }
@@ -72,9 +82,7 @@ impl Tracker {
 
     #[inline]
     pub(crate) fn planned(context: &Context, origin: Origin, plan: &Plan) -> Tracker {
-        let mut tracker = Tracker::new(context, origin, plan.quorum);
-        tracker.owners = owners(context, plan);
-        tracker
+        Tracker::with_owners(context, origin, &plan.quorum, owners(context, plan))
     }
 
     /// The replica at a position of a write, even if another node stands in for it.

@@ -61,18 +61,28 @@ impl Writes {
         plan: &Plan,
         tracker: impl FnOnce(&Context) -> Tracker,
     ) {
-        self.begin(context, plan.alive, |context| WriteTask::new(write, plan, tracker(context)));
+        let want_receipt = write.want_receipt;
+        let task = self.begin(context, plan.alive, |context| WriteTask::new(write, plan, tracker(context)));
+        if want_receipt && !task.tracker.has_receipt() {
+            task.tracker.keep_receipt(context);
+        }
     }
 
     /// Stores and sends the task that `make` returns. It is large, so it is made only when its place is known.
     #[inline]
-    fn begin(&mut self, context: &mut Context, alive: ReplicaMask, make: impl FnOnce(&Context) -> WriteTask) {
+    fn begin(
+        &mut self,
+        context: &mut Context,
+        alive: ReplicaMask,
+        make: impl FnOnce(&Context) -> WriteTask,
+    ) -> &mut WriteTask {
         let (slot, task) = self.tasks.insert_with(|| make(context));
         context.shared.load.enter(task.bytes());
         task.send(context, slot, alive);
         crash_point!("write.sent");
         mutant!(order::EarlyHint => task.hint(context));
         context.wake(task.deadline, slot);
+        task
     }
 
     pub(crate) fn on_write_result(

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_types::{
-    BucketId, KeyspaceId, PartitionId, Timestamp, Token, crash_point, mutant, prefetch_after,
+    BucketId, KeyspaceId, PartitionId, Timestamp, Token, crash_point, mutant, prefetch, prefetch_after,
 };
 
 use crate::bucket::HashedKey;
@@ -16,11 +16,13 @@ use crate::disk::KeyspaceSummary;
 use crate::entry::{self, Entry};
 use crate::held::Held;
 use crate::memory::Store;
-use crate::prefetch::{self, LOOKUPS_MAX};
 use crate::unpublished::ColdEntries;
 
 /// Marks an entry whose key has an earlier one.
 const REPEAT: u128 = 1;
+/// Sorted entries are scattered over the buffer. So many bytes of each are prefetched, so many entries before it is read.
+const PREFETCHED_BYTES: usize = 160;
+const PREFETCH_DISTANCE: usize = 16;
 
 /// The changes of one shard between two checkpoints: see [`Store::take_changes`].
 #[derive(Debug, Default)]
@@ -163,14 +165,12 @@ impl Changes {
     pub(crate) fn entries<'a>(&'a self, bucket: BucketId, entries: &mut Vec<Entry<'a>>) -> bool {
         let floor = self.floors.get(&bucket).copied();
         let first = self.starts.binary_search_by_key(&bucket, |(bucket, _)| *bucket);
-        let first = first.map_or(self.places.len(), |at| self.starts[at].1);
-        let places = &self.places[first..];
+        let places = first.map_or(&[][..], |at| &self.places[self.starts[at].1..]);
         let offset = |place: u128| (!(place as u32) >> 1) as usize;
         entries.clear();
         for (at, &place) in places.iter().take_while(|place| bucket_of(**place) == bucket).enumerate() {
-            // Sorted entries are scattered over the buffer.
-            if (first + at).is_multiple_of(LOOKUPS_MAX) {
-                prefetch::beginnings(places[at..].iter().map(|&later| &self.taken[offset(later)..]));
+            if let Some(&later) = places.get(at + PREFETCH_DISTANCE) {
+                self.taken[offset(later)..].first_chunk::<PREFETCHED_BYTES>().into_iter().for_each(prefetch);
             }
             if offset(place) < floor.unwrap_or(0) {
                 continue;

@@ -43,7 +43,7 @@ pub(crate) fn records(lookups: &[Option<Lookup<'_>>; LOOKUPS_MAX]) {
 
 /// Prefetches the beginnings of the first [`LOOKUPS_MAX`] records.
 #[inline]
-pub(crate) fn beginnings<'a>(records: impl Iterator<Item = &'a [u8]>) {
+fn beginnings<'a>(records: impl Iterator<Item = &'a [u8]>) {
     let (mut all, mut count) = ([&[][..]; LOOKUPS_MAX], 0);
     for (place, record) in all.iter_mut().zip(records) {
         *place = &record[..record.len().min(RECORD_BYTES_MAX)];

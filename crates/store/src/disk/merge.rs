@@ -203,7 +203,10 @@ impl Merger {
             let bytes = WAITS_WITH_ROOM_FACTOR * sizes[fresh..].iter().sum::<u64>() + options.free_bytes_min;
             !self.is_urgent() && io.check_room(dir, bytes).is_ok()
         };
-        let end = if self.is_busy && has_few_runs && has_ample_room() { fresh } else { sizes.len() };
+        // Checkpoints go on for a while after the last write, because of the clock's ceilings, but they write no runs.
+        let is_written = catalog.runs.last().is_some_and(|run| run.last + 1 >= runs.checkpoint);
+        let end =
+            if self.is_busy && is_written && has_few_runs && has_ample_room() { fresh } else { sizes.len() };
         let mut due = neighbours(&sizes[..end], &is_blocked, first, self.tiers);
         let of_fresh = due.iter().map(|(inputs, _)| inputs.clone()).filter(|inputs| inputs.start >= fresh);
         let widest = of_fresh.max_by_key(Range::len).filter(|_| !self.is_urgent());

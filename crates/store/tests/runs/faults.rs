@@ -171,8 +171,17 @@ fn a_busy_node_merges_24_runs_at_once_and_a_quiet_one_all_that_are_left() {
     }
     node.merger.set_quiet_for(Duration::from_secs(1));
     merge_once(&mut node).unwrap();
+    node.merger.set_quiet_for(Duration::ZERO);
+    for checkpoint in 37..=44 {
+        node.put(&mut oracle, &[b"key".to_vec()], checkpoint, 100);
+        node.checkpoint();
+    }
+    // Checkpoints without changes don't keep it busy.
+    node.checkpoint();
+    node.checkpoint();
+    merge_once(&mut node).unwrap();
     let merged: Vec<_> = node.catalog().runs.iter().map(|run| run.first..=run.last).collect();
-    assert_eq!(merged, [1..=24, 25..=36]);
+    assert_eq!(merged, [1..=24, 25..=36, 37..=44]);
     node.set_runs();
     node.check_records(&mut oracle);
 }
