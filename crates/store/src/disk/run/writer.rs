@@ -117,8 +117,6 @@ impl RunWriter {
         table[..4].copy_from_slice(&id.number.to_le_bytes());
         table.extend_from_slice(index);
         let (before, indexes) = (self.indexes.0.len() as u64, &mut self.indexes.0);
-        // An index compresses slowly and by little, which does not pay for the run of one checkpoint: it is merged soon.
-        let compressor = compressor.filter(|_| self.file.first < self.file.last);
         block::write(indexes, BlockId { number: block::INDEX, ..id }, table, compressor);
         let (blocks, index) = (start..self.output.position(), before..indexes.len() as u64);
         let section = Section { bucket, is_floor, blocks, index, table: OnceLock::new() };
