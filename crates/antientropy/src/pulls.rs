@@ -98,6 +98,9 @@ impl Pulls {
             return;
         }
         let mut taken: usize = self.active.values().map(|pull| slots(replica, pull.from)).sum();
+        if taken >= SLOTS {
+            return;
+        }
         let mut busy: BTreeSet<BucketId> = self.active.values().map(|pull| pull.bucket).collect();
         let mut begun = Vec::new();
         for bucket in self.waiting.keys().map(|(bucket, _)| *bucket).filter(|bucket| busy.insert(*bucket)) {

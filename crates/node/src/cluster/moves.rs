@@ -90,8 +90,9 @@ fn own_moves(cx: &Context, now: Mono, topology: &Topology, moves: &mut OwnMoves)
     let may_begin = |(id, place): &(PlaceId, &Place)| {
         topology.next_exchange(*id, place, node).is_some() && can_pull(place) && is_clean(id, place)
     };
-    let room =
-        if is_reachable(cx, topology) { cx.config.membership.moves_max.saturating_sub(open) } else { 0 };
+    // `is_reachable` is quadratic in the members, which an idle node should not pay for.
+    let can_begin = topology.misplaced().next().is_some() && is_reachable(cx, topology);
+    let room = if can_begin { cx.config.membership.moves_max.saturating_sub(open) } else { 0 };
     let begun: Vec<PlaceId> = topology.misplaced().filter(may_begin).map(|(id, _)| id).take(room).collect();
     if !pulled.is_empty() {
         crash_point!("move.finishing");
