@@ -325,7 +325,7 @@ impl Plan {
     }
 
     /// Whether it has a fault after which a replica may lose data or refuse writes.
-    fn may_lose_state(&self) -> bool {
+    pub(crate) fn may_lose_state(&self) -> bool {
         self.faults().any(|(_, fault)| fault.may_lose_state())
     }
 

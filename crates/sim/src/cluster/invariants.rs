@@ -138,6 +138,10 @@ impl Invariants {
         self.requests.far_receivers.get(&(Bytes::copy_from_slice(key), version)).map_or(&[], Vec::as_slice)
     }
 
+    pub fn was_read_from_far(&self, key: &[u8]) -> bool {
+        self.requests.far_reads.contains(key)
+    }
+
     pub fn end(&mut self) {
         self.have_ended = true;
     }
@@ -208,7 +212,7 @@ impl Invariants {
             self.requests.check_read(cx, link, k, message);
             self.requests.note_sent_writes(cx, shard, peer, message);
             if links.is_far(k, peer) {
-                self.requests.note_far_writes(peer, message);
+                self.requests.note_far_message(peer, message);
             }
             self.copies.check_pull(cx, Route { link, shard, peer }, message);
             self.promises.note_proposal(link, k, message);

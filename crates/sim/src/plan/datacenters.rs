@@ -12,6 +12,8 @@ use crate::random::{Stream, pick};
 const NAMES: [&str; 3] = ["eu", "us", "asia"];
 /// More frequent rounds would be most of the work of a run.
 const REPAIR_INTERVAL_MS_MIN: u64 = 3_000;
+/// Hundreds of pulls run at once over a long link. A tick for each of their messages would make a run slow.
+const MOVING_TURN_US_MIN: u64 = 1_000;
 /// The nodes of each data centre.
 const SIZES: &[&[usize]] = &[&[3, 3], &[3, 3], &[3, 2], &[2, 3], &[4, 2], &[2, 2, 1], &[3, 1, 1], &[2, 2, 2]];
 
@@ -64,6 +66,9 @@ pub(super) fn changes(draw: &mut Stream, plan: &mut Plan) {
             let undo_ms = at_ms + 1 + draw.below(3_000);
             plan.add_change(draw, undo_ms, Change::Undo);
         }
+    }
+    if plan.has_changes() {
+        plan.cluster.tuning.turn_us = plan.cluster.tuning.turn_us.max(MOVING_TURN_US_MIN);
     }
 }
 

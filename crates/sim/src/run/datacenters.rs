@@ -15,9 +15,9 @@ use quorate_wire::MemberState;
 use super::context::Context;
 use super::recorder::Key;
 use super::requests::{Intent, Op};
-use crate::cluster::{Tuning, node_id};
+use crate::cluster::{REPAIR_INTERVAL_MS, Tuning, node_id};
 use crate::cuts::Cut;
-use crate::history::{DatacentersEvent, Event, NodeLocation, Outcome};
+use crate::history::{DatacentersEvent, Event, NodeEventKind, NodeLocation, Outcome};
 use crate::plan::{Action, Fault, RequestKind};
 
 /// Longer than a request takes within one data centre, apart from its syncs and ticks.
@@ -69,6 +69,7 @@ pub(super) fn check(cx: &mut Context<'_>) {
             check_crossings(cx, op, version);
         }
     }
+    check_reads_stay_local(cx);
     if first_other_fault == Mono(u64::MAX) {
         check_nobody_absent(cx);
     }
@@ -116,6 +117,26 @@ fn check_availability(cx: &mut Context<'_>, id: usize, took: Duration, first_cha
             "#{id} at {level} needs only the data centre of n{by}, but ends after {took:?} as {outcome:?} (G2)"
         );
         cx.fail_key(&op.key, what);
+    }
+}
+
+/// G2: a key with only local requests is never read from another data centre, even if a local replica is slow. That
+/// needs a plan in which nothing else reads it: no repair, move or `explain`.
+fn check_reads_stay_local(cx: &mut Context<'_>) {
+    let plan = &cx.plan;
+    if plan.has_changes()
+        || plan.may_lose_state()
+        || plan.cluster.tuning.repair_interval_ms != REPAIR_INTERVAL_MS
+        || plan.requests().any(|request| request.what == RequestKind::Explain)
+    {
+        return;
+    }
+    let is_wrong = |key: &&Key| {
+        cx.cluster.invariants().was_read_from_far(key.name.as_bytes())
+            && cx.recorder.ops.iter().filter(|op| op.key.name == key.name).all(|op| is_local(cx, op))
+    };
+    if let Some(key) = cx.recorder.keys.iter().find(is_wrong).cloned() {
+        cx.fail_key(&key, "a local read has asked another data centre (G2)".to_owned());
     }
 }
 
@@ -185,6 +206,13 @@ impl Lags {
 
     /// Compares the lag that each coordinator reports with the age of its oldest missing write.
     pub fn check(&mut self, cx: &mut Context<'_>) {
+        // A write may be gone everywhere after the loss of a disk, and then no data centre is behind.
+        let mut events = cx.recorder.history.observed().nodes.iter();
+        if self.missing.is_empty()
+            || events.any(|it| matches!(it.what, NodeEventKind::Wipe | NodeEventKind::OldDisk))
+        {
+            return self.missing.clear();
+        }
         self.missing.retain(|write| write.is_missing(cx));
         let mut checked = BTreeSet::new();
         for write in self.missing.iter().filter(|it| checked.insert((it.coordinator, &it.datacenter))) {

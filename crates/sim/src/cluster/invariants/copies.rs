@@ -98,7 +98,11 @@ impl Copies {
                 let (bucket, since) =
                     (BucketId { keyspace: keyspace.id(), partition }, keyspace.changed(partition));
                 let replicas = new.replicas(bucket);
-                let has_ended = replicas.len() == exchange.next.len()
+                let home = new.keyspace(bucket.keyspace).and_then(|keyspace| keyspace.homes(partition)[0]);
+                // While only the home changes, both sets have the same replicas.
+                let is_only_home_left = home != exchange.home && replicas == old.replicas(bucket);
+                let has_ended = !is_only_home_left
+                    && replicas.len() == exchange.next.len()
                     && exchange.next.iter().all(|one| replicas.contains(one));
                 if has_ended
                     && !exchange.pulling.iter().all(|node| self.has_pulled((*node, bucket), &old, since))

@@ -39,6 +39,8 @@ pub(super) struct Requests {
     sent_in: BTreeMap<(usize, Bytes, NodeId), u64>,
     /// The nodes to which each write was sent from another data centre, apart from read repairs.
     pub far_receivers: BTreeMap<(Bytes, Version), Vec<usize>>,
+    /// The keys that were read from another data centre.
+    pub far_reads: BTreeSet<Bytes>,
 }
 
 impl Requests {
@@ -168,8 +170,11 @@ impl Requests {
         }
     }
 
-    /// Notes the writes of a message to node `to` from another data centre.
-    pub fn note_far_writes(&mut self, to: usize, message: &PeerMessage) {
+    /// Notes the reads and writes of a message to node `to` from another data centre.
+    pub fn note_far_message(&mut self, to: usize, message: &PeerMessage) {
+        if let PeerMessage::Read { key, .. } = message {
+            self.far_reads.insert(key.clone());
+        }
         let PeerMessage::Writes(batch) = message else { return };
         for write in batch.writes.iter().filter(|write| write.purpose != Purpose::Repair) {
             self.far_receivers.entry((write.key.clone(), write.version)).or_default().push(to);
