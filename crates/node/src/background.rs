@@ -4,7 +4,6 @@
 //! each other: one reports a [`JobResult`], and all get it before the next job runs. For example, repair reports that a
 //! partition may be purged, and the purge job queues it in the same tick.
 
-pub(crate) mod forwards;
 pub(crate) mod hints;
 mod lag;
 mod lost_values;

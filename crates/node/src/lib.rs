@@ -85,6 +85,7 @@ mod counters;
 mod cross_shard;
 mod effects;
 mod event;
+mod forwards;
 mod loading;
 mod outcome;
 mod peers;

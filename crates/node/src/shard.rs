@@ -22,7 +22,6 @@ use quorate_store::Store;
 use quorate_store::disk::SpaceLevel;
 use quorate_types::{Mono, Now, Timestamp, mutant};
 
-use crate::background::forwards::Forwards;
 use crate::background::{Jobs, Schedule};
 use crate::clock::Clock;
 use crate::cluster::Cluster;
@@ -33,6 +32,7 @@ use crate::counters::NodeCounters;
 use crate::cross_shard::{ActiveTopology, ShardUpdate, TopologyUpdate, Update};
 use crate::effects::Effects;
 use crate::event::Event;
+use crate::forwards::Forwards;
 use crate::loading::Deferred;
 use crate::outcome::{JobResult, Outcome};
 use crate::peers::Peers;

@@ -16,7 +16,7 @@ use quorate_coordinator::WriteResult;
 use quorate_types::{KeyedRecord, NodeId, mutant};
 use quorate_wire::{PROTOCOL_DATACENTERS, Purpose};
 
-use super::hints::Hints;
+use crate::background::hints::Hints;
 use crate::context::Context;
 use crate::peers::outbound::write_bytes;
 use crate::replica::LocalReplica;
