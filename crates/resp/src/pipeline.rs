@@ -15,7 +15,7 @@ mod wait;
 
 use bytes::BytesMut;
 use quorate_types::collection::has_mark;
-use quorate_types::{ReadOutcome, WriteOutcome};
+use quorate_types::{ReadOutcome, Refusal, WriteOutcome};
 use quorate_wire::{Request, RequestBody, Response, ResponseBody, Watch};
 
 use crate::context::Context;
@@ -231,7 +231,7 @@ impl Pipeline {
         match &mut entry.work {
             Work::One(first) if request == JOINED => {
                 let token = first.token;
-                self.on_joined_response(token, body, context, effects);
+                self.on_joined_response(token, body, cause.as_deref(), context, effects);
             }
             Work::One(one) => {
                 (one.is_superseded, one.cause) = (is_superseded, cause);
@@ -243,7 +243,7 @@ impl Pipeline {
                         self.last.watch = one.watch();
                     }
                     self.flow.finish(one, &context.settings.limits);
-                    self.last.writes.record(one, context.settings.about.replicas);
+                    self.last.writes.record(one, &context.settings.about);
                     let (token, mode) = (one.token, one.order_mode());
                     self.release_key(token, mode, context, effects);
                 }
@@ -277,15 +277,17 @@ impl Pipeline {
         &mut self,
         token: u64,
         body: ResponseBody,
+        cause: Option<&Refusal>,
         context: &Context,
         effects: &mut Effects,
     ) {
         for (number, body) in self.order.split(token, body) {
             let Some(part) = self.pending.key_request(number) else { continue };
+            part.cause = cause.cloned().map(Box::new);
             let next = part.on_response(body);
             debug_assert!(next.is_none(), "only operations of one request are joined");
             self.flow.finish(part, &context.settings.limits);
-            self.last.writes.record(part, context.settings.about.replicas);
+            self.last.writes.record(part, &context.settings.about);
         }
         self.release_key(token, Mode::Write, context, effects);
     }

@@ -8,6 +8,7 @@ use quorate_commands::{OwnedArgs, Span};
 
 use crate::key_request::KeyRequest;
 use crate::order::Mode;
+use crate::settings::ServerInfo;
 
 /// Bytes of stored keys. Above, `WAIT` returns the number of acknowledgements at the time of the replies.
 const KEYS_BYTES_MAX: usize = 2 << 10;
@@ -25,13 +26,14 @@ pub(crate) struct UnreplicatedWrites {
 }
 
 impl UnreplicatedWrites {
-    /// Records a finished operation on a key with `replicas`.
-    pub(crate) fn record(&mut self, request: &KeyRequest, replicas: usize) {
+    /// Records a finished operation.
+    pub(crate) fn record(&mut self, request: &KeyRequest, about: &ServerInfo) {
         if request.mode == Mode::Read || request.changed_nothing() {
             return;
         }
-        let acked = if request.is_decided() { replicas as u8 / 2 + 1 } else { request.acked().unwrap_or(0) };
-        self.record_acked(request, acked, replicas);
+        let voters = about.datacenters.as_ref().map_or(about.replicas, |it| it.home_replicas);
+        let acked = if request.is_decided() { voters as u8 / 2 + 1 } else { request.acked().unwrap_or(0) };
+        self.record_acked(request, acked, about.replicas);
     }
 
     /// The same for a write that `acked` replicas have.

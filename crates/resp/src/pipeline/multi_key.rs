@@ -55,7 +55,7 @@ impl Pipeline {
             });
         }
         self.flow.finish(request, limits);
-        self.last.writes.record(request, context.settings.about.replicas);
+        self.last.writes.record(request, &context.settings.about);
         self.order.release(token, mode, |_| false, &mut effects.asks);
         let was_barrier = command.is_barrier();
         self.flow.release_bytes(command.finish(at, limits.output_bytes_max));
