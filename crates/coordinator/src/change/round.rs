@@ -454,7 +454,8 @@ impl Rounds {
     fn accept(&mut self, step: &mut Step, ballot: Version) {
         let Some(draft) = self.draft(step, ballot.timestamp.0) else { return };
         mutant!(MadeWithoutMajority if draft.has_already_applied() && !draft.writes() => return self.succeed(step));
-        let all = self.plan.quorum.counted();
+        // A replica outside the home may have an unfinished round of a request at another level.
+        let all = self.plan.quorum.replicas.all();
         // Rather than give the same value another version, which fails conditions on the old one some time later.
         if !draft.writes() && self.is_outbid() && self.failures.0 < 3 {
             return self.retry(step);
