@@ -13,6 +13,7 @@ mod write_path {
     pub(crate) mod holding;
     pub(crate) mod log;
     pub(crate) mod quorum;
+    pub(crate) mod reads;
     pub(crate) mod samples;
 }
 
@@ -27,5 +28,6 @@ fn main() {
     write_path::log::benches(&mut criterion);
     write_path::quorum::benches(&mut criterion);
     write_path::changes::benches(&mut criterion);
+    write_path::reads::benches(&mut criterion);
     criterion.final_summary();
 }

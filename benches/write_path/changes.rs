@@ -31,7 +31,7 @@ pub(crate) fn benches(criterion: &mut Criterion) {
         let mut cluster = Cluster::sending((0..n).map(|_| Log::Instant).collect(), increment);
         group.throughput(Throughput::Elements((IN_FLIGHT * joined) as u64));
         group.bench_function(format!("increment/n={n}/joined={joined}/in_flight={IN_FLIGHT}"), |b| {
-            b.iter(|| assert_eq!(cluster.write(IN_FLIGHT), IN_FLIGHT, "every increment is written"));
+            b.iter(|| assert_eq!(cluster.run(IN_FLIGHT), IN_FLIGHT, "every increment is written"));
         });
         cluster.assert_converged();
     }

@@ -10,7 +10,9 @@ use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy, Origin, Tag};
 use quorate_node::{Direction, Effects, Event, LinkId, LinkPeer, Shard, ShardConfig};
 use quorate_ring::Ring;
 use quorate_store::{Store, StoreConfig};
-use quorate_types::{Generation, Mono, NodeId, Now, PartitionId, SessionId, Timestamp, WriteOutcome};
+use quorate_types::{
+    Generation, Mono, NodeId, Now, PartitionId, ReadOutcome, SessionId, Timestamp, WriteOutcome,
+};
 use quorate_wal::{Lead, Wal};
 use quorate_wire::{
     FrameWriter, LinkEpoch, PROTOCOL_MAX, PeerMessage, Request, Response, ResponseBody, decode,
@@ -64,7 +66,7 @@ struct Replica {
 pub(crate) struct Cluster {
     replicas: Vec<Replica>,
     now: Now,
-    writes: Vec<Request>,
+    prepared: Vec<Request>,
     next: usize,
     number: u64,
     requests: FrameWriter,
@@ -82,17 +84,22 @@ impl Cluster {
         let ring = ring(logs.len() as u32);
         let replicas =
             logs.into_iter().zip(1..).map(|(log, id)| Replica::new(log, NodeId(id), &ring)).collect();
-        let writes = keys().into_iter().map(request).collect();
+        let prepared = keys().into_iter().map(request).collect();
         let now = Now { mono: Mono(1_000_000), wall_ms: 1_700_000_000_000 };
         let (requests, answers) = (FrameWriter::default(), FrameWriter::default());
-        let mut cluster = Cluster { replicas, now, writes, next: 0, number: 0, requests, answers };
+        let mut cluster = Cluster { replicas, now, prepared, next: 0, number: 0, requests, answers };
         cluster.connect();
-        assert_eq!(cluster.write(1), 1, "the links are up");
+        assert_eq!(cluster.run(1), 1, "the links are up");
         cluster
     }
 
-    /// `count` writes of one client at the first replica; how many of them a quorum acknowledged.
-    pub(crate) fn write(&mut self, count: usize) -> usize {
+    /// Replaces the request for each key.
+    pub(crate) fn set_requests(&mut self, request: impl Fn(Bytes) -> Request) {
+        self.prepared = keys().into_iter().map(request).collect();
+    }
+
+    /// Sends `count` requests of one client to the first replica, and returns how many of them succeeded.
+    pub(crate) fn run(&mut self, count: usize) -> usize {
         let frame = self.request(count);
         for message in decode(frame) {
             let request = Request::try_from(message.expect("it is intact")).expect("it is a request");
@@ -100,11 +107,11 @@ impl Cluster {
                 Origin { connection: 1, session: SessionId(1), number: request.number, tag: Tag::default() };
             self.event(0, Event::Request { origin, request });
         }
-        let mut written = 0;
+        let mut succeeded = 0;
         while self.tick() {
-            written += self.answered();
+            succeeded += self.answered();
         }
-        written + self.answered()
+        succeeded + self.answered()
     }
 
     /// All replicas hold the same, bucket by bucket.
@@ -120,9 +127,9 @@ impl Cluster {
         for _ in 0..count {
             self.next = (self.next + 1) % KEYS;
             self.number += 1;
-            let write = &mut self.writes[self.next];
-            write.number = self.number;
-            self.requests.push(write).expect("it fits");
+            let request = &mut self.prepared[self.next];
+            request.number = self.number;
+            self.requests.push(request).expect("it fits");
         }
         self.requests.finish()
     }
@@ -183,13 +190,14 @@ impl Cluster {
 
     /// Writes that a quorum acknowledged since the last time; their answers' frame is encoded too.
     fn answered(&mut self) -> usize {
-        let mut written = 0;
+        let quorum = self.replicas.len() as u8 / 2 + 1;
+        let mut succeeded = 0;
         for (_, response) in self.replicas[0].effects.answers.drain(..) {
             self.answers.push(&response).expect("it fits");
-            written += usize::from(is_written(&response));
+            succeeded += usize::from(is_success(&response, quorum));
         }
         black_box(self.answers.finish());
-        written
+        succeeded
     }
 
     /// Links every replica with every other, both ways.
@@ -209,8 +217,9 @@ impl Cluster {
     }
 }
 
-fn is_written(response: &Response) -> bool {
-    matches!(response.body, ResponseBody::Write(WriteOutcome::Written { acked: 2.., .. }))
+fn is_success(response: &Response, quorum: u8) -> bool {
+    matches!(response.body, ResponseBody::Write(WriteOutcome::Written { acked, .. }) if acked >= quorum)
+        || matches!(response.body, ResponseBody::Read(ReadOutcome::Found { .. }))
         || matches!(&response.body, ResponseBody::Changed(changed) if changed.is_written)
 }
 

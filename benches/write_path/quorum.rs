@@ -29,7 +29,7 @@ fn measure(group: &mut BenchmarkGroup<'_, WallTime>, log: &str, in_flight: usize
     group.throughput(Throughput::Elements(in_flight as u64));
     let mut cluster = Cluster::new(logs);
     group.bench_function(format!("n=3/level=QUORUM/log={log}/in_flight={in_flight}/value=100"), |b| {
-        b.iter(|| assert_eq!(cluster.write(in_flight), in_flight, "every write is acknowledged by a quorum"));
+        b.iter(|| assert_eq!(cluster.run(in_flight), in_flight, "every write is acknowledged by a quorum"));
     });
     cluster.assert_converged();
 }
