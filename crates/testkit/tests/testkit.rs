@@ -114,6 +114,8 @@ async fn a_data_centre_that_is_cut_off_stays_ready_and_serves_local_levels_at_ev
         "DEL k\r\nINCR n\r\nINFO\r\nQUIT",
         &[":1\r\n-NOREPLICAS", cause, "kv_datacenter:us"],
     );
+    // The only replica in the home decides alone, so no other one has the increment.
+    assert_replies(&cluster.redis_url("eu1"), "INCR m\r\nWAIT 1 20\r\nQUIT", &[":1\r\n:0\r\n"]);
     for (line, parts) in [
         ("GET /health/ready", &["200 OK"][..]),
         ("GET /api/v1/store/r", &["200 OK", "x-kv-datacenters: eu=0/1, us=2/2"]),
