@@ -65,6 +65,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "ours-lost-value-below-a-promise", "ours-lost-value-blocks-a-new-disk", "ours-old-disk-is-corrupt",
     "ours-old-disk-with-a-promise", "ours-parked-while-ahead", "ours-promise-ahead-of-a-purge",
     "ours-ping-from-before-a-restart", "ours-put-below-a-seal-to-come", "ours-put-with-a-stand-in-undecided",
+    "ours-read-confirmed-while-loading",
     "ours-removed-node-starts-empty", "ours-request-outwaits-a-slow-start", "ours-rotten-runs-erase-an-epoch",
     "ours-stand-in-below-a-seal", "ours-tombstone-repaired-below-a-seal", "ours-truncation-after-a-faster-clock",
     "ours-write-overtaken-while-loading", "overload-and-retries", "pause-of-30-s",

@@ -279,6 +279,10 @@ impl Store {
     ///
     /// The cache misses of a lookup cost more than the rest of an apply. Useful for a handful to 32 keys.
     pub fn read_ahead(&self, places: impl Iterator<Item = (KeyspaceId, Token)> + Clone) {
+        // A peer may name any key, also one of another shard or of a partition that is still loading.
+        let StoreConfig { shard, shards, .. } = self.config;
+        let is_here = |at: PartitionId| at.shard(shards) == shard && !self.loading.contains(at);
+        let places = places.filter(|(_, token)| is_here(token.partition()));
         let lookups = places.filter_map(|(keyspace, token)| {
             let (bucket, records) = self.bucket(keyspace, token.partition())?;
             Some((bucket, token, records))
