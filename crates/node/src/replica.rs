@@ -9,7 +9,6 @@
 
 mod backlog;
 mod compression;
-pub(crate) mod confirm;
 pub(crate) mod damage;
 mod dots;
 mod further;

@@ -6,14 +6,15 @@
 //! - hints and repairs are never refused for their timestamp and never advance the clock;
 //! - work for other coordinators has its own limits, so that neither side starves the other.
 
-use quorate_coordinator::PageAsk;
+use quorate_coordinator::{IfBehind, PageAsk};
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{
     BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, RecordKind, Refusal, Token, TruncationMark,
     Version, crash_point, mutant,
 };
 use quorate_wire::{
-    CombinedProposal, PROTOCOL_ORDER, PageResult, PeerMessage, Purpose, ReadResult, WriteBatch,
+    CombinedProposal, ConfirmReads, FullIf, PROTOCOL_ORDER, PageResult, PeerMessage, Purpose, ReadResult,
+    WriteBatch,
 };
 
 use super::log_queue::value_bytes;
@@ -34,6 +35,9 @@ use crate::report::traces::SpanKey;
 use crate::span::SpanKind;
 use crate::topology::ShardTopology;
 use crate::waiter::{Mutation, PeerWrite, ReplyTo, Waiter};
+
+/// A larger value that differs from a peer's is answered with its digest, which bounds the size of the reply.
+const DIFFERING_BYTES_MAX: u32 = 4 << 10;
 
 impl LocalReplica {
     /// A peer's [`PeerMessage::ReadPage`].
@@ -192,6 +196,52 @@ impl LocalReplica {
             return Err(wrong_shard());
         }
         topology.check_tag(tag, BucketId { keyspace, partition })
+    }
+
+    /// Compares this replica's records with those that a peer has read from its own copy, and answers at once.
+    ///
+    /// A key whose read would have to wait gets no result, and the peer then reads it separately.
+    pub(crate) fn confirm_reads(&mut self, cx: &mut Context, link: LinkId, request: &ConfirmReads) {
+        let (keyspace, ring) = (request.keyspace, cx.topology.ring());
+        let entries: Vec<_> = request.entries().map(|(key, digest)| (ring.token(key), key, digest)).collect();
+        cx.counters.peer_reads += entries.len() as u64;
+        let mut except = Vec::new();
+        for (at, &(token, key, digest)) in entries.iter().enumerate() {
+            if at % READ_AHEAD == 0 {
+                self.store()
+                    .read_ahead(entries[at..].iter().take(READ_AHEAD).map(|(token, ..)| (keyspace, *token)));
+            }
+            let partition = token.partition();
+            let mut checked = self
+                .check_peer_request(cx.topology, request.tag, keyspace, partition, u32::MAX)
+                .and_then(|()| cx.topology.check_readable(partition, IfBehind::Refuse));
+            mutant!(reads::ConfirmedUnchecked => checked = Ok(()));
+            if let Err(why) = checked {
+                except.push((at as u8, Some(ReadResult::Refused(why))));
+            } else if self.reader().must_wait(cx, keyspace) || !self.store().is_loaded(partition) {
+                except.push((at as u8, None));
+            } else if self.store().held(keyspace, token, key).map_or(0, |held| held.digest(key) as u64)
+                != digest
+            {
+                mutant!(reads::DifferenceIgnored => continue);
+                except.push((at as u8, self.own_result(cx, keyspace, token, key)));
+            }
+        }
+        crash_point!("peer.read");
+        cx.out.sends.push((link, PeerMessage::ReadsConfirmed { id: request.id, except }));
+    }
+
+    fn own_result(
+        &mut self,
+        cx: &Context,
+        keyspace: KeyspaceId,
+        token: Token,
+        key: &[u8],
+    ) -> Option<ReadResult> {
+        let mut reader = self.reader();
+        let full = FullIf::UpTo(cx.config.coordinator.digest_above_bytes.min(DIFFERING_BYTES_MAX));
+        let result = ReadResult::of(reader.read_cached(cx, keyspace, token, key)?, full);
+        Some(reader.with_chain(keyspace, token, key, result))
     }
 
     /// A peer's [`PeerMessage::Read`].

@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 
 use quorate_coordinator::{ClientRead, DirectReader, IfBehind, ReadHandle, ReadReply};
+use quorate_store::record_digest;
 use quorate_types::{KeyspaceId, Mono, NodeId, Record, RecordKind, Refusal, rarely};
 use quorate_wire::{ConfirmReads, PROTOCOL_CONFIRM, PeerMessage, ReadResult, UnconfirmedRead};
 
@@ -17,7 +18,6 @@ use super::Requests;
 use crate::context::Context;
 use crate::event::LinkId;
 use crate::peers::RemoteRead;
-use crate::replica::confirm::digest_of;
 use crate::replica::{LocalReplica, READ_AHEAD};
 use crate::waiter::{PendingRead, ReadKind};
 
@@ -87,7 +87,8 @@ impl OpenBatch {
         let bytes =
             (read.key.len() + record.and_then(|it| it.value.as_ref()).map_or(0, bytes::Bytes::len)) as u64;
         coordinator.hold(bytes);
-        ConfirmReads::append(&mut self.entries, &read.key, digest_of(&read.key, record));
+        let digest = record.map_or(0, |record| record_digest(&read.key, record.view()) as u64);
+        ConfirmReads::append(&mut self.entries, &read.key, digest);
         self.batch.bytes += bytes;
         self.batch.due = self.batch.due.min(read.deadline);
         self.batch.reads.push((read, own));

@@ -13,7 +13,6 @@ use crate::cross_shard::Update;
 use crate::effects::Effects;
 use crate::event::{Direction, LinkId, LinkLoss, LinkPeer};
 use crate::outcome::{JobResult, Outcome};
-use crate::replica::confirm::confirm_reads;
 use crate::replica::truncation::newest_reply;
 use crate::replica::{Applied, READ_AHEAD};
 use crate::waiter::{ReadKind, Waiter};
@@ -402,7 +401,7 @@ impl Shard {
                 }
             }
             PeerMessage::Read { .. } => replica.on_read(cx, link, peer, message),
-            PeerMessage::ConfirmReads(request) => confirm_reads(replica, cx, link, &request),
+            PeerMessage::ConfirmReads(request) => replica.confirm_reads(cx, link, &request),
             PeerMessage::ReadPage { .. } => replica.on_read_page(cx, link, peer, message),
             PeerMessage::Propose { .. } => replica.on_propose(cx, link, peer, message),
             PeerMessage::ProposeCombined { tag, proposals } => replica.on_combined(cx, link, tag, proposals),
