@@ -15,7 +15,7 @@
 //!
 //! In a cluster these steps happen in different places. `quorate-resp` parses `INCR visits` and sends the wire command
 //! `Increment(1)`, as a native client would. The coordinator applies it in a round of Paxos with [`KeyState::run_all`], and
-//! [`Atomic::reply`] turns the result into the reply. A [`Read`] such as `STRLEN` needs no round: it is evaluated on the record
+//! `Atomic::reply` turns the result into the reply. A [`Read`] such as `STRLEN` needs no round: it is evaluated on the record
 //! that a plain get returns. A [`Write`] such as `HSET`, a transaction and a script go to the coordinator as a *program*, which
 //! it passes to [`run_program`].
 //!
