@@ -58,8 +58,13 @@ impl Datacenters {
         if self.is_default() { n } else { self.copies.values().copied().map(usize::from).sum() }
     }
 
-    /// Checks that each of so many nodes is in one data centre.
+    /// Checks that each of so many nodes is in one data centre, and that each has enough nodes for its copies.
     pub(crate) fn check(&self, nodes: usize) -> Result<(), String> {
+        if let Some((name, copies)) =
+            self.copies.iter().find(|(name, copies)| self.nodes_in(name).len() < usize::from(**copies))
+        {
+            return Err(format!("data centre {name:?} has too few nodes for {copies} copies"));
+        }
         let mut listed: Vec<usize> = self.nodes.values().flatten().copied().collect();
         listed.sort_unstable();
         if self.is_default() || listed.into_iter().eq(1..=nodes) {
