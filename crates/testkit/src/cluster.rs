@@ -222,7 +222,7 @@ impl Cluster {
             |peer: &NodeId| self.running.get(peer).is_none_or(|peer| peer.is_paused) || replica.blocks(*peer);
         let down: BTreeSet<NodeId> =
             self.config.nodes.iter().map(NodeConfig::number).filter(is_unreachable).collect();
-        replica.peers_down() == down && (!down.is_empty() || replica.is_ready())
+        replica.peers_down() == down && (!down.is_empty() || replica.is_ready() && replica.is_founded())
     }
 
     fn apply_partitions(&self) {

@@ -158,6 +158,11 @@ impl Replica {
         readiness::reasons(&self.state).is_empty()
     }
 
+    /// Whether it knows that the members have agreed on their first topology. Until then, compare-and-set needs all of them.
+    pub fn is_founded(&self) -> bool {
+        self.state.active_topology().topology.is_founded()
+    }
+
     /// The peers that it considers down.
     pub fn peers_down(&self) -> BTreeSet<NodeId> {
         self.state.peer_health.down().into_iter().collect()
