@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_types::NodeId;
 use quorate_wire::{
-    Admin, AdminReply, ChangeReport, ClusterChange, ClusterReport, RequestBody, ResponseBody,
+    Admin, AdminReply, Change, ChangeReport, ClusterChange, ClusterReport, RequestBody, ResponseBody,
 };
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -28,6 +28,15 @@ impl Client {
     /// What `change` would move, or why it would be refused. Nothing is changed.
     pub async fn dry_run(
         &self,
+        change: Change,
+        options: &Options,
+    ) -> Result<Reply<ChangeReport>, ClientError> {
+        self.dry_run_cluster(change, options).await
+    }
+
+    /// As [`Client::dry_run`], also for changes of data centres and of a keyspace's copies, home and compression in memory.
+    pub async fn dry_run_cluster(
+        &self,
         change: impl Into<ClusterChange>,
         options: &Options,
     ) -> Result<Reply<ChangeReport>, ClientError> {
@@ -42,6 +51,15 @@ impl Client {
     /// # Errors
     /// [`ClientError::ChangeRefused`]: nothing was changed. [`ClientError::ChangeUndecided`]: it may still be made.
     pub async fn change(
+        &self,
+        change: Change,
+        options: &Options,
+    ) -> Result<Reply<ChangeReport>, ClientError> {
+        self.change_cluster(change, options).await
+    }
+
+    /// As [`Client::change`], also for changes of data centres and of a keyspace's copies, home and compression in memory.
+    pub async fn change_cluster(
         &self,
         change: impl Into<ClusterChange>,
         options: &Options,

@@ -142,7 +142,7 @@ impl Loader {
     async fn write(&self, known: &Damage) -> Result<u64, Problem> {
         let options = options(&self.session);
         for change in &self.target.creations {
-            self.session.client.change(change.clone(), &options).await.map_err(of_client)?;
+            self.session.client.change_cluster(change.clone(), &options).await.map_err(of_client)?;
         }
         let mut records = Records::of(&self.sources, &self.keyspaces, Damage::default())?;
         let (mut writes, mut keys) = (Writes::default(), 0);

@@ -30,7 +30,8 @@ impl AdminSession<'_> {
         }
         let loss = loss(&change).filter(|_| !how.yes);
         if how.dry_run || loss.is_some() {
-            let planned = session.call(self.request, client.dry_run(change.clone(), &options)).await?;
+            let planned =
+                session.call(self.request, client.dry_run_cluster(change.clone(), &options)).await?;
             let Some((warning, names)) = loss.filter(|_| !how.dry_run) else {
                 let text = summary(&planned.value) + "dry run: nothing was changed\n";
                 return Ok(screen.show(&self.answer("planned", text, &planned.value))?);
@@ -39,7 +40,7 @@ impl AdminSession<'_> {
             confirm(self.request.verb, &format!("{warning} Type {names} to confirm: "), &names, screen)?;
             options = options.coordinator(planned.coordinator);
         }
-        let report = session.call(self.request, client.change(change, &options)).await?.value;
+        let report = session.call(self.request, client.change_cluster(change, &options)).await?.value;
         let mut text = format!("ok  epoch {}  {}", report.epoch, summary(&report));
         if !how.wait && report.moves.partitions > 0 {
             text.push_str("progress: `kvctl topology`; until it ends: `kvctl topology wait`\n");

@@ -79,7 +79,7 @@ async fn creation(
         (edit.copies, edit.home) = (Copies::default(), None);
     }
     let change = ClusterChange::CreateKeyspace { name: spec.name.clone(), edit };
-    session.client.dry_run(change.clone(), &options(session)).await.map_err(|error| Problem {
+    session.client.dry_run_cluster(change.clone(), &options(session)).await.map_err(|error| Problem {
         advice: format!("`kvctl keyspace create {}` with settings that fit this cluster", spec.name),
         ..of_client(error)
     })?;
@@ -123,7 +123,7 @@ async fn check_empty(session: &Session, keyspace: &str) -> Result<(), Problem> {
 /// Asks for a keyspace without a name, which needs the permission to operate and is always refused.
 async fn check_may_create(session: &Session) -> Result<(), Problem> {
     let probe = Change::CreateKeyspace { name: String::new(), settings: KeyspaceSettings::default() };
-    check_allowed(session.client.change(probe, &options(session).without_retries()).await)
+    check_allowed(session.client.change_cluster(probe, &options(session).without_retries()).await)
 }
 
 fn check_allowed<T>(probed: Result<T, ClientError>) -> Result<(), Problem> {
