@@ -126,7 +126,7 @@ pub enum ChangeEffect {
         /// The proposal.
         proposal: Box<quorate_wire::Proposal>,
     },
-    /// A read continues as a change, or a change may no longer need a round: call `start_change`.
+    /// A read continues as a change, or a change starts again because it may be possible without a round: call `start_change`.
     Start(Box<ClientChange>),
     /// A replica lacks the record of a change, and only a round can repair it: start one without commands.
     Repair {

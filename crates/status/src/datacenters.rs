@@ -28,7 +28,7 @@ pub struct DatacenterSummary {
     pub lag_ms: Option<u64>,
     /// The shortest round trip to each other data centre, `None` without a link. Empty if none of its nodes has answered.
     pub rtt_us: BTreeMap<String, Option<u32>>,
-    /// What the other data centres could no longer do without it, once all moves have ended.
+    /// What its loss would stop in the other data centres, once all moves have ended.
     pub loss_stops: Vec<String>,
 }
 

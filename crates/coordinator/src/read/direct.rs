@@ -25,16 +25,10 @@ const ROUTES_MAX: usize = 16;
 
 /// Who must answer a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ReadRoute {
     /// The replica that must have the same record, unless this node's copy meets the level alone.
-    confirmed_by: Option<NodeId>,
-}
-
-impl ReadRoute {
-    /// The replica that must confirm this node's record, if any.
-    pub fn confirmed_by(self) -> Option<NodeId> {
-        self.confirmed_by
-    }
+    pub confirmed_by: Option<NodeId>,
 }
 
 /// A route that holds for all settled partitions with these replicas, until the time or the liveness changes.

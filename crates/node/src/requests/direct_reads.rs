@@ -125,7 +125,7 @@ impl Requests {
                     && let Some(record) = reader.read_cached(cx, keyspace, token, &read.key)
                     && record.as_ref().is_none_or(|record| record.kind() == RecordKind::Plain)
                 {
-                    let Some(peer) = route.confirmed_by() else {
+                    let Some(peer) = route.confirmed_by else {
                         cx.out.answers.push((read.origin, coordinator.answer(&read, record)));
                         continue;
                     };
