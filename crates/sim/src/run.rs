@@ -177,7 +177,7 @@ impl<'a> Run<'a> {
 
     /// Sends a request of the plan.
     fn dispatch(&mut self, request: &ClientRequest) {
-        if !self.cx.cluster.is_up(request.by) {
+        if !self.cx.takes_requests(request.by) {
             self.cx.count("asked a node that was down");
         } else if let RequestKind::Program(kind) = request.what {
             self.programs.request(&mut self.cx, request, kind);
@@ -189,7 +189,7 @@ impl<'a> Run<'a> {
     fn advance_relays(&mut self) {
         while let Some(request) = self.relays.take_due(self.cx.now()) {
             self.dispatch(&request);
-            if self.cx.cluster.is_up(request.by) {
+            if self.cx.takes_requests(request.by) {
                 self.relays.on_sent(self.cx.now(), &request, self.cx.requests_sent());
             }
         }

@@ -206,6 +206,16 @@ impl Plan {
         })
     }
 
+    /// Whether the operator asks to remove the data centre of this node as lost.
+    pub(crate) fn loses_datacenter_of(&self, node: usize) -> bool {
+        self.steps.iter().any(|step| match &step.act {
+            Action::Change { what: Change::RemoveDatacenter { name, lost: true }, .. } => {
+                self.datacenters.nodes_in(name).contains(&node)
+            }
+            _ => false,
+        })
+    }
+
     /// Whether members or keyspaces may change.
     pub fn has_changes(&self) -> bool {
         self.membership.replace_after_ms.is_some()

@@ -147,7 +147,7 @@ impl AtomicKeys {
         if matches!(&answer.body, ResponseBody::Changed(changed) if changed.is_repeated) {
             cx.count("repeated change found");
         }
-        if let Some(by) = retry_by.filter(|by| cx.cluster.is_up(*by)) {
+        if let Some(by) = retry_by.filter(|by| cx.takes_requests(*by)) {
             self.send(cx, key, index, by, (cx.plan.cluster.tuning.purge_delay_ms / 3).min(2_000) as u32);
         }
         true

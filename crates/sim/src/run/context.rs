@@ -104,6 +104,13 @@ impl<'a> Context<'a> {
         self.nodes().filter(|k| self.cluster.is_up(*k))
     }
 
+    /// Whether clients use a node. They leave a data centre that was removed as lost: if its nodes start again, they
+    /// acknowledge local writes until they hear of their removal (docs/consistency.md).
+    pub fn takes_requests(&self, k: usize) -> bool {
+        let is_removed = self.cluster.topology().is_lost(node_id(k));
+        self.cluster.is_up(k) && !(is_removed && self.plan.loses_datacenter_of(k))
+    }
+
     pub fn are_all_up(&self) -> bool {
         self.running().eq(self.nodes())
     }

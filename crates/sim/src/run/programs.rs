@@ -76,7 +76,7 @@ impl Programs {
             None | Some(ResponseBody::Write(WriteOutcome::Indeterminate { .. })) => {
                 self.unknown.insert(answer.number, sent);
             }
-            Some(ResponseBody::Read(outcome)) if cx.cluster.is_up(sent.request.by) => {
+            Some(ResponseBody::Read(outcome)) if cx.takes_requests(sent.request.by) => {
                 if let Some(watched) = elements(outcome) {
                     let body = sent.program(cx, Watch::of(outcome));
                     self.send(cx, Sent { watched, ..sent }, body);

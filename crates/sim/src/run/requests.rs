@@ -161,7 +161,7 @@ impl Requests {
     pub fn duplicate(&mut self, cx: &mut Context<'_>, id: u64) {
         let Some(Sent { by, incarnation, session, request }) = self.sent.get(&id).cloned() else { return };
         let op = self.op_of_request[&id];
-        if cx.cluster.is_up(by) && cx.cluster.incarnation(by) == incarnation {
+        if cx.takes_requests(by) && cx.cluster.incarnation(by) == incarnation {
             cx.count("request sent twice");
             cx.recorder.duplicate(cx.now(), op);
             self.must_fail.remove(&op);
@@ -187,7 +187,7 @@ impl Requests {
         }
         if let Some((version, expires_at_ms)) = retry_version(answer)
             && let Some(by) = self.retries.remove(&op)
-            && cx.cluster.is_up(by)
+            && cx.takes_requests(by)
         {
             cx.count("sent again with its version");
             let expiry = expires_at_ms.map_or(ExpiryRequest::Never, ExpiryRequest::AtMs);
@@ -211,7 +211,7 @@ impl Requests {
         };
         let level =
             if write.level.uses_datacenters() { Consistency::LocalQuorum } else { Consistency::Quorum };
-        if !cx.is_quiescent && !cx.plan.is_scenario() && cx.cluster.is_up(by) {
+        if !cx.is_quiescent && !cx.plan.is_scenario() && cx.takes_requests(by) {
             let key = cx.recorder.ops[op].key.clone();
             self.send_extra(cx, Op::new(key, level, Intent::Get), PROBER, by);
         }

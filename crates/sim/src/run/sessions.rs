@@ -71,7 +71,7 @@ impl Sessions {
         let operations = self.keys.entry(name.clone()).or_default();
         let index = operations.len();
         operations.push(Operation::new(request.clone(), self.events));
-        if cx.cluster.is_up(ask.by) {
+        if cx.takes_requests(ask.by) {
             self.send(cx, (name, index, body), ask.by, ask.time_left_ms);
         } else {
             operations[index].ending = Ending::Failed;
@@ -114,7 +114,7 @@ impl Sessions {
         {
             text += "indeterminate";
             if let RequestBody::CausalWrite { version: version @ None, expiry, .. } = &mut request
-                && let Some(by) = retry_by.filter(|by| cx.cluster.is_up(*by))
+                && let Some(by) = retry_by.filter(|by| cx.takes_requests(*by))
             {
                 (*version, *expiry) = (first, expires_at_ms.map(ExpiryRequest::AtMs).unwrap_or_default());
                 operation.is_retried = true;
