@@ -5,7 +5,7 @@
 //! threads.
 //!
 //! Invariants:
-//! - one batch per tick and direction;
+//! - requests and responses travel in batches, which are sent in the tick that made them;
 //! - accepting a request reserves space for its response (`outstanding`): a response is never refused, and two full queues
 //!   can't block each other;
 //! - a request above the limits is returned at once and answered `Overloaded`.

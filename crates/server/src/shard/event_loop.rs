@@ -105,6 +105,8 @@ impl ShardLoop {
             self.shard.set_disk_room(self.state.info.disk_room());
             self.store_driver.measure(now.mono, &self.state, self.index, &mut self.shard);
             let has_more = self.take_messages(now);
+            // Other shards work on their part of these requests while this one works on its own.
+            self.flush_cross_shard();
             self.finish_tick(now);
             self.state.counters.turns.increment();
             if has_more {
@@ -211,10 +213,10 @@ impl ShardLoop {
             || self.shard.next_timer().is_some_and(|due| due <= now)
     }
 
-    /// Waits for a message or the next timer of the state machine.
+    /// Waits for a message or the next timer.
     async fn wait(&mut self, mut timer: Pin<&mut Sleep>) {
         let inbox = &self.state.inboxes[self.index];
-        let Some(due) = self.shard.next_timer() else {
+        let Some(due) = self.shard.next_timer().into_iter().chain(self.redis.next_timer()).min() else {
             return inbox.ready().await;
         };
         let due = self.state.clock.instant(due).into();

@@ -2,5 +2,7 @@
 
 mod client;
 pub(crate) mod connections;
+mod counts;
+mod pipelines;
 mod reader;
 mod settings;

@@ -189,7 +189,7 @@ impl ShardLoop {
         self.respond_with(origin, ResponseBody::Refused(refusal));
     }
 
-    fn flush_cross_shard(&mut self) {
+    pub(super) fn flush_cross_shard(&mut self) {
         let mut refused = std::mem::take(&mut self.refused);
         self.cross_shard.flush(&mut refused);
         for origin in refused.drain(..) {

@@ -10,6 +10,7 @@ use quorate_types::Mono;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::AbortHandle;
 
+use super::pipelines::Pipeline;
 use super::reader::ReadControl;
 use crate::connection_id::ConnectionId;
 use crate::inbox::caller::{Caller, Counted};
@@ -31,6 +32,7 @@ pub(super) struct RedisClient {
     pub(super) blocked: Option<Blocked>,
     /// Whether it is in the list of clients with replies to send.
     pub(super) is_dirty: bool,
+    pub(super) pipeline: Pipeline,
     pub(super) partial_command: PartialCommand,
     /// Whether it is not read from, because it does not read its replies and its commands have no space.
     pub(super) is_read_stopped: bool,

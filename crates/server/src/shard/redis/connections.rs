@@ -16,13 +16,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
 use quorate_node::ActiveTopology;
-use quorate_resp::{Connection, Counts, DriverReply, DriverRequest, Effects};
+use quorate_resp::{Connection, DriverReply, DriverRequest, Effects};
 use quorate_transport::Socket;
-use quorate_types::{Now, SessionId};
+use quorate_types::{Mono, Now, SessionId};
 use quorate_wire::{Broadcast, Request, Response};
 use tracing::{debug, info, warn};
 
 use super::client::{Blocked, Closing, RedisClient};
+use super::counts;
+use super::pipelines::{HeldClients, Pipeline};
 use super::reader::{ReadControl, Reader};
 use super::settings::CurrentSettings;
 use crate::connection_id::ConnectionId;
@@ -53,6 +55,7 @@ pub(crate) struct RedisConnections {
     open: HashMap<u64, RedisClient, BuildHasherDefault<NumberHasher>>,
     /// Clients with replies to send.
     dirty: Vec<ConnectionId>,
+    held: HeldClients,
     settings: CurrentSettings,
     effects: Effects,
     requests: Vec<(Origin, Request)>,
@@ -73,6 +76,7 @@ impl RedisConnections {
             now: Now::default(),
             open: HashMap::default(),
             dirty: Vec::new(),
+            held: HeldClients::default(),
             settings: CurrentSettings::new(active),
             effects: Effects::default(),
             requests: Vec::new(),
@@ -103,6 +107,11 @@ impl RedisConnections {
     /// Whether something is left for the next tick.
     pub(crate) fn has_work(&self) -> bool {
         !self.requests.is_empty() || !self.dirty.is_empty() || !self.broadcasts.is_empty()
+    }
+
+    /// When held replies must be sent.
+    pub(crate) fn next_timer(&self) -> Option<Mono> {
+        self.held.next_timer()
     }
 
     /// The broadcasts of commands since the last call, in order.
@@ -157,6 +166,7 @@ impl RedisConnections {
             read_control,
             blocked: None,
             is_dirty: false,
+            pipeline: Pipeline::default(),
             partial_command: PartialCommand::new(&clients.partial_commands),
             is_read_stopped: false,
             has_messages: false,
@@ -176,6 +186,7 @@ impl RedisConnections {
         } else if let Some(blocked) = &mut client.blocked {
             blocked.since = self.now.mono;
         }
+        client.pipeline.on_input();
         client.machine.on_bytes(self.now, bytes, &mut self.effects);
         self.carry_out(id);
     }
@@ -192,6 +203,7 @@ impl RedisConnections {
         if let Some(name) = client.creating.take() {
             return self.on_created(id, &name, &response);
         }
+        client.pipeline.on_response();
         client.machine.on_response(self.now, response, &mut self.effects);
         if self.effects.is_quiet() && !client.machine.awaits_replicas() {
             // The usual case: everything else is done when the replies of this tick are sent.
@@ -231,12 +243,14 @@ impl RedisConnections {
         if !self.effects.access.is_empty() {
             self.report_access(id);
         }
+        let requested = self.effects.asks.len();
         for request in self.effects.asks.drain(..) {
             let (session, tag) = (SessionId::NONE, Tag::default());
             let origin = Origin { connection: id.0, session, number: request.number, tag };
             self.requests.push((origin, request));
         }
         let Some(client) = self.open.get_mut(&id.0) else { return };
+        client.pipeline.on_requests(requested);
         if std::mem::take(&mut self.effects.client_info_changed) {
             self.state.redis_clients.set(id, client.machine.client_info());
         }
@@ -317,14 +331,33 @@ impl RedisConnections {
 
     /// Sends the replies of this tick.
     pub(crate) fn flush(&mut self) {
-        self.count();
+        counts::add(std::mem::take(&mut self.effects.counts), &self.state.counters);
+        for id in self.held.take_due(self.now.mono) {
+            if let Some(client) = self.open.get_mut(&id.0) {
+                client.pipeline.release();
+                client.mark_dirty(id, &mut self.dirty);
+            }
+        }
         let mut dirty = std::mem::take(&mut self.dirty);
         for id in dirty.drain(..) {
-            self.flush_one(id);
+            if self.state.inboxes.len() == 1 || !self.hold(id) {
+                self.flush_one(id);
+            }
         }
         if self.dirty.is_empty() {
             self.dirty = dirty;
         }
+    }
+
+    /// Whether the replies to a client wait for the rest of its pipeline.
+    fn hold(&mut self, id: ConnectionId) -> bool {
+        let Some(client) = self.open.get_mut(&id.0) else { return false };
+        let holds = !client.machine.is_paused() && client.pipeline.should_hold(client.machine.output().len());
+        if holds {
+            client.is_dirty = false;
+            self.held.add(self.now.mono, id);
+        }
+        holds
     }
 
     fn flush_one(&mut self, id: ConnectionId) {
@@ -378,60 +411,6 @@ impl RedisConnections {
             client.closing = Some(Closing { since: self.now.mono, silent_since: self.now.mono });
             client.socket.shut_down();
             self.timeout_check.schedule(&self.state.inboxes[self.shard], client.machine.limits());
-        }
-    }
-
-    fn count(&mut self) {
-        let Counts {
-            commands,
-            refused,
-            errors,
-            hits,
-            misses,
-            replies_too_large,
-            transactions_too_large,
-            scripts_too_large,
-            splits,
-            too_many_keys,
-            collection_replies_too_large,
-            patterns_too_slow,
-            session_keys_forgotten,
-            overdue,
-            arguments_too_large,
-            channels_too_long,
-            too_many_channels,
-            too_many_subscriptions,
-            auth_failures,
-            garbled,
-            cross_protocol,
-        } = std::mem::take(&mut self.effects.counts);
-        let counters = &self.state.counters;
-        for (counter, count) in [
-            (&counters.resp_commands, commands),
-            (&counters.resp_refused, refused),
-            (&counters.resp_errors, errors),
-            (&counters.resp_hits, hits),
-            (&counters.resp_misses, misses),
-            (&counters.resp_output_bytes_max_hit, replies_too_large),
-            (&counters.resp_transaction_size_max_hit, transactions_too_large),
-            (&counters.script_bytes_max_hit, scripts_too_large),
-            (&counters.resp_splits, splits),
-            (&counters.resp_keys_listed_max_hit, too_many_keys),
-            (&counters.resp_collection_reply_bytes_max_hit, collection_replies_too_large),
-            (&counters.resp_match_steps_max_hit, patterns_too_slow),
-            (&counters.resp_session_keys_max_hit, session_keys_forgotten),
-            (&counters.resp_command_timeout_hit, overdue),
-            (&counters.resp_argument_bytes_max_hit, arguments_too_large),
-            (&counters.resp_channel_bytes_max_hit, channels_too_long),
-            (&counters.resp_channels_listed_max_hit, too_many_channels),
-            (&counters.resp_subscriptions_max_hit, too_many_subscriptions),
-            (&counters.resp_auth_failures, auth_failures),
-            (&counters.resp_garbled, garbled),
-            (&counters.resp_cross_protocol, cross_protocol),
-        ] {
-            if count > 0 {
-                counter.add(count);
-            }
         }
     }
 
