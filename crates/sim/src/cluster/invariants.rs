@@ -212,7 +212,7 @@ impl Invariants {
             self.requests.check_read(cx, link, k, message);
             self.requests.note_sent_writes(cx, shard, peer, message);
             if links.is_far(k, peer) {
-                self.requests.note_far_message(peer, message);
+                self.requests.note_far_message(cx, peer, message);
             }
             self.copies.check_pull(cx, Route { link, shard, peer }, message);
             self.promises.note_proposal(link, k, message);

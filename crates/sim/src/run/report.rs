@@ -154,7 +154,7 @@ fn describe(cx: &Context<'_>, undecided: &[String]) -> String {
     text
 }
 
-/// The plan as a file that can be run, if it is short. Otherwise its cluster and faults.
+/// The plan as a file that can be run, if it is short. Otherwise its cluster, faults and changes.
 fn write_plan(plan: &Plan, text: &mut String) {
     if plan.steps.len() <= STEPS_PRINTED_MAX {
         let _ = writeln!(text, "the plan:\n{}", plan.to_toml());
@@ -164,6 +164,11 @@ fn write_plan(plan: &Plan, text: &mut String) {
     let _ = writeln!(text, "the plan, without its requests and checkpoints:\n{}", cluster.to_toml());
     for (at_ms, fault) in plan.faults().filter(|(_, fault)| !matches!(fault, Fault::Checkpoint { .. })) {
         let _ = writeln!(text, "{at_ms:>10} ms  {}", fault.to_toml());
+    }
+    for step in &plan.steps {
+        if let Action::Change { what, .. } = &step.act {
+            let _ = writeln!(text, "{:>10} ms  {what:?}", step.at_ms);
+        }
     }
     let requests = plan.steps.iter().filter(|step| matches!(step.act, Action::Ask(_))).count();
     let _ = writeln!(text, "{requests} requests; `kvctl sim shrink` reduces it to the steps that matter");

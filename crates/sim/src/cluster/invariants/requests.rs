@@ -170,12 +170,17 @@ impl Requests {
         }
     }
 
-    /// Notes the reads and writes of a message to node `to` from another data centre.
-    pub fn note_far_message(&mut self, to: usize, message: &PeerMessage) {
+    /// Notes the reads and writes of a message to node `to` from another data centre. Writes count only until the first
+    /// change, because a replica whose move is undone hands its records back.
+    pub fn note_far_message(&mut self, cx: &Context<'_>, to: usize, message: &PeerMessage) {
         if let PeerMessage::Read { key, .. } = message {
             self.far_reads.insert(key.clone());
         }
         let PeerMessage::Writes(batch) = message else { return };
+        let mut changes = cx.topologies.values().map(|topology| topology.last_change());
+        if changes.next().zip(changes.next_back()).is_some_and(|(first, last)| first != last) {
+            return;
+        }
         for write in batch.writes.iter().filter(|write| write.purpose != Purpose::Repair) {
             self.far_receivers.entry((write.key.clone(), write.version)).or_default().push(to);
         }
