@@ -1,6 +1,6 @@
 //! Counts the writes of peers and the hints that wait for the disk, and limits the former.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use quorate_coordinator::WriteResult;
 use quorate_store::Hint;
@@ -21,7 +21,15 @@ pub(crate) struct Backlog {
     peer_bytes: usize,
     hints: u64,
     /// The hints for nodes of other data centres, which are not among `hints`.
-    remote_hints: BTreeMap<NodeId, u64>,
+    remote_hints: BTreeMap<NodeId, RemoteHints>,
+}
+
+/// The hints for one node of another data centre.
+#[derive(Debug, Default)]
+struct RemoteHints {
+    /// The size of each, oldest first.
+    sizes: VecDeque<usize>,
+    bytes: usize,
 }
 
 impl Backlog {
@@ -36,7 +44,7 @@ impl Backlog {
     }
 
     pub(crate) fn all_hints(&self) -> u64 {
-        self.hints + self.remote_hints.values().sum::<u64>()
+        self.hints + self.remote_hints.values().map(|hints| hints.sizes.len() as u64).sum::<u64>()
     }
 
     pub(crate) fn has_remote_hints_for(&self, target: NodeId) -> bool {
@@ -87,8 +95,10 @@ impl Backlog {
     pub(crate) fn append_hint(&mut self, cx: &mut Context, target: NodeId, hint: Hint) {
         if !cx.topology.is_remote(target) {
             self.hints += 1;
-        } else if self.all_hints() - self.hints < cx.config.limits.hints_pending_max {
-            *self.remote_hints.entry(target).or_default() += 1;
+        } else if self.has_room_for_remote(cx.config, target) {
+            let (pending, size) = (self.remote_hints.entry(target).or_default(), hint.encoded_len());
+            pending.sizes.push_back(size);
+            pending.bytes += size;
             let written_ms = hint.record.newest().timestamp.wall_ms();
             cx.notify_jobs(JobResult::RemoteHintKept { target, written_ms });
         } else {
@@ -100,12 +110,21 @@ impl Backlog {
         crash_point!("hint.taken");
     }
 
+    /// When a link is lost, all its forwards become hints at once. They must fit, however many they are.
+    fn has_room_for_remote(&self, config: &ShardConfig, target: NodeId) -> bool {
+        let bytes = self.remote_hints.get(&target).map_or(0, |pending| pending.bytes);
+        bytes < config.limits.link_outstanding_bytes_max
+            || self.all_hints() - self.hints < config.limits.hints_pending_max
+    }
+
     pub(crate) fn on_hints_stored(&mut self, cx: &mut Context, target: NodeId, settled: u64, refused: u64) {
-        let remote = self.remote_hints.remove(&target).unwrap_or(0);
-        if remote > settled {
-            self.remote_hints.insert(target, remote - settled);
+        let mut pending = self.remote_hints.remove(&target).unwrap_or_default();
+        let remote = pending.sizes.len().min(settled as usize);
+        pending.bytes -= pending.sizes.drain(..remote).sum::<usize>();
+        if !pending.sizes.is_empty() {
+            self.remote_hints.insert(target, pending);
         }
-        self.hints = self.hints.saturating_sub(settled.saturating_sub(remote));
+        self.hints = self.hints.saturating_sub(settled - remote as u64);
         if refused > 0 {
             cx.counters.hints_refused += refused;
             cx.notify_jobs(JobResult::HintsDropped(target));

@@ -7,7 +7,8 @@
 //!
 //! It first reads the logs, while the node already serves. Commands wait until then, and the shards know of no backlog.
 //!
-//! The queue is bounded by the shards: each has at most twice `hints_pending_max` appends and one page for each target in it.
+//! The queue is bounded by the shards: each has at most twice `hints_pending_max` appends and one page for each target in it,
+//! and for a target in another data centre up to `link_outstanding_bytes_max` more.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
