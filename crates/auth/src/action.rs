@@ -55,6 +55,11 @@ impl<'a> Action<'a> {
             RequestBody::Program { .. } => ("change", Rights::READ_WRITE),
             RequestBody::Explain { .. } => ("explain", Rights::READ),
             RequestBody::Page { .. } | RequestBody::Scan { .. } => ("scan", Rights::READ),
+            RequestBody::Watch(watch) => {
+                subject = Subject::Key(watch.query.filter.bytes());
+                ("watch", Rights::READ)
+            }
+            RequestBody::Unwatch { .. } => ("watch", Rights::READ),
             RequestBody::Outline { .. } => ("diff", Rights::READ),
             RequestBody::Truncate { force: false, .. } => ("truncate", Rights::WRITE),
             RequestBody::Truncate { force: true, .. } => ("truncate", Rights::WRITE.with(Rights::OPERATE)),

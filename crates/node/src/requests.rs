@@ -261,6 +261,8 @@ impl Requests {
             RequestBody::Status
             | RequestBody::Ring
             | RequestBody::Datacenters
+            | RequestBody::Watch(_)
+            | RequestBody::Unwatch { .. }
             | RequestBody::Repair { .. } => {
                 return Err(Refusal::Unsupported {
                     what: "a request for the node, sent to a shard".to_owned(),

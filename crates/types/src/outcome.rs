@@ -163,6 +163,21 @@ pub enum Refusal {
         /// The newest version of that record.
         version: Version,
     },
+    /// The text is not a cursor of a watch.
+    #[error("the cursor is damaged, so the watch did not begin; begin without a cursor to get a new listing")]
+    CursorDamaged,
+    /// The cursor belongs to a watch of other keys.
+    #[error(
+        "the cursor belongs to a watch of another keyspace, key or prefix, so the watch did not begin; watch the same keys, \
+         or begin without a cursor"
+    )]
+    CursorForeign,
+    /// A watch was reset several times in a row before its listing was complete.
+    #[error(
+        "the watch has ended, because its listing repeatedly took longer than deletions are kept; read the events faster, \
+         watch fewer keys, or raise purge_delay"
+    )]
+    ListingTooSlow,
 }
 
 impl From<LevelUnmeetable> for Refusal {

@@ -89,6 +89,8 @@ mod storage;
 mod topology;
 mod topology_view;
 mod traced;
+mod watch;
+mod watcher;
 
 pub use admin::{Admin, Change, NodeSettings};
 pub use admin_reply::{
@@ -114,7 +116,7 @@ pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
     HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, MAGIC, PROTOCOL_CHANGES,
     PROTOCOL_COMBINED, PROTOCOL_CONFIRM, PROTOCOL_DATACENTERS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER,
-    PROTOCOL_PROGRAMS, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role, Welcome,
+    PROTOCOL_PROGRAMS, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, PROTOCOL_WATCH, Role, Welcome,
 };
 pub use keyspace::{Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME};
 pub use lineage::Lineage;
@@ -151,3 +153,7 @@ pub use topology_view::{
     TopologyView,
 };
 pub use traced::Traced;
+pub use watch::{
+    CURSOR_BYTES_MAX, ResetReason, WatchEvent, WatchFilter, WatchQuery, WatchRequest, WatchStart, Watched,
+};
+pub use watcher::Watcher;

@@ -14,7 +14,7 @@ use quorate_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Admin, Command, Outline, Program, ScanScope};
+use crate::{Admin, Command, Outline, Program, ScanScope, WatchRequest};
 
 /// The requested expiry of a value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -208,6 +208,15 @@ pub enum RequestBody<B = Bytes> {
     },
     /// The members of all data centres. Needs [`PROTOCOL_DATACENTERS`](crate::PROTOCOL_DATACENTERS).
     Datacenters,
+    /// The next events of a watch. This and `Unwatch` need [`PROTOCOL_WATCH`](crate::PROTOCOL_WATCH).
+    Watch(Box<WatchRequest>),
+    /// Makes the node forget a watch. The answer is an empty [`Watched`](crate::Watched).
+    Unwatch {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The id of the watch.
+        id: u64,
+    },
     /// Runs a program atomically, at most once. It has no encoding, and must stay the last variant so that it takes no number.
     #[serde(skip)]
     Program {

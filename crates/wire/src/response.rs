@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     AdminReply, Changed, Datacenters, Entries, Executed, Explanation, NodeStatus, Outlined, RepairView,
-    RingView,
+    RingView, Watched,
 };
 
 /// The answer to one request. Exactly one is sent per request, in no particular order.
@@ -63,6 +63,8 @@ pub enum ResponseBody {
     },
     /// The members of all data centres.
     Datacenters(Box<Datacenters>),
+    /// The next events of a watch.
+    Watched(Box<Watched>),
     /// The result of a program. It has no encoding, and must stay the last variant so that it takes no number.
     #[serde(skip)]
     Executed(Box<Executed>),

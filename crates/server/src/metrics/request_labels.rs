@@ -106,6 +106,7 @@ impl Outcome {
             | ResponseBody::Status(_)
             | ResponseBody::Ring(_)
             | ResponseBody::Datacenters(_)
+            | ResponseBody::Watched(_)
             | ResponseBody::Repair(_)
             | ResponseBody::Admin(_)
             | ResponseBody::Outlined { .. } => Outcome::Answered,

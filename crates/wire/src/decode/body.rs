@@ -329,6 +329,10 @@ impl<'a> Body<'a> {
                     context: context.clone(),
                 }
             }
+            RequestBody::Watch(ref watch) => {
+                self.check_watch(watch).map(|()| RequestBody::Watch(watch.clone()))?
+            }
+            RequestBody::Unwatch { keyspace, id } => RequestBody::Unwatch { keyspace, id },
             RequestBody::Admin(ref admin) => RequestBody::Admin(admin.clone()),
             RequestBody::Status => RequestBody::Status,
             RequestBody::Ring => RequestBody::Ring,
@@ -349,6 +353,8 @@ impl<'a> Body<'a> {
         } else if let ResponseBody::Page(PageOutcome::WithFurther { entries, further, .. }) = &body {
             self.check_entries(entries)?;
             further.iter().try_for_each(|(_, entries)| self.check_entries(entries))?;
+        } else if let ResponseBody::Watched(watched) = &body {
+            watched.events.iter().try_for_each(|event| self.check_event(event))?;
         }
         let receipt: Option<Box<Receipt>> = self.take()?;
         Ok(Response { number, body, receipt })

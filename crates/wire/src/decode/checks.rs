@@ -6,7 +6,10 @@ use quorate_types::{PARTITIONS, PageStart, PartitionId, Record};
 use serde_bytes::Bytes as Slice;
 
 use super::body::Body;
-use crate::{BatchRange, FURTHER_PARTITIONS_MAX, ScanScope, WireError};
+use crate::{
+    BatchRange, CURSOR_BYTES_MAX, FURTHER_PARTITIONS_MAX, ScanScope, WatchEvent, WatchFilter, WatchRequest,
+    WatchStart, WireError,
+};
 
 impl<'a> Body<'a> {
     /// A slice of the frame, if it can be a key.
@@ -47,6 +50,28 @@ impl<'a> Body<'a> {
         if prefix.is_empty() { Ok(()) } else { self.check_key(prefix) }
     }
 
+    pub(super) fn check_watch(&self, request: &WatchRequest) -> Result<(), WireError> {
+        if let WatchStart::Cursor(cursor) = &request.start {
+            self.check_encoding(cursor.len() <= CURSOR_BYTES_MAX)?;
+        }
+        self.check_filter(&request.query.filter)
+    }
+
+    pub(super) fn check_filter(&self, filter: &WatchFilter) -> Result<(), WireError> {
+        match filter {
+            WatchFilter::Prefix(prefix) if prefix.is_empty() => Ok(()),
+            _ => self.check_key(filter.bytes()),
+        }
+    }
+
+    pub(super) fn check_event(&self, event: &WatchEvent) -> Result<(), WireError> {
+        match event {
+            WatchEvent::Put { key, record } => self.check_entry(key, record),
+            WatchEvent::Delete { key, .. } => self.check_key(key),
+            WatchEvent::Reset(_) | WatchEvent::Synced | WatchEvent::Stalled => Ok(()),
+        }
+    }
+
     #[expect(clippy::fn_params_excessive_bools, reason = "it is a condition, as in an assertion")]
     pub(super) fn check_encoding(&self, is_valid: bool) -> Result<(), WireError> {
         let source = postcard::Error::DeserializeBadEncoding;
@@ -62,10 +87,12 @@ impl<'a> Body<'a> {
     }
 
     pub(super) fn check_entries(&self, entries: &[(Bytes, Record)]) -> Result<(), WireError> {
-        entries.iter().try_for_each(|(key, record)| {
-            self.check_key(key)?;
-            record.value.as_deref().map_or(Ok(()), |value| self.check_value(value))
-        })
+        entries.iter().try_for_each(|(key, record)| self.check_entry(key, record))
+    }
+
+    fn check_entry(&self, key: &[u8], record: &Record) -> Result<(), WireError> {
+        self.check_key(key)?;
+        record.value.as_deref().map_or(Ok(()), |value| self.check_value(value))
     }
 
     fn check_key(&self, key: &[u8]) -> Result<(), WireError> {

@@ -5,12 +5,12 @@
 
 #![deny(clippy::wildcard_enum_match_arm)]
 
-use quorate_types::{Consistency, KeyspaceId, PartitionId, Version};
+use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PartitionId, Version};
 
 use super::ExpiryRequest;
 use super::RequestBody::{
     self, Admin, CausalGet, CausalWrite, Change, Datacenters, Delete, Expire, Explain, Get, Outline, Page,
-    Program, Put, Repair, Ring, Scan, Status, Truncate,
+    Program, Put, Repair, Ring, Scan, Status, Truncate, Unwatch, Watch,
 };
 use crate::{PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_MIN, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR};
 
@@ -18,7 +18,7 @@ quorate_types::labels! {
     /// The name of a request in metrics and logs.
     pub Verb: Get = "get", Put = "put", Delete = "delete", Expire = "expire", Page = "page", Explain = "explain",
         Status = "status", Ring = "ring", Truncate = "truncate", Repair = "repair", Outline = "outline", Admin = "admin",
-        Change = "change"
+        Change = "change", Watch = "watch"
 }
 
 /// What a request concerns, which decides where it is answered. It is exhaustive, so that no router can overlook a new target.
@@ -55,6 +55,8 @@ impl<B> RequestBody<B> {
             }
             Outline { bucket, .. } => Target::Partition(bucket.keyspace, bucket.partition),
             Truncate { keyspace, .. } | Program { keyspace, key: None, .. } => Target::Keyspace(*keyspace),
+            Watch(watch) => Target::Partition(watch.query.keyspace, partition_of_watch(watch.id)),
+            Unwatch { keyspace, id } => Target::Partition(*keyspace, partition_of_watch(*id)),
             Admin(_) => Target::Topology,
             Status | Ring | Datacenters | Repair { .. } => Target::Node,
         }
@@ -96,6 +98,7 @@ impl<B> RequestBody<B> {
             Ring | Datacenters => (Verb::Ring, None),
             Repair { .. } => (Verb::Repair, None),
             Outline { .. } => (Verb::Outline, None),
+            Watch(_) | Unwatch { .. } => (Verb::Watch, None),
             Admin(_) => (Verb::Admin, None),
         }
     }
@@ -120,9 +123,15 @@ impl<B> RequestBody<B> {
             Program { .. } => PROTOCOL_PROGRAMS,
             Scan { .. } => crate::PROTOCOL_ORDER,
             Datacenters => PROTOCOL_DATACENTERS,
+            Watch(_) | Unwatch { .. } => crate::PROTOCOL_WATCH,
             Admin(admin) => admin.protocol_min(),
         }
     }
+}
+
+/// Any shard can serve a watch. This spreads watches over the shards, and brings all requests of one watch to the same one.
+fn partition_of_watch(id: u64) -> PartitionId {
+    PartitionId((id % PARTITIONS as u64) as u16)
 }
 
 /// The version field of a write, and its expiry field if it has one; `None` if the request has neither. It is a macro so
@@ -133,6 +142,7 @@ macro_rules! write_fields {
             Put { version, expiry, .. } | CausalWrite { version, expiry, .. } | Expire { version, expiry, .. } => Some((version, Some(expiry))),
             Delete { version, .. } | Truncate { version, .. } | Change { id: version, .. } => Some((version, None)),
             Get { .. } | CausalGet { .. } | Page { .. } | Scan { .. } | Explain { .. } | Outline { .. } => None,
+            Watch(_) | Unwatch { .. } => None,
             // A program is never sent again.
             Program { .. } => None,
             // A change of the topology has an id from its first attempt on, by which the nodes recognise a repetition.

@@ -27,6 +27,7 @@ mod siblings;
 mod storage;
 mod topology;
 mod views;
+mod watchers;
 
 const KS: KeyspaceId = KeyspaceId(0x0102_0304);
 const N1: NodeId = NodeId(0xa1);
@@ -63,6 +64,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("read_page", vec![Message::Peer(read_page(None))]);
     add("page_reply", page_replies().into_iter().map(Message::Peer).collect());
     add("scan", scans::messages());
+    add("watcher", watchers::messages());
     add("traced", traced().into_iter().map(Message::Peer).collect());
     add("repair", repair::repairs().into_iter().map(Message::Peer).collect());
     add(

@@ -314,6 +314,8 @@ impl TestClient {
             other @ (RequestBody::Ring
             | RequestBody::Page { .. }
             | RequestBody::Datacenters
+            | RequestBody::Watch(_)
+            | RequestBody::Unwatch { .. }
             | RequestBody::Repair { .. }
             | RequestBody::CausalGet { .. }
             | RequestBody::CausalWrite { .. }
