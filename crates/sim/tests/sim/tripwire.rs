@@ -99,7 +99,7 @@ fn real_system_calls_are_counted() {
 
 #[test]
 fn no_run_uses_clock_randomness_files_or_sockets() {
-    for seed in 20..26 {
+    for seed in 20..20 + crate::size(3, 6) {
         let plan = Plan::draw(seed, Shape { run_ms: 3_000, nodes: None });
         let calls = calls_of(|| assert!(run(&plan).passed(), "seed {seed}"));
         assert_eq!(calls, [0; 4], "clock, chance, open, socket (seed {seed})");
