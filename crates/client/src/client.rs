@@ -321,8 +321,9 @@ impl Client {
             .collect()
     }
 
-    /// Closes all connections, also those of clones. Requests in progress fail.
+    /// Closes all connections, also those of clones. Requests in progress fail, and watches and mirrors end.
     pub async fn close(&self) {
+        self.inner.watches.send_replace(());
         self.inner.discovery.is_paused.store(true, Ordering::Relaxed);
         // A refresh in progress may open a connection.
         drop(self.inner.discovery.running.acquire().await);

@@ -102,6 +102,10 @@ impl Connection {
     ///
     /// Waits first if the limits of concurrent requests are reached.
     pub(crate) async fn call(&self, request: &mut Request, until: Instant) -> Result<Response, CallError> {
+        // Watches wait most of the time, so they would keep other requests out. They have a limit of their own.
+        if matches!(request.body, RequestBody::Watch(_)) {
+            return self.submit(request, until)?.await.map_err(CallError::Lost);
+        }
         let _permit = self.permits(1, &self.shared.permits, until).await?;
         let large = payload_bytes(&request.body) / BUDGET_UNIT_BYTES;
         let _permit_bytes = if large * BUDGET_UNIT_BYTES >= LARGE_BYTES {

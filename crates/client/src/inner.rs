@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use quorate_transport::Transport;
 use quorate_types::NodeId;
@@ -23,6 +23,8 @@ use crate::routing::Routing;
 pub(crate) struct Inner {
     pub(crate) dialler: Dialler,
     pub(crate) discovery: Discovery,
+    /// Each watch holds one receiver, and ends when something is sent.
+    pub(crate) watches: tokio::sync::watch::Sender<()>,
     routing: RwLock<Arc<Routing>>,
     node_count: AtomicUsize,
     rotation: AtomicUsize,
@@ -51,6 +53,7 @@ impl Inner {
                 drivers: Mutex::new(JoinSet::new()),
             },
             discovery: Discovery::default(),
+            watches: tokio::sync::watch::Sender::default(),
             rotation: AtomicUsize::new(seed as usize),
             jitter: AtomicU64::new(seed),
         }
@@ -139,6 +142,11 @@ impl Inner {
         let index = self.node_count.fetch_add(1, Ordering::Relaxed);
         Arc::new(Node::new(addr.to_owned(), index, number, self.config().connections_per_node))
     }
+}
+
+/// Milliseconds since the Unix epoch.
+pub(crate) fn wall_ms() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
 }
 
 /// A random number.

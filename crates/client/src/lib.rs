@@ -1,7 +1,7 @@
 //! The client of a Quorate cluster: requests in, typed outcomes out.
 //!
 //! It keeps connections to all nodes, sends concurrent requests as one frame, sends each request to a near replica of its key,
-//! and retries where that is safe. It has no cache and no transactions over several keys.
+//! and retries where that is safe. It caches no reads, and has no transactions over several keys.
 //! Each request can set its consistency level.
 //!
 //! It needs a tokio runtime. The types in its requests and replies are re-exported, so it is the only crate of Quorate that a
@@ -32,6 +32,7 @@
 //! | locks, counters, compare-and-set | [`Client::create`], [`Client::update`], [`Client::delete_if`], [`Client::increment`] |
 //! | reading your own writes at any level | [`Session`] |
 //! | concurrent values | [`Client::get_all`], [`Client::replace`], [`Client::resolve`] |
+//! | following changes, or a local copy that stays current | [`Client::watch`], [`Client::mirror`] |
 //!
 //! # Retries
 //!
@@ -66,6 +67,8 @@
 //! |---|---|---|
 //! | connecting, a read, a report, a dry run | yes | none |
 //! | [`Scan::next`] | yes | the next call returns the same page |
+//! | [`Watch::next`], [`Mirror::changed`] | yes | the next call returns the same event or change |
+//! | [`Client::mirror`] | yes | its watch ends |
 //! | [`Client::close`] | yes | connections may stay open until it is called again |
 //! | a write of any kind, a truncation, [`Client::change`], the start of a repair | no | it may still be applied, and a [`Session`] does not learn of it. Give it a deadline in its [`Options`] instead: the error then says what became of it |
 //!
@@ -97,6 +100,7 @@ mod downgrade;
 mod error;
 mod inner;
 mod lineage;
+mod mirror;
 mod node;
 mod options;
 mod pipeline;
@@ -105,6 +109,7 @@ mod retry;
 mod routing;
 mod scan;
 mod session;
+mod watch;
 
 pub use atomic::Conditional;
 pub use bytes::Bytes;
@@ -115,6 +120,7 @@ pub use credentials::Credentials;
 #[expect(deprecated, reason = "aliases for programs written against release 0.1.0")]
 pub use error::{Aftermath, Fate};
 pub use error::{Attempt, ClientError, DataState, Failure, Trail};
+pub use mirror::{Mirror, MirrorStatus};
 pub use options::{Options, Receipts, Retries};
 pub use quorate_transport::TransportError;
 pub use quorate_transport::tls::TlsFileError;
@@ -126,9 +132,10 @@ pub use quorate_wire::{
     BitField, Change, ChangeRefused, ChangeRefusedKind, ChangeReport, Changed, ClusterChange, ClusterReport,
     Command, CommandError, CommandResult, Condition, Copies, DatacenterView, Datacenters, ExpiryCondition,
     ExpiryRequest, Explanation, KeyspaceEdit, KeyspaceSettings, MemberState, NodeSettings, NodeStatus,
-    Overflow, RingView, WireError,
+    Overflow, ResetReason, RingView, WireError,
 };
 pub use repair::{CopyOutline, Round};
 pub use routing::ring_of;
 pub use scan::{Cursor, Scan, ScanOptions, ScanPage};
 pub use session::Session;
+pub use watch::{Watch, WatchEvent, WatchOptions};

@@ -11,3 +11,4 @@ mod retries;
 mod routing;
 mod scanning;
 mod sessions;
+mod watching;
