@@ -97,6 +97,10 @@ impl Store {
             && self.unchecked(lost.keyspace, lost.hashed()).is_some_and(Held::is_cold);
         if is_lost {
             self.replace(lost.keyspace, lost.hashed(), None);
+            let bucket = BucketId { keyspace: lost.keyspace, partition: lost.token.partition() };
+            let (slot, checkpoint) = (self.slot(bucket.partition), self.changes.checkpoint);
+            self.keyspace(lost.keyspace).horizons.raise(slot, checkpoint);
+            self.write_marks(bucket);
         }
         is_lost
     }
@@ -110,6 +114,9 @@ impl Store {
         match new {
             Some(new) => self.changes.put(id, hashed, new),
             None => self.changes.remove(id, hashed),
+        }
+        if let Some(journal) = &mut self.journal {
+            journal.push(id, hashed);
         }
         if !new.is_some_and(Held::is_cold) {
             self.damage.on_changed(id, hashed);
@@ -176,7 +183,7 @@ impl Store {
         let records = self.ordered(keyspace, partition, ALL).0.into_iter().map(copy);
         let Some(records) = records.collect::<Option<Vec<_>>>() else { return };
         self.changes.raise_floor(bucket);
-        self.changes.mark(bucket, self.sealed(keyspace, partition), self.purged(keyspace, partition));
+        self.write_marks(bucket);
         for (token, key, record, residency) in &records {
             let hashed = HashedKey { token: *token, key };
             self.replace(keyspace, hashed, Some(Held::new(record.view(), *residency, 0)));

@@ -8,7 +8,7 @@
 use std::cmp::Reverse;
 
 use quorate_types::{
-    KeyspaceId, Merge, PARTITIONS, PartitionId, Record, RecordRef, Timestamp, Token, TruncationMark,
+    KeyspaceId, Merge, PARTITIONS, PartitionId, Record, RecordRef, Timestamp, Token, TruncationMark, mutant,
 };
 
 use crate::bucket::{Bucket, HashedKey, Shared};
@@ -16,6 +16,7 @@ use crate::changes::Changes;
 use crate::compression::Compressor;
 use crate::counts::Counts;
 use crate::held::{self, Held, Residency, ValueNeeded};
+use crate::history::Horizons;
 use crate::memory::StoreConfig;
 use crate::order::Orders;
 use crate::prefetch;
@@ -30,8 +31,8 @@ pub(crate) struct Keyspace {
     pub mark: Option<TruncationMark>,
     /// The newest stamp that was ever merged into it, its marks included.
     pub newest: Timestamp,
-    /// For each bucket, the newest stamp that it ever had.
-    newest_by_bucket: Box<[Timestamp]>,
+    latest_by_bucket: Box<[Latest]>,
+    pub horizons: Horizons,
     /// The latest seal of any bucket.
     pub sealed: Timestamp,
     /// For each bucket, the [`filter_bit`] of each of its keys and of some former ones. Unlike the buckets, it stays in the
@@ -41,6 +42,23 @@ pub(crate) struct Keyspace {
     swept: usize,
     pub orders: Orders,
     pub compressor: Compressor,
+}
+
+/// What each write notes about its bucket. The fields are together so that it touches only one cache line.
+#[derive(Clone, Copy, Default)]
+struct Latest {
+    /// The newest stamp that the bucket ever had.
+    stamp: Timestamp,
+    /// No record of the bucket has changed after this checkpoint.
+    checkpoint: u64,
+}
+
+impl Latest {
+    #[inline]
+    fn raise_to(&mut self, held: Held<'_>) {
+        self.stamp = self.stamp.max(held.newest().timestamp);
+        self.checkpoint = self.checkpoint.max(held.checkpoint);
+    }
 }
 
 fn filter_bit(token: Token) -> u8 {
@@ -58,7 +76,8 @@ impl Keyspace {
             counts: Counts::default(),
             mark: None,
             newest: Timestamp(0),
-            newest_by_bucket: vec![Timestamp(0); buckets].into(),
+            latest_by_bucket: vec![Latest::default(); buckets].into(),
+            horizons: Horizons::default(),
             sealed: Timestamp(0),
             filter: vec![0; buckets].into(),
             swept: 0,
@@ -75,9 +94,8 @@ impl Keyspace {
         mut incoming: Held<'_>,
         changes: &mut Changes,
     ) -> Result<Merge, ValueNeeded> {
-        let stamp = incoming.newest().timestamp;
-        self.newest = self.newest.max(stamp);
-        self.newest_by_bucket[bucket] = self.newest_by_bucket[bucket].max(stamp);
+        self.newest = self.newest.max(incoming.newest().timestamp);
+        self.latest_by_bucket[bucket].raise_to(incoming);
         if let Some(mark) = self.mark {
             let Some(left) = mark.over(incoming.record) else { return Ok(Merge::Unchanged) };
             if let Some(newer) = mark.over_siblings(left) {
@@ -103,26 +121,31 @@ impl Keyspace {
     ) {
         let (at, mark) = (self.bucket_of(partition), self.mark);
         self.sweep_bucket(at);
+        let (mut filter, mut latest) = (0, self.latest_by_bucket[at]);
         let (bucket, mut shared) = self.split(at);
         bucket.reserve(records.size_hint().1.filter(|_| mark.is_none()).unwrap_or(0), &shared);
-        let (mut filter, mut newest) = (0, Timestamp(0));
         for (hashed, held) in records {
             let Some(left) = held.over(mark) else { continue };
             let siblings = mark.and_then(|mark| mark.over_siblings(left.record));
             let record = siblings.as_ref().map_or(left.record, Record::view);
             bucket.insert(hashed, Held { record, ..left }, &mut shared);
             filter |= filter_bit(hashed.token);
-            newest = newest.max(record.newest().timestamp);
+            latest.raise_to(Held { record, ..left });
         }
         self.filter[at] |= filter;
-        self.newest = self.newest.max(newest);
-        self.newest_by_bucket[at] = self.newest_by_bucket[at].max(newest);
+        self.newest = self.newest.max(latest.stamp);
+        self.latest_by_bucket[at] = latest;
     }
 
     /// No record of the `bucket`-th bucket is newer, and the mark is not either.
     #[inline]
     pub fn newest_in(&self, bucket: usize) -> Timestamp {
-        self.newest_by_bucket[bucket].max(self.mark.map_or(Timestamp(0), |mark| mark.0))
+        self.latest_by_bucket[bucket].stamp.max(self.mark.map_or(Timestamp(0), |mark| mark.0))
+    }
+
+    /// No record of the `bucket`-th bucket has changed after this checkpoint.
+    pub fn last_change_in(&self, bucket: usize) -> u64 {
+        self.latest_by_bucket[bucket].checkpoint
     }
 
     /// Removes a key's record.
@@ -185,6 +208,10 @@ impl Keyspace {
         let unused = purged.purge(through, &mut shared, changes);
         if purged.len() == 0 {
             self.filter[bucket] = 0;
+        }
+        mutant!(watches::PurgeKeepsFloor => return self.free_all(unused));
+        if let Some(last) = unused.iter().map(|slot| held::checkpoint_of(self.records.get(*slot))).max() {
+            self.horizons.raise(bucket, last);
         }
         self.free_all(unused)
     }
@@ -268,7 +295,7 @@ impl Keyspace {
     #[inline]
     pub fn lookup_for_write(&self, token: Token) -> prefetch::Lookup<'_> {
         let bucket = self.bucket_of(token.partition());
-        quorate_types::prefetch(&self.newest_by_bucket[bucket]);
+        quorate_types::prefetch(&self.latest_by_bucket[bucket]);
         quorate_types::prefetch(&self.filter[bucket]);
         (&self.buckets[bucket], token, &self.records)
     }

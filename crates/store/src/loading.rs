@@ -209,9 +209,13 @@ impl Store {
         self.loading.reading -= 1;
         for loaded in buckets {
             let keyspace = self.keyspace(loaded.keyspace);
-            if let Some(marks) = loaded.entries().next().and_then(Entry::marks) {
-                let bucket = &mut keyspace.buckets[keyspace.bucket_of(*partition)];
-                (bucket.sealed, bucket.purged) = marks;
+            if let Some(first) = loaded.entries().next()
+                && let Some(marks) = first.marks()
+            {
+                let (at, mut horizon) = (keyspace.bucket_of(*partition), first.checkpoint);
+                (keyspace.buckets[at].sealed, keyspace.buckets[at].purged) = marks;
+                mutant!(watches::FloorLostAtStart => horizon = 0);
+                keyspace.horizons.raise(at, horizon);
             }
             let mut lost = Vec::new();
             let entries = loaded

@@ -25,6 +25,7 @@ use crate::digest::BucketDigest;
 use crate::disk::Runs;
 use crate::fetch::{Fetches, Purpose, Unreadable, Wanted};
 use crate::held::{Held, Residency};
+use crate::journal::Journal;
 use crate::keyspace::Keyspace;
 use crate::loading::Loading;
 use crate::order::Bounds;
@@ -90,6 +91,7 @@ pub struct Store {
     pub(crate) fetches: Fetches,
     pub(crate) loading: Loading,
     pub(crate) damage: DamageState,
+    pub(crate) journal: Option<Journal>,
 }
 
 impl Store {
@@ -108,12 +110,18 @@ impl Store {
             fetches: Fetches::default(),
             loading: Loading::default(),
             damage: DamageState::default(),
+            journal: None,
         }
     }
 
     /// Its configuration.
     pub fn config(&self) -> StoreConfig {
         self.config
+    }
+
+    /// The keys that have changed. The store lists them only while its owner has put a journal here.
+    pub fn journal_mut(&mut self) -> &mut Option<Journal> {
+        &mut self.journal
     }
 
     /// Merges `incoming` into `key`'s record; `token` is the key's.
@@ -174,6 +182,9 @@ impl Store {
         let merge = keyspace.apply(slot, hashed, incoming, &mut self.changes).ok()?;
         if merge == Merge::Changed {
             self.damage.on_changed(id, hashed);
+            if let Some(journal) = &mut self.journal {
+                journal.push(id, hashed);
+            }
         }
         Some(merge)
     }

@@ -21,11 +21,18 @@ impl Store {
     ///
     /// Passes over each record, at about 1 ns, and reads those that may be dead.
     pub fn purge(&mut self, keyspace: KeyspaceId, partition: PartitionId, through: Timestamp) -> usize {
-        self.raise_marks(BucketId { keyspace, partition }, through, through);
+        let (bucket, is_repeated) =
+            (BucketId { keyspace, partition }, through <= self.purged(keyspace, partition));
+        self.raise_marks(bucket, through, through);
         let slot = self.slot(partition);
-        self.keyspaces
+        let dropped = self
+            .keyspaces
             .get_mut(&keyspace)
-            .map_or(0, |keyspace| keyspace.purge(slot, through, &mut self.changes))
+            .map_or(0, |keyspace| keyspace.purge(slot, through, &mut self.changes));
+        if is_repeated && dropped > 0 {
+            self.write_marks(bucket);
+        }
+        dropped
     }
 
     /// Seals a partition up to `through`: see [`Store::is_sealed`]. An earlier seal changes nothing.
@@ -43,6 +50,11 @@ impl Store {
             (bucket.sealed, bucket.purged) = marks;
             self.changes.mark(id, marks.0, marks.1);
         }
+    }
+
+    /// Puts the marks of a bucket into the next checkpoint although they are unchanged.
+    pub(crate) fn write_marks(&mut self, id: BucketId) {
+        self.changes.mark(id, self.sealed(id.keyspace, id.partition), self.purged(id.keyspace, id.partition));
     }
 
     /// No partition of any keyspace is sealed beyond this time. O(keyspaces).

@@ -264,3 +264,27 @@ pub mod changes {
         DirectWhileMoving: "the only replica of a partition decides changes alone while the partition moves",
     }
 }
+
+/// Bugs in watches.
+pub mod watches {
+    mutants! {
+        #[non_exhaustive]
+        CursorIsTimestamp: "a replica reports only versions above those that it has reported, and so misses late writes",
+        PurgeKeepsFloor: "a replica vouches for changes although it has purged some of them",
+        PullKeepsFloor: "a replica vouches for the changes of a partition from before it moved there",
+        FloorLostAtStart: "a restarted replica forgets which changes it has purged",
+        UnpublishedPosition: "a position names a checkpoint that is not durable yet",
+        DiskIgnored: "a replica accepts a position of its previous disk",
+        UnknownNodeFromNow: "a node that the cursor does not name is asked only for future changes",
+        NewBucketNotListed: "a replica does not report the keys that it pulled before it held their partition",
+        ReporterNotRead: "a reported key is read at a majority that may lack the reporter",
+        PositionBeforeEvents: "a position enters the cursor before its events are delivered",
+        UnvouchedPositionTaken: "a position enters the cursor although nobody has vouched for one of its partitions",
+        EarlierAnswerVouches: "an answer vouches for a partition although it was requested before the doubt arose",
+        ReadBeforeAllListed: "a listing reads a key before all nodes have listed its partition",
+        ReadNotRepaired: "a record is delivered before a majority has it",
+        OverflowIgnored: "a full set of changed keys drops further keys and is still used",
+        PositionOfLastPage: "a pass gets the position of its last page instead of its first",
+        ExpiryChangeDropped: "a change of only the expiry is not reported",
+    }
+}

@@ -141,6 +141,8 @@ impl sealed::Body for PeerMessage {
             PeerMessage::Accepted(ids) => out.put(ids),
             PeerMessage::ConfirmReads(request) => out.put(request),
             PeerMessage::ReadsConfirmed { id, except } => out.put(&(id, except)),
+            PeerMessage::Changes { stream, ask } => out.put(&(stream, ask)),
+            PeerMessage::Changed(reply) => out.put(reply),
             PeerMessage::IssueDot { id, request } => out.put(&(id, request)),
             PeerMessage::DotIssued { id, result } => out.put(&(id, result)),
             PeerMessage::Topology(update) => out.put(update),

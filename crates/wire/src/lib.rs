@@ -56,6 +56,7 @@ mod admin;
 mod admin_reply;
 mod broadcast;
 mod change;
+mod changed_keys;
 mod cluster_change;
 mod confirm;
 mod datacenter_view;
@@ -99,6 +100,9 @@ pub use admin_reply::{
 pub use broadcast::{Broadcast, BroadcastReply, ChannelKind, ChannelRequest};
 pub use change::{
     BitField, Changed, Command, CommandError, CommandResult, Condition, ExpiryCondition, Overflow, SENT_ONCE,
+};
+pub use changed_keys::{
+    ChangedKey, ChangedKeys, ChangesAsk, ChangesReply, ChangesRequest, Coverage, NextPage, Position, Since,
 };
 pub use cluster_change::ClusterChange;
 pub use confirm::{ConfirmReads, UnconfirmedRead};

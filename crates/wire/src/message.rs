@@ -75,6 +75,7 @@ kinds! {
     Identical = 61,
     ProposeCombined = 62, Accepted = 63,
     ConfirmReads = 64, ReadsConfirmed = 65,
+    Changes = 66, Changed = 67,
 }
 
 impl Kind {

@@ -225,6 +225,15 @@ pub enum PeerMessage {
         /// The reads that are not confirmed, in ascending order.
         except: Vec<crate::UnconfirmedRead>,
     },
+    /// Asks for the keys of a watch that have changed. Needs [`PROTOCOL_WATCH`](crate::PROTOCOL_WATCH).
+    Changes {
+        /// The stream. The sender uses a new number after any failure.
+        stream: u64,
+        /// What the sender asks for.
+        ask: crate::ChangesAsk,
+    },
+    /// The reply to a `Changes`.
+    Changed(Box<crate::ChangesReply>),
     /// The sender's topology.
     Topology(Box<TopologyMessage>),
     /// A Paxos message about the next topology.

@@ -10,9 +10,10 @@ use serde::Deserialize;
 use serde_bytes::Bytes as Slice;
 
 use crate::{
-    Acks, BatchRange, CombinedProposal, Compare, CompareSum, ConfirmReads, FullIf, Inventory, Kind,
-    LinkEpoch, Message, OutlineRequest, PageOutcome, PageResult, PeerMessage, ReadResult, ReplicaWrite,
-    Request, RequestBody, Response, ResponseBody, ScanScope, UnconfirmedRead, WireError, WriteBatch,
+    Acks, BatchRange, ChangesAsk, ChangesReply, CombinedProposal, Compare, CompareSum, ConfirmReads, FullIf,
+    Inventory, Kind, LinkEpoch, Message, OutlineRequest, PageOutcome, PageResult, PeerMessage, ReadResult,
+    ReplicaWrite, Request, RequestBody, Response, ResponseBody, ScanScope, UnconfirmedRead, WireError,
+    WriteBatch,
 };
 
 /// The fewest bytes of a write in a batch: keyspace, key of one byte, version, no value, no expiry, purpose, time.
@@ -101,6 +102,8 @@ impl<'a> Body<'a> {
             Kind::Accepted => self.take().map(PeerMessage::Accepted),
             Kind::ConfirmReads => self.confirm_reads(),
             Kind::ReadsConfirmed => self.reads_confirmed(),
+            Kind::Changes => self.changes(),
+            Kind::Changed => self.changed(),
             Kind::IssueDot => self.take().map(|(id, request)| PeerMessage::IssueDot { id, request }),
             Kind::DotIssued => self.take().map(|(id, result)| PeerMessage::DotIssued { id, result }),
             Kind::Topology => self.take().map(PeerMessage::Topology),
@@ -176,6 +179,21 @@ impl<'a> Body<'a> {
         let except: Vec<UnconfirmedRead> = (0..count).map(|_| self.take()).collect::<Result<_, _>>()?;
         self.check_encoding(except.is_sorted_by(|a, b| a.0 < b.0))?;
         Ok(PeerMessage::ReadsConfirmed { id, except })
+    }
+
+    fn changes(&mut self) -> Result<PeerMessage, WireError> {
+        let (stream, ask) = self.take()?;
+        if let ChangesAsk::Next(request) = &ask {
+            self.check_filter(&request.filter)?;
+            self.check_next_page(request.page.as_ref())?;
+        }
+        Ok(PeerMessage::Changes { stream, ask })
+    }
+
+    fn changed(&mut self) -> Result<PeerMessage, WireError> {
+        let reply: Box<ChangesReply> = self.take()?;
+        reply.result.iter().try_for_each(|page| self.check_changed_keys(page))?;
+        Ok(PeerMessage::Changed(reply))
     }
 
     fn acks(&mut self) -> Result<Acks, WireError> {

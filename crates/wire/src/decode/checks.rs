@@ -7,8 +7,8 @@ use serde_bytes::Bytes as Slice;
 
 use super::body::Body;
 use crate::{
-    BatchRange, CURSOR_BYTES_MAX, FURTHER_PARTITIONS_MAX, ScanScope, WatchEvent, WatchFilter, WatchRequest,
-    WatchStart, WireError,
+    BatchRange, CURSOR_BYTES_MAX, ChangedKeys, FURTHER_PARTITIONS_MAX, NextPage, ScanScope, WatchEvent,
+    WatchFilter, WatchRequest, WatchStart, WireError,
 };
 
 impl<'a> Body<'a> {
@@ -62,6 +62,18 @@ impl<'a> Body<'a> {
             WatchFilter::Prefix(prefix) if prefix.is_empty() => Ok(()),
             _ => self.check_key(filter.bytes()),
         }
+    }
+
+    pub(super) fn check_next_page(&self, next: Option<&NextPage>) -> Result<(), WireError> {
+        self.check_encoding(next.is_none_or(|next| next.key.len() <= KEY_BYTES_MAX))
+    }
+
+    pub(super) fn check_changed_keys(&self, page: &ChangedKeys) -> Result<(), WireError> {
+        for partition in page.coverage.iter().flat_map(|all| all.vouched.iter().chain(&all.unvouched)) {
+            self.partition(*partition)?;
+        }
+        page.keys.iter().try_for_each(|changed| self.check_key(&changed.key))?;
+        self.check_next_page(page.next.as_ref())
     }
 
     pub(super) fn check_event(&self, event: &WatchEvent) -> Result<(), WireError> {

@@ -15,6 +15,7 @@ use quorate_wire::{
 
 mod admin;
 mod broadcast;
+mod changed_keys;
 mod changes;
 mod confirm;
 mod health;
@@ -101,6 +102,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("health", health::all());
     add("broadcast", broadcast::all());
     add("confirm", confirm::all());
+    add("changed_keys", changed_keys::all());
     named
 }
 

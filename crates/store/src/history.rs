@@ -1,0 +1,94 @@
+//! What a bucket can tell a watch about the changes after a checkpoint.
+//!
+//! Every record has the number of the checkpoint of its last change, so the changed keys can be found without a log. Only a record
+//! that was removed can't be found. For example, if a tombstone of checkpoint 7 is purged, the bucket's *horizon* becomes 7: it
+//! still knows all changes after checkpoint 7, but not all after checkpoint 6.
+//!
+//! Invariants:
+//! - a change has a higher number than every checkpoint that was published before it, also after a crash;
+//! - a restart may raise the numbers of records and horizons, but it never lowers one to that of a published checkpoint;
+//! - each removal of a record writes the bucket's marks, so the checkpoint of that entry is the horizon after a restart.
+
+use quorate_types::{BucketId, Timestamp, mutant};
+
+use crate::held::Held;
+use crate::keyspace::Keyspace;
+use crate::memory::Store;
+
+/// In a store without checkpoints, all changes count as those of this one, which is never published.
+const FIRST_CHECKPOINT: u64 = 1;
+
+/// The horizon of each bucket of a keyspace. It takes no memory until a record is removed.
+#[derive(Debug, Default)]
+pub(crate) struct Horizons(Vec<u64>);
+
+impl Horizons {
+    pub fn raise(&mut self, bucket: usize, checkpoint: u64) {
+        self.0.resize(self.0.len().max(bucket + 1), 0);
+        self.0[bucket] = self.0[bucket].max(checkpoint).max(FIRST_CHECKPOINT);
+    }
+
+    fn of(&self, bucket: usize) -> u64 {
+        self.0.get(bucket).copied().unwrap_or(0)
+    }
+}
+
+/// The changes of one bucket. Checkpoint 0 is before all of them.
+#[derive(Clone, Copy)]
+pub struct History<'a> {
+    keyspace: &'a Keyspace,
+    bucket: usize,
+}
+
+impl<'a> History<'a> {
+    /// Whether every record that changed after `checkpoint` is still there.
+    pub fn is_complete_after(self, checkpoint: u64) -> bool {
+        self.keyspace.horizons.of(self.bucket) <= checkpoint
+    }
+
+    /// Whether no record was ever removed, neither here nor at the replicas from which the bucket was pulled.
+    pub fn is_complete(self) -> bool {
+        self.is_complete_after(0) && self.keyspace.buckets[self.bucket].purged == Timestamp(0)
+    }
+
+    /// Calls `found` with the records that changed after `checkpoint`, in no order. Returns how many records it examined, which
+    /// is none if the bucket is unchanged. It reads no value.
+    pub fn changes_after(self, checkpoint: u64, mut found: impl FnMut(&'a [u8], Held<'a>)) -> usize {
+        if checkpoint > 0 && self.keyspace.last_change_in(self.bucket) <= checkpoint {
+            return 0;
+        }
+        let (bucket, records) = (&self.keyspace.buckets[self.bucket], &self.keyspace.records);
+        bucket.touch_keys(records);
+        for (key, held) in bucket.visible(records, self.keyspace.mark) {
+            if held.has_changed_after(checkpoint) {
+                found(key, held);
+            }
+        }
+        bucket.len()
+    }
+}
+
+impl Held<'_> {
+    /// Whether its last change arrived after `checkpoint`, or may have.
+    pub fn has_changed_after(self, checkpoint: u64) -> bool {
+        self.checkpoint.max(FIRST_CHECKPOINT) > checkpoint
+    }
+}
+
+impl Store {
+    /// The history of a loaded bucket; `None` if its keyspace was never used.
+    pub fn history(&self, BucketId { keyspace, partition }: BucketId) -> Option<History<'_>> {
+        Some(History { keyspace: self.keyspaces.get(&keyspace)?, bucket: self.slot(partition) })
+    }
+
+    /// The last checkpoint that is known to be durable. A crash may cause later numbers to be used again.
+    pub fn published_checkpoint(&self) -> u64 {
+        mutant!(watches::UnpublishedPosition => return self.open_checkpoint() - 1);
+        self.runs.checkpoint()
+    }
+
+    /// The checkpoint that will have the next change.
+    pub fn open_checkpoint(&self) -> u64 {
+        self.changes.checkpoint.max(FIRST_CHECKPOINT)
+    }
+}
