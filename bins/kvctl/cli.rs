@@ -27,7 +27,7 @@ use quorate_types::{Consistency, ReadRepairPolicy, bare_value};
 
 pub use self::bench::{Bench, Check, Preset};
 pub use self::command_line::CommandLine;
-pub use self::data::{Create, Del, Entry, Expire, Get, Incr, Put, Resolve, Scan, Truncate, Update};
+pub use self::data::{Create, Del, Entry, Expire, Get, Incr, Put, Resolve, Scan, Truncate, Update, Watch};
 pub use self::demo::Demo;
 pub use self::sim::{SimReplay, SimRun, SimShape, SimShrink, SimVerb};
 use self::wal::WalVerb;
@@ -241,6 +241,8 @@ pub enum Request {
     /// Lists keys and values in ring order
     #[command(visible_aliases = ["ls", "list"])]
     Scan(Scan),
+    /// Lists a key or prefix, and then prints its changes until Ctrl-C
+    Watch(Watch),
     /// Writes keys from JSON, CSV, a snapshot of Redis or a running Redis into a keyspace
     Import(interchange::Import),
     /// Writes all keys of a keyspace to a file of JSON Lines or CSV

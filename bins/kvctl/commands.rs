@@ -28,6 +28,7 @@ mod topology;
 mod truncate;
 mod user;
 mod wal;
+mod watch;
 
 use std::path::Path;
 

@@ -1,5 +1,7 @@
 //! `kvctl` against real replicas: what it prints, for people and for programs, and how it exits.
 
+mod watching;
+
 use quorate_test_support::cluster::{Cluster, Ran, Spec};
 use serde_json::{Value, json};
 

@@ -1,5 +1,6 @@
 //! The arguments of the verbs that read and write keys.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
@@ -169,4 +170,41 @@ pub struct Scan {
     pub keys_only: bool,
     #[command(flatten)]
     pub request: RequestArgs,
+}
+
+const WATCH_EVENTS: &str = "\
+A watch follows the state of its keys, so it may skip and repeat values. Each event is one line, with tabs
+between its fields. With -o json or ndjson, it is one object.
+
+  put KEY VALUE  the key has this value; `expires TIME` and `sibling VALUE` may follow
+  delete KEY     the key has no value; there is no event when a value expires
+  synced         the watch has caught up
+  stalled WHY    changes may be missing until the next `synced`; the watch keeps trying
+  reset WHY      forget all keys; a new listing follows";
+
+/// `watch`
+#[derive(Args, Debug)]
+#[command(after_help = WATCH_EVENTS)]
+pub struct Watch {
+    /// The key
+    #[arg(required_unless_present = "prefix")]
+    pub key: Option<Key>,
+    /// Watch all keys with this prefix, which may be empty
+    #[arg(long, conflicts_with = "key", value_name = "TEXT")]
+    pub prefix: Option<Key>,
+    /// Save the position in this file after printing events, and continue from it if it exists
+    #[arg(long, value_name = "FILE")]
+    pub cursor_file: Option<PathBuf>,
+    /// Don't list the keys first
+    #[arg(long)]
+    pub from_now: bool,
+    /// Don't print the values
+    #[arg(long)]
+    pub keys_only: bool,
+    /// Watch at this node only
+    #[arg(long, value_name = "NODE")]
+    pub coordinator: Option<String>,
+    /// The keyspace
+    #[arg(short, long, value_name = "NAME")]
+    pub keyspace: Option<String>,
 }

@@ -6,6 +6,7 @@ use crate::cli::{Cli, Request};
 use crate::cluster::session::{Session, runtime};
 use crate::commands::{
     atomic, data, diff, explain, export, import, nodes, repair, scan, siblings, status, topology, truncate,
+    watch,
 };
 use crate::output::answer::{Ended, Screen};
 
@@ -33,6 +34,7 @@ pub async fn perform(session: &Session, request: &Request, screen: &mut Screen<'
         Request::Del(args) => data::del(session, args).await,
         Request::Truncate(args) => return truncate::truncate(session, args, screen).await,
         Request::Scan(args) => return scan::scan(session, args, screen).await,
+        Request::Watch(args) => return watch::watch(session, args, screen).await,
         Request::Import(args) => return import::import(session, args, screen).await,
         Request::Export(args) => return export::export(session, args, screen).await,
         Request::Status(args) => return status::status(session, args, screen).await,

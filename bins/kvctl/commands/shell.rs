@@ -33,7 +33,7 @@ const HELP: &str = "  get KEY      put KEY VALUE [--ttl 30s]      del KEY...    
                -r LEVEL, -w LEVEL: one, two, three, quorum, all, linearizable
                --coordinator NODE, -o json
   create KEY VALUE      update KEY VALUE      incr KEY      resolve KEY VALUE
-  ttl KEY      expire KEY 7d
+  ttl KEY      expire KEY 7d      watch KEY      watch --prefix P
   explain KEY  where it lives, what each replica has
   status  nodes  ring  hints  repair  top  topology  keyspace  gossip
   help VERB    what it takes; `kvctl --help`: all verbs; Tab completes

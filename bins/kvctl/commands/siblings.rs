@@ -15,16 +15,18 @@ use crate::output::exit::Exit;
 use crate::output::failure::RequestInfo;
 use crate::output::text::{Names, counted, json_bytes, micros, plain, time};
 
+/// One element of the list `siblings`.
+pub fn sibling_json(record: &Record, names: &Names) -> Value {
+    json!({
+        "value": record.value.as_deref().map(json_bytes),
+        "version": names.version_json(record.version),
+        "expires_at": record.expiry.at_ms.map(time),
+    })
+}
+
 /// Adds `siblings`, `context` and `clock`.
 pub fn add_fields(fields: &mut Value, values: &Values, names: &Names) {
-    let sibling = |record: &Record| {
-        json!({
-            "value": record.value.as_deref().map(json_bytes),
-            "version": names.version_json(record.version),
-            "expires_at": record.expiry.at_ms.map(time),
-        })
-    };
-    fields["siblings"] = values.records().map(sibling).collect();
+    fields["siblings"] = values.records().map(|record| sibling_json(record, names)).collect();
     fields["context"] = json!(values.context.to_string());
     fields["clock"] = json!(names.clock(&values.context.clock()));
 }

@@ -314,6 +314,7 @@ fn refusal_advice(verb: &str, reason: &Refusal) -> &'static str {
             "`kvctl keyspace` shows the settings of the keyspace, `kvctl status` the nodes"
         }
         Refusal::Denied { .. } => DENIED_ADVICE,
+        Refusal::ListingTooSlow => "a longer --prefix, --keys-only, or a larger purge_delay",
         Refusal::Protected => "--force to delete its keys anyway",
         Refusal::PeerTooOld { .. } => match verb {
             "diff" => "again when both nodes run this release; `kvctl explain KEY` compares one key",

@@ -1,4 +1,4 @@
-//! Writes the files of `cert` and `user`, which a running node may read at any moment.
+//! Writes the files of `cert`, `user` and `watch`, which another process may read at any moment.
 
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Write as _};
@@ -24,6 +24,8 @@ pub fn replace(path: &Path, text: &str, readers: Readers) -> Result<(), Answer> 
         let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
         fs::create_dir_all(path.parent().unwrap_or(Path::new("")))?;
         let temporary = path.with_added_extension(format!("{}.tmp", std::process::id()));
+        // A process with the same id may have been killed here. In a container, the id is always the same.
+        let _ = fs::remove_file(&temporary);
         let mut file =
             OpenOptions::new().write(true).create_new(true).mode(readers as u32).open(&temporary)?;
         let mut complete = || {

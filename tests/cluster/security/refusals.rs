@@ -21,7 +21,7 @@ const LIMITED_USERS: [&str; 4] = [
 const COMMANDS: [(&str, &str); 4] = [
     (
         "read",
-        "get k; ttl k; export -; scan; explain k; incr c; diff n1 n2; repair 7; lost list; snapshot dump s; backup --to @other; \
+        "get k; ttl k; export -; scan; watch k; explain k; incr c; diff n1 n2; repair 7; lost list; snapshot dump s; backup --to @other; \
          bench --preset a --keys 10 --connections 1 --duration 1m",
     ),
     (

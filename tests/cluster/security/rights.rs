@@ -7,7 +7,7 @@ use quorate_test_support::connection::{Connection, basic};
 use quorate_types::{AsOf, BucketId, KeyspaceId, PageStart, PartitionId, RangeCount, Refusal};
 use quorate_wire::{
     Admin, Change, Command, ExpiryRequest, Login, Message, Outline, Request, RequestBody, ResponseBody, Role,
-    StorageFailureKind, StorageReply, StorageRequest,
+    StorageFailureKind, StorageReply, StorageRequest, WatchFilter, WatchQuery, WatchStart, Watcher,
 };
 use serde_json::Value;
 
@@ -151,11 +151,15 @@ fn requests() -> Vec<(RequestBody, &'static str)> {
         context: Box::default(),
     };
     let admin = |admin| RequestBody::Admin(Box::new(admin));
+    let query = WatchQuery { keyspace, filter: WatchFilter::Prefix(key()), wants_values: false };
+    let mut watcher = Watcher::new(1, query, WatchStart::Now).expect("a valid prefix");
     vec![
         (RequestBody::Get { keyspace, key: key(), level }, READ),
         (RequestBody::CausalGet { keyspace, key: key(), level, context: Box::default() }, READ),
         (RequestBody::Page { keyspace, partition, start: PageStart::from(None), limit: 1, level }, READ),
         (RequestBody::Explain { keyspace, key: key() }, READ),
+        (watcher.next_request(0), READ),
+        (watcher.close_request(), READ),
         (
             RequestBody::Outline {
                 bucket: BucketId { keyspace, partition },
