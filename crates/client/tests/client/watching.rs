@@ -207,3 +207,18 @@ async fn a_mirror_hides_repeats_and_incomplete_listings_and_shows_its_status() {
     }
     assert!(!mirror.changed().await);
 }
+
+/// Expiry follows the wall clock, which can't be paused.
+#[tokio::test]
+async fn an_expiry_wakes_the_reader_of_a_mirror_without_an_event() {
+    let script = Script::new([]).await;
+    let soon_ms = (std::time::UNIX_EPOCH.elapsed().unwrap() + MOMENT).as_millis() as u64;
+    let expiring = NodeEvent::Put { key: "a".into(), record: Record::put(stamp(1), "v", Some(soon_ms)) };
+    script.acts.lock().unwrap().push_back(answer(&[expiring, put("b"), Synced], Some("1")));
+    let mut mirror =
+        script.client.mirror("", &Options::default().deadline(Duration::from_hours(1))).await.unwrap();
+    while mirror.get("a").is_some() {
+        assert!(timeout(Duration::from_mins(1), mirror.changed()).await.unwrap());
+    }
+    assert_eq!((mirror.get_all("a"), mirror.get("b")), (Vec::new(), Some("v".into())));
+}

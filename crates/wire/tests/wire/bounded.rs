@@ -111,7 +111,7 @@ fn a_program_can_be_neither_encoded_nor_decoded() {
     };
     // Request 6 asks for the ring, and 17 would be a program.
     assert!(decoded(&[1, 1, 0, 6]).is_ok());
-    assert!(matches!(decoded(&[1, 1, 0, 17, 1, 0, 0, 0, 0, 1, 1, 0]), Err(WireError::Body { .. })));
+    assert!(matches!(decoded(&[1, 1, 0, 19, 1, 0, 0, 0, 0, 1, 1, 0]), Err(WireError::Body { .. })));
 }
 
 #[test]
