@@ -35,6 +35,10 @@ pub struct ShardConfig {
     pub repair: RepairConfig,
     /// Gossip, and how copies move.
     pub membership: MembershipConfig,
+    /// The limits on watches.
+    pub watches: WatchLimits,
+    /// Whether the log syncs a record before it reports it as durable. If not, a restart may undo writes that were read.
+    pub syncs_every_write: bool,
 }
 
 impl ShardConfig {
@@ -58,6 +62,8 @@ impl ShardConfig {
             handoff: HandoffConfig::default(),
             repair: RepairConfig::default(),
             membership: MembershipConfig::default(),
+            watches: WatchLimits::default(),
+            syncs_every_write: true,
         }
     }
 }
@@ -130,6 +136,43 @@ impl Default for ShardLimits {
             session_numbers: 1_024,
             session_slots_max: 1 << 18,
             session_grace: Duration::from_mins(1),
+        }
+    }
+}
+
+/// The limits on the watches that a shard serves, and on the changed keys that it collects for the watches of all nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct WatchLimits {
+    /// The most watches of a prefix that it serves.
+    pub watch_prefixes_max: usize,
+    /// The most watches of one key that it serves.
+    pub watch_keys_max: usize,
+    /// The most bytes that it buffers for one watch.
+    pub watch_bytes_max: usize,
+    /// The most bytes that it buffers for all watches.
+    pub watches_bytes_max: usize,
+    /// A watch without a request is forgotten after this time.
+    pub watch_idle: Duration,
+    /// The most bytes of changed keys that it collects for one watch. Beyond that, it finds them in the store when it is asked.
+    pub watch_set_bytes_max: usize,
+    /// The same limit for all watches together.
+    pub watch_sets_bytes_max: usize,
+    /// The most memory for the filters and requests of the watches that ask it for changed keys.
+    pub watch_streams_bytes_max: usize,
+}
+
+impl Default for WatchLimits {
+    fn default() -> Self {
+        WatchLimits {
+            watch_prefixes_max: 1_024,
+            watch_keys_max: 65_536,
+            watch_bytes_max: 1 << 20,
+            watches_bytes_max: 64 << 20,
+            watch_idle: Duration::from_secs(30),
+            watch_set_bytes_max: 256 << 10,
+            watch_sets_bytes_max: 64 << 20,
+            watch_streams_bytes_max: 256 << 20,
         }
     }
 }

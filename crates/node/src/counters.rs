@@ -133,6 +133,34 @@ counters! {
     hints_dropped,
     /// Pages of hints that were not acknowledged in full and will be sent again in part.
     hint_pages_failed,
+    /// Events sent to watchers.
+    watch_events,
+    /// Reads of changed keys for watches.
+    watch_reads,
+    /// Watches that had to start again with a listing.
+    watch_resets,
+    /// Times that a watch could not continue because too few replicas answered.
+    watch_stalls,
+    /// Watches that were forgotten because their watcher had stopped asking.
+    watches_expired,
+    /// Changed keys that this replica reported to watches.
+    watch_keys_reported,
+    /// Searches of this replica's store for the keys of a watch that began, resumed or fell behind.
+    watch_passes,
+    /// Watches refused because `watch_prefixes_max` was reached.
+    limit_watch_prefixes,
+    /// Watches refused because `watch_keys_max` was reached.
+    limit_watch_keys,
+    /// Times that a watch paused because `watch_bytes_max` was reached.
+    limit_watch_bytes,
+    /// Times that a watch paused because `watches_bytes_max` was reached.
+    limit_watches_bytes,
+    /// Sets of changed keys dropped because `watch_set_bytes_max` was reached.
+    limit_watch_set_bytes,
+    /// Sets of changed keys dropped because `watch_sets_bytes_max` was reached.
+    limit_watch_sets_bytes,
+    /// Requests for changed keys refused because `watch_streams_bytes_max` was reached.
+    limit_watch_streams_bytes,
     /// Peers that came up.
     peers_up,
     /// Peers that went down.

@@ -101,7 +101,9 @@ mod topology;
 mod waiter;
 
 pub use cluster::start::AgreementStart;
-pub use config::{ClockConfig, HandoffConfig, LivenessConfig, MembershipConfig, ShardConfig, ShardLimits};
+pub use config::{
+    ClockConfig, HandoffConfig, LivenessConfig, MembershipConfig, ShardConfig, ShardLimits, WatchLimits,
+};
 pub use counters::NodeCounters;
 pub use cross_shard::{ActiveTopology, ShardUpdate, TopologyUpdate};
 pub use effects::{DownReason, Effects, HintCommand, LogBuffer, LogRecord, PeerChange, TopologyState};

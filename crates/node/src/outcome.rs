@@ -7,7 +7,7 @@ use quorate_store::log::PartitionMark;
 use quorate_types::{
     BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Refusal, Timestamp, Token, TruncationMark,
 };
-use quorate_wire::{Admin, Promise};
+use quorate_wire::{Admin, ChangesReply, Promise};
 
 use crate::cross_shard::ActiveTopology;
 use crate::waiter::{ReadKind, Waiter};
@@ -21,6 +21,8 @@ pub(crate) enum Outcome {
     Page(PageReply),
     /// The local replica answered a proposal of the coordinator.
     Voted(ReadHandle, Result<Promise, Refusal>),
+    /// The local replica reported changed keys to a watch that this shard of the node serves.
+    Changed(usize, Box<ChangesReply>),
     /// The coordinator has a write for the replicas in the data centre of this node.
     Forward(NodeId, KeyedRecord),
     /// The local replica accepted a write that another data centre has forwarded.

@@ -24,6 +24,7 @@ pub(crate) mod recent_promises;
 pub(crate) mod seals;
 mod siblings;
 mod storage;
+pub(crate) mod streams;
 pub(crate) mod truncation;
 pub(crate) mod voting;
 mod writes;
@@ -40,12 +41,14 @@ use self::memory::Memory;
 use self::reads::{Reader, Reads, Waiting};
 use self::seals::Seals;
 use self::storage::Storage;
+use self::streams::Streams;
 use self::truncation::Marks;
 use self::voting::{Acceptor, Votes};
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::event::Drain;
 use crate::outcome::JobResult;
+use crate::timers::earliest;
 use crate::waiter::Waiter;
 
 /// Records that are prefetched together before they are written or read.
@@ -72,6 +75,7 @@ pub(crate) struct LocalReplica {
     pub(crate) dots: Dots,
     pub(crate) damage: Damage,
     pub(crate) incoming: Incoming,
+    pub(crate) streams: Streams,
     /// Why durable records are not being applied.
     stall: Option<Stall>,
     /// The last log record that was accepted under an older topology.
@@ -103,6 +107,7 @@ impl LocalReplica {
             seals: Seals::new(store.latest_seal()),
             damage: Damage::default(),
             incoming: Incoming::default(),
+            streams: Streams::new(config, &store),
             draining: None,
             storage: Storage { store, log: LogQueue::new() },
         }
@@ -155,6 +160,7 @@ impl LocalReplica {
         self.votes.store_promises(&mut self.storage);
         self.older_writes = self.storage.log.next_sequence() - 1;
         self.memory.on_new_epoch();
+        self.streams.on_new_epoch(cx);
         self.marks.clear_recreated(cx, &mut self.storage);
     }
 
@@ -224,6 +230,7 @@ impl LocalReplica {
                         self.dots.on_truncated();
                     }
                     self.reader().read_held_back(cx);
+                    self.streams.wake_all(cx.now.mono);
                 }
             }
             Entry::Vote(vote) => self.acceptor().apply_vote(cx, vote),
@@ -253,6 +260,12 @@ impl LocalReplica {
         self.stall == Some(Stall::Checkpoint)
     }
 
+    /// Reports the keys that changed in this tick to the watches that wait for them.
+    #[inline]
+    pub(crate) fn report_changes(&mut self, cx: &mut Context) {
+        self.streams.poll(cx, &mut self.storage.store);
+    }
+
     /// Does the work that is due about every half ping interval.
     pub(crate) fn run_periodic(&mut self, cx: &mut Context) {
         self.memory.run_periodic(cx, &mut self.storage.store);
@@ -260,7 +273,11 @@ impl LocalReplica {
     }
 
     pub(crate) fn next_timer(&self) -> Option<Mono> {
-        if self.memory.has_work() { Some(Mono(0)) } else { self.marks.next_timer() }
+        if self.memory.has_work() {
+            Some(Mono(0))
+        } else {
+            earliest(&[self.marks.next_timer(), self.streams.next_timer()])
+        }
     }
 
     /// Whether nothing waits for the log or for a value from disk.

@@ -233,6 +233,8 @@ impl Shard {
             self.apply_topology(now, &active, out);
         }
         self.poll_jobs(now, Schedule::BeforeReads, out);
+        self.replica.report_changes(&mut self.shared.context(now, out));
+        self.dispatch_effects(now, out);
         self.requests.issue_unanswered_dots(&mut self.shared.context(now, out), &mut self.replica);
         self.answer_reads(now, out);
         self.poll_jobs(now, Schedule::AfterReads, out);

@@ -38,6 +38,10 @@ pub struct ShardStatus {
     pub log_pending: u64,
     /// Client sessions remembered.
     pub sessions: u64,
+    /// The watches of all nodes that ask it for changed keys.
+    pub watch_streams: u64,
+    /// The memory that it uses for them.
+    pub watch_streams_bytes: u64,
     /// Whether its log failed.
     pub log_failed: bool,
     /// All counters by name.
@@ -46,7 +50,7 @@ pub struct ShardStatus {
 
 /// How often each limit of a shard was reached since its start. Compared after every tick, so it is small and has no names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LimitsReached([u64; 14]);
+pub struct LimitsReached([u64; 17]);
 
 // Named after the counter; the limit's own name is in the table of metrics.
 macro_rules! reached {
@@ -79,6 +83,9 @@ reached! { |node, coordinator|
     node.limit_disk_reads,
     node.limit_disk_backlog,
     node.limit_loading,
+    node.limit_watch_prefixes,
+    node.limit_watch_keys,
+    node.limit_watch_streams_bytes,
 }
 
 /// A queue, named by the limit that bounds it.

@@ -82,6 +82,8 @@ impl Shard {
             in_flight: self.requests.coordinator().in_flight(),
             log_pending: self.replica.log().len() as u64,
             sessions: self.requests.sessions().len() as u64,
+            watch_streams: self.replica.streams.len() as u64,
+            watch_streams_bytes: self.replica.streams.bytes() as u64,
             log_failed: self.replica.log().has_failed(),
             counters: self
                 .counters()

@@ -13,6 +13,7 @@ use crate::cross_shard::Update;
 use crate::effects::Effects;
 use crate::event::{Direction, LinkId, LinkLoss, LinkPeer};
 use crate::outcome::{JobResult, Outcome};
+use crate::replica::streams::Requester;
 use crate::replica::truncation::newest_reply;
 use crate::replica::{Applied, READ_AHEAD};
 use crate::waiter::{ReadKind, Waiter};
@@ -78,6 +79,7 @@ impl Shard {
             Outcome::Read(reply) => self.requests.on_read_reply(cx, reply),
             Outcome::Page(reply) => self.requests.on_page_reply(cx, reply),
             Outcome::Voted(handle, result) => self.requests.on_vote(cx, (cx.config.node, handle), result),
+            Outcome::Changed(..) => {}
             Outcome::Forward(to, write) => {
                 self.forwards.with(&mut self.replica, &mut self.jobs.hints).forward(cx, to, write);
             }
@@ -256,6 +258,7 @@ impl Shard {
 
     pub(super) fn on_link_down(&mut self, now: Now, link: LinkId, why: LinkLoss, out: &mut Effects) {
         self.cluster.on_link_down(link);
+        self.replica.streams.on_link_down(link);
         let Some(gone) = self.shared.peers.remove_link(now, link, why) else { return };
         crash_point!("link.lost");
         let from = gone.node();
@@ -402,6 +405,9 @@ impl Shard {
             }
             PeerMessage::Read { .. } => replica.on_read(cx, link, peer, message),
             PeerMessage::ConfirmReads(request) => replica.confirm_reads(cx, link, &request),
+            PeerMessage::Changes { stream, ask } => {
+                replica.streams.on_ask(cx, Requester::Link(link), stream, ask);
+            }
             PeerMessage::ReadPage { .. } => replica.on_read_page(cx, link, peer, message),
             PeerMessage::Propose { .. } => replica.on_propose(cx, link, peer, message),
             PeerMessage::ProposeCombined { tag, proposals } => replica.on_combined(cx, link, tag, proposals),

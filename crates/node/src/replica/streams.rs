@@ -1,0 +1,353 @@
+//! Reports changed keys to the nodes that serve watches.
+//!
+//! The first request of a stream is answered by a [pass] over the store. From then on the shard collects the matching keys in a
+//! [set](key_sets), and the next request waits until the set has one. The set is only a shortcut: if it grows too large, or the
+//! watcher stops asking, it is dropped and the next request makes a pass over the store again.
+//!
+//! Invariants:
+//! - requests are answered only at the end of a tick, after the store's journal was read, so a set has every change up to the
+//!   position of the answer;
+//! - a set is used only if it has been collecting since the first page of the previous pass, for the same partitions;
+//! - a shard that is loading or catching up gives out no position, because it could not report all keys before it.
+
+mod filter_index;
+mod holdings;
+mod key_sets;
+mod pass;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use quorate_store::Store;
+use quorate_types::{KeyspaceId, Mono, Refusal, Timestamp, mutant};
+use quorate_wire::{
+    ChangedKeys, ChangesAsk, ChangesReply, ChangesRequest, NextPage, PeerMessage, Position, Since,
+    WatchFilter,
+};
+
+use self::holdings::Holdings;
+use self::key_sets::KeySets;
+use self::pass::Pass;
+use crate::checks::overloaded;
+use crate::config::ShardConfig;
+use crate::context::Context;
+use crate::event::LinkId;
+use crate::outcome::Outcome;
+
+/// A stream without a request is forgotten after this time, and no request waits longer.
+const IDLE_MAX: Duration = Duration::from_secs(10);
+/// The memory of a stream without its filter and its set, approximately.
+const STREAM_BYTES: usize = 768;
+
+/// The shard that serves a watch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Requester {
+    /// The one at the other end of an inbound link.
+    Link(LinkId),
+    /// One of this node.
+    Shard(usize),
+}
+
+type StreamId = (Requester, u64);
+
+#[derive(Debug)]
+struct Stream {
+    /// The last request.
+    request: ChangesRequest,
+    is_answered: bool,
+    /// Whether the topology or a truncation has changed since the last pass began. The next one does not wait then.
+    is_outdated: bool,
+    /// When the request is answered, or else when the stream is forgotten.
+    due: Mono,
+    /// The position of the first page of the last pass.
+    position: Option<Position>,
+    /// Where that pass continues.
+    next: Option<NextPage>,
+    /// Whether the current pass may take its keys from the set.
+    may_use_set: bool,
+    /// A position covers all that was reported once it has reached this checkpoint.
+    reported_through: u64,
+}
+
+impl Stream {
+    fn new(request: ChangesRequest) -> Stream {
+        Stream {
+            request,
+            is_answered: false,
+            is_outdated: false,
+            due: Mono(0),
+            position: None,
+            next: None,
+            may_use_set: false,
+            reported_through: 0,
+        }
+    }
+
+    /// Whether `request` continues exactly where the last answer ended.
+    fn is_continued_by(&self, request: &ChangesRequest) -> bool {
+        let last = &self.request;
+        let since = if self.next.is_some() { Some(last.since) } else { self.position.map(Since::Position) };
+        self.is_answered
+            && last.sequence + 1 == request.sequence
+            && (last.keyspace, &last.filter) == (request.keyspace, &request.filter)
+            && (since, &self.next) == (Some(request.since), &request.page)
+    }
+}
+
+/// The request, the set and the index each keep the filter.
+fn stream_bytes(request: &ChangesRequest) -> usize {
+    STREAM_BYTES + 3 * request.filter.bytes().len()
+}
+
+/// The streams that ask this shard for changed keys.
+#[derive(Debug, Default)]
+pub(crate) struct Streams {
+    by_id: BTreeMap<StreamId, Stream>,
+    /// The sum of [`stream_bytes`].
+    bytes: usize,
+    /// Each stream is either here or in `passes`, under its time.
+    timers: BTreeSet<(Mono, StreamId)>,
+    /// The requests that are due and need a pass over many buckets.
+    passes: BTreeSet<(Mono, StreamId)>,
+    /// The requests that are answered at the next checkpoint, so that their watcher's cursor gets past its last events.
+    awaiting_checkpoint: BTreeSet<StreamId>,
+    published: u64,
+    sets: KeySets<StreamId>,
+    /// For each keyspace that was watched since the start.
+    holdings: BTreeMap<KeyspaceId, Holdings>,
+    /// The shard vouches for nothing after an earlier checkpoint: an unsynced log may have lost changes that it had reported.
+    horizon: u64,
+}
+
+impl Streams {
+    pub(super) fn new(config: &ShardConfig, store: &Store) -> Streams {
+        let is_new = store.published_checkpoint() == 0 && store.newest() == Timestamp(0);
+        let horizon = if config.syncs_every_write || is_new { 0 } else { store.open_checkpoint() };
+        Streams { horizon, ..Streams::default() }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
+    /// The memory of the streams and their sets, approximately.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes + self.sets.bytes()
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Mono> {
+        self.passes.first().or(self.timers.first()).map(|(due, _)| *due)
+    }
+
+    pub(crate) fn on_ask(&mut self, cx: &mut Context, from: Requester, stream: u64, ask: ChangesAsk) {
+        match ask {
+            ChangesAsk::Next(request) => self.on_request(cx, (from, stream), *request),
+            ChangesAsk::Hurry => self.wake(cx.now.mono, (from, stream)),
+            ChangesAsk::Close => self.close((from, stream)),
+        }
+    }
+
+    pub(crate) fn on_link_down(&mut self, link: LinkId) {
+        let from = Requester::Link(link);
+        while let Some((&id, _)) = self.by_id.range((from, 0)..=(from, u64::MAX)).next() {
+            self.close(id);
+        }
+    }
+
+    pub(super) fn on_new_epoch(&mut self, cx: &Context) {
+        self.holdings.retain(|&keyspace, holdings| {
+            let placement = cx.topology.current().keyspace(keyspace);
+            if placement.is_none_or(|placement| holdings.update(cx, placement)) {
+                self.sets.close_all_of(keyspace);
+            }
+            placement.is_some()
+        });
+        self.wake_all(cx.now.mono);
+    }
+
+    /// Has the current or next request of each stream answered without waiting.
+    pub(super) fn wake_all(&mut self, now: Mono) {
+        self.by_id.values_mut().for_each(|stream| stream.is_outdated = true);
+        for id in self.by_id.keys().copied().collect::<Vec<_>>() {
+            self.wake(now, id);
+        }
+    }
+
+    /// Collects the keys that changed in this tick, and answers the requests that are due.
+    #[inline]
+    pub(super) fn poll(&mut self, cx: &mut Context, store: &mut Store) {
+        if !self.by_id.is_empty() {
+            self.wake_changed(cx, store);
+            self.answer_due(cx, store);
+        }
+        if self.sets.is_empty() {
+            *store.journal_mut() = None;
+        } else {
+            store.journal_mut().get_or_insert_default();
+        }
+    }
+
+    fn on_request(&mut self, cx: &mut Context, id: StreamId, request: ChangesRequest) {
+        let mut due = cx.now.mono;
+        match self.by_id.get_mut(&id) {
+            Some(stream) if request.sequence <= stream.request.sequence => return,
+            Some(stream) if stream.is_continued_by(&request) => {
+                let checkpoint = stream.position.map_or(0, |position| position.checkpoint);
+                let is_behind = checkpoint < stream.reported_through;
+                let has_news = stream.is_outdated || (is_behind && checkpoint < self.published);
+                if request.page.is_none() && self.sets.is_unchanged(id) && !has_news {
+                    due = due + IDLE_MAX.min(Duration::from_millis(request.wait_ms.into()));
+                    self.awaiting_checkpoint.extend(is_behind.then_some(id));
+                }
+                stream.may_use_set |= request.page.is_none();
+                (stream.request, stream.is_answered) = (request, false);
+            }
+            _ => {
+                self.close(id);
+                if self.bytes + stream_bytes(&request) > cx.config.watches.watch_streams_bytes_max {
+                    cx.counters.limit_watch_streams_bytes += 1;
+                    return reply(cx, id, request.sequence, Err(overloaded("watch_streams_bytes_max")));
+                }
+                self.bytes += stream_bytes(&request);
+                self.by_id.insert(id, Stream::new(request));
+            }
+        }
+        self.schedule(id, due);
+    }
+
+    fn wake_changed(&mut self, cx: &mut Context, store: &mut Store) {
+        let mut woken = Vec::new();
+        if let Some(journal) = store.journal_mut() {
+            woken = self.sets.collect(journal, &cx.config.watches, cx.counters);
+        }
+        if self.published != store.published_checkpoint() {
+            self.published = store.published_checkpoint();
+            woken.extend(std::mem::take(&mut self.awaiting_checkpoint));
+        }
+        for id in woken {
+            self.wake(cx.now.mono, id);
+        }
+    }
+
+    /// Passes share the work of one page in each tick, so that any number of them delays a write by no more than that.
+    fn answer_due(&mut self, cx: &mut Context, store: &Store) {
+        while let Some(&(due, id)) = self.timers.first().filter(|(due, _)| *due <= cx.now.mono) {
+            self.timers.pop_first();
+            let Stream { request, is_answered, may_use_set, .. } = &self.by_id[&id];
+            if *is_answered {
+                self.close(id);
+            } else if matches!(request.filter, WatchFilter::Key(_))
+                || (*may_use_set && self.sets.contains(id))
+            {
+                self.answer(cx, store, id);
+            } else {
+                self.passes.insert((due, id));
+            }
+        }
+        let mut work = 0;
+        while work < pass::WORK_MAX
+            && let Some((_, id)) = self.passes.pop_first()
+        {
+            work += self.answer(cx, store, id);
+        }
+    }
+
+    /// Returns the work that it took, in the unit of [`pass::WORK_MAX`].
+    fn answer(&mut self, cx: &mut Context, store: &Store, id: StreamId) -> usize {
+        let sequence = self.by_id[&id].request.sequence;
+        let (result, work) = match self.next_page(cx, store, id) {
+            Ok((page, work)) => {
+                cx.counters.watch_keys_reported += page.keys.len() as u64;
+                self.awaiting_checkpoint.remove(&id);
+                self.schedule(id, cx.now.mono + IDLE_MAX);
+                (Ok(page), work)
+            }
+            Err(why) => {
+                self.close(id);
+                (Err(why), 0)
+            }
+        };
+        reply(cx, id, sequence, result);
+        work
+    }
+
+    fn next_page(
+        &mut self,
+        cx: &mut Context,
+        store: &Store,
+        id: StreamId,
+    ) -> Result<(ChangedKeys, usize), Refusal> {
+        let stream = self.by_id.get_mut(&id).expect("a stream has a timer only while it exists");
+        let request = &stream.request;
+        let position = current_position(cx, store, request)?;
+        let placement = cx.topology.current().keyspace(request.keyspace).ok_or(Refusal::UnknownKeyspace)?;
+        let holdings = self.holdings.entry(request.keyspace).or_insert_with(|| Holdings::new(cx, placement));
+        let pass = Pass { store, holdings, request, position, horizon: self.horizon };
+        stream.may_use_set &=
+            self.sets.contains(id) && stream.position.is_some_and(|last| last.disk == position.disk);
+        let (page, work) =
+            if stream.may_use_set { (pass.page_of_set(&mut self.sets, id), 0) } else { pass.page_of_store() };
+        if request.page.is_none() {
+            (stream.position, stream.is_outdated) = (Some(position), false);
+            if !stream.may_use_set {
+                cx.counters.watch_passes += 1;
+                self.sets.open(id, request.keyspace, &request.filter);
+            }
+        }
+        if !(stream.may_use_set && page.keys.is_empty()) {
+            stream.reported_through = store.open_checkpoint();
+        }
+        (stream.next, stream.is_answered) = (page.next.clone(), true);
+        Ok((page, work))
+    }
+
+    fn wake(&mut self, now: Mono, id: StreamId) {
+        if self.by_id.get(&id).is_some_and(|stream| !stream.is_answered && stream.due > now) {
+            self.schedule(id, now);
+        }
+    }
+
+    fn schedule(&mut self, id: StreamId, due: Mono) {
+        if let Some(stream) = self.by_id.get_mut(&id) {
+            self.timers.remove(&(std::mem::replace(&mut stream.due, due), id));
+            self.timers.insert((due, id));
+        }
+    }
+
+    fn close(&mut self, id: StreamId) {
+        let Some(stream) = self.by_id.remove(&id) else { return };
+        self.bytes -= stream_bytes(&stream.request);
+        self.timers.remove(&(stream.due, id));
+        self.passes.remove(&(stream.due, id));
+        self.awaiting_checkpoint.remove(&id);
+        self.sets.close(id);
+    }
+}
+
+/// The position of the shard, if it can report all changes that `request` asks for.
+fn current_position(cx: &Context, store: &Store, request: &ChangesRequest) -> Result<Position, Refusal> {
+    let (topology, active) = (cx.topology, cx.topology.active());
+    let is_complete = match &request.filter {
+        WatchFilter::Key(key) => topology.is_complete(topology.checked_key(key)?.partition()),
+        WatchFilter::Prefix(_) => {
+            let is_known = active.is_disk_verified && active.is_disk_registered;
+            is_known && (topology.are_all_readable() || topology.incomplete_partitions().next().is_none())
+        }
+    };
+    if store.is_loading() || !is_complete {
+        return Err(Refusal::CatchingUp);
+    }
+    let mut disk = active.topology.disk_of(cx.config.node).map_or(0, |disk| disk.0 as u64);
+    let mut checkpoint = store.published_checkpoint();
+    mutant!(watches::DiskIgnored => disk = 0);
+    mutant!(watches::CursorIsTimestamp => checkpoint = store.newest_of(request.keyspace).0);
+    Ok(Position { disk, checkpoint, epoch: active.topology.epoch() })
+}
+
+fn reply(cx: &mut Context, (to, stream): StreamId, sequence: u64, result: Result<ChangedKeys, Refusal>) {
+    let reply = Box::new(ChangesReply { stream, sequence, result });
+    match to {
+        Requester::Link(link) => cx.out.sends.push((link, PeerMessage::Changed(reply))),
+        Requester::Shard(shard) => cx.emit(Outcome::Changed(shard, reply)),
+    }
+}
