@@ -128,6 +128,7 @@ pub struct Config {
     stop: table::StopConfig,
     memory: table::MemoryConfig,
     pub(crate) scripts: table::ScriptsConfig,
+    pub(crate) watches: table::WatchesConfig,
     scrub: table::ScrubConfig,
     file: Option<PathBuf>,
     origins: BTreeMap<String, Origin>,
@@ -377,8 +378,8 @@ macro_rules! singles {
     };
 }
 singles!(
-    cluster, join, server, stop, limits, memory, scripts, resp, http, admin, faults, tls, trust, auth, audit,
-    security, reads, liveness, gossip, clock, wal, checkpoint, scrub, hints, repair, log
+    cluster, join, server, stop, limits, memory, scripts, watches, resp, http, admin, faults, tls, trust,
+    auth, audit, security, reads, liveness, gossip, clock, wal, checkpoint, scrub, hints, repair, log
 );
 
 /// Both structs of each entry of a list, with its path.

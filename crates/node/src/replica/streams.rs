@@ -351,3 +351,6 @@ fn reply(cx: &mut Context, (to, stream): StreamId, sequence: u64, result: Result
         Requester::Shard(shard) => cx.emit(Outcome::Changed(shard, reply)),
     }
 }
+
+#[cfg(test)]
+mod tests;

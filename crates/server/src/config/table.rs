@@ -28,6 +28,11 @@ fn http() -> quorate_http::Limits {
     quorate_http::Limits::default()
 }
 
+/// The default limits on watches.
+fn watches() -> quorate_node::WatchLimits {
+    quorate_node::WatchLimits::default()
+}
+
 const fn secs(n: u64) -> Duration {
     Duration::from_secs(n)
 }
@@ -270,6 +275,22 @@ section! {
         script_time_max: Duration = millis(100), millis(20) => secs(5);
         /// Maximum memory of the scripts of one shard, and maximum size of a script's reply.
         script_memory_max: ByteSize = mib(32), mib(4) => mib(256);
+    }
+}
+
+section! {
+    /// Watches; a part of `[limits]`.
+    pub struct WatchesConfig = "limits" {
+        /// Maximum number of watches of a prefix that each shard serves.
+        watch_prefixes_max: usize = watches().watch_prefixes_max, 1 => 65_536;
+        /// Maximum number of watches of one key that each shard serves.
+        watch_keys_max: usize = watches().watch_keys_max, 1 => 1_048_576;
+        /// Maximum memory for the keys and events of one watch. At the limit, the watch pauses until its client has read them.
+        watch_bytes_max: ByteSize = ByteSize(watches().watch_bytes_max as u64), kib(64) => mib(4);
+        /// The same limit for all watches that this node serves.
+        watches_bytes_max: ByteSize = ByteSize(watches().watches_bytes_max as u64), mib(8) => ByteSize(64 << 30);
+        /// Maximum memory in which a shard collects changed keys for one watch. Beyond it, the shard has to search its keys.
+        watch_set_bytes_max: ByteSize = ByteSize(watches().watch_set_bytes_max as u64), kib(1) => mib(64);
     }
 }
 

@@ -34,6 +34,7 @@ fn heading(group: Group) -> &'static str {
         Group::Store => "Store",
         Group::Hints => "Hints",
         Group::Repair => "Repair",
+        Group::Watches => "Watches",
         Group::RedisClients => "Redis clients",
         Group::HttpClients => "HTTP clients",
         Group::Security => "TLS and users",

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use quorate_node::ShardStatus;
 use quorate_status::Reason;
 use quorate_wire::{KeyspaceRepair, KeyspaceStatus, MemberState};
 
@@ -20,6 +21,10 @@ fn bare(value: impl Into<Value>) -> Vec<Sample> {
 
 fn micros(micros: u32) -> f64 {
     f64::from(micros) / 1e6
+}
+
+fn of_all_shards(snapshot: &Snapshot, value: impl Fn(&ShardStatus) -> u64) -> u64 {
+    snapshot.shards.iter().map(value).sum()
 }
 
 fn per_peer<V: Into<Value>>(snapshot: &Snapshot, value: impl Fn(&PeerMetrics) -> V) -> Vec<Sample> {
@@ -261,6 +266,10 @@ metrics! {
         "How long the oldest hint for a target has waited.";
     Hints Gauge "quorate_hints_pending" = Found(|s| bare(s.counter("hints_pending"))),
         "Hints that wait for this node's disk.";
+    Watches Gauge "quorate_watch_streams" = Found(|s| bare(of_all_shards(s, |shard| shard.watch_streams))),
+        "Watches of all nodes that ask this replica for changed keys, counted once for each shard that they ask.";
+    Watches Gauge "quorate_watch_streams_bytes" = Found(|s| bare(of_all_shards(s, |shard| shard.watch_streams_bytes))),
+        "Memory that this replica uses to collect changed keys for watches.";
     Repair Gauge "quorate_repair_partitions" ["keyspace"] = Found(|s| per_repaired(s, |keyspace| keyspace.compared)),
         "Partitions whose replicas this node compares, since it is the first live one.";
     Repair Gauge "quorate_repair_partitions_identical" ["keyspace"] = Found(|s| per_repaired(s, |keyspace| keyspace.identical)),

@@ -75,6 +75,7 @@ pub(crate) struct PeerMetrics {
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     pub(crate) status: NodeStatus,
+    pub(crate) shards: Vec<ShardStatus>,
     pub(crate) findings: Vec<Finding>,
     pub(crate) repair: RepairView,
     pub(crate) cluster_name: String,
@@ -129,6 +130,7 @@ impl Snapshot {
             wall_ms: wall_ms(),
             process: Process::read(),
             storage: state.storage.report(),
+            shards: statuses,
             status,
         }
     }

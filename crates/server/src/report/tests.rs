@@ -51,6 +51,8 @@ const FIXED: &[&str] = &[
     "channels_listed_max",
     "subscriptions_max",
     "broadcast_backlog",
+    "watch_sets_bytes_max",
+    "watch_streams_bytes_max",
 ];
 
 #[test]

@@ -21,7 +21,7 @@ pub(crate) fn shard_config(
     shard: usize,
     shards: usize,
 ) -> ShardConfig {
-    let Config { limits, reads, liveness, clock, hints, repair, log, .. } = all;
+    let Config { limits, reads, liveness, clock, hints, repair, log, watches, .. } = all;
     let mut coordinator = CoordinatorConfig::new(identity.node);
     coordinator.digest_above_bytes = reads.digest_above.0 as u32;
     coordinator.hedge.extra_percent_max = reads.hedge_percent_max;
@@ -50,6 +50,13 @@ pub(crate) fn shard_config(
     config.membership.disk_margin_bytes = 2 * all.wal.segment_bytes.0;
     config.membership.gossip_every = all.gossip.gossip_every;
     config.membership.replace_after = Some(all.gossip.replace_after).filter(|after| !after.is_zero());
+    config.watches.watch_prefixes_max = watches.watch_prefixes_max;
+    config.watches.watch_keys_max = watches.watch_keys_max;
+    config.watches.watch_bytes_max = watches.watch_bytes_max.0 as usize;
+    config.watches.watches_bytes_max = watches.watches_bytes_max.0 as usize / shards;
+    config.watches.watch_set_bytes_max = watches.watch_set_bytes_max.0 as usize;
+    config.watches.watch_sets_bytes_max /= shards;
+    config.syncs_every_write = all.wal.sync == SyncPolicy::Always;
     config
 }
 

@@ -195,10 +195,15 @@ fn a_value_that_is_given_up_does_not_bring_back_an_older_one() {
     let mut node = loaded(&sim).unwrap();
     let key = keys().iter().find(|key| node.get(KEYSPACE, key).is_err()).unwrap();
     let lost = node.stores[0].lost_values().keys().next().unwrap().clone();
+    let before = node.stores[0].published_checkpoint();
+    let knows_changes = |node: &Node| node.stores[0].history(bucket(key)).unwrap().is_complete_after(before);
+    assert!(knows_changes(&node));
     assert!(node.stores[0].give_up_value(&lost));
+    assert!(!knows_changes(&node));
     node.checkpoint();
     node.restart(1);
     assert_eq!(node.get(KEYSPACE, key), Ok(None));
+    assert!(!knows_changes(&node));
 }
 
 #[test]
