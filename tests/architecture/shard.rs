@@ -14,6 +14,7 @@ const PARTS: &[(&str, &str)] = &[
     ("background", "Jobs"),
     ("forwards", "Forwards"),
     ("requests", "Requests"),
+    ("watches", "Watches"),
     ("cluster", "Cluster"),
     ("status", "ShardStatus"),
     ("shard", "Shard"),

@@ -1,6 +1,6 @@
 //! The answers that several kinds of requests share.
 
-use quorate_types::{ReadOutcome, Receipt, Record, Refusal};
+use quorate_types::{NodeId, ReadOutcome, Receipt, Record, Refusal, Version};
 
 /// Why a request was not accepted. Nothing was sent.
 #[derive(Debug, PartialEq, Eq)]
@@ -27,6 +27,14 @@ impl PlanError {
     pub(crate) fn unsupported(what: &str) -> PlanError {
         PlanError::rejected(Refusal::Unsupported { what: what.to_owned() })
     }
+}
+
+/// What the answer to the read of a watch can't express. Most reads have none.
+#[derive(Debug, Default)]
+pub(crate) struct Caveats {
+    pub(crate) missed: Vec<NodeId>,
+    /// If a round has taken over: the newest version that the read found. The round may not hear the reporter that has it.
+    pub(crate) version_min: Option<Version>,
 }
 
 /// What a client gets for the newest record of a key.

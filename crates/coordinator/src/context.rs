@@ -9,7 +9,7 @@ use quorate_membership::Topology;
 use quorate_types::{KeyspaceId, Mono, NodeId, Now, Receipt, Refusal, TruncationMark};
 use quorate_wire::{Response, ResponseBody};
 
-use crate::answer::{NotServed, PlanError};
+use crate::answer::{Caveats, NotServed, PlanError};
 use crate::config::CoordinatorConfig;
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
@@ -41,6 +41,8 @@ pub(crate) struct Shared {
     pub(crate) truncated: BTreeMap<KeyspaceId, TruncationMark>,
     pub(crate) change_effects: VecDeque<ChangeEffect>,
     pub(crate) programs: Environment,
+    /// For the reads of watches, by the number of their origin.
+    pub(crate) caveats: BTreeMap<u64, Caveats>,
 }
 
 impl Shared {

@@ -32,6 +32,7 @@ use crate::plan::{Operation, PlanRequest, choose_replicas, plan};
 use crate::query::Queries;
 use crate::read::Reads;
 use crate::read::direct::{DirectReader, KnownRoute};
+use crate::read::watched::{WatchRead, WatchReadResult};
 use crate::request::{
     ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin, PageReply, ReadReply, StampHandle,
     UnstampedWrite, WriteHandle, WriteResult,
@@ -106,6 +107,7 @@ impl Coordinator {
             truncated: BTreeMap::new(),
             change_effects: VecDeque::new(),
             programs: Environment::default(),
+            caveats: BTreeMap::new(),
         };
         Coordinator {
             shared,
@@ -322,6 +324,24 @@ impl Coordinator {
                 })
             }),
         }
+    }
+
+    /// Starts the read of a watch, with an origin whose number no other such read has, and a deadline. Its answer must be
+    /// passed to [`Self::end_watch_read`].
+    pub fn start_watch_read(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        request: (Origin, Mono),
+        read: WatchRead,
+        out: &mut Vec<Effect>,
+    ) {
+        self.reads.start_for_watch(&mut Context { now, shared: &mut self.shared, out }, live, request, read);
+    }
+
+    /// The result of the read of a watch that was answered with `body`.
+    pub fn end_watch_read(&mut self, origin: Origin, body: ResponseBody) -> WatchReadResult {
+        WatchReadResult::new(body, self.shared.caveats.remove(&origin.number).unwrap_or_default())
     }
 
     /// Starts a page read: asks as many replicas as the level needs and merges their answers.

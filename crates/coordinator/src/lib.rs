@@ -122,6 +122,7 @@ mod slow;
 mod tag;
 mod tracker;
 mod truncation;
+mod watch;
 mod write;
 
 pub use change::direct::{BUSY_VALUE_BYTES_MAX, OnlyCopy};
@@ -134,6 +135,7 @@ pub use limits::Load;
 pub use quorate_commands::Interpreter;
 pub use quorate_types::{KeyspacePolicy, ReadRepairPolicy};
 pub use read::direct::{DirectReader, ReadRoute};
+pub use read::watched::{WatchRead, WatchReadResult};
 pub use request::{
     Attempt, ChangeKind, ClientChange, ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin,
     PageHandle, PageReply, ReadHandle, ReadReply, RecordPart, SentPut, StampHandle, UnstampedWrite,
@@ -142,6 +144,9 @@ pub use request::{
 pub use slow::{Replies, RequestTarget, SlowRequest};
 pub use tag::Tag;
 pub use truncation::Truncation;
+pub use watch::context::{WatchContext, WatchEffect};
+pub use watch::holders::HoldersCache;
+pub use watch::{Demand, Watch};
 
 /// The name of [`RecordPart`] in release 0.1.0.
 #[deprecated(note = "renamed to `RecordPart`")]

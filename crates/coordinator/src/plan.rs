@@ -20,6 +20,8 @@ pub(crate) enum Operation {
     Page,
     /// A round of compare-and-set.
     Round,
+    /// The read of a watch.
+    Watch,
 }
 
 /// The properties of a request that planning needs.
@@ -82,7 +84,7 @@ pub(crate) fn choose_replicas(
     let level = level.unwrap_or_else(|| match operation {
         Operation::Write | Operation::Round => spec.write_level(),
         Operation::Page if spec.read_level() == Consistency::Linearizable => Consistency::Quorum,
-        Operation::Read | Operation::Page => spec.read_level(),
+        Operation::Read | Operation::Page | Operation::Watch => spec.read_level(),
     });
     check_level(spec, level)?;
     let is_round = matches!(operation, Operation::Round);
@@ -145,7 +147,7 @@ fn add_stand_ins(context: &Context, live: &dyn Liveness, plan: &mut Plan, operat
     let is_needed = match operation {
         Operation::Write => true,
         Operation::Read => !plan.quorum.is_met_by(plan.alive),
-        Operation::Page | Operation::Round => false,
+        Operation::Page | Operation::Round | Operation::Watch => false,
     };
     if !is_needed || !topology.is_founded() {
         return;

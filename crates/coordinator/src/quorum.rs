@@ -110,6 +110,11 @@ impl Quorum {
         }
     }
 
+    /// The replicas that count and have the data, even while the partition moves.
+    pub(crate) fn old_set(&self) -> ReplicaMask {
+        self.sets[0]
+    }
+
     /// The first of `candidates` that is still needed if all `awaited` replicas answer, or else one that can replace one of those.
     #[inline]
     pub(crate) fn next_of(

@@ -31,6 +31,7 @@ mod progress;
 mod repair;
 mod session;
 mod task;
+pub(crate) mod watched;
 
 /// All reads in flight.
 pub(crate) type Reads = Slab<ReadTask>;

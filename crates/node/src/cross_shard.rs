@@ -1,11 +1,12 @@
-//! The messages that the shards of one node send each other about the topology and about hints.
+//! The messages that the shards of one node send each other about the topology, hints and watches.
 
 use std::sync::Arc;
 
-use quorate_coordinator::WriteResult;
+use bytes::Bytes;
+use quorate_coordinator::{WatchRead, WatchReadResult, WriteResult};
 use quorate_membership::{Contacts, PartitionSet, Topology};
-use quorate_types::{KeyedRecord, NodeId, PartitionId, Timestamp};
-use quorate_wire::{ClusterReport, PlaceId};
+use quorate_types::{KeyedRecord, NodeId, PartitionId, Timestamp, Token};
+use quorate_wire::{ChangesAsk, ChangesReply, ClusterReport, PlaceId};
 
 /// The active topology, as shard 0 sends it to the other shards and to the driver.
 #[derive(Clone, Debug, PartialEq)]
@@ -51,6 +52,14 @@ pub enum TopologyUpdate {
     Shard(ShardUpdate),
 }
 
+impl TopologyUpdate {
+    /// The only shard that needs it, if there is one. The others ignore it.
+    pub fn recipient(&self) -> Option<usize> {
+        let TopologyUpdate::Shard(ShardUpdate(update)) = self else { return None };
+        if let Update::Watches { to, .. } = **update { Some(to) } else { None }
+    }
+}
+
 impl From<Update> for TopologyUpdate {
     fn from(update: Update) -> TopologyUpdate {
         TopologyUpdate::Shard(ShardUpdate(Box::new(update)))
@@ -75,6 +84,34 @@ pub(crate) enum Update {
         shard: usize,
         as_of_ms: u64,
     },
+    Watches {
+        from: usize,
+        to: usize,
+        messages: Vec<WatchMessage>,
+    },
+}
+
+/// A message between the shard that serves a watch and a shard that owns some of its keys.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum WatchMessage {
+    /// To the replica, in the stream with this number.
+    Changes(u64, ChangesAsk),
+    Changed(Box<ChangesReply>),
+    /// To the coordinator.
+    Read(ReadTicket, WatchRead),
+    Result {
+        ticket: ReadTicket,
+        key: (Token, Bytes),
+        result: WatchReadResult,
+        digest: u64,
+    },
+}
+
+/// One read of one watch.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct ReadTicket {
+    pub(crate) watch: u32,
+    pub(crate) number: u64,
 }
 
 /// The state of one shard's copies in one epoch.

@@ -99,6 +99,7 @@ mod status;
 mod timers;
 mod topology;
 mod waiter;
+mod watches;
 
 pub use cluster::start::AgreementStart;
 pub use config::{
@@ -120,3 +121,4 @@ pub use shard::Shard;
 pub use slow::{SlowAnswer, Wait, WaitedFor};
 pub use span::{FinishedSpan, Span, SpanKind, SpanOutcome};
 pub use status::{LimitsReached, Queue, ShardStatus};
+pub use watches::WatchLoad;

@@ -1,13 +1,13 @@
 //! The results that a part reports to the parts above it, which it can't call.
 
 use bytes::Bytes;
-use quorate_coordinator::{Origin, PageReply, ReadHandle, ReadReply, WriteResult};
+use quorate_coordinator::{Origin, PageReply, ReadHandle, ReadReply, WatchReadResult, WriteResult};
 use quorate_store::Ticket;
 use quorate_store::log::PartitionMark;
 use quorate_types::{
     BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Refusal, Timestamp, Token, TruncationMark,
 };
-use quorate_wire::{Admin, ChangesReply, Promise};
+use quorate_wire::{Admin, ChangesReply, Promise, WatchRequest};
 
 use crate::cross_shard::ActiveTopology;
 use crate::waiter::{ReadKind, Waiter};
@@ -33,6 +33,12 @@ pub(crate) enum Outcome {
     RoundAbandoned(KeyspaceId, Token, Bytes),
     /// An operator's request arrived, with this deadline.
     Admin(Origin, Box<Admin>, Mono),
+    /// A watcher asks for its next events.
+    Watch(Origin, Box<WatchRequest>),
+    /// A watcher closes the watch with this id.
+    Unwatch(Origin, u64),
+    /// The read with this number, which a watch has asked for, has ended.
+    WatchRead(u64, Box<WatchReadResult>),
     /// An incomplete partition was pulled from all its other replicas.
     Pulled(PartitionId),
     /// The last transfer ended, or the last surplus bucket was dropped.

@@ -23,12 +23,13 @@ use std::time::Duration;
 
 use quorate_coordinator::{
     ClientChange, ClientExplain, ClientPage, ClientRead, ClientWrite, Coordinator, Effect, Interpreter,
-    Origin, RecordPart, RequestTarget, UnstampedWrite,
+    Origin, RecordPart, RequestTarget, Tag, UnstampedWrite, WatchRead,
 };
 use quorate_membership::Topology;
 use quorate_store::Store;
 use quorate_types::{
-    CausalContext, Consistency, Dot, KeyspaceId, Mono, NodeId, Now, Refusal, Sibling, Siblings, Version,
+    CausalContext, Consistency, Dot, KeyspaceId, Mono, NodeId, Now, Refusal, SessionId, Sibling, Siblings,
+    Version,
 };
 use quorate_wire::{ExpiryRequest, Request, RequestBody, Response, Target};
 
@@ -48,6 +49,11 @@ use crate::replica::LocalReplica;
 use crate::replica::outline::outline_of;
 use crate::slow::WaitedFor;
 use crate::timers::earliest;
+
+/// Marks the reads of watches among the requests that the shard makes itself.
+const WATCH_SESSION: SessionId = SessionId(1);
+/// A watch repeats a read that has taken this long.
+const WATCH_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A write, and what decides its version and its expiry.
 #[derive(Debug)]
@@ -258,11 +264,11 @@ impl Requests {
                 cx.report.send_response(origin, response, cx.out);
             }
             RequestBody::Admin(admin) => cx.emit(Outcome::Admin(origin, admin, deadline)),
+            RequestBody::Watch(watch) => cx.emit(Outcome::Watch(origin, watch)),
+            RequestBody::Unwatch { id, .. } => cx.emit(Outcome::Unwatch(origin, id)),
             RequestBody::Status
             | RequestBody::Ring
             | RequestBody::Datacenters
-            | RequestBody::Watch(_)
-            | RequestBody::Unwatch { .. }
             | RequestBody::Repair { .. } => {
                 return Err(Refusal::Unsupported {
                     what: "a request for the node, sent to a shard".to_owned(),
@@ -270,6 +276,14 @@ impl Requests {
             }
         }
         Ok(())
+    }
+
+    /// Starts a read for watches. Returns the number that its [`Outcome::WatchRead`] will have.
+    pub(crate) fn start_watch_read(&mut self, cx: &Context, read: WatchRead) -> u64 {
+        let origin = Origin { session: WATCH_SESSION, ..self.internal.next_origin(Tag::new(cx.now.mono, 0)) };
+        let deadline = cx.now.mono + WATCH_READ_TIMEOUT;
+        self.coordinator.start_watch_read(cx.now, cx.peers, (origin, deadline), read, &mut self.effects);
+        origin.number
     }
 
     /// Ends the requests whose deadlines have passed.

@@ -43,6 +43,7 @@ use crate::requests::Requests;
 use crate::timers::earliest;
 use crate::topology::ShardTopology;
 use crate::waiter::{ReadKind, Waiter};
+use crate::watches::Watches;
 
 /// One shard of one replica.
 pub struct Shard {
@@ -52,6 +53,7 @@ pub struct Shard {
     jobs: Jobs,
     forwards: Forwards,
     requests: Requests,
+    watches: Watches,
     cluster: Cluster,
     housekeeping_due: Mono,
     /// Buffers that are empty between calls, and kept for their memory.
@@ -127,6 +129,7 @@ impl Shard {
             deferred: Deferred::default(),
             jobs: Jobs::new(&config, &topology),
             forwards: Forwards::default(),
+            watches: Watches::default(),
             cluster: Cluster::default(),
             housekeeping_due: Mono(0),
             effects: Vec::new(),
@@ -169,7 +172,10 @@ impl Shard {
                 cx.report.begin_trace(traced.origin, traced.trace);
                 self.requests.on_request(cx, replica, traced.origin, traced.request);
             }
-            Event::SessionClosed { session } => self.requests.sessions_mut().on_closed(now.mono, session),
+            Event::SessionClosed { session } => {
+                self.requests.sessions_mut().on_closed(now.mono, session);
+                self.watches.on_session_closed(cx, replica, session);
+            }
             Event::LinkUp { link, peer, direction } => self.on_link_up(now, link, peer, direction, out),
             Event::LinkDown { link, why } => self.on_link_down(now, link, why, out),
             Event::DialFailed { peer, why } => cx.peers.detector_mut().on_dial_failed(now.mono, peer, why),
@@ -200,7 +206,10 @@ impl Shard {
             Event::Fetched(fetched) => self.on_fetched(now, *fetched, out),
             Event::Runs(runs) => replica.storage.set_runs(*runs),
             Event::Tick => {}
-            Event::Drain(drain) => replica.drain(drain),
+            Event::Drain(drain) => {
+                replica.drain(drain);
+                self.watches.on_drain(cx, replica);
+            }
         }
         self.dispatch_effects(now, out);
     }
@@ -237,6 +246,7 @@ impl Shard {
         self.dispatch_effects(now, out);
         self.requests.issue_unanswered_dots(&mut self.shared.context(now, out), &mut self.replica);
         self.answer_reads(now, out);
+        self.serve_watches(now, out);
         self.poll_jobs(now, Schedule::AfterReads, out);
         if !self.replica.store().is_loading() {
             self.poll_jobs(now, Schedule::WhenLoaded, out);
@@ -272,10 +282,20 @@ impl Shard {
             self.cluster.next_timer(&self.shared.config),
             self.jobs.next_timer(&self.shared.topology, &self.shared.peers, &self.replica),
             self.deferred.next_timer(),
+            self.watches.next_timer(),
             self.replica.next_timer(),
             // Only housekeeping expires sessions: an earlier tick would do nothing.
             self.requests.sessions().next_timer().map(|at| at.max(self.housekeeping_due)),
         ])
+    }
+
+    /// Lets the watches go as far as they can without other shards, so that a local change becomes an event in one tick.
+    #[inline]
+    fn serve_watches(&mut self, now: Now, out: &mut Effects) {
+        while self.watches.next_timer().is_some_and(|due| due <= now.mono) {
+            self.watches.poll(&mut self.shared.context(now, out), &mut self.replica, &mut self.requests);
+            self.answer_reads(now, out);
+        }
     }
 
     /// Runs timers that need a precision of only half a ping interval.
@@ -312,6 +332,7 @@ impl Shard {
                 self.shared.counters.peers_down += 1;
                 self.requests.on_peer_down(&self.shared.context(now, out), change.peer);
             }
+            self.watches.on_cluster_changed();
             out.peers.push(change);
         }
     }
@@ -334,7 +355,15 @@ impl Shard {
                 Update::Identical { shard, as_of_ms } => {
                     self.jobs.lag.on_shard_identical(&self.shared.context(now, out), shard, as_of_ms);
                 }
-                Update::Hint(..) | Update::HintResult(..) => {}
+                Update::Watches { from, to, messages } if to == self.shared.config.shard => {
+                    self.watches.on_messages(
+                        &mut self.shared.context(now, out),
+                        &mut self.replica,
+                        from,
+                        messages,
+                    );
+                }
+                Update::Hint(..) | Update::HintResult(..) | Update::Watches { .. } => {}
             },
         }
     }
@@ -355,6 +384,7 @@ impl Shard {
         if is_new_epoch {
             self.shared.peers.set_tag(now, active.topology.tag());
             self.requests.on_new_epoch(&self.shared.context(now, out));
+            self.watches.on_cluster_changed();
             let members = active.topology.members().iter().map(|member| member.node);
             for link in self.shared.peers.detector_mut().set_members(now.mono, members) {
                 self.close_link(now, link, out);

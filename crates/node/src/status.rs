@@ -10,6 +10,7 @@ use quorate_types::{KeyspaceId, NodeId};
 use crate::counters::NodeCounters;
 use crate::event::HintBacklog;
 use crate::peers::liveness::PeerView;
+use crate::watches::WatchLoad;
 
 /// A snapshot of one shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,6 +39,8 @@ pub struct ShardStatus {
     pub log_pending: u64,
     /// Client sessions remembered.
     pub sessions: u64,
+    /// The watches that it serves.
+    pub watches: WatchLoad,
     /// The watches of all nodes that ask it for changed keys.
     pub watch_streams: u64,
     /// The memory that it uses for them.

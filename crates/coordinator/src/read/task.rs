@@ -11,7 +11,7 @@ use quorate_wire::{ChainedRecord, FullIf, ReadResult, ResponseBody};
 
 use super::merged::MergedRecord;
 use super::progress::{Progress, Reason, Repairs, Session, distance, hedge_delay};
-use crate::answer::read_outcome;
+use crate::answer::{Caveats, read_outcome};
 use crate::context::Context;
 use crate::effect::{ChangeEffect, Effect, IfBehind};
 use crate::plan::Plan;
@@ -68,6 +68,8 @@ pub(crate) struct ReadTask {
     /// The newest record that a recent change made.
     changed: Option<quorate_types::Version>,
     pub(super) session: Option<Box<Session>>,
+    /// If it is the read of a watch: the replicas that must be asked.
+    reporters: Option<ReplicaMask>,
 }
 
 impl ReadTask {
@@ -101,6 +103,7 @@ impl ReadTask {
             in_background: false,
             changed: None,
             session: None,
+            reporters: None,
         }
     }
 
@@ -108,6 +111,27 @@ impl ReadTask {
         while !self.tracker.can_be_met() && self.ask_next(context, slot, Reason::Needed) {}
         context.wake(self.timing.deadline, slot);
         self.hedge_later(context, slot);
+    }
+
+    /// Begins as the read of a watch.
+    pub(super) fn begin_for_watch(&mut self, context: &mut Context, slot: Slot, reporters: ReplicaMask) {
+        (self.reporters, self.policy) = (Some(reporters), ReadRepairPolicy::Blocking);
+        mutant!(watches::ReadNotRepaired => self.policy = ReadRepairPolicy::Off);
+        for member in reporters.and(self.progress.alive).iter() {
+            let full =
+                self.progress.full(&self.tracker, Reason::Needed, context.shared.config.digest_above_bytes);
+            self.ask(context, slot, member, full);
+        }
+        self.begin(context, slot);
+    }
+
+    /// Tells the watch which reporters have not answered, and the version that a round must at least find.
+    fn record_caveats(&self, context: &mut Context, version_min: Option<quorate_types::Version>) {
+        let Some(reporters) = self.reporters else { return };
+        let missed = self.tracker.quorum.replicas.nodes_of(reporters.without(self.tracker.answered));
+        if !missed.is_empty() || version_min.is_some() {
+            context.shared.caveats.insert(self.tracker.origin.number, Caveats { missed, version_min });
+        }
     }
 
     /// Begins as a direct read that has this node's result and has asked `peer`.
@@ -134,6 +158,11 @@ impl ReadTask {
     ) -> Option<(ClientRead, Option<Box<CausalContext>>)> {
         self.release(context);
         if !matches!(self.phase, Phase::Asking | Phase::Repairing) {
+            return None;
+        }
+        // A watch repeats its read itself.
+        if self.reporters.take().is_some() {
+            self.respond_with(context, ResponseBody::Refused(Refusal::Unreachable));
             return None;
         }
         self.tracker.silent = self.repairs.waiting;
@@ -265,12 +294,17 @@ impl ReadTask {
     }
 
     fn decide(&mut self, context: &mut Context, slot: Slot) {
-        if self.fetch_winner(context, slot)
+        if self.reporters.is_some_and(|reporters| !reporters.and(self.tracker.waiting).is_empty())
+            || self.fetch_winner(context, slot)
             || (self.session.is_some() && self.waits_for_session(context, slot))
         {
             return;
         }
-        let behind = self.stale();
+        let mut behind = self.stale();
+        // A watch may have asked more than a majority, and the others usually get the record a moment later.
+        if self.reporters.is_some() && self.tracker.quorum.is_met_by(self.tracker.answered.without(behind)) {
+            behind = ReplicaMask::NONE;
+        }
         mutant!(ChangedReadAsIs if self.is_of_change() => self.policy = ReadRepairPolicy::Off);
         match self.policy {
             ReadRepairPolicy::Blocking if !behind.is_empty() && self.is_of_change() => {
@@ -301,6 +335,11 @@ impl ReadTask {
 
     /// Only a round can bring the newest record to enough replicas.
     pub(super) fn continue_as_change(&mut self, context: &mut Context) {
+        self.record_caveats(context, self.merged.newest().map(Record::newest));
+        // A round that only reads is content with a majority, and would leave the record of a reporter unfinished.
+        if self.reporters.is_some() && self.is_of_change() {
+            self.repair_change(context);
+        }
         context.shared.load.unanswered -= 1;
         context.counters().reads_as_changes += 1;
         context.shared.change_effects.push_back(ChangeEffect::Start(Box::new(ClientChange {
@@ -435,9 +474,14 @@ impl ReadTask {
         self.phase = Phase::Over;
     }
 
-    /// Answers with the newest record, whose expiry is judged now.
+    /// Answers with the newest record, whose expiry is judged now. A watch gets it as it is stored.
     pub(super) fn answer(&mut self, context: &mut Context, newest: Option<Record>) {
         context.counters().reads_answered += 1;
+        if self.reporters.is_some()
+            && let Some(record) = newest
+        {
+            return self.respond(context, ReadOutcome::Found { record });
+        }
         if self.session.is_some() || newest.as_ref().is_some_and(|record| record.kind() != RecordKind::Plain)
         {
             let body = self.causal_answer(context, newest);
@@ -458,6 +502,7 @@ impl ReadTask {
 
     #[inline]
     pub(super) fn respond_with(&mut self, context: &mut Context, body: ResponseBody) {
+        self.record_caveats(context, None);
         self.tracker.silent = self.repairs.waiting;
         let receipt = self.tracker.finish(context, self.keyspace, || RequestTarget::Key(self.key.clone()));
         context.answer(self.tracker.origin, body, receipt);

@@ -153,6 +153,12 @@ impl Links {
         outbound.speaks(protocol).then_some(*link)
     }
 
+    /// The number of shards that `peer` had on its last link, or 1 if it has had none.
+    pub(crate) fn shards_of(&self, peer: NodeId) -> u16 {
+        let at = self.routes.binary_search_by_key(&peer, |route| route.peer);
+        at.map_or(1, |at| self.routes[at].links.len().max(1) as u16)
+    }
+
     /// An outbound link.
     pub(crate) fn outbound(&mut self, link: LinkId) -> Option<&mut Outbound<Waiter>> {
         let slot = *self.slots.get(&link)?;

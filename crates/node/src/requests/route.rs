@@ -10,8 +10,8 @@ use quorate_wire::{
     ResponseBody,
 };
 
-use super::Requests;
 use super::read_first::is_internal;
+use super::{Requests, WATCH_SESSION};
 use crate::background::hints::Hints;
 use crate::context::Context;
 use crate::outcome::{JobResult, Outcome};
@@ -92,7 +92,7 @@ impl Requests {
                 replica.reader().read_page(cx, LocalPage { ask, reply });
             }
             Effect::Answer { origin, response } if is_internal(origin) => {
-                self.on_read_first(cx, replica, origin.number, response.body);
+                self.on_internal_answer(cx, replica, origin, response.body);
             }
             Effect::Stamp { handle, above } => self.stamp(cx, replica, handle, above),
             Effect::Answer { origin, response } => self.answer(cx, hints, origin, response),
@@ -161,6 +161,21 @@ impl Requests {
             ReadKind::Confirm(batch) => self.on_unconfirmed(cx, from, batch),
             ReadKind::Dot(number) => self.siblings.on_unanswered(number),
             _ => cx.notify_jobs(JobResult::Unanswered(read.kind)),
+        }
+    }
+
+    fn on_internal_answer(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        origin: Origin,
+        body: ResponseBody,
+    ) {
+        if origin.session == WATCH_SESSION {
+            let result = self.coordinator.end_watch_read(origin, body);
+            cx.emit(Outcome::WatchRead(origin.number, Box::new(result)));
+        } else {
+            self.on_read_first(cx, replica, origin.number, body);
         }
     }
 

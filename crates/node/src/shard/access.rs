@@ -14,6 +14,7 @@ use crate::effects::Effects;
 use crate::event::{Drain, LinkId};
 use crate::replica::headroom::Fullness;
 use crate::status::{LimitsReached, Queue, ShardStatus};
+use crate::watches::WatchLoad;
 
 impl Shard {
     /// The store: for checkpoints, digests and tests.
@@ -82,6 +83,7 @@ impl Shard {
             in_flight: self.requests.coordinator().in_flight(),
             log_pending: self.replica.log().len() as u64,
             sessions: self.requests.sessions().len() as u64,
+            watches: self.watch_load(),
             watch_streams: self.replica.streams.len() as u64,
             watch_streams_bytes: self.replica.streams.bytes() as u64,
             log_failed: self.replica.log().has_failed(),
@@ -97,6 +99,16 @@ impl Shard {
     pub fn replication_lag(&self, now: Now) -> Vec<(String, Duration)> {
         let now = self.shared.peers.detector().corrected(now, self.shared.clock.skew_max_ms());
         self.jobs.lag.by_datacenter(now, &self.shared.topology, &self.shared.peers)
+    }
+
+    /// The watches that it serves.
+    pub fn watch_load(&self) -> WatchLoad {
+        self.watches.load()
+    }
+
+    /// Answers the waiting requests of all watches now, so that the driver sees and checks the next ones.
+    pub fn answer_watches(&mut self, now: Now, out: &mut Effects) {
+        self.watches.answer_all(&mut self.shared.context(now, out));
     }
 
     /// Its counters, without those of the coordinator.

@@ -79,7 +79,7 @@ impl Shard {
             Outcome::Read(reply) => self.requests.on_read_reply(cx, reply),
             Outcome::Page(reply) => self.requests.on_page_reply(cx, reply),
             Outcome::Voted(handle, result) => self.requests.on_vote(cx, (cx.config.node, handle), result),
-            Outcome::Changed(..) => {}
+            Outcome::Changed(shard, reply) => self.watches.on_local_reply(shard, reply),
             Outcome::Forward(to, write) => {
                 self.forwards.with(&mut self.replica, &mut self.jobs.hints).forward(cx, to, write);
             }
@@ -97,6 +97,9 @@ impl Shard {
                     self.requests.sessions_mut().refuse(cx, origin, why);
                 }
             }
+            Outcome::Watch(origin, request) => self.watches.on_request(cx, &self.replica, origin, &request),
+            Outcome::Unwatch(origin, id) => self.watches.on_unwatch(cx, &self.replica, origin, id),
+            Outcome::WatchRead(number, result) => self.watches.on_read(number, &result),
             Outcome::Pulled(partition) => self.on_pulled(partition, out),
             Outcome::Progressed => self.cluster.request_report(),
             Outcome::HandedOver(through) => {
@@ -246,6 +249,7 @@ impl Shard {
         self.cluster.send_disk_report(cx, link, protocol, &peer);
         self.requests.truncator().send_marks(cx, &self.replica, link, protocol);
         cx.peers.on_inbound(now, link, cx.out);
+        self.watches.on_cluster_changed();
         for old in replaced {
             self.close_link(now, old, out);
         }
@@ -262,6 +266,7 @@ impl Shard {
         let Some(gone) = self.shared.peers.remove_link(now, link, why) else { return };
         crash_point!("link.lost");
         let from = gone.node();
+        self.watches.on_link_lost(&mut self.shared.context(now, out), &self.replica, from);
         let reads = gone.lose(now.mono, &mut self.settled);
         self.dispatch_settled(now, from, out);
         for read in reads.into_values() {
@@ -357,6 +362,7 @@ impl Shard {
             PeerMessage::Truncated { .. } => {
                 self.requests.truncator().on_truncated(cx, replica, Some(peer), message);
             }
+            PeerMessage::Changed(reply) => self.watches.on_reply(cx, replica, &reply),
             PeerMessage::Newest { id, newest } => self.requests.truncator().on_newest(peer, id, newest),
             _ => cx.counters.messages_unexpected += 1,
         }

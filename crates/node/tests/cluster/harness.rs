@@ -133,7 +133,7 @@ pub struct Cluster {
     /// Finished spans, with their node.
     pub served: Vec<(usize, FinishedSpan)>,
     /// Targets of requests, by request number.
-    target: BTreeMap<u64, RequestTarget>,
+    target: BTreeMap<u64, Option<RequestTarget>>,
     /// Reports of slow requests.
     pub slow: Vec<SlowAnswer>,
 }
@@ -387,6 +387,13 @@ impl Cluster {
         shard.end_tick(now, effects);
         // The agreement gets the progress of its own shard in the next tick.
         if self.plan.has_agreement && shard.next_timer() <= Some(now.mono) {
+            shard.end_tick(now, effects);
+        }
+        // A pass over the changes for a watch takes one tick for each page.
+        for _ in 0..1_000 {
+            if shard.next_timer() > Some(now.mono) || shard.status(now).watch_streams == 0 {
+                break;
+            }
             shard.end_tick(now, effects);
         }
         let timer = shard.next_timer();

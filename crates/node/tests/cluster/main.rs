@@ -20,4 +20,5 @@ mod siblings;
 mod slow;
 mod traced;
 mod truncating;
+mod watching;
 mod writes;

@@ -22,7 +22,7 @@ fn ask(cluster: &mut Cluster, node: usize, body: RequestBody) -> ResponseBody {
     cluster.answer(asked).body
 }
 
-fn put_body(value: &str, context: CausalContext, expiry: ExpiryRequest) -> RequestBody {
+pub fn put_body(value: &str, context: CausalContext, expiry: ExpiryRequest) -> RequestBody {
     let (keyspace, value, context) = (keyspace(), Some(value.to_owned().into()), Box::new(context));
     RequestBody::CausalWrite {
         keyspace,

@@ -162,7 +162,10 @@ impl Meter {
         let (protocol, labels) = (Protocol::of(ConnectionId(origin.connection)), Labels::of(origin.tag));
         let elapsed_ns = origin.tag.elapsed_ns(now);
         self.counts.count(protocol, labels, Outcome::of(body));
-        self.counts.latencies[protocol as usize * VERBS + labels.verb()].record(elapsed_ns);
+        // The request of a watch waits on purpose.
+        if labels.verb() != Verb::Watch as usize {
+            self.counts.latencies[protocol as usize * VERBS + labels.verb()].record(elapsed_ns);
+        }
         elapsed_ns
     }
 

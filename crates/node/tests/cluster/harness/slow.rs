@@ -9,9 +9,14 @@ impl Cluster {
         for (origin, _) in &effects.answers {
             let elapsed = origin.tag.elapsed(self.now);
             let slow = reported.next_if(|slow| slow.origin == *origin);
-            assert_eq!(slow.is_some(), elapsed >= self.plan.slow_after, "{origin:?} after {elapsed:?}");
+            let target = self.target[&origin.number].as_ref();
+            assert_eq!(
+                slow.is_some(),
+                target.is_some() && elapsed >= self.plan.slow_after,
+                "{origin:?} after {elapsed:?}"
+            );
             let Some(slow) = slow else { continue };
-            assert_eq!((slow.keyspace, &slow.target), (keyspace(), &self.target[&origin.number]));
+            assert_eq!((slow.keyspace, Some(&slow.target)), (keyspace(), target));
             assert_eq!(slow.waits.iter().map(|wait| wait.took).sum::<Duration>(), elapsed, "{slow:?}");
             self.slow.push(slow);
         }
@@ -19,9 +24,9 @@ impl Cluster {
     }
 }
 
-/// The target of a request.
-pub(super) fn target(body: &RequestBody) -> RequestTarget {
-    match body {
+/// The target of a request, unless it is never reported as slow.
+pub(super) fn target(body: &RequestBody) -> Option<RequestTarget> {
+    Some(match body {
         RequestBody::Page { partition, start, .. } => {
             RequestTarget::Page { partition: *partition, start: start.clone() }
         }
@@ -35,6 +40,7 @@ pub(super) fn target(body: &RequestBody) -> RequestTarget {
         | RequestBody::Expire { key, .. }
         | RequestBody::Explain { key, .. } => RequestTarget::Key(key.clone()),
         RequestBody::Truncate { .. } => RequestTarget::Truncation,
+        RequestBody::Watch(_) | RequestBody::Unwatch { .. } => return None,
         other => panic!("{other:?}"),
-    }
+    })
 }

@@ -55,6 +55,7 @@ impl ShardLoop {
     /// Closes the connections that the current policy does not admit: clients at once, links one after another.
     pub(super) fn follow_policy(&mut self, now: Now) {
         self.redis.follow_policy();
+        self.shard.answer_watches(now, &mut self.effects);
         let (clients, link) = self.connections.follow_policy(&self.state.security.policy());
         for connection in clients.into_iter().chain(link) {
             self.on_closed(now, connection, LinkLoss::ClosedHere);

@@ -137,6 +137,7 @@ impl ShardLoop {
     fn begin_drain(&mut self, drain: Drain) {
         self.draining = Draining::LastRequests(drain);
         self.redis.begin_drain();
+        self.shard.answer_watches(self.now, &mut self.effects);
         let inbox = Arc::clone(&self.state.inboxes[self.index]);
         tokio::spawn(async move {
             tokio::time::sleep(DRAIN_GRACE).await;
@@ -261,7 +262,7 @@ impl ShardLoop {
         origin.tag = self.meter.tag(now.mono, &request.body);
         self.admission.admit(now.mono, &mut request, &self.state.counters);
         match owner(&request.body, &self.state) {
-            Some(_) if self.is_retried_elsewhere(origin) => {
+            Some(_) if self.is_retried_elsewhere(origin, &request.body) => {
                 self.respond_with(origin, ResponseBody::Refused(Refusal::ShuttingDown));
             }
             Some(shard) if shard == self.index => {
@@ -297,10 +298,11 @@ impl ShardLoop {
         }
     }
 
-    /// Whether the request came from the native client library, which tries another node if this one is shutting down.
-    fn is_retried_elsewhere(&self, origin: Origin) -> bool {
+    /// Whether this node is shutting down, and the client will try another one: the native library and all watchers do.
+    fn is_retried_elsewhere(&self, origin: Origin, body: &RequestBody) -> bool {
         let connection = ConnectionId(origin.connection);
-        matches!(self.draining, Draining::LastRequests(_)) && !connection.is_http() && !connection.is_redis()
+        matches!(self.draining, Draining::LastRequests(_))
+            && (matches!(body, RequestBody::Watch(_)) || !connection.is_http() && !connection.is_redis())
     }
 
     /// Adds this shard's part. The last shard responds to all requesters.

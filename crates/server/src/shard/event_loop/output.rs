@@ -78,6 +78,8 @@ impl ShardLoop {
                 self.state.set_topology(active);
                 self.follow_topology(active);
                 self.push_to_other_shards(|| ShardMessage::Topology(Box::new(active.clone())));
+            } else if let Some(shard) = update.recipient() {
+                self.state.inboxes[shard].push(ShardMessage::Event(Box::new(Event::TopologyUpdate(update))));
             } else {
                 self.push_to_other_shards(|| {
                     ShardMessage::Event(Box::new(Event::TopologyUpdate(update.clone())))

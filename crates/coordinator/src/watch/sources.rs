@@ -1,0 +1,393 @@
+//! Asks all replicas of a watch for changed keys, and judges whether their reports are complete.
+//!
+//! A replica that has purged a deletion can't report it, and says so: its report has a *gap* in that partition. A deletion is
+//! purged only when every replica has it. So another replica closes the gap by vouching for the partition, in a pass that was
+//! requested after the gap was known. If all replicas have the gap, the watch must be reset.
+//!
+//! The first pass of all sources is the *opening*. Its keys are read only below the *frontier*, up to which every source has
+//! reported. So each key is read once, with all its reporters, and only a few pages are in memory at a time.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_types::{Mono, NodeId, PartitionId, Token, mutant};
+use quorate_wire::{ChangedKeys, ChangesAsk, ChangesRequest, Position, Since, WatchQuery};
+
+use super::context::WatchContext;
+use super::holders::Holders;
+use super::partitions::{Partitions, Scope};
+use super::source::{Moment, Source};
+
+/// How long a gap of a majority waits for the other replicas, if those are down.
+const GAP_TIMEOUT: Duration = Duration::from_secs(5);
+const PAGE_BYTES_MIN: usize = 256;
+const PAGE_BYTES_MAX: usize = 64 << 10;
+
+/// What the first pass of a watch reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Opening {
+    /// All keys.
+    Listing,
+    /// Nothing.
+    Now,
+    /// The changes after a cursor.
+    Resumption,
+}
+
+/// How much room the watch has for further reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Room {
+    Ample,
+    /// Only for those without which it would make no progress.
+    Scarce,
+    None,
+}
+
+/// The state of the sources as a whole.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Health {
+    /// Whether each partition has a majority of replicas that report it: during the opening at all, and later without a gap.
+    pub(super) has_majority: bool,
+    /// Whether such majorities have ever continued after their first pass.
+    pub(super) has_followed: bool,
+    /// When the watch must be reset for a gap that nobody can close.
+    pub(super) reset_at: Option<Mono>,
+}
+
+/// All sources of one watch.
+#[derive(Debug)]
+pub(super) struct Sources {
+    /// Ordered by node and shard.
+    all: Vec<Source>,
+    scope: Scope,
+    holders: Arc<Holders>,
+    opening: Opening,
+    /// Whether the opening still has keys to report or to read.
+    is_opening: bool,
+    /// `None` when all sources of the opening have ended their passes.
+    frontier: Option<Token>,
+    /// The number of requests so far, and what it was when the last gap was reported.
+    requests: u64,
+    last_gap: u64,
+    /// The newest epoch among the answers.
+    epoch: u64,
+    health: Health,
+    is_health_outdated: bool,
+}
+
+impl Sources {
+    /// [`Self::follow_cluster`] must be called before anything is asked.
+    pub(super) fn new(scope: Scope, opening: Opening, positions: &BTreeMap<NodeId, Position>) -> Sources {
+        let source =
+            |(node, position): (&NodeId, &Position)| Source::new(*node, PartitionId(0), Some(*position));
+        Sources {
+            all: positions.iter().map(source).collect(),
+            scope,
+            holders: Arc::default(),
+            opening,
+            is_opening: true,
+            frontier: Some(Token(0)),
+            requests: 0,
+            last_gap: 0,
+            epoch: 0,
+            health: Health::default(),
+            is_health_outdated: true,
+        }
+    }
+
+    /// Begins again with a listing. Request numbers are not used twice, so late answers find nothing.
+    pub(super) fn restart(&mut self, cx: &mut WatchContext) {
+        self.close(cx);
+        let holders = Arc::clone(&self.holders);
+        *self = Sources {
+            requests: self.requests,
+            ..Sources::new(self.scope, Opening::Listing, &BTreeMap::new())
+        };
+        self.follow_cluster(cx, holders);
+    }
+
+    pub(super) fn close(&self, cx: &mut WatchContext) {
+        self.all.iter().for_each(|source| source.send(cx, ChangesAsk::Close));
+    }
+
+    /// Adapts to the replicas, their numbers of shards, and which of them are alive.
+    pub(super) fn follow_cluster(&mut self, cx: &mut WatchContext, holders: Arc<Holders>) {
+        let (is_first, mut old) = (self.holders.all().is_empty(), std::mem::take(&mut self.all));
+        for (node, _) in holders.nodes() {
+            let known: Vec<Source> = old.extract_if(.., |source| source.node == node).collect();
+            // Shard `i` has partition `i`, and the only partition of a key leads to its shard too.
+            let shards = self.scope.partitions().take((cx.shards_of)(node).into());
+            if !is_first && known.len() == shards.len() {
+                self.all.extend(known);
+                continue;
+            }
+            for partition in shards {
+                let mut source = Source::new(node, partition, position_of(&known));
+                source.is_opening = self.frontier == Some(Token(0));
+                self.all.push(source);
+            }
+            old.extend(known);
+        }
+        for source in old {
+            source.send(cx, ChangesAsk::Close);
+        }
+        for source in &mut self.all {
+            if source.has_stream() && !cx.is_alive(source.node) {
+                source.fail(cx);
+            }
+        }
+        (self.holders, self.is_health_outdated) = (holders, true);
+    }
+
+    pub(super) fn on_link_lost(&mut self, cx: &mut WatchContext, node: NodeId) {
+        self.all
+            .iter_mut()
+            .filter(|it| it.node == node && it.has_stream())
+            .for_each(|source| source.fail(cx));
+        self.is_health_outdated = true;
+    }
+
+    /// A key that `node` has reported was read without it, so its position must not advance.
+    pub(super) fn rewind(&mut self, cx: &mut WatchContext, node: NodeId) {
+        self.all.iter_mut().filter(|source| source.node == node).for_each(|source| source.rewind(cx));
+        self.is_health_outdated = true;
+    }
+
+    /// Takes an answer, or a refusal if `page` is `None`. Returns its sender if the page was awaited.
+    pub(super) fn on_reply(
+        &mut self,
+        cx: &mut WatchContext,
+        stream: u32,
+        sequence: u64,
+        page: Option<&ChangedKeys>,
+    ) -> Option<NodeId> {
+        let awaited = |(index, source): (usize, &Source)| Some((index, source.awaited(stream, sequence)?));
+        let (index, request) = self.all.iter().enumerate().find_map(awaited)?;
+        let source = &mut self.all[index];
+        self.is_health_outdated |= source.passes() < 2 || page.is_none_or(|page| page.coverage.is_some());
+        match page {
+            None => source.fail(cx),
+            Some(page) if source.has_changed_disk(page) => source.rewind(cx),
+            Some(page) => {
+                self.record_gaps(cx, index, page);
+                if self.all[index].on_page(request, page, self.scope) {
+                    self.close_gaps_by(index);
+                }
+                self.epoch = self.epoch.max(page.position.epoch);
+                return Some(self.all[index].node);
+            }
+        }
+        None
+    }
+
+    fn record_gaps(&mut self, cx: &mut WatchContext, index: usize, page: &ChangedKeys) {
+        let Some(coverage) = page.coverage.as_ref().filter(|coverage| !coverage.unvouched.is_empty()) else {
+            return;
+        };
+        // A watcher without keys can't miss a deletion.
+        if self.is_opening && self.opening != Opening::Resumption {
+            return;
+        }
+        let gaps = &mut self.all[index].gaps;
+        gaps.partitions.add(&self.scope.set_of(&coverage.unvouched));
+        gaps.reported =
+            Moment { requests: self.requests, epoch: gaps.reported.epoch.max(page.position.epoch) };
+        self.last_gap = self.requests;
+        self.all.iter_mut().for_each(|source| source.hurry(cx));
+    }
+
+    /// The source at `index` has ended a pass, which may close the gaps of others.
+    fn close_gaps_by(&mut self, index: usize) {
+        if self.all.iter().all(|source| source.gaps.partitions.is_empty()) {
+            return;
+        }
+        let (pass, vouched) = (self.all[index].last_pass, self.all[index].current());
+        for source in &mut self.all {
+            let gap = source.gaps.reported;
+            // With an older topology, the source may not know that it has stopped being a replica.
+            let mut is_later = pass.requests > gap.requests && pass.epoch >= gap.epoch;
+            mutant!(watches::EarlierAnswerVouches => is_later = true);
+            if is_later {
+                source.close_gaps(&vouched);
+            }
+        }
+        self.is_health_outdated = true;
+    }
+
+    /// Ends overdue requests, and returns the state of the sources.
+    pub(super) fn check(&mut self, cx: &mut WatchContext) -> Health {
+        for source in &mut self.all {
+            if source.on_time(cx.now.mono) {
+                source.fail(cx);
+                self.is_health_outdated = true;
+            }
+        }
+        if std::mem::take(&mut self.is_health_outdated) {
+            self.health.reset_at = self.reset_at(cx);
+            if self.is_opening {
+                self.check_opening(cx);
+            } else {
+                let have_majority = |passes| {
+                    let current = |it: &Source| {
+                        if it.passes() >= passes { it.current() } else { Partitions::default() }
+                    };
+                    self.holders.have_majority(|node| self.union_of(node, current))
+                };
+                let has_followed = self.health.has_followed || have_majority(2);
+                self.health = Health { has_majority: have_majority(1), has_followed, ..self.health };
+            }
+        }
+        self.health
+    }
+
+    /// Lets the opening go on without the sources that are down, if enough others are left.
+    fn check_opening(&mut self, cx: &mut WatchContext) {
+        let if_up =
+            |node| if self.is_up(cx, node) { self.holders.all().clone() } else { Partitions::default() };
+        self.health.has_majority = self.holders.have_majority(if_up);
+        for source in self.all.iter_mut().filter(|source| self.health.has_majority && source.is_opening) {
+            if source.is_failing() || !cx.is_alive(source.node) {
+                source.rewind(cx);
+            }
+        }
+    }
+
+    fn reset_at(&self, cx: &WatchContext) -> Option<Mono> {
+        self.all.iter().find(|source| !source.gaps.partitions.is_empty())?;
+        let gaps_of = |node| self.union_of(node, |source| source.gaps.partitions.clone());
+        let mut of_all = self.holders.at_majority(gaps_of);
+        let mut of_those_up = of_all.clone();
+        for (node, held) in self.holders.nodes() {
+            let may_vouch = held.without(&gaps_of(node));
+            of_all = of_all.without(&may_vouch);
+            if self.is_up(cx, node) {
+                of_those_up = of_those_up.without(&may_vouch);
+            }
+        }
+        if !of_all.is_empty() {
+            return Some(cx.now.mono);
+        }
+        (!of_those_up.is_empty()).then(|| self.health.reset_at.unwrap_or(cx.now.mono + GAP_TIMEOUT))
+    }
+
+    fn of_node(&self, node: NodeId) -> impl Iterator<Item = &Source> {
+        let first = self.all.partition_point(|source| source.node < node);
+        self.all[first..].iter().take_while(move |source| source.node == node)
+    }
+
+    fn is_up(&self, cx: &WatchContext, node: NodeId) -> bool {
+        cx.is_alive(node) && !self.of_node(node).any(Source::is_failing)
+    }
+
+    fn union_of(&self, node: NodeId, of_source: impl Fn(&Source) -> Partitions) -> Partitions {
+        let mut union = Partitions::default();
+        self.of_node(node).for_each(|source| union.add(&of_source(source)));
+        union
+    }
+
+    /// Moves the frontier. Returns the start and the end of the tokens that it has passed.
+    pub(super) fn advance_frontier(&mut self) -> Option<(Token, Option<Token>)> {
+        let start = self.frontier?;
+        self.frontier = self.all.iter().filter(|source| source.is_opening).map(Source::progress).min();
+        Some((start, self.frontier))
+    }
+
+    /// All keys below the frontier have been read. That ends the opening if the frontier has passed them all.
+    pub(super) fn on_keys_read(&mut self) {
+        if self.is_opening && self.frontier.is_none() {
+            (self.is_opening, self.is_health_outdated) = (false, true);
+        }
+    }
+
+    /// Sends the next request to each source that has none in flight, as far as there is room for the answers.
+    pub(super) fn ask(&mut self, cx: &mut WatchContext, query: &WatchQuery, room: Room) {
+        let bytes_max =
+            (cx.bytes_max / 8 / self.all.len().max(1)).clamp(PAGE_BYTES_MIN, PAGE_BYTES_MAX) as u32;
+        for source in self.all.iter_mut().filter(|it| it.is_idle() && it.is_opening == self.is_opening) {
+            let is_needed = self.frontier.is_none_or(|frontier| source.progress() == frontier);
+            if !(room == Room::Ample || (room == Room::Scarce && is_needed)) || !cx.is_alive(source.node) {
+                continue;
+            }
+            let mut since = match source.positions.reported {
+                Some(position) => Since::Position(position),
+                None if self.is_opening && self.opening == Opening::Now => Since::Now,
+                None => Since::Beginning,
+            };
+            let is_listing = self.is_opening && self.opening == Opening::Listing;
+            mutant!(watches::UnknownNodeFromNow if since == Since::Beginning && !is_listing => since = Since::Now);
+            let wait = match source.passes() {
+                _ if source.last_pass.requests <= self.last_gap => Duration::ZERO,
+                // A node that has just started vouches only for positions after its first checkpoint.
+                ..=3 => cx.wait / 8,
+                _ => cx.wait,
+            };
+            let (keyspace, filter, wait_ms) = (query.keyspace, query.filter.clone(), wait.as_millis() as u32);
+            self.requests += 1;
+            let message =
+                ChangesRequest { sequence: 0, keyspace, filter, since, page: None, bytes_max, wait_ms };
+            source.ask(cx, self.requests, message);
+        }
+    }
+
+    /// A batch of keys ends, so the positions so far hold once it is delivered.
+    pub(super) fn end_batch(&mut self) {
+        self.all.iter_mut().for_each(|source| source.positions.of_batch = source.positions.vouched);
+    }
+
+    /// The keys of that batch have their events. Returns whether a position has changed.
+    pub(super) fn on_batch_delivered(&mut self) -> bool {
+        let mut has_changed = false;
+        for Source { positions, .. } in &mut self.all {
+            has_changed |=
+                std::mem::replace(&mut positions.delivered, positions.of_batch) != positions.of_batch;
+        }
+        has_changed
+    }
+
+    /// The positions for a cursor.
+    pub(super) fn positions(&self) -> BTreeMap<NodeId, Position> {
+        let by_node = self.all.chunk_by(|a, b| a.node == b.node);
+        by_node.filter_map(|shards| Some((shards[0].node, position_of(shards)?))).collect()
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Mono> {
+        self.all.iter().filter_map(Source::next_timer).chain(self.health.reset_at).min()
+    }
+
+    /// The opening, while it lasts.
+    pub(super) fn opening(&self) -> Option<Opening> {
+        self.is_opening.then_some(self.opening)
+    }
+
+    /// Whether the watcher can't have a key or a cursor yet.
+    pub(super) fn is_at_start(&self) -> bool {
+        self.frontier == Some(Token(0)) && self.opening != Opening::Resumption
+    }
+
+    /// Whether the watch began with a listing, and has not got beyond it.
+    pub(super) fn has_only_listed(&self) -> bool {
+        self.opening == Opening::Listing && !self.health.has_followed
+    }
+
+    pub(super) fn scope(&self) -> Scope {
+        self.scope
+    }
+
+    pub(super) fn majority(&self) -> usize {
+        self.holders.majority()
+    }
+
+    pub(super) fn epoch(&self) -> u64 {
+        self.epoch
+    }
+}
+
+/// The position that holds for all `shards` of a node.
+fn position_of(shards: &[Source]) -> Option<Position> {
+    shards.iter().try_fold(shards.first()?.positions.delivered?, |lowest, source| {
+        let Position { disk, checkpoint, epoch } =
+            source.positions.delivered.filter(|it| it.disk == lowest.disk)?;
+        Some(Position { disk, checkpoint: checkpoint.min(lowest.checkpoint), epoch: epoch.min(lowest.epoch) })
+    })
+}
