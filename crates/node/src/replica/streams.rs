@@ -38,6 +38,10 @@ use crate::outcome::Outcome;
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// The memory of a stream without its filter and its set, approximately.
 const STREAM_BYTES: usize = 768;
+/// The buckets and records that the passes of one tick examine, approximately.
+const TICK_WORK: usize = 8_192;
+/// When many passes wait, their pages get smaller so that each has its turn within about this many ticks and does not time out.
+const TURN_TICKS: usize = 256;
 
 /// The shard that serves a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -229,7 +233,7 @@ impl Streams {
         }
     }
 
-    /// Passes share the work of one page in each tick, so that any number of them delays a write by no more than that.
+    /// Answers the requests that are due. Passes beyond [`TICK_WORK`] wait for the next tick, so that they do not hold up writes.
     fn answer_due(&mut self, cx: &mut Context, store: &Store) {
         while let Some(&(due, id)) = self.timers.first().filter(|(due, _)| *due <= cx.now.mono) {
             self.timers.pop_first();
@@ -245,14 +249,14 @@ impl Streams {
             }
         }
         let mut work = 0;
-        while work < pass::WORK_MAX
+        while work < TICK_WORK
             && let Some((_, id)) = self.passes.pop_first()
         {
             work += self.answer(cx, store, id);
         }
     }
 
-    /// Returns the work that it took, in the unit of [`pass::WORK_MAX`].
+    /// Returns how many buckets and records it has examined.
     fn answer(&mut self, cx: &mut Context, store: &Store, id: StreamId) -> usize {
         let sequence = self.by_id[&id].request.sequence;
         let (result, work) = match self.next_page(cx, store, id) {
@@ -285,8 +289,11 @@ impl Streams {
         let pass = Pass { store, holdings, request, position, horizon: self.horizon };
         stream.may_use_set &=
             self.sets.contains(id) && stream.position.is_some_and(|last| last.disk == position.disk);
-        let (page, work) =
-            if stream.may_use_set { (pass.page_of_set(&mut self.sets, id), 0) } else { pass.page_of_store() };
+        let (page, work) = if stream.may_use_set {
+            (pass.page_of_set(&mut self.sets, id), 0)
+        } else {
+            pass.page_of_store(TICK_WORK.div_ceil(1 + self.passes.len() / TURN_TICKS))
+        };
         if request.page.is_none() {
             (stream.position, stream.is_outdated) = (Some(position), false);
             if !stream.may_use_set {

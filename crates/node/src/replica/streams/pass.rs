@@ -20,8 +20,6 @@ use quorate_wire::{
 use super::holdings::Holdings;
 use super::key_sets::KeySets;
 
-/// A page ends with the bucket in which it has examined this many buckets and records. That takes about half a millisecond.
-pub(super) const WORK_MAX: usize = 8_192;
 /// The limit on a page if the request allows more.
 const PAGE_BYTES_MAX: usize = 1 << 20;
 
@@ -75,12 +73,13 @@ impl<'a> Pass<'a> {
         page
     }
 
-    /// The next page of the store, and how many buckets and records were examined for it.
-    pub(super) fn page_of_store(&self) -> (ChangedKeys, usize) {
+    /// The next page of the store, and how many buckets and records were examined for it. It ends with the bucket in
+    /// which that number reaches `work_max`.
+    pub(super) fn page_of_store(&self, work_max: usize) -> (ChangedKeys, usize) {
         let ((mut page, mut room), start) = (self.empty_page(), self.start());
         let (mut coverage, mut found, mut work) = (Coverage::default(), Vec::new(), 0);
         'page: for (partition, held_since) in self.partitions(start.token) {
-            if work >= WORK_MAX {
+            if work >= work_max {
                 page.next = Some(NextPage { token: partition.first_token(), key: Bytes::new() });
                 break;
             }

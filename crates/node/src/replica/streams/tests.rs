@@ -301,7 +301,7 @@ fn a_key_that_changes_behind_a_pass_is_in_the_next_one() {
 #[test]
 fn a_tick_examines_a_bounded_number_of_records_and_skips_unchanged_buckets() {
     let mut replica = Replica::new();
-    replica.write_many(pass::WORK_MAX);
+    replica.write_many(TICK_WORK);
     let position = replica.checkpoint();
     assert_eq!(replica.resume(position).len(), 1);
     let request = ChangesRequest {
