@@ -1,4 +1,4 @@
-"""Starts servers of the Redis protocol on loopback, for speed.py. Each one syncs a write before it acknowledges it."""
+"""Starts servers on loopback, for speed.py and watch.py. Each one syncs a write before it acknowledges it."""
 
 import itertools
 import os
@@ -8,6 +8,7 @@ import tempfile
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack, closing
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
@@ -41,6 +42,14 @@ def output_of(*command: object) -> str:
 def encode(words: Sequence[str]) -> bytes:
     """Encodes a command whose words are ASCII."""
     return (f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)).encode("ascii")
+
+
+def fetch(port: int, path: str) -> str:
+    with closing(HTTPConnection(HOST, port, TIMEOUT_SECONDS)) as connection:
+        connection.request("GET", path)
+        if (response := connection.getresponse()).status != 200:
+            raise Failure(f"{path} has the status {response.status}")
+        return response.read().decode()
 
 
 class Connection:
@@ -79,23 +88,28 @@ class Server:
         self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="quorate-bench.")))
         self.processes: list[subprocess.Popen[bytes]] = []
 
-    def start(self, *command: object) -> None:
-        with (self.folder / "log").open("ab") as log:
-            process = subprocess.Popen([str(word) for word in command], stdout=log, stderr=log)
+    def start(self, *command: object, log: str = "log") -> subprocess.Popen[bytes]:
+        with (self.folder / log).open("ab") as output:
+            process = subprocess.Popen([str(word) for word in command], stdout=output, stderr=output)
         self.processes.append(self.stack.enter_context(process))
         self.stack.callback(process.kill)
+        return process
 
     def connect(self) -> closing[Connection]:
         return closing(Connection(self.port))
+
+    def probe(self) -> None:
+        """Raises an exception unless the server takes writes."""
+        with self.connect() as connection:
+            connection.call("SET", "ready", "1")
+            connection.call("DEL", "ready")
 
     def wait_until_ready(self) -> None:
         deadline = time.monotonic() + TIMEOUT_SECONDS
         while time.monotonic() < deadline and all(process.poll() is None for process in self.processes):
             try:
-                with self.connect() as connection:
-                    connection.call("SET", "ready", "1")
-                    connection.call("DEL", "ready")
-                    return
+                self.probe()
+                return
             except (OSError, Failure):
                 time.sleep(0.1)
         raise Failure(f"{self.name} does not start: {(self.folder / 'log').read_text()[-500:]}")
@@ -123,17 +137,43 @@ class Quorate(Server):
     def __init__(self, stack: ExitStack, name: str, binaries: Path, nodes: int = 1, settings: str = "") -> None:
         """`settings` are lines of cluster.toml, which continue the table of the keyspace."""
         super().__init__(stack, name)
-        self.config, self.kvctl, self.http_port = self.folder / "cluster.toml", binaries / "kvctl", free_port()
+        self.config, self.kvctl, self.replica = self.folder / "cluster.toml", binaries / "kvctl", binaries / "replica"
+        self.ports = [self.port, *(free_port() for _ in range(1, nodes))]
+        self.http_ports = [free_port() for _ in range(nodes)]
+        self.nodes: dict[int, subprocess.Popen[bytes]] = {}
         text = '[cluster]\nname = "bench"\n[wal]\nsync = "always"\n'
-        for node in range(nodes):
-            redis, http = (free_port(), free_port()) if node else (self.port, self.http_port)
+        for node, (redis, http) in enumerate(zip(self.ports, self.http_ports)):
             text += f'[[node]]\nid = "n{node}"\ndata_dir = "n{node}"\naddr = "{HOST}:{free_port()}"\n'
             text += f'resp_addr = "{HOST}:{redis}"\nhttp_addr = "{HOST}:{http}"\n'
         text += f'[[keyspace]]\nname = "default"\nn = {nodes}\nread = "QUORUM"\nwrite = "QUORUM"\n{settings}\n'
         self.config.write_text(text)
         for node in range(nodes):
-            self.start(binaries / "replica", "--config", self.config, "--node", f"n{node}")
+            self.start_node(node)
         self.wait_until_ready()
+
+    def start_node(self, node: int) -> None:
+        self.nodes[node] = self.start(self.replica, "--config", self.config, "--node", f"n{node}")
+
+    def stop_node(self, node: int) -> None:
+        process = self.nodes.pop(node)
+        process.terminate()
+        process.wait(TIMEOUT_SECONDS)
+        self.processes.remove(process)
+
+    def connect_http(self) -> closing[HTTPConnection]:
+        return closing(HTTPConnection(HOST, self.http_ports[0], TIMEOUT_SECONDS))
+
+    def is_healthy(self) -> bool:
+        try:
+            output_of(self.kvctl, "status", "--exit-code", "--config", self.config)
+        except Failure:
+            return False
+        return True
+
+    def metric(self, name: str) -> float:
+        """The sum over all labels at the first node."""
+        lines = fetch(self.http_ports[0], "/metrics").splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith((name + " ", name + "{")))
 
 
 class Peer(Server):
@@ -148,3 +188,23 @@ class Peer(Server):
         config.write_text(f"bind {HOST}\nport {self.port}\ndir {self.folder}\n{synced}\n")
         self.start(program, *(["-c"] if name == "Kvrocks" else []), config)
         self.wait_until_ready()
+
+
+class Etcd(Server):
+    """Members with their default settings. They don't speak the Redis protocol."""
+
+    def __init__(self, stack: ExitStack, program: str, members: int) -> None:
+        super().__init__(stack, "etcd")
+        self.ports = [free_port() for _ in range(members)]
+        peers = {f"m{member}": f"http://{HOST}:{free_port()}" for member in range(members)}
+        cluster = ",".join(f"{name}={peer}" for name, peer in peers.items())
+        for (name, peer), port in zip(peers.items(), self.ports):
+            flags = f"--name {name} --initial-cluster {cluster} --logger zap --log-level error"
+            flags += f" --listen-peer-urls {peer} --initial-advertise-peer-urls {peer}"
+            flags += f" --listen-client-urls http://{HOST}:{port} --advertise-client-urls http://{HOST}:{port}"
+            self.start(program, "--data-dir", self.folder / name, *flags.split())
+        self.wait_until_ready()
+
+    def probe(self) -> None:
+        for port in self.ports:
+            fetch(port, "/health")

@@ -17,7 +17,6 @@ import argparse
 import base64
 import csv
 import functools
-import http.client
 import json
 import os
 import random
@@ -28,7 +27,7 @@ import sys
 import time
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 from statistics import median
@@ -210,7 +209,7 @@ def list_by_keys(server: Quorate, prefix: str) -> int:
 
 def list_by_http(server: Quorate, prefix: str) -> int:
     cursor, found = None, 0
-    with closing(http.client.HTTPConnection(HOST, server.http_port)) as connection:
+    with server.connect_http() as connection:
         while True:
             connection.request("GET", f"/api/v1/scan?prefix={prefix}" + (f"&cursor={cursor}" if cursor else ""))
             *records, last = connection.getresponse().read().splitlines()
@@ -301,6 +300,23 @@ def compression(options: Options, _: ExitStack) -> None:
     print_table(f"One node with {keys:,} values", ["values", "", "uncompressed", "compressed (ratio)"], rows)
 
 
+def run_parts(options: Options, parts: dict[str, Callable[[Options, ExitStack], None]]) -> None:
+    if min(options.keys, options.rounds, options.seconds) <= 0:
+        sys.exit("--keys, --rounds and --seconds must be above 0")
+    # The programs would read these variables as settings.
+    for name in [name for name in os.environ if name.startswith("KV_")]:
+        del os.environ[name]
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, lambda *_: sys.exit("interrupted"))
+    for part in options.parts:
+        print(f"\n## {part}\n", flush=True)
+        try:
+            with ExitStack() as stack:
+                parts[part](options, stack)
+        except (Failure, OSError, subprocess.TimeoutExpired) as error:
+            sys.exit(f"{part} was not measured completely: {error}")
+
+
 def main() -> None:
     parts: dict[str, Callable[[Options, ExitStack], None]] = {
         part.__name__: part for part in (table, scan, compression, memory, shards)
@@ -315,21 +331,7 @@ def main() -> None:
     parser.add_argument("--keys", type=int, default=300_000, help="of table and shards; default: %(default)s")
     parser.add_argument("--rounds", type=int, default=7, help="bursts of each load; default: %(default)s")
     parser.add_argument("--seconds", type=float, default=0.55, help="length of a burst; default: %(default)s")
-    options = parser.parse_args()
-    if min(options.keys, options.rounds, options.seconds) <= 0:
-        parser.error("--keys, --rounds and --seconds must be above 0")
-    # The programs would read these variables as settings.
-    for name in [name for name in os.environ if name.startswith("KV_")]:
-        del os.environ[name]
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, lambda *_: sys.exit("interrupted"))
-    for part in options.parts:
-        print(f"\n## {part}\n", flush=True)
-        try:
-            with ExitStack() as stack:
-                parts[part](options, stack)
-        except (Failure, OSError, subprocess.TimeoutExpired) as error:
-            sys.exit(f"{part} was not measured completely: {error}")
+    run_parts(parser.parse_args(), parts)
 
 
 if __name__ == "__main__":

@@ -10,12 +10,16 @@ import (
 	"go.uber.org/zap"
 )
 
-func etcd(address string) (client, error) {
-	connection, err := clientv3.New(clientv3.Config{
+func connectEtcd(address string) (*clientv3.Client, error) {
+	return clientv3.New(clientv3.Config{
 		Logger:      zap.NewNop(), // It warns of every request that the end cuts off.
 		Endpoints:   []string{address},
 		DialTimeout: 5 * time.Second,
 	})
+}
+
+func etcd(address string) (client, error) {
+	connection, err := connectEtcd(address)
 	if err != nil {
 		return nil, err
 	}

@@ -1,5 +1,6 @@
 // Puts, gets or increments of random keys on etcd, Cassandra or a Redis port, each client waiting for its answer before it asks again:
 // what `redis-benchmark -P 1` does with replicas. One line: operations per second, median and 99 % in ms, failed.
+// With -watchers, these figures describe the events of watches instead.
 package main
 
 import (
@@ -20,8 +21,11 @@ var (
 	clients   = flag.Int("clients", 64, "connections, each with one request under way")
 	keys      = flag.Int("keys", 1_000_000, "different keys")
 	size      = flag.Int("size", 100, "bytes of a value")
-	load      = flag.String("load", "put", "put, incr, get (etcd: linearizable, Cassandra: QUORUM) or get-serializable (etcd)")
+	load      = flag.String("load", "put", "put, incr, get (etcd: linearizable, Cassandra: QUORUM), get-serializable (etcd) or put-get (redis)")
 	duration  = flag.Duration("duration", 8*time.Second, "how long")
+
+	watchers       = flag.Int("watchers", 0, "watchers of each key, each with a connection of its own")
+	watchEndpoints = flag.String("watch-endpoints", "127.0.0.1:2379", "addresses for the watchers; with -store redis, the HTTP addresses of Quorate")
 )
 
 // What one client saw.
@@ -48,6 +52,10 @@ func main() {
 		}
 		connections[i] = connection
 	}
+	if *watchers > 0 {
+		timeEvents(connections)
+		return
+	}
 	results := make([]seen, *clients)
 	ctx, cancel := context.WithTimeout(context.Background(), *duration)
 	defer cancel()
@@ -64,11 +72,15 @@ func main() {
 	report(results, time.Since(begin))
 }
 
+func keyName(number int) string {
+	return fmt.Sprintf("key:%012d", number)
+}
+
 // Asks until the time is up.
 func ask(ctx context.Context, connection client) (all seen) {
 	value := strings.Repeat("x", *size)
 	for ctx.Err() == nil {
-		key := fmt.Sprintf("key:%012d", rand.IntN(*keys))
+		key := keyName(rand.IntN(*keys))
 		begin := time.Now()
 		err := connection(ctx, key, value)
 		if ctx.Err() != nil {

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// SET or INCR over the Redis protocol.
+// SET, SET followed by GET, or INCR over the Redis protocol.
 func redis(address string) (client, error) {
 	connection, err := net.Dial("tcp", address)
 	if err != nil {
@@ -38,6 +38,17 @@ func redis(address string) (client, error) {
 			_, err := call("SET " + key + " " + value)
 			return err
 		}, nil
+	case "put-get":
+		return func(_ context.Context, key, value string) error {
+			if _, err := call("SET " + key + " " + value); err != nil {
+				return err
+			}
+			if _, err := call("GET " + key); err != nil {
+				return err
+			}
+			_, err := replies.ReadString('\n')
+			return err
+		}, nil
 	case "incr":
 		return func(_ context.Context, key, _ string) error {
 			reply, err := call("INCR counter:" + key)
@@ -49,5 +60,5 @@ func redis(address string) (client, error) {
 			return err
 		}, nil
 	}
-	return nil, fmt.Errorf("-load is put or incr for redis, not %q", *load)
+	return nil, fmt.Errorf("-load is put, put-get or incr for redis, not %q", *load)
 }
