@@ -34,3 +34,4 @@ mod transcript;
 mod truncating;
 mod tutorial;
 mod upgrade;
+mod watching;
