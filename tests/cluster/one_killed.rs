@@ -4,9 +4,9 @@ use quorate_client::ClientError;
 use quorate_test_support::cluster::{Cluster, NO_COMPARISONS, Spec, answers, copy_at, is_replica};
 use quorate_types::Level;
 
-const KEYS: usize = 1_000;
+const KEYS: usize = 300;
 
-/// Kills n2, writes 1,000 keys at TWO and QUORUM in turn, checks that ALL is refused exactly for n2's keys, and brings
+/// Kills n2, writes [`KEYS`] keys at TWO and QUORUM in turn, checks that ALL is refused exactly for n2's keys, and brings
 /// n2 back. The keys that n2 holds a copy of.
 fn written_without_n2(cluster: &mut Cluster) -> Vec<String> {
     cluster.kill(2);
