@@ -209,10 +209,11 @@ impl Watch {
         if self.sources.check(cx).reset_at.is_some_and(|at| at <= cx.now.mono) {
             self.outdated_listings =
                 if self.sources.has_only_listed() { self.outdated_listings + 1 } else { 0 };
-            if self.outdated_listings == OUTDATED_LISTINGS_MAX {
-                return Err(Refusal::ListingTooSlow);
-            }
             self.reset(cx, ResetReason::CursorTooOld);
+        }
+        if self.outdated_listings == OUTDATED_LISTINGS_MAX {
+            // Only a waiting request can take the refusal to the watcher.
+            return if demand == Demand::Waiting { Err(Refusal::ListingTooSlow) } else { Ok(()) };
         }
         if let Some((start, end)) = self.sources.advance_frontier() {
             self.keys.release_range(start, end);

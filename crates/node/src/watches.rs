@@ -93,6 +93,7 @@ impl Shared {
             },
             mark: replica.store().truncation(keyspace),
             bytes_max: self.bytes_max(cx),
+            bytes_assured: config.watches.watches_bytes_max / 2 / self.load.prefixes.max(1),
             wait: (config.repair.purge_delay / 4).clamp(Duration::from_millis(100), REPLICA_WAIT_MAX),
             holders: &mut self.holders,
             out: &mut effects,
@@ -185,6 +186,10 @@ impl Watches {
     ) -> Result<u32, Refusal> {
         let (WatchRequest { id, query, start, .. }, limits) = (request, &cx.config.watches);
         cx.peers.check_members_speak(PROTOCOL_WATCH, cx.topology, "watches")?;
+        // Until then this node may not know its cluster's lineage, and would take a valid cursor for that of another cluster.
+        if !(cx.topology.active().is_disk_verified && cx.topology.active().is_disk_registered) {
+            return Err(Refusal::CatchingUp.for_older());
+        }
         match &query.filter {
             WatchFilter::Key(_) if self.shared.load.keys >= limits.watch_keys_max => {
                 cx.counters.limit_watch_keys += 1;

@@ -127,7 +127,7 @@ impl ReadTask {
 
     /// Tells the watch which reporters have not answered, and the version that a round must at least find.
     fn record_caveats(&self, context: &mut Context, version_min: Option<quorate_types::Version>) {
-        let Some(reporters) = self.reporters else { return };
+        let Some(reporters) = self.reporters.filter(|_| self.tracker.is_met()) else { return };
         let missed = self.tracker.quorum.replicas.nodes_of(reporters.without(self.tracker.answered));
         if !missed.is_empty() || version_min.is_some() {
             context.shared.caveats.insert(self.tracker.origin.number, Caveats { missed, version_min });

@@ -38,7 +38,7 @@ pub struct WatchReadResult {
     pub is_confirmed: bool,
     /// The record, which may be a tombstone or expired.
     pub record: Option<Record>,
-    /// The reporters that did not answer.
+    /// The reporters that did not answer, although a majority did.
     pub missed: Vec<NodeId>,
 }
 

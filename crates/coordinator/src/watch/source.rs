@@ -251,6 +251,14 @@ impl Source {
     /// Goes back to its position in the cursor, and leaves the opening.
     pub(super) fn rewind(&mut self, cx: &mut WatchContext) {
         self.send(cx, ChangesAsk::Close);
+        let failures = self.stream.failures;
         *self = Source::new(self.node, self.partition, self.positions.delivered);
+        self.stream.failures = failures;
+    }
+
+    /// It answers again after it has left the opening, so it counts as up. It starts again when the opening is over.
+    pub(super) fn on_recovered(&mut self, cx: &mut WatchContext) {
+        self.stream.failures = 0;
+        self.rewind(cx);
     }
 }

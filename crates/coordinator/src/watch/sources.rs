@@ -168,6 +168,7 @@ impl Sources {
         self.is_health_outdated |= source.passes() < 2 || page.is_none_or(|page| page.coverage.is_some());
         match page {
             None => source.fail(cx),
+            Some(_) if self.is_opening && !source.is_opening => source.on_recovered(cx),
             Some(page) if source.has_changed_disk(page) => source.rewind(cx),
             Some(page) => {
                 self.record_gaps(cx, index, page);
@@ -302,16 +303,20 @@ impl Sources {
 
     /// Sends the next request to each source that has none in flight, as far as there is room for the answers.
     pub(super) fn ask(&mut self, cx: &mut WatchContext, query: &WatchQuery, room: Room) {
-        let bytes_max =
-            (cx.bytes_max / 8 / self.all.len().max(1)).clamp(PAGE_BYTES_MIN, PAGE_BYTES_MAX) as u32;
-        for source in self.all.iter_mut().filter(|it| it.is_idle() && it.is_opening == self.is_opening) {
-            let is_needed = self.frontier.is_none_or(|frontier| source.progress() == frontier);
+        let bytes_max = (cx.bytes_max.min(cx.bytes_assured) / 8 / self.all.len().max(1))
+            .clamp(PAGE_BYTES_MIN, PAGE_BYTES_MAX) as u32;
+        for source in self
+            .all
+            .iter_mut()
+            .filter(|it| it.is_idle() && (it.is_opening == self.is_opening || it.is_failing()))
+        {
+            let is_needed = self.frontier.is_none_or(|frontier| source.progress() <= frontier);
             if !(room == Room::Ample || (room == Room::Scarce && is_needed)) || !cx.is_alive(source.node) {
                 continue;
             }
             let mut since = match source.positions.reported {
                 Some(position) => Since::Position(position),
-                None if self.is_opening && self.opening == Opening::Now => Since::Now,
+                None if source.is_opening && self.opening == Opening::Now => Since::Now,
                 None => Since::Beginning,
             };
             let is_listing = self.is_opening && self.opening == Opening::Listing;

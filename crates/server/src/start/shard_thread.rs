@@ -79,7 +79,9 @@ impl ShardThread {
             cross_shard: CrossShard::new(
                 index,
                 &state.inboxes,
-                config.limits.requests_max + config.limits.watch_keys_max + config.limits.watch_prefixes_max,
+                config.limits.requests_max
+                    + config.watches.watch_keys_max
+                    + config.watches.watch_prefixes_max,
             ),
             admission: Admission::new(config),
             slow_log: SlowLog::default(),
