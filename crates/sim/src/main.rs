@@ -47,9 +47,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
     }
     if args.mutants.is_empty() && args.plan.is_none() {
         args.mutants = Mutant::all();
-        // Each bug of data centres has a scenario too.
-        args.mutants
-            .retain(|mutant| *mutant != FOUND_BY_REGRESSION && !matches!(mutant, Mutant::Datacenters(_)));
+        args.mutants.retain(|mutant| *mutant != FOUND_BY_REGRESSION && !mutant.needs_scenario());
     }
     Ok(args)
 }

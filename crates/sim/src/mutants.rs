@@ -7,7 +7,7 @@
 use std::fmt;
 
 use quorate_types::mutants as cluster;
-use quorate_types::mutants::{datacenters, programs};
+use quorate_types::mutants::{datacenters, programs, watches};
 use quorate_wal::mutants as log;
 
 #[doc(hidden)]
@@ -29,6 +29,8 @@ pub enum Mutant {
     Programs(programs::Mutant),
     /// Of several data centres.
     Datacenters(datacenters::Mutant),
+    /// Of watches.
+    Watches(watches::Mutant),
     /// Of the log.
     Log(log::Mutant),
 }
@@ -50,7 +52,7 @@ const OF_THE_LOG: &[log::Mutant] = &[
 ];
 
 impl Mutant {
-    /// All of the cluster, of programs and of data centres, and [`OF_THE_LOG`].
+    /// All of the cluster, of programs, of data centres and of watches, and [`OF_THE_LOG`].
     pub fn all() -> Vec<Mutant> {
         let of_the_cluster = cluster::Mutant::ALL.iter().copied().map(Mutant::Cluster);
         let of_programs = programs::Mutant::ALL.iter().copied().map(Mutant::Programs);
@@ -58,8 +60,14 @@ impl Mutant {
         of_the_cluster
             .chain(of_programs)
             .chain(of_datacenters)
+            .chain(watches::Mutant::ALL.iter().copied().map(Mutant::Watches))
             .chain(OF_THE_LOG.iter().copied().map(Mutant::Log))
             .collect()
+    }
+
+    /// Whether it needs data centres or watchers. Few random plans have those, so a scenario must find it.
+    pub fn needs_scenario(self) -> bool {
+        matches!(self, Mutant::Datacenters(_) | Mutant::Watches(_))
     }
 
     /// Runs `plan` with only this bug.
@@ -68,6 +76,7 @@ impl Mutant {
             Mutant::Cluster(mutant) => cluster::with(Some(mutant), || run(plan)),
             Mutant::Programs(mutant) => programs::with(Some(mutant), || run(plan)),
             Mutant::Datacenters(mutant) => datacenters::with(Some(mutant), || run(plan)),
+            Mutant::Watches(mutant) => watches::with(Some(mutant), || run(plan)),
             Mutant::Log(mutant) => log::with(Some(mutant), || run(plan)),
         }
     }
@@ -79,6 +88,7 @@ impl fmt::Display for Mutant {
             Mutant::Cluster(mutant) => write!(f, "{mutant:?}"),
             Mutant::Programs(mutant) => write!(f, "{mutant:?}"),
             Mutant::Datacenters(mutant) => write!(f, "{mutant:?}"),
+            Mutant::Watches(mutant) => write!(f, "{mutant:?}"),
             Mutant::Log(mutant) => write!(f, "wal::{mutant:?}"),
         }
     }
@@ -106,11 +116,14 @@ pub enum Search {
     Ours(u64),
 }
 
-/// Searches for `mutant` in the seeds of a range, in plans that have data centres only if it needs them.
+/// Searches for `mutant` in the seeds of a range, in plans that have data centres or watchers only if it needs them.
 pub fn search(mutant: Mutant, range: u64, seeds_max: u64) -> Search {
-    let needs_datacenters = matches!(mutant, Mutant::Datacenters(_));
-    let draw = if needs_datacenters { Plan::draw } else { Plan::draw_in_one_datacenter };
-    let seeds = ((range + 1) * RANGE..).filter(|seed| !needs_datacenters || Plan::draws_datacenters(*seed));
+    let draw = if mutant.needs_scenario() { Plan::draw } else { Plan::draw_basic };
+    let seeds = ((range + 1) * RANGE..).filter(|seed| match mutant {
+        Mutant::Datacenters(_) => Plan::draws_datacenters(*seed),
+        Mutant::Watches(_) => Plan::draws_watchers(*seed),
+        _ => true,
+    });
     for (i, seed) in (0..seeds_max).zip(seeds) {
         let plan = draw(seed, Shape::default());
         let report = mutant.run(&plan);

@@ -23,6 +23,7 @@ mod relays;
 mod restores;
 mod sessions;
 mod storage;
+mod watches;
 
 use std::time::Duration;
 
@@ -43,6 +44,7 @@ pub use limits::{RUN_MS_MAX, STEPS_MAX, VALUE_BYTES_MAX};
 pub use load::{Grid, Load};
 pub use programs::ListProgram;
 pub use sessions::SessionRequest;
+pub use watches::{WatchAction, WatchSpec};
 
 /// The names of the arrays of tables in a file.
 const LISTS: [&str; 3] = ["key", "load", "step"];
@@ -128,6 +130,13 @@ pub enum Action {
         /// The change.
         what: Change,
     },
+    /// A watcher starts, pauses, disconnects or resumes.
+    Watch {
+        /// Its number.
+        watcher: u64,
+        /// What it does.
+        what: WatchAction,
+    },
     /// The request with this id is sent a second time.
     Again(u64),
     /// Waits until a condition holds. All later steps are delayed by that time.
@@ -146,6 +155,16 @@ pub enum Action {
     },
     /// A text that is printed.
     Say(String),
+}
+
+impl Action {
+    /// The request of a client, with or without a session.
+    pub(crate) fn request(&self) -> Option<&ClientRequest> {
+        match self {
+            Action::Ask(ask) | Action::Session(SessionRequest { ask, .. }) => Some(ask),
+            _ => None,
+        }
+    }
 }
 
 /// A client's request.
@@ -206,6 +225,11 @@ pub enum RequestKind {
         /// The approximate size of the value.
         #[serde(default)]
         bytes: usize,
+    },
+    /// Change only the expiry.
+    Expire {
+        /// The new time to live.
+        ttl_ms: u64,
     },
     /// Delete the key.
     Delete,

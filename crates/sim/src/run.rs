@@ -14,6 +14,7 @@ mod conditions;
 mod context;
 mod datacenters;
 mod disks;
+mod expiries;
 mod faults;
 mod full_disks;
 mod full_memory;
@@ -28,6 +29,7 @@ mod report;
 mod requests;
 mod retry;
 mod sessions;
+mod watches;
 
 use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe, catch_unwind};
@@ -44,6 +46,7 @@ use atomic::AtomicKeys;
 use conditions::unmet;
 use context::Context;
 use datacenters::{Lags, record_layout};
+use expiries::Expiries;
 use faults::Faults;
 use operator::Operator;
 use processes::Processes;
@@ -53,6 +56,7 @@ use relays::Relays;
 pub use report::{Ending, Report, Tally, Violation};
 use requests::Requests;
 use sessions::Sessions;
+use watches::Watchers;
 
 /// How often a condition is checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -66,6 +70,8 @@ struct Run<'a> {
     atomic: AtomicKeys,
     programs: Programs,
     sessions: Sessions,
+    expiries: Expiries,
+    watchers: Watchers,
     relays: Relays,
     operator: Operator,
     lags: Lags,
@@ -123,8 +129,22 @@ impl<'a> Run<'a> {
         let topology = Arc::clone(cx.cluster.topology());
         record_layout(&mut cx, &topology);
         let (atomic, operator, lags) = (AtomicKeys::new(&cx), Operator::new(topology), Lags::new(&cx));
-        let (faults, processes, requests, programs, sessions, relays) = Default::default();
-        Run { cx, faults, processes, requests, atomic, programs, sessions, relays, operator, lags }
+        let (faults, processes, requests, programs, sessions, watchers, relays) = Default::default();
+        let expiries = Expiries::new(&cx);
+        Run {
+            cx,
+            faults,
+            processes,
+            requests,
+            atomic,
+            programs,
+            sessions,
+            expiries,
+            watchers,
+            relays,
+            operator,
+            lags,
+        }
     }
 
     fn run(&mut self) {
@@ -140,6 +160,7 @@ impl<'a> Run<'a> {
                 }
                 Action::Change { by, what } => self.operator.change(&mut self.cx, *by, what),
                 Action::Session(request) => self.sessions.request(&mut self.cx, request),
+                Action::Watch { watcher, what } => self.watchers.act(&mut self.cx, *watcher, what),
                 Action::Again(id) => self.requests.duplicate(&mut self.cx, *id),
                 Action::Until { wanted, within_ms } => later += self.wait_until(wanted, *within_ms),
                 Action::Throughout { wanted, for_ms } => later += self.check_throughout(wanted, *for_ms),
@@ -155,7 +176,7 @@ impl<'a> Run<'a> {
     fn run_to(&mut self, until: Mono) {
         while self.cx.now() < until {
             let faults = [self.faults.next_timer(), self.processes.next_timer()];
-            let clients = [self.operator.next_timer(), self.relays.next_timer()];
+            let clients = [self.operator.next_timer(), self.relays.next_timer(), self.watchers.next_timer()];
             let next = faults.into_iter().chain(clients).flatten().min();
             self.cx.cluster.run_until_event(next.map_or(until, |at| at.min(until)));
             self.operator.record_topologies(&mut self.cx);
@@ -163,10 +184,12 @@ impl<'a> Run<'a> {
             self.processes.take_crashes(&mut self.cx);
             self.cx.recorder.sample_copies(&self.cx.cluster);
             self.lags.check(&mut self.cx);
+            self.watchers.check_memory(&mut self.cx);
             self.faults.end_due(&mut self.cx);
             self.processes.restart_stopped(&mut self.cx);
             self.operator.request_changes(&mut self.cx);
             self.advance_relays();
+            self.watchers.send_due(&mut self.cx);
             self.cx.report_events();
         }
     }
@@ -181,7 +204,8 @@ impl<'a> Run<'a> {
             self.cx.count("asked a node that was down");
         } else if let RequestKind::Program(kind) = request.what {
             self.programs.request(&mut self.cx, request, kind);
-        } else if !self.atomic.request(&mut self.cx, request) {
+        } else if !self.atomic.request(&mut self.cx, request) && !self.expiries.request(&mut self.cx, request)
+        {
             self.requests.request(&mut self.cx, request);
         }
     }
@@ -201,8 +225,13 @@ impl<'a> Run<'a> {
             self.relays.on_answer(self.cx.now(), &answer);
             if let Some(Response { body: ResponseBody::Page(outcome), .. }) = &mut answer.response {
                 // The history does not know the keys that have checks of their own.
-                let omitted =
-                    || self.atomic.names().chain(self.programs.names()).chain(self.sessions.names());
+                let omitted = || {
+                    self.atomic
+                        .names()
+                        .chain(self.programs.names())
+                        .chain(self.sessions.names())
+                        .chain(self.expiries.names())
+                };
                 let omit = |entries: &mut Entries| {
                     entries.retain(|(listed, _)| omitted().all(|key| key.name != *listed));
                 };
@@ -217,7 +246,9 @@ impl<'a> Run<'a> {
             if !(self.operator.on_answer(&mut self.cx, &answer)
                 || self.atomic.on_answer(&mut self.cx, &answer)
                 || self.programs.on_answer(&mut self.cx, &answer)
-                || self.sessions.on_answer(&mut self.cx, &answer))
+                || self.sessions.on_answer(&mut self.cx, &answer)
+                || self.expiries.on_answer(&answer)
+                || self.watchers.on_answer(&mut self.cx, &answer))
                 && let Some(op) = self.requests.on_answer(&mut self.cx, &answer)
             {
                 self.lags.on_answer(&self.cx, op);
@@ -247,7 +278,7 @@ impl<'a> Run<'a> {
     fn wait_until(&mut self, wanted: &Condition, within_ms: u64) -> Duration {
         let begun = self.cx.now();
         let until = begun + Duration::from_millis(within_ms);
-        while let Some(actual) = unmet(&self.cx, &self.requests, &self.atomic, wanted) {
+        while let Some(actual) = unmet(&self.cx, &self.requests, &self.atomic, &self.watchers, wanted) {
             let now = self.cx.now();
             if now >= until {
                 self.cx.fail(format!("expected within {within_ms} ms: {wanted}; {actual}"));
@@ -265,7 +296,7 @@ impl<'a> Run<'a> {
         let until = begun + Duration::from_millis(for_ms);
         loop {
             let now = self.cx.now();
-            if let Some(actual) = unmet(&self.cx, &self.requests, &self.atomic, wanted) {
+            if let Some(actual) = unmet(&self.cx, &self.requests, &self.atomic, &self.watchers, wanted) {
                 let held_for = now.since(begun);
                 let what = format!("expected for {for_ms} ms: {wanted}; after {held_for:?}: {actual}");
                 self.cx.fail(what);

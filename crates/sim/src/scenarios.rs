@@ -40,7 +40,11 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "rot-repaired", "rwn-grid", "secondary-promotes", "session-after-purge", "session-at-one",
     "sloppy-then-permanent", "snapshot-plus-log", "stale-own-version", "three-of-four",
     "tombstone-not-revived", "update-invalid", "update-nonreplica-failed", "update-one-failed",
-    "update-replicates", "update-stabilised", "update-two-failed", "wal-replay", "tour",
+    "update-replicates", "update-stabilised", "update-two-failed", "wal-replay",
+    "watch-backlog", "watch-crash-in-checkpoint", "watch-expiry", "watch-gap", "watch-late-write",
+    "watch-move", "watch-new-disk", "watch-one-copy", "watch-purge", "watch-purge-between-pages",
+    "watch-purge-then-move", "watch-rolling-restart", "watch-slow-listing", "watch-stuck",
+    "watch-writes-in-listing", "tour",
 );
 
 /// Bugs of Quorate and of other stores.

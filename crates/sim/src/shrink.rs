@@ -6,7 +6,7 @@
 
 use crate::cluster::{ClusterSpec, KeyspaceSpec, Membership, Storage, Tuning};
 use crate::plan::Change::{Alter, Place};
-use crate::plan::{Action, ClientRequest, Plan, SessionRequest};
+use crate::plan::{Action, ClientRequest, Plan, SessionRequest, WatchAction, WatchSpec};
 
 /// The outcome of shrinking.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -143,6 +143,7 @@ fn without_space(plan: &Plan, gone: usize) -> Plan {
     plan.steps.retain_mut(|step| match &mut step.act {
         Action::Ask(ClientRequest { space, .. })
         | Action::Session(SessionRequest { ask: ClientRequest { space, .. }, .. })
+        | Action::Watch { what: WatchAction::Start(WatchSpec { space, .. }), .. }
         | Action::Change { what: Alter { space, .. } | Place { space, .. }, .. } => {
             std::mem::replace(space, *space - usize::from(*space > gone)) != gone
         }

@@ -9,11 +9,34 @@ use crate::plan::Fault;
 
 /// The names of all faults, recoveries, reachable limits and named points.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    Fault::NAMES.iter().chain(COUNTERS).chain(OF_DATACENTERS).copied().chain(Point::all().map(Point::name))
+    [Fault::NAMES, COUNTERS, OF_DATACENTERS, OF_WATCHERS]
+        .into_iter()
+        .flatten()
+        .copied()
+        .chain(Point::all().map(Point::name))
 }
 
 /// Counters of plans with data centres.
 pub const OF_DATACENTERS: &[&str] = &["local request checked", "crossings of a write checked", "lag checked"];
+
+/// Counters of plans with watchers.
+pub const OF_WATCHERS: &[&str] = &[
+    "value watched",
+    "deletion watched",
+    "siblings watched",
+    "change of an expiry watched",
+    "watcher paused",
+    "watcher stalled",
+    "cursor taken to another node",
+    "watcher moved to another data centre",
+    "watcher reset by a purge",
+    "watcher reset by a truncation",
+    "watcher reset in its listing",
+    "watcher reset after a restore",
+    "watcher synced that must not be reset",
+    "key of a watcher checked",
+    "time of a write checked beside watchers",
+];
 
 /// Counters of runs, nodes and the network.
 const COUNTERS: &[&str] = &[

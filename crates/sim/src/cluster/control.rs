@@ -136,6 +136,14 @@ impl Cluster {
         self.replicas[k].machine.feed(&mut self.kernel, shard, Event::Request { origin, request });
     }
 
+    /// Tells replica `k`, which runs, that the connection of a session was closed.
+    pub(crate) fn close_session(&mut self, session: u64, k: usize) {
+        for shard in 0..self.shards(k) {
+            let event = Event::SessionClosed { session: SessionId(session) };
+            self.replicas[k].machine.feed(&mut self.kernel, shard, event);
+        }
+    }
+
     /// Waits for the response to the request with this number.
     pub fn answer(&mut self, number: u64) -> Response {
         let key = (SESSION, number);

@@ -6,7 +6,7 @@ use quorate_types::Consistency;
 
 use super::{
     Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart, Step, changes, combinations,
-    crash_points, datacenters, disks, inspections, relays,
+    crash_points, datacenters, disks, inspections, relays, watches,
 };
 use crate::clocks::ClockError;
 use crate::cluster::{ClusterSpec, KeyspaceSpec, ReadRepairPolicy, Tuning};
@@ -94,22 +94,36 @@ const DATACENTER_STAGES: &[(&str, Stage)] = &[
     ("plan: cuts", datacenters::cuts),
 ];
 
+/// The stages that follow all others in a plan with watchers.
+const WATCH_STAGES: &[(&str, Stage)] = &[
+    ("plan: rolling restart", watches::rolling_restart),
+    ("plan: checkpoints and purges", watches::checkpoints_and_purges),
+    ("plan: watched writes", watches::writes),
+    ("plan: watchers", watches::watchers),
+];
+
 impl Plan {
     /// Whether the plan of a seed has data centres, unless the number of nodes is given: every fifth from 100 on.
     pub fn draws_datacenters(seed: u64) -> bool {
         seed >= 100 && seed.is_multiple_of(5)
     }
 
-    /// The plan of a seed.
-    pub fn draw(seed: u64, shape: Shape) -> Plan {
-        if Plan::draws_datacenters(seed) && shape.nodes.is_none() {
-            Plan::draw_stages(seed, shape, DATACENTER_STAGES)
-        } else {
-            Plan::draw_in_one_datacenter(seed, shape)
-        }
+    /// Whether the plan of a seed has watchers: every seventh from 101 on.
+    pub fn draws_watchers(seed: u64) -> bool {
+        seed >= 101 && (seed - 101).is_multiple_of(7)
     }
 
-    pub(crate) fn draw_in_one_datacenter(seed: u64, shape: Shape) -> Plan {
+    /// The plan of a seed.
+    pub fn draw(seed: u64, shape: Shape) -> Plan {
+        let first =
+            if Plan::draws_datacenters(seed) && shape.nodes.is_none() { DATACENTER_STAGES } else { STAGES };
+        let last = if Plan::draws_watchers(seed) { WATCH_STAGES } else { &[] };
+        Plan::draw_stages(seed, shape, &[first, last].concat())
+    }
+
+    /// The plan of a seed without data centres and watchers.
+    #[cfg(feature = "mutants")]
+    pub(crate) fn draw_basic(seed: u64, shape: Shape) -> Plan {
         Plan::draw_stages(seed, shape, STAGES)
     }
 

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Fault;
 use crate::cluster::counter_names;
+use crate::sometimes::OF_WATCHERS;
 
 /// The expected answer to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,6 +102,16 @@ pub enum Condition {
     },
     /// Every other running node suspects exactly these members.
     Suspected(Vec<usize>),
+    /// A watcher has caught up.
+    Synced {
+        /// Its number.
+        watcher: u64,
+        /// How many keys it has.
+        keys: usize,
+        /// How often it was reset so far.
+        #[serde(default)]
+        resets: u64,
+    },
     /// The largest lag that a running node reports for a data centre is within bounds.
     Lag {
         /// The data centre.
@@ -130,6 +141,7 @@ impl Condition {
             | Condition::Copies { .. }
             | Condition::Tombstones { .. }
             | Condition::Lag { .. }
+            | Condition::Synced { .. }
             | Condition::Equal => Vec::new(),
         }
     }
@@ -139,7 +151,7 @@ impl Condition {
         match self {
             Condition::Counter { name, .. } => unknown("counter", name, &counter_names().collect::<Vec<_>>()),
             Condition::Happened { name, .. } => {
-                unknown("event", name, &[Fault::NAMES, CONSEQUENCES].concat())
+                unknown("event", name, &[Fault::NAMES, CONSEQUENCES, OF_WATCHERS].concat())
             }
             _ => None,
         }
@@ -230,6 +242,9 @@ impl fmt::Display for Condition {
             }
             Condition::Lag { datacenter, least_ms, most_ms } => {
                 write!(f, "the lag of {datacenter} is {least_ms} to {most_ms} ms")
+            }
+            Condition::Synced { watcher, keys, resets } => {
+                write!(f, "watcher {watcher} is synced, with {keys} keys after {resets} resets")
             }
             Condition::Equal => f.write_str("all copies are equal"),
             Condition::Up(node) => write!(f, "n{node} is up"),

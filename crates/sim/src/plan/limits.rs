@@ -33,6 +33,7 @@ const LIMITS: &[Limit] = &[
     ("to_ms", 0, MS),
     ("after_ms", 0, MS),
     ("flap_ms", 0, MS),
+    ("delay_ms", 0, MS),
     ("rtt_ms", 0, 10_000),
     ("step.ms", -CLOCK_MS, CLOCK_MS),
     ("strobe.ms", -CLOCK_MS, CLOCK_MS),

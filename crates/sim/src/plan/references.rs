@@ -27,6 +27,7 @@ impl Plan {
             load.check(self.cluster.nodes).map_err(|what| PlanInvalid::Load { place, what })?;
         }
         self.check_sessions()?;
+        self.check_expiries()?;
         let mut earlier = EarlierRequests { loads: !self.loads.is_empty(), ..EarlierRequests::default() };
         for (place, Step { at_ms, act: action }) in (1..).zip(&self.steps) {
             let wrong = |what| PlanInvalid::Step { place, at_ms: *at_ms, what };
@@ -35,6 +36,23 @@ impl Plan {
                 datacenter_of(action).filter(|name| self.datacenters.nodes_in(name).is_empty())
             {
                 return Err(wrong(format!("there is no data centre {name:?}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// The history does not have the keys with `expire`, so it could not judge any other request for them.
+    fn check_expiries(&self) -> Result<(), PlanInvalid> {
+        let changes = self.requests().filter(|ask| matches!(ask.what, RequestKind::Expire { .. }));
+        let keys: BTreeSet<_> = changes.map(|ask| &ask.key).collect();
+        let is_allowed = |ask: &ClientRequest| {
+            ask.expect.is_none()
+                && matches!(ask.what, RequestKind::Expire { .. } | RequestKind::Put { ttl_ms: None, .. })
+        };
+        for (place, step) in (1..).zip(&self.steps) {
+            if step.act.request().is_some_and(|ask| keys.contains(&ask.key) && !is_allowed(ask)) {
+                let what = "a key with `expire` takes only that and puts without `ttl_ms`, and no `expect`";
+                return Err(PlanInvalid::Step { place, at_ms: step.at_ms, what: what.to_owned() });
             }
         }
         Ok(())
@@ -84,6 +102,7 @@ impl EarlierRequests {
             }
             Action::Change { by, what } => [what.nodes(), vec![*by]].concat(),
             Action::Session(request) => request.ask.retry_by.into_iter().chain([request.ask.by]).collect(),
+            Action::Watch { what, .. } => what.check(cluster)?.into_iter().collect(),
             Action::Again(_) | Action::Say(_) => Vec::new(),
         };
         self.missing(action).map_or(Ok(()), Err)?;
@@ -253,6 +272,20 @@ mod tests {
         );
         assert!(with("[3, 4]", 3, "").starts_with("invalid cluster: "));
         assert_eq!(with("[3, 4]", 2, cut), "step 1 (at 5 ms): there is no data centre \"mars\"");
+    }
+
+    #[test]
+    fn an_impossible_watcher_is_refused() {
+        for (fields, why) in [
+            ("by = 9", "there is no node 9"),
+            ("by = 1, space = 1", "there is no keyspace 1"),
+            ("by = 1, key = ''", "the key or prefix has 0 bytes"),
+            ("by = 1, key = 'k', prefix = 'p'", "a watcher has a key or a prefix, not both"),
+        ] {
+            let step =
+                format!("[[step]]\nat_ms = 5\ndo.watch = {{ watcher = 1, what.start = {{ {fields} }} }}");
+            assert_eq!(refused(&step), format!("step 1 (at 5 ms): {why}"));
+        }
     }
 
     #[test]

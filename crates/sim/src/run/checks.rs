@@ -14,13 +14,15 @@ use super::liveness::{LAST_KEYS, check_overwrites};
 use super::recorder::Key;
 use super::requests::{Intent, Op, READER, WRITER, value};
 use super::sessions::circumstances;
-use super::{Run, datacenters, full_disks, full_memory};
+use super::{Run, datacenters, full_disks, full_memory, watches};
 use crate::cluster::{KeyspaceSpec, ReadRepairPolicy};
 use crate::history::{Event, NodeEventKind, StateTime};
 use crate::plan::{ClientRequest, RequestKind};
 
 /// Longest virtual time until nothing is in flight after the last request.
 const IDLE_MAX: Duration = Duration::from_secs(30);
+/// Longest virtual time until a watcher has caught up, and until a node has forgotten one that has left.
+const WATCH_MAX: Duration = Duration::from_mins(1);
 /// Longer than any sync after the faults.
 const SYNC_MAX: Duration = Duration::from_secs(1);
 
@@ -49,6 +51,7 @@ impl Run<'_> {
         self.wait_for_repair();
         self.check_sessions();
         self.cx.recorder.record_final_copies(&self.cx.cluster);
+        self.check_watchers();
         for key in self.read_all() {
             self.cx.fail_key(&key, "reads at ALL fail after the faults".to_owned());
         }
@@ -88,7 +91,7 @@ impl Run<'_> {
             }
         }
         if self.cx.plan.ends_with_restore() && self.cx.has_passed() {
-            restore::check(&mut self.cx);
+            restore::check(&mut self.cx, &mut self.watchers);
         }
         if let Some(remedy) = storage.full_disks.filter(|_| self.cx.has_passed()) {
             match full_disks::fill_and_recover(&mut self.cx.cluster, remedy) {
@@ -128,6 +131,28 @@ impl Run<'_> {
             }
         }
         self.atomic.check(&mut self.cx);
+    }
+
+    /// Lets all watchers catch up, ends their watches, and checks W1 and W4.
+    fn check_watchers(&mut self) {
+        if !self.cx.plan.has_watchers() {
+            return;
+        }
+        self.watchers.resume_all(&mut self.cx);
+        let until = self.cx.now() + WATCH_MAX;
+        while self.watchers.behind(self.cx.now()).is_some() && self.cx.now() < until {
+            self.run_for(Duration::from_millis(200));
+        }
+        let behind = self.watchers.behind(self.cx.now());
+        self.watchers.close_all(&mut self.cx);
+        self.wait_for(WATCH_MAX, 200, watches::leftover);
+        watches::check_write_times(&mut self.cx);
+        match behind {
+            Some(state) => {
+                self.cx.fail(format!("a watcher has not caught up after {WATCH_MAX:?}: {state} (W1)"));
+            }
+            None => self.watchers.check_keys(&mut self.cx),
+        }
     }
 
     /// Reads each key at ALL, and once more in each session; then checks all answers.

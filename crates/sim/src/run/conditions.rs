@@ -5,6 +5,7 @@ use quorate_types::{BucketId, PartitionId, Record};
 use super::atomic::{self, AtomicKeys};
 use super::context::Context;
 use super::requests::Requests;
+use super::watches::Watchers;
 use crate::cluster::node_id;
 use crate::plan::Condition;
 
@@ -17,6 +18,7 @@ pub(super) fn unmet(
     cx: &Context<'_>,
     requests: &Requests,
     atomic: &AtomicKeys,
+    watchers: &Watchers,
     wanted: &Condition,
 ) -> Option<String> {
     let exactly = |is: u64, count: u64| (is != count).then(|| format!("there are {is}"));
@@ -36,6 +38,7 @@ pub(super) fn unmet(
             let lag = cx.running().map(|k| cx.cluster.lag(k, datacenter)).max().unwrap_or_default();
             within(lag.as_millis() as u64, least_ms, most_ms)
         }
+        Condition::Synced { watcher, keys, resets } => watchers.unmet(watcher, keys, resets),
         Condition::Equal => (!cx.cluster.converged()).then(|| "they are not".to_owned()),
         Condition::Up(node) => (!cx.cluster.is_up(node)).then(|| "it is not".to_owned()),
         Condition::Members(ref nodes) => {

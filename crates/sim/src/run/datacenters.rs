@@ -76,12 +76,12 @@ pub(super) fn check(cx: &mut Context<'_>) {
 }
 
 /// A time of the history before which no step is `wanted`.
-fn time_of_first(cx: &Context<'_>, wanted: impl Fn(&Action) -> bool) -> Mono {
+pub(super) fn time_of_first(cx: &Context<'_>, wanted: impl Fn(&Action) -> bool) -> Mono {
     let first = cx.plan.steps.iter().find(|step| wanted(&step.act));
     first.map_or(Mono(u64::MAX), |step| Mono(0) + Duration::from_millis(step.at_ms))
 }
 
-fn local_time_max(cx: &Context<'_>) -> Duration {
+pub(super) fn local_time_max(cx: &Context<'_>) -> Duration {
     let tuning = &cx.plan.cluster.tuning;
     LOCAL_DELAY + LOCAL_STEPS * Duration::from_micros(tuning.sync_us_most + tuning.turn_us)
 }
@@ -97,7 +97,7 @@ fn is_local(cx: &Context<'_>, op: &Op) -> bool {
 }
 
 /// Whether requests may fail without a fault in the plan: at small limits, or by rare branches that close links.
-fn has_hidden_faults(cx: &Context<'_>) -> bool {
+pub(super) fn has_hidden_faults(cx: &Context<'_>) -> bool {
     let (tuning, usual) = (&cx.plan.cluster.tuning, Tuning::default());
     tuning.rare_branches
         || tuning.peer_requests_max < usual.peer_requests_max
@@ -121,11 +121,12 @@ fn check_availability(cx: &mut Context<'_>, id: usize, took: Duration, first_cha
 }
 
 /// G2: a key with only local requests is never read from another data centre, even if a local replica is slow. That
-/// needs a plan in which nothing else reads it: no repair, move or `explain`.
+/// needs a plan in which nothing else reads it: no repair, move, watcher or `explain`.
 fn check_reads_stay_local(cx: &mut Context<'_>) {
     let plan = &cx.plan;
     if plan.has_changes()
         || plan.may_lose_state()
+        || plan.has_watchers()
         || plan.cluster.tuning.repair_interval_ms != REPAIR_INTERVAL_MS
         || plan.requests().any(|request| request.what == RequestKind::Explain)
     {

@@ -2,14 +2,14 @@
 //!
 //! `CHAOS_SEED=17 cargo test -p quorate-sim --test sim chaos` runs one seed, `CHAOS_SEEDS=500` that many, from
 //! `CHAOS_FROM=1000` on. `CHAOS_FIRST=1` stops at the first failure, `CHAOS_MS=100000` sets the duration of each run.
-//! `CHAOS_DATACENTERS=1` runs only the seeds whose plans have data centres.
+//! `CHAOS_DATACENTERS=1` runs only the seeds whose plans have data centres, and `CHAOS_WATCHES=1` those with watchers.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use quorate_sim::plan::{Fault, Plan, Shape};
 use quorate_sim::run::run;
-use quorate_sim::sometimes::OF_DATACENTERS;
+use quorate_sim::sometimes::{OF_DATACENTERS, OF_WATCHERS};
 use quorate_sim::sweep::Sweep;
 
 use crate::number;
@@ -43,7 +43,11 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
     let from = one.or(number("CHAOS_FROM")).unwrap_or(1);
     let count = if one.is_some() { 1 } else { number("CHAOS_SEEDS").unwrap_or(SEEDS) };
     let only_datacenters = number("CHAOS_DATACENTERS").is_some();
-    let is_wanted = |seed: &u64| !only_datacenters || Plan::draws_datacenters(*seed);
+    let only_watchers = number("CHAOS_WATCHES").is_some();
+    let is_wanted = |seed: &u64| {
+        (!only_datacenters || Plan::draws_datacenters(*seed))
+            && (!only_watchers || Plan::draws_watchers(*seed))
+    };
     let seeds: Vec<u64> = (from..).filter(is_wanted).take(count as usize).collect();
     let (next, mut sweep) = (AtomicUsize::new(0), Sweep::default());
     thread::scope(|scope| {
@@ -60,7 +64,11 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
     assert!(sweep.undecided.is_empty(), "undecided: {:?}", sweep.undecided);
     if one.is_none() && count >= SEEDS_FOR_ALL_EVENTS {
         let needs_datacenters = |name| OF_DATACENTERS.contains(&name) || name == "data centre cut off";
-        let is_expected = |name| needs_datacenters(name) == only_datacenters && !RARE.contains(&name);
+        let is_expected = |name| {
+            needs_datacenters(name) == only_datacenters
+                && OF_WATCHERS.contains(&name) == only_watchers
+                && !RARE.contains(&name)
+        };
         let missing: Vec<_> = sweep.never_fired().filter(|name| is_expected(*name)).collect();
         assert!(missing.is_empty(), "never happened: {missing:?}");
     }

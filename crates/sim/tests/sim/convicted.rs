@@ -48,6 +48,23 @@ const BUGS: &[(&str, &str)] = &[
     ("sloppy-then-permanent", "DroppedWithoutHandover"),
     ("voldemort-no-hint-for-delete", "NoHintForDelete"),
     ("voldemort-quota-fail-no-hint", "NoHintForRefused"),
+    ("watch-backlog", "PositionBeforeEvents"),
+    ("watch-crash-in-checkpoint", "UnpublishedPosition"),
+    ("watch-expiry", "ExpiryChangeDropped"),
+    ("watch-gap", "UnvouchedPositionTaken"),
+    ("watch-late-write", "CursorIsTimestamp"),
+    ("watch-move", "NewBucketNotListed"),
+    ("watch-new-disk", "DiskIgnored"),
+    ("watch-one-copy", "UnknownNodeFromNow"),
+    ("watch-one-copy", "ReporterNotRead"),
+    ("watch-one-copy", "ReadNotRepaired"),
+    ("watch-purge", "PurgeKeepsFloor"),
+    ("watch-purge", "FloorLostAtStart"),
+    ("watch-purge-between-pages", "EarlierAnswerVouches"),
+    ("watch-purge-then-move", "PullKeepsFloor"),
+    ("watch-slow-listing", "ReadBeforeAllListed"),
+    ("watch-stuck", "OverflowIgnored"),
+    ("watch-writes-in-listing", "PositionOfLastPage"),
 ];
 
 #[test]
@@ -66,8 +83,8 @@ fn each_regression_fails_with_its_planted_bug_and_passes_without() {
 }
 
 #[test]
-fn each_bug_of_data_centres_has_a_scenario() {
-    for mutant in Mutant::all().into_iter().filter(|mutant| matches!(mutant, Mutant::Datacenters(_))) {
+fn each_bug_of_data_centres_and_watches_has_a_scenario() {
+    for mutant in Mutant::all().into_iter().filter(|mutant| mutant.needs_scenario()) {
         assert!(BUGS.iter().any(|(_, bug)| mutant.to_string() == *bug), "{mutant}");
     }
 }

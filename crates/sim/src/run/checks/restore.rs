@@ -14,6 +14,7 @@ use crate::random::{Stream, Streams, pick};
 use crate::run::context::Context;
 use crate::run::recorder::Key;
 use crate::run::retry::{is_applied, is_read, is_written, repeat};
+use crate::run::watches::Watchers;
 
 /// The time between two attempts of a request.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -23,14 +24,14 @@ const CATCH_UP_MAX: Duration = Duration::from_mins(5);
 /// Keys with their values; `None` if a key must have none.
 type Expected = Vec<(Key, Option<Bytes>)>;
 
-pub(super) fn check(cx: &mut Context<'_>) {
-    let failed = back_up_and_restore(cx).err();
+pub(super) fn check(cx: &mut Context<'_>, watchers: &mut Watchers) {
+    let failed = back_up_and_restore(cx, watchers).err();
     for what in failed.into_iter().chain(cx.cluster.violations().to_vec()) {
         cx.fail(format!("in the restore of a backup, {what}"));
     }
 }
 
-fn back_up_and_restore(cx: &mut Context<'_>) -> Result<(), String> {
+fn back_up_and_restore(cx: &mut Context<'_>, watchers: &mut Watchers) -> Result<(), String> {
     let streams = Streams::new(cx.plan.seed);
     let (cluster, mut draw) = (&mut cx.cluster, streams.stream("restore", &[]));
     let is_member = |k: &usize| cluster.topology().voters().contains(&node_id(*k));
@@ -64,6 +65,7 @@ fn back_up_and_restore(cx: &mut Context<'_>) -> Result<(), String> {
     start(cluster, &late, &mut draw);
     cluster.run_for(Duration::from_secs(2));
     check_values(cluster, &members, expected)?;
+    watchers.check_after_restore(cx, members[0]);
     cx.count("backup restored");
     cx.add("old disk started before the restored ones", early.len() as u64);
     Ok(())

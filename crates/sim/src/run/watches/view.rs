@@ -1,0 +1,295 @@
+//! What one watcher knows from its events, and whether that is what was promised.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use bytes::Bytes;
+use quorate_types::{Consistency, Record, Sibling, Siblings, Version};
+use quorate_wire::{ResetReason, WatchEvent, WatchFilter};
+
+use crate::cluster::{REPAIR_INTERVAL_MS, WATCH_BYTES_MAX, node_id};
+use crate::history::Outcome;
+use crate::observe::RunEvent;
+use crate::plan::{Action, Change, Fault, WatchSpec};
+use crate::run::context::Context;
+use crate::run::datacenters::has_hidden_faults;
+use crate::run::recorder::Key;
+use crate::run::sessions::circumstances;
+
+pub(super) struct View {
+    number: u64,
+    space: usize,
+    filter: WatchFilter,
+    /// The last event of each key since the last reset; `None` is a deletion.
+    records: BTreeMap<Key, Option<Record>>,
+    /// The highest version of each key since the watcher came to its data centre.
+    highest: BTreeMap<Key, Version>,
+    beginning: Beginning,
+    is_synced: bool,
+    /// Whether it has always asked at once, and in one data centre.
+    keeps_up: bool,
+    resets: u64,
+}
+
+/// From when on a watcher must know all writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Beginning {
+    Listing,
+    /// It has no listing, and has not been synced yet.
+    Pending,
+    /// It has no listing, and was synced before this operation of the history began.
+    Before(usize),
+}
+
+impl View {
+    pub fn new(number: u64, spec: &WatchSpec, filter: WatchFilter) -> View {
+        View {
+            number,
+            space: spec.space,
+            filter,
+            records: BTreeMap::new(),
+            highest: BTreeMap::new(),
+            beginning: if spec.from_now { Beginning::Pending } else { Beginning::Listing },
+            is_synced: false,
+            keeps_up: spec.delay_ms == 0,
+            resets: 0,
+        }
+    }
+
+    pub fn is_synced(&self) -> bool {
+        self.is_synced
+    }
+
+    pub fn is_synced_with(&self, keys: usize, resets: u64) -> bool {
+        self.is_synced && self.keys() == keys && self.resets == resets
+    }
+
+    fn keys(&self) -> usize {
+        self.records.values().flatten().count()
+    }
+
+    pub fn on_pause(&mut self) {
+        self.keeps_up = false;
+    }
+
+    pub fn on_disconnect(&mut self) {
+        self.is_synced = false;
+    }
+
+    pub fn on_other_datacenter(&mut self) {
+        self.keeps_up = false;
+        self.highest.clear();
+    }
+
+    /// Takes the events of one answer of node `by`.
+    pub fn on_events(&mut self, cx: &mut Context<'_>, by: usize, events: Vec<WatchEvent>) {
+        self.check_size(cx, &events);
+        for event in events {
+            cx.report(RunEvent::Text(&format!("watcher {} at n{by}: {}", self.number, describe(&event))));
+            match event {
+                WatchEvent::Put { key, record } => {
+                    self.on_change(cx, by, &key, Some(record.version), Some(record));
+                }
+                WatchEvent::Delete { key, version } => self.on_change(cx, by, &key, version, None),
+                WatchEvent::Reset(reason) => {
+                    self.check_reset(cx, by, reason);
+                    self.records.clear();
+                    (self.beginning, self.is_synced, self.resets) =
+                        (Beginning::Listing, false, self.resets + 1);
+                }
+                WatchEvent::Synced => {
+                    cx.add("watcher synced that must not be reset", self.must_keep_cursor(cx, by).into());
+                    self.is_synced = true;
+                    if self.beginning == Beginning::Pending {
+                        self.beginning = Beginning::Before(cx.recorder.ops.len());
+                    }
+                }
+                WatchEvent::Stalled => {
+                    cx.count("watcher stalled");
+                    self.is_synced = false;
+                }
+            }
+        }
+    }
+
+    /// W4. One value may exceed the limit, because it could not be delivered otherwise.
+    fn check_size(&self, cx: &mut Context<'_>, events: &[WatchEvent]) {
+        let sizes = events.iter().map(|event| match event {
+            WatchEvent::Put { key, record } => key.len() + record.value.as_ref().map_or(0, Bytes::len),
+            WatchEvent::Delete { key, .. } => key.len(),
+            _ => 0,
+        });
+        let bytes: usize = sizes.clone().sum();
+        if bytes > WATCH_BYTES_MAX + sizes.max().unwrap_or(0) {
+            cx.fail(format!("watcher {} gets {bytes} bytes in one answer (W4)", self.number));
+        }
+    }
+
+    /// Takes a put or a deletion, and checks W2.
+    fn on_change(
+        &mut self,
+        cx: &mut Context<'_>,
+        by: usize,
+        name: &[u8],
+        version: Option<Version>,
+        record: Option<Record>,
+    ) {
+        let (number, key) =
+            (self.number, Key { space: self.space, name: String::from_utf8_lossy(name).into() });
+        if !self.filter.matches(name) {
+            cx.fail_key(&key, format!("watcher {number} gets a key that it does not follow"));
+        }
+        if let Some(version) = version {
+            let highest = self.highest.entry(key.clone()).or_insert(version);
+            if version < *highest && circumstances(cx, &key).lost_disks == 0 {
+                cx.fail_key(&key, format!("watcher {number} gets {version} after {highest} (W2)"));
+            }
+            *highest = version.max(*highest);
+            if record.is_some() && !is_on_majority(cx, by, &key, version) {
+                cx.fail_key(&key, format!("watcher {number} gets {version}, which no majority has (W2)"));
+            }
+        }
+        cx.count(match &record {
+            None => "deletion watched",
+            Some(record) if record.view().siblings().is_some() => "siblings watched",
+            Some(record) if record.expiry.version > record.version => "change of an expiry watched",
+            Some(_) => "value watched",
+        });
+        self.records.insert(key, record);
+    }
+
+    /// W3.
+    fn check_reset(&self, cx: &mut Context<'_>, by: usize, reason: ResetReason) {
+        let (name, has_cause) = match reason {
+            ResetReason::CursorTooOld => {
+                ("watcher reset by a purge", may_purge(cx) && !self.must_keep_cursor(cx, by))
+            }
+            ResetReason::Truncated => ("watcher reset by a truncation", cx.plan.truncates(self.space)),
+            ResetReason::OtherDatacenter => (
+                "watcher reset by its data centre",
+                !cx.plan.datacenters.is_default() && (!self.keeps_up || cx.plan.has_changes()),
+            ),
+            ResetReason::Interrupted => ("watcher reset in its listing", !(self.is_synced && self.keeps_up)),
+            _ => ("watcher reset by a change of the cluster", may_force(cx)),
+        };
+        cx.count(name);
+        if !has_cause {
+            cx.fail(format!("n{by} resets watcher {} without cause: {reason} (W3)", self.number));
+        }
+    }
+
+    /// Whether W3 promises that its cursor at node `by` outlasts all purges.
+    fn must_keep_cursor(&self, cx: &Context<'_>, by: usize) -> bool {
+        let (plan, any_key) = (&cx.plan, Key { space: self.space, name: "any".to_owned() });
+        let is_near = |k: &usize| plan.datacenters.of(*k) == plan.datacenters.of(by);
+        self.keeps_up
+            && may_purge(cx)
+            && plan.fails_one_replica_at_a_time()
+            && !has_hidden_faults(cx)
+            && plan
+                .storage
+                .checkpoint_interval_ms
+                .is_some_and(|ms| 4 * ms <= plan.cluster.tuning.purge_delay_ms)
+            && cx
+                .groups_ever_counted(&any_key, Consistency::LocalQuorum, by)
+                .all(|group| group.len() > 1 && group.iter().all(is_near))
+    }
+
+    /// Whether W1 promises that it has the final state of a key.
+    pub fn must_know(&self, cx: &Context<'_>, key: &Key) -> bool {
+        if key.space != self.space || !self.filter.matches(key.name.as_bytes()) {
+            return false;
+        }
+        let circumstances = circumstances(cx, key);
+        // Without anti-entropy, a write may never reach the watcher's data centre, or stay on one replica since before
+        // the watch.
+        let copies: Vec<_> = cx.running_copies(key).collect();
+        let has_converged = copies.windows(2).all(|pair| pair[0] == pair[1]);
+        let is_final_write = |op: usize| {
+            let newest = copies.iter().flatten().map(|record| record.version).max();
+            cx.recorder.ops[op].retry_of.is_none()
+                && matches!(cx.recorder.outcome(op), Some(Outcome::Written { version, .. }) if Some(*version) == newest)
+        };
+        circumstances.lost_disks <= circumstances.replicas / 2
+            && match self.beginning {
+                Beginning::Listing => has_converged || cx.plan.datacenters.is_default(),
+                Beginning::Pending => false,
+                Beginning::Before(first) => {
+                    let mut later =
+                        (first..cx.recorder.ops.len()).filter(|op| cx.recorder.ops[*op].key == *key);
+                    has_converged && (self.records.contains_key(key) || later.any(is_final_write))
+                }
+            }
+    }
+
+    /// W1: compares its values of a key with the `stored` ones. A node whose clock is ahead reports a value as expired too
+    /// early, so values that expire are left out if a clock was wrong.
+    pub fn check_key(&self, cx: &mut Context<'_>, key: &Key, stored: &[Sibling]) {
+        let had_wrong_clock = cx.plan.faults().any(|(_, fault)| matches!(fault, Fault::Clock { .. }));
+        let wall_ms = if had_wrong_clock { u64::MAX } else { cx.cluster.now().wall_ms };
+        let live = |values: &[Sibling]| -> Vec<Record> {
+            values.iter().filter(|value| !value.is_expired(wall_ms)).map(Sibling::to_record).collect()
+        };
+        let record = self.records.get(key).and_then(Option::as_ref);
+        let (watched, stored) =
+            (record.map_or(Vec::new(), |it| live(&Siblings::of(it.view()).values)), live(stored));
+        cx.count("key of a watcher checked");
+        if watched != stored {
+            let [watched, stored] =
+                [watched, stored].map(|all| all.iter().map(describe_value).collect::<Vec<_>>());
+            let what =
+                format!("watcher {} ends with {watched:?}, but a read finds {stored:?} (W1)", self.number);
+            cx.fail_key(key, what);
+        }
+    }
+}
+
+impl fmt::Display for View {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state = if self.is_synced { "synced" } else { "not synced" };
+        write!(
+            f,
+            "watcher {} is {state}, with {} keys after {} resets",
+            self.number,
+            self.keys(),
+            self.resets
+        )
+    }
+}
+
+/// Whether a majority of the replicas that node `by` has ever counted has logged this version or a newer one.
+fn is_on_majority(cx: &Context<'_>, by: usize, key: &Key, version: Version) -> bool {
+    let logged_key = (cx.plan.cluster.keyspaces[key.space].id(), Bytes::from(key.name.clone()));
+    let has_it = |k: &&usize| {
+        cx.cluster.invariants().logged().newest_durable(node_id(**k), &logged_key) >= Some(version)
+    };
+    let mut groups = cx.groups_ever_counted(key, Consistency::LocalQuorum, by);
+    // A replica does not log a record that its truncation mark replaces.
+    groups.any(|group| group.iter().filter(has_it).count() > group.len() / 2) || cx.plan.truncates(key.space)
+}
+
+fn may_purge(cx: &Context<'_>) -> bool {
+    cx.plan.cluster.tuning.repair_interval_ms != REPAIR_INTERVAL_MS
+}
+
+fn may_force(cx: &Context<'_>) -> bool {
+    cx.plan.steps.iter().any(|step| matches!(step.act, Action::Change { what: Change::Force { .. }, .. }))
+}
+
+fn describe(event: &WatchEvent) -> String {
+    match event {
+        WatchEvent::Put { key, record } => format!("put {} {}", key.escape_ascii(), describe_value(record)),
+        WatchEvent::Delete { key, version: Some(version) } => {
+            format!("delete {} {version}", key.escape_ascii())
+        }
+        WatchEvent::Delete { key, version: None } => format!("delete {}", key.escape_ascii()),
+        WatchEvent::Reset(reason) => format!("reset, {reason}"),
+        WatchEvent::Synced => "synced".to_owned(),
+        WatchEvent::Stalled => "stalled".to_owned(),
+    }
+}
+
+fn describe_value(record: &Record) -> String {
+    let expiry = record.expiry.at_ms.map(|ms| format!(" until {ms}")).unwrap_or_default();
+    format!("{}{expiry}", record.version)
+}
