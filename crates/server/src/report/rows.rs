@@ -266,6 +266,12 @@ metrics! {
         "How long the oldest hint for a target has waited.";
     Hints Gauge "quorate_hints_pending" = Found(|s| bare(s.counter("hints_pending"))),
         "Hints that wait for this node's disk.";
+    Watches Gauge "quorate_watched_keys" = Found(|s| bare(of_all_shards(s, |shard| shard.watches.keys as u64))),
+        "Watches of one key that this node serves.";
+    Watches Gauge "quorate_watched_prefixes" = Found(|s| bare(of_all_shards(s, |shard| shard.watches.prefixes as u64))),
+        "Watches of a prefix that this node serves.";
+    Watches Gauge "quorate_watches_bytes" = Found(|s| bare(of_all_shards(s, |shard| shard.watches.bytes as u64))),
+        "Memory for the keys and events of the watches that this node serves.";
     Watches Gauge "quorate_watch_streams" = Found(|s| bare(of_all_shards(s, |shard| shard.watch_streams))),
         "Watches of all nodes that ask this replica for changed keys, counted once for each shard that they ask.";
     Watches Gauge "quorate_watch_streams_bytes" = Found(|s| bare(of_all_shards(s, |shard| shard.watch_streams_bytes))),
