@@ -10,8 +10,8 @@
 //!
 //! The check `positive_data_acceptance` is off: OpenAPI can't express that a key is given in one place only, or that a
 //! cursor or context must come from the cluster, and other requests are refused (400).
-//! `negative_data_rejection` is off for `/api/v1/batch`, whose body may be any text. Two operations are left out:
-//! `/api/v1/events` never ends, and a drained node serves no requests (both are tested in crates/server).
+//! `negative_data_rejection` is off for `/api/v1/batch`, whose body may be any text. Three operations are left out:
+//! `/api/v1/events` and `/api/v1/watch` never end, and a drained node serves no requests. They have tests of their own.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -139,10 +139,10 @@ fn clients(tools: &Path) -> Result<(), Failed> {
         url: format!("http://{}:7380", node.host),
         examples: long.as_deref().unwrap_or("6"),
         phases: ALL_PHASES,
-        selection: &["--exclude-path-regex", "^/api/v1/(admin/|events$|scan$|recording$)"],
+        selection: &["--exclude-path-regex", "^/api/v1/(admin/|events$|watch$|scan$|recording$)"],
         covers: |_, path| {
             !path.contains("/admin/")
-                && !["/api/v1/events", "/api/v1/scan", "/api/v1/recording"].contains(&path)
+                && !["/api/v1/events", "/api/v1/watch", "/api/v1/scan", "/api/v1/recording"].contains(&path)
         },
     };
     fuzz(tools, &run)?;

@@ -3,10 +3,11 @@
 A valid request names its key once, has one expiry, and has no version, cursor, ETag or context, which only a
 node can make, and most of its log filters are valid (they have their own grammar); without that most requests would be
 refused before a node looks at the rest. Invalid requests
-are not changed. Each answer is a line in the file OPENAPI_TALLY: mode, status, operation.
+only get a shorter wait. Each answer is a line in the file OPENAPI_TALLY: mode, status, operation.
 """
 
 import os
+import re
 
 import schemathesis
 
@@ -33,8 +34,15 @@ def key_once(case):
         del place[name]
 
 
+def shorten_wait(query):
+    """A long poll of a key without a value would take all of its time."""
+    if isinstance(query, dict) and isinstance(query.get("wait"), str):
+        query["wait"] = re.sub(r"\d+\s*(?:ms|[smhd])", "1ms", query["wait"])
+
+
 @schemathesis.hook
 def before_call(ctx, case, kwargs):
+    shorten_wait(case.query)
     if not shall_be_valid(case):
         return
     for name in HANDED_OUT:
@@ -46,6 +54,8 @@ def before_call(ctx, case, kwargs):
     if case.path == "/dashboard/{name}":
         case.path_parameters["name"] = "style.css"
     case.query.pop("create", None)  # Most keys exist already.
+    if "level" in case.query:
+        case.query.pop("wait", None)
     if "ttl" in case.query:
         case.query.pop("expires-at-ms", None)
     if case.path.startswith("/api/v1/store") or case.path == "/api/v1/explain":

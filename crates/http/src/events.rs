@@ -7,20 +7,15 @@
 //!            └──── reconnects with Last-Event-ID
 //! ```
 //!
-//! Browsers' `EventSource` never reconnects after a status other than 200. So temporary refusals are a stream that only says
-//! when to reconnect.
-//!
 //! Invariants:
 //! - at most `subscribers_max` streams;
 //! - each event is sent once, in order; if events are missing, the client gets `gap` or `cut-off`.
-//!
-//! Source: HTML Living Standard §9.2 (server-sent events).
 
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use serde_json::json;
@@ -33,13 +28,10 @@ use crate::frontend::{Frontend, Shared};
 use crate::node::Counter;
 use crate::params::{self, Params};
 use crate::problem::Problem;
+use crate::sse::{self, HEARTBEAT, LAST_EVENT_ID};
 
 /// The version of the event format.
 const SCHEMA: u32 = 1;
-const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-/// The delay after which a refused client reconnects.
-const RETRY_MS: u32 = 2_000;
-const HEARTBEAT: &[u8] = b": heartbeat\n\n";
 
 /// One stream.
 struct Subscriber {
@@ -60,38 +52,16 @@ pub(crate) async fn events(State(frontend): Shared, request: Request) -> Result<
     Params::parse(request.uri().query(), params::EVENTS)?;
     let subscriber = match Subscriber::new(&frontend, request.headers().get(LAST_EVENT_ID)) {
         Ok(subscriber) => subscriber,
-        Err(problem) if should_reconnect(&problem, request.headers()) => return Ok(retry_stream(&problem)),
-        Err(problem) => return Err(problem),
+        Err(problem) if problem.status() == StatusCode::SERVICE_UNAVAILABLE => {
+            return Ok(sse::retry_stream(&problem, request.headers()));
+        }
+        Err(problem) => return Ok(sse::refusal(problem, request.headers())),
     };
     let stream = futures_util::stream::unfold(subscriber, |mut subscriber| async {
         let text = subscriber.next().await?;
         Some((Ok::<_, std::convert::Infallible>(text), subscriber))
     });
-    Ok(event_stream(Body::from_stream(stream)))
-}
-
-fn event_stream(body: Body) -> Response {
-    let mut response = Response::new(body);
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
-    // Without this, nginx holds the events back until its buffer is full.
-    response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
-    response
-}
-
-/// Whether a refused client should reconnect. Above `subscribers_max` clients get 429, unless they accept event streams.
-fn should_reconnect(problem: &Problem, headers: &HeaderMap) -> bool {
-    let accepted = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
-    let mut ranges = accepted.flat_map(|value| value.split([',', ';'])).map(str::trim);
-    match problem.status() {
-        StatusCode::SERVICE_UNAVAILABLE => true,
-        StatusCode::TOO_MANY_REQUESTS => ranges.any(|range| range.eq_ignore_ascii_case("text/event-stream")),
-        _ => false,
-    }
-}
-
-/// A stream without events, with the reason and the delay to reconnect after.
-pub(crate) fn retry_stream(problem: &Problem) -> Response {
-    event_stream(Body::from(format!("retry: {RETRY_MS}\n: {}\n\n", problem.detail())))
+    Ok(sse::response(Body::from_stream(stream)))
 }
 
 impl Subscriber {

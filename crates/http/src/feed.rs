@@ -307,9 +307,7 @@ fn parse_id(id: &str) -> Option<(u64, u64)> {
 pub(crate) fn message(kind: &str, id: &str, body: &Value) -> Bytes {
     let mut body = body.clone();
     body["type"] = kind.into();
-    let id = if id.is_empty() { String::new() } else { format!("id: {id}\n") };
-    // JSON has no line feed outside of strings, and writes those in them as `\n`.
-    format!("{id}event: {kind}\ndata: {body}\n\n").into()
+    crate::sse::message(kind, id, &body).into()
 }
 
 #[cfg(test)]

@@ -31,9 +31,16 @@ pub struct Frontend {
     pub(crate) info: ServerInfo,
     pub(crate) limits: Limits,
     pub(crate) connections: Arc<Semaphore>,
+    free: Capacity,
+}
+
+/// What is left of each limit on requests.
+struct Capacity {
     requests: Semaphore,
     bodies: Arc<Semaphore>,
     subscribers: Arc<Semaphore>,
+    watches: Arc<Semaphore>,
+    unsent_events: Arc<Semaphore>,
 }
 
 /// What a listener serves beside the dashboard.
@@ -95,9 +102,13 @@ impl Frontend {
             views: ViewCache::default(),
             info,
             connections: Arc::new(Semaphore::new(limits.connections_max)),
-            requests: Semaphore::new(limits.requests_max),
-            bodies: Arc::new(Semaphore::new(limits.bodies_bytes_max)),
-            subscribers: Arc::new(Semaphore::new(limits.subscribers_max)),
+            free: Capacity {
+                requests: Semaphore::new(limits.requests_max),
+                bodies: Arc::new(Semaphore::new(limits.bodies_bytes_max)),
+                subscribers: Arc::new(Semaphore::new(limits.subscribers_max)),
+                watches: Arc::new(Semaphore::new(limits.watches_max())),
+                unsent_events: Arc::new(Semaphore::new(limits.bodies_bytes_max)),
+            },
             limits,
         }
     }
@@ -158,8 +169,8 @@ impl Frontend {
         let Limits { connections_max, requests_max, bodies_bytes_max, .. } = self.limits;
         let in_flight = InFlight {
             connections: (connections_max - self.connections.available_permits()) as u64,
-            requests: (requests_max - self.requests.available_permits()) as u64,
-            bodies_bytes: (bodies_bytes_max - self.bodies.available_permits()) as u64,
+            requests: (requests_max - self.free.requests.available_permits()) as u64,
+            bodies_bytes: (bodies_bytes_max - self.free.bodies.available_permits()) as u64,
         };
         self.node.metrics(in_flight).await
     }
@@ -176,7 +187,7 @@ impl Frontend {
         options: RequestOptions,
     ) -> Result<PendingRequest<'_>, Problem> {
         access::authorize(&body)?;
-        let permit = self.requests.try_acquire().map_err(|_| {
+        let permit = self.free.requests.try_acquire().map_err(|_| {
             self.count(Counter::RequestsMax);
             overloaded("http.requests_max")
         })?;
@@ -189,7 +200,7 @@ impl Frontend {
     /// Reserves memory for a body of `bytes`.
     pub(crate) fn reserve_body(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Problem> {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
-        Arc::clone(&self.bodies).try_acquire_many_owned(permits).map_err(|_| {
+        Arc::clone(&self.free.bodies).try_acquire_many_owned(permits).map_err(|_| {
             self.count(Counter::BodiesBytesMax);
             overloaded("http.bodies_bytes_max")
         })
@@ -197,9 +208,28 @@ impl Frontend {
 
     /// Admits one more event stream.
     pub(crate) fn reserve_subscriber(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        Arc::clone(&self.subscribers).try_acquire_owned().map_err(|_| {
+        Arc::clone(&self.free.subscribers).try_acquire_owned().map_err(|_| {
             self.count(Counter::SubscribersMax);
             overloaded("http.subscribers_max")
+        })
+    }
+
+    /// Admits one more watch or long poll.
+    pub(crate) fn reserve_watch(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        Arc::clone(&self.free.watches).try_acquire_owned().map_err(|_| {
+            self.count(Counter::WatchesMax);
+            overloaded("http_watches_max")
+                .with_advice("Use another node, or raise http.connections_max and http.requests_max")
+        })
+    }
+
+    /// Reserves memory for a batch of events until it is sent. A batch above the limit takes all of it.
+    pub(crate) fn reserve_unsent_events(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Problem> {
+        let permits = u32::try_from(bytes.min(self.limits.bodies_bytes_max)).unwrap_or(u32::MAX);
+        Arc::clone(&self.free.unsent_events).try_acquire_many_owned(permits).map_err(|_| {
+            self.count(Counter::UnsentBytesMax);
+            overloaded("http_unsent_bytes_max")
+                .with_advice("Resume the watch later, or raise http.bodies_bytes_max")
         })
     }
 }

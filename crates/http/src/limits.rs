@@ -16,7 +16,7 @@ pub struct Limits {
     pub head_bytes_max: usize,
     /// Bytes of a body; above, 413.
     pub body_bytes_max: usize,
-    /// Bytes of all bodies in memory; above, 429 before the body is read.
+    /// Bytes of all bodies in memory; above, 429 before the body is read. The unsent events of watches may take as much again.
     pub bodies_bytes_max: usize,
     /// Time for a complete head, including the idle time before it.
     pub head_timeout: Duration,
@@ -28,6 +28,13 @@ pub struct Limits {
     pub subscribers_max: usize,
     /// The interval of heartbeats on an event stream without events.
     pub heartbeat_every: Duration,
+}
+
+impl Limits {
+    /// Open watches and long polls. Each takes a connection and a request, and a quarter of those is kept for other clients.
+    pub(crate) fn watches_max(&self) -> usize {
+        self.connections_max.min(self.requests_max) * 3 / 4
+    }
 }
 
 impl Default for Limits {

@@ -189,6 +189,10 @@ pub enum Counter {
     SubscribersMax,
     /// Event streams ended because the client was more than `http.events_kept_max` events behind.
     SubscriberCutOff,
+    /// Watches and long polls refused by `http_watches_max`.
+    WatchesMax,
+    /// Watches ended by `http_unsent_bytes_max`.
+    UnsentBytesMax,
     /// Request heads that were invalid, too large, or incomplete after `http.head_timeout`.
     HeadBroken,
     /// Answers with a status from 400 to 499, except 404 for a key without a value.

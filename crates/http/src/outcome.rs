@@ -192,6 +192,11 @@ pub(crate) fn refused(refusal: &Refusal) -> Problem {
         }
         Refusal::Unsupported { .. } => rejected(StatusCode::NOT_IMPLEMENTED, "unsupported"),
         Refusal::Denied { .. } => rejected(StatusCode::FORBIDDEN, "forbidden"),
+        Refusal::CursorDamaged => Problem::bad("bad-cursor", refusal.to_string()),
+        Refusal::CursorForeign => Problem::bad("foreign-cursor", refusal.to_string()),
+        Refusal::ListingTooSlow => {
+            Problem::rejected(StatusCode::CONFLICT, "listing-too-slow", refusal.to_string())
+        }
         Refusal::Protected => rejected(StatusCode::FORBIDDEN, "protected"),
         Refusal::PeerTooOld { .. } => rejected(StatusCode::NOT_IMPLEMENTED, "peer-too-old"),
         Refusal::ClockSkew { .. } | Refusal::ClockBehind { .. } | Refusal::ClockAhead { .. } => {

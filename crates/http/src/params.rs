@@ -14,11 +14,12 @@ use crate::problem::Problem;
 use crate::retry::Retry;
 
 // The parameters of each request.
-pub(crate) const READ: &[&str] = &["key", "key64", "level", "deadline", "keyspace"];
+pub(crate) const READ: &[&str] = &["key", "key64", "level", "deadline", "keyspace", "wait"];
 pub(crate) const WRITE: &[&str] =
     &["key", "key64", "level", "deadline", "keyspace", "ttl", "expires-at-ms", "version", "return", "create"];
 pub(crate) const DELETE: &[&str] = &["key", "key64", "level", "deadline", "keyspace", "version", "return"];
 pub(crate) const SCAN: &[&str] = &["prefix", "limit", "cursor", "level", "deadline", "keyspace"];
+pub(crate) const WATCH: &[&str] = &["key", "key64", "prefix", "keyspace", "from", "cursor", "keys-only"];
 pub(crate) const BATCH: &[&str] = &["level", "deadline", "keyspace"];
 pub(crate) const TRUNCATE: &[&str] = &["keyspace", "force", "level", "deadline", "version"];
 pub(crate) const ADMIN: &[&str] = &[];

@@ -84,6 +84,11 @@ impl Problem {
         self.0.status
     }
 
+    /// Whether the same request may succeed later.
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.0.outcome != Outcome::Rejected
+    }
+
     /// The explanation for people.
     pub(crate) fn detail(&self) -> &str {
         &self.0.detail

@@ -13,12 +13,12 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use quorate_transport::tls::Stream;
 
 use crate::problem::Problem;
-use crate::{events, health};
+use crate::{health, sse};
 
 /// Time for a complete request head.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Answers one request: `/health/live` with 200, `/api/v1/events` with a stream that says when to reconnect, others with 503.
+/// Answers one request: `/health/live` with 200, an event stream with the advice to reconnect, others with 503.
 /// Cancelling it closes the connection.
 ///
 /// # Errors
@@ -34,9 +34,10 @@ async fn answer(request: Request<Incoming>) -> Result<Response<Body>, Infallible
         return Ok(health::status("live", "not-live", Vec::new()));
     }
     let detail = "the node is recovering its data; nothing was done: try again later, or use another node";
-    let problem = Problem::failed(StatusCode::SERVICE_UNAVAILABLE, "recovering", detail);
-    if request.uri().path() == "/api/v1/events" {
-        return Ok(events::retry_stream(&problem));
-    }
-    Ok(problem.retry_soon().into_response())
+    let problem = Problem::failed(StatusCode::SERVICE_UNAVAILABLE, "recovering", detail).retry_soon();
+    Ok(match request.uri().path() {
+        "/api/v1/events" => sse::retry_stream(&problem, request.headers()),
+        "/api/v1/watch" => sse::refusal(problem, request.headers()),
+        _ => problem.into_response(),
+    })
 }

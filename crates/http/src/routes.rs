@@ -21,7 +21,7 @@ use crate::problem::{Problem, no_route};
 use crate::trace::{self, RequestTrace, TRACEPARENT};
 use crate::{
     admin, batch, dashboard, events, fault, head, health, page, repair, reply, scan, snapshots, store,
-    topology, truncate, views,
+    topology, truncate, views, watch,
 };
 
 /// The OpenAPI document; a test compares it with [`table`].
@@ -65,6 +65,7 @@ fn key_routes() -> Routes {
         ("/api/v1/store/", Login, store()),
         ("/api/v1/store/{*key}", Login, store()),
         ("/api/v1/scan", Login, get(scan::scan)),
+        ("/api/v1/watch", Login, get(watch::stream::watch)),
         ("/api/v1/explain", Login, get(views::explain)),
     ]
 }

@@ -52,17 +52,22 @@ pub(crate) fn with_members(mut object: Value, siblings: &Siblings, names: &Names
 }
 
 fn members(Siblings { values, context }: &Siblings, names: &Names) -> [(&'static str, Value); 3] {
+    [
+        ("siblings", list(values)),
+        ("context", context.to_string().into()),
+        ("clock", clock(&context.clock(), names)),
+    ]
+}
+
+/// Each value with its version and expiry.
+pub(crate) fn list(values: &[Sibling]) -> Value {
     let sibling = |one: &Sibling| {
         let mut object = json!(Text::of(&one.value));
         object["version"] = one.version.to_string().into();
         object["expires_at_ms"] = one.expires_at_ms.into();
         object
     };
-    [
-        ("siblings", values.iter().map(sibling).collect()),
-        ("context", context.to_string().into()),
-        ("clock", clock(&context.clock(), names)),
-    ]
+    values.iter().map(sibling).collect()
 }
 
 /// A vector clock as `[node, counter]` pairs, ordered by name.

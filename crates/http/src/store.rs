@@ -4,24 +4,25 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, StatusCode, header, request};
+use axum::http::{HeaderMap, StatusCode, request};
 use axum::response::Response;
 use bytes::Bytes;
-use quorate_types::collection::{has_mark, type_name};
-use quorate_types::{CausalContext, Consistency, KeyspaceId, Record, Refusal, Version};
+use quorate_types::{CausalContext, KeyspaceId, Version};
 use quorate_wire::{Command, RequestBody, ResponseBody};
 
-use crate::accept::{self, Format};
+use crate::accept::Format;
 use crate::body::{self, BufferedBody, Media};
 use crate::context::{CONTEXT, Seen};
 use crate::frontend::{Frontend, RequestOptions, Shared};
 use crate::json_request::{self, JsonRequest};
-use crate::outcome::{self, Read, Written};
+use crate::outcome::{self, Written};
 use crate::params::{self, Params};
 use crate::problem::Problem;
-use crate::reply::{self, KeyText, ReadBody, Text, WriteBody};
+use crate::read::{KeyRead, causal_context};
+use crate::reply::{self, KeyText, Text, WriteBody};
 use crate::value::{Encoding, JsonValue, checked_string};
-use crate::{condition, key, siblings};
+use crate::watch::long_poll;
+use crate::{condition, key};
 
 /// The path before a key.
 const PREFIX: &str = "/api/v1/store/";
@@ -63,96 +64,12 @@ pub(crate) async fn get(State(frontend): Shared, request: Request) -> Result<Res
     let (parts, _) = request.into_parts();
     let params = Params::parse(parts.uri.query(), params::READ)?;
     let key = named_key(&parts, &params)?.ok_or_else(no_key)?;
-    let format = accept::format(&parts.headers)?;
-    let target = KeyRef { keyspace: params.keyspace(&frontend)?, key };
-    let (keyspace, key, level) = (target.keyspace, target.key.clone(), params.level()?);
-    let seen = Seen::of(&parts.headers, keyspace, &key)?;
-    let body = match causal_context(&frontend, keyspace, &seen) {
-        Some(context) => RequestBody::CausalGet { keyspace, key, level, context },
-        None => RequestBody::Get { keyspace, key, level },
-    };
-    let reply = frontend.call(body, RequestOptions::with_receipt(params.deadline_ms()?)).await?;
-    let names = frontend.node.names();
-    let mut response = match reply.body {
-        ResponseBody::Siblings(found)
-            if !found.values.is_empty() && condition::is_not_modified(&parts.headers, None)? =>
-        {
-            reply::empty(StatusCode::NOT_MODIFIED)
-        }
-        ResponseBody::Siblings(found) => siblings::response(&found, format, &names),
-        ResponseBody::Refused(why) if why == Refusal::behind_session() => {
-            return Err(stale(&frontend, target, &seen).await);
-        }
-        body => {
-            let read = outcome::read(body)
-                .map_err(|problem| outcome::with_datacenter(problem, reply.receipt.as_deref()))?;
-            read_response(&target, &read, format, &parts.headers)?
-        }
-    };
-    if let Some(receipt) = reply.receipt {
-        reply::add_receipt(response.headers_mut(), &names, &receipt);
+    let read = KeyRead::new(&frontend, key, &params, &parts.headers)?;
+    match params.duration_ms("wait")?.map(Duration::from_millis) {
+        // Boxed, so that the future of a plain read stays small.
+        Some(wait) => Box::pin(long_poll::answer(&frontend, &read, &parts.headers, wait)).await,
+        None => read.response(&frontend, read.send(&frontend).await?, &parts.headers).await,
     }
-    Ok(response)
-}
-
-/// The context for the node, unless a plain request is enough.
-fn causal_context(frontend: &Frontend, keyspace: KeyspaceId, seen: &Seen) -> Option<Box<CausalContext>> {
-    match seen {
-        Seen::Key(context) => Some(context.clone()),
-        _ => frontend.has_siblings(keyspace).then(Box::default),
-    }
-}
-
-/// Without a value, conditions are ignored (RFC 9110 §13.2.1).
-fn read_response(
-    target: &KeyRef,
-    read: &Read,
-    format: Format,
-    headers: &HeaderMap,
-) -> Result<Response, Problem> {
-    let format = match read {
-        Read::Found(Record { value: Some(value), .. }) if format == Format::Raw && has_mark(value) => {
-            accept::collection_format(headers, type_name(value))?
-        }
-        _ => format,
-    };
-    let mut response = match read {
-        Read::Found(record) => found(record, format, headers)?,
-        Read::Deleted(_) => reply::absent("deleted"),
-        Read::Expired(_) => reply::absent("expired"),
-        Read::Absent => reply::absent("never written"),
-    };
-    if let Some(version) = read.version() {
-        reply::add_version(response.headers_mut(), target.keyspace, &target.key, version, format);
-    }
-    Ok(response)
-}
-
-fn found(record: &Record, format: Format, headers: &HeaderMap) -> Result<Response, Problem> {
-    let value = record.value.clone().unwrap_or_default();
-    let mut response = match format {
-        _ if condition::is_not_modified(headers, Some(record.version))? => {
-            reply::empty(StatusCode::NOT_MODIFIED)
-        }
-        Format::Raw => reply::raw(value),
-        Format::Json => reply::json(StatusCode::OK, &ReadBody { message: "found", value: Text::of(&value) }),
-    };
-    reply::add_expiry(response.headers_mut(), record.expiry.at_ms);
-    reply::add(response.headers_mut(), header::VARY, "accept");
-    Ok(response)
-}
-
-/// Reads once more, without the context, to say which version a replica has.
-async fn stale(frontend: &Frontend, KeyRef { keyspace, key }: KeyRef, seen: &Seen) -> Problem {
-    const DEADLINE_MS: u32 = 100;
-    let body = RequestBody::Get { keyspace, key, level: Some(Consistency::One) };
-    let reply = frontend.call(body, RequestOptions::without_receipt(DEADLINE_MS)).await;
-    let held = reply.and_then(|reply| outcome::read(reply.body)).ok().and_then(|read| read.version());
-    let detail = "the replicas that answer have an older version than the context: try again, or without it";
-    Problem::failed(StatusCode::SERVICE_UNAVAILABLE, "stale-read", detail)
-        .with("seen", seen.version().map(|version| version.to_string()))
-        .with("held", held.map(|version| version.to_string()))
-        .retry_soon()
 }
 
 /// `PUT` and `POST`: 201 when the value is durable at the level; 204 with `return=minimal`.

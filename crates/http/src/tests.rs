@@ -15,6 +15,7 @@ mod retry;
 mod store;
 mod topology;
 mod truncate;
+mod watches;
 
 use std::fmt::Write as _;
 use std::sync::Arc;

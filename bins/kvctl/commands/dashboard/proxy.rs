@@ -19,25 +19,45 @@ pub fn frontend(session: Session, cluster: ClusterStatus, feed: Arc<Feed>) -> Fr
     let keyspaces = || cluster.view.keyspaces.iter().map(|keyspace| &keyspace.name);
     let default = keyspaces().find(|name| *name == "default").or(keyspaces().next());
     let info = ServerInfo { keyspace: default.cloned().unwrap_or_default(), ..super::server_info() };
-    let last = watch::Sender::new((coordinator(&cluster, &session.client), Arc::new(cluster)));
+    let last = watch::Sender::new((Coordinators::of(&cluster, &session.client), Arc::new(cluster)));
     Frontend::for_dashboard(Arc::new(Proxy { session, last, denial: watch::Sender::default(), feed }), info)
 }
 
 struct Proxy {
     session: Session,
-    /// The last status, and the [`coordinator`] by it.
-    last: watch::Sender<(Option<NodeId>, Arc<ClusterStatus>)>,
+    /// The last status, and the nodes that are up according to it.
+    last: watch::Sender<(Coordinators, Arc<ClusterStatus>)>,
     /// Why the last status was refused, if it was.
     denial: watch::Sender<Option<String>>,
     feed: Arc<Feed>,
 }
 
-/// A local node that is up, unless all are. The client could choose a paused node, or an isolated one, which sees no other copy.
-fn coordinator(cluster: &ClusterStatus, client: &Client) -> Option<NodeId> {
-    let (own, mut local) = (client.datacenter(), cluster.lines());
-    local.retain(|line| line.datacenter.is_none() || line.datacenter == own.as_deref());
-    let (up, others): (Vec<_>, Vec<_>) = local.into_iter().partition(|line| line.health == NodeHealth::Up);
-    up.first().filter(|_| !others.is_empty()).map(|line| line.node.node)
+/// The nodes of the client's data centre that are up.
+#[derive(Clone)]
+struct Coordinators {
+    up: Vec<NodeId>,
+    are_all_up: bool,
+}
+
+impl Coordinators {
+    fn of(cluster: &ClusterStatus, client: &Client) -> Coordinators {
+        let (own, mut local) = (client.datacenter(), cluster.lines());
+        local.retain(|line| line.datacenter.is_none() || line.datacenter == own.as_deref());
+        let up: Vec<_> =
+            local.iter().filter(|line| line.health == NodeHealth::Up).map(|line| line.node.node).collect();
+        Coordinators { are_all_up: up.len() == local.len(), up }
+    }
+
+    /// The node for `request`, unless any will do. The client could choose a paused node, or an isolated one, which sees no
+    /// other copy. It would also send the requests of a watch to different nodes.
+    fn choose(&self, request: &RequestBody) -> Option<NodeId> {
+        let watch_id = match request {
+            RequestBody::Watch(watch) => watch.id,
+            RequestBody::Unwatch { id, .. } => *id,
+            _ => return self.up.first().copied().filter(|_| !self.are_all_up),
+        };
+        self.up.iter().copied().max_by_key(|node| u64::from(node.0) ^ watch_id)
+    }
 }
 
 impl Node for Proxy {
@@ -49,7 +69,9 @@ impl Node for Proxy {
         };
         let options = Options::default().deadline(deadline);
         let options = if request.want_receipt { options.with_receipt() } else { options };
-        let (client, (coordinator, cluster)) = (self.session.client.clone(), self.last.borrow().clone());
+        let (client, (coordinators, cluster)) = (self.session.client.clone(), self.last.borrow().clone());
+        let coordinator = coordinators.choose(&request.body);
+        let is_awaited = !matches!(request.body, RequestBody::Unwatch { .. });
         let forwarded = async move {
             let mut response = forward(&client, &request.body, &options, coordinator).await?;
             if let ResponseBody::Explain(explanation) = &mut response.body {
@@ -57,13 +79,13 @@ impl Node for Proxy {
             }
             Some(response)
         };
-        // The task ends with the HTTP request, so `requests_max` limits their number.
+        // The task ends with the HTTP request, so `requests_max` limits their number. Only closing a watch outlasts it.
         tokio::spawn(async move {
             tokio::select! {
                 response = forwarded => if let Some(response) = response {
                     let _ = sender.send(response);
                 },
-                () = sender.closed() => {}
+                () = sender.closed(), if is_awaited => {}
             }
         });
         receiver
@@ -75,7 +97,8 @@ impl Node for Proxy {
             let cluster = refresh(&self.session, &last).await;
             self.denial.send_replace(cluster.as_ref().err().map(ToString::to_string));
             let cluster = cluster.ok()?;
-            self.last.send_replace((coordinator(&cluster, &self.session.client), Arc::new(cluster.clone())));
+            self.last
+                .send_replace((Coordinators::of(&cluster, &self.session.client), Arc::new(cluster.clone())));
             Some(cluster)
         })
     }
@@ -113,7 +136,9 @@ async fn forward(
     let first = coordinator
         .map_or_else(|| options.clone(), |node| options.clone().coordinator(node).without_retries());
     let mut result = client.forward(body.clone(), &first).await;
+    // A watch that has lost its node ends, and its client resumes it.
     if coordinator.is_some()
+        && !matches!(body, RequestBody::Watch(_))
         && result.as_ref().is_err_and(|error| error.data_state() == DataState::NothingSent)
     {
         result = client.forward(body.clone(), options).await;

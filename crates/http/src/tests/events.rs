@@ -14,21 +14,26 @@ use crate::limits::Limits;
 use crate::node::Counter;
 
 /// A client of the stream.
-struct Watcher {
+pub(super) struct Watcher {
     stream: DuplexStream,
-    text: String,
+    pub(super) text: String,
 }
 
 impl Watcher {
     async fn begin(server: &TestServer, bytes: usize, headers: &str) -> Watcher {
+        Watcher::get(server, "events HTTP/1.1", bytes, headers).await
+    }
+
+    /// Sends a request whose line ends with `line`, on a connection that buffers `bytes`.
+    pub(super) async fn get(server: &TestServer, line: &str, bytes: usize, headers: &str) -> Watcher {
         let mut stream = server.connect(bytes);
-        let head = format!("GET /api/v1/events HTTP/1.1\r\nhost: h\r\n{headers}\r\n");
+        let head = format!("GET /api/v1/{line}\r\nhost: h\r\n{headers}\r\n");
         stream.write_all(head.as_bytes()).await.unwrap();
         Watcher { stream, text: String::new() }
     }
 
     /// Reads until `what` has come.
-    async fn reads(&mut self, what: &str) {
+    pub(super) async fn reads(&mut self, what: &str) {
         let mut buffer = [0; 4096];
         while !self.text.contains(what) {
             let read = self.stream.read(&mut buffer).await.unwrap();
@@ -38,7 +43,7 @@ impl Watcher {
     }
 
     /// Reads to the end.
-    async fn ends(mut self) -> String {
+    pub(super) async fn ends(mut self) -> String {
         let mut rest = String::new();
         self.stream.read_to_string(&mut rest).await.unwrap();
         self.text + &rest

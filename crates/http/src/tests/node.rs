@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_status::{ClusterStatus, sample};
@@ -207,7 +208,22 @@ impl Node for FakeNode {
             held.push((request, answer));
             return answered;
         }
+        if matches!(request.body, RequestBody::Unwatch { .. }) {
+            return answered;
+        }
         let instead = self.instead.lock().unwrap().pop_front();
+        if let (RequestBody::Watch(watch), None) = (&request.body, &instead) {
+            let waited = tokio::time::sleep(Duration::from_millis(watch.wait_ms.into()));
+            tokio::spawn(async {
+                waited.await;
+                let _ = answer.send(Response {
+                    number: 0,
+                    body: ResponseBody::Watched(Box::default()),
+                    receipt: None,
+                });
+            });
+            return answered;
+        }
         let body = match instead {
             Some(None) => return answered,
             Some(Some(body)) => body,

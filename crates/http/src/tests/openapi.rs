@@ -8,7 +8,7 @@ use super::{TestServer, admin, dashboard};
 use crate::feed::NodeEvent;
 use crate::routes;
 
-fn document() -> Value {
+pub(super) fn document() -> Value {
     serde_json::from_slice(include_bytes!("../../openapi.json")).unwrap()
 }
 

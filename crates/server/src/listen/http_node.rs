@@ -104,6 +104,8 @@ impl Node for HttpNode {
             Counter::WriteTimeout => &counters.http_write_timeout_hit,
             Counter::SubscribersMax => &counters.http_subscribers_max_hit,
             Counter::SubscriberCutOff => &counters.http_subscribers_cut_off,
+            Counter::WatchesMax => &counters.http_watches_max_hit,
+            Counter::UnsentBytesMax => &counters.http_unsent_bytes_max_hit,
             Counter::HeadBroken => &counters.http_heads_broken,
             Counter::ClientError => &counters.http_client_errors,
             Counter::ServerError => &counters.http_server_errors,

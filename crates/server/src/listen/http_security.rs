@@ -48,7 +48,7 @@ struct HttpClient {
 }
 
 impl HttpClient {
-    /// Only an event stream outlasts its request, and it needs `observe`.
+    /// The stream of the node's events outlasts its request, and needs `observe`. A watch checks its own permission.
     fn is_revoked(&self, policy: &Policy) -> bool {
         let observes = |user: &Principal| user.rights(None).contains(Rights::OBSERVE);
         self.user.lock().as_ref().is_some_and(|user| {

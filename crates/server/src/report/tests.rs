@@ -28,6 +28,8 @@ const FIXED: &[&str] = &[
     "link_outstanding_bytes_max",
     "status_requests_max",
     "scrapes_max",
+    "http_watches_max",
+    "http_unsent_bytes_max",
     "clock_parked_max",
     "stragglers_max",
     "admin_requests_max",

@@ -136,6 +136,10 @@ quorate_types::counters! {
     http_subscribers_max_hit,
     /// Event streams closed because the client was more than `http.events_kept_max` events behind.
     http_subscribers_cut_off,
+    /// Watches and long polls refused because `http_watches_max` were open.
+    http_watches_max_hit,
+    /// Watches ended because the events that clients had not read took `http_unsent_bytes_max`.
+    http_unsent_bytes_max_hit,
     /// Connections closed without a valid request head: invalid, above `http.head_bytes_max`, or after `http.head_timeout`.
     http_heads_broken,
     /// Responses to HTTP clients with a 4xx status.

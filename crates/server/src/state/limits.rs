@@ -78,4 +78,6 @@ pub(crate) const LIMITS: &[(&str, &str)] = &[
     ("http.write_timeout", "http_write_timeout_hit"),
     ("http.subscribers_max", "http_subscribers_max_hit"),
     ("http.events_kept_max", "http_subscribers_cut_off"),
+    ("http_watches_max", "http_watches_max_hit"),
+    ("http_unsent_bytes_max", "http_unsent_bytes_max_hit"),
 ];

@@ -1,0 +1,59 @@
+//! What all streams of server-sent events share.
+//!
+//! Browsers' `EventSource` never reconnects after a status other than 200. So temporary refusals are a stream that only says
+//! when to reconnect.
+//!
+//! Source: HTML Living Standard §9.2 (server-sent events).
+
+use axum::body::Body;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use axum::response::{IntoResponse as _, Response};
+use serde_json::Value;
+
+use crate::problem::Problem;
+
+pub(crate) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+pub(crate) const HEARTBEAT: &[u8] = b": heartbeat\n\n";
+const MEDIA_TYPE: &str = "text/event-stream";
+/// The delay after which a client reconnects.
+const RETRY_MS: u32 = 2_000;
+
+pub(crate) fn response(body: Body) -> Response {
+    let mut response = Response::new(body);
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
+    // Without this, nginx holds the events back until its buffer is full.
+    response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+    response
+}
+
+/// One event. If `id` is empty, the client keeps the one that it has.
+pub(crate) fn message(kind: &str, id: &str, data: &Value) -> String {
+    // JSON has no line feed outside of strings, and writes those in them as `\n`.
+    format!("{}event: {kind}\ndata: {data}\n\n", id_field(id))
+}
+
+/// The lines that say when to reconnect, and with which id. A client may forget its id unless each stream repeats it.
+pub(crate) fn reconnection_fields(last_id: &str) -> String {
+    format!("retry: {RETRY_MS}\n{}", id_field(last_id))
+}
+
+fn id_field(id: &str) -> String {
+    if id.is_empty() { String::new() } else { format!("id: {id}\n") }
+}
+
+/// The answer to a refused request: a [`retry_stream`] if trying again can help and the client asks for an event stream.
+pub(crate) fn refusal(problem: Problem, headers: &HeaderMap) -> Response {
+    let accepted = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    let mut ranges = accepted.flat_map(|value| value.split([',', ';'])).map(str::trim);
+    if problem.is_temporary() && ranges.any(|range| range.eq_ignore_ascii_case(MEDIA_TYPE)) {
+        retry_stream(&problem, headers)
+    } else {
+        problem.into_response()
+    }
+}
+
+/// A stream without events, with the reason and the delay to reconnect after.
+pub(crate) fn retry_stream(problem: &Problem, headers: &HeaderMap) -> Response {
+    let last_id = headers.get(LAST_EVENT_ID).and_then(|id| id.to_str().ok()).unwrap_or_default();
+    response(Body::from(format!("{}: {}\n\n", reconnection_fields(last_id), problem.detail())))
+}

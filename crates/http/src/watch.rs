@@ -1,0 +1,82 @@
+//! Watches over HTTP: a stream of server-sent events, and the long poll of one key. Both pull their events from an
+//! [`OpenWatch`].
+//!
+//! Invariants:
+//! - watches never take all connections or requests, and no memory of request bodies, so they can't keep a writer out;
+//! - no event is passed on after a reload has removed the permission to read it;
+//! - when the client is gone, the node is told to forget the watch.
+
+pub(crate) mod long_poll;
+mod messages;
+pub(crate) mod stream;
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_auth::Principal;
+use quorate_types::Refusal;
+use quorate_wire::{Request, ResponseBody, WatchEvent, WatchQuery, WatchStart, Watcher};
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::access::{self, USER};
+use crate::frontend::{Frontend, RequestOptions};
+use crate::outcome;
+use crate::problem::Problem;
+
+/// How long one request waits at the node. The permissions of an idle watch are checked at this interval.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+/// How much longer than its wait a request may take.
+const ANSWER_MS: u32 = 5_000;
+
+/// A watch at the node. Dropping it closes the watch.
+struct OpenWatch {
+    frontend: Arc<Frontend>,
+    watcher: Watcher,
+    /// A stream outlasts the handler of its request, and with it the scope of [`USER`].
+    user: Option<Principal>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl OpenWatch {
+    fn new(frontend: &Arc<Frontend>, query: WatchQuery, start: WatchStart) -> Result<OpenWatch, Problem> {
+        let random_id = RandomState::new().hash_one(());
+        Ok(OpenWatch {
+            frontend: Arc::clone(frontend),
+            watcher: Watcher::new(random_id, query, start).map_err(|why| outcome::refused(&why))?,
+            user: USER.get(),
+            _permit: frontend.reserve_watch()?,
+        })
+    }
+
+    /// The next events. The list may be empty, also before `wait` has passed.
+    async fn next(&mut self, wait: Duration) -> Result<Vec<WatchEvent>, Problem> {
+        if self.frontend.node.feed().is_closed() {
+            return Err(outcome::refused(&Refusal::ShuttingDown));
+        }
+        let wait_ms = wait.min(WAIT_MAX).as_nanos().div_ceil(1_000_000) as u32;
+        let request = self.watcher.next_request(wait_ms);
+        let answered = USER.scope(self.user.clone(), async {
+            let options = RequestOptions::without_receipt(wait_ms + ANSWER_MS);
+            let reply = self.frontend.call(request.clone(), options).await?;
+            // The users may have been reloaded while the request waited.
+            access::authorize(&request).map(|()| reply.body)
+        });
+        match answered.await? {
+            ResponseBody::Watched(watched) => Ok(self.watcher.on_response(*watched)),
+            other => Err(outcome::failure(&other)),
+        }
+    }
+}
+
+impl Drop for OpenWatch {
+    fn drop(&mut self) {
+        let body = self.watcher.close_request();
+        // If this request fails, the node forgets the watch when it has been idle for long enough.
+        drop(
+            self.frontend
+                .node
+                .submit(Request { number: 0, time_left_ms: 0, want_receipt: false, body }, None),
+        );
+    }
+}
