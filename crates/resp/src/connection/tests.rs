@@ -136,7 +136,15 @@ fn unsupported_commands_are_refused_with_a_reason() {
     );
     assert!(client.call("SLOWLOG GET").contains("log.slow_request"));
     assert!(client.call("FCALL x 0").contains("Use EVAL"));
-    assert_eq!((client.asked, client.counts.refused), (0, 10));
+    for said in [
+        "CONFIG SET Notify-Keyspace-Events KEA",
+        "SUBSCRIBE a __keyevent@0__:expired",
+        "PSUBSCRIBE __key*__:*",
+    ] {
+        let reply = client.call(said);
+        assert!(reply.starts_with("-UNSUPPORTED ") && reply.contains("kvctl watch"), "{said}: {reply}");
+    }
+    assert_eq!((client.asked, client.counts.refused), (0, 13));
 }
 
 #[test]

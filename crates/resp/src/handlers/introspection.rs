@@ -94,7 +94,6 @@ pub(super) fn time(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     call.reply(|w| w.bulks([ms / 1_000, ms % 1_000 * 1_000].iter().map(u64::to_string)))
 }
 
-/// The settings that clients and load generators read.
 /// Accepts the settings that only tune how Redis encodes collections in memory.
 pub(super) fn config_set(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     const ENCODING_LIMITS: &str = "hash-max-listpack-entries hash-max-listpack-value hash-max-ziplist-entries \
@@ -108,12 +107,15 @@ pub(super) fn config_set(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         return call.ok();
     };
     call.effects.counts.refused += 1;
-    Err(unsupported(
-        &format!("CONFIG SET {:.64}", args.text(other)),
-        "a node takes its settings from its config file",
-    ))
+    let advice = if args.at(other).eq_ignore_ascii_case(b"notify-keyspace-events") {
+        super::pubsub::USE_A_WATCH
+    } else {
+        "a node takes its settings from its config file"
+    };
+    Err(unsupported(&format!("CONFIG SET {:.64}", args.text(other)), advice))
 }
 
+/// The settings that clients and load generators read.
 pub(super) fn config_get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let (limits, about) = (&call.context.settings.limits, &call.context.settings.about);
     let settings = [

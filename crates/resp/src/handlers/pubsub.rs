@@ -11,6 +11,13 @@ use crate::effects::DriverRequest;
 use crate::pending::ReplyFormat;
 use crate::subscriptions::{CHANNELS_LISTED_MAX, SubscriptionChange};
 
+/// How the channels of Redis' keyspace notifications begin, and the usual patterns for them.
+const NOTIFICATION_PREFIXES: [&str; 5] =
+    ["__keyspace@", "__keyevent@", "__keyspace*", "__keyevent*", "__key*"];
+/// The advice for a client that asks for keyspace notifications.
+pub(super) const USE_A_WATCH: &str =
+    "to follow keys, use a watch (kvctl watch, or GET /api/v1/watch; see docs/watch.md)";
+
 pub(super) const COMMANDS: &[Command] = commands! {
     "psubscribe" -2 None READ NONE PubSub "2.0.0" Handler(|call, args| subscribe(call, args, Pattern));
         "PSUBSCRIBE pattern [pattern ...]"
@@ -79,6 +86,12 @@ pub(super) fn while_subscribed(call: &mut Call<'_>, name: &str, args: &Args<'_>)
 
 fn subscribe(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
     let names = names(call, args, 1)?;
+    // Such a subscriber would wait for ever, without an error.
+    if names.iter().any(|name| NOTIFICATION_PREFIXES.iter().any(|prefix| name.starts_with(prefix.as_bytes())))
+    {
+        call.effects.counts.refused += 1;
+        return Err(unsupported("subscribing to keyspace notifications", USE_A_WATCH));
+    }
     change(call, SubscriptionChange::Add(kind, names))
 }
 
