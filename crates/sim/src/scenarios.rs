@@ -67,6 +67,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "ours-duplicated-put", "ours-expiry-without-its-value", "ours-forwards-of-a-lost-link",
     "ours-full-stand-in-leaves-a-hint",
     "ours-hints-behind-a-failed-page", "ours-last-disk-of-an-epoch", "ours-level-gone-during-a-write",
+    "ours-local-read-at-a-removed-node",
     "ours-lost-value-below-a-promise", "ours-lost-value-blocks-a-new-disk", "ours-old-disk-is-corrupt",
     "ours-old-disk-with-a-promise", "ours-parked-while-ahead", "ours-promise-ahead-of-a-purge",
     "ours-ping-from-before-a-restart", "ours-put-below-a-seal-to-come", "ours-put-with-a-stand-in-undecided",

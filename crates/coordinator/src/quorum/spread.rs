@@ -59,7 +59,8 @@ impl Quorum {
     ) -> Quorum {
         let (mut quorum, local) = (Quorum::new(sets, level), datacenter_of(coordinator));
         // A node that is no member has no data centre, so it must overlap with the local quorums of all.
-        if local.is_none() && level == Consistency::LocalQuorum {
+        // LOCAL_ONE is such a quorum too where there is only one copy.
+        if local.is_none() && level.is_local() {
             level = Consistency::EachQuorum;
         }
         let (datacenters, number_bits) = number_datacenters(&quorum.replicas, datacenter_of);

@@ -15,8 +15,7 @@ pub(crate) fn counted_groups(
     let Some(keyspace) = topology.keyspace(bucket.keyspace) else { return Vec::new() };
     let own = topology.datacenter_of(coordinator);
     // A node that is no member does not know its data centre.
-    let level =
-        if own.is_none() && level == Consistency::LocalQuorum { Consistency::EachQuorum } else { level };
+    let level = if own.is_none() && level.is_local() { Consistency::EachQuorum } else { level };
     let of_set = |(set, home): (&[NodeId], Option<DatacenterId>)| {
         let datacenters: BTreeSet<_> = set.iter().map(|node| topology.datacenter_of(*node)).collect();
         let within = |one| set.iter().copied().filter(|node| topology.datacenter_of(*node) == one).collect();
