@@ -127,7 +127,10 @@ impl Failover {
     fn is_refusal(&self, error: &ClientError) -> bool {
         match error {
             ClientError::NotConnected { trail } => trail.attempts.iter().any(wants_other_credentials),
-            ClientError::Overloaded { reason: Refusal::Overloaded { .. }, .. } => !self.has_begun,
+            // A node that has just started also calls itself overloaded.
+            ClientError::Overloaded { reason: reason @ Refusal::Overloaded { .. }, .. } => {
+                !self.has_begun && *reason != Refusal::CatchingUp.for_older()
+            }
             _ => false,
         }
     }

@@ -145,6 +145,13 @@ async fn full_nodes_refuse_a_new_watch_but_only_stall_one_that_has_begun() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_watch_waits_for_nodes_that_are_starting() {
+    let starting = (0..5).map(|_| refuse(Refusal::CatchingUp.for_older()));
+    let script = Script::new(starting.chain([answer(&[Synced], Some("1"))])).await;
+    expect(&mut script.watch(), "Stalled Synced @1").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_of_an_older_release_is_named_and_gets_no_request() {
     let fakes = Fakes::new(1).await;
     let error = last_error(fakes.client().await.watch(WatchOptions::key("k"), &Options::default())).await;

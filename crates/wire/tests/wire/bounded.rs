@@ -109,7 +109,7 @@ fn a_program_can_be_neither_encoded_nor_decoded() {
         request[1] = Kind::Request.version();
         decode(framed(&request)).next().unwrap()
     };
-    // Request 6 asks for the ring, and 17 would be a program.
+    // Request 6 asks for the ring, and 19 would be a program.
     assert!(decoded(&[1, 1, 0, 6]).is_ok());
     assert!(matches!(decoded(&[1, 1, 0, 19, 1, 0, 0, 0, 0, 1, 1, 0]), Err(WireError::Body { .. })));
 }
