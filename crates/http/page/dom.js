@@ -38,7 +38,8 @@ export function render(id, ...children) {
   patchChildren(target, element("div", {}, ...children));
   if (!(focused instanceof HTMLElement) || focused === document.activeElement) return;
   // The focused element was moved or removed.
-  const next = focused.isConnected ? focused : (group?.querySelector("button") ?? target.querySelector("button"));
+  const neighbour = group?.isConnected ? group.querySelector("button") : null;
+  const next = focused.isConnected ? focused : (neighbour ?? target.querySelector("button"));
   next?.focus({ preventScroll: true });
 }
 

@@ -1,22 +1,38 @@
-// Lists keys with their values, by prefix. A scan may compare all keys, so each page is requested by the user.
+// Lists keys by prefix, and keeps the list current. A scan may compare all keys, so each page is requested by the user.
+// The pages are scanned after a watch is in place, and its events are applied on top of them, so no change is missed.
 
 import { request } from "./api.js";
-import { escapeBytes, fromBase64, utf8 } from "./bytes.js";
-import { badge, byId, dataTable, element, onButton, render } from "./dom.js";
-import { byName, duration, messageOf, plural, shorten, size } from "./format.js";
-import { decodeValue, preview } from "./values.js";
+import { escapeBytes } from "./bytes.js";
+import { follow } from "./changes.js";
+import { badge, byId, element, onButton, render } from "./dom.js";
+import { messageOf, plural, shorten } from "./format.js";
+import { decodeRow, drawRows, rowOf } from "./rows.js";
 
 /** @typedef {{keyspace: string, level: string, prefix: Bytes}} Scan */
-/** @typedef {ReturnType<typeof rowOf>} Row */
-/** @typedef {{scan: Scan, rows: Row[], cursor?: string, isLoading?: boolean}} Listing */
+/** @typedef {import("./rows.js").Row} Row */
+/**
+ * @typedef {object} Listing
+ * @property {Scan} scan
+ * @property {Map<string, Row>} rows by name
+ * @property {number} pages how many the user has asked for
+ * @property {string} [cursor] where the next page begins
+ * @property {boolean} [hasOmitted] whether a key was written for which the pages had no room
+ * @property {Map<string, Row>} [changesDuringScan] only while a scan runs
+ * @property {boolean} [isAwaited] whether the user waits for a scan
+ * @property {string} [failure] why the last scan failed
+ * @property {string} [pause] why the list is not live
+ */
 
 const PAGE_KEYS = 50;
-const VALUE_LENGTH_MAX = 120;
+/** How long the first scan waits for the watch, which may be stalled or be held back by a proxy. */
+const WATCH_WAIT_MS = 1000;
+const DRAW_DELAY_MS = 100;
 
 /** @type {Listing | undefined} */
 let shown;
 /** The server's time. */
 let nowMs = 0;
+let isDrawScheduled = false;
 
 /**
  * Returns the function that starts a listing.
@@ -26,113 +42,119 @@ let nowMs = 0;
 export function enableListing(open) {
   onButton("key-list", ({ name }) => {
     if (!shown) return;
-    if (name === undefined) loadPage(shown);
+    if (name === undefined) showMore(shown);
     else open(shown.scan.keyspace, name);
   });
-  return (scan) => {
-    shown = { scan, rows: [] };
-    loadPage(shown);
-  };
+  return startListing;
+}
+
+/** @param {Scan} scan */
+function startListing(scan) {
+  /** @type {Listing} */
+  const listing = { scan, rows: new Map(), pages: 1, isAwaited: true, pause: "waiting for the server" };
+  const scanAnyway = setTimeout(() => load(listing), WATCH_WAIT_MS);
+  shown = listing;
+  draw();
+  follow({
+    keys: { keyspace: scan.keyspace, prefix: scan.prefix },
+    onSynced() {
+      clearTimeout(scanAnyway);
+      listing.pause = undefined;
+      load(listing);
+    },
+    onChange: (change) => applyChange(listing, decodeRow(change)),
+    onPaused(reason) {
+      listing.pause = reason;
+      draw();
+    },
+  });
 }
 
 /** @param {Listing} listing */
-async function loadPage(listing) {
-  if (listing.isLoading) return;
-  listing.isLoading = true;
-  show(listing, "muted", "Scanning…");
-  try {
-    const response = await request("scan", { ...listing.scan, limit: `${PAGE_KEYS}`, cursor: listing.cursor });
+function showMore(listing) {
+  if (listing.isAwaited) return;
+  listing.isAwaited = true;
+  listing.pages += 1;
+  load(listing, listing.changesDuringScan || listing.failure ? undefined : listing.cursor);
+  draw();
+}
+
+/**
+ * Adds the page at `cursor`, or without one scans all pages again. It replaces a scan that is running.
+ * @param {Listing} listing @param {string} [cursor]
+ */
+async function load(listing, cursor) {
+  const changes = new Map();
+  listing.changesDuringScan = changes;
+  const found = await scanPages(listing.scan, cursor ? 1 : listing.pages, cursor).catch(messageOf);
+  if (listing.changesDuringScan !== changes) return;
+  [listing.changesDuringScan, listing.isAwaited] = [undefined, false];
+  if (typeof found === "string") {
+    listing.failure = found;
+  } else {
+    if (!cursor) [listing.rows, listing.hasOmitted] = [new Map(), false];
+    [listing.cursor, listing.failure] = [found.cursor, undefined];
+    for (const row of found.rows) listing.rows.set(row.name, row);
+    for (const row of changes.values()) applyChange(listing, row);
+  }
+  draw();
+}
+
+/** @param {Scan} scan @param {number} pages @param {string} [start] the cursor of the first page */
+async function scanPages(scan, pages, start) {
+  const rows = [];
+  let cursor = start;
+  for (let page = 0; page < pages && (page === 0 || cursor); page++) {
+    const response = await request("scan", { ...scan, limit: `${PAGE_KEYS}`, cursor });
     const lines = (await response.text())
       .trimEnd()
       .split("\n")
       .map((line) => JSON.parse(line));
-    listing.cursor = lines.pop().next;
-    const rows = lines.map((line) =>
-      rowOf(
-        line.key64 ? fromBase64(line.key64) : utf8(line.key),
-        (line.siblings ?? [line]).map(decodeValue),
-        line.expires_at_ms,
-      ),
-    );
-    listing.rows = [...listing.rows, ...rows].sort((a, b) => byName(a.name, b.name));
-    const prefix = shorten(escapeBytes(listing.scan.prefix));
-    const found = plural(listing.rows.length, "key") + (prefix && ` with the prefix ${prefix}`);
-    show(listing, "muted", listing.cursor ? `${found} so far` : found);
-  } catch (error) {
-    show(listing, "bad", messageOf(error));
+    cursor = lines.pop().next ?? undefined;
+    rows.push(...lines.map(decodeRow));
   }
-  listing.isLoading = false;
+  return { rows, cursor };
 }
 
-/** @param {Listing} listing @param {Tone} tone @param {string} status */
-function show(listing, tone, status) {
-  if (listing !== shown) return;
-  const more = listing.cursor && element("button", { type: "button", class: "primary" }, "More");
+/** @param {Listing} listing @param {Row} row */
+function applyChange(listing, row) {
+  const { rows, pages, changesDuringScan } = listing;
+  changesDuringScan?.set(row.name, row);
+  if (!row.values) rows.delete(row.name);
+  else if (rows.has(row.name) || rows.size < pages * PAGE_KEYS) rows.set(row.name, row);
+  else listing.hasOmitted = true;
+  if (!isDrawScheduled) setTimeout(draw, DRAW_DELAY_MS);
+  isDrawScheduled = true;
+}
+
+function draw() {
+  isDrawScheduled = false;
+  if (!shown) return;
+  const { scan, rows, cursor, hasOmitted, isAwaited, failure, pause } = shown;
+  const [prefix, hasMore] = [shorten(escapeBytes(scan.prefix)), Boolean(cursor || hasOmitted)];
+  const found = plural(rows.size, "key") + (prefix && ` with the prefix ${prefix}`) + (hasMore ? " so far" : "");
+  const liveness = pause ? [badge("warn", "not live"), ` ${pause}`] : badge("good", "live");
   byId("key-list").hidden = false;
-  render("list-status", element("span", { class: tone }, `${status} `), more);
-  drawRows(listing);
+  render(
+    "list-status",
+    element("span", { class: failure ? "bad" : "muted" }, isAwaited ? "Scanning…" : (failure ?? found), " "),
+    hasMore && element("button", { type: "button", class: "primary" }, "More"),
+    !isAwaited && !failure && liveness,
+  );
+  drawRows(rows.values(), nowMs);
 }
 
 /** Counts the times to live down. @param {number} serverMs */
 export function updateListing(serverMs) {
   nowMs = serverMs;
-  if (shown?.rows.some((row) => row.expiresAtMs)) drawRows(shown);
+  if (shown && [...shown.rows.values()].some((row) => row.expiresAtMs)) draw();
 }
 
 /**
- * Shows what was just read or written, if the key is listed.
+ * Shows what was just read or written, if the key is listed. A live list may already have something newer.
  * @param {string} keyspace @param {Bytes} key @param {Value[]} values none if it is deleted @param {number} [expiresAtMs]
  */
 export function updateListedKey(keyspace, key, values, expiresAtMs) {
-  if (shown?.scan.keyspace !== keyspace) return;
-  const updated = rowOf(key, values, expiresAtMs);
-  shown.rows = shown.rows.map((row) => (row.name === updated.name ? updated : row));
-  drawRows(shown);
-}
-
-/** @param {Bytes} key @param {Value[]} values the newest first @param {number} [expiresAtMs] */
-const rowOf = (key, values, expiresAtMs) => ({
-  name: escapeBytes(key),
-  values: values.length,
-  ...(values.length ? summaryOf(values[0]) : { type: "", beginning: "", extent: size(undefined) }),
-  expiresAtMs,
-});
-
-/** @param {Value} value */
-function summaryOf({ bytes, collection }) {
-  if (!collection) return { type: "", beginning: preview(bytes, VALUE_LENGTH_MAX), extent: size(bytes.length) };
-  const { type, elements } = collection;
-  const beginning = preview(utf8(JSON.stringify(elements)), VALUE_LENGTH_MAX);
-  return { type, beginning, extent: plural(elements.length, "element") };
-}
-
-/** @param {Listing} listing */
-function drawRows({ rows }) {
-  const table = dataTable(rows, [
-    [
-      "Key",
-      "key",
-      ({ name }) => element("button", { type: "button", class: "plain", "data-name": name }, shorten(name)),
-    ],
-    ["Value", "value", valueCell],
-    ["Size", "number", ({ extent }) => extent],
-    ["Time to live", "number ttl", timeToLive],
-  ]);
-  render("list-rows", rows.length > 0 && table);
-}
-
-/** @param {Row} row */
-function valueCell({ values, type, beginning }) {
-  if (!values) return badge("muted", "not found");
-  return [
-    values > 1 && badge("warn", `${values} siblings`),
-    type && badge("muted", type),
-    element("code", {}, beginning),
-  ];
-}
-
-/** @param {Row} row */
-function timeToLive({ expiresAtMs }) {
-  if (!expiresAtMs) return element("span", { class: "muted" }, "none");
-  return expiresAtMs > nowMs ? duration(expiresAtMs - nowMs) : badge("muted", "expired");
+  if (shown?.pause && shown.scan.keyspace === keyspace && shown.rows.has(escapeBytes(key)))
+    applyChange(shown, rowOf(key, values, expiresAtMs));
 }

@@ -227,3 +227,12 @@ interface Recording {
   /** Why the recording is incomplete, or the violations of its run. */
   warning: string;
 }
+
+/** A line of a scan, or a `put` or `delete` of a watch. */
+type KeyChange = JsonValue & {
+  event?: string;
+  key?: string;
+  key64?: string;
+  siblings?: JsonValue[];
+  expires_at_ms?: number;
+};

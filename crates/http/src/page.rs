@@ -21,6 +21,7 @@ macro_rules! files {
 const FILES: &[(&str, &[u8])] = files![
     "api.js",
     "bytes.js",
+    "changes.js",
     "charts.js",
     "copies.js",
     "datacenters.js",
@@ -48,6 +49,7 @@ const FILES: &[(&str, &[u8])] = files![
     "repair.js",
     "resources.js",
     "ring.js",
+    "rows.js",
     "selection.js",
     "snapshots.js",
     "style.css",

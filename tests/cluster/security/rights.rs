@@ -65,6 +65,7 @@ const ROUTES: &[(&str, &str, &str)] = &[
     ("GET /api/v1/events", "", OBSERVE),
     ("GET /api/v1/repair", "", OBSERVE),
     ("POST /api/v1/repair", "", OPERATE),
+    ("GET /api/v1/watch", "", READ),
     ("GET /api/v1/store/k", "", READ),
     ("HEAD /api/v1/store/k", "", READ),
     ("PUT /api/v1/store/k", "v", WRITE),
