@@ -32,9 +32,9 @@ pub(crate) fn message(kind: &str, id: &str, data: &Value) -> String {
     format!("{}event: {kind}\ndata: {data}\n\n", id_field(id))
 }
 
-/// The lines that say when to reconnect, and with which id. A client may forget its id unless each stream repeats it.
-pub(crate) fn reconnection_fields(last_id: &str) -> String {
-    format!("retry: {RETRY_MS}\n{}", id_field(last_id))
+/// The beginning of a stream, which says when to reconnect. A client may forget its id unless each stream repeats it.
+pub(crate) fn opening(comment: &str, last_id: &str) -> String {
+    format!("retry: {RETRY_MS}\n: {comment}\n{}\n", id_field(last_id))
 }
 
 fn id_field(id: &str) -> String {
@@ -55,5 +55,5 @@ pub(crate) fn refusal(problem: Problem, headers: &HeaderMap) -> Response {
 /// A stream without events, with the reason and the delay to reconnect after.
 pub(crate) fn retry_stream(problem: &Problem, headers: &HeaderMap) -> Response {
     let last_id = headers.get(LAST_EVENT_ID).and_then(|id| id.to_str().ok()).unwrap_or_default();
-    response(Body::from(format!("{}: {}\n\n", reconnection_fields(last_id), problem.detail())))
+    response(Body::from(opening(problem.detail(), last_id)))
 }

@@ -132,6 +132,29 @@ fn every_route_needs_its_right() {
     }
 }
 
+#[test]
+fn a_watch_over_http_sends_no_key_after_a_reload_has_removed_its_right() {
+    let mut cluster = secured(1, USERS);
+    cluster.add_user("reader --read default");
+    cluster.start_all();
+    let connect = || Connection::to(&cluster.at(HTTP), None);
+    let login = |user| basic(user, &cluster.secret(user));
+    let mut stream = connect();
+    assert_eq!(stream.http("GET /api/v1/watch", &login("reader"), "").expect("an answer").0, 200);
+    let mut next_event = || loop {
+        let line = stream.line().expect("a line");
+        if line.starts_with("data: ") && !line.contains("progress") {
+            break line;
+        }
+    };
+    while !next_event().contains("synced") {}
+    cluster.write("users.toml", &cluster.text("users.toml").replace("\"default\"", "\"other\""));
+    cluster.reload(1);
+    assert_eq!(connect().http("PUT /api/v1/store/k", &login("admin"), "v").expect("an answer").0, 201);
+    let last = next_event();
+    assert!(last.contains("\"failed\"") && last.contains("reader lacks read"), "{last}");
+}
+
 fn requests() -> Vec<(RequestBody, &'static str)> {
     let (keyspace, key, partition) =
         (KeyspaceId::of_name("default"), || bytes::Bytes::from("k"), PartitionId(0));

@@ -113,7 +113,7 @@ async fn the_last_event_id_overrides_the_url_and_is_repeated_before_the_first_he
         client.reads(": heartbeat\n\n").await;
         assert_eq!(
             Reply::parse(client.text.as_bytes()).text(),
-            format!("retry: 2000\n{id_line}\n: heartbeat\n\n")
+            format!("retry: 2000\n: watching\n{id_line}\n: heartbeat\n\n")
         );
         assert_eq!(began.elapsed().as_secs(), 10);
         assert!(matches!(server.node.last().body, RequestBody::Watch(request) if request.start == start));
@@ -147,7 +147,7 @@ async fn a_drain_ends_the_stream_and_tells_an_event_source_to_come_back_with_its
     assert_eq!((&last["event"], &last["problem"]["title"]), (&json!("stalled"), &json!("shutting down")));
     assert_eq!(server.send("GET /api/v1/watch", "", "").await.status, 503);
     let again = server.send("GET /api/v1/watch", "accept: text/event-stream\nlast-event-id: c1", "").await;
-    assert!(again.status == 200 && again.text().starts_with("retry: 2000\nid: c1\n: "), "{again:?}");
+    assert!(again.status == 200 && again.text().ends_with("\nid: c1\n\n"), "{again:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -35,7 +35,7 @@ impl Encoder {
 
     /// The beginning of the stream. Some proxies hold the headers back until a part of the body arrives.
     pub(super) fn opening(&self) -> String {
-        sse::reconnection_fields(&self.last_id) + "\n"
+        sse::opening("watching", &self.last_id)
     }
 
     /// The messages for `events`, after which the watch is at `cursor`.
