@@ -188,7 +188,7 @@ impl Watches {
         cx.peers.check_members_speak(PROTOCOL_WATCH, cx.topology, "watches")?;
         // Until then this node may not know its cluster's lineage, and would take a valid cursor for that of another cluster.
         if !(cx.topology.active().is_disk_verified && cx.topology.active().is_disk_registered) {
-            return Err(Refusal::CatchingUp.for_older());
+            return Err(Refusal::CatchingUp);
         }
         match &query.filter {
             WatchFilter::Key(_) if self.shared.load.keys >= limits.watch_keys_max => {

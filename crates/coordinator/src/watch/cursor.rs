@@ -91,7 +91,7 @@ mod tests {
 
     use super::*;
 
-    const TEXT: &str = "GOLDEN";
+    const TEXT: &str = "AeTnlZTyoM_nIwEBAgEDAQQFBgfQ2dut";
     const BASIS: Basis =
         Basis { lineage: 1, datacenter: Some(DatacenterId(2)), mark: Some(TruncationMark(Timestamp(3))) };
 

@@ -27,13 +27,23 @@ pub(super) struct Served {
     waiting: Option<(Origin, Mono)>,
     /// When the waiting request is answered at the latest. If there is none, when the watch counts as abandoned.
     deadline: Mono,
-    was_full: bool,
+    was_held_back: bool,
 }
 
 impl Served {
     pub(super) fn new(id: u64, watch: Watch) -> Served {
         let (timer, deadline, session) = (Mono(0), Mono(0), SessionId::NONE);
-        Served { id, watch, timer, bytes: 0, sequence: 0, session, waiting: None, deadline, was_full: false }
+        Served {
+            id,
+            watch,
+            timer,
+            bytes: 0,
+            sequence: 0,
+            session,
+            waiting: None,
+            deadline,
+            was_held_back: false,
+        }
     }
 
     pub(super) fn sequence(&self) -> u64 {
@@ -109,8 +119,8 @@ impl Served {
 
     /// Counts the limit that has just made the watch wait for its watcher.
     pub(super) fn count_limits(&mut self, cx: &mut Context, bytes_max: usize) {
-        let is_full = self.watch.is_held_back();
-        if std::mem::replace(&mut self.was_full, is_full) || !is_full {
+        let is_held_back = self.watch.is_held_back();
+        if std::mem::replace(&mut self.was_held_back, is_held_back) || !is_held_back {
             return;
         }
         if bytes_max < cx.config.watches.watch_bytes_max {

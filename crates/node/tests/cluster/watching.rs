@@ -173,7 +173,7 @@ fn a_watch_stalls_without_a_majority_and_continues_at_a_node_with_another_number
     cluster.plan.shards = 3;
     (0..4).for_each(|node| cluster.start(node));
     client.node = 3;
-    assert_eq!(client.next(cluster), Err(Refusal::CatchingUp.for_older()));
+    assert_eq!(client.next(cluster), Err(Refusal::CatchingUp));
     cluster.run(SECOND);
     assert_eq!(client.until(cluster, "synced"), ["delete k", "synced"]);
 }
