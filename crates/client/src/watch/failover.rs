@@ -127,10 +127,7 @@ impl Failover {
     fn is_refusal(&self, error: &ClientError) -> bool {
         match error {
             ClientError::NotConnected { trail } => trail.attempts.iter().any(wants_other_credentials),
-            // A node that has just started also calls itself overloaded.
-            ClientError::Overloaded { reason: reason @ Refusal::Overloaded { .. }, .. } => {
-                !self.has_begun && *reason != Refusal::CatchingUp.for_older()
-            }
+            ClientError::Overloaded { reason: Refusal::Overloaded { .. }, .. } => !self.has_begun,
             _ => false,
         }
     }

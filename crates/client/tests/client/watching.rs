@@ -146,7 +146,7 @@ async fn full_nodes_refuse_a_new_watch_but_only_stall_one_that_has_begun() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_watch_waits_for_nodes_that_are_starting() {
-    let starting = (0..5).map(|_| refuse(Refusal::CatchingUp.for_older()));
+    let starting = (0..5).map(|_| refuse(Refusal::CatchingUp));
     let script = Script::new(starting.chain([answer(&[Synced], Some("1"))])).await;
     expect(&mut script.watch(), "Stalled Synced @1").await;
 }
