@@ -10,6 +10,8 @@
 //! (versions come with the request, or are requested by an effect), stores no hints (it reports which ones to store),
 //! stores no sessions, and gets the liveness of nodes from [`Liveness`].
 //!
+//! A [`Watch`] is a machine of the same kind. It turns the changed keys that replicas report into events for one watcher.
+//!
 //! ```
 //! use std::sync::Arc;
 //! use std::time::Duration;

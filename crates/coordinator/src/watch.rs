@@ -43,6 +43,8 @@ use crate::read::watched::{WatchRead, WatchReadResult};
 const REPORTS_SPREAD_WITHIN: Duration = Duration::from_millis(25);
 /// How long replicas may be missing before the watcher is told.
 const STALLED_AFTER: Duration = Duration::from_secs(2);
+/// No further key is read while this many events wait, so that even a slow watcher soon gets through a response.
+const EVENTS_AHEAD_MAX: usize = 1_024;
 /// The watch ends when this many listings in a row were outdated at their end.
 const OUTDATED_LISTINGS_MAX: u8 = 3;
 
@@ -237,7 +239,7 @@ impl Watch {
     fn start_reads(&mut self, cx: &mut WatchContext, demand: Demand) {
         // One response must be able to take all events, because only then does it get the cursor.
         let spare = (cx.bytes_max.min(RESPONSE_BYTES_MAX) / 2).saturating_sub(self.events.queued_bytes());
-        loop {
+        while self.events.len() < EVENTS_AHEAD_MAX {
             let is_only = demand == Demand::Waiting && self.events.is_empty() && self.keys.read_bytes() == 0;
             let room = if is_only { usize::MAX } else { spare };
             let Some(((token, key), reporters)) = self.keys.begin_read(self.reads, room) else { return };
@@ -336,6 +338,7 @@ impl Watch {
     pub fn bytes(&self) -> usize {
         self.query.filter.bytes().len()
             + self.keys.key_bytes()
+            + self.sources.reserved_bytes()
             + self.keys.read_bytes()
             + self.events.queued_bytes()
             + self.events.digest_bytes()

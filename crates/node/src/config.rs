@@ -152,7 +152,7 @@ pub struct WatchLimits {
     pub watch_bytes_max: usize,
     /// The most bytes that it buffers for all watches.
     pub watches_bytes_max: usize,
-    /// A watch without a request is forgotten after this time.
+    /// A watch without a request is forgotten after this time, or later if its watcher has just got many events.
     pub watch_idle: Duration,
     /// The most bytes of changed keys that it collects for one watch. Beyond that, it finds them in the store when it is asked.
     pub watch_set_bytes_max: usize,

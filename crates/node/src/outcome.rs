@@ -35,8 +35,8 @@ pub(crate) enum Outcome {
     Admin(Origin, Box<Admin>, Mono),
     /// A watcher asks for its next events.
     Watch(Origin, Box<WatchRequest>),
-    /// A watcher closes the watch with this id.
-    Unwatch(Origin, u64),
+    /// A watcher closes the watch with this keyspace and id.
+    Unwatch(Origin, (KeyspaceId, u64)),
     /// The read with this number, which a watch has asked for, has ended.
     WatchRead(u64, Box<WatchReadResult>),
     /// An incomplete partition was pulled from all its other replicas.

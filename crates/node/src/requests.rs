@@ -265,7 +265,7 @@ impl Requests {
             }
             RequestBody::Admin(admin) => cx.emit(Outcome::Admin(origin, admin, deadline)),
             RequestBody::Watch(watch) => cx.emit(Outcome::Watch(origin, watch)),
-            RequestBody::Unwatch { id, .. } => cx.emit(Outcome::Unwatch(origin, id)),
+            RequestBody::Unwatch { keyspace, id } => cx.emit(Outcome::Unwatch(origin, (keyspace, id))),
             RequestBody::Status
             | RequestBody::Ring
             | RequestBody::Datacenters

@@ -136,7 +136,8 @@ pub(crate) struct Watches {
     /// By a number that is new whenever a watch begins, so that answers for its predecessor find nothing.
     served: BTreeMap<u32, Box<Served>>,
     last_number: u32,
-    by_id: BTreeMap<u64, u32>,
+    /// With the keyspace, because the permission of a request is checked for that.
+    by_id: BTreeMap<(KeyspaceId, u64), u32>,
     by_session: BTreeSet<(SessionId, u32)>,
     timers: BTreeSet<(Mono, u32)>,
     to_poll: BTreeSet<u32>,
@@ -153,7 +154,10 @@ impl Watches {
         origin: Origin,
         request: &WatchRequest,
     ) {
-        let known = self.by_id.get(&request.id).and_then(|number| self.served.get_key_value(number));
+        let known = self
+            .by_id
+            .get(&(request.query.keyspace, request.id))
+            .and_then(|number| self.served.get_key_value(number));
         let number = match known {
             Some((_, served)) if served.is_waiting_with(origin) => {
                 return cx.report.drop_duplicate(origin, cx.out);
@@ -218,7 +222,7 @@ impl Watches {
         *self.shared.load.count_of(&query.filter) += 1;
         self.shared.filter_bytes += query.filter.bytes().len();
         self.served.insert(number, Box::new(Served::new(*id, watch)));
-        self.by_id.insert(*id, number);
+        self.by_id.insert((query.keyspace, *id), number);
         Ok(number)
     }
 
@@ -226,7 +230,7 @@ impl Watches {
     fn end(&mut self, cx: &mut Context, replica: &LocalReplica, number: u32, why: Refusal) {
         self.call(cx, replica, number, |watch, cx| watch.close(cx));
         let Some(served) = self.served.remove(&number) else { return };
-        self.by_id.remove(&served.id);
+        self.by_id.remove(&(served.watch.query().keyspace, served.id));
         self.by_session.remove(&(served.session(), number));
         self.timers.remove(&(served.timer, number));
         *self.shared.load.count_of(&served.watch.query().filter) -= 1;
@@ -235,7 +239,13 @@ impl Watches {
         served.refuse(cx, why);
     }
 
-    pub(crate) fn on_unwatch(&mut self, cx: &mut Context, replica: &LocalReplica, origin: Origin, id: u64) {
+    pub(crate) fn on_unwatch(
+        &mut self,
+        cx: &mut Context,
+        replica: &LocalReplica,
+        origin: Origin,
+        id: (KeyspaceId, u64),
+    ) {
         if let Some(&number) = self.by_id.get(&id) {
             self.end(cx, replica, number, Refusal::DeadlinePassed);
         }
@@ -363,6 +373,13 @@ impl Watches {
         self.shared.load.bytes = self.shared.load.bytes + bytes - std::mem::replace(&mut served.bytes, bytes);
         self.timers.remove(&(std::mem::replace(&mut served.timer, timer), number));
         self.timers.insert((timer, number));
+        // A waiting request may read one value beyond the limits, because it takes that value away at once. If it has not
+        // done so, the watch is forgotten, and its watcher continues from its cursor.
+        let limit = cx.config.watches.watches_bytes_max;
+        if self.shared.load.bytes > limit && served.has_missed_events() && bytes > limit / self.by_id.len() {
+            cx.counters.limit_watches_bytes += 1;
+            return Err(overloaded("watches_bytes_max"));
+        }
         Ok(())
     }
 

@@ -26,7 +26,8 @@ pub struct WatchContext<'a> {
     pub mark: Option<TruncationMark>,
     /// The memory that the watch may use. Beyond that it handles one key at a time, and only while its watcher waits.
     pub bytes_max: usize,
-    /// The memory that it could use if all watches needed theirs at once. It limits the answers to requests that wait.
+    /// The memory that it could use if all watches needed theirs at once. It limits the first page of a pass, for which nothing
+    /// is reserved because it is usually empty.
     pub bytes_assured: usize,
     /// How long a replica may keep a request when nothing changes. The cursor of an idle watch is up to this old.
     pub wait: Duration,

@@ -67,6 +67,10 @@ impl Events {
         std::mem::replace(&mut self.queue, rest).into()
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.queue.len()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }

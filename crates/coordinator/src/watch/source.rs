@@ -69,6 +69,7 @@ enum State {
         request: u64,
         deadline: Mono,
         may_wait: bool,
+        page_bytes: u32,
     },
     Paused {
         until: Mono,
@@ -147,6 +148,18 @@ impl Source {
         matches!(self.stream.state, State::Idle)
     }
 
+    pub(super) fn is_within_pass(&self) -> bool {
+        self.pass.is_some()
+    }
+
+    /// The limit on the page in flight, unless that is the first of its pass.
+    pub(super) fn reserved_bytes(&self) -> usize {
+        match self.stream.state {
+            State::Asked { page_bytes, .. } if self.is_within_pass() => page_bytes as usize,
+            _ => 0,
+        }
+    }
+
     pub(super) fn has_stream(&self) -> bool {
         self.stream.number.is_some()
     }
@@ -180,7 +193,8 @@ impl Source {
             message.wait_ms = 0;
         }
         let deadline = cx.now.mono + Duration::from_millis(message.wait_ms.into()) + ANSWER_TIMEOUT;
-        self.stream.state = State::Asked { request, deadline, may_wait: message.wait_ms > 0 };
+        self.stream.state =
+            State::Asked { request, deadline, may_wait: message.wait_ms > 0, page_bytes: message.bytes_max };
         self.stream.number.get_or_insert(request as u32);
         self.send(cx, ChangesAsk::Next(Box::new(message)));
     }

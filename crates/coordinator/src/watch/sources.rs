@@ -21,6 +21,8 @@ use super::source::{Moment, Source};
 
 /// How long a gap of a majority waits for the other replicas, if those are down.
 const GAP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Short keys take this many times more memory while they wait than they count for in a page.
+const PAGE_GROWTH: usize = 4;
 const PAGE_BYTES_MIN: usize = 256;
 const PAGE_BYTES_MAX: usize = 64 << 10;
 
@@ -303,8 +305,9 @@ impl Sources {
 
     /// Sends the next request to each source that has none in flight, as far as there is room for the answers.
     pub(super) fn ask(&mut self, cx: &mut WatchContext, query: &WatchQuery, room: Room) {
-        let bytes_max = (cx.bytes_max.min(cx.bytes_assured) / 8 / self.all.len().max(1))
-            .clamp(PAGE_BYTES_MIN, PAGE_BYTES_MAX) as u32;
+        let [first_page, later_page] = [cx.bytes_max.min(cx.bytes_assured), cx.bytes_max].map(|bytes| {
+            (bytes / 2 / PAGE_GROWTH / self.all.len().max(1)).clamp(PAGE_BYTES_MIN, PAGE_BYTES_MAX) as u32
+        });
         for source in self
             .all
             .iter_mut()
@@ -328,6 +331,7 @@ impl Sources {
                 _ => cx.wait,
             };
             let (keyspace, filter, wait_ms) = (query.keyspace, query.filter.clone(), wait.as_millis() as u32);
+            let bytes_max = if source.is_within_pass() { later_page } else { first_page };
             self.requests += 1;
             let message =
                 ChangesRequest { sequence: 0, keyspace, filter, since, page: None, bytes_max, wait_ms };
@@ -354,6 +358,11 @@ impl Sources {
     pub(super) fn positions(&self) -> BTreeMap<NodeId, Position> {
         let by_node = self.all.chunk_by(|a, b| a.node == b.node);
         by_node.filter_map(|shards| Some((shards[0].node, position_of(shards)?))).collect()
+    }
+
+    /// The memory that is reserved for the pages in flight.
+    pub(super) fn reserved_bytes(&self) -> usize {
+        PAGE_GROWTH * self.all.iter().map(Source::reserved_bytes).sum::<usize>()
     }
 
     pub(super) fn next_timer(&self) -> Option<Mono> {

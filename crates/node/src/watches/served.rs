@@ -12,6 +12,8 @@ use crate::context::Context;
 const WAIT_MAX: Duration = Duration::from_mins(1);
 /// A request that has waited for this long is answered for a new cursor alone.
 const CURSOR_DELAY: Duration = Duration::from_millis(250);
+/// A watcher gets one more `watch_idle` to work through this many events. A slow one would otherwise never finish a listing.
+const EVENTS_PER_IDLE: u32 = 30;
 
 #[derive(Debug)]
 pub(super) struct Served {
@@ -27,6 +29,9 @@ pub(super) struct Served {
     waiting: Option<(Origin, Mono)>,
     /// When the waiting request is answered at the latest. If there is none, when the watch counts as abandoned.
     deadline: Mono,
+    /// The events that the watcher may still be working on. Clients read ahead, so earlier responses count in part.
+    recent_events: u32,
+    was_last_empty: bool,
     was_held_back: bool,
 }
 
@@ -42,6 +47,8 @@ impl Served {
             session,
             waiting: None,
             deadline,
+            recent_events: 0,
+            was_last_empty: false,
             was_held_back: false,
         }
     }
@@ -79,6 +86,11 @@ impl Served {
         self.waiting.is_none() && self.deadline <= now
     }
 
+    /// Whether it has events that came too late for the request that had waited for them.
+    pub(super) fn has_missed_events(&self) -> bool {
+        self.waiting.is_none() && self.was_last_empty && self.watch.has_events()
+    }
+
     pub(super) fn is_answer_due(&self, now: Mono) -> bool {
         self.waiting.is_some() && (self.watch.has_events() || self.own_timer() <= now)
     }
@@ -97,8 +109,11 @@ impl Served {
     /// Answers the waiting request, if there is one.
     pub(super) fn answer(&mut self, cx: &mut Context) {
         let Some((origin, _)) = self.waiting.take() else { return };
-        self.deadline = cx.now.mono + cx.config.watches.watch_idle;
         let watched = self.watch.take_response();
+        self.recent_events = self.recent_events / 2 + watched.events.len() as u32;
+        self.was_last_empty = watched.events.is_empty();
+        self.deadline =
+            cx.now.mono + cx.config.watches.watch_idle * (1 + self.recent_events / EVENTS_PER_IDLE);
         for event in &watched.events {
             match event {
                 WatchEvent::Put { .. } | WatchEvent::Delete { .. } => cx.counters.watch_events += 1,

@@ -237,6 +237,35 @@ fn stuck_watchers_stay_within_the_limits_and_get_everything_later() {
 }
 
 #[test]
+fn a_watcher_gets_more_time_for_more_events() {
+    let cluster = &mut cluster(|config| config.watches.watch_idle = SECOND / 2);
+    let mut client = Client::synced(cluster, 1);
+    (0..90).for_each(|i| put(cluster, &format!("k{i}"), "v"));
+    cluster.run(SECOND / 100);
+    assert_eq!(client.next(cluster).unwrap().len(), 90);
+    for watches in [1, 0] {
+        cluster.run(SECOND * 3 / 2);
+        assert_eq!(open(cluster).0, watches);
+    }
+}
+
+#[test]
+fn large_values_that_no_request_has_waited_for_are_not_kept_beyond_the_limit() {
+    let cluster = &mut cluster(|config| config.watches.watches_bytes_max = 64 << 10);
+    let value = "v".repeat(30_000);
+    put(cluster, "k", &value);
+    let new = |id| Client::new(id, WatchFilter::Key("k".into()), WatchStart::Listing);
+    let mut clients: Vec<_> = (0..10).map(new).collect();
+    for index in (0..10).chain(0..10) {
+        let asked = cluster.ask(0, "any", clients[index].watcher.next_request(0));
+        clients[index].receive(cluster, asked).unwrap();
+        cluster.run(SECOND / 100);
+        assert!(cluster.shards(0).all(|shard| shard.watch_load().bytes <= 64 << 10));
+    }
+    assert_eq!(clients[9].until(cluster, "synced"), [format!("k={value}"), "synced".into()]);
+}
+
+#[test]
 fn watchers_of_one_key_share_reads() {
     let cluster = &mut Cluster::new(Plan {
         policy: KeyspacePolicy { n: 1, ..KeyspacePolicy::default() },

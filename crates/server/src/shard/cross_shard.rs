@@ -13,10 +13,11 @@
 use std::sync::Arc;
 
 use quorate_coordinator::Origin;
-use quorate_wire::{Request, Response};
+use quorate_wire::{Request, Response, Verb};
 
 use crate::inbox::Inbox;
 use crate::inbox::message::{CrossShardResponses, ShardMessage};
+use crate::metrics::request_labels::Labels;
 
 /// The queues from one shard to the others.
 #[derive(Debug)]
@@ -55,7 +56,7 @@ impl CrossShard {
         if queue.outstanding >= self.outstanding_max {
             return Err(origin);
         }
-        queue.outstanding += 1;
+        queue.outstanding += usize::from(is_counted(&origin));
         queue.requests.push((origin, request));
         Ok(())
     }
@@ -70,7 +71,7 @@ impl CrossShard {
         self.queues[shard].unanswered.push(origin);
     }
 
-    /// `shard` has finished `count` requests of this shard.
+    /// `shard` has finished `count` [counted](is_counted) requests of this shard.
     pub(crate) fn completed(&mut self, shard: usize, count: usize) {
         self.queues[shard].outstanding -= count;
     }
@@ -92,7 +93,7 @@ impl CrossShard {
                 if let Err(ShardMessage::CrossShardRequests(back)) =
                     queue.inbox.try_push_batch(ShardMessage::CrossShardRequests(requests))
                 {
-                    queue.outstanding -= back.len();
+                    queue.outstanding -= back.iter().filter(|(origin, _)| is_counted(origin)).count();
                     refused.extend(back.into_iter().map(|(origin, _)| origin));
                 }
             }
@@ -103,6 +104,11 @@ impl CrossShard {
     pub(crate) fn is_idle(&self) -> bool {
         self.queues.iter().all(|queue| queue.outstanding == 0)
     }
+}
+
+/// Whether a request counts as outstanding. That of a watch does not: it waits for long, and watches have their own limits.
+pub(crate) fn is_counted(origin: &Origin) -> bool {
+    Labels::of(origin.tag).verb() != Verb::Watch as usize
 }
 
 /// Keeps the capacity: the next batch is about as large.

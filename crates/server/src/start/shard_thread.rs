@@ -75,14 +75,7 @@ impl ShardThread {
             connections: ConnectionTable::new(Arc::clone(&state.counters)),
             broadcasts: Broadcasts::new(Arc::clone(&state)),
             http_requests: HttpRequests::default(),
-            // The waiting requests of watches must not take the places of others.
-            cross_shard: CrossShard::new(
-                index,
-                &state.inboxes,
-                config.limits.requests_max
-                    + config.watches.watch_keys_max
-                    + config.watches.watch_prefixes_max,
-            ),
+            cross_shard: CrossShard::new(index, &state.inboxes, config.limits.requests_max),
             admission: Admission::new(config),
             slow_log: SlowLog::default(),
             store_driver,

@@ -21,6 +21,7 @@ use crate::release_memory::Pace;
 use crate::report::{repair, status};
 use crate::shard::admission::authorize;
 use crate::shard::connections::ConnectionKind;
+use crate::shard::cross_shard::is_counted;
 use crate::shard::event_loop::{
     Draining, SHARD_QUEUE_MAX, STATUS_REQUESTS_MAX, ShardLoop, TICK_BYTES_MAX, TICK_MESSAGES_MAX,
 };
@@ -166,7 +167,8 @@ impl ShardLoop {
 
     fn on_cross_shard_responses(&mut self, finished: CrossShardResponses) {
         let CrossShardResponses { from, responses, unanswered } = finished;
-        self.cross_shard.completed(from, responses.len() + unanswered.len());
+        let origins = responses.iter().map(|(origin, _)| origin).chain(&unanswered);
+        self.cross_shard.completed(from, origins.filter(|origin| is_counted(origin)).count());
         for (origin, response) in responses {
             self.respond_here(origin, response);
         }
