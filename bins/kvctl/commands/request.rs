@@ -2,21 +2,43 @@
 
 use std::path::Path;
 
-use crate::cli::{Cli, Request};
+use crate::cli::{Cli, Request, Status};
 use crate::cluster::session::{Session, runtime};
 use crate::commands::{
     atomic, data, diff, explain, export, import, nodes, repair, scan, siblings, status, topology, truncate,
     watch,
 };
 use crate::output::answer::{Ended, Screen};
+use crate::output::exit::Exit;
 
 /// Connects to the cluster that `cli` names and runs `request`.
 pub fn run(request: &Request, cli: &Cli, here: &Path, screen: &mut Screen<'_>) -> Ended {
     let wait_max = cli.has_timeout.then_some(cli.global.timeout);
     runtime()?.block_on(async {
         let session = Session { wait_max, ..Session::open(&cli.global, here).await? };
-        perform(&session, request, screen).await
+        match request {
+            Request::Watch(_) | Request::Status(Status { watch: true, .. }) => {
+                perform_until_ctrl_c(&session, request, screen).await
+            }
+            _ => perform(&session, request, screen).await,
+        }
     })
+}
+
+/// Runs a request that has no end. The shell must not use this: it listens for Ctrl-C itself, and if the request ended first,
+/// the same Ctrl-C would also end the next command.
+async fn perform_until_ctrl_c(session: &Session, request: &Request, screen: &mut Screen<'_>) -> Ended {
+    tokio::select! {
+        // Listen for Ctrl-C before anything is shown.
+        biased;
+        _ = tokio::signal::ctrl_c() => {}
+        ended = perform(session, request, screen) => return ended,
+    }
+    if screen.terminal().is_some() {
+        // The terminal shows `^C`; the next prompt starts on a new line.
+        writeln!(screen.out)?;
+    }
+    Ok(Exit::Interrupted)
 }
 
 /// Runs `request`.

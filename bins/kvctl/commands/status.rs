@@ -25,17 +25,7 @@ pub async fn status(session: &Session, args: &Status, screen: &mut Screen<'_>) -
         let answer = current(session, args, screen.terminal()).await;
         return Ok(screen.show(&answer)?);
     }
-    tokio::select! {
-        // Listen for Ctrl-C before anything is shown.
-        biased;
-        _ = tokio::signal::ctrl_c() => {}
-        ended = watch(session, args, screen) => return ended,
-    }
-    if screen.terminal().is_some() {
-        // The terminal shows `^C`; the next prompt starts on a new line.
-        writeln!(screen.out)?;
-    }
-    Ok(Exit::Interrupted)
+    watch(session, args, screen).await
 }
 
 async fn watch(session: &Session, args: &Status, screen: &mut Screen<'_>) -> Ended {

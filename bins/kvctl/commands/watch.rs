@@ -19,14 +19,13 @@ use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::exit::Exit;
 use crate::output::failure::RequestInfo;
 
-/// Follows the keys that `args` names, until Ctrl-C, an error, or the end of the program that reads the output.
+/// Follows the keys that `args` names, until an error or the end of the program that reads the output.
 pub async fn watch(session: &Session, args: &Watch, screen: &mut Screen<'_>) -> Ended {
     // The output has no end, so it can't be one JSON object.
     let screen =
         &mut screen.with_format(if screen.format == Format::Json { Format::Ndjson } else { screen.format });
     let ended = tokio::select! {
         biased;
-        _ = tokio::signal::ctrl_c() => Ok(Exit::Interrupted),
         Ok(()) = output_closed() => Ok(Exit::Ok),
         ended = follow(session, args, screen) => ended,
     };
