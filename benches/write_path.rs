@@ -15,6 +15,7 @@ mod write_path {
     pub(crate) mod quorum;
     pub(crate) mod reads;
     pub(crate) mod samples;
+    pub(crate) mod watches;
 }
 
 use criterion::Criterion;
@@ -29,5 +30,6 @@ fn main() {
     write_path::quorum::benches(&mut criterion);
     write_path::changes::benches(&mut criterion);
     write_path::reads::benches(&mut criterion);
+    write_path::watches::benches(&mut criterion);
     criterion.final_summary();
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy, Origin, Tag};
-use quorate_node::{Direction, Effects, Event, LinkId, LinkPeer, Shard, ShardConfig};
+use quorate_node::{Direction, Effects, Event, LinkId, LinkPeer, Shard, ShardConfig, ShardStatus};
 use quorate_ring::Ring;
 use quorate_store::{Store, StoreConfig};
 use quorate_types::{
@@ -112,6 +112,11 @@ impl Cluster {
             succeeded += self.answered();
         }
         succeeded + self.answered()
+    }
+
+    /// The status of the first replica.
+    pub(crate) fn status(&self) -> ShardStatus {
+        self.replicas[0].shard.status(self.now)
     }
 
     /// All replicas hold the same, bucket by bucket.
