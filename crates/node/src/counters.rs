@@ -153,7 +153,7 @@ counters! {
     limit_watch_keys,
     /// Times that a watch paused because `watch_bytes_max` was reached.
     limit_watch_bytes,
-    /// Times that a watch paused because `watches_bytes_max` was reached.
+    /// Times that a watch paused or was refused because `watches_bytes_max` was reached.
     limit_watches_bytes,
     /// Sets of changed keys dropped because `watch_set_bytes_max` was reached.
     limit_watch_set_bytes,

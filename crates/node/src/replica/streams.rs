@@ -40,6 +40,8 @@ const IDLE_MAX: Duration = Duration::from_secs(10);
 const STREAM_BYTES: usize = 768;
 /// The buckets and records that the passes of one tick examine, approximately.
 const TICK_WORK: usize = 8_192;
+/// The most streams whose timers one tick handles. A new epoch makes all of them due at once.
+const TICK_STREAMS: usize = 1_024;
 /// When many passes wait, their pages get smaller so that each has its turn within about this many ticks and does not time out.
 const TURN_TICKS: usize = 256;
 
@@ -120,6 +122,7 @@ pub(crate) struct Streams {
     /// For each keyspace that was watched since the start.
     holdings: BTreeMap<KeyspaceId, Holdings>,
     /// The shard vouches for nothing after an earlier checkpoint: an unsynced log may have lost changes that it had reported.
+    /// Even an idle node reaches this checkpoint, because each start logs a clock ceiling.
     horizon: u64,
 }
 
@@ -235,7 +238,8 @@ impl Streams {
 
     /// Answers the requests that are due. Passes beyond [`TICK_WORK`] wait for the next tick, so that they do not hold up writes.
     fn answer_due(&mut self, cx: &mut Context, store: &Store) {
-        while let Some(&(due, id)) = self.timers.first().filter(|(due, _)| *due <= cx.now.mono) {
+        for _ in 0..TICK_STREAMS {
+            let Some(&(due, id)) = self.timers.first().filter(|(due, _)| *due <= cx.now.mono) else { break };
             self.timers.pop_first();
             let Stream { request, is_answered, may_use_set, .. } = &self.by_id[&id];
             if *is_answered {

@@ -291,6 +291,8 @@ section! {
         watches_bytes_max: ByteSize = ByteSize(watches().watches_bytes_max as u64), mib(8) => ByteSize(64 << 30);
         /// Maximum memory in which a shard collects changed keys for one watch. Beyond it, the shard has to search its keys.
         watch_set_bytes_max: ByteSize = ByteSize(watches().watch_set_bytes_max as u64), kib(1) => mib(64);
+        /// A watch whose client has not asked for this long is forgotten. The client then resumes from its cursor.
+        watch_idle: Duration = watches().watch_idle, secs(1) => secs(3600);
     }
 }
 

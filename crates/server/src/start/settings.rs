@@ -56,6 +56,8 @@ pub(crate) fn shard_config(
     config.watches.watches_bytes_max = watches.watches_bytes_max.0 as usize / shards;
     config.watches.watch_set_bytes_max = watches.watch_set_bytes_max.0 as usize;
     config.watches.watch_sets_bytes_max /= shards;
+    config.watches.watch_streams_bytes_max /= shards;
+    config.watches.watch_idle = watches.watch_idle;
     config.syncs_every_write = all.wal.sync == SyncPolicy::Always;
     config
 }
