@@ -36,9 +36,11 @@ fn ctrl_c_ends_what_runs_and_never_the_cluster_and_the_terminal_is_left_as_it_wa
     demo.press("\x03");
     assert!(demo.wait_for(PROMPT).contains("`quit` or Ctrl-D ends the demo"));
 
-    for (endless, sign) in
-        [("status --watch", "healthy"), ("bench --duration 1h --keys 500", "]   0 %  running  ")]
-    {
+    for (endless, sign) in [
+        ("status --watch", "healthy"),
+        ("watch hello", "synced"),
+        ("bench --duration 1h --keys 500", "]   0 %  running  "),
+    ] {
         demo.press(&format!("{endless}\r"));
         demo.wait_for(sign);
         demo.press("\x03");

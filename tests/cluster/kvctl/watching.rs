@@ -108,7 +108,7 @@ fn a_cursor_file_resumes_in_any_encoding_and_a_wrong_one_is_refused_and_kept() {
     let cluster = one_node();
     let (args, path) = ("--prefix a --from-now --cursor-file cursor", cluster.file("cursor"));
     let watch = Watch::start(&cluster, args);
-    cluster.await_that("a cursor is saved", || path.exists());
+    cluster.await_that("a cursor is saved", || fs::read_to_string(&path).is_ok_and(|text| text != "reset\n"));
     drop(watch);
     cluster.run("put a missed");
     let saved = cluster.text("cursor");

@@ -86,9 +86,9 @@ impl Reported {
     pub(super) fn on_response(&mut self, received: Vec<NodeEvent>, cursor: Option<&str>) -> Vec<WatchEvent> {
         let mut events = Vec::with_capacity(received.len() + 1);
         for event in received {
-            // A reader that stops within a listing has only some keys, so what it saved before must not be resumed.
-            let is_first_key = self.cursor.is_none() && matches!(event, NodeEvent::Put { .. });
-            if is_first_key || matches!(event, NodeEvent::Reset(_)) {
+            // A reader that stops before the next cursor must learn of the gap when it starts again.
+            let is_first = self.cursor.is_none() && event != NodeEvent::Stalled;
+            if is_first || matches!(event, NodeEvent::Reset(_)) {
                 events.extend(self.progress(RESET_CURSOR));
             }
             match event {

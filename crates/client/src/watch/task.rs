@@ -94,6 +94,9 @@ impl Task {
                 self.failures = 0;
                 let events = self.watcher.on_response(reply.value);
                 self.failover.on_response(inner, &events, self.watcher.cursor());
+                if self.failover.node() != self.options.coordinator {
+                    self.unwatch();
+                }
                 Ok(self.reported.on_response(events, self.watcher.cursor()))
             }
             Err(error) => {

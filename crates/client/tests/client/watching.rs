@@ -104,7 +104,7 @@ async fn a_watch_resumes_at_another_node_if_its_own_hangs_disconnects_or_shuts_d
     for fault in [Act::Silence, Act::HangUp, refuse(Refusal::ShuttingDown)] {
         let script =
             Script::new([answer(&[Synced], Some("1")), fault, answer(&[put("a"), Synced], Some("2"))]).await;
-        expect(&mut script.watch(), "Synced @1 Stalled a Synced @2").await;
+        expect(&mut script.watch(), "@reset Synced @1 Stalled a Synced @2").await;
         let (first, (node, sequence, start)) = (script.request(0).0, script.request(2));
         assert!(script.request(1).0 == first && node != first);
         assert_eq!((sequence, start), (4, WatchStart::Cursor("1".into())));
@@ -122,6 +122,7 @@ async fn a_watch_leaves_a_stalled_node_unless_its_listing_advances() {
         assert_eq!(script.fakes.total_requests(), 1, "a watch that is not read stops asking");
         expect(&mut watch, events).await;
         assert_eq!(script.request(2).0 == script.request(0).0, stays);
+        assert_eq!(script.unwatches().await, usize::from(!stays));
     }
 }
 
@@ -130,7 +131,7 @@ async fn an_interrupted_listing_asks_for_a_reset_also_after_the_reader_has_resta
     let reset = answer(&[Reset(ResetReason::Truncated), put("a")], None);
     let script = Script::new([answer(&[Synced], Some("1")), reset, Act::HangUp]).await;
     let mut watch = script.watch();
-    expect(&mut watch, "Synced @1 @reset Reset(Truncated) a Stalled").await;
+    expect(&mut watch, "@reset Synced @1 @reset Reset(Truncated) a Stalled").await;
     let _resumed = script.client.watch(WatchOptions::prefix("").resume("reset"), &Options::default());
     sleep(MOMENT).await;
     assert_eq!([3, 4].map(|index| script.request(index).2), [WatchStart::Reset, WatchStart::Reset]);
@@ -141,14 +142,14 @@ async fn full_nodes_refuse_a_new_watch_but_only_stall_one_that_has_begun() {
     let script = Script::new([full(), full(), full(), full(), answer(&[Synced], Some("1"))]).await;
     assert_eq!(last_error(script.watch()).await.to_string(), "overloaded: watch_prefixes_max is exhausted");
     script.acts.lock().unwrap().extend((0..20).map(|_| full()).chain([answer(&[Synced], Some("2"))]));
-    expect(&mut script.watch(), "Synced @1 Stalled Synced @2").await;
+    expect(&mut script.watch(), "@reset Synced @1 Stalled Synced @2").await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_watch_waits_for_nodes_that_are_starting() {
     let starting = (0..5).map(|_| refuse(Refusal::CatchingUp));
     let script = Script::new(starting.chain([answer(&[Synced], Some("1"))])).await;
-    expect(&mut script.watch(), "Stalled Synced @1").await;
+    expect(&mut script.watch(), "Stalled @reset Synced @1").await;
 }
 
 #[tokio::test(start_paused = true)]
