@@ -18,6 +18,7 @@ use quorate_auth::Principal;
 use quorate_types::Refusal;
 use quorate_wire::{Request, ResponseBody, WatchEvent, WatchQuery, WatchStart, Watcher};
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, sleep};
 
 use crate::access::{self, USER};
 use crate::frontend::{Frontend, RequestOptions};
@@ -28,6 +29,8 @@ use crate::problem::Problem;
 const WAIT_MAX: Duration = Duration::from_secs(5);
 /// How much longer than its wait a request may take.
 const ANSWER_MS: u32 = 5_000;
+/// The pause between two attempts at a node that has just started. It serves reads a moment before it serves watches.
+const START_PAUSE: Duration = Duration::from_millis(100);
 
 /// A watch at the node. Dropping it closes the watch.
 struct OpenWatch {
@@ -51,6 +54,19 @@ impl OpenWatch {
 
     /// The next events. The list may be empty, also before `wait` has passed.
     async fn next(&mut self, wait: Duration) -> Result<Vec<WatchEvent>, Problem> {
+        let began = Instant::now();
+        loop {
+            match self.ask(wait).await? {
+                ResponseBody::Watched(watched) => return Ok(self.watcher.on_response(*watched)),
+                ResponseBody::Refused(Refusal::CatchingUp) if began.elapsed() < WAIT_MAX => {
+                    sleep(START_PAUSE).await;
+                }
+                other => return Err(outcome::failure(&other)),
+            }
+        }
+    }
+
+    async fn ask(&mut self, wait: Duration) -> Result<ResponseBody, Problem> {
         if self.frontend.node.feed().is_closed() {
             return Err(outcome::refused(&Refusal::ShuttingDown));
         }
@@ -62,10 +78,7 @@ impl OpenWatch {
             // The users may have been reloaded while the request waited.
             access::authorize(&request).map(|()| reply.body)
         });
-        match answered.await? {
-            ResponseBody::Watched(watched) => Ok(self.watcher.on_response(*watched)),
-            other => Err(outcome::failure(&other)),
-        }
+        answered.await
     }
 }
 

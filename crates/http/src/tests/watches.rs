@@ -138,6 +138,16 @@ async fn an_invalid_request_gets_a_status_that_stops_an_event_source() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_watch_waits_a_few_seconds_for_a_node_that_has_just_started() {
+    for (refusals, status) in [(3, "200 OK"), (100, "503 Service")] {
+        let server = answering(vec![ResponseBody::Refused(Refusal::CatchingUp); refusals]);
+        let mut client = watch(&server, "", "").await;
+        client.reads("\r\n").await;
+        assert!(client.text.contains(status), "{}", client.text);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_drain_ends_the_stream_and_tells_an_event_source_to_come_back_with_its_id() {
     let server = TestServer::new();
     let mut client = watch(&server, "", "").await;
