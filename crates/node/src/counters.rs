@@ -117,7 +117,7 @@ counters! {
     limit_forward_hints,
     /// Hints passed to the hint logs.
     hints_appended,
-    /// Hints that were not stored: the target's log is full or failed, or `hints_pending_max` for other data centres was reached.
+    /// Hints that were not stored: the target's log is full or failed, or those for another data centre exceed both `hints_pending_max` and `link_outstanding_bytes_max`.
     hints_refused,
     /// Hints not stored because they were for this node itself: its log failed, and a restart recovers the writes.
     hints_for_self,
