@@ -109,7 +109,8 @@ def watched(options: Options, stack: ExitStack) -> None:
                     Watch(watches, server, f"{query}&from=now")
             results[load] = measure(options, servers, load, options.keys)
             for server in servers:
-                if server.metric("quorate_watches") != len(queries[server.name]):
+                served = server.metric("quorate_watched_keys") + server.metric("quorate_watched_prefixes")
+                if served != len(queries[server.name]):
                     raise Failure(f"{server.name}: the node has dropped watches; pass fewer --rounds")
     print_rates(servers, results)
 
@@ -201,7 +202,7 @@ def restarts(options: Options, stack: ExitStack) -> None:
     kvctl, output = [server.kvctl, "--config", server.config], server.folder / "events"
     server.start(*kvctl, "watch", "--prefix", "key:", "-o", "ndjson", log=output.name)
 
-    def write_until(condition: Callable[[], object]) -> None:
+    def write_until(condition: Callable[[], bool]) -> None:
         deadline = time.monotonic() + TIMEOUT_SECONDS
         while time.monotonic() < deadline:
             with server.connect() as connection:
@@ -211,7 +212,7 @@ def restarts(options: Options, stack: ExitStack) -> None:
                 return
         raise Failure(f"the cluster or the watch does not go on: {output.read_text()[-300:]}")
 
-    write_until(lambda: server.metric("quorate_purged_total"))
+    write_until(lambda: server.metric("quorate_purged_total") >= 100)
     for node, loses_disk in [(0, False), (1, False), (2, False), (2, True)]:
         server.stop_node(node)
         if loses_disk:

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_client::{Bytes, Client, ClientConfig, MirrorStatus, Options, Watch, WatchEvent, WatchOptions};
+use quorate_client::{
+    Bytes, Client, ClientConfig, Mirror, MirrorStatus, Options, Watch, WatchEvent, WatchOptions,
+};
 use quorate_test_support::cluster::{Cluster, PATIENCE, Spec};
 use serde_json::Value;
 use tokio::runtime::{Builder, Handle};
@@ -16,19 +18,22 @@ use crate::transcript::replay;
 const PREFIX: &str = "item/";
 const LAST_KEY: &str = "item/last";
 
+/// The value of each key, and when it expires.
+type Contents = BTreeMap<Bytes, (Bytes, Option<u64>)>;
+
 #[test]
 fn every_command_of_the_manual_answers_as_shown() {
     replay("../../docs/watch.md");
 }
 
-/// With `MIRROR_KEYS`, it has that many keys, writes faster, and first waits the minute until deletions are purged.
+/// With `MIRROR_KEYS`, it has that many keys in two shards, writes faster, and first waits the minute until deletions are purged.
 #[test]
 #[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_mirror_equals_an_export_after_a_rolling_restart_and_a_replacement_without_a_reset() {
     let many_keys =
         std::env::var("MIRROR_KEYS").ok().map(|keys| keys.parse().expect("MIRROR_KEYS is a number"));
-    let (keys, pace_ms) = many_keys.map_or((300, 20), |keys| (keys, 2));
-    let mut cluster = Cluster::start(&Spec { nodes: 3, shards: 2, ..Spec::default() });
+    let (keys, shards, pace_ms) = many_keys.map_or((300, 1, 20), |keys| (keys, 2, 2));
+    let mut cluster = Cluster::start(&Spec { nodes: 3, shards, ..Spec::default() });
     cluster.await_members(&[1, 2, 3]);
     import(&cluster, keys);
 
@@ -67,7 +72,7 @@ fn a_mirror_equals_an_export_after_a_rolling_restart_and_a_replacement_without_a
 
     // Values still expire, and a write whose answer was lost may still take effect.
     cluster
-        .await_that("the mirror equals an export", || is_current() && export(&cluster) == mirror.snapshot());
+        .await_that("the mirror equals an export", || is_current() && export(&cluster) == contents(&mirror));
     runtime.block_on(client.put(LAST_KEY, "", &Options::default())).expect("written");
     runtime.block_on(watcher).expect("the events were right");
     assert_no_reset(&cluster);
@@ -89,27 +94,37 @@ fn import(cluster: &Cluster, keys: usize) {
     assert!(output.status.success(), "{output:?}");
 }
 
-fn export(cluster: &Cluster) -> BTreeMap<Bytes, Bytes> {
+fn contents(mirror: &Mirror) -> Contents {
+    let expiry = |key: &Bytes| mirror.get_all(key).first()?.expiry.at_ms;
+    mirror.snapshot().into_iter().map(|(key, value)| (key.clone(), (value, expiry(&key)))).collect()
+}
+
+fn export(cluster: &Cluster) -> Contents {
     let ran = cluster.kvctl(&["export", "-", "--prefix", PREFIX]);
     assert_eq!(ran.code, 0, "{}", ran.stderr);
     let bytes = |text: &Value| Bytes::from(text.as_str().expect("text").to_owned());
     let records = ran.stdout.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
-    records.map(|record| (bytes(&record["key"]), bytes(&record["value"]))).collect()
+    records
+        .map(|record| (bytes(&record["key"]), (bytes(&record["value"]), record["expires_at_ms"].as_u64())))
+        .collect()
 }
 
 /// Each step creates a key, and changes an older one for the last time, so that no later write hides a missed event.
 /// It counts the steps that were acknowledged, until nobody reads that number.
 async fn write(client: Client, keys: usize, pace: Duration, steps: Sender<usize>) -> usize {
-    let (plain, expiring) = (Options::default(), Options::default().ttl(Duration::from_millis(300)));
+    let plain = Options::default();
+    let [brief, lasting] =
+        [Duration::from_millis(300), Duration::from_hours(1)].map(|ttl| Options::default().ttl(ttl));
     let mut ticks = interval(pace);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     for number in (0..).take_while(|_| !steps.is_closed()) {
         ticks.tick().await;
         let created = client.put(format!("{PREFIX}{}", keys + number), "created", &plain).await;
         let key = format!("{PREFIX}{number}");
-        let is_changed = match number % 3 {
+        let is_changed = match number % 4 {
             0 => client.put(key, "changed", &plain).await.is_ok(),
-            1 => client.put(key, "expires", &expiring).await.is_ok(),
+            1 => client.put(key, "expires soon", &brief).await.is_ok(),
+            2 => client.put(key, "expires later", &lasting).await.is_ok(),
             _ => client.delete(key, &plain).await.is_ok(),
         };
         steps.send_modify(|steps| *steps += usize::from(created.is_ok() && is_changed));
@@ -119,7 +134,7 @@ async fn write(client: Client, keys: usize, pace: Duration, steps: Sender<usize>
 
 fn await_writes(cluster: &Cluster, steps: &Receiver<usize>) {
     let before = *steps.borrow();
-    cluster.await_that("more writes are acknowledged", || *steps.borrow() >= before + 6);
+    cluster.await_that("more writes are acknowledged", || *steps.borrow() >= before + 4);
 }
 
 async fn next(watch: &mut Watch) -> WatchEvent {
