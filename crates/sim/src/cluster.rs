@@ -56,8 +56,8 @@ pub use datacenters::Datacenters;
 pub use disks::DiskImage;
 pub(crate) use disks::{files, is_run};
 pub(crate) use inspect::{Contents, counter_names};
+use invariants::Invariants;
 pub(crate) use invariants::counted_groups;
-use invariants::{Invariants, check_slow_requests};
 use links::Links;
 pub(crate) use machine::DiskEvent;
 pub use machine::Moment;
@@ -299,7 +299,7 @@ impl Cluster {
         if !self.is_up(k) {
             return;
         }
-        check_slow_requests(self.kernel.now(), out);
+        self.invariants.check_slow_requests(self.kernel.now(), out);
         self.replicas[k].running_mut().counts.answered += (out.answers.len() + out.unanswered.len()) as u64;
         for (origin, response) in out.answers.drain(..) {
             self.clients.respond(&mut self.kernel, origin, Some(response));

@@ -43,7 +43,6 @@ use logged::Logged;
 use promises::Promises;
 
 pub(crate) use levels::counted_groups;
-pub(super) use requests::check_slow_requests;
 
 /// A link and the id of a read on it.
 type ReadId = (LinkId, u64);
@@ -148,6 +147,10 @@ impl Invariants {
 
     pub fn on_request(&mut self, session: u64, request: &Request) {
         self.requests.note_request(session, request);
+    }
+
+    pub fn check_slow_requests(&self, now: Mono, out: &mut Effects) {
+        requests::check_slow_requests(now, &self.requests.watches, out);
     }
 
     pub fn on_durable(&mut self, shard: ShardId, through: u64) {

@@ -33,6 +33,8 @@ pub(super) struct Requests {
     writes: BTreeMap<(u64, u64), Option<Write>>,
     /// Those of them that are puts and bring no version.
     new_puts: BTreeSet<(u64, u64)>,
+    /// The requests of watchers, by session and number.
+    pub watches: BTreeSet<(u64, u64)>,
     /// The newest truncation of each keyspace that each node has logged. It supersedes a write as a record does.
     truncated: BTreeMap<(KeyspaceId, NodeId), Version>,
     /// The last epoch in which each coordinator has sent each key to each node.
@@ -45,6 +47,9 @@ pub(super) struct Requests {
 
 impl Requests {
     pub fn note_request(&mut self, session: u64, request: &Request) {
+        if matches!(request.body, RequestBody::Watch(_) | RequestBody::Unwatch { .. }) {
+            self.watches.insert((session, request.number));
+        }
         if let RequestBody::Put { keyspace, key, level: Some(level), .. }
         | RequestBody::Delete { keyspace, key, level: Some(level), .. }
         | RequestBody::Get { keyspace, key, level: Some(level @ Consistency::Linearizable) } =
@@ -220,8 +225,9 @@ fn disks(topology: &Topology, bucket: BucketId) -> Vec<BTreeSet<DiskId>> {
     sets.map(|set| set.iter().filter_map(|node| topology.member(*node)?.disk).collect()).collect()
 }
 
-/// Checks that each slow response, and no other, has a record of what it waited for, in the same order.
-pub(in crate::cluster) fn check_slow_requests(now: Mono, out: &mut Effects) {
+/// Checks that each slow response, and no other, has a record of what it waited for, in the same order. Requests of
+/// operators and `watches` are never slow.
+pub(super) fn check_slow_requests(now: Mono, watches: &BTreeSet<(u64, u64)>, out: &mut Effects) {
     let mut records = out.slow.drain(..).peekable();
     for (origin, response) in
         out.answers.iter().filter(|(_, response)| !matches!(response.body, ResponseBody::Admin(_)))
@@ -230,7 +236,7 @@ pub(in crate::cluster) fn check_slow_requests(now: Mono, out: &mut Effects) {
         let slow = records.next_if(|slow| slow.origin == *origin);
         assert_eq!(
             slow.is_some(),
-            elapsed >= SLOW_AFTER,
+            elapsed >= SLOW_AFTER && !watches.contains(&(origin.session.0, origin.number)),
             "of {origin:?}, answered after {elapsed:?}: {slow:?}, {response:?}"
         );
         if let Some(slow) = slow {
