@@ -32,7 +32,7 @@ use quorate_node::{ActiveTopology, Effects, LinkId, Topology, TopologyUpdate};
 use quorate_ring::Ring;
 use quorate_store::Store;
 use quorate_store::log::{self, LogEntry};
-use quorate_types::{BucketId, KeyVote, KeyspaceId, Mono, PartitionId, Version};
+use quorate_types::{BucketId, KeyVote, KeyspaceId, Mono, NodeId, PartitionId, Version};
 use quorate_wire::{PeerMessage, Request};
 
 use super::links::{Links, Route};
@@ -135,6 +135,11 @@ impl Invariants {
     /// The receiver of each message that has carried a write from one data centre to another.
     pub fn far_receivers(&self, key: &[u8], version: Version) -> &[usize] {
         self.requests.far_receivers.get(&(Bytes::copy_from_slice(key), version)).map_or(&[], Vec::as_slice)
+    }
+
+    /// The newest truncation of a keyspace that a node has logged.
+    pub fn truncation(&self, keyspace: KeyspaceId, node: NodeId) -> Option<Version> {
+        self.requests.truncated.get(&(keyspace, node)).copied()
     }
 
     pub fn was_read_from_far(&self, key: &[u8]) -> bool {

@@ -21,6 +21,7 @@ pub(crate) const REPAIR_INTERVAL_MS: u64 = 6 * 3_600_000;
 /// The limits of a watch are far below those of a real node, so that a few keys fill pages, answers and sets.
 pub(crate) const WATCH_BYTES_MAX: usize = 16 << 10;
 const CHANGED_KEYS_BYTES_MAX: usize = 256;
+const WATCH_IDLE: Duration = Duration::from_secs(10);
 /// The part of the largest record that is not for the value.
 const KEY_AND_OVERHEAD_BYTES: u32 = 1024;
 
@@ -264,6 +265,7 @@ impl ClusterSpec {
         limits.link_outstanding_bytes_max = tuning.link_outstanding_bytes_max;
         config.watches.watch_bytes_max = WATCH_BYTES_MAX;
         config.watches.watch_set_bytes_max = CHANGED_KEYS_BYTES_MAX;
+        config.watches.watch_idle = WATCH_IDLE;
         config.clock.skew_max = Duration::from_millis(tuning.clock_skew_max_ms);
         config.clock.ahead = Duration::from_millis(tuning.clock_ahead_ms);
         config.handoff.window = Duration::from_millis(tuning.hint_window_ms);

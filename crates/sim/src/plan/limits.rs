@@ -41,6 +41,7 @@ const LIMITS: &[Limit] = &[
     ("ms", 0, MS),
     ("ppm", -MILLION, MILLION),
     ("per_second", 0, 100_000),
+    ("synced.keys", 0, MANY),
     ("keys", 1, MILLION),
     ("writes_percent", 0, 100),
     ("deletes_percent", 0, 100),

@@ -131,8 +131,12 @@ fn read(cx: &mut Context<'_>, key: &Key) -> Result<Vec<Sibling>, String> {
 
 /// W4: a node that still keeps anything for a watch, as text.
 pub(super) fn leftover(cx: &Context<'_>) -> Option<String> {
-    let (k, load) = loads(cx).find(|(_, load)| *load != WatchLoad::default())?;
-    Some(format!("n{k} keeps {load:?} after all watchers have left (W4)"))
+    cx.running().find_map(|k| {
+        let statuses = cx.cluster.replica(k).shards().iter().map(|shard| shard.status(cx.cluster.now()));
+        let mut kept = statuses.map(|status| (status.watches, status.watch_streams_bytes));
+        let (load, bytes) = kept.find(|kept| *kept != Default::default())?;
+        Some(format!("n{k} keeps {load:?} and {bytes} bytes of streams after all watchers have left (W4)"))
+    })
 }
 
 /// The watches of each running shard, with its node.

@@ -36,7 +36,7 @@ pub(super) struct Requests {
     /// The requests of watchers, by session and number.
     pub watches: BTreeSet<(u64, u64)>,
     /// The newest truncation of each keyspace that each node has logged. It supersedes a write as a record does.
-    truncated: BTreeMap<(KeyspaceId, NodeId), Version>,
+    pub truncated: BTreeMap<(KeyspaceId, NodeId), Version>,
     /// The last epoch in which each coordinator has sent each key to each node.
     sent_in: BTreeMap<(usize, Bytes, NodeId), u64>,
     /// The nodes to which each write was sent from another data centre, apart from read repairs.

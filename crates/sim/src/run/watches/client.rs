@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_types::{Mono, Refusal};
-use quorate_wire::{RequestBody, ResponseBody, WatchEvent, WatchFilter, WatchQuery, WatchStart, Watcher};
+use quorate_wire::{
+    RequestBody, ResetReason, ResponseBody, WatchEvent, WatchFilter, WatchQuery, WatchStart, Watcher,
+};
 
 use super::view::View;
-use crate::cluster::ClientResponse;
+use crate::cluster::{ClientResponse, node_id};
 use crate::observe::RunEvent;
 use crate::plan::WatchSpec;
 use crate::random::Streams;
@@ -134,10 +136,11 @@ impl Client {
         self.by = by;
     }
 
-    /// Chooses the next node that takes requests, in the same data centre if there is one.
+    /// Chooses the next member that takes requests, in the same data centre if there is one.
     fn fail_over(&mut self, cx: &mut Context<'_>) {
         let is_far = |k: usize| cx.plan.datacenters.of(k) != cx.plan.datacenters.of(self.by);
-        let next = cx.nodes().filter(|k| cx.takes_requests(*k)).min_by_key(|k| (is_far(*k), *k <= self.by));
+        let is_usable = |k: &usize| cx.takes_requests(*k) && cx.cluster.topology().is_active(node_id(*k));
+        let next = cx.nodes().filter(is_usable).min_by_key(|k| (is_far(*k), *k <= self.by));
         self.move_to(cx, next.unwrap_or(self.by));
         self.due = cx.after(RETRY_MS);
     }
@@ -181,21 +184,36 @@ impl Client {
         let ResponseBody::Watched(watched) = body else {
             let text = format!("watcher {} gets {body:?} from n{}", self.number, self.by);
             match body {
-                ResponseBody::Refused(why)
-                    if !matches!(why, Refusal::CursorDamaged | Refusal::CursorForeign) =>
-                {
+                ResponseBody::Refused(why) if self.may_be_refused(cx, why) => {
                     cx.report(RunEvent::Text(&text));
                 }
                 _ => cx.fail(text),
             }
             return self.fail_over(cx);
         };
+        if self.watcher.cursor().is_some()
+            && watched.events.contains(&WatchEvent::Reset(ResetReason::Interrupted))
+        {
+            cx.fail(format!("n{} resets watcher {} as if it had no cursor (W3)", self.by, self.number));
+        }
         let events = self.watcher.on_response((**watched).clone());
         if !events.is_empty() {
             self.last_active = cx.now();
         }
         self.view.on_events(cx, self.by, events);
         self.due = cx.now() + self.delay;
+    }
+
+    fn may_be_refused(&self, cx: &Context<'_>, why: &Refusal) -> bool {
+        match why {
+            Refusal::CatchingUp
+            | Refusal::DeadlinePassed
+            | Refusal::Overloaded { .. }
+            | Refusal::ShuttingDown
+            | Refusal::Unreachable => true,
+            Refusal::ListingTooSlow => self.view.may_lose_cursor(cx, self.by),
+            _ => false,
+        }
     }
 
     pub fn check_after_restore(&mut self, cx: &mut Context<'_>, by: usize) {

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
-use quorate_types::{Consistency, Record, Sibling, Siblings, Version};
+use quorate_types::{Consistency, NodeId, Record, Sibling, Siblings, Version};
 use quorate_wire::{ResetReason, WatchEvent, WatchFilter};
 
 use crate::cluster::{REPAIR_INTERVAL_MS, WATCH_BYTES_MAX, node_id};
-use crate::history::Outcome;
+use crate::history::{NodeEventKind, Outcome};
 use crate::observe::RunEvent;
 use crate::plan::{Action, Change, Fault, WatchSpec};
 use crate::run::context::Context;
@@ -141,7 +141,7 @@ impl View {
         }
         if let Some(version) = version {
             let highest = self.highest.entry(key.clone()).or_insert(version);
-            if version < *highest && circumstances(cx, &key).lost_disks == 0 {
+            if version < *highest && lost_disks(cx, &key) == 0 {
                 cx.fail_key(&key, format!("watcher {number} gets {version} after {highest} (W2)"));
             }
             *highest = version.max(*highest);
@@ -161,15 +161,13 @@ impl View {
     /// W3.
     fn check_reset(&self, cx: &mut Context<'_>, by: usize, reason: ResetReason) {
         let (name, has_cause) = match reason {
-            ResetReason::CursorTooOld => {
-                ("watcher reset by a purge", may_purge(cx) && !self.must_keep_cursor(cx, by))
-            }
+            ResetReason::CursorTooOld => ("watcher reset by a purge", self.may_lose_cursor(cx, by)),
             ResetReason::Truncated => ("watcher reset by a truncation", cx.plan.truncates(self.space)),
             ResetReason::OtherDatacenter => (
                 "watcher reset by its data centre",
                 !cx.plan.datacenters.is_default() && (!self.keeps_up || cx.plan.has_changes()),
             ),
-            ResetReason::Interrupted => ("watcher reset in its listing", !(self.is_synced && self.keeps_up)),
+            ResetReason::Interrupted => ("watcher reset in its listing", true),
             _ => ("watcher reset by a change of the cluster", may_force(cx)),
         };
         cx.count(name);
@@ -178,12 +176,16 @@ impl View {
         }
     }
 
+    /// Whether purges or lost disks may make its cursor at node `by` too old.
+    pub fn may_lose_cursor(&self, cx: &Context<'_>, by: usize) -> bool {
+        (may_purge(cx) || nodes_of_lost_disks(cx).next().is_some()) && !self.must_keep_cursor(cx, by)
+    }
+
     /// Whether W3 promises that its cursor at node `by` outlasts all purges.
     fn must_keep_cursor(&self, cx: &Context<'_>, by: usize) -> bool {
         let (plan, any_key) = (&cx.plan, Key { space: self.space, name: "any".to_owned() });
         let is_near = |k: &usize| plan.datacenters.of(*k) == plan.datacenters.of(by);
         self.keeps_up
-            && may_purge(cx)
             && plan.fails_one_replica_at_a_time()
             && !has_hidden_faults(cx)
             && plan
@@ -200,7 +202,6 @@ impl View {
         if key.space != self.space || !self.filter.matches(key.name.as_bytes()) {
             return false;
         }
-        let circumstances = circumstances(cx, key);
         // Without anti-entropy, a write may never reach the watcher's data centre, or stay on one replica since before
         // the watch.
         let copies: Vec<_> = cx.running_copies(key).collect();
@@ -210,7 +211,7 @@ impl View {
             cx.recorder.ops[op].retry_of.is_none()
                 && matches!(cx.recorder.outcome(op), Some(Outcome::Written { version, .. }) if Some(*version) == newest)
         };
-        circumstances.lost_disks <= circumstances.replicas / 2
+        lost_disks(cx, key) <= circumstances(cx, key).replicas / 2
             && match self.beginning {
                 Beginning::Listing => has_converged || cx.plan.datacenters.is_default(),
                 Beginning::Pending => false,
@@ -231,8 +232,10 @@ impl View {
             values.iter().filter(|value| !value.is_expired(wall_ms)).map(Sibling::to_record).collect()
         };
         let record = self.records.get(key).and_then(Option::as_ref);
-        let (watched, stored) =
-            (record.map_or(Vec::new(), |it| live(&Siblings::of(it.view()).values)), live(stored));
+        let (watched, stored) = (
+            record.map_or(Vec::new(), |it| live(&Siblings::of(it.view()).visible(wall_ms, None).values)),
+            live(stored),
+        );
         cx.count("key of a watcher checked");
         if watched != stored {
             let [watched, stored] =
@@ -257,15 +260,31 @@ impl fmt::Display for View {
     }
 }
 
-/// Whether a majority of the replicas that node `by` has ever counted has logged this version or a newer one.
+/// Whether a majority of the replicas that node `by` has ever counted has logged this version, or a newer record or truncation.
 fn is_on_majority(cx: &Context<'_>, by: usize, key: &Key, version: Version) -> bool {
     let logged_key = (cx.plan.cluster.keyspaces[key.space].id(), Bytes::from(key.name.clone()));
     let has_it = |k: &&usize| {
-        cx.cluster.invariants().logged().newest_durable(node_id(**k), &logged_key) >= Some(version)
+        let (invariants, node) = (cx.cluster.invariants(), node_id(**k));
+        invariants.logged().newest_durable(node, &logged_key).max(invariants.truncation(logged_key.0, node))
+            >= Some(version)
     };
     let mut groups = cx.groups_ever_counted(key, Consistency::LocalQuorum, by);
-    // A replica does not log a record that its truncation mark replaces.
-    groups.any(|group| group.iter().filter(has_it).count() > group.len() / 2) || cx.plan.truncates(key.space)
+    groups.any(|group| group.iter().filter(has_it).count() > group.len() / 2)
+}
+
+/// How many disks of the replicas of a key were lost. One that is refilled before the next fault does not count.
+fn lost_disks(cx: &Context<'_>, key: &Key) -> usize {
+    let loses_member = cx.findings().tally.contains_key("member declared lost");
+    if cx.plan.fails_one_replica_at_a_time() && !loses_member && circumstances(cx, key).replicas > 1 {
+        return 0;
+    }
+    let replicas: Vec<_> = cx.groups_ever_counted(key, Consistency::All, 1).flatten().map(node_id).collect();
+    nodes_of_lost_disks(cx).filter(|node| replicas.contains(node)).count()
+}
+
+fn nodes_of_lost_disks(cx: &Context<'_>) -> impl Iterator<Item = NodeId> {
+    let events = cx.recorder.history.observed().nodes.iter();
+    events.filter(|it| matches!(it.what, NodeEventKind::Wipe | NodeEventKind::OldDisk)).map(|it| it.node)
 }
 
 fn may_purge(cx: &Context<'_>) -> bool {
