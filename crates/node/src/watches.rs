@@ -17,6 +17,7 @@ use quorate_coordinator::{HoldersCache, Origin, Watch, WatchContext, WatchEffect
 use quorate_types::{KeyspaceId, Mono, NodeId, PartitionId, Refusal, SessionId};
 use quorate_wire::{
     ChangesAsk, ChangesReply, PROTOCOL_WATCH, PeerMessage, ResponseBody, WatchFilter, WatchRequest,
+    WatchStart,
 };
 
 use self::reads::Reads;
@@ -189,7 +190,12 @@ impl Watches {
         request: &WatchRequest,
     ) -> Result<u32, Refusal> {
         let (WatchRequest { id, query, start, .. }, limits) = (request, &cx.config.watches);
-        cx.peers.check_members_speak(PROTOCOL_WATCH, cx.topology, "watches")?;
+        // A node with an empty disk takes its cluster for a new one until it hears from it. That must not end a running watch.
+        let may_be_outdated =
+            !cx.topology.current().is_founded() && matches!(start, WatchStart::Cursor(_) | WatchStart::Reset);
+        cx.peers
+            .check_members_speak(PROTOCOL_WATCH, cx.topology, "watches")
+            .map_err(|why| if may_be_outdated { Refusal::CatchingUp } else { why })?;
         // Until then this node may not know its cluster's lineage, and would take a valid cursor for that of another cluster.
         if !(cx.topology.active().is_disk_verified && cx.topology.active().is_disk_registered) {
             return Err(Refusal::CatchingUp);

@@ -9,7 +9,7 @@ use quorate_wire::{
     RequestBody, ResetReason, ResponseBody, WatchEvent, WatchFilter, WatchQuery, WatchStart, Watcher,
 };
 
-use super::view::View;
+use super::view::{View, nodes_of_lost_disks};
 use crate::cluster::{ClientResponse, node_id};
 use crate::observe::RunEvent;
 use crate::plan::WatchSpec;
@@ -211,6 +211,11 @@ impl Client {
             | Refusal::Overloaded { .. }
             | Refusal::ShuttingDown
             | Refusal::Unreachable => true,
+            // A node with an empty disk can't know yet that all members support watches.
+            Refusal::Unsupported { .. } => {
+                self.watcher.cursor().is_none()
+                    && nodes_of_lost_disks(cx).any(|node| node == node_id(self.by))
+            }
             Refusal::ListingTooSlow => self.view.may_lose_cursor(cx, self.by),
             _ => false,
         }

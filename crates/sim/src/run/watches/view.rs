@@ -282,7 +282,7 @@ fn lost_disks(cx: &Context<'_>, key: &Key) -> usize {
     nodes_of_lost_disks(cx).filter(|node| replicas.contains(node)).count()
 }
 
-fn nodes_of_lost_disks(cx: &Context<'_>) -> impl Iterator<Item = NodeId> {
+pub(super) fn nodes_of_lost_disks(cx: &Context<'_>) -> impl Iterator<Item = NodeId> {
     let events = cx.recorder.history.observed().nodes.iter();
     events.filter(|it| matches!(it.what, NodeEventKind::Wipe | NodeEventKind::OldDisk)).map(|it| it.node)
 }
