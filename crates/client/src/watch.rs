@@ -16,7 +16,6 @@ use futures_util::Stream;
 use quorate_wire::{WatchFilter, WatchStart};
 use tokio::sync::mpsc;
 
-use self::event::RESET_CURSOR;
 pub use self::event::WatchEvent;
 use self::task::Batch;
 use crate::{Client, ClientError, Options};
@@ -53,9 +52,7 @@ impl WatchOptions {
     /// Continues an earlier watch of the same keys from the cursor of its last [`WatchEvent::Progress`].
     #[must_use]
     pub fn resume(self, cursor: &str) -> WatchOptions {
-        let start =
-            if cursor == RESET_CURSOR { WatchStart::Reset } else { WatchStart::Cursor(cursor.to_owned()) };
-        WatchOptions { start, ..self }
+        WatchOptions { start: WatchStart::resuming(cursor), ..self }
     }
 
     /// Leaves the values of all events empty.

@@ -61,6 +61,16 @@ pub enum WatchStart {
     Reset,
 }
 
+impl WatchStart {
+    /// What a watcher saves in place of a cursor while its listing is incomplete.
+    pub const RESET_CURSOR: &str = "reset";
+
+    /// The start of a watcher that has saved `cursor`.
+    pub fn resuming(cursor: &str) -> WatchStart {
+        if cursor == Self::RESET_CURSOR { WatchStart::Reset } else { WatchStart::Cursor(cursor.to_owned()) }
+    }
+}
+
 /// Asks for the next events of a watch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WatchRequest {

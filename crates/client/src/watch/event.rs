@@ -9,9 +9,6 @@ use quorate_wire::{ResetReason, WatchEvent as NodeEvent, WatchStart};
 use crate::ClientError;
 use crate::inner::wall_ms;
 
-/// The cursor of a watch whose listing is incomplete. Resuming from it causes a reset.
-pub(super) const RESET_CURSOR: &str = "reset";
-
 /// One event of a [`Watch`](crate::Watch).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -89,7 +86,7 @@ impl Reported {
             // A reader that stops before the next cursor must learn of the gap when it starts again.
             let is_first = self.cursor.is_none() && event != NodeEvent::Stalled;
             if is_first || matches!(event, NodeEvent::Reset(_)) {
-                events.extend(self.progress(RESET_CURSOR));
+                events.extend(self.progress(WatchStart::RESET_CURSOR));
             }
             match event {
                 NodeEvent::Put { key, record } => events.push(WatchEvent::of_record(key, record)),

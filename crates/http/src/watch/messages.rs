@@ -1,7 +1,7 @@
 //! The text of a watch's server-sent events. `kvctl watch` prints the same events as JSON.
 //!
 //! Invariant: wherever the connection breaks, the last id that the client has received resumes without a gap. So a cursor is
-//! sent with the last event of its batch, and the id during a listing is [`RESET_ID`].
+//! sent with the last event of its batch, and the id during a listing is [`WatchStart::RESET_CURSOR`].
 
 use bytes::Bytes;
 use quorate_types::{Record, Version};
@@ -12,9 +12,6 @@ use crate::node::Node;
 use crate::problem::Problem;
 use crate::reply::{KeyText, Text};
 use crate::{siblings, sse};
-
-/// The id of a client that has an incomplete listing. Resuming from it causes a reset.
-pub(super) const RESET_ID: &str = "reset";
 
 /// Encodes the events of one stream.
 pub(super) struct Encoder {
@@ -27,7 +24,7 @@ impl Encoder {
     pub(super) fn new(query: &WatchQuery, start: &WatchStart) -> Encoder {
         let last_id = match start {
             WatchStart::Cursor(cursor) => cursor,
-            WatchStart::Reset => RESET_ID,
+            WatchStart::Reset => WatchStart::RESET_CURSOR,
             WatchStart::Listing | WatchStart::Now => "",
         };
         Encoder { wants_values: query.wants_values, last_id: last_id.to_owned() }
@@ -44,9 +41,9 @@ impl Encoder {
         for (number, event) in (1..).zip(events) {
             let id = match event {
                 _ if number == events.len() && cursor.is_some() => cursor,
-                WatchEvent::Reset(_) => Some(RESET_ID),
+                WatchEvent::Reset(_) => Some(WatchStart::RESET_CURSOR),
                 WatchEvent::Stalled => None,
-                _ => self.last_id.is_empty().then_some(RESET_ID),
+                _ => self.last_id.is_empty().then_some(WatchStart::RESET_CURSOR),
             };
             let (kind, fields) = self.describe(event, node);
             text.push_str(&message(kind, self.advance_to(id).unwrap_or_default(), fields));

@@ -18,7 +18,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::OpenWatch;
-use super::messages::{self, Encoder, RESET_ID};
+use super::messages::{self, Encoder};
 use crate::frontend::{Frontend, Shared};
 use crate::params::{self, Params};
 use crate::problem::Problem;
@@ -122,9 +122,8 @@ fn start(params: &Params, headers: &HeaderMap) -> Result<WatchStart, Problem> {
     let cursors = [headers.get(sse::LAST_EVENT_ID).map(HeaderValue::as_bytes), params.bytes("cursor")];
     match cursors.into_iter().flatten().find(|cursor| !cursor.is_empty()).map(str::from_utf8) {
         None => Ok(without_cursor),
-        Some(Ok(RESET_ID)) => Ok(WatchStart::Reset),
         // The cursor is sent back as a line of the stream.
-        Some(Ok(cursor)) if !cursor.contains(char::is_control) => Ok(WatchStart::Cursor(cursor.to_owned())),
+        Some(Ok(cursor)) if !cursor.contains(char::is_control) => Ok(WatchStart::resuming(cursor)),
         Some(_) => Err(outcome::refused(&Refusal::CursorDamaged)),
     }
 }
