@@ -372,7 +372,11 @@ impl Plan {
     pub fn converges_by_hints(&self) -> bool {
         let tuning = &self.cluster.tuning;
         let expires_hints = |fault: &Fault| fault.clock_error_ms(self.run_ms) > tuning.hint_window_ms / 3;
+        let may_drop_far_hints = !self.datacenters.is_default()
+            && tuning.hints_pending_max < 100
+            && tuning.link_outstanding_bytes_max < 100_000;
         tuning.hint_bytes_per_target_max > 100_000
+            && !may_drop_far_hints
             && !self.has_changes()
             && !self.requests().any(|request| request.what.is_atomic())
             && self.run_ms * 2 < tuning.hint_window_ms

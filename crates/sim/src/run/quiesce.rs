@@ -114,7 +114,9 @@ impl Run<'_> {
         if tuning.repair_interval_ms == REPAIR_INTERVAL_MS {
             return;
         }
-        let rounds_ms = 2 * tuning.repair_interval_ms + tuning.purge_delay_ms + 10_000;
+        // A round waits so long for a message that was lost while its link stayed open.
+        let answer_wait_ms = 10_000 + 12 * self.cx.plan.datacenters.round_trip().as_millis() as u64;
+        let rounds_ms = 2 * tuning.repair_interval_ms + tuning.purge_delay_ms + answer_wait_ms;
         let mut begun = self.cx.now();
         let caught_up_by = begun + CATCH_UP_MAX;
         while !self.cx.cluster.converged() {
