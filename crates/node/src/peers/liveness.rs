@@ -22,6 +22,8 @@ use crate::event::{DialFailure, LinkId, LinkLoss, LinkPeer};
 
 /// A link with at least this round trip is long. Shorter delays are also caused by busy processors.
 const LONG_LINK: Duration = Duration::from_millis(20);
+/// The first ping may have waited for a peer that was paused, which must not prolong timeouts without limit.
+const DISTANCE_MAX: Duration = Duration::from_secs(1);
 /// A long link is pinged once in this many round trips.
 const PING_ROUND_TRIPS: u32 = 12;
 /// A long link may be silent for this many round trips more, which TCP needs to repeat a lost packet twice.
@@ -47,7 +49,7 @@ struct Peer {
 
 impl Peer {
     fn distance(&self) -> Duration {
-        self.rtt_least.filter(|rtt| *rtt >= LONG_LINK).unwrap_or_default()
+        self.rtt_least.filter(|rtt| *rtt >= LONG_LINK).unwrap_or_default().min(DISTANCE_MAX)
     }
 
     fn ping_every(&self, config: &LivenessConfig) -> Duration {

@@ -190,3 +190,11 @@ fn a_long_link_is_pinged_once_a_second_and_may_be_silent_for_four_more_round_tri
     run(&mut peers, 5_500, 5_500);
     assert!(!peers.is_alive(PEER));
 }
+
+#[test]
+fn a_first_ping_that_was_held_up_does_not_make_the_distance_unlimited() {
+    let mut peers = connected();
+    peers.pings(Now { mono: at(250), wall_ms: 250 }, &mut Vec::new());
+    peers.on_pong(Now { mono: at(5_250), wall_ms: 5_250 }, LinkId(1), 1, 5_250);
+    assert_eq!(peers.distance(PEER), DISTANCE_MAX);
+}
