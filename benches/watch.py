@@ -100,13 +100,14 @@ def watched(options: Options, stack: ExitStack) -> None:
         "a stuck watcher of all keys": ["prefix=key:"],
     }
     servers, results = [Quorate(stack, name, options.binaries) for name in queries], {}
-    fill(options, servers)
     for load in ["SET:1", "SET:16"]:
         # Each load gets new watches, because a node drops a stuck one after some time.
         with ExitStack() as watches:
             for server in servers:
                 for query in queries[server.name]:
                     Watch(watches, server, f"{query}&from=now")
+            # These writes fill the socket of the stuck watcher, which takes events like any other until then.
+            fill(options, servers)
             results[load] = measure(options, servers, load, options.keys)
             for server in servers:
                 served = server.metric("quorate_watched_keys") + server.metric("quorate_watched_prefixes")

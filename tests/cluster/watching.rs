@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use quorate_client::{
-    Bytes, Client, ClientConfig, Mirror, MirrorStatus, Options, Watch, WatchEvent, WatchOptions,
+    Bytes, Client, ClientConfig, ClientError, Mirror, MirrorStatus, Options, Watch, WatchEvent, WatchOptions,
 };
 use quorate_test_support::cluster::{Cluster, PATIENCE, Spec};
 use serde_json::Value;
@@ -32,7 +33,7 @@ fn every_command_of_the_manual_answers_as_shown() {
 fn a_mirror_equals_an_export_after_a_rolling_restart_and_a_replacement_without_a_reset() {
     let many_keys =
         std::env::var("MIRROR_KEYS").ok().map(|keys| keys.parse().expect("MIRROR_KEYS is a number"));
-    let (keys, shards, pace_ms) = many_keys.map_or((300, 1, 20), |keys| (keys, 2, 2));
+    let (keys, shards, at_once) = many_keys.map_or((300, 1, 1), |keys| (keys, 2, 20));
     let mut cluster = Cluster::start(&Spec { nodes: 3, shards, ..Spec::default() });
     cluster.await_members(&[1, 2, 3]);
     import(&cluster, keys);
@@ -50,7 +51,7 @@ fn a_mirror_equals_an_export_after_a_rolling_restart_and_a_replacement_without_a
     assert_eq!(mirror.snapshot().len(), keys);
     let watcher = runtime.spawn(check_events(watch));
     let (progress, steps) = channel(0);
-    let writer = runtime.spawn(write(client.clone(), keys, Duration::from_millis(pace_ms), progress));
+    let writer = runtime.spawn(write(client.clone(), keys, at_once, progress));
     if many_keys.is_some() {
         cluster.await_that("all nodes purge", || (1..=3).all(|k| cluster.counter(k, "purged") > Some(0)));
     }
@@ -109,27 +110,29 @@ fn export(cluster: &Cluster) -> Contents {
         .collect()
 }
 
-/// Each step creates a key, and changes an older one for the last time, so that no later write hides a missed event.
-/// It counts the steps that were acknowledged, until nobody reads that number.
-async fn write(client: Client, keys: usize, pace: Duration, steps: Sender<usize>) -> usize {
-    let plain = Options::default();
-    let [brief, lasting] =
-        [Duration::from_millis(300), Duration::from_hours(1)].map(|ttl| Options::default().ttl(ttl));
-    let mut ticks = interval(pace);
+/// Takes `at_once` steps every 20 ms. It counts those that were acknowledged, until nobody reads that number.
+async fn write(client: Client, keys: usize, at_once: usize, steps: Sender<usize>) -> usize {
+    let mut ticks = interval(Duration::from_millis(20));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    for number in (0..).take_while(|_| !steps.is_closed()) {
+    for first in (0..).step_by(at_once).take_while(|_| !steps.is_closed()) {
         ticks.tick().await;
-        let created = client.put(format!("{PREFIX}{}", keys + number), "created", &plain).await;
-        let key = format!("{PREFIX}{number}");
-        let is_changed = match number % 4 {
-            0 => client.put(key, "changed", &plain).await.is_ok(),
-            1 => client.put(key, "expires soon", &brief).await.is_ok(),
-            2 => client.put(key, "expires later", &lasting).await.is_ok(),
-            _ => client.delete(key, &plain).await.is_ok(),
-        };
-        steps.send_modify(|steps| *steps += usize::from(created.is_ok() && is_changed));
+        let results = join_all((first..first + at_once).map(|old| step(&client, old, old + keys))).await;
+        steps.send_modify(|steps| *steps += results.iter().flatten().count());
     }
     *steps.borrow()
+}
+
+/// Creates a key, and changes an older one for the last time, so that no later write hides a missed event.
+async fn step(client: &Client, old: usize, new: usize) -> Result<(), ClientError> {
+    let (key, options) = (format!("{PREFIX}{old}"), Options::default());
+    client.put(format!("{PREFIX}{new}"), "created", &options).await?;
+    let options = match old % 4 {
+        0 => return client.delete(key, &options).await.map(drop),
+        1 => options.ttl(Duration::from_millis(300)),
+        2 => options.ttl(Duration::from_hours(1)),
+        _ => options,
+    };
+    client.put(key, "changed", &options).await.map(drop)
 }
 
 fn await_writes(cluster: &Cluster, steps: &Receiver<usize>) {

@@ -15,7 +15,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-const eventTimeout = 20 * time.Second
+const (
+	eventTimeout = 20 * time.Second
+	startingMax  = 50 // Watchers that connect at the same time.
+)
 
 // Follows a key on a connection of its own until it fails. Calls ready once the watch is established, and put for each new value.
 type watcher func(address, key string, ready func(), put func(value string)) error
@@ -65,11 +68,12 @@ func startWatchers() <-chan arrival {
 	addresses := strings.Split(*watchEndpoints, ",")
 	total := *watchers * *keys
 	arrivals := make(chan arrival, 2*total)
+	var starting sync.WaitGroup
 	for i := range total {
-		established := make(chan struct{})
+		starting.Add(1)
 		go func() {
 			last := ""
-			ready := sync.OnceFunc(func() { close(established) })
+			ready := sync.OnceFunc(starting.Done)
 			err := watch(addresses[i%len(addresses)], keyName(i%*keys), ready, func(value string) {
 				if value != last {
 					last = value
@@ -78,8 +82,11 @@ func startWatchers() <-chan arrival {
 			})
 			log.Fatalf("a watch has ended: %v", err)
 		}()
-		<-established
+		if i%startingMax == 0 {
+			starting.Wait()
+		}
 	}
+	starting.Wait()
 	return arrivals
 }
 
