@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the costs of watches, and prints Markdown tables. All parts together take under three minutes.
+"""Measures the costs of watches, and prints Markdown tables. All parts together take about four minutes.
 
 Servers are measured in turn, as in speed.py, and sync every write. redis-benchmark and etcd are looked up in PATH.
 The part `latency` needs a client: run `go build` in benches/peers/load first. It writes to Quorate with SET and
