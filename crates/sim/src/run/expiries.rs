@@ -1,6 +1,7 @@
 //! Keys whose expiry is changed without their value. A history can't express that, so only watchers judge these keys.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_wire::{ExpiryRequest, RequestBody};
@@ -8,6 +9,7 @@ use quorate_wire::{ExpiryRequest, RequestBody};
 use super::context::Context;
 use super::recorder::Key;
 use super::requests::value;
+use super::watches::read;
 use crate::cluster::{ClientResponse, put_body};
 use crate::plan::{ClientRequest, RequestKind};
 
@@ -43,6 +45,17 @@ impl Expiries {
         };
         self.sent.insert(cx.send(ask.client, ask.by, ask.time_left_ms, body).request.number);
         true
+    }
+
+    /// Reads each key at ALL, so that read repair makes its copies equal like those of the keys in the history.
+    pub fn read_all(&self, cx: &mut Context<'_>) {
+        for key in &self.keys {
+            if let Err(why) = read(cx, key) {
+                cx.fail_key(key, format!("a read at ALL {why}"));
+            }
+            // A repair in the background may be skipped at a limit, so each must end before the next read.
+            cx.cluster.run_for(Duration::from_millis(100));
+        }
     }
 
     /// Returns whether an answer is for one of these keys.

@@ -117,7 +117,7 @@ impl Watchers {
 }
 
 /// The values of a key at ALL.
-fn read(cx: &mut Context<'_>, key: &Key) -> Result<Vec<Sibling>, String> {
+pub(super) fn read(cx: &mut Context<'_>, key: &Key) -> Result<Vec<Sibling>, String> {
     let (space, by) = (&cx.plan.cluster.keyspaces[key.space], cx.replicas_of(key)[0]);
     let (keyspace, key, level) = (space.id(), key.name.clone().into(), Some(Consistency::All));
     let get = RequestBody::CausalGet { keyspace, key, level, context: Box::default() };
