@@ -87,7 +87,7 @@ fn assert_no_peer_was_down(cluster: &Cluster, before: Option<u64>) {
 }
 
 #[test]
-#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
+#[ignore = "very long: run by .ci/nightly"]
 fn four_nodes_turn_tls_on_and_off_without_a_failed_request() {
     let mut cluster = secured(4, "[tls]\nmode = \"off\"\n");
     cluster.start_all();
