@@ -41,14 +41,14 @@ use crate::read::watched::{WatchRead, WatchReadResult};
 
 /// How long a key waits for the reports of a majority. An earlier read would repair replicas that are about to get the write.
 const REPORTS_SPREAD_WITHIN: Duration = Duration::from_millis(25);
-/// How long replicas may be missing before the watcher is told.
+/// How long replicas may be missing before the watcher gets `Stalled`.
 const STALLED_AFTER: Duration = Duration::from_secs(2);
 /// No further key is read while this many events wait, so that even a slow watcher soon gets through a response.
 const EVENTS_AHEAD_MAX: usize = 1_024;
 /// The watch ends when this many listings in a row were outdated at their end.
 const OUTDATED_LISTINGS_MAX: u8 = 3;
 
-/// What the watcher has been told about the completeness of its events.
+/// What the watcher knows about the completeness of its events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Status {
     CatchingUp,

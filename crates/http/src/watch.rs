@@ -4,7 +4,7 @@
 //! Invariants:
 //! - watches never take all connections or requests, and no memory of request bodies, so they can't keep a writer out;
 //! - no event is passed on after a reload has removed the permission to read it;
-//! - when the client is gone, the node is told to forget the watch.
+//! - when the client is gone, the watch is closed at the node.
 
 pub(crate) mod long_poll;
 mod messages;

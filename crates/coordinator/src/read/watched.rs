@@ -25,7 +25,7 @@ pub struct WatchRead {
     pub token: Token,
     /// The key.
     pub key: Bytes,
-    /// The nodes that reported it. Those that are no longer its replicas are ignored.
+    /// The nodes that reported it. Those that are not among its current replicas are ignored.
     pub reporters: Vec<NodeId>,
     /// The newest epoch among the reporters. An older topology may not list them as replicas yet.
     pub epoch: u64,

@@ -17,7 +17,7 @@ const KEY_OVERHEAD_BYTES: usize = 192;
 const READ_OVERHEAD_BYTES: usize = 2_048;
 /// The delay after the first failed read of a key. It doubles up to five times.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
-/// After this many failed reads, the cause is no longer taken for a move or a short overload.
+/// After this many failed reads, the cause is unlikely to be a move or a short overload.
 const FAILURES_TOLERATED: u32 = 3;
 
 /// A key in the order in which replicas list them.

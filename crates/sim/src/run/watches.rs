@@ -25,7 +25,7 @@ use crate::cluster::{ClientResponse, WATCH_BYTES_MAX};
 use crate::plan::{Action, RequestKind, WatchAction};
 use client::Client;
 
-/// A watcher has caught up if it was told so, and has received no event for this long.
+/// A watcher has caught up if it has received `synced`, and no event for this long.
 const QUIET_TIME: Duration = Duration::from_secs(3);
 
 /// The watchers that have started, by number.

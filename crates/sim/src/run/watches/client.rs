@@ -98,7 +98,7 @@ impl Client {
         self.close_connection(cx);
     }
 
-    /// Goes on through node `by`. Without one, it stays with its node and is no longer slow.
+    /// Goes on through node `by`. Without one, it stays with its node and reads at full speed.
     pub fn resume(&mut self, cx: &mut Context<'_>, by: Option<usize>) {
         (self.is_paused, self.last_active) = (false, cx.now());
         match by {
