@@ -307,6 +307,13 @@ impl Votes {
                 || store.records_in(BucketId { keyspace: bucket.keyspace.for_votes(), ..bucket }) > 0)
     }
 
+    /// Whether a promise of the store is still open, and no higher one has followed it.
+    pub(crate) fn is_open(&self, store: &Store, promise: &OpenPromise) -> bool {
+        let OpenPromise { keyspace, token, ref key, ballot, .. } = *promise;
+        self.recent.get(keyspace, token, key).is_none_or(|recent| recent.ballot <= ballot)
+            && store.vote(keyspace, token, key).is_some_and(|vote| vote.is_open() && vote.promise() == ballot)
+    }
+
     pub(crate) fn watch_promise(&mut self, promise: OpenPromise) {
         self.watched.push_back((promise.since + RECOVER_AFTER, promise));
     }

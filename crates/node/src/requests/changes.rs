@@ -219,7 +219,8 @@ impl Requests {
             } else {
                 Consistency::Linearizable
             },
-            deadline: cx.now.mono + RECOVER_AFTER,
+            // A round takes up to three round trips.
+            deadline: cx.now.mono + RECOVER_AFTER + 3 * cx.peers.detector().distance_max(),
             want_receipt: false,
         };
         self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects);
