@@ -412,9 +412,9 @@ impl AntiEntropy {
 
     fn on_equal(&mut self, stage: Stage, bucket: BucketId, from: NodeId, replica: &dyn Replica) {
         if matches!(stage, Stage::Now | Stage::Written(_))
-            && self.rounds.on_equal(replica, self.node, bucket, from).is_some()
+            && let Some(as_of_ms) = self.rounds.on_equal(replica, self.node, bucket, from)
         {
-            self.proofs.candidates.insert(bucket);
+            self.proofs.candidates.insert(bucket, Timestamp::from_parts(as_of_ms, 0));
         }
     }
 
@@ -435,8 +435,9 @@ impl AntiEntropy {
         if !replica.may_seal() {
             return;
         }
-        let through = Timestamp::from_parts(before(now, self.config.purge_delay), 0);
-        for bucket in self.proofs.begin(replica, through) {
+        let latest = Timestamp::from_parts(before(now, self.config.purge_delay), 0);
+        let Some((through, buckets)) = self.proofs.begin(replica, latest) else { return };
+        for bucket in buckets {
             self.seal(SealedFor::Proof(bucket), bucket, through, out);
         }
     }

@@ -6,10 +6,12 @@
 //! Invariants:
 //! - the digest of a replica is taken when its seal is applied, in log order: earlier writes are included, and no
 //!   write as old can follow;
+//! - a seal is never later than the time as of which the replicas were found identical, so it keeps out no hint that is
+//!   still needed;
 //! - a bucket is proven when *every* other replica is equal as of the seal;
 //! - one proof at a time, for as many buckets as a step may read.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use quorate_types::{AsOf, BucketId, NodeId, RangeCount, Timestamp, mutant};
 use quorate_wire::BucketSummary;
@@ -19,8 +21,8 @@ use crate::rounds::{BUCKETS_MAX, Batches, RECORDS_PER_STEP};
 
 #[derive(Debug, Default)]
 pub(crate) struct Proofs {
-    /// Identical buckets with something to purge.
-    pub(crate) candidates: BTreeSet<BucketId>,
+    /// The buckets that were found identical, and as of when.
+    pub(crate) candidates: BTreeMap<BucketId, Timestamp>,
     running: Option<Proof>,
 }
 
@@ -34,24 +36,41 @@ struct Proof {
 }
 
 impl Proofs {
-    /// Starts a proof up to a time. Returns the buckets to seal.
-    pub(crate) fn begin(&mut self, replica: &dyn Replica, through: Timestamp) -> Vec<BucketId> {
-        let (mut batch, mut records) = (Vec::new(), 0);
-        if self.running.is_some() {
-            return batch;
+    /// Starts a proof up to `latest` or an earlier time. Returns that time and the buckets to seal.
+    pub(crate) fn begin(
+        &mut self,
+        replica: &dyn Replica,
+        latest: Timestamp,
+    ) -> Option<(Timestamp, Vec<BucketId>)> {
+        while self.running.is_none() {
+            let through = latest.min(*self.candidates.first_key_value()?.1);
+            let batch = self.take_batch(replica, through, |as_of| latest.min(as_of) == through);
+            if !batch.is_empty() {
+                let buckets = batch.iter().map(|bucket| (*bucket, None)).collect();
+                self.running = Some(Proof { through, buckets, open: 0 });
+                return Some((through, batch));
+            }
         }
+        None
+    }
+
+    /// Removes candidates whose time `fits`, until those with something to purge fill a step. Returns these.
+    fn take_batch(
+        &mut self,
+        replica: &dyn Replica,
+        through: Timestamp,
+        fits: impl Fn(Timestamp) -> bool,
+    ) -> Vec<BucketId> {
+        let (mut batch, mut records) = (Vec::new(), 0);
+        let mut candidates = self.candidates.extract_if(.., |_, as_of| fits(*as_of));
         while records < RECORDS_PER_STEP
             && batch.len() < BUCKETS_MAX
-            && let Some(bucket) = self.candidates.pop_first()
+            && let Some((bucket, _)) = candidates.next()
         {
             if replica.is_due(bucket, through) && replica.may_prove(bucket, through) {
                 records += replica.records(bucket);
                 batch.push(bucket);
             }
-        }
-        if !batch.is_empty() {
-            let buckets = batch.iter().map(|bucket| (*bucket, None)).collect();
-            self.running = Some(Proof { through, buckets, open: 0 });
         }
         batch
     }
