@@ -173,8 +173,26 @@ impl Tracker {
     /// Sends one copy of `write` to each data centre whose replicas don't count. Nothing waits for these.
     #[inline]
     pub(crate) fn forward(&self, context: &mut Context, write: impl Fn() -> KeyedRecord) {
-        let others = self.quorum.replicas.all().without(self.quorum.counted());
-        for member in self.quorum.by_datacenter(others).filter_map(ReplicaMask::first) {
+        self.forward_to(context, self.quorum.replicas.all().without(self.quorum.counted()), write);
+    }
+
+    /// Sends one copy of a decided `write` to each other data centre that was asked and has not answered. A proposal
+    /// that is lost leaves no hint, so the lag would not show it.
+    pub(crate) fn forward_unanswered(&self, context: &mut Context, write: impl Fn() -> KeyedRecord) {
+        if !context.shared.topology.has_datacenters() {
+            return;
+        }
+        for members in self.quorum.by_datacenter(self.quorum.counted()) {
+            let is_remote = members.first().is_some_and(|member| context.shared.is_remote(self.node(member)));
+            if is_remote && members.without(self.answered.or(self.hinted)) == members {
+                self.forward_to(context, members, &write);
+            }
+        }
+    }
+
+    #[inline]
+    fn forward_to(&self, context: &mut Context, members: ReplicaMask, write: impl Fn() -> KeyedRecord) {
+        for member in self.quorum.by_datacenter(members).filter_map(ReplicaMask::first) {
             let (to, handle) = (self.node(member), WriteHandle::from_raw(0));
             context.out.push(Effect::Write {
                 to,

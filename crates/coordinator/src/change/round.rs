@@ -500,6 +500,7 @@ impl Rounds {
                 step.context.counters().hints_taken += 1;
                 self.tracker.on_hint(member);
             }
+            self.tracker.forward_unanswered(step.context, decided);
         }
         self.succeed(step);
     }

@@ -232,15 +232,13 @@ impl Lags {
 }
 
 impl MissingWrite {
-    /// Whether its coordinator must still report it: that has not stopped, and no member or keyspace has changed. A lost
-    /// proposal of a round leaves no hint, so the lag does not show it.
+    /// Whether its coordinator must still report it: that has not stopped, and no member or keyspace has changed.
     fn is_missing(&self, cx: &Context<'_>) -> bool {
         let key = (cx.plan.cluster.keyspaces[self.key.space].id(), self.key.name.clone().into());
         let lacks_it = |k: &usize| {
             cx.cluster.invariants().logged().newest_appended(node_id(*k), &key) < Some(self.version)
         };
         cx.cluster.is_up(self.coordinator)
-            && cx.ballots(&self.key).is_none()
             && cx.cluster.incarnation(self.coordinator) == self.incarnation
             && cx.cluster.topology().is_active(node_id(self.coordinator))
             && cx.recorder.history.observed().placements.is_empty()
