@@ -38,12 +38,12 @@ impl Truncation {
         check_level(keyspace.spec(), level)?;
         let quorums = quorums_of(topology, keyspace, level, coordinator);
         let of_all_copies = required_of(level, keyspace.policy().n);
-        let of_counted =
-            quorums.iter().map(|quorum| quorum.required).max().filter(|_| topology.has_datacenters());
+        let of_counted = quorums.iter().map(|quorum| quorum.required).max().unwrap_or(of_all_copies);
         Ok(Truncation {
             level,
             coordinator,
-            required: of_counted.unwrap_or(of_all_copies),
+            // A cluster may have fewer nodes than the keyspace has copies.
+            required: if topology.has_datacenters() { of_counted } else { of_counted.min(of_all_copies) },
             quorums,
             lost: lost_members(topology),
             acked: BTreeSet::new(),
