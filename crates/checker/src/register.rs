@@ -299,7 +299,15 @@ impl<'a> Register<'a> {
 
     /// Whether the record that a replica held `before` may have been purged by the time of `copy`.
     pub(super) fn may_be_purged(&self, before: &StoredRecord, copy: &ReplicaCopy) -> bool {
-        has_nothing(copy) && Some(before.newest()) <= self.purged_by(copy.at)
+        has_nothing(copy)
+            && (Some(before.newest()) <= self.purged_by(copy.at) || self.may_be_ruled_out(before))
+    }
+
+    /// Whether a later round may have found the key empty, and replaced `record` by a tombstone that was never observed.
+    fn may_be_ruled_out(&self, record: &StoredRecord) -> bool {
+        let last_ballot = self.history.ballots(self.key).and_then(|ballots| ballots.last());
+        last_ballot > Some(&record.newest().timestamp)
+            && self.writes.iter().all(|write| write.acks.is_empty())
     }
 
     /// Its replicas, if all of them were read at the end; `None`: the history does not tell.
