@@ -94,6 +94,15 @@ impl Plan {
             _ => matches!(fault, Fault::Checkpoint { .. } | Fault::Cut { ways: Cut::Datacenter(_), .. }),
         })
     }
+
+    /// Whether a replica may fail while another one moves, or while a cut keeps another one from refilling its disk.
+    pub(crate) fn may_disturb_two_replicas(&self) -> bool {
+        let count = |wanted: fn(&Fault) -> bool| self.faults().filter(|(_, fault)| wanted(fault)).count();
+        let wipes = count(|fault| matches!(fault, Fault::Wipe { .. }));
+        let failures = wipes + count(|fault| matches!(fault, Fault::Kill { .. } | Fault::CutPower { .. }));
+        let cuts = count(|fault| matches!(fault, Fault::Cut { .. }));
+        (failures > 0 && self.has_changes()) || (failures > 1 && wipes > 0 && cuts > 0)
+    }
 }
 
 /// In a third of the plans, replaces the faults and small limits by a rolling restart, so that W3 applies.

@@ -185,6 +185,8 @@ impl View {
     fn must_keep_cursor(&self, cx: &Context<'_>, by: usize) -> bool {
         let (plan, any_key) = (&cx.plan, Key { space: self.space, name: "any".to_owned() });
         let is_near = |k: &usize| plan.datacenters.of(*k) == plan.datacenters.of(by);
+        // Some replica must keep its history while the others restart, catch up or move.
+        let disturbed = if plan.may_disturb_two_replicas() { 2 } else { 1 };
         self.keeps_up
             && plan.fails_one_replica_at_a_time()
             && !has_hidden_faults(cx)
@@ -194,7 +196,7 @@ impl View {
                 .is_some_and(|ms| 4 * ms <= plan.cluster.tuning.purge_delay_ms)
             && cx
                 .groups_ever_counted(&any_key, Consistency::LocalQuorum, by)
-                .all(|group| group.len() > 1 && group.iter().all(is_near))
+                .all(|group| group.len() > disturbed && group.iter().all(is_near))
     }
 
     /// Whether W1 promises that it has the final state of a key.
