@@ -25,6 +25,7 @@ const PURE_PACKAGES: &[&str] = &[
     "serde_json",
     "sha1_smol",
     "sha2",
+    "smallvec",
     "thiserror",
     "time",
     "toml",

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use quorate_wire::WatchFilter;
+use smallvec::SmallVec;
 
 /// Only so many bytes of a filter are indexed, which bounds the depth of the tree.
 const INDEXED_BYTES_MAX: usize = 512;
@@ -15,9 +16,8 @@ const INDEXED_BYTES_MAX: usize = 512;
 #[derive(Debug)]
 pub(super) struct FilterIndex<Id> {
     /// The bytes after the one by which the parent selects this node.
-    label: Vec<u8>,
-    /// They are sorted by their byte.
-    children: Vec<(u8, Box<FilterIndex<Id>>)>,
+    label: SmallVec<[u8; 16]>,
+    children: ByteMap<FilterIndex<Id>>,
     prefixes: BTreeSet<Id>,
     keys: BTreeSet<Id>,
 }
@@ -28,7 +28,7 @@ impl<Id: Copy + Ord> FilterIndex<Id> {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.children.is_empty() && !self.has_filters()
+        self.children.slots.is_empty() && !self.has_filters()
     }
 
     /// Appends the filters that match `key` in their first [`INDEXED_BYTES_MAX`] bytes.
@@ -42,19 +42,15 @@ impl<Id: Copy + Ord> FilterIndex<Id> {
             let Some((byte, after)) = rest[node.label.len()..].split_first() else {
                 return found.extend(&node.keys);
             };
-            let Ok(at) = node.child(*byte) else { return };
-            (node, rest) = (&node.children[at].1, after);
+            let Some(child) = node.children.get(*byte) else { return };
+            (node, rest) = (child, after);
         }
     }
 
     pub(super) fn insert(&mut self, filter: &WatchFilter, id: Id) {
         let (mut node, mut rest) = (self, indexed(filter.bytes()));
         while let Some((&byte, after)) = rest.split_first() {
-            let at = node.child(byte).unwrap_or_else(|at| {
-                node.children.insert(at, (byte, Box::new(Self::labelled(after))));
-                at
-            });
-            node = &mut node.children[at].1;
+            node = node.children.slot(byte).get_or_insert_with(|| Box::new(Self::labelled(after)));
             node.split_at(common_length(&node.label, after));
             rest = &after[node.label.len()..];
         }
@@ -71,14 +67,14 @@ impl<Id: Copy + Ord> FilterIndex<Id> {
             self.ids_like(filter).remove(&id);
             return;
         };
-        let at = self.child(byte).expect("the filter was inserted");
-        let child = &mut self.children[at].1;
+        let child = self.children.slot(byte).as_mut().expect("the filter was inserted");
         child.remove_below(after, filter, id);
         if child.is_empty() {
-            self.children.remove(at);
-        } else if child.children.len() == 1 && !child.has_filters() {
-            let (byte, mut only) = child.children.remove(0);
-            only.label = [&child.label[..], &[byte], &only.label].concat();
+            self.children.remove(byte);
+        } else if !child.has_filters()
+            && let Some((byte, mut only)) = child.children.take_only()
+        {
+            only.label = SmallVec::from_slice(&[&child.label[..], &[byte], &only.label].concat());
             *child = only;
         }
     }
@@ -88,22 +84,17 @@ impl<Id: Copy + Ord> FilterIndex<Id> {
         if let Some(&byte) = self.label.get(length) {
             let mut lower = std::mem::replace(self, Self::labelled(&self.label[..length]));
             lower.label.drain(..=length);
-            self.children.push((byte, Box::new(lower)));
+            *self.children.slot(byte) = Some(Box::new(lower));
         }
     }
 
     fn labelled(label: &[u8]) -> Self {
         FilterIndex {
-            label: label.to_vec(),
-            children: Vec::new(),
+            label: label.into(),
+            children: ByteMap { first: 0, slots: Vec::new() },
             prefixes: BTreeSet::new(),
             keys: BTreeSet::new(),
         }
-    }
-
-    #[inline]
-    fn child(&self, byte: u8) -> Result<usize, usize> {
-        self.children.binary_search_by_key(&byte, |(byte, _)| *byte)
     }
 
     fn has_filters(&self) -> bool {
@@ -115,6 +106,45 @@ impl<Id: Copy + Ord> FilterIndex<Id> {
             WatchFilter::Key(_) => &mut self.keys,
             WatchFilter::Prefix(_) => &mut self.prefixes,
         }
+    }
+}
+
+/// A map that needs no search: it has a slot for each byte from its lowest to its highest.
+#[derive(Debug)]
+struct ByteMap<T> {
+    first: u8,
+    slots: Vec<Option<Box<T>>>,
+}
+
+impl<T> ByteMap<T> {
+    #[inline]
+    fn get(&self, byte: u8) -> Option<&T> {
+        self.slots.get(usize::from(byte.checked_sub(self.first)?))?.as_deref()
+    }
+
+    /// The slot of `byte`, which the caller must not leave empty.
+    fn slot(&mut self, byte: u8) -> &mut Option<Box<T>> {
+        if self.slots.is_empty() {
+            self.first = byte;
+        }
+        self.slots.splice(..0, (byte..self.first).map(|_| None));
+        self.first = self.first.min(byte);
+        let at = usize::from(byte - self.first);
+        self.slots.resize_with(self.slots.len().max(at + 1), || None);
+        &mut self.slots[at]
+    }
+
+    fn remove(&mut self, byte: u8) {
+        self.slots[usize::from(byte - self.first)] = None;
+        self.slots.truncate(self.slots.iter().rposition(Option::is_some).map_or(0, |last| last + 1));
+        let unused = self.slots.iter().take_while(|slot| slot.is_none()).count();
+        self.slots.drain(..unused);
+        self.first += unused as u8;
+    }
+
+    /// Removes the entry, if there is exactly one.
+    fn take_only(&mut self) -> Option<(u8, Box<T>)> {
+        if self.slots.len() == 1 { Some((self.first, self.slots.pop()??)) } else { None }
     }
 }
 
@@ -136,8 +166,8 @@ mod tests {
     proptest! {
         #[test]
         fn it_finds_exactly_the_matching_filters_while_they_are_removed(
-            filters in prop::collection::vec(("[ab]{0,5}", any::<bool>()), 1..16),
-            key in "[ab]{1,5}",
+            filters in prop::collection::vec(("[abe]{0,5}", any::<bool>()), 1..16),
+            key in "[abce]{1,5}",
         ) {
             let filter = |(text, is_key): (String, _)| {
                 if is_key { WatchFilter::Key(text.into()) } else { WatchFilter::Prefix(text.into()) }
