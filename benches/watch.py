@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the costs of watches, and prints Markdown tables. All parts together take about four minutes.
+"""Measures the costs of watches, and prints Markdown tables. All parts together take about six minutes.
 
 Servers are measured in turn, as in speed.py, and sync every write. redis-benchmark and etcd are looked up in PATH.
 The part `latency` needs a client: run `go build` in benches/peers/load first. It writes to Quorate with SET and
@@ -74,10 +74,10 @@ def fill(options: Options, servers: Sequence[Quorate]) -> None:
     time.sleep(CHECKPOINT_SECONDS)
 
 
-def print_rates(servers: Sequence[Quorate], results: dict[str, list[Bursts]]) -> None:
-    head = ["command", "pipeline", *(server.name for server in servers)]
+def print_rates(names: Sequence[str], results: dict[str, list[Bursts]]) -> None:
+    head = ["command", "pipeline", *names]
     rows = ([*load.split(":"), *with_ratios([it.rate() for it in row], 0)] for load, row in results.items())
-    print_table(f"Requests per second on one node (ratio to {servers[0].name})", head, rows)
+    print_table(f"Requests per second on one node (ratio to {names[0]})", head, rows)
 
 
 def unwatched(options: Options, stack: ExitStack) -> None:
@@ -88,7 +88,7 @@ def unwatched(options: Options, stack: ExitStack) -> None:
     servers = [Quorate(stack, name, binaries) for name, binaries in builds.items()]
     fill(options, servers)
     loads = ["GET:1", "GET:16", "SET:1", "SET:16"]
-    print_rates(servers, {load: measure(options, servers, load, options.keys) for load in loads})
+    print_rates(list(builds), {load: measure(options, servers, load, options.keys) for load in loads})
 
 
 def watched(options: Options, stack: ExitStack) -> None:
@@ -99,21 +99,29 @@ def watched(options: Options, stack: ExitStack) -> None:
         f"{WATCHERS:,} other prefixes": [f"prefix=key:{number:010}x" for number in range(WATCHERS)],
         "a stuck watcher of all keys": ["prefix=key:"],
     }
-    servers, results = [Quorate(stack, name, options.binaries) for name in queries], {}
-    for load in ["SET:1", "SET:16"]:
-        # Each load gets new watches, because a node drops a stuck one after some time.
-        with ExitStack() as watches:
-            for server in servers:
-                for query in queries[server.name]:
-                    Watch(watches, server, f"{query}&from=now")
-            # These writes fill the socket of the stuck watcher, which takes events like any other until then.
-            fill(options, servers)
-            results[load] = measure(options, servers, load, options.keys)
-            for server in servers:
-                served = server.metric("quorate_watched_keys") + server.metric("quorate_watched_prefixes")
-                if served != len(queries[server.name]):
-                    raise Failure(f"{server.name}: the node has dropped watches; pass fewer --rounds")
-    print_rates(servers, results)
+    servers = [Quorate(stack, f"node {number}", options.binaries) for number in range(len(queries))]
+    results = {load: [Bursts() for _ in queries] for load in ["SET:1", "SET:16"]}
+    # Two equal processes can differ by more than watches cost, so each node gets each kind of watch once.
+    for load, turn in itertools.product(results, range(len(servers))):
+        watched_by = dict(zip(servers[turn:] + servers[:turn], queries.values()))
+        for total, bursts in zip(results[load], measure_watched(options, watched_by, load)):
+            total.rates += bursts.rates
+    print_rates(list(queries), results)
+
+
+def measure_watched(options: Options, watched_by: dict[Quorate, list[str]], load: str) -> list[Bursts]:
+    """Each call opens new watches, because a node drops a stuck one after some time."""
+    with ExitStack() as watches:
+        for server, queries in watched_by.items():
+            for query in queries:
+                Watch(watches, server, f"{query}&from=now")
+        # These writes fill the socket of the stuck watcher, which takes events like any other until then.
+        fill(options, list(watched_by))
+        results = measure(options, list(watched_by), load, options.keys)
+        for server, queries in watched_by.items():
+            if server.metric("quorate_watched_keys") + server.metric("quorate_watched_prefixes") != len(queries):
+                raise Failure(f"{server.name} has dropped watches; pass fewer --rounds")
+    return results
 
 
 @dataclass(frozen=True)
