@@ -11,7 +11,8 @@
 //!
 //! Invariants:
 //! - the run of a merge covers the checkpoints of its inputs, so records in memory need no update to find their values;
-//! - a removal, a floor or a truncated record is dropped only if it hides nothing in older runs;
+//! - a removal, a floor or a truncated record is dropped only if it hides nothing in older runs. Older removals and floors
+//!   can't take its place, because a paused merge may be dropping them for this one;
 //! - a merge reads only published runs: it never asks a shard.
 
 use std::collections::BTreeMap;
@@ -322,10 +323,8 @@ fn survivors(
     } else if inputs.len() == 1 || older_bytes <= 4 * index_bytes(inputs.clone()) + 4096 {
         // Larger indexes would cost a merge of small neighbours more than it saves.
         let older = runs.read_either(bucket, ..inputs.start, Contents::Index)?;
-        let older = older.newest()?;
-        entries.retain(|entry| {
-            !is_negative(entry) || find(&older, entry).is_some_and(|at| !is_negative(&older[at]))
-        });
+        let hidden = older.newest_where(|entry| !is_negative(entry))?;
+        entries.retain(|entry| !is_negative(entry) || find(&hidden, entry).is_some());
     }
     keep(keeps_floor, &entries)
 }

@@ -47,6 +47,11 @@ pub(crate) struct Sections<'a> {
 impl Sections<'_> {
     /// The newest entry of each key, in order.
     pub fn newest(&self) -> Result<Vec<Entry<'_>>, DiskError> {
+        self.newest_where(|_| true)
+    }
+
+    /// The same among the entries that are `wanted`.
+    pub fn newest_where(&self, wanted: impl Fn(&Entry<'_>) -> bool) -> Result<Vec<Entry<'_>>, DiskError> {
         let on_average = |run: &Run| run.file.entries as usize / run.sections.len();
         let expected = self
             .read
@@ -57,7 +62,10 @@ impl Sections<'_> {
             let mut rest = &bytes[..];
             while !rest.is_empty() {
                 let entry = Entry::take(&mut rest, section.bucket.partition, self.hash_seed, run.file.last);
-                entries.push(entry.map_err(|damage| run.invalid(section, damage))?);
+                let entry = entry.map_err(|damage| run.invalid(section, damage))?;
+                if wanted(&entry) {
+                    entries.push(entry);
+                }
             }
         }
         if self.read.len() > 1 {

@@ -7,6 +7,7 @@
 mod cache;
 mod damage;
 mod faults;
+mod merges;
 mod migration;
 mod model;
 mod node;
