@@ -266,7 +266,8 @@ impl FailureDetector {
     /// A ping shows the peer's clock: used while the peer does not answer our pings.
     pub(crate) fn on_ping(&mut self, now: Mono, peer: NodeId, wall_ms: u64) {
         if let Some(peer) = self.known.get_mut(&peer) {
-            let reported = (least_at_start_us(now, wall_ms), wall_ms.cast_signed() - millis(now));
+            let theirs_ms = wall_ms.saturating_add(peer.distance().as_millis() as u64 / 2).cast_signed();
+            let reported = (least_at_start_us(now, wall_ms), theirs_ms - millis(now));
             let answered = peer.wall_at_start.filter(|_| peer.alive);
             peer.wall_at_start = answered.or(Some(reported));
         }

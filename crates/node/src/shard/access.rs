@@ -97,7 +97,9 @@ impl Shard {
 
     /// For each other data centre with copies, how far it is behind the writes that this shard has coordinated.
     pub fn replication_lag(&self, now: Now) -> Vec<(String, Duration)> {
-        let now = self.shared.peers.detector().corrected(now, self.shared.clock.skew_max_ms());
+        let corrected = self.shared.peers.detector().corrected(now, self.shared.clock.skew_max_ms());
+        // Delayed pongs make the other clocks seem slow, which must not shorten the lag.
+        let now = Now { wall_ms: corrected.wall_ms.max(now.wall_ms), ..now };
         self.jobs.lag.by_datacenter(now, &self.shared.topology, &self.shared.peers)
     }
 

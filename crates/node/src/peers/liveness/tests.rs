@@ -198,3 +198,12 @@ fn a_first_ping_that_was_held_up_does_not_make_the_distance_unlimited() {
     peers.on_pong(Now { mono: at(5_250), wall_ms: 5_250 }, LinkId(1), 1, 5_250);
     assert_eq!(peers.distance(PEER), DISTANCE_MAX);
 }
+
+#[test]
+fn the_clock_in_a_ping_over_a_long_link_is_half_a_round_trip_old() {
+    let mut peers = connected();
+    pinged_links(&mut peers, 250, 10);
+    run(&mut peers, 2_500, 5_500);
+    peers.on_ping(at(6_000), PEER, 5_875);
+    assert_eq!(peers.wall_ms(at(6_000), PEER), Some(6_000));
+}
