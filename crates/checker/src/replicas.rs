@@ -22,7 +22,8 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
         let Some(record) = before.held.as_ref().filter(|_| copy.moment != CopyTime::Dropped) else {
             continue;
         };
-        if register.losses.of_node(copy.node, before.at, copy.at) || register.may_be_purged(record, copy) {
+        if register.all_losses.of_node(copy.node, before.at, copy.at) || register.may_be_purged(record, copy)
+        {
             continue;
         }
         if let Some(what) = regression(record, copy.held.as_ref()) {
