@@ -131,7 +131,10 @@ impl Cluster {
             number: request.number,
             tag: Tag::new(self.kernel.now(), 0),
         };
-        self.invariants.on_request(session, &request);
+        let running = self.replicas[k].shards().get(shard);
+        let datacenter =
+            running.and_then(|shard| shard.active_topology().topology.datacenter_of(super::node_id(k)));
+        self.invariants.on_request(session, &request, datacenter);
         self.in_process(k, |process, _| process.counts.requests += 1);
         self.replicas[k].machine.feed(&mut self.kernel, shard, Event::Request { origin, request });
     }

@@ -32,7 +32,7 @@ use quorate_node::{ActiveTopology, Effects, LinkId, Topology, TopologyUpdate};
 use quorate_ring::Ring;
 use quorate_store::Store;
 use quorate_store::log::{self, LogEntry};
-use quorate_types::{BucketId, KeyVote, KeyspaceId, Mono, NodeId, PartitionId, Version};
+use quorate_types::{BucketId, DatacenterId, KeyVote, KeyspaceId, Mono, NodeId, PartitionId, Version};
 use quorate_wire::{PeerMessage, Request};
 
 use super::links::{Links, Route};
@@ -150,8 +150,8 @@ impl Invariants {
         self.have_ended = true;
     }
 
-    pub fn on_request(&mut self, session: u64, request: &Request) {
-        self.requests.note_request(session, request);
+    pub fn on_request(&mut self, session: u64, request: &Request, datacenter: Option<DatacenterId>) {
+        self.requests.note_request(session, request, datacenter);
     }
 
     pub fn check_slow_requests(&self, now: Mono, out: &mut Effects) {
@@ -202,8 +202,9 @@ impl Invariants {
         (shard, epoch): (ShardId, u64),
         out: &Effects,
     ) {
+        let may_refuse = !out.topologies_refused.is_empty() && self.observed.topologies.is_left_out(shard.0);
         let (k, mut cx) = (shard.0, self.observed.context(now, replicas));
-        for (peer, why) in &out.topologies_refused {
+        for (peer, why) in out.topologies_refused.iter().filter(|_| !may_refuse) {
             cx.violated(format!("n{k} refuses the topology of {peer}: {why}"));
         }
         if self.have_ended {

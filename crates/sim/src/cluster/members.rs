@@ -115,6 +115,14 @@ impl Topologies {
         })
     }
 
+    /// Whether all voters have lost their disks and begun a new lineage without node `k`, which had no vote yet.
+    pub fn is_left_out(&self, k: usize) -> bool {
+        let (newest, old) = (self.newest(), self.newest().restored_from());
+        old.is_some()
+            && newest.disk_of(node_id(k)).is_none()
+            && self.active.get(&k).is_some_and(|(_, active)| active.topology.lineage() == old)
+    }
+
     /// Node `k` lost its disk.
     pub fn forget(&mut self, k: usize) {
         self.active.remove(&k);

@@ -141,8 +141,10 @@ impl<'a> Context<'a> {
         by: usize,
     ) -> impl Iterator<Item = Vec<usize>> {
         let bucket = self.bucket_of(key);
-        let groups =
-            self.topologies().after(0).flat_map(move |it| counted_groups(it, bucket, level, node_id(by)));
+        let groups = self
+            .topologies()
+            .after(0)
+            .flat_map(move |it| counted_groups(it, bucket, level, it.datacenter_of(node_id(by))));
         groups.map(|group| group.into_iter().map(|node| self.cluster.number_of(node)).collect())
     }
 

@@ -36,10 +36,20 @@ impl Run<'_> {
         // A stalled sync does not end earlier because the fault is over.
         let settled = self.cx.now() + Duration::from_secs(8);
         self.run_to(settled.max(stalled_until + Duration::from_secs(3)));
+        self.empty_nodes_left_out();
         self.wait_for_sound_runs();
         self.wait_for_hints();
         if self.cx.plan.has_changes() {
             self.wait_until_balanced();
+        }
+    }
+
+    /// Does what the reason `other-lineage` tells the operator to do.
+    fn empty_nodes_left_out(&mut self) {
+        for k in self.cx.running().filter(|k| self.cx.topologies().is_left_out(*k)).collect::<Vec<_>>() {
+            self.processes.kill(&mut self.cx, k, Restart::default());
+            self.processes.disks.wipe(&mut self.cx, k);
+            self.run_for(REPLACE_AFTER);
         }
     }
 

@@ -5,15 +5,14 @@ use std::collections::BTreeSet;
 use quorate_node::Topology;
 use quorate_types::{BucketId, Consistency, DatacenterId, NodeId};
 
-/// The groups of replicas in each of which a request through `coordinator` must reach `level`.
+/// The groups of replicas in each of which a request must reach `level`, if `own` is the data centre of its coordinator.
 pub(crate) fn counted_groups(
     topology: &Topology,
     bucket: BucketId,
     level: Consistency,
-    coordinator: NodeId,
+    own: Option<DatacenterId>,
 ) -> Vec<Vec<NodeId>> {
     let Some(keyspace) = topology.keyspace(bucket.keyspace) else { return Vec::new() };
-    let own = topology.datacenter_of(coordinator);
     // A node that is no member does not know its data centre.
     let level = if own.is_none() && level.is_local() { Consistency::EachQuorum } else { level };
     let of_set = |(set, home): (&[NodeId], Option<DatacenterId>)| {

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use quorate_coordinator::Origin;
 use quorate_node::{Effects, LinkId, Topology};
 use quorate_types::{
-    BucketId, Consistency, DiskId, KeyspaceId, Mono, NodeId, PartitionId, ReadOutcome, Version, WriteOutcome,
+    BucketId, Consistency, DatacenterId, DiskId, KeyspaceId, Mono, NodeId, PartitionId, ReadOutcome, Version,
+    WriteOutcome,
 };
 use quorate_wire::{
     PageResult, PeerMessage, Purpose, ReadResult, Request, RequestBody, Response, ResponseBody,
@@ -19,7 +20,8 @@ use crate::cluster::node_id;
 use crate::cluster::spec::SLOW_AFTER;
 use crate::cluster::tasks::ShardId;
 
-type Write = (KeyspaceId, Bytes, Consistency);
+/// With the data centre that its coordinator had when it arrived.
+type Write = (KeyspaceId, Bytes, Consistency, Option<DatacenterId>);
 
 #[derive(Default)]
 pub(super) struct Requests {
@@ -46,7 +48,7 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    pub fn note_request(&mut self, session: u64, request: &Request) {
+    pub fn note_request(&mut self, session: u64, request: &Request, datacenter: Option<DatacenterId>) {
         if matches!(request.body, RequestBody::Watch(_) | RequestBody::Unwatch { .. }) {
             self.watches.insert((session, request.number));
         }
@@ -56,7 +58,7 @@ impl Requests {
             &request.body
         {
             let write = self.writes.entry((session, request.number));
-            write.or_insert_with(|| Some((*keyspace, key.clone(), *level)));
+            write.or_insert_with(|| Some((*keyspace, key.clone(), *level, datacenter)));
             if matches!(request.body, RequestBody::Put { version: None, .. }) {
                 self.new_puts.insert((session, request.number));
             }
@@ -78,7 +80,7 @@ impl Requests {
         response: &Response,
     ) {
         let write = self.writes.get_mut(&(origin.session.0, origin.number));
-        let Some((keyspace, key, level)) = write.and_then(Option::take) else { return };
+        let Some((keyspace, key, level, datacenter)) = write.and_then(Option::take) else { return };
         let (version, is_read) = match &response.body {
             ResponseBody::Write(WriteOutcome::Written { version, .. }) => (*version, false),
             ResponseBody::Read(ReadOutcome::Found { record }) => (record.version, true),
@@ -113,7 +115,9 @@ impl Requests {
                 level.required(set.len()).is_ok_and(|least| set.iter().filter(has_it).count() >= least)
             };
             (keyspace.entry.was_sloppy && !matches!(level, Consistency::All | Consistency::Linearizable))
-                || counted_groups(topology, bucket, level, node_id(by.0)).iter().all(has_level)
+                || [topology.datacenter_of(node_id(by.0)), datacenter]
+                    .into_iter()
+                    .any(|own| counted_groups(topology, bucket, level, own).iter().all(has_level))
         };
         let mut topologies = cx.topologies.range(epoch..=cx.replicas.topology_of(by).epoch());
         if !topologies.any(|(_, topology)| is_met(topology)) {

@@ -168,7 +168,7 @@ impl View {
                 !cx.plan.datacenters.is_default() && (!self.keeps_up || cx.plan.has_changes()),
             ),
             ResetReason::Interrupted => ("watcher reset in its listing", true),
-            _ => ("watcher reset by a change of the cluster", may_force(cx)),
+            _ => ("watcher reset by a change of the cluster", may_change_lineage(cx)),
         };
         cx.count(name);
         if !has_cause {
@@ -293,8 +293,15 @@ fn may_purge(cx: &Context<'_>) -> bool {
     cx.plan.cluster.tuning.repair_interval_ms != REPAIR_INTERVAL_MS
 }
 
-fn may_force(cx: &Context<'_>) -> bool {
-    cx.plan.steps.iter().any(|step| matches!(step.act, Action::Change { what: Change::Force { .. }, .. }))
+/// Whether the topology is forced, or all voters have lost their disks.
+fn may_change_lineage(cx: &Context<'_>) -> bool {
+    let lost: Vec<_> = nodes_of_lost_disks(cx).collect();
+    cx.topologies().after(0).any(|topology| topology.voters().iter().all(|node| lost.contains(node)))
+        || cx
+            .plan
+            .steps
+            .iter()
+            .any(|step| matches!(step.act, Action::Change { what: Change::Force { .. }, .. }))
 }
 
 fn describe(event: &WatchEvent) -> String {
