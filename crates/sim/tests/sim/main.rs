@@ -34,7 +34,7 @@ fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name} must be a number")))
 }
 
-/// The size of a test: `full` with the feature `mutants`, as in `.ci/nightly`, and `short` otherwise.
+/// The size of a test: `full` in the optimised build, which `.ci/nightly` uses, and `short` otherwise.
 fn size(short: u64, full: u64) -> u64 {
-    if cfg!(feature = "mutants") { full } else { short }
+    if cfg!(debug_assertions) { short } else { full }
 }
