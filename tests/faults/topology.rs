@@ -4,7 +4,7 @@
 //! measure, take a third of the rate that `kvctl bench --preset mixed` reaches:
 //!
 //! ```text
-//! TEST_BINARIES=$PWD/target/release FAULTS_RATE=10000 FAULTS_SECONDS=10 cargo test --test faults topology::
+//! TEST_BINARIES=$PWD/target/release FAULTS_RATE=10000 FAULTS_SECONDS=10 FAULTS_ROUNDS=2 cargo test --test faults topology::
 //! ```
 
 use std::collections::BTreeMap;
@@ -35,6 +35,8 @@ const CHANGES: [(&str, usize, &[usize]); 7] = [
     ("remove n3 n6 n7", 6, &[1, 4, 5, 8, 9]),
     ("remove n4 n8", 9, &[1, 5, 9]),
 ];
+/// How many of them are made unless `FAULTS_ROUNDS` asks for several rounds, as `.ci/nightly` does.
+const CHANGES_OF_SHORT_RUN: usize = 3;
 
 /// 4, 5, 8, 5 and 3 nodes.
 pub fn members_change_without_client_errors_and_few_copies_move(
@@ -42,6 +44,7 @@ pub fn members_change_without_client_errors_and_few_copies_move(
 ) -> Result<Outcome, Failed> {
     let mut figures = Vec::new();
     let settings = &Settings { timeout: "10s", ..*settings };
+    let changes = if settings.rounds > 1 { &CHANGES } else { &CHANGES[..CHANGES_OF_SHORT_RUN] };
     let judged = rounds(settings, |seed| {
         let cluster = Cluster::with_keys(&Spec { more: CONFIG, ..Spec::default() });
         let mut nemesis = Nemesis::begin("topology", seed, settings, cluster)?;
@@ -53,7 +56,7 @@ pub fn members_change_without_client_errors_and_few_copies_move(
             began..=Instant::now()
         };
         let mut quiet = pause();
-        for (command, victim, after) in CHANGES {
+        for &(command, victim, after) in changes {
             let (began, least) = (Instant::now(), least_moved(before, after));
             let moved = change(&mut nemesis, command, victim, after);
             let line =
