@@ -4,18 +4,18 @@
 //! after this replica has promised its ballot. Two seconds later this shard runs a round without commands, which either
 //! completes the change or rules it out.
 //!
-//! Over long links the replicas take turns. If all began at once, each round would be outbid before it ends.
-//!
 //! Invariants:
 //! - an open promise is never purged: another replica may have accepted its proposal;
 //! - a chain is kept for two thirds of `purge_delay`. A change can be repeated for one third; the rest is for clock skew.
 
-use std::collections::BTreeMap;
+mod recoveries;
+
 use std::time::Duration;
 
 use quorate_store::log::PartitionMark;
-use quorate_types::{BucketId, KeyVote, KeyedRecord, Mono, NodeId, PartitionId};
+use quorate_types::{KeyVote, KeyedRecord, Mono, PartitionId};
 
+use self::recoveries::Recoveries;
 use super::Job;
 use crate::config::ShardConfig;
 use crate::context::Context;
@@ -34,8 +34,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(100);
 #[derive(Debug, Default)]
 pub(crate) struct Promises {
     purge_due: Mono,
-    /// The abandoned promises, each under the time of this replica's turn.
-    turns: BTreeMap<Mono, Vec<OpenPromise>>,
+    recoveries: Recoveries,
 }
 
 impl Job for Promises {
@@ -46,7 +45,7 @@ impl Job for Promises {
     fn next_timer(&self, _: &ShardTopology, _: &Peers, replica: &LocalReplica) -> Option<Mono> {
         let due = replica.votes.check_due().map_or(self.purge_due, |due| due + CHECK_EVERY);
         let due = replica.votes.store_due().map_or(due, |store_due| store_due.min(due));
-        let due = self.turns.keys().next().map_or(due, |turn| due.min(*turn));
+        let due = self.recoveries.next_timer().map_or(due, |turn| due.min(turn));
         (replica.votes.are_used() && replica.draining().is_none() && !replica.store().is_loading())
             .then(|| due.min(self.purge_due))
     }
@@ -60,10 +59,10 @@ impl Job for Promises {
         }
         while let Some(watched) = replica.votes.take_due_promise(cx.now) {
             if replica.votes.is_open(replica.store(), &watched) {
-                self.turns.entry(cx.now.mono + time_until_turn(cx, &watched)).or_default().push(watched);
+                self.recoveries.add(cx, watched);
             }
         }
-        for watched in self.turns.extract_if(..=cx.now.mono, |_, _| true).flat_map(|(_, due)| due) {
+        while let Some(watched) = self.recoveries.begin_next(cx, replica) {
             close_promise(cx, replica, watched);
         }
         if self.purge_due <= cx.now.mono {
@@ -95,24 +94,8 @@ impl Promises {
     }
 }
 
-/// A turn is long enough for the next replica to learn of a new round. The last proposer has the last turn, so
-/// that a replica whose rounds always fail does not keep the others waiting.
-fn time_until_turn(cx: &Context, promise: &OpenPromise) -> Duration {
-    let bucket = BucketId { keyspace: promise.keyspace, partition: promise.token.partition() };
-    let (replicas, distance) = (cx.topology.current().replicas(bucket), cx.peers.detector().distance_max());
-    if distance.is_zero() {
-        return Duration::ZERO;
-    }
-    let order = |node: NodeId| (node <= promise.ballot.node, node);
-    let earlier = replicas.iter().filter(|node| order(**node) < order(cx.config.node));
-    (2 * distance + CHECK_EVERY) * (1 + earlier.filter(|node| cx.peers.is_alive(**node)).count() as u32)
-}
-
 fn close_promise(cx: &mut Context, replica: &mut LocalReplica, watched: OpenPromise) {
     let store = replica.store();
-    if !replica.votes.is_open(store, &watched) {
-        return;
-    }
     let OpenPromise { keyspace, token, key, ballot, .. } = watched;
     let is_overwritten = store.held(keyspace, token, &key).is_some_and(|held| held.version() >= ballot);
     let closed = KeyedRecord { keyspace, token, key, record: KeyVote::closed(ballot, None) };

@@ -13,7 +13,7 @@ use quorate_types::{KeyedRecord, KeyspaceId, Mono, Timestamp, Token, Version};
 const KEPT_FOR: Duration = Duration::from_millis(250);
 
 /// A promise that may still be open.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct OpenPromise {
     /// When it was made, or last checked.
     pub(crate) since: Mono,

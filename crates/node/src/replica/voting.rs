@@ -309,9 +309,14 @@ impl Votes {
 
     /// Whether a promise of the store is still open, and no higher one has followed it.
     pub(crate) fn is_open(&self, store: &Store, promise: &OpenPromise) -> bool {
-        let OpenPromise { keyspace, token, ref key, ballot, .. } = *promise;
-        self.recent.get(keyspace, token, key).is_none_or(|recent| recent.ballot <= ballot)
-            && store.vote(keyspace, token, key).is_some_and(|vote| vote.is_open() && vote.promise() == ballot)
+        self.open_ballot(store, promise) == Some(promise.ballot)
+    }
+
+    /// The ballot that is now open for the key of `promise`.
+    pub(crate) fn open_ballot(&self, store: &Store, promise: &OpenPromise) -> Option<Version> {
+        let OpenPromise { keyspace, token, ref key, .. } = *promise;
+        let stored = || store.vote(keyspace, token, key).filter(|vote| vote.is_open()).map(KeyVote::promise);
+        self.recent.get(keyspace, token, key).map(|recent| recent.ballot).or_else(stored)
     }
 
     pub(crate) fn watch_promise(&mut self, promise: OpenPromise) {

@@ -1,0 +1,74 @@
+//! Decides when this shard begins to finish each abandoned round.
+//!
+//! If all replicas began all of them at once, none might ever end: over long links each round would be outbid, and a flood of
+//! prepares would leave the replicas no room for the accepts. So distant replicas take turns, and few rounds run at a time.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use quorate_types::{BucketId, Mono, NodeId};
+
+use super::CHECK_EVERY;
+use crate::context::Context;
+use crate::replica::LocalReplica;
+use crate::replica::recent_promises::OpenPromise;
+use crate::replica::voting::RECOVER_AFTER;
+
+/// The rounds of one shard take at most this part of a replica's `peer_requests_max`.
+const REQUESTS_DIVISOR: usize = 8;
+
+#[derive(Debug, Default)]
+pub(super) struct Recoveries {
+    /// By the time of this replica's turn, and then in the order of their arrival.
+    waiting: BTreeMap<(Mono, u64), OpenPromise>,
+    arrivals: u64,
+    /// The promises whose rounds may be running, oldest first.
+    begun: VecDeque<(Mono, OpenPromise)>,
+    /// While too many have begun, when the finished ones are next removed.
+    paused_until: Option<Mono>,
+}
+
+impl Recoveries {
+    pub(super) fn add(&mut self, cx: &Context, promise: OpenPromise) {
+        self.arrivals += 1;
+        self.waiting.insert((cx.now.mono + time_until_turn(cx, &promise), self.arrivals), promise);
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Mono> {
+        self.paused_until.or_else(|| self.waiting.keys().next().map(|(turn, _)| *turn))
+    }
+
+    /// The next promise that is still open, if its round may begin now.
+    pub(super) fn begin_next(&mut self, cx: &Context, replica: &LocalReplica) -> Option<OpenPromise> {
+        let (now, votes, store) = (cx.now.mono, &replica.votes, replica.store());
+        while self.begun.pop_front_if(|(began, _)| *began + RECOVER_AFTER <= now).is_some() {}
+        if self.paused_until.take_if(|until| *until <= now).is_some() {
+            self.begun.retain(|(_, promise)| votes.open_ballot(store, promise).is_some());
+        }
+        loop {
+            let next = self.waiting.first_entry().filter(|next| next.key().0 <= now)?;
+            if self.begun.len() >= cx.config.limits.peer_requests_max.div_ceil(REQUESTS_DIVISOR) {
+                self.paused_until.get_or_insert(now + CHECK_EVERY);
+                return None;
+            }
+            let promise = next.remove();
+            if votes.is_open(store, &promise) {
+                self.begun.push_back((now, promise.clone()));
+                return Some(promise);
+            }
+        }
+    }
+}
+
+/// A turn is long enough for the next replica to learn of a new round. The last proposer has the last turn, so
+/// that a replica whose rounds always fail does not keep the others waiting.
+fn time_until_turn(cx: &Context, promise: &OpenPromise) -> Duration {
+    let bucket = BucketId { keyspace: promise.keyspace, partition: promise.token.partition() };
+    let (replicas, distance) = (cx.topology.current().replicas(bucket), cx.peers.detector().distance_max());
+    if distance.is_zero() {
+        return Duration::ZERO;
+    }
+    let order = |node: NodeId| (node <= promise.ballot.node, node);
+    let earlier = replicas.iter().filter(|node| order(**node) < order(cx.config.node));
+    (2 * distance + CHECK_EVERY) * (1 + earlier.filter(|node| cx.peers.is_alive(**node)).count() as u32)
+}
