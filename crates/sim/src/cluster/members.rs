@@ -107,11 +107,13 @@ impl Topologies {
         keyspaces.any(|keyspace| keyspace.replica_sets(bucket.partition).replicas().eq(nodes.iter().copied()))
     }
 
-    /// The voters whose disks have the newest topology, whether they run or not.
-    pub fn voters_with_newest(&self) -> impl Iterator<Item = usize> {
-        let newest = self.newest();
-        self.active.iter().filter_map(|(k, (_, active))| {
-            (active.topology == *newest && newest.voters().contains(&node_id(*k))).then_some(*k)
+    /// For each topology that a disk has, its voters whose disks have what was decided next, or have the newest topology.
+    pub fn voters_that_remember(&self) -> impl Iterator<Item = impl Iterator<Item = usize>> {
+        self.active.values().map(move |(_, ActiveTopology { topology, .. })| {
+            let decided = self.newest().epoch().min(topology.epoch() + 1);
+            self.active.iter().filter_map(move |(k, (_, active))| {
+                (active.topology.epoch() >= decided && topology.voters().contains(&node_id(*k))).then_some(*k)
+            })
         })
     }
 

@@ -74,7 +74,7 @@ impl Disks {
         &self.given_up
     }
 
-    /// Whether `fault` may destroy the only intact disk of a voter that has the newest topology.
+    /// Whether `fault` may destroy the only intact disk of a voter that remembers a decided topology.
     pub fn would_erase_epoch(&self, cx: &Context<'_>, fault: &Fault) -> bool {
         let (Fault::Wipe { node, .. }
         | Fault::OldDisk { node, .. }
@@ -84,7 +84,9 @@ impl Disks {
         else {
             return false;
         };
-        cx.topologies().voters_with_newest().filter(|k| !self.corrupt.contains_key(k)).eq([*node])
+        cx.topologies()
+            .voters_that_remember()
+            .any(|voters| voters.filter(|k| !self.corrupt.contains_key(k)).eq([*node]))
     }
 
     /// Applies a fault that saves or changes the data of a disk.
