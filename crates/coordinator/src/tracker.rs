@@ -184,7 +184,7 @@ impl Tracker {
         }
         for members in self.quorum.by_datacenter(self.quorum.counted()) {
             let is_remote = members.first().is_some_and(|member| context.shared.is_remote(self.node(member)));
-            if is_remote && members.without(self.answered.or(self.hinted)) == members {
+            if is_remote && members.and(self.answered.or(self.hinted)).is_empty() {
                 self.forward_to(context, members, &write);
             }
         }

@@ -47,10 +47,14 @@ impl Run<'_> {
     /// Does what the reason `other-lineage` tells the operator to do.
     fn empty_nodes_left_out(&mut self) {
         for k in self.cx.running().filter(|k| self.cx.topologies().is_left_out(*k)).collect::<Vec<_>>() {
-            self.processes.kill(&mut self.cx, k, Restart::default());
-            self.processes.disks.wipe(&mut self.cx, k);
-            self.run_for(REPLACE_AFTER);
+            self.replace_disk(k);
         }
+    }
+
+    fn replace_disk(&mut self, k: usize) {
+        self.processes.kill(&mut self.cx, k, Restart::default());
+        self.processes.disks.wipe(&mut self.cx, k);
+        self.run_for(REPLACE_AFTER);
     }
 
     /// Scrubs all runs, and waits until every replica is loaded and its damage is repaired.
@@ -76,9 +80,7 @@ impl Run<'_> {
             let waited = self.cx.now().since(begun);
             if let Some(k) = unsound.find(|k| waited >= REPLACE_AFTER && is_beyond_repair(&self.cx, *k)) {
                 self.cx.count("value lost on all replicas, disk wiped");
-                self.processes.kill(&mut self.cx, k, Restart::default());
-                self.processes.disks.wipe(&mut self.cx, k);
-                self.run_for(REPLACE_AFTER);
+                self.replace_disk(k);
                 begun = self.cx.now();
             } else if waited >= REPAIR_MAX {
                 let lost = self.cx.cluster.replica(first).lost_values();

@@ -23,7 +23,7 @@ pub(super) struct Recoveries {
     waiting: BTreeMap<(Mono, u64), OpenPromise>,
     arrivals: u64,
     /// The promises whose rounds may be running, oldest first.
-    begun: VecDeque<(Mono, OpenPromise)>,
+    begun: VecDeque<OpenPromise>,
     /// While too many have begun, when the finished ones are next removed.
     paused_until: Option<Mono>,
 }
@@ -41,9 +41,9 @@ impl Recoveries {
     /// The next promise that is still open, if its round may begin now.
     pub(super) fn begin_next(&mut self, cx: &Context, replica: &LocalReplica) -> Option<OpenPromise> {
         let (now, votes, store) = (cx.now.mono, &replica.votes, replica.store());
-        while self.begun.pop_front_if(|(began, _)| *began + RECOVER_AFTER <= now).is_some() {}
+        while self.begun.pop_front_if(|promise| promise.since + RECOVER_AFTER <= now).is_some() {}
         if self.paused_until.take_if(|until| *until <= now).is_some() {
-            self.begun.retain(|(_, promise)| votes.open_ballot(store, promise).is_some());
+            self.begun.retain(|promise| votes.open_ballot(store, promise).is_some());
         }
         loop {
             let next = self.waiting.first_entry().filter(|next| next.key().0 <= now)?;
@@ -51,9 +51,10 @@ impl Recoveries {
                 self.paused_until.get_or_insert(now + CHECK_EVERY);
                 return None;
             }
-            let promise = next.remove();
+            let mut promise = next.remove();
             if votes.is_open(store, &promise) {
-                self.begun.push_back((now, promise.clone()));
+                promise.since = now;
+                self.begun.push_back(promise.clone());
                 return Some(promise);
             }
         }
