@@ -8,8 +8,8 @@ use bytes::Bytes;
 use quorate_coordinator::Origin;
 use quorate_node::{Effects, LinkId, Topology};
 use quorate_types::{
-    BucketId, Consistency, DatacenterId, DiskId, KeyspaceId, Mono, NodeId, PartitionId, ReadOutcome, Version,
-    WriteOutcome,
+    BucketId, Consistency, DatacenterId, DiskId, FutureStamps, KeyspaceId, Mono, NodeId, PartitionId,
+    ReadOutcome, Version, WriteOutcome,
 };
 use quorate_wire::{
     PageResult, PeerMessage, Purpose, ReadResult, Request, RequestBody, Response, ResponseBody,
@@ -212,9 +212,9 @@ impl Requests {
 }
 
 /// A version from a node's own clock lies below a durable ceiling. Otherwise a restart could assign it again.
+/// [`FutureStamps`] need no ceiling, because they contain the generation.
 fn check_ceiling(cx: &mut Context<'_>, by: ShardId, version: Version) {
-    let wall_ms = cx.replicas[by.0].machine.wall.wall_ms(cx.now);
-    let is_from_own_clock = version.node == node_id(by.0) && version.timestamp.wall_ms() <= wall_ms;
+    let is_from_own_clock = version.node == node_id(by.0) && !FutureStamps::issued(version.timestamp);
     if is_from_own_clock && cx.logged.awaits_ceiling(by, version.timestamp) {
         cx.violated(format!("n{} acknowledges {version} before its clock ceiling is durable", by.0));
     }
