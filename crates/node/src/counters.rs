@@ -73,6 +73,8 @@ counters! {
     handed_over,
     /// Rounds that this replica began because a proposer left its own unfinished.
     promises_recovered,
+    /// Times that unfinished rounds had to wait, because those in progress took an eighth of `peer_requests_max`.
+    limit_recovery_rounds,
     /// Records dropped because their partition has moved, they were handed over, or their keyspace was dropped.
     records_dropped,
     /// Requests about the topology that were refused because `admin_requests_max` was reached.

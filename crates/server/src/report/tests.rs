@@ -32,6 +32,7 @@ const FIXED: &[&str] = &[
     "http_unsent_bytes_max",
     "clock_parked_max",
     "stragglers_max",
+    "recovery_rounds",
     "admin_requests_max",
     "background_max",
     "change_commands_max",

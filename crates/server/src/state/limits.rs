@@ -38,6 +38,7 @@ pub(crate) const LIMITS: &[(&str, &str)] = &[
     ("status_requests_max", "status_requests_max_hit"),
     ("forward_bytes", "limit_forward_bytes"),
     ("forward_hints", "limit_forward_hints"),
+    ("recovery_rounds", "limit_recovery_rounds"),
     ("admin_requests_max", "limit_admin_requests"),
     ("scrapes_max", "scrapes_max_hit"),
     ("hints_pending_max", "limit_hints_pending"),

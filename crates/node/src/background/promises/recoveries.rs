@@ -39,7 +39,7 @@ impl Recoveries {
     }
 
     /// The next promise that is still open, if its round may begin now.
-    pub(super) fn begin_next(&mut self, cx: &Context, replica: &LocalReplica) -> Option<OpenPromise> {
+    pub(super) fn begin_next(&mut self, cx: &mut Context, replica: &LocalReplica) -> Option<OpenPromise> {
         let (now, votes, store) = (cx.now.mono, &replica.votes, replica.store());
         while self.begun.pop_front_if(|promise| promise.since + RECOVER_AFTER <= now).is_some() {}
         if self.paused_until.take_if(|until| *until <= now).is_some() {
@@ -48,6 +48,7 @@ impl Recoveries {
         loop {
             let next = self.waiting.first_entry().filter(|next| next.key().0 <= now)?;
             if self.begun.len() >= cx.config.limits.peer_requests_max.div_ceil(REQUESTS_DIVISOR) {
+                cx.counters.limit_recovery_rounds += u64::from(self.paused_until.is_none());
                 self.paused_until.get_or_insert(now + CHECK_EVERY);
                 return None;
             }
