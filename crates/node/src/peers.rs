@@ -5,6 +5,7 @@
 //! reset while batch 7 is unacknowledged, each write in it ends as lost and its coordinator stores a hint. The batch is not
 //! sent again, because the peer may have executed it.
 
+pub(crate) mod clocks;
 mod combined;
 pub(crate) mod inbound;
 pub(crate) mod links;
@@ -173,7 +174,7 @@ impl Peers {
                 out.sends.push((link, PeerMessage::Acks(acks)));
             }
         }
-        self.detector.pings(self.detector.by_own_clock(now), &mut out.sends);
+        self.detector.pings(self.detector.clocks().by_own_clock(now), &mut out.sends);
     }
 
     pub(crate) fn on_ping(
@@ -187,7 +188,7 @@ impl Peers {
             inbound.last_ping = Some((now.mono, wall_ms));
             self.detector.on_ping(now.mono, inbound.peer, wall_ms);
         }
-        let wall_ms = self.detector.by_own_clock(now).wall_ms;
+        let wall_ms = self.detector.clocks().by_own_clock(now).wall_ms;
         out.sends.push((link, PeerMessage::Pong { number, wall_ms }));
     }
 

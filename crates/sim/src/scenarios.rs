@@ -71,7 +71,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "ours-local-read-at-a-removed-node", "ours-lost-proposal-without-lag",
     "ours-lost-value-below-a-promise", "ours-lost-value-blocks-a-new-disk", "ours-old-disk-is-corrupt",
     "ours-old-disk-with-a-promise", "ours-parked-while-ahead", "ours-promise-ahead-of-a-purge",
-    "ours-ping-from-before-a-restart", "ours-ping-over-a-long-link",
+    "ours-ping-from-before-a-restart", "ours-ping-over-a-long-link", "ours-pongs-held-up",
     "ours-put-below-a-seal-to-come", "ours-put-with-a-stand-in-undecided",
     "ours-read-confirmed-while-loading", "ours-recovery-rounds-outbid-each-other", "ours-seal-ahead-of-a-forward",
     "ours-removed-node-starts-empty", "ours-request-outwaits-a-slow-start", "ours-rotten-runs-erase-an-epoch",

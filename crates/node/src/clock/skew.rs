@@ -19,7 +19,7 @@ use quorate_types::{ClockSkew, NodeId, Now, Refusal, Timestamp, Version, crash_p
 use super::{Ahead, Clock};
 use crate::counters::NodeCounters;
 use crate::peers::Peers;
-use crate::peers::liveness::MESSAGE_MS;
+use crate::peers::clocks::MESSAGE_MS;
 
 impl Clock {
     /// Refuses a new write, and counts it, while this node's clock is too far ahead.
@@ -37,7 +37,7 @@ impl Clock {
     }
 
     pub(crate) fn fastest_ms(&self, now: Now, peers: &Peers) -> u64 {
-        peers.detector().fastest_us(now, self.skew_max_ms()) / 1_000
+        peers.detector().clocks().fastest_us(now, self.skew_max_ms()) / 1_000
     }
 
     /// Whether no clock can have issued `stamp` yet. Clocks are known up to the latency of a message.
@@ -60,8 +60,12 @@ impl Clock {
 
     /// How far this node's clock is ahead of most others, milliseconds, if that is too far to accept new writes.
     pub(crate) fn ahead_ms(&self, now: Now, peers: &Peers) -> Option<u64> {
-        let own_ms = peers.detector().by_own_clock(now).wall_ms;
-        peers.detector().ahead_of_most(now.mono, own_ms).filter(|ahead_ms| *ahead_ms > self.skew_max_ms())
+        let own_ms = peers.detector().clocks().by_own_clock(now).wall_ms;
+        peers
+            .detector()
+            .clocks()
+            .ahead_of_most(now.mono, own_ms)
+            .filter(|ahead_ms| *ahead_ms > self.skew_max_ms())
     }
 
     pub(crate) fn skew_max_ms(&self) -> u64 {

@@ -16,6 +16,7 @@ use std::time::Duration;
 use quorate_types::{Mono, NodeId, Now};
 use quorate_wire::PeerMessage;
 
+use super::clocks::{Clocks, PeerClock};
 use crate::config::LivenessConfig;
 use crate::effects::{DownReason, PeerChange};
 use crate::event::{DialFailure, LinkId, LinkLoss, LinkPeer};
@@ -40,9 +41,7 @@ struct Peer {
     rtt_least: Option<Duration>,
     /// When the next of its links is pinged.
     ping_due: Mono,
-    ahead_ms: i64,
-    /// Its wall clock at our running time 0, if known: the lower bound in microseconds, and the estimate in milliseconds.
-    wall_at_start: Option<(i64, i64)>,
+    clock: PeerClock,
     /// Not dialled again before this.
     redial_after: Mono,
 }
@@ -95,15 +94,7 @@ pub(crate) struct FailureDetector {
     changes: Vec<PeerChange>,
     last_tick: Option<Mono>,
     ping_due: Mono,
-    /// Most nodes' wall clocks showed this or less at our running time 0; `None` until enough peers reported theirs.
-    most_at_start_ms: Option<i64>,
-    /// Lower bounds of the peers' wall clocks at that time, microseconds, slowest first.
-    least_at_start_us: Vec<i64>,
-    /// Our own wall clock at the start of this tick.
-    own_wall_ms: u64,
-    /// Our own wall clock at running time 0, microseconds. Events show only its milliseconds, so this is the value that
-    /// agrees with all of them, and it is exact once an event has come just after a millisecond began.
-    own_at_start_us: i64,
+    clocks: Clocks,
 }
 
 impl FailureDetector {
@@ -144,10 +135,7 @@ impl FailureDetector {
             changes: Vec::new(),
             last_tick: None,
             ping_due: Mono(0),
-            most_at_start_ms: None,
-            least_at_start_us: Vec::new(),
-            own_wall_ms: 0,
-            own_at_start_us: 0,
+            clocks: Clocks::default(),
         };
         peers.set_members(Mono(0), members);
         peers
@@ -166,8 +154,7 @@ impl FailureDetector {
             rtt_us: 0,
             rtt_least: None,
             ping_due: Mono(0),
-            ahead_ms: 0,
-            wall_at_start: None,
+            clock: PeerClock::default(),
             redial_after: Mono(0),
         };
         let mut old = std::mem::take(&mut self.known);
@@ -253,94 +240,44 @@ impl FailureDetector {
         let sample = u32::try_from(rtt.as_micros()).unwrap_or(u32::MAX).max(1);
         peer.rtt_us = if peer.rtt_us == 0 { sample } else { peer.rtt_us - peer.rtt_us / 8 + sample / 8 };
         let intervals = peer.ping_every(&self.config).div_duration_f32(self.config.ping_every) as i64;
-        peer.rtt_least = Some(peer.rtt_least.map_or(rtt, |least| rtt.min(least.max(LONG_LINK / 20) * 5 / 4)));
-        let half_ms = u64::try_from(rtt.as_millis() / 2).unwrap_or(0);
-        let theirs_ms = wall_ms.saturating_add(half_ms).cast_signed();
-        peer.ahead_ms = theirs_ms - now.wall_ms.cast_signed();
-        let least = least_at_start_us(now.mono, wall_ms);
-        let least = peer.wall_at_start.map_or(least, |(before, _)| least_shown(before, least, intervals));
-        peer.wall_at_start = Some((least, theirs_ms - millis(now.mono)));
+        let least = peer.rtt_least.map_or(rtt, |least| rtt.min(least.max(LONG_LINK / 20) * 5 / 4));
+        peer.rtt_least = Some(least);
+        let one_way = least.min(DISTANCE_MAX) / 2;
+        peer.clock.on_pong(now, wall_ms, one_way..=rtt.saturating_sub(one_way), intervals);
         self.compare_clocks();
     }
 
     /// A ping shows the peer's clock: used while the peer does not answer our pings.
     pub(crate) fn on_ping(&mut self, now: Mono, peer: NodeId, wall_ms: u64) {
-        if let Some(peer) = self.known.get_mut(&peer) {
-            let theirs_ms = wall_ms.saturating_add(peer.distance().as_millis() as u64 / 2).cast_signed();
-            let reported = (least_at_start_us(now, wall_ms), theirs_ms - millis(now));
-            let answered = peer.wall_at_start.filter(|_| peer.alive);
-            peer.wall_at_start = answered.or(Some(reported));
+        if let Some(peer) = self.known.get_mut(&peer)
+            && !(peer.alive && peer.clock.is_known())
+        {
+            peer.clock.on_ping(now, wall_ms, peer.distance() / 2);
         }
     }
 
     /// The wall clock of `peer`, if known.
     pub(crate) fn wall_ms(&self, now: Mono, peer: NodeId) -> Option<u64> {
-        let (_, at_start_ms) = self.known.get(&peer)?.wall_at_start?;
-        u64::try_from(at_start_ms + millis(now)).ok()
+        self.known.get(&peer)?.clock.wall_ms(now)
     }
 
-    /// The time by most nodes' clocks if ours is behind them, or ahead by more than `skew_max_ms`; otherwise by ours.
-    pub(crate) fn judge_clock(&mut self, now: Now, skew_max_ms: u64) -> Now {
-        self.own_wall_ms = now.wall_ms;
-        let least = 1_000 * now.wall_ms.cast_signed() - micros(now.mono);
-        let is_set_back = self.own_at_start_us >= least + 1_000;
-        self.own_at_start_us = if is_set_back { least } else { self.own_at_start_us.max(least) };
-        self.corrected(now, skew_max_ms)
+    /// Our clock beside those of the live peers.
+    pub(crate) fn clocks(&self) -> &Clocks {
+        &self.clocks
     }
 
-    /// What [`FailureDetector::judge_clock`] returns, without taking note of our clock.
-    #[inline]
-    pub(crate) fn corrected(&self, now: Now, skew_max_ms: u64) -> Now {
-        let shows = |at_start_ms: i64| u64::try_from(at_start_ms + millis(now.mono)).ok();
-        let most = self.most_at_start_ms.and_then(shows);
-        let most = most.filter(|most| now.wall_ms > most.saturating_add(skew_max_ms));
-        // Of the clocks of `k` peers and ours, more than half show this or more.
-        let reported = &self.least_at_start_us;
-        let least = (reported.len() / 2).checked_sub(1).map(|at| shown_us(reported[at], now.mono) / 1_000);
-        Now { wall_ms: most.unwrap_or(now.wall_ms).max(least.unwrap_or(0)), ..now }
-    }
-
-    /// The lower bound of the fastest clock, ours included, among those at most `skew_max_ms` ahead of `now`; microseconds.
-    pub(crate) fn fastest_us(&self, now: Now, skew_max_ms: u64) -> u64 {
-        let shown = |at_start_us: &i64| shown_us(*at_start_us, now.mono);
-        let is_near = |wall_us: &u64| wall_us / 1_000 <= now.wall_ms.saturating_add(skew_max_ms);
-        let of_peers = self.least_at_start_us.iter().rev().map(shown).find(is_near);
-        let own = Some(shown(&self.own_at_start_us)).filter(is_near);
-        of_peers.max(own).unwrap_or(0).max(now.wall_ms.saturating_mul(1_000))
-    }
-
-    /// `now` with this node's own wall clock, even if that is wrong.
-    pub(crate) fn by_own_clock(&self, now: Now) -> Now {
-        Now { wall_ms: self.own_wall_ms, ..now }
-    }
-
-    /// How far `wall_ms` is ahead of the clocks of most live nodes, this one included, milliseconds. Measured by our
-    /// running time, so that a jump of our own wall clock shows at once.
-    ///
-    /// `None`: unknown, because too few peers reported their clock; it takes two peers to outvote this node.
-    pub(crate) fn ahead_of_most(&self, now: Mono, wall_ms: u64) -> Option<u64> {
-        let most = self.most_at_start_ms? + millis(now);
-        u64::try_from(wall_ms.cast_signed() - most).ok()
+    pub(crate) fn clocks_mut(&mut self) -> &mut Clocks {
+        &mut self.clocks
     }
 
     /// Whether enough peers reported their clock to compare ours with them. True with a single peer, which can't
     /// outvote it.
     pub(crate) fn are_clocks_compared(&self) -> bool {
-        self.most_at_start_ms.is_some() || self.known.len() < 2
+        self.clocks.are_compared() || self.known.len() < 2
     }
 
-    /// Sorts the peers' clocks and finds the time that more than half of all nodes' clocks show at most, whatever
-    /// ours shows.
     fn compare_clocks(&mut self) {
-        let reported = || self.known.values().filter(|peer| peer.alive).filter_map(|peer| peer.wall_at_start);
-        let sorted = |mut reported: Vec<i64>| {
-            reported.sort_unstable();
-            reported
-        };
-        let (least, likely) = reported().unzip();
-        let (least, likely) = (sorted(least), sorted(likely));
-        self.most_at_start_ms = likely.get(likely.len().div_ceil(2)).copied();
-        self.least_at_start_us = least;
+        self.clocks.compare(self.known.values().filter(|peer| peer.alive).map(|peer| &peer.clock));
     }
 
     /// Marks silent peers down. Returns links that were silent for so long that they must be closed.
@@ -402,7 +339,7 @@ impl FailureDetector {
             alive: peer.alive,
             since: peer.since,
             rtt_us: peer.rtt_us,
-            clock_ahead_ms: peer.ahead_ms,
+            clock_ahead_ms: peer.clock.ahead_ms(),
             in_flight: 0,
             why_down: (!peer.alive).then_some(peer.down),
         })
@@ -434,42 +371,6 @@ impl FailureDetector {
         }
     }
 }
-
-/// The lower bound of a clock, microseconds, from the bound `before` and its last answer. A slower answer gives a
-/// weaker bound, so the fastest one counts. It is relaxed by as much as a clock may be slewed between two answers,
-/// and dropped at once if the clock was set back.
-///
-/// A client that learned of a write through another node and writes through this one took at least as long as that answer.
-fn least_shown(before: i64, reported: i64, intervals: i64) -> i64 {
-    if reported > before - 1_000 * MESSAGE_MS.cast_signed() {
-        reported.max(before - intervals * SLEWED_US)
-    } else {
-        reported
-    }
-}
-
-/// The lower bound at our running time 0 of a clock that shows `wall_ms` at `now`.
-fn least_at_start_us(now: Mono, wall_ms: u64) -> i64 {
-    1_000 * wall_ms.cast_signed() - micros(now) - 1
-}
-
-fn shown_us(at_start_us: i64, now: Mono) -> u64 {
-    u64::try_from(at_start_us + micros(now)).unwrap_or(0)
-}
-
-fn micros(at: Mono) -> i64 {
-    (at.0 / 1_000).cast_signed()
-}
-
-fn millis(at: Mono) -> i64 {
-    (at.0 / 1_000_000).cast_signed()
-}
-
-/// More than the latency of a message between nodes, milliseconds.
-pub(crate) const MESSAGE_MS: u64 = 100;
-
-/// How far a clock slewed by 500 ppm drifts in one ping interval.
-const SLEWED_US: i64 = 125;
 
 /// A peer as this shard sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -59,7 +59,8 @@ impl Stamps {
         if !self.parked.is_empty() {
             return Ok(None);
         }
-        cx.clock.follow_clock(cx.now, cx.peers.detector().fastest_us(cx.now, cx.clock.skew_max_ms()));
+        cx.clock
+            .follow_clock(cx.now, cx.peers.detector().clocks().fastest_us(cx.now, cx.clock.skew_max_ms()));
         Ok(cx.clock.issue(cx.now).ok().and_then(version))
     }
 

@@ -97,9 +97,7 @@ impl Shard {
 
     /// For each other data centre with copies, how far it is behind the writes that this shard has coordinated.
     pub fn replication_lag(&self, now: Now) -> Vec<(String, Duration)> {
-        let corrected = self.shared.peers.detector().corrected(now, self.shared.clock.skew_max_ms());
-        // Delayed pongs make the other clocks seem slow, which must not shorten the lag.
-        let now = Now { wall_ms: corrected.wall_ms.max(now.wall_ms), ..now };
+        let now = self.shared.peers.detector().clocks().corrected(now, self.shared.clock.skew_max_ms());
         self.jobs.lag.by_datacenter(now, &self.shared.topology, &self.shared.peers)
     }
 

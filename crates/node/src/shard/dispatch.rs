@@ -310,7 +310,7 @@ impl Shard {
         match message {
             PeerMessage::Pong { number, wall_ms } => {
                 let detector = cx.peers.detector_mut();
-                detector.on_pong(detector.by_own_clock(now), link, number, wall_ms);
+                detector.on_pong(detector.clocks().by_own_clock(now), link, number, wall_ms);
                 if detector.are_clocks_compared() {
                     cx.clock.begin(now.mono);
                 }

@@ -121,7 +121,7 @@ fn a_slow_answer_says_nothing_of_a_clock_and_one_that_was_set_back_is_followed_a
         let received =
             Now { mono: sent.mono + Duration::from_millis(took_ms), wall_ms: sent.wall_ms + took_ms };
         peers.on_pong(received, LinkId(1), round, sent.wall_ms + ahead_ms);
-        shown.push(peers.fastest_us(received, 5_000) / 1_000 - received.wall_ms);
+        shown.push(peers.clocks().fastest_us(received, 5_000) / 1_000 - received.wall_ms);
     }
     assert_eq!(shown, [2_998, 2_998, 2_999, 998]);
 }
@@ -135,7 +135,7 @@ fn it_takes_two_peers_to_outvote_our_own_clock_and_a_jump_of_it_shows_at_once() 
         peers.on_outbound_up(at(1_000), LinkId(link), LinkPeer { node, ..far_end() });
     }
     peers.pings(now, &mut Vec::new());
-    let lead = |peers: &FailureDetector, ms, wall_ms| peers.ahead_of_most(at(ms), wall_ms);
+    let lead = |peers: &FailureDetector, ms, wall_ms| peers.clocks().ahead_of_most(at(ms), wall_ms);
     peers.on_pong(now, LinkId(2), 1, 500_000);
     assert_eq!(lead(&peers, 1_000, 900_000), None, "one against one");
     peers.on_pong(now, LinkId(3), 1, 500_200);
@@ -206,4 +206,35 @@ fn the_clock_in_a_ping_over_a_long_link_is_half_a_round_trip_old() {
     run(&mut peers, 2_500, 5_500);
     peers.on_ping(at(6_000), PEER, 5_875);
     assert_eq!(peers.wall_ms(at(6_000), PEER), Some(6_000));
+}
+
+#[test]
+fn a_pong_changes_the_estimate_of_a_clock_only_as_far_as_its_delay_cannot_explain() {
+    let mut peers = connected();
+    let now = |ms| Now { mono: at(ms), wall_ms: 50_000 + ms };
+    // How long the ping and the pong take, how far the peer's clock is ahead, and the estimate of that.
+    let rounds =
+        [(0, 0, 700, 700), (0, 900, 700, 700), (900, 0, 700, 700), (400, 400, 9_000, 8_600), (0, 0, -5, -5)];
+    for (round, (ping_ms, pong_ms, ahead_ms, estimate_ms)) in (1..).zip(rounds) {
+        peers.pings(now(round * 1_000), &mut Vec::new());
+        let theirs_ms = now(round * 1_000 + ping_ms).wall_ms.saturating_add_signed(ahead_ms);
+        peers.on_pong(now(round * 1_000 + ping_ms + pong_ms), LinkId(1), round, theirs_ms);
+        assert_eq!(peers.views().next().unwrap().clock_ahead_ms, estimate_ms, "round {round}");
+    }
+}
+
+#[test]
+fn pings_that_were_held_up_do_not_make_our_clock_seem_ahead() {
+    let others = [(LinkId(2), PEER), (LinkId(3), NodeId(3))];
+    let mut peers = FailureDetector::new(ME, others.map(|(_, node)| node), LivenessConfig::default());
+    for (link, node) in others {
+        peers.on_outbound_up(at(0), link, LinkPeer { node, ..far_end() });
+    }
+    pinged_links(&mut peers, 0, 1);
+    run(&mut peers, 250, 8_000);
+    for (link, node) in others {
+        peers.on_ping(at(8_000), node, 250);
+        peers.on_answer_received(at(8_000), link);
+    }
+    assert_eq!(peers.clocks().ahead_of_most(at(8_000), 8_000), Some(0));
 }
