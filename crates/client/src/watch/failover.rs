@@ -70,7 +70,7 @@ impl Failover {
         client: &Inner,
         error: ClientError,
     ) -> Result<Option<ClientError>, ClientError> {
-        if self.retries == Retries::Never || !self.is_temporary(&error) {
+        if self.retries == Retries::Never || !(self.is_temporary(&error) || self.is_refusal(&error)) {
             return Err(error);
         }
         let is_round_over = self.leave_node(client);
@@ -123,11 +123,13 @@ impl Failover {
         }
     }
 
-    /// Whether a node does not accept the credentials, or has no room for a new watch.
+    /// Whether a node does not accept the credentials, has no room for a new watch, or does not offer watches.
     fn is_refusal(&self, error: &ClientError) -> bool {
         match error {
             ClientError::NotConnected { trail } => trail.attempts.iter().any(wants_other_credentials),
             ClientError::Overloaded { reason: Refusal::Overloaded { .. }, .. } => !self.has_begun,
+            // A node with an empty disk says this too, until it has heard from its cluster.
+            ClientError::Rejected { reason: Refusal::Unsupported { .. }, .. } => true,
             _ => false,
         }
     }

@@ -153,6 +153,15 @@ async fn a_new_watch_waits_for_nodes_that_are_starting() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_watch_is_unsupported_only_if_no_node_serves_it() {
+    let refusals = (0..5).map(|_| refuse(Refusal::Unsupported { what: "watches".into() }));
+    let script = Script::new(refusals.chain([answer(&[Synced], Some("1"))])).await;
+    let error = last_error(script.watch()).await;
+    assert!(matches!(error, ClientError::Rejected { reason: Refusal::Unsupported { .. }, .. }), "{error}");
+    expect(&mut script.watch(), "@reset Synced @1").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_of_an_older_release_is_named_and_gets_no_request() {
     let fakes = Fakes::new(1).await;
     let error = last_error(fakes.client().await.watch(WatchOptions::key("k"), &Options::default())).await;
