@@ -71,8 +71,8 @@ struct Stream {
     next: Option<NextPage>,
     /// Whether the current pass may take its keys from the set.
     may_use_set: bool,
-    /// A position covers all that was reported once it has reached this checkpoint.
-    reported_through: u64,
+    /// Until its position has reached this checkpoint, each new checkpoint ends the wait of its request.
+    wanted_checkpoint: u64,
 }
 
 impl Stream {
@@ -85,7 +85,7 @@ impl Stream {
             position: None,
             next: None,
             may_use_set: false,
-            reported_through: 0,
+            wanted_checkpoint: 0,
         }
     }
 
@@ -200,7 +200,7 @@ impl Streams {
             Some(stream) if request.sequence <= stream.request.sequence => return,
             Some(stream) if stream.is_continued_by(&request) => {
                 let checkpoint = stream.position.map_or(0, |position| position.checkpoint);
-                let is_behind = checkpoint < stream.reported_through;
+                let is_behind = checkpoint < stream.wanted_checkpoint;
                 let has_news = stream.is_outdated || (is_behind && checkpoint < self.published);
                 if request.page.is_none() && self.sets.is_unchanged(id) && !has_news {
                     due = due + IDLE_MAX.min(Duration::from_millis(request.wait_ms.into()));
@@ -305,8 +305,10 @@ impl Streams {
                 self.sets.open(id, request.keyspace, &request.filter);
             }
         }
-        if !(stream.may_use_set && page.keys.is_empty()) {
-            stream.reported_through = store.open_checkpoint();
+        // For the watch of a key, a further answer would double the cost of an event only to save one repeat after a resumption.
+        let saves_repeats = !page.keys.is_empty() && matches!(request.filter, WatchFilter::Prefix(_));
+        if saves_repeats || !stream.may_use_set {
+            stream.wanted_checkpoint = store.open_checkpoint();
         }
         (stream.next, stream.is_answered) = (page.next.clone(), true);
         Ok((page, work))

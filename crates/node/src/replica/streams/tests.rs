@@ -256,6 +256,22 @@ fn an_idle_stream_waits_and_gets_a_new_position_without_a_pass() {
 }
 
 #[test]
+fn the_checkpoint_after_a_change_is_reported_at_once_only_for_a_prefix() {
+    for (filter, is_reported) in
+        [(WatchFilter::Prefix("a".into()), true), (WatchFilter::Key("a".into()), false)]
+    {
+        let mut replica = Replica::new();
+        replica.request.filter = filter;
+        replica.pass();
+        replica.checkpoint();
+        replica.write("a", &put(5));
+        assert_eq!(keys(&replica.pass()), ["a"]);
+        replica.checkpoint();
+        assert_eq!(replica.ask().is_some(), is_reported);
+    }
+}
+
+#[test]
 fn a_waiting_stream_gets_a_change_even_if_it_is_purged_at_once() {
     let mut replica = Replica::new();
     replica.pass();
