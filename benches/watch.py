@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the costs of watches, and prints Markdown tables. All parts together take about six minutes.
+"""Measures the costs of watches, and prints Markdown tables. All parts together take about eight minutes.
 
 Servers are measured in turn, as in speed.py, and sync every write. redis-benchmark and etcd are looked up in PATH.
 The part `latency` needs a client: run `go build` in benches/peers/load first. It writes to Quorate with SET and
@@ -34,6 +34,8 @@ WATCHERS = 1000
 ABSENCE_SECONDS = 10
 # Nodes have written a checkpoint after this time, so a cursor covers all earlier writes.
 CHECKPOINT_SECONDS = 2
+# Idle watches ask their replicas every five seconds, which a run of the client must include.
+LATENCY_SECONDS = 8
 # How often a listing or a run of the client is repeated.
 REPEATS = 3
 
@@ -136,7 +138,8 @@ class Target:
     def latencies_ms(self, flags: str) -> tuple[float, float]:
         """Runs the client, and returns the median and the p99."""
         writes, watches = (",".join(f"{HOST}:{port}" for port in it) for it in (self.write_ports, self.watch_ports))
-        flags += f" -store {self.protocol} -endpoints {writes} -watch-endpoints {watches} -duration 1s"
+        flags += f" -store {self.protocol} -endpoints {writes} -watch-endpoints {watches}"
+        flags += f" -duration {LATENCY_SECONDS}s"
         _, p50, p99, failed = map(float, output_of(CLIENT, *flags.split()).split())
         if failed:
             raise Failure(f"{failed:.0f} requests to {self.name} have failed")
