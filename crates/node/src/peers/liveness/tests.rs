@@ -219,7 +219,9 @@ fn a_pong_changes_the_estimate_of_a_clock_only_as_far_as_its_delay_cannot_explai
         peers.pings(now(round * 1_000), &mut Vec::new());
         let theirs_ms = now(round * 1_000 + ping_ms).wall_ms.saturating_add_signed(ahead_ms);
         peers.on_pong(now(round * 1_000 + ping_ms + pong_ms), LinkId(1), round, theirs_ms);
-        assert_eq!(peers.views().next().unwrap().clock_ahead_ms, estimate_ms, "round {round}");
+        let found_ms = peers.views().next().unwrap().clock_ahead_ms;
+        // The age of a pong is rounded down to whole milliseconds.
+        assert!((estimate_ms - 1..=estimate_ms).contains(&found_ms), "round {round}: {found_ms}");
     }
 }
 
