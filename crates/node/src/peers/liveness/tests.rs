@@ -213,15 +213,14 @@ fn a_pong_changes_the_estimate_of_a_clock_only_as_far_as_its_delay_cannot_explai
     let mut peers = connected();
     let now = |ms| Now { mono: at(ms), wall_ms: 50_000 + ms };
     // How long the ping and the pong take, how far the peer's clock is ahead, and the estimate of that.
+    // The second estimate is one less, because the age of a pong is rounded down to whole milliseconds.
     let rounds =
-        [(0, 0, 700, 700), (0, 900, 700, 700), (900, 0, 700, 700), (400, 400, 9_000, 8_600), (0, 0, -5, -5)];
+        [(0, 0, 700, 700), (0, 900, 700, 699), (900, 0, 700, 700), (400, 400, 9_000, 8_600), (0, 0, -5, -5)];
     for (round, (ping_ms, pong_ms, ahead_ms, estimate_ms)) in (1..).zip(rounds) {
         peers.pings(now(round * 1_000), &mut Vec::new());
         let theirs_ms = now(round * 1_000 + ping_ms).wall_ms.saturating_add_signed(ahead_ms);
         peers.on_pong(now(round * 1_000 + ping_ms + pong_ms), LinkId(1), round, theirs_ms);
-        let found_ms = peers.views().next().unwrap().clock_ahead_ms;
-        // The age of a pong is rounded down to whole milliseconds.
-        assert!((estimate_ms - 1..=estimate_ms).contains(&found_ms), "round {round}: {found_ms}");
+        assert_eq!(peers.views().next().unwrap().clock_ahead_ms, estimate_ms, "round {round}");
     }
 }
 
