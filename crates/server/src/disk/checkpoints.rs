@@ -238,10 +238,8 @@ impl Writer {
     /// Writes the changes that were added.
     fn write(&mut self) -> Result<(), CheckpointFailure> {
         let state = &self.state;
-        let written = state
-            .info
-            .disk_space
-            .with_reserve(|| Checkpoints::write_shared(&self.checkpoints, &state.info.wal));
+        let written =
+            state.info.retry_if_full(|| Checkpoints::write_shared(&self.checkpoints, &state.info.wal));
         self.spares = match written {
             Ok(spares) => spares,
             Err(failure) => {

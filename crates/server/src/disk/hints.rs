@@ -259,8 +259,7 @@ impl HintThread {
 
     fn send_page(&mut self, request: &PageRequest) {
         let PageRequest { shard, target, after, bytes_max } = *request;
-        let event = match self.state.info.disk_space.with_reserve(|| self.logs.page(target, after, bytes_max))
-        {
+        let event = match self.state.info.retry_if_full(|| self.logs.page(target, after, bytes_max)) {
             Ok(hints) => Event::HintPage { target, hints },
             Err(failure) => {
                 error!(target = %target, %failure, "can't read hints; they are unchanged, and it is tried again");
@@ -286,7 +285,7 @@ fn open(state: &NodeState, io: &Arc<dyn Io>, dir: &Path) -> Result<HintLogs, Dis
         segment_bytes: hints.hint_segment_bytes.0,
         bytes_per_target_max: hints.hints_bytes_per_target_max.0,
     };
-    state.info.disk_space.with_reserve(|| HintLogs::open(Arc::clone(io), dir, options))
+    state.info.retry_if_full(|| HintLogs::open(Arc::clone(io), dir, options))
 }
 
 fn backlog(status: &HintStatus) -> HintBacklog {

@@ -12,7 +12,7 @@ use std::sync::{Arc, mpsc};
 use quorate_membership::Saved;
 use quorate_store::DiskError;
 use quorate_store::disk::snapshot::{self, SMALL_FILES, Snapshot};
-use quorate_store::disk::{self, Checkpoints, DiskSpace, Identity};
+use quorate_store::disk::{self, Checkpoints, Identity};
 use quorate_types::is_name;
 use quorate_wal::Io;
 use quorate_wal::io::OpenMode;
@@ -25,6 +25,7 @@ use crate::disk::lost_values;
 use crate::mutex::Mutex;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
+use crate::state::node_info::NodeInfo;
 
 /// Most snapshots with a name. Each keeps runs on disk that merges have replaced.
 const SNAPSHOTS_MAX: usize = 256;
@@ -49,7 +50,6 @@ pub(crate) struct Snapshots {
 struct Files {
     io: Arc<dyn Io>,
     dir: PathBuf,
-    space: Arc<DiskSpace>,
 }
 
 impl Snapshots {
@@ -63,11 +63,10 @@ impl Snapshots {
         if let Err(failure) = snapshot::sweep(&*io, &dir) {
             warn!(%failure, "can't delete the temporary snapshots of an earlier start");
         }
-        let space = Arc::clone(&state.info.disk_space);
         let snapshots = Snapshots {
             state,
             checkpoints,
-            files: Files { io, dir, space },
+            files: Files { io, dir },
             temporaries: AtomicU64::new(0),
             changing: Mutex::new(()),
             listing: Mutex::new(()),
@@ -195,10 +194,12 @@ impl Snapshots {
     fn attempt(&self, name: &str) -> Result<Option<Snapshot>, StorageFailure> {
         let (files, name, (reply, result)) = (self.files.clone(), name.to_owned(), mpsc::channel());
         let begun = (wall_ms(), files.topology()?.1);
+        let state = Arc::clone(&self.state);
         self.checkpoints.after_checkpoint(move |checkpoints| {
             let written =
                 checkpoints.map_err(|why| Unavailable.because(format!("the checkpoint failed: {why}")));
-            let _ = reply.send(written.and_then(|checkpoints| files.keep(checkpoints, &name, begun)));
+            let _ = reply
+                .send(written.and_then(|checkpoints| files.keep(&state.info, checkpoints, &name, begun)));
         });
         result.recv().unwrap_or_else(|_| Err(Unavailable.because("the node is shutting down")))
     }
@@ -285,6 +286,7 @@ impl Files {
     /// Keeps the current checkpoint as a snapshot, if the epoch is still that of its beginning.
     fn keep(
         &self,
+        node: &NodeInfo,
         checkpoints: &Checkpoints,
         name: &str,
         (created_ms, epoch): (u64, u64),
@@ -297,8 +299,7 @@ impl Files {
         let identity = identity.ok_or_else(|| Damaged.because("the data directory has no identity file"))?;
         let (manifest, catalog) = (checkpoints.manifest().clone(), checkpoints.catalog().clone());
         let snapshot = Snapshot { identity, manifest, catalog, topology, created_ms, epoch };
-        self.space
-            .with_reserve(|| snapshot.create(&*self.io, &self.dir, name))
+        node.retry_if_full(|| snapshot.create(&*self.io, &self.dir, name))
             .map_err(|failure| of_disk(&failure))?;
         Ok(Some(snapshot))
     }

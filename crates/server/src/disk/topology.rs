@@ -29,9 +29,7 @@ pub(crate) fn save_all(node: &NodeState, io: &dyn Io, dir: &Path, states: &mpsc:
             return;
         }
         let mut is_logged = false;
-        while let Err(failure) =
-            node.info.disk_space.with_reserve(|| publish_topology(io, dir, &state.payload))
-        {
+        while let Err(failure) = node.info.retry_if_full(|| publish_topology(io, dir, &state.payload)) {
             if !std::mem::replace(&mut is_logged, true) {
                 error!(%failure, "can't save the topology: until that works, this node does not vote on the next one");
             }

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use quorate_membership::LineageGuard;
 use quorate_node::{ActiveTopology, Topology};
+use quorate_store::DiskError;
 use quorate_store::disk::{DiskRoom, DiskSpace, Manifest};
 use quorate_types::{Generation, KeyspaceId, NodeId};
 use quorate_wal::Wal;
@@ -125,6 +126,14 @@ impl NodeInfo {
     /// What the disk has room for. Takes no lock.
     pub(crate) fn disk_room(&self) -> DiskRoom {
         self.disk_space.room(&self.wal)
+    }
+
+    /// Calls `write`, and on a full disk again with the space that the node can free at once.
+    pub(crate) fn retry_if_full<T>(
+        &self,
+        write: impl FnMut() -> Result<T, DiskError>,
+    ) -> Result<T, DiskError> {
+        self.disk_space.retry_if_full(&self.wal, write)
     }
 
     /// Why the log takes no records, if it does not: it failed, or the disk is full.

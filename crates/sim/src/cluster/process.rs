@@ -103,7 +103,8 @@ impl Process {
         }
         let is_loading = opened.stores.iter().any(Store::is_loading);
         let preview = is_loading.then(|| read_copy(machine.disk(), options)).transpose()?;
-        let hints = space.with_reserve(|| HintLogs::open(Arc::clone(&io), dir, spec.tuning.hints()))?;
+        let hints =
+            space.retry_if_full(&opened.wal, || HintLogs::open(Arc::clone(&io), dir, spec.tuning.hints()))?;
         let topology = opened.topology.expect("the options have one for an empty disk");
         let agreement =
             AgreementStart::new(&topology, opened.report.last_lsn.get(), spare, Some(initial), &[]);
@@ -233,7 +234,7 @@ impl Process {
     fn save_topology(&mut self, host: &mut Host<'_>) {
         let Some(state) = self.topology.take() else { return };
         let publish = || publish_topology(host.machine.disk(), Path::new(DIR), &state.payload);
-        match self.files.space().with_reserve(publish) {
+        match self.files.space().retry_if_full(self.log.wal(), publish) {
             _ if host.detect_power_loss() => {}
             Ok(()) => host.feed(0, Event::TopologySaved { number: state.number }),
             Err(_) => {

@@ -79,7 +79,7 @@ impl RunFiles {
     ) -> Result<CheckpointStep, DiskError> {
         let next = self.checkpoints().added();
         if next == shards.len() {
-            let written = self.space.with_reserve(|| self.checkpoints().write(log.wal()));
+            let written = self.space.retry_if_full(log.wal(), || self.checkpoints().write(log.wal()));
             self.checkpoint_failure = written.as_ref().err().cloned();
             (self.spare, self.is_checkpointing) = (written?, false);
             return Ok(CheckpointStep::Published);

@@ -179,7 +179,23 @@ impl DiskSpace {
         self.reserve.refill()
     }
 
-    /// Calls `write`, and again with the space of the reserve if the disk is too full for it.
+    /// Calls `write`. If the disk is too full for it, calls it again with the space of the reserve and of the spare segments of
+    /// `wal`. The log may have spares if the disk filled or a checkpoint ended after the last measurement.
+    pub fn retry_if_full<T>(
+        &self,
+        wal: &Wal,
+        mut write: impl FnMut() -> Result<T, DiskError>,
+    ) -> Result<T, DiskError> {
+        self.with_reserve(|| {
+            let result = write();
+            if result.as_ref().is_err_and(DiskError::is_disk_full) {
+                wal.remove_spares();
+            }
+            result
+        })
+    }
+
+    /// As [`DiskSpace::retry_if_full`], with the reserve alone. It is for a start, when the log is not open yet.
     pub fn with_reserve<T>(&self, mut write: impl FnMut() -> Result<T, DiskError>) -> Result<T, DiskError> {
         let mut result = write();
         for retry in 0..RETRIES_WITH_RESERVE {

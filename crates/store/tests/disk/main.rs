@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::case_sensitive_file_extension_comparisons)] // plain functions of a test
 
 mod crash;
+mod full;
 mod hint_crash;
 mod hints;
 mod recovery;
