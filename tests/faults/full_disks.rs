@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use libtest_mimic::Failed;
+use quorate_store::disk::RESERVE_BYTES;
 use quorate_test_support::cluster::{Cluster, Spec};
 use quorate_types::Level;
 
@@ -41,6 +42,21 @@ fn await_writes(cluster: &Cluster) {
     cluster
         .await_that("writes return", || cluster.kvctl(&["put", "--keyspace", "kept", "new", "v"]).code == 0);
     assert_eq!(cluster.kvctl(&["get", "--keyspace", "kept", "old"]).stdout.trim(), "v");
+}
+
+/// Takes all free space, as another program would, and leaves the node only its reserve. The node is paused meanwhile: if it
+/// deleted the reserve before the filling ends, that space would be taken too, and nothing is promised for that case.
+fn take_free_space(cluster: &Cluster, ballast: &Path) {
+    let reserve = ballast.with_file_name("data").join("reserve");
+    cluster.await_that("the node has its whole reserve", || {
+        cluster.signal(1, "STOP");
+        let is_whole = reserve.metadata().is_ok_and(|file| file.len() == RESERVE_BYTES);
+        if is_whole {
+            fill(ballast).expect("the ballast is written");
+        }
+        cluster.signal(1, "CONT");
+        is_whole
+    });
 }
 
 struct FullNode {
@@ -85,7 +101,7 @@ pub fn writes_return_after_a_third_of_the_keys_is_deleted(_: &Settings) -> Resul
 
 pub fn a_backup_and_a_truncation_work_without_one_free_byte(_: &Settings) -> Result<Outcome, Failed> {
     recover_by(|FullNode { cluster, ballast, .. }| {
-        fill(ballast)?;
+        take_free_space(cluster, ballast);
         cluster.change(&format!("backup --to {}", cluster.folder().join("backup").display()));
         cluster.change("truncate default --yes");
         Ok(())
@@ -105,7 +121,7 @@ pub fn a_node_that_started_without_one_free_byte_drops_a_keyspace(_: &Settings) 
 /// <https://github.com/scylladb/scylladb/issues/5592>
 pub fn a_change_is_undone_and_a_new_node_relieves_a_full_one(_: &Settings) -> Result<Outcome, Failed> {
     recover_by(|FullNode { cluster, ballast, .. }| {
-        fill(ballast)?;
+        take_free_space(cluster, ballast);
         cluster.change("topology add n9");
         cluster.change("topology undo");
         let new = cluster.add_node("--join @.1:7381");
