@@ -213,6 +213,7 @@ impl Watch {
                 if self.sources.has_only_listed() { self.outdated_listings + 1 } else { 0 };
             self.reset(cx, ResetReason::CursorTooOld);
         }
+        self.forget_lost_truncation(cx);
         if self.outdated_listings == OUTDATED_LISTINGS_MAX {
             // Only a waiting request can take the refusal to the watcher.
             return if demand == Demand::Waiting { Err(Refusal::ListingTooSlow) } else { Ok(()) };
@@ -301,6 +302,19 @@ impl Watch {
             Some(ResetReason::Truncated) if self.sources.is_at_start() => {}
             Some(reason) => self.reset(cx, reason),
             None => {}
+        }
+    }
+
+    /// A truncation is lost if all nodes that have it fail before it spreads. Reads then find the older keys again, so the watch
+    /// must list them too.
+    fn forget_lost_truncation(&mut self, cx: &mut WatchContext) {
+        if self.basis.mark <= cx.mark || !self.sources.lack_truncation(cx, self.basis.mark) {
+            return;
+        }
+        let cleared = cx.topology.keyspace(self.query.keyspace).and_then(|keyspace| keyspace.entry.cleared);
+        if cleared < self.basis.mark {
+            self.basis.mark = cx.mark.max(cleared);
+            self.reset(cx, ResetReason::Truncated);
         }
     }
 

@@ -42,9 +42,9 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "tombstone-not-revived", "update-invalid", "update-nonreplica-failed", "update-one-failed",
     "update-replicates", "update-stabilised", "update-two-failed", "wal-replay",
     "watch-backlog", "watch-crash-in-checkpoint", "watch-expiry", "watch-gap", "watch-late-write",
-    "watch-move", "watch-new-disk", "watch-one-copy", "watch-purge", "watch-purge-between-pages",
-    "watch-purge-then-move", "watch-rolling-restart", "watch-slow-listing", "watch-stuck",
-    "watch-writes-in-listing", "tour",
+    "watch-lost-truncation", "watch-move", "watch-new-disk", "watch-one-copy", "watch-purge",
+    "watch-purge-between-pages", "watch-purge-then-move", "watch-rolling-restart", "watch-slow-listing",
+    "watch-stuck", "watch-writes-in-listing", "tour",
 );
 
 /// Bugs of Quorate and of other stores.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_types::{Mono, NodeId, PartitionId, Token, mutant};
+use quorate_types::{Mono, NodeId, PartitionId, Token, TruncationMark, mutant};
 use quorate_wire::{ChangedKeys, ChangesAsk, ChangesRequest, NextPage, Position};
 
 use super::context::{WatchContext, WatchEffect};
@@ -102,6 +102,8 @@ pub(super) struct Source {
     /// When its last whole pass was requested, and the partitions of that pass.
     pub(super) last_pass: Moment,
     covered: Partitions,
+    /// The last truncation that it had at its last answer.
+    pub(super) mark: Option<TruncationMark>,
     pass: Option<Box<Pass>>,
     stream: Stream,
 }
@@ -116,6 +118,7 @@ impl Source {
             is_opening: false,
             last_pass: Moment::default(),
             covered: Partitions::default(),
+            mark: None,
             pass: None,
             stream: Stream { number: None, sequence: 0, state: State::Idle, failures: 0, passes: 0 },
         }
@@ -223,6 +226,7 @@ impl Source {
     pub(super) fn on_page(&mut self, request: u64, page: &ChangedKeys, scope: Scope) -> bool {
         self.stream =
             Stream { sequence: self.stream.sequence + 1, state: State::Idle, failures: 0, ..self.stream };
+        self.mark = page.mark;
         let first = Pass { request, position: page.position, next: None, covered: None };
         let mut pass = self.pass.take().map_or(first, |pass| *pass);
         mutant!(watches::PositionOfLastPage => pass.position = page.position);

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_types::{Mono, NodeId, PartitionId, Token, mutant};
+use quorate_types::{Mono, NodeId, PartitionId, Token, TruncationMark, mutant};
 use quorate_wire::{ChangedKeys, ChangesAsk, ChangesRequest, Position, Since, WatchQuery};
 
 use super::context::WatchContext;
@@ -272,6 +272,13 @@ impl Sources {
             return Some(cx.now.mono);
         }
         (!of_those_up.is_empty()).then(|| self.health.reset_at.unwrap_or(cx.now.mono + GAP_TIMEOUT))
+    }
+
+    /// Whether all replicas that are up, and at least a majority, have answered without the truncation `mark`.
+    pub(super) fn lack_truncation(&self, cx: &WatchContext, mark: Option<TruncationMark>) -> bool {
+        let is_up = |source: &&Source| cx.is_alive(source.node) && !source.is_failing();
+        self.health.has_majority
+            && self.all.iter().filter(is_up).all(|source| source.passes() > 0 && source.mark < mark)
     }
 
     fn of_node(&self, node: NodeId) -> impl Iterator<Item = &Source> {
