@@ -62,6 +62,7 @@ mod problem;
 mod read;
 mod recording;
 mod recovering;
+mod released;
 mod repair;
 mod reply;
 mod retry;
@@ -93,6 +94,7 @@ pub use node::{
     ServerInfo, TopologyStatus,
 };
 pub use recovering::recovering;
+pub use released::*;
 
 #[cfg(test)]
 mod tests;

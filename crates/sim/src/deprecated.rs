@@ -29,14 +29,22 @@ pub mod check {
     }
 }
 
-pub mod cluster {
-    pub use crate::cluster::ReadRepairPolicy as Repair;
-    use crate::cluster::{ClientResponse, Timeout, WriteResult};
+pub mod client {
+    use crate::cluster::{ClientResponse, WriteResult};
 
     renamed_types! {
         Heard = ClientResponse;
-        Late = Timeout;
         Put = WriteResult;
+    }
+}
+
+pub mod cluster {
+    pub use super::client::*;
+    pub use crate::cluster::ReadRepairPolicy as Repair;
+    use crate::cluster::Timeout;
+
+    renamed_types! {
+        Late = Timeout;
     }
 }
 

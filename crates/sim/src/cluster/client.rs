@@ -8,6 +8,8 @@ use quorate_types::{Consistency, KeyspaceId, Version, WriteOutcome};
 use quorate_wire::{ExpiryRequest, Request, RequestBody, Response};
 
 use super::tasks::Task;
+#[doc(hidden)]
+pub use crate::deprecated::client::*;
 use crate::kernel::Kernel;
 
 /// The response to a write.

@@ -94,6 +94,11 @@ impl Trace {
         self.events
     }
 
+    /// The hashes at regular intervals of events, which [`Trace::diverges_from`] compares.
+    pub fn checkpoints(&self) -> &[u64] {
+        &self.checkpoints
+    }
+
     /// The last events, oldest first.
     pub fn last(&self) -> impl Iterator<Item = &TraceEvent> {
         self.last.iter()
