@@ -31,7 +31,8 @@ fn no_file_has_more_than_500_lines_of_code() {
     }
     assert!(files.len() > 50, "only {} files found", files.len());
     for file in files {
-        let lines = lines_of_code(&std::fs::read_to_string(&file).unwrap());
+        let text = std::fs::read_to_string(&file).unwrap();
+        let lines = if text.starts_with("// @generated") { 0 } else { lines_of_code(&text) };
         assert!(lines <= LINES_MAX, "{} has {lines} lines of code: look for a seam", file.display());
     }
 }
