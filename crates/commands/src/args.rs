@@ -115,7 +115,7 @@ impl<'a> Args<'a> {
     }
 
     /// All arguments.
-    pub(crate) fn iter(self) -> impl DoubleEndedIterator<Item = &'a [u8]> {
+    pub(crate) fn iter(self) -> impl DoubleEndedIterator<Item = &'a [u8]> + ExactSizeIterator + Clone {
         (0..self.len()).map(move |at| self.at(at))
     }
 

@@ -1,23 +1,25 @@
 //! What the commands on hashes, sets, sorted sets and lists have in common.
 //!
 //! A command works on the encoded value. A read scans it, and a write copies the unchanged parts around the elements that it
-//! changes. Several members are looked up in one scan, so the time for `m` arguments and `n` elements is O((n + m) log m).
+//! changes. Several members are looked up through [`Members`], so the time for `m` arguments and `n` elements is O(n + m).
+//! Only the members that are written to a set or sorted set are sorted, and their number is bounded by the size of a value.
 //!
 //! These commands check their arguments when they run, because Redis reports some faults only if the key exists.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_types::collection::{Builder, Collection, Element, Kind, score_text};
 use quorate_wire::Reply;
 
+use self::members::Members;
 use crate::args::{Args, SYNTAX_ERROR, unsupported};
 use crate::state::KeyState;
 use crate::statement::{Parsed, Part, Statement};
 
 pub(crate) mod hashes;
 pub(crate) mod lists;
+mod members;
 mod random;
 mod ranges;
 pub(crate) mod scan;
@@ -70,43 +72,41 @@ fn find<'a>(collection: Collection<'a>, member: &[u8]) -> Option<Element<'a>> {
     collection.iter().find(|element| element.member == member)
 }
 
-/// The element of each of `members`, if it has one.
-fn find_all<'a, 'm>(
-    collection: Collection<'a>,
-    members: impl Iterator<Item = &'m [u8]>,
-) -> BTreeMap<&'m [u8], Option<Element<'a>>> {
-    let mut found: BTreeMap<_, _> = members.map(|member| (member, None)).collect();
-    for element in collection.iter() {
-        if let Some(slot) = found.get_mut(element.member) {
-            *slot = Some(element);
-        }
-    }
-    found
-}
-
 /// `HMGET`, `SMISMEMBER` and `ZMSCORE`: one reply for each member in the arguments.
 fn reply_for_each(
     args: &Args<'_>,
-    collection: Collection<'_>,
+    key: &KeyState,
+    kind: Kind,
     reply: fn(Option<Element<'_>>) -> Reply,
 ) -> Outcome {
-    let found = find_all(collection, args.skip(2).iter());
-    let elements = || args.skip(2).iter().map(|member| found[member]);
+    let found = Members::found(key, key.collection(kind)?, args.skip(2).iter());
+    let elements = || args.skip(2).iter().map(|member| found.get(member));
     check_reply_size(elements().flatten().map(|element| element.value.len()))?;
     Ok(Reply::Array(elements().map(reply).collect()))
 }
 
-/// Checks a reply with elements of these `lengths`. It stops reading them at the limit.
-fn check_reply_size(mut lengths: impl Iterator<Item = usize>) -> Result<(), &'static str> {
+/// Checks a reply with elements of these `lengths`, before it is built. It stops reading them at the limit.
+pub fn check_reply_size(mut lengths: impl Iterator<Item = usize>) -> Result<(), &'static str> {
     let left =
         lengths.try_fold(REPLY_BYTES_MAX, |left, length| left.checked_sub(length + REPLY_ELEMENT_BYTES));
     left.map(drop).ok_or(REPLY_TOO_LARGE)
 }
 
+/// False if no collection with all `elements` can be stored in `key`. It tells so before any of them is copied.
+fn may_fit<'a>(key: &KeyState, elements: impl Iterator<Item = Element<'a>>) -> bool {
+    elements.map(|element| 1 + element.member.len() + element.value.len()).sum::<usize>()
+        <= key.collection_bytes_max()
+}
+
 /// `HDEL`, `SREM` and `ZREM`.
 fn remove_members(args: &Args<'_>, key: &mut KeyState, kind: Kind) -> Outcome {
-    let members: BTreeSet<_> = args.skip(2).iter().collect();
-    remove_where(key, kind, |element| members.contains(element.member)).map(Reply::count)
+    let old = key.collection(kind)?;
+    let (named, mut new) = (Members::candidates(key, old, args.skip(2).iter()), Builder::replacing(old));
+    let removed = copy_except(&mut new, old, |element| named.contains(element.member));
+    if removed > 0 {
+        key.store(new)?;
+    }
+    Ok(Reply::count(removed))
 }
 
 /// Removes the elements that match, and returns their number. `matches` sees each element once, in order.

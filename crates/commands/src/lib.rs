@@ -46,9 +46,9 @@ mod table;
 
 pub use apply::is_unconditional;
 pub use args::{Args, NOT_A_NUMBER, OwnedArgs, SYNTAX_ERROR, Span, integer, unsupported, wrong_arity};
-pub use collections::REPLY_TOO_LARGE;
-pub use collections::scan::PATTERN_TOO_SLOW;
+pub use collections::{REPLY_TOO_LARGE, check_reply_size};
 pub use expiry::expiry_option;
+pub use glob::PATTERN_TOO_SLOW;
 pub use host::{Aborted, Host, Interpreter};
 pub use program::{Environment, run_program};
 pub use quorate_wire::{Publication, Reply, Script};

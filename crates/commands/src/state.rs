@@ -97,18 +97,27 @@ impl KeyState {
     /// Writes a collection and keeps the expiry, or deletes the key if the collection is empty.
     pub(crate) fn store(&mut self, collection: Builder) -> Result<(), String> {
         let value = collection.finish();
-        let bytes = value.as_ref().map_or(0, Bytes::len);
-        // A collection from before the limit was lowered can still shrink.
-        if bytes > self.bytes().len() && self.check_size(bytes).is_err() {
-            return Err(format!(
-                "UNSUPPORTED the collection exceeds maximum allowed size (value_bytes_max = {}); nothing was written. \
-                 Remove elements, or spread them over several keys",
-                self.value_bytes_max
-            ));
+        if value.as_ref().map_or(0, Bytes::len) > self.collection_bytes_max() {
+            return Err(self.refuse_collection());
         }
         self.write(value, ExpiryRequest::Keep);
         self.is_validated = true;
         Ok(())
+    }
+
+    /// The size of the largest collection that may replace the value. One from before the limit was lowered can still shrink.
+    pub(crate) fn collection_bytes_max(&self) -> usize {
+        self.bytes().len().max(self.value_bytes_max as usize)
+    }
+
+    /// The error for a collection above [`KeyState::collection_bytes_max`], which aborts the program.
+    pub(crate) fn refuse_collection(&mut self) -> String {
+        self.is_oversized = true;
+        format!(
+            "UNSUPPORTED the collection exceeds maximum allowed size (value_bytes_max = {}); nothing was written. \
+             Remove elements, or spread them over several keys",
+            self.value_bytes_max
+        )
     }
 
     pub(crate) fn check_size(&mut self, bytes: usize) -> Result<(), CommandError> {

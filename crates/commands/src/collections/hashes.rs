@@ -1,14 +1,12 @@
 //! Commands on hashes.
 
-use std::collections::BTreeMap;
-
 use quorate_types::collection::Kind::Hash;
 use quorate_types::collection::{Builder, Element};
 use quorate_wire::{CommandError, Reply};
 
 use super::{
-    Outcome, find, length, member, presence, random, read, removal, remove_members, reply_for_each, scan,
-    value, with_value, write,
+    Members, Outcome, find, length, may_fit, member, presence, random, read, removal, remove_members,
+    reply_for_each, scan, value, with_value, write,
 };
 use crate::args::{Args, integer, wrong_arity};
 use crate::numbers;
@@ -81,7 +79,7 @@ fn value_length(args: &Args<'_>, key: &KeyState) -> Outcome {
 }
 
 fn get_each(args: &Args<'_>, key: &KeyState) -> Outcome {
-    reply_for_each(args, key.collection(Hash)?, value_or_null)
+    reply_for_each(args, key, Hash, value_or_null)
 }
 
 fn all<Item>(key: &KeyState, reply: fn(Element<'_>) -> Item) -> Result<Vec<Item>, String> {
@@ -95,16 +93,17 @@ fn set(args: &Args<'_>, key: &mut KeyState) -> Outcome {
     if args.len() == 4 {
         return set_field(key, args.at(2), args.at(3));
     }
-    let fields = (2..args.len()).step_by(2).map(|at| (args.at(at), args.at(at + 1)));
-    let mut unwritten = BTreeMap::new();
-    unwritten.extend(fields.clone());
     let old = key.collection(Hash)?;
+    let fields = (2..args.len()).step_by(2).map(|at| Element::field(args.at(at), args.at(at + 1)));
+    let given = Members::to_write(key, fields).filter(|given| may_fit(key, given.elements().iter().copied()));
+    let Some(given) = given else { return Err(key.refuse_collection()) };
+    let mut unwritten: Vec<_> = given.elements().iter().map(Some).collect();
     let mut new = Builder::replacing(old);
     for field in old.iter() {
-        new.push(Element::field(field.member, unwritten.remove(field.member).unwrap_or(field.value)));
+        new.push(*given.position(field.member).and_then(|at| unwritten[at].take()).unwrap_or(&field));
     }
-    let added = unwritten.len();
-    new.extend(fields.filter_map(|(name, _)| Some(Element::field(name, unwritten.remove(name)?))));
+    let added = unwritten.iter().flatten().count();
+    new.extend(unwritten.into_iter().flatten().copied());
     key.store(new)?;
     Ok(Reply::count(added))
 }

@@ -6,8 +6,8 @@ use quorate_wire::Reply;
 
 use super::End::{self, Back, Front};
 use super::{
-    Outcome, at_least, check_one_key, length, magnitude, member, pop_count, pop_named, positions, read,
-    removal, remove_where, signed_count, slice, splice, write,
+    Outcome, at_least, check_one_key, length, magnitude, may_fit, member, pop_count, pop_named, positions,
+    read, removal, remove_where, signed_count, slice, splice, write,
 };
 use crate::args::{Args, SYNTAX_ERROR, wrong_arity};
 use crate::spec::Spec;
@@ -119,6 +119,9 @@ fn limit(given: usize, available: usize) -> usize {
 
 fn push(args: &Args<'_>, key: &mut KeyState, end: End) -> Outcome {
     let (list, elements) = (key.collection(List)?, args.skip(2).iter().map(Element::new));
+    if !may_fit(key, elements.clone()) {
+        return Err(key.refuse_collection());
+    }
     let len = list.len();
     key.store(match end {
         Front => splice(list, 0..0, elements.rev()),

@@ -1,7 +1,5 @@
 //! Chooses random elements of a collection.
 
-use std::collections::BTreeSet;
-
 use quorate_types::collection::{Collection, Element, Kind};
 use quorate_wire::Reply;
 
@@ -61,23 +59,19 @@ fn repeating<'a>(
 }
 
 fn distinct<'a>(key: &KeyState, count: usize, collection: Collection<'a>) -> Vec<Element<'a>> {
-    let chosen = distinct_positions(key, count, collection.len());
-    collection
-        .iter()
-        .enumerate()
-        .filter_map(|(at, element)| chosen.contains(&at).then_some(element))
-        .collect()
+    let chosen = collection.iter().zip(subset(key, count, collection.len()));
+    chosen.filter_map(|(element, is_chosen)| is_chosen.then_some(element)).collect()
 }
 
-/// `count` of the positions below `len`, or all of them. Each subset is equally likely (Floyd's algorithm).
-pub(super) fn distinct_positions(key: &KeyState, count: usize, len: usize) -> BTreeSet<usize> {
-    let mut chosen = BTreeSet::new();
+/// Whether each of `len` positions is among `count` random ones. Each subset is equally likely (Floyd's algorithm).
+pub(super) fn subset(key: &KeyState, count: usize, len: usize) -> Vec<bool> {
+    let mut is_chosen = vec![false; len];
     for last in len.saturating_sub(count)..len {
-        if !chosen.insert(below(key, last + 1)) {
-            chosen.insert(last);
-        }
+        let drawn = below(key, last + 1);
+        let at = if is_chosen[drawn] { last } else { drawn };
+        is_chosen[at] = true;
     }
-    chosen
+    is_chosen
 }
 
 fn below(key: &KeyState, end: usize) -> usize {

@@ -5,13 +5,8 @@ use quorate_wire::Reply;
 
 use super::{Outcome, bulk, member, value};
 use crate::args::{Args, SYNTAX_ERROR};
-use crate::glob;
+use crate::glob::{self, PATTERN_TOO_SLOW};
 use crate::state::KeyState;
-
-/// Bounds the time of a call, in which a long pattern could be tried at each byte of a long member.
-const MATCH_STEPS_MAX: usize = 1 << 25;
-/// The reply to a pattern that takes too long to match.
-pub const PATTERN_TOO_SLOW: &str = "UNSUPPORTED matching takes more than 33554432 steps (match_steps_max): use a shorter pattern, or filter in the client";
 
 pub(super) fn matching(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
     // Like Redis 7.2, this accepts a negative or empty cursor: some clients send an empty one first.
@@ -20,7 +15,7 @@ pub(super) fn matching(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
     }
     let collection = key.collection(kind)?;
     let pattern = if collection.is_empty() { None } else { parse_pattern(args)? };
-    let (mut found, mut steps) = (Vec::new(), MATCH_STEPS_MAX);
+    let (mut found, mut steps) = (Vec::new(), glob::STEPS_MAX);
     for element in collection.iter() {
         if let Some(pattern) = pattern
             && !glob::matches_within(pattern, element.member, &mut steps).ok_or(PATTERN_TOO_SLOW)?

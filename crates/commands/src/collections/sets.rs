@@ -5,8 +5,8 @@ use quorate_types::collection::{Builder, Element};
 use quorate_wire::Reply;
 
 use super::{
-    Outcome, check_one_key, find, length, member, pop_count, presence, random, read, removal, remove_members,
-    remove_where, reply_for_each, scan, write,
+    Members, Outcome, check_one_key, find, length, member, pop_count, presence, random, read, removal,
+    remove_members, remove_where, reply_for_each, scan, write,
 };
 use crate::args::Args;
 use crate::spec::Spec;
@@ -67,16 +67,16 @@ fn contains(args: &Args<'_>, key: &KeyState) -> Outcome {
 }
 
 fn contains_each(args: &Args<'_>, key: &KeyState) -> Outcome {
-    reply_for_each(args, key.collection(Set)?, presence)
+    reply_for_each(args, key, Set, presence)
 }
 
 fn add(args: &Args<'_>, key: &mut KeyState) -> Outcome {
     let mut rest = key.collection(Set)?;
-    let mut members: Vec<_> = args.skip(2).iter().collect();
-    members.sort_unstable();
-    members.dedup();
+    let Some(given) = Members::to_write(key, args.skip(2).iter().map(Element::new)) else {
+        return Err(key.refuse_collection());
+    };
     let (mut new, mut added) = (Builder::replacing(rest), 0);
-    for member in members {
+    for Element { member, .. } in given.sorted() {
         new.append(rest.take_while(|element| element.member < member));
         if rest.iter().next().is_none_or(|next| next.member != member) {
             new.push(Element::new(member));
@@ -93,8 +93,7 @@ fn add(args: &Args<'_>, key: &mut KeyState) -> Outcome {
 fn pop(args: &Args<'_>, key: &mut KeyState) -> Outcome {
     let count = pop_count(args)?;
     let set = key.collection(Set)?;
-    let chosen = random::distinct_positions(key, count.unwrap_or(1), set.len());
-    let mut is_chosen = (0..set.len()).map(|position| chosen.contains(&position));
+    let mut is_chosen = random::subset(key, count.unwrap_or(1), set.len()).into_iter();
     let mut popped = Vec::new();
     remove_where(key, Set, |element| {
         let is_popped = is_chosen.next() == Some(true);

@@ -1,7 +1,5 @@
 //! Commands on sorted sets.
 
-use std::collections::BTreeMap;
-
 use quorate_types::collection::Kind::SortedSet;
 use quorate_types::collection::{Builder, Collection, Element, parse_score};
 use quorate_wire::Reply;
@@ -9,7 +7,7 @@ use quorate_wire::Reply;
 use super::End::{self, Back, Front};
 use super::ranges::{self, By};
 use super::{
-    Outcome, copy_except, find, find_all, length, member, pop_count, pop_named, random, read, removal,
+    Members, Outcome, copy_except, find, length, member, pop_count, pop_named, random, read, removal,
     remove_members, reply_for_each, scan, score, with_score, write,
 };
 use crate::args::{Args, SYNTAX_ERROR, wrong_arity};
@@ -113,7 +111,7 @@ fn score_of(args: &Args<'_>, key: &KeyState) -> Outcome {
 }
 
 fn score_of_each(args: &Args<'_>, key: &KeyState) -> Outcome {
-    reply_for_each(args, key.collection(SortedSet)?, score_or_null)
+    reply_for_each(args, key, SortedSet, score_or_null)
 }
 
 fn rank(args: &Args<'_>, key: &KeyState, from: End) -> Outcome {
@@ -194,15 +192,18 @@ fn add(args: &Args<'_>, key: &mut KeyState) -> Outcome {
     let given: Option<Vec<_>> = (first..args.len()).step_by(2).map(parse).collect();
     let given = given.ok_or("ERR value is not a valid float")?;
     let set = key.collection(SortedSet)?;
-    let mut named = find_all(set, given.iter().map(|element| element.member));
+    let mut named = Members::found(key, set, given.iter().map(|element| element.member));
     let (mut added, mut changed, mut last) = (0, 0, None);
     for Element { member, score, .. } in given {
-        let current = named.entry(member).or_default();
+        let current = named.get(member);
         last = options.apply(current.map(|old| old.score), score)?.map(|new| Element::scored(member, new));
-        if last.is_some() && last != *current {
+        if let Some(new) = last.filter(|_| last != current) {
             added += i64::from(current.is_none());
             changed += 1;
-            *current = last;
+            named.insert(new);
+        }
+        if !named.may_fit(key) {
+            return Err(key.refuse_collection());
         }
     }
     let count = if options.counts_changed { changed } else { added };
@@ -214,16 +215,14 @@ fn add(args: &Args<'_>, key: &mut KeyState) -> Outcome {
 }
 
 /// The sorted set `rest`, with the elements in `named` instead of those that have the same members.
-fn merge(mut rest: Collection<'_>, named: &BTreeMap<&[u8], Option<Element<'_>>>) -> Builder {
-    let mut inserted: Vec<_> = named.values().flatten().copied().collect();
-    inserted.sort_unstable_by(Element::order);
+fn merge(mut rest: Collection<'_>, named: &Members<'_>) -> Builder {
     let mut new = Builder::replacing(rest);
-    for next in inserted.into_iter().map(Some).chain([None]) {
+    for next in named.sorted().into_iter().map(Some).chain([None]) {
         let lower = match next {
             Some(next) => rest.take_while(|element| element.order(&next).is_lt()),
             None => rest,
         };
-        copy_except(&mut new, lower, |element| named.contains_key(element.member));
+        copy_except(&mut new, lower, |element| named.contains(element.member));
         new.extend(next);
     }
     new

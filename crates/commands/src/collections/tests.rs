@@ -1,5 +1,7 @@
 //! What a comparison with Redis cannot show: limits, damaged values, and randomness.
 
+use std::collections::BTreeMap;
+
 use quorate_types::collection::MARK;
 use quorate_wire::{Command, CommandError, CommandResult, Condition};
 
@@ -39,6 +41,27 @@ fn a_write_beyond_the_size_of_a_value_is_refused_whole_and_a_removal_never() {
         run(&mut key, removal);
         assert!(key.is_written && key.value.is_some(), "{removal}");
     }
+}
+
+#[test]
+fn a_write_with_more_arguments_than_fit_is_refused_unless_they_repeat_or_are_skipped() {
+    let distinct: String = (0..200).flat_map(|number| [" 1 ".to_owned(), number.to_string()]).collect();
+    let small = |first| KeyState { value_bytes_max: 100, ..key_after(first) };
+    for (first, write) in [
+        ("HSET k a 1", "HSET k f"),
+        ("SADD k a", "SADD k"),
+        ("ZADD k 1 a", "ZADD k"),
+        ("RPUSH k a", "LPUSH k"),
+    ] {
+        let (mut key, end) = (small(first), if write == "HSET k f" { " v" } else { "" });
+        assert_refused(&mut key, &format!("{write}{distinct}{end}"), "value_bytes_max");
+        assert!(key.is_oversized, "{write}");
+        assert_refused(&mut small("SET k v"), &format!("{write}{distinct}{end}"), WRONG_TYPE);
+    }
+    let replaced = format!("HSET k a {} b 2 a 3", "x".repeat(200));
+    assert_eq!(run(&mut small("HSET k a 1"), &replaced), Reply::Integer(1));
+    assert_eq!(run(&mut small("SADD k a"), &format!("SADD k{}", " b a".repeat(200))), Reply::Integer(1));
+    assert_eq!(run(&mut small("ZADD k 2 7"), &format!("ZADD k XX CH{distinct}")), Reply::Integer(1));
 }
 
 #[test]
