@@ -31,6 +31,8 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "Sets a bit of a value, and returns the old one.";
 };
 
+const WORD_BITS: usize = u64::BITS as usize;
+
 fn count(args: &Args<'_>, key: &KeyState) -> Outcome {
     let value = key.string()?;
     let bits = match args.len() {
@@ -42,7 +44,9 @@ fn count(args: &Args<'_>, key: &KeyState) -> Outcome {
         },
         _ => return Err(SYNTAX_ERROR.into()),
     };
-    Ok(Reply::count(masks(bits).map(|(at, mask)| (value[at] & mask).count_ones()).sum::<u32>()))
+    let [before, words, after] = split_at_words(bits);
+    let at_ends = masks(before).chain(masks(after)).map(|(at, mask)| (value[at] & mask).count_ones());
+    Ok(Reply::count(at_ends.sum::<u32>() + words_of(value, &words).map(u64::count_ones).sum::<u32>()))
 }
 
 fn position(args: &Args<'_>, key: &KeyState) -> Outcome {
@@ -59,10 +63,14 @@ fn position(args: &Args<'_>, key: &KeyState) -> Outcome {
     let bits = bit_range(value, start.unwrap_or(0), end.unwrap_or(-1), unit);
     // Without an end, the value counts as followed by zeros.
     let beyond = (wanted == 0 && end.is_none() && !bits.is_empty()).then_some(bits.end);
-    let found = masks(bits).find_map(|(at, mask)| {
-        let matching = mask & if wanted == 1 { value[at] } else { !value[at] };
-        (matching != 0).then_some(at * 8 + matching.leading_zeros() as usize)
-    });
+    let [before, words, after] = split_at_words(bits);
+    let without = if wanted == 1 { 0 } else { u64::MAX };
+    let skipped = words_of(value, &words).take_while(|word| *word == without).count();
+    let found =
+        masks(before).chain(masks(words.start + skipped * WORD_BITS..after.end)).find_map(|(at, mask)| {
+            let matching = mask & if wanted == 1 { value[at] } else { !value[at] };
+            (matching != 0).then_some(at * 8 + matching.leading_zeros() as usize)
+        });
     Ok(found.or(beyond).map_or(Reply::Integer(-1), Reply::count))
 }
 
@@ -81,6 +89,17 @@ fn bit_range(value: &[u8], start: i64, end: i64, unit_bits: usize) -> Range<usiz
     let absolute = |at: i64| if at < 0 { (units + at).max(0) } else { at };
     let (start, end) = (absolute(start), absolute(end).min(units - 1));
     if start > end { 0..0 } else { start as usize * unit_bits..(end as usize + 1) * unit_bits }
+}
+
+/// Splits `bits` into the whole words among them, and the bits before and after those.
+fn split_at_words(bits: Range<usize>) -> [Range<usize>; 3] {
+    let start = bits.start.next_multiple_of(WORD_BITS).min(bits.end);
+    let end = (bits.end - bits.end % WORD_BITS).max(start);
+    [bits.start..start, start..end, end..bits.end]
+}
+
+fn words_of(value: &[u8], bits: &Range<usize>) -> impl Iterator<Item = u64> {
+    value[bits.start / 8..bits.end / 8].as_chunks().0.iter().copied().map(u64::from_ne_bytes)
 }
 
 /// The position of each byte that has some of `bits`, and the mask of those.
@@ -216,4 +235,32 @@ fn wrap(field: BitField, number: i128) -> i64 {
 
 fn lowest(field: BitField) -> i128 {
     if field.is_signed { -(1 << (field.bits - 1)) } else { 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{OwnedArgs, call};
+
+    #[test]
+    fn words_give_the_same_counts_and_positions_as_single_bits() {
+        let value = [&[0; 17][..], &[0x10], &[0xff; 19]].concat();
+        let bit = |at: &usize| value[at / 8] >> (7 - at % 8) & 1;
+        let mut key = KeyState { value: Some(value.clone().into()), ..KeyState::default() };
+        let mut run = |line: String| call(&line.split(' ').collect::<OwnedArgs>().args(), &mut key);
+        let ends = [0, 3, 63, 64, 65, 128, 139, 140, 144, 191, 192, 255, 256, 295];
+        for (start, end) in ends.into_iter().flat_map(|start| ends.map(|end| (start, end))) {
+            let ones = (start..=end).filter(|at| bit(at) == 1).count();
+            assert_eq!(run(format!("BITCOUNT k {start} {end} BIT")), Reply::count(ones), "{start} {end}");
+            for wanted in [0, 1] {
+                let first =
+                    (start..=end).find(|at| bit(at) == wanted).map_or(Reply::Integer(-1), Reply::count);
+                assert_eq!(
+                    run(format!("BITPOS k {wanted} {start} {end} BIT")),
+                    first,
+                    "{wanted} {start} {end}"
+                );
+            }
+        }
+    }
 }

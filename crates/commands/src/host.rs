@@ -4,7 +4,6 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::collection::has_mark;
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_wire::{ChannelRequest, Program, Publication, Reply, Script};
 
@@ -130,12 +129,6 @@ impl<'a> Host<'a> {
     ) -> Result<Reply, Aborted> {
         self.is_read_only = script.is_read_only;
         interpreter.run(script, self)
-    }
-
-    /// Whether the key holds a collection on which a command can take long enough to be worth reading the clock.
-    pub(crate) fn has_large_collection(&self) -> bool {
-        const SMALL_BYTES: usize = 1 << 10;
-        self.state.bytes().len() > SMALL_BYTES && has_mark(self.state.bytes())
     }
 
     pub(crate) fn into_publications(self) -> Vec<Publication> {

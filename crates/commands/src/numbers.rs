@@ -84,6 +84,8 @@ fn fixed_point(text: &str) -> Option<i128> {
     let Some(kept) = (whole.len() + PLACES).checked_add_signed(exponent.parse::<i16>().ok()?.into()) else {
         return Some(0);
     };
+    // After this many appended zeros, a number has overflowed or is zero.
+    let kept = kept.min(number.len() + i128::MAX.ilog10() as usize + 1);
     let mut digits = whole.chars().chain(fraction.chars()).chain(std::iter::repeat('0'));
     let append = |size: i128, digit: char| size.checked_mul(10)?.checked_add(digit.to_digit(10)?.into());
     let size = digits.by_ref().take(kept).try_fold(0, append)?.checked_add((digits.next()? >= '5').into())?;

@@ -59,6 +59,11 @@ fn may_be_slow(program: &Program) -> bool {
     program.has_script() || program.instructions.len() > FEW_INSTRUCTIONS
 }
 
+fn is_one_write(instructions: &[Instruction]) -> bool {
+    let [Instruction::Command(buffer, spans)] = instructions else { return false };
+    find(Args::new(buffer, 0, spans).at(0)).is_some_and(|command| command.access == Access::Write)
+}
+
 /// Runs `program` on the `state` of `key`. The caller has checked its `watch`.
 pub fn run_program(
     program: &Program,
@@ -101,9 +106,8 @@ fn run_instructions(
                 let only_reads = || find(args.at(0)).is_some_and(|command| command.access == Access::Read);
                 match &mut environment.interpreter {
                     _ if returned > RESULT_BYTES_MAX && only_reads() => omitted(),
-                    Some(interpreter) if instructions.len() > 1 && host.has_large_collection() => {
-                        interpreter.run_timed(&args, host)?
-                    }
+                    // Any command may be slow, by its value or by its arguments, and a transaction has a thousand.
+                    Some(interpreter) if instructions.len() > 1 => interpreter.run_timed(&args, host)?,
                     _ => host.run_command(&args)?,
                 }
             }
@@ -114,9 +118,80 @@ fn run_instructions(
             }
         };
         let bytes = reply.bytes();
-        let is_large = bytes > SMALL_REPLY_BYTES;
+        // The reply to a single write is bounded by its value. Omitting that of a pop would lose the elements.
+        let is_large = bytes > SMALL_REPLY_BYTES && !is_one_write(instructions);
         returned += if is_large { bytes } else { 0 };
         replies.push(if is_large && returned > RESULT_BYTES_MAX { omitted() } else { reply });
     }
     Ok(replies)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_types::collection::{Element, Kind, encode};
+    use quorate_wire::Script;
+
+    use super::*;
+    use crate::OwnedArgs;
+
+    /// Each command takes a millisecond, and the third is one too many.
+    #[derive(Debug)]
+    struct SlowCommands;
+
+    impl Interpreter for SlowCommands {
+        fn run(&mut self, _: &Script, _: &mut Host<'_>) -> Result<Reply, Aborted> {
+            unreachable!("these programs have no script")
+        }
+
+        fn run_timed(&mut self, args: &Args<'_>, host: &mut Host<'_>) -> Result<Reply, Aborted> {
+            host.time_used += Duration::from_millis(1);
+            if host.time_used.as_millis() < 3 { host.run_command(args) } else { Err(Aborted("slow".into())) }
+        }
+    }
+
+    fn run(state: &mut KeyState, lines: &[&str]) -> Output {
+        let instruction = |line: &&str| line.split(' ').collect::<OwnedArgs>().args().to_instruction();
+        let program = Program { instructions: lines.iter().map(instruction).collect(), ..Program::default() };
+        let mut environment =
+            Environment { interpreter: Some(Box::new(SlowCommands)), ..Environment::default() };
+        run_program(&program, Some(b"k"), state, &mut environment)
+    }
+
+    #[test]
+    fn every_command_of_a_transaction_counts_against_its_time() {
+        for lines in [["SETBIT k 8000000 1", "BITCOUNT k", "BITPOS k 1"], ["SADD k a", "SSCAN k 0", "DEL k"]]
+        {
+            let mut state = KeyState { value_bytes_max: 1 << 20, ..KeyState::default() };
+            assert_eq!(run(&mut state, &lines), Output::Aborted("slow".into()));
+            assert!(state.value.is_none() && !state.is_written);
+        }
+    }
+
+    #[test]
+    fn a_pop_of_a_whole_list_returns_all_that_it_removes() {
+        let list = encode(Kind::List, std::iter::repeat_n(Element::new(b"a"), 250_000)).unwrap();
+        let mut state = KeyState { value: Some(list), value_bytes_max: 1 << 20, ..KeyState::default() };
+        let Output::Finished { replies, .. } = run(&mut state, &["LPOP k 250000"]) else { panic!("aborted") };
+        assert!(replies[0].bytes() > RESULT_BYTES_MAX);
+        assert!(replies == [Reply::Array(vec![Reply::Bulk("a".into()); 250_000])] && state.value.is_none());
+    }
+
+    #[test]
+    fn a_read_that_repeats_a_value_beyond_the_limit_gets_no_result() {
+        let mut state = KeyState { value: Some(vec![b'a'; 1 << 20].into()), ..KeyState::default() };
+        let Output::Finished { replies, .. } = run(&mut state, &["MGET k k k k k k k k k"]) else {
+            panic!("aborted")
+        };
+        assert!(matches!(&replies[..], [Reply::Error(error)] if error.starts_with("NORESULT ")));
+    }
+
+    #[test]
+    fn a_small_range_does_not_keep_its_value_in_memory() {
+        let mut state = KeyState { value: Some(vec![b'a'; 1_000].into()), ..KeyState::default() };
+        let Output::Finished { replies, .. } = run(&mut state, &["GETRANGE k 0 1"]) else {
+            panic!("aborted")
+        };
+        assert_eq!(replies, [Reply::Bulk("aa".into())]);
+        assert!(state.value.unwrap().is_unique());
+    }
 }

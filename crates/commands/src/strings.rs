@@ -164,9 +164,9 @@ fn strlen(_: &Args<'_>, _: Context) -> Parsed {
 
 fn get_range(args: &Args<'_>, _: Context) -> Parsed {
     let (start, end) = (args.number(2)?, args.number(3)?);
+    // After a slice, the next edit in a transaction would copy the whole value, and each reply would keep one such copy.
     Ok(Statement::read(Part::Value, move |key| {
-        let value = key.value.clone().unwrap_or_default();
-        Ok(Reply::Bulk(value.slice_ref(range(key.string()?, start, end))))
+        Ok(Reply::Bulk(Bytes::copy_from_slice(range(key.string()?, start, end))))
     }))
 }
 

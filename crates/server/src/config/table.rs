@@ -271,7 +271,7 @@ section! {
 section! {
     /// Lua scripts of Redis clients; a part of `[limits]`.
     pub struct ScriptsConfig = "limits" {
-        /// Processor time after which a script is stopped. The scripts of one transaction share it. Their shard waits meanwhile.
+        /// Processor time after which a script is stopped. All commands of a transaction share it. Their shard waits meanwhile.
         script_time_max: Duration = millis(100), millis(20) => secs(5);
         /// Maximum memory of the scripts of one shard, and maximum size of a script's reply.
         script_memory_max: ByteSize = mib(32), mib(4) => mib(256);
