@@ -1,9 +1,9 @@
 //! `INFO`: the fields of Redis that apply here, and the section `Kv`.
 
-use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use quorate_auth::Rights;
+use quorate_commands::OwnedArgs;
 use quorate_wire::NodeStatus;
 
 use crate::settings::{REDIS_VERSION, ServerInfo};
@@ -11,7 +11,7 @@ use crate::settings::{REDIS_VERSION, ServerInfo};
 /// The requested sections.
 #[derive(Clone, Debug)]
 pub(crate) struct Sections {
-    names: BTreeSet<String>,
+    names: OwnedArgs,
     may_observe: bool,
 }
 
@@ -19,15 +19,15 @@ pub(crate) struct Sections {
 const FOR_ALL_USERS: [&str; 4] = ["server", "persistence", "replication", "cluster"];
 
 impl Sections {
-    /// Sections by lower-case name; all if `names` is empty.
-    pub(crate) fn new(names: BTreeSet<String>, rights: Rights) -> Sections {
+    /// Sections by name, in any case; all if `names` is empty.
+    pub(crate) fn new(names: OwnedArgs, rights: Rights) -> Sections {
         Sections { names, may_observe: rights.contains(Rights::OBSERVE) }
     }
 
     fn has(&self, name: &str) -> bool {
-        let all = ["all", "everything", "default"];
+        let (names, words) = (self.names.args(), ["all", "everything", "default", name]);
         let is_requested =
-            self.names.is_empty() || all.iter().chain([&name]).any(|word| self.names.contains(*word));
+            names.len() == 0 || (0..names.len()).any(|at| words.iter().any(|word| names.is(at, word)));
         is_requested && (self.may_observe || FOR_ALL_USERS.contains(&name))
     }
 }

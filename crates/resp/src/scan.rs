@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::glob;
+use quorate_commands::{PATTERN_TOO_SLOW, glob};
 use quorate_types::collection::type_name;
 use quorate_types::{Consistency, KeyspaceId, Mono, PageStart, PartitionId, Record, Token};
 use quorate_wire::{Entries, RequestBody, ResponseBody, ScanQuery, ScanTicket, ScannedPage, Scanner};
@@ -33,6 +33,8 @@ const PAGE_ENTRIES_MAX: u32 = 1_000;
 /// The most keys that `KEYS` examines, and the bytes of found keys after which a call ends.
 pub(crate) const KEYS_LISTED_MAX: usize = 100_000;
 const FOUND_BYTES_MAX: usize = 64 << 20;
+/// Each byte of a key adds this many steps to `match_steps_max`, so that a plain pattern works for any number of keys.
+const MATCH_STEPS_PER_BYTE: usize = 8;
 
 /// One call of `SCAN`.
 #[derive(Debug)]
@@ -55,6 +57,8 @@ pub(crate) struct Scan {
     found: Vec<Bytes>,
     found_bytes: usize,
     seen: usize,
+    /// The steps that matching may still take.
+    match_steps: usize,
     end: Option<Result<u64, String>>,
 }
 
@@ -118,6 +122,7 @@ impl Scan {
             found: Vec::new(),
             found_bytes: 0,
             seen: 0,
+            match_steps: glob::STEPS_MAX,
             end: None,
         }
     }
@@ -198,8 +203,9 @@ impl Scan {
         for (key, record) in std::mem::take(&mut self.unfinished).into_iter().chain(page.entries) {
             if last_place.is_some_and(|last| self.place(&key) >= last) {
                 self.unfinished.push((key, record));
-            } else {
-                self.add(&key, &record);
+            } else if self.add(&key, &record).is_none() {
+                self.end = Some(Err(PATTERN_TOO_SLOW.into()));
+                return;
             }
         }
         let Some(last_place) = last_place else { return self.leave(page.partition) };
@@ -227,16 +233,21 @@ impl Scan {
         self.at.place(Token::of(key, self.hash_seed))
     }
 
-    fn add(&mut self, key: &[u8], record: &Record) {
+    /// Returns `None` if the pattern has used up its steps.
+    fn add(&mut self, key: &[u8], record: &Record) -> Option<()> {
         self.seen += 1;
+        self.match_steps += MATCH_STEPS_PER_BYTE * key.len();
         let pattern = self.wanted.pattern.as_ref();
         let value = record.value.as_deref().unwrap_or_default();
         let has_type = self.wanted.type_name.as_ref().is_none_or(|wanted| wanted == type_name(value));
-        if has_type && pattern.is_none_or(|pattern| glob::matches(pattern, key)) {
+        if has_type
+            && pattern.map_or(Some(true), |it| glob::matches_within(it, key, &mut self.match_steps))?
+        {
             self.found_bytes += key.len();
             // A copy, as the key may share its buffer with the values of its page.
             self.found.push(Bytes::copy_from_slice(key));
         }
+        Some(())
     }
 
     fn stop(&mut self) {
@@ -271,6 +282,9 @@ impl Scan {
         let too_many = matches!((&self.end, self.wanted.reply), (Some(Ok(1..)), ScanReply::Keys));
         let failed =
             matches!((&self.end, self.wanted.reply), (Some(Err(_)), ScanReply::Page | ScanReply::Keys));
+        if let Some(Err(error)) = &self.end {
+            counts.add_limit_of(error);
+        }
         counts.too_many_keys += u64::from(too_many);
         counts.errors += u64::from(too_many || failed);
     }

@@ -4,6 +4,7 @@ mod atomic;
 mod causal;
 mod cluster;
 mod deletion;
+mod largest;
 mod memory;
 mod node;
 mod ordering;

@@ -136,12 +136,10 @@ pub(super) fn hello(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
             return Err("ERR Protocol version is not an integer or out of range".into());
         }
     };
-    let (mut at, mut named) = (2, None);
+    let (mut at, mut named, mut login) = (2, None, None);
     while at < args.len() {
         if args.is(at, "AUTH") && at + 2 < args.len() {
-            if !log_in(call, args.at(at + 1), args.at(at + 2)) {
-                return refuse_login(call, args.at(at + 1));
-            }
+            login = Some((args.at(at + 1), args.at(at + 2)));
             at += 3;
         } else if args.is(at, "SETNAME") && at + 1 < args.len() {
             named = Some(name(args.at(at + 1), "Client names")?);
@@ -150,6 +148,12 @@ pub(super) fn hello(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
             let option = args.text(at);
             return Err(format!("ERR Syntax error in HELLO option '{option}'"));
         }
+    }
+    // As in Redis, only the last `AUTH` counts. Each login costs a hash and an entry in the audit log.
+    if let Some((user, secret)) = login
+        && !log_in(call, user, secret)
+    {
+        return refuse_login(call, user);
     }
     if !call.login.is_authenticated() {
         return Err(HELLO_WITHOUT_AUTH.into());

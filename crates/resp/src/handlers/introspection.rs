@@ -1,7 +1,9 @@
 //! Commands that describe the server: `COMMAND`, `CONFIG`, `INFO` and `TIME`.
 
 use quorate_auth::Rights;
-use quorate_commands::{Access, Args, Keys, SYNTAX_ERROR, glob, unsupported};
+use quorate_commands::{
+    Access, Args, Keys, PATTERN_TOO_SLOW, SYNTAX_ERROR, check_reply_size, glob, unsupported,
+};
 
 use super::script;
 use crate::call::{Call, Command, Handled};
@@ -9,6 +11,9 @@ use crate::encode::Writer;
 use crate::info::Sections;
 use crate::pending::{StatusReply, Work};
 use crate::unsupported::is_among;
+
+/// About the size of the description of one command or subcommand.
+const DESCRIPTION_BYTES: usize = 256;
 
 pub(super) fn count(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     let count = call.commands.len();
@@ -22,7 +27,7 @@ pub(super) fn list(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 
 /// `COMMAND` and `COMMAND INFO`.
 pub(super) fn describe(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
-    let asked = asked(call.commands, args);
+    let asked = asked(call, args)?;
     call.reply(|w| {
         w.array(asked.len());
         for found in asked {
@@ -52,7 +57,7 @@ pub(super) fn help(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 }
 
 pub(super) fn docs(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
-    let asked: Vec<_> = asked(call.commands, args).into_iter().flatten().collect();
+    let asked: Vec<_> = asked(call, args)?.into_iter().flatten().collect();
     call.reply(|w| {
         w.map(asked.len());
         for (command, name) in &asked {
@@ -84,8 +89,7 @@ pub(super) fn get_keys(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 }
 
 pub(super) fn info(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
-    let names = (1..args.len()).map(|at| args.text(at).to_lowercase()).collect();
-    let reply = StatusReply::Info(Sections::new(names, call.login.unaudited()));
+    let reply = StatusReply::Info(Sections::new(args.skip(1).owned(), call.login.unaudited()));
     call.start(Work::Status { reply, taken_over: 0, answer: None })
 }
 
@@ -129,10 +133,15 @@ pub(super) fn config_get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         ("save", String::new()),
         ("timeout", "0".to_owned()),
     ];
-    let matches = |name: &str| {
-        (2..args.len()).any(|at| glob::matches(&args.at(at).to_ascii_lowercase(), name.as_bytes()))
-    };
-    let found: Vec<_> = settings.iter().filter(|(name, _)| matches(name)).collect();
+    let (mut is_asked, mut steps) = (settings.each_ref().map(|_| false), glob::STEPS_MAX);
+    for pattern in (2..args.len()).map(|at| args.at(at).to_ascii_lowercase()) {
+        for ((name, _), is_asked) in settings.iter().zip(&mut is_asked) {
+            let matches = glob::matches_within(&pattern, name.as_bytes(), &mut steps);
+            *is_asked |= matches.ok_or_else(|| refuse(call, PATTERN_TOO_SLOW))?;
+        }
+    }
+    let found: Vec<_> =
+        settings.iter().zip(is_asked).filter_map(|(it, is_asked)| is_asked.then_some(it)).collect();
     call.reply(|w| {
         w.map(found.len());
         for (name, value) in found {
@@ -141,10 +150,17 @@ pub(super) fn config_get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     })
 }
 
+/// Counts the hit of a limit, and returns its error.
+fn refuse(call: &mut Call<'_>, error: &str) -> String {
+    call.effects.counts.add_limit_of(error);
+    error.into()
+}
+
 /// The commands and subcommands that the arguments name, or else all commands, with their full names.
-fn asked<'a>(commands: &'a [Command], args: &Args<'_>) -> Vec<Option<(&'a Command, String)>> {
+fn asked(call: &mut Call<'_>, args: &Args<'_>) -> Result<Vec<Option<(&'static Command, String)>>, String> {
+    let commands = call.commands;
     if args.len() <= 2 {
-        return commands.iter().map(|command| Some((command, command.full_name(None)))).collect();
+        return Ok(commands.iter().map(|command| Some((command, command.full_name(None)))).collect());
     }
     let named = |at| {
         let mut words = args.at(at).splitn(2, |byte| *byte == b'|');
@@ -152,7 +168,11 @@ fn asked<'a>(commands: &'a [Command], args: &Args<'_>) -> Vec<Option<(&'a Comman
         let Some(sub) = words.next() else { return Some((command, command.full_name(None))) };
         Command::find(command.subcommands, sub).map(|sub| (sub, sub.full_name(Some(command))))
     };
-    (2..args.len()).map(named).collect()
+    // A name can be repeated, and its description is a hundred times as long.
+    let described = (2..args.len()).filter_map(named).map(|(command, _)| 1 + command.subcommands.len());
+    check_reply_size(described.map(|count| count * DESCRIPTION_BYTES))
+        .map_err(|error| refuse(call, error))?;
+    Ok((2..args.len()).map(named).collect())
 }
 
 /// The flags of a command in `COMMAND`.

@@ -141,7 +141,7 @@ impl Counts {
         }
     }
 
-    /// Counts the limit that a command on a collection has hit, if `error` is about one.
+    /// Counts the limit on replies or patterns that a command has hit, if `error` is about one.
     pub(crate) fn add_limit_of(&mut self, error: &str) {
         self.collection_replies_too_large += u64::from(error.starts_with(REPLY_TOO_LARGE));
         self.patterns_too_slow += u64::from(error.starts_with(PATTERN_TOO_SLOW));
