@@ -13,7 +13,7 @@ use quorate_wire::{ChangeRefusedKind, Request, RequestBody, Response, ResponseBo
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::Reply;
-use crate::connection::{CallError, Connection, time_left_ms};
+use crate::connection::{CallError, Connection};
 use crate::downgrade::downgrade;
 use crate::error::{Attempt, ClientError, Failure, Trail};
 use crate::inner::Inner;
@@ -35,6 +35,8 @@ pub(crate) struct Call<'a> {
     trail: Trail,
     /// Nodes tried since the last time that all were.
     tried: Vec<usize>,
+    /// How often it was deferred. Like its attempts, this lengthens its pauses.
+    deferrals: u32,
     /// The last indeterminate outcome of a write with a version.
     last_version: Option<LastVersion>,
 }
@@ -50,6 +52,8 @@ struct LastVersion {
 enum Step {
     Done(Reply<ResponseBody>),
     Retry(RetryMode),
+    /// Nothing was sent to this overloaded node, so it does not count as an attempt.
+    Deferred(Arc<Node>, Refusal),
     Failed(ClientError),
 }
 
@@ -71,6 +75,7 @@ impl<'a> Call<'a> {
             until,
             trail: Trail::default(),
             tried: Vec::new(),
+            deferrals: 0,
             last_version: None,
         }
     }
@@ -81,15 +86,24 @@ impl<'a> Call<'a> {
             self.refresh().await;
         }
         loop {
-            let mode = match self.attempt().await {
+            let (mode, deferred) = match self.attempt().await {
                 Step::Done(reply) => return Ok(reply),
                 Step::Failed(error) => return Err(error),
-                Step::Retry(mode) => mode,
+                Step::Retry(mode) if self.is_over(mode) => return Err(self.failure()),
+                Step::Retry(mode) => (mode, None),
+                Step::Deferred(node, reason) => {
+                    self.tried.push(node.index);
+                    self.deferrals += 1;
+                    (RetryMode::OtherNode, Some((node, reason)))
+                }
             };
-            if self.is_over(mode) {
+            self.prepare(mode).await;
+            if Instant::now() >= self.until {
+                if let Some((node, reason)) = deferred {
+                    self.note(&node, Failure::Refused(reason));
+                }
                 return Err(self.failure());
             }
-            self.prepare(mode).await;
         }
     }
 
@@ -135,10 +149,9 @@ impl<'a> Call<'a> {
             return self.failed_at(&node, RetryMode::OtherNode, failure);
         }
         let attempt_until = self.attempt_until(routing.candidates(self.target).len());
-        let left = attempt_until.saturating_duration_since(Instant::now());
-        self.request.time_left_ms = time_left_ms(left);
         match connection.call(&mut self.request, attempt_until).await {
             Ok(response) => self.on_response(&node, connection.node, response),
+            Err(CallError::Deferred(reason)) => Step::Deferred(node, reason),
             Err(CallError::Unencodable(error)) => Step::Failed(ClientError::Unencodable(error)),
             Err(CallError::Lost(lost)) => {
                 node.note_failure();
@@ -232,7 +245,7 @@ impl<'a> Call<'a> {
             self.tried.clear();
         }
         if everywhere || matches!(mode, RetryMode::AfterPause | RetryMode::SameVersion { .. }) {
-            let pause = self.client.pause(self.trail.attempts.len() as u32);
+            let pause = self.client.pause(self.trail.attempts.len() as u32 + self.deferrals);
             sleep_until((Instant::now() + pause).min(self.until)).await;
         }
     }

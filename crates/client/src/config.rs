@@ -14,7 +14,7 @@ pub struct ClientConfig {
     pub cluster: Option<(ClusterId, String)>,
     /// Connections per node.
     pub connections_per_node: usize,
-    /// Concurrent requests on one connection; above, they wait.
+    /// Concurrent requests on one connection; above, they wait. An overloaded node gets fewer.
     pub in_flight_max: usize,
     /// Bytes of concurrent large requests (64 KiB and more) on one connection; above, they wait.
     pub in_flight_bytes_max: usize,

@@ -13,13 +13,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_transport::{Connection as Wire, FrameSink, SendError};
-use quorate_types::NodeId;
+use quorate_types::{NodeId, Refusal};
 use quorate_wire::{Command, Message, Request, RequestBody, Response, Welcome, WireError, decode};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use crate::ClientConfig;
 use crate::pipeline::{Frame, Lost, Pipeline, RequestId, SubmitError};
+use crate::window::{NoPlace, Window};
 
 /// The interval at which deadlines are checked.
 const TICK: Duration = Duration::from_millis(25);
@@ -45,7 +46,7 @@ struct Shared {
     /// A request was submitted, or the connection was dropped.
     wake: Notify,
     ended: AtomicBool,
-    permits: Semaphore,
+    window: Window,
     permits_bytes: Semaphore,
     permits_bytes_max: u32,
 }
@@ -55,6 +56,8 @@ struct Shared {
 pub(crate) enum CallError {
     /// The request was lost.
     Lost(Lost),
+    /// It was not sent, because the node has refused others for this reason.
+    Deferred(Refusal),
     /// It does not fit in a frame.
     Unencodable(WireError),
 }
@@ -72,7 +75,7 @@ impl Connection {
             pipeline: Mutex::new(Pipeline::default()),
             wake: Notify::new(),
             ended: AtomicBool::new(false),
-            permits: Semaphore::new(config.in_flight_max.max(1)),
+            window: Window::new(config),
             permits_bytes: Semaphore::new(permits_bytes_max as usize),
             permits_bytes_max,
         });
@@ -93,12 +96,16 @@ impl Connection {
         !self.shared.ended.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn window(&self) -> &Window {
+        &self.shared.window
+    }
+
     /// Whether this is the first call.
     pub(crate) fn is_first_use(&self) -> bool {
         !self.used.load(Ordering::Relaxed) && !self.used.swap(true, Ordering::Relaxed)
     }
 
-    /// Sends `request` and waits for the response until `until` plus [`ANSWER_GRACE`].
+    /// Sends `request` with the time that it has left, and waits for the response until `until` plus [`ANSWER_GRACE`].
     ///
     /// Waits first if the limits of concurrent requests are reached.
     pub(crate) async fn call(&self, request: &mut Request, until: Instant) -> Result<Response, CallError> {
@@ -106,19 +113,34 @@ impl Connection {
         if matches!(request.body, RequestBody::Watch(_)) {
             return self.submit(request, until)?.await.map_err(CallError::Lost);
         }
-        let _permit = self.permits(1, &self.shared.permits, until).await?;
+        // Only requests on keys are paused and adapt the window. Operators need the others during an overload.
+        let (window, is_on_key) = (self.window(), request.body.key().is_some());
+        let _place = window.enter(until).await.map_err(|why| match why {
+            NoPlace::Overloaded(reason) => CallError::Deferred(reason),
+            NoPlace::Full => CallError::Lost(Lost::Unsent),
+        })?;
         let large = payload_bytes(&request.body) / BUDGET_UNIT_BYTES;
         let _permit_bytes = if large * BUDGET_UNIT_BYTES >= LARGE_BYTES {
             let units = (large as u32).min(self.shared.permits_bytes_max);
-            Some(self.permits(units, &self.shared.permits_bytes, until).await?)
+            Some(self.permits_bytes(units, until).await?)
         } else {
             None
         };
-        self.submit(request, until)?.await.map_err(CallError::Lost)
+        if is_on_key && let Some(reason) = window.paused_by() {
+            return Err(CallError::Deferred(reason));
+        }
+        let generation = window.generation();
+        let response = self.submit(request, until)?.await.map_err(CallError::Lost)?;
+        if is_on_key {
+            window.on_response(generation, &response.body);
+        }
+        Ok(response)
     }
 
     /// Sends `request` regardless of the limits of concurrent requests.
     pub(crate) fn submit(&self, request: &mut Request, until: Instant) -> Result<Answer<'_>, CallError> {
+        // Only now, after any wait: otherwise the node would work on a request that its caller has given up.
+        request.time_left_ms = time_left_ms(until.saturating_duration_since(Instant::now()));
         let submitted = self.shared.pipeline().submit(request, until + ANSWER_GRACE);
         let (id, frame) = submitted.map_err(|error| match error {
             SubmitError::Ended => CallError::Lost(Lost::Unsent),
@@ -130,12 +152,8 @@ impl Connection {
         Ok(Answer { shared: &self.shared, id: Some(id) })
     }
 
-    async fn permits<'a>(
-        &self,
-        units: u32,
-        permits: &'a Semaphore,
-        until: Instant,
-    ) -> Result<SemaphorePermit<'a>, CallError> {
+    async fn permits_bytes(&self, units: u32, until: Instant) -> Result<SemaphorePermit<'_>, CallError> {
+        let permits = &self.shared.permits_bytes;
         if let Ok(permit) = permits.try_acquire_many(units) {
             return Ok(permit);
         }
@@ -167,7 +185,7 @@ impl Shared {
 }
 
 /// The time that a request has left, as it is sent. It is at least 1, because 0 asks for the node's default.
-pub(crate) fn time_left_ms(left: Duration) -> u32 {
+fn time_left_ms(left: Duration) -> u32 {
     u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1)
 }
 

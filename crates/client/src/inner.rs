@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use crate::ClientConfig;
-use crate::connection::{Connection, time_left_ms};
+use crate::connection::Connection;
 use crate::discovery::Discovery;
 use crate::downgrade::{datacenters_of, downgrade};
 use crate::error::Failure;
@@ -112,9 +112,8 @@ impl Inner {
     /// Fetches the ring and uses it for routing.
     pub(crate) async fn fetch_ring(&self, node: &Arc<Node>, connection: &Connection) -> Option<()> {
         let timeout = self.config().connect_timeout;
-        let time_left_ms = time_left_ms(timeout);
         let mut request =
-            Request { number: 0, time_left_ms, want_receipt: false, body: RequestBody::Datacenters };
+            Request { number: 0, time_left_ms: 0, want_receipt: false, body: RequestBody::Datacenters };
         downgrade(&mut request.body, connection.protocol);
         let sent = Instant::now();
         let response = connection.call(&mut request, sent + timeout).await.ok()?;

@@ -45,6 +45,10 @@
 //! | no response from the coordinator | another node | never, unless it has a version |
 //! | rejected | never | never |
 //!
+//! When a node refuses requests because of load, the client halves the number that it has in flight to that node, and raises it
+//! again as requests are accepted. Retries and new requests share that limit, and wait in the client. A node that accepts none
+//! gets a pause, which doubles from [`ClientConfig::backoff`] to [`ClientConfig::backoff_max`].
+//!
 //! # Changes of the cluster
 //!
 //! The client fetches members, addresses and keyspaces every 5 s, and when a node can't be reached. Until then an outdated ring
@@ -110,6 +114,7 @@ mod routing;
 mod scan;
 mod session;
 mod watch;
+mod window;
 
 pub use atomic::Conditional;
 pub use bytes::Bytes;

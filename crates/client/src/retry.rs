@@ -108,6 +108,20 @@ fn after_refusal(refusal: &Refusal) -> Decision {
     }
 }
 
+/// The refusal in `body`, if it is one that fewer concurrent requests would avoid.
+pub(crate) fn overload_of(body: &ResponseBody) -> Option<&Refusal> {
+    let (ResponseBody::Write(WriteOutcome::Rejected { reason })
+    | ResponseBody::Read(ReadOutcome::Rejected { reason })
+    | ResponseBody::Refused(reason)) = body
+    else {
+        return None;
+    };
+    // The variant also carries other temporary refusals, such as contention for one key. Queues are named by their limits.
+    let Refusal::Overloaded { limit } = reason else { return None };
+    let is_queue = limit.ends_with("_max") && limit != "frame_bytes_max" && !reason.is_memory_full();
+    (is_queue || limit == "disk_backlog").then_some(reason)
+}
+
 /// The decision after a lost request.
 pub(crate) fn after_loss(lost: Lost, repeat: Repeat) -> Decision {
     match (lost, repeat) {

@@ -115,7 +115,7 @@ impl Task {
             && connection.protocol >= body.protocol_min()
         {
             let mut request = Request { number: 0, time_left_ms: 0, want_receipt: false, body };
-            drop(connection.submit(&mut request, Instant::now()));
+            drop(connection.submit(&mut request, Instant::now() + self.client.inner.config().deadline));
         }
     }
 }
