@@ -1,12 +1,15 @@
 //! `kvctl import` and `kvctl export` with real nodes. The formats themselves are tested in `crates/interchange`.
 
-use std::io::Write as _;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::ops::Range;
 use std::process::{Command, Stdio};
 
 use quorate_client::Level;
+use quorate_interchange::rdb::to_payload;
 use quorate_test_support::binary;
 use quorate_test_support::cluster::{Cluster, Spec};
+use quorate_types::collection::{Element, Kind, encode};
 use serde_json::{Value, json};
 
 use crate::transcript::replay;
@@ -77,5 +80,83 @@ fn a_dry_run_rejects_what_the_real_one_does_and_writes_nothing() {
         );
         assert_eq!(cluster.get(1, "00000", Level::Quorum).unwrap().as_deref(), Some("kept"));
         assert_eq!(cluster.get(1, "00001", Level::Quorum).unwrap().as_deref(), value);
+    }
+}
+
+/// A Redis cache with 20 strings and 20 sets of 100 KB. It evicts a key for each reply that finds 300 KB of others unsent.
+struct Cache {
+    /// The commands that its user may not run.
+    refused: &'static [&'static str],
+    /// How many keys it evicts at `SCAN`, for the writes of an application.
+    evicted_by_others: usize,
+}
+
+impl Cache {
+    /// Serves one client. Returns the number of evicted keys, and the most values that were requested together.
+    fn serve(&self, mut stream: &TcpStream) -> (usize, usize) {
+        let (mut commands, mut unsent) = (BufReader::new(stream), Vec::new());
+        let (mut evicted, mut values_max) = (0, 0);
+        while let Some(command) = next_command(&mut commands) {
+            evicted += usize::from(unsent.len() > 300_000);
+            evicted += if command[0] == "SCAN" { self.evicted_by_others } else { 0 };
+            unsent.extend(self.reply(&command, 1_000 + evicted));
+            if commands.buffer().is_empty() {
+                values_max = values_max.max(unsent.len() / 100_000);
+                stream.write_all(&std::mem::take(&mut unsent)).unwrap();
+            }
+        }
+        (evicted, values_max)
+    }
+
+    fn reply(&self, command: &[String], evicted: usize) -> Vec<u8> {
+        let bulk = |bytes: &[u8]| [format!("${}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat();
+        let (value, is_set) = (vec![b'v'; 100_000], command.get(1).is_some_and(|key| key.starts_with("set")));
+        match command[0].as_str() {
+            name if self.refused.contains(&name) => b"-NOPERM\r\n".into(),
+            "INFO" => bulk(format!("evicted_keys:{evicted}\r\n").as_bytes()),
+            "SCAN" => {
+                let keys = (0..20).flat_map(|key| [format!("string{key}"), format!("set{key}")]);
+                [b"*2\r\n$1\r\n0\r\n*40\r\n".into()]
+                    .into_iter()
+                    .chain(keys.map(|key| bulk(key.as_bytes())))
+                    .flatten()
+                    .collect()
+            }
+            "TYPE" => bulk(if is_set { b"set" } else { b"string" }),
+            "STRLEN" | "GET" if is_set => b"-WRONGTYPE\r\n".into(),
+            "STRLEN" | "MEMORY" => b":100000\r\n".into(),
+            "GET" => bulk(&value),
+            "DUMP" => bulk(&to_payload(&encode(Kind::Set, [Element::new(&value)]).unwrap()).unwrap()),
+            "PTTL" => b":-1\r\n".into(),
+            _ => b"-ERR unknown command\r\n".into(),
+        }
+    }
+}
+
+fn next_command(commands: &mut BufReader<&TcpStream>) -> Option<Vec<String>> {
+    let mut lines = commands.lines().map(Result::unwrap);
+    let words: usize = lines.next()?[1..].parse().unwrap();
+    (0..words).map(|_| lines.nth(1)).collect()
+}
+
+#[test]
+fn an_import_makes_a_cache_evict_nothing_and_reports_what_it_evicts_anyway() {
+    let cluster = Cluster::start(&Spec { nodes: 3, ..Spec::default() });
+    for (refused, evicted_by_others, values_at_once, code, note) in [
+        (&[][..], 0, 2, 0, ""),
+        (&["STRLEN", "MEMORY"], 0, 1, 0, "values are read one at a time"),
+        (&["INFO"], 0, 2, 0, "does not tell whether it has evicted keys"),
+        (&[], 3, 2, 8, "error: the source evicted 3 keys meanwhile"),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("redis://{}", listener.local_addr().unwrap());
+        let cache = Cache { refused, evicted_by_others };
+        let cache = std::thread::spawn(move || cache.serve(&listener.accept().unwrap().0));
+        let ran = cluster.kvctl_in(&["import", &url, "--dry-run"], b"");
+        let (summary, notes) =
+            (String::from_utf8(ran.stdout).unwrap(), String::from_utf8(ran.stderr).unwrap());
+        assert_eq!((ran.status.code(), &*summary), (Some(code), "40 records checked; nothing was written\n"));
+        assert!(notes.contains(note) && notes.is_empty() == note.is_empty(), "{notes}");
+        assert_eq!(cache.join().unwrap(), (evicted_by_others, values_at_once), "{refused:?}");
     }
 }

@@ -85,6 +85,8 @@ struct Counts {
     existing: u64,
     expired: u64,
     deleted: u64,
+    /// Keys that the source has evicted meanwhile, whether or not they had been read.
+    evicted: u64,
 }
 
 struct Importer<'a> {
@@ -130,6 +132,7 @@ impl Importer<'_> {
                 Event::Rejected { reason, text } => self.reject(line, reason, &text)?,
                 // The import goes on without standard error.
                 Event::Note(note) => drop(writeln!(screen.err, "kvctl: {note}")),
+                Event::Evicted(keys) => self.counts.evicted += keys,
                 _ => self.counts.deleted += 1,
             }
         }
@@ -228,7 +231,7 @@ impl Importer<'_> {
     }
 
     fn answer(&self, problem: Option<Problem>) -> Answer {
-        let Counts { sent, imported, existing, expired, deleted } = self.counts;
+        let Counts { sent, imported, existing, expired, deleted, evicted } = self.counts;
         let (duplicates, rejected) = (self.duplicates.count(), self.rejects.count());
         let result = if self.args.dry_run { "checked" } else { "imported" };
         let others = [
@@ -249,7 +252,7 @@ impl Importer<'_> {
             Some(problem) => problem
                 .answer("import", &format!("the import is incomplete, and what it wrote stays: {summary}")),
             None => {
-                let exit = if rejected == 0 { Exit::Ok } else { Exit::Partial };
+                let exit = if rejected == 0 && evicted == 0 { Exit::Ok } else { Exit::Partial };
                 let end = if self.args.dry_run { "; nothing was written" } else { "" };
                 Answer::new(exit, format!("{summary}{end}\n"), json!({ "verb": "import", "result": result }))
             }
@@ -259,7 +262,17 @@ impl Importer<'_> {
         });
         answer.json["rejects"] = json!((rejected > 0).then(|| self.rejects.path().to_string_lossy()));
         answer.note.extend(self.duplicates.caveat().map(|caveat| format!("kvctl: {caveat}\n")));
+        answer.json["evicted_in_source"] = json!(evicted);
         answer.note += &self.rejects.note();
+        answer.note.extend((evicted > 0).then(|| eviction_note(evicted)));
         answer
     }
+}
+
+fn eviction_note(evicted: u64) -> String {
+    format!(
+        "error: the source evicted {} meanwhile; those that had not been read are in neither store\n  \
+         try:   raise its maxmemory before an import, or import a snapshot\n",
+        counted(evicted, "key")
+    )
 }

@@ -65,6 +65,8 @@ pub enum Event {
     },
     /// A key that the source lists as deleted.
     Deleted,
+    /// The source has evicted this many keys while it was read. Some of them may have had no event.
+    Evicted(u64),
     /// An assumption about the input that the user should know of.
     Note(String),
 }

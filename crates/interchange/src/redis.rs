@@ -2,6 +2,10 @@
 //!
 //! That is not a snapshot: a key that changes meanwhile is read with any of its values, and `SCAN` may repeat a key.
 //! A collection is read with `DUMP`, which returns it whole and shows whether its fields expire.
+//!
+//! Replies that wait to be read count as the server's memory, for which a cache evicts keys. So the size of each value is
+//! asked first, and values are requested in batches of at most [`IN_FLIGHT_BYTES_MAX`]. One that is larger, or whose size the
+//! server does not tell, is requested alone.
 
 use std::io::{self, BufRead, Read as _, Write};
 
@@ -14,12 +18,26 @@ use crate::rdb::{PayloadError, from_payload, unsupported_type};
 
 /// The longest line of a reply, apart from the content of strings.
 const LINE_BYTES_MAX: u64 = 4096;
+/// The size of the values that are requested together.
+const IN_FLIGHT_BYTES_MAX: usize = 256 << 10;
+/// A collection takes at most this many times more memory in Redis than here, which it nearly does with tiny members.
+const MEMORY_FACTOR_MAX: usize = 32;
 
 /// A connection in RESP2.
 pub struct Server<R, W> {
     replies: R,
     commands: W,
 }
+
+/// A key whose value is still to be read.
+struct Wanted {
+    key: Vec<u8>,
+    /// About the size of the reply, if the server has told it.
+    bytes: Option<usize>,
+}
+
+/// Receives the event of each key.
+type Report<'a> = &'a mut dyn FnMut(Event) -> io::Result<()>;
 
 enum Reply {
     /// A string of either kind, or the digits of an integer.
@@ -45,46 +63,118 @@ impl<R: BufRead, W: Write> Server<R, W> {
 
     /// Reads all keys of the selected database. `wall_ms` gives the time from which a time to live counts.
     pub fn read(&mut self, wall_ms: fn() -> u64, sink: Sink<'_>) -> io::Result<()> {
-        let (mut cursor, mut number) = ("0".to_owned(), 0);
+        let (mut cursor, mut number, mut has_warned) = ("0".to_owned(), 0, false);
         let mut report = |event| {
-            number += 1;
+            number += u64::from(!matches!(event, Event::Note(_)));
             sink(number, event)
         };
         loop {
-            let (keys, mut collections) = (self.scan(&mut cursor)?, Vec::new());
-            self.send_for_each(&keys, &["TYPE", "GET", "PTTL"])?;
-            let asked_at = wall_ms();
-            for key in keys {
-                let (type_name, reply, ttl) = (self.text()?, self.reply()?, self.text()?);
-                let is_other_type = matches!(&reply, Reply::Error(why) if why.starts_with("WRONGTYPE"));
-                if !is_other_type {
-                    report(event(key, value(reply, checked_string)?, &ttl, asked_at))?;
-                } else if Kind::from_name(&type_name).is_some() || ["string", "none"].contains(&&*type_name) {
-                    // In the last two cases, the key was replaced between TYPE and GET.
-                    collections.push(key);
-                } else {
-                    report(event(key, Some(Err(unsupported_type(&type_name))), &ttl, asked_at))?;
-                }
+            let keys = self.scan(&mut cursor)?;
+            let (strings, collections) = self.measure(keys, &mut report)?;
+            let lacks_size = strings.iter().chain(&collections).any(|wanted| wanted.bytes.is_none());
+            if lacks_size && !std::mem::replace(&mut has_warned, true) {
+                let note = "the server refuses STRLEN or MEMORY USAGE, so values are read one at a time, which is slow";
+                report(Event::Note(note.to_owned()))?;
             }
-            self.send_for_each(&collections, &["DUMP", "PTTL"])?;
-            let asked_at = wall_ms();
-            for key in collections {
-                let value = match self.reply()? {
-                    Reply::Error(why) => Some(Err(format!(
-                        "the server answers DUMP with {why:?}; allow it, or import a snapshot"
-                    ))),
-                    reply => value(reply, |payload| dumped(&payload))?,
-                };
-                report(event(key, value, &self.text()?, asked_at))?;
-            }
+            let replaced = self.read_strings(&strings, wall_ms, &mut report)?;
+            self.read_collections(&collections, wall_ms, &mut report)?;
+            self.read_collections(&replaced, wall_ms, &mut report)?;
             if cursor == "0" {
                 return Ok(());
             }
         }
     }
 
-    fn send_for_each(&mut self, keys: &[Vec<u8>], names: &[&str]) -> io::Result<()> {
-        keys.iter().try_for_each(|key| names.iter().try_for_each(|name| self.send(&[name.as_bytes(), key])))
+    /// The strings and the collections among `keys`. Those that can't be imported are rejected without reading their values.
+    fn measure(&mut self, keys: Vec<Vec<u8>>, report: Report<'_>) -> io::Result<(Vec<Wanted>, Vec<Wanted>)> {
+        let (mut strings, mut unmeasured, mut collections) = (Vec::new(), Vec::new(), Vec::new());
+        self.send_for_each(keys.iter(), &["TYPE", "STRLEN"])?;
+        for key in keys {
+            let (type_name, bytes) = (self.text()?, self.size()?);
+            if Kind::from_name(&type_name).is_some() {
+                unmeasured.push(key);
+            } else if !["string", "none"].contains(&&*type_name) {
+                report(Event::of_key(key, Err(unsupported_type(&type_name))))?;
+            } else if bytes > Some(VALUE_BYTES_MAX) {
+                report(Event::of_key(key, Err(too_large(VALUE_BYTES_MAX))))?;
+            } else {
+                strings.push(Wanted { key, bytes });
+            }
+        }
+        // By default the server extrapolates from five elements, and misses one large field among small ones.
+        unmeasured.iter().try_for_each(|key| self.send(&[b"MEMORY", b"USAGE", key, b"SAMPLES", b"0"]))?;
+        for key in unmeasured {
+            match self.size()? {
+                Some(bytes) if bytes > MEMORY_FACTOR_MAX * VALUE_BYTES_MAX => {
+                    report(Event::of_key(key, Err(too_large(VALUE_BYTES_MAX))))?;
+                }
+                bytes => collections.push(Wanted { key, bytes }),
+            }
+        }
+        Ok((strings, collections))
+    }
+
+    /// Returns the keys that have got another type since they were measured.
+    fn read_strings(
+        &mut self,
+        strings: &[Wanted],
+        wall_ms: fn() -> u64,
+        report: Report<'_>,
+    ) -> io::Result<Vec<Wanted>> {
+        let mut replaced = Vec::new();
+        self.fetch("GET", strings, wall_ms, |key, reply, expiry| match reply {
+            Reply::Error(why) if why.starts_with("WRONGTYPE") => {
+                replaced.push(Wanted { key, bytes: None });
+                Ok(())
+            }
+            reply => report(event(key, value(reply, checked_string)?, expiry)),
+        })?;
+        Ok(replaced)
+    }
+
+    fn read_collections(
+        &mut self,
+        collections: &[Wanted],
+        wall_ms: fn() -> u64,
+        report: Report<'_>,
+    ) -> io::Result<()> {
+        self.fetch("DUMP", collections, wall_ms, |key, reply, expiry| {
+            let value = match reply {
+                Reply::Error(why) => {
+                    Some(Err(format!("the server answers DUMP with {why:?}; allow it, or import a snapshot")))
+                }
+                reply => value(reply, |payload| dumped(&payload))?,
+            };
+            report(event(key, value, expiry))
+        })
+    }
+
+    /// Runs `command` on each key, and passes its reply to `receive`. A batch is sent when the one before it has been read.
+    fn fetch(
+        &mut self,
+        command: &str,
+        mut wanted: &[Wanted],
+        wall_ms: fn() -> u64,
+        mut receive: impl FnMut(Vec<u8>, Reply, Expiry) -> io::Result<()>,
+    ) -> io::Result<()> {
+        while let Some(batch) = wanted.split_off(..batch_len(wanted)) {
+            self.send_for_each(batch.iter().map(|wanted| &wanted.key), &[command, "PTTL"])?;
+            let asked_at_ms = wall_ms();
+            for Wanted { key, .. } in batch {
+                let (reply, ttl) = (self.reply()?, self.text()?);
+                let at_ms = ttl.parse().ok().map(|ttl| asked_at_ms.saturating_add(ttl));
+                receive(key.clone(), reply, if ttl == "-2" { Expiry::KeyIsGone } else { Expiry::At(at_ms) })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn send_for_each<'a>(
+        &mut self,
+        mut keys: impl Iterator<Item = &'a Vec<u8>>,
+        names: &[&str],
+    ) -> io::Result<()> {
+        keys.try_for_each(|key| names.iter().try_for_each(|name| self.send(&[name.as_bytes(), key])))
     }
 
     fn scan(&mut self, cursor: &mut String) -> io::Result<Vec<Vec<u8>>> {
@@ -124,6 +214,16 @@ impl<R: BufRead, W: Write> Server<R, W> {
         }
     }
 
+    /// The reply to `STRLEN` or `MEMORY USAGE`; `None` if it is an error.
+    fn size(&mut self) -> io::Result<Option<usize>> {
+        match self.reply()? {
+            Reply::Text(digits) => Ok(String::from_utf8_lossy(&digits).parse().ok()),
+            Reply::Null => Ok(Some(0)),
+            Reply::Error(_) => Ok(None),
+            other => Err(unexpected(&other)),
+        }
+    }
+
     fn text(&mut self) -> io::Result<String> {
         Ok(String::from_utf8_lossy(&self.bytes()?).into_owned())
     }
@@ -153,6 +253,23 @@ impl<R: BufRead, W: Write> Server<R, W> {
     }
 }
 
+/// How many of the first of `wanted` are requested together: at least one.
+fn batch_len(wanted: &[Wanted]) -> usize {
+    let rooms = wanted.iter().scan(IN_FLIGHT_BYTES_MAX, |room, wanted| {
+        *room = room.checked_sub(wanted.bytes?)?;
+        Some(*room)
+    });
+    rooms.count().max(1)
+}
+
+/// What `PTTL` says about a key.
+#[derive(Clone, Copy)]
+enum Expiry {
+    KeyIsGone,
+    /// Milliseconds since the Unix epoch, or never.
+    At(Option<u64>),
+}
+
 /// The value to store, or why the key is rejected.
 type Decoded = Result<Bytes, String>;
 
@@ -173,10 +290,9 @@ fn dumped(payload: &[u8]) -> Decoded {
     })
 }
 
-fn event(key: Vec<u8>, value: Option<Decoded>, ttl: &str, asked_at_ms: u64) -> Event {
-    let expiry = ttl.parse().ok().map(|ttl| asked_at_ms.saturating_add(ttl));
-    match value {
-        Some(value) if ttl != "-2" => Event::of_key(key, value.map(|value| Value::new(value, expiry))),
+fn event(key: Vec<u8>, value: Option<Decoded>, expiry: Expiry) -> Event {
+    match (value, expiry) {
+        (Some(value), Expiry::At(at_ms)) => Event::of_key(key, value.map(|value| Value::new(value, at_ms))),
         _ => Event::Deleted,
     }
 }

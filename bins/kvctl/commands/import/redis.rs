@@ -58,7 +58,8 @@ impl Url<'_> {
         if !["", "0"].contains(&database.as_str()) {
             server.call(&[b"SELECT", database.as_bytes()])?;
         }
-        // A user may lack the permission for these two.
+        // A server may refuse these three. The first keeps a cache from taking all its keys as recently used.
+        let _ = server.call(&[b"CLIENT", b"NO-TOUCH", b"ON"]);
         let info = server.call(&[b"INFO"]).unwrap_or_default();
         let keys: Option<f64> = server.call(&[b"DBSIZE"]).ok().and_then(|keys| keys.parse().ok());
         for (name, value) in info.lines().filter_map(|line| line.split_once(':')) {
@@ -76,7 +77,20 @@ impl Url<'_> {
         server.read(wall_ms, &mut |number, event| {
             part.set(keys.map(|keys| number as f64 / keys));
             sink(number, event)
-        })
+        })?;
+        let after = server.call(&[b"INFO"]).unwrap_or_default();
+        match evicted_keys(&after)
+            .zip(evicted_keys(&info))
+            .and_then(|(after, before)| after.checked_sub(before))
+        {
+            Some(evicted) => sink(0, Event::Evicted(evicted)),
+            None => sink(
+                0,
+                Event::Note(
+                    "the server's INFO does not tell whether it has evicted keys meanwhile".to_owned(),
+                ),
+            ),
+        }
     }
 
     fn credentials(&self) -> (Vec<u8>, Vec<u8>) {
@@ -106,4 +120,9 @@ impl Url<'_> {
         stream.set_write_timeout(Some(REPLY_TIMEOUT))?;
         Ok(stream)
     }
+}
+
+/// The number of keys that a server has evicted from all its databases, by its reply to `INFO`.
+fn evicted_keys(info: &str) -> Option<u64> {
+    info.lines().find_map(|line| line.strip_prefix("evicted_keys:")?.parse().ok())
 }

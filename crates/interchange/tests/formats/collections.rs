@@ -139,12 +139,27 @@ fn a_collection_of_a_server_is_read_by_dump_or_rejected_with_its_error() {
 }
 
 #[test]
+fn a_string_that_has_become_a_collection_is_read_by_dump() {
+    let file = replies("+string\r\n:1\r\n-WRONGTYPE\r\n:9\r\n", &payload(b"\x02\x01\x01b"));
+    let value = Value::new(encode(Kind::Set, [Element::new(b"b")]).unwrap(), Some(5));
+    assert_eq!(read(SERVER, file, &columns("", "")).unwrap().entries, [Entry::new("a", [value])]);
+}
+
+#[test]
+fn a_value_that_is_far_too_large_is_rejected_by_its_size_alone() {
+    for sizes in ["+string\r\n:8388609\r\n", "+set\r\n-WRONGTYPE\r\n:300000000\r\n"] {
+        let read = read(SERVER, replies(sizes, b"v"), &columns("", "")).unwrap();
+        assert!(read.entries.is_empty() && read.rejected[0].1.contains("value_bytes_max"), "{sizes}");
+    }
+}
+
+#[test]
 fn a_string_that_begins_with_the_mark_is_rejected_in_every_format() {
     for (reader, file) in [
         (json::read as Reader, &br#"{"key":"a","value":"wVF+mwPoWtQ=","encoding":"base64"}"#[..]),
         (json::read, br#"{"key":{"utf8":"a"},"value":{"base64":"wVF+mwPoWtQ="}}"#),
         (csv::read, b"key,value,expires_at,encoding\nYQ==,wVF+mwPoWtQ=,,base64\n"),
-        (SERVER, &replies("+string\r\n", &MARK)),
+        (SERVER, &replies("+string\r\n:8\r\n", &MARK)),
     ] {
         assert_eq!(read(reader, file, &columns("", "")).unwrap().rejected[0].1, MARK_REFUSAL);
     }

@@ -17,7 +17,7 @@ pub const SERVER: Reader = |input, _, sink| redis::Server::new(input, io::sink()
 const SAMPLES: [(Reader, &[u8]); 9] = [
     (RDB, REDIS_7),
     (RDB, REDIS_8),
-    (SERVER, b"*2\r\n$1\r\n0\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n+string\r\n$1\r\nv\r\n:5\r\n+hash\r\n-WRONGTYPE\r\n:-1\r\n"),
+    (SERVER, b"*2\r\n$1\r\n0\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n+string\r\n:1\r\n+hash\r\n-WRONGTYPE\r\n:60\r\n$1\r\nv\r\n:5\r\n$-1\r\n:-2\r\n"),
     (csv::read, b"sep=,\nkey,value,expires_at,encoding\n\"'a\",\"b\"\"\",2030-01-01T00:00:00Z,utf8\nYQ==,,5,base64\n"),
     (csv::read, b"\xff\xfek\0e\0y\0;\0v\0\n\0a\0;\0b\0"),
     (json::read, br#"[{"key64":"YQ","siblings":[{"value":"YQ==","encoding":"base64","expires_at_ms":5}]},{"next":"1"}]"#),
