@@ -76,6 +76,7 @@
 #![forbid(unsafe_code)]
 
 mod background;
+mod budget;
 mod checks;
 mod clock;
 mod cluster;
@@ -101,6 +102,7 @@ mod topology;
 mod waiter;
 mod watches;
 
+pub use budget::Budget;
 pub use cluster::start::AgreementStart;
 pub use config::{
     ClockConfig, HandoffConfig, LivenessConfig, MembershipConfig, ShardConfig, ShardLimits, WatchLimits,

@@ -15,7 +15,8 @@
 //! - no command is started while `pipeline_max` are unanswered, `output_pause_bytes` of replies are buffered, or the read window
 //!   is full (`flow_control`);
 //! - input that arrives meanwhile is buffered: up to `pipeline_bytes_max` if the client reads no replies, else up to
-//!   [`PIPELINE_AHEAD_BYTES_MAX`], as many clients send a whole pipeline before they read;
+//!   [`PIPELINE_AHEAD_BYTES_MAX`], as many clients send a whole pipeline before they read. While the node is overloaded,
+//!   TCP slows a client down that reads its replies;
 //! - after `QUIT` or a protocol error nothing is executed, and the connection closes after the last reply. After the end of the
 //!   input, all complete commands are executed first.
 
@@ -156,6 +157,13 @@ impl Connection {
         self.context.policy = policy;
     }
 
+    /// While the node is overloaded, limits the commands in progress to `share`, which is at least 1. Further commands are
+    /// neither parsed nor read.
+    #[inline]
+    pub fn set_share(&mut self, share: Option<usize>) {
+        self.pipeline.set_share(share);
+    }
+
     /// Input from the client.
     pub fn on_bytes(&mut self, now: Now, bytes: Bytes, effects: &mut Effects) {
         self.context.now = now;
@@ -279,7 +287,8 @@ impl Connection {
     /// Whether more input can be buffered. Many clients read no reply before they have sent all, with a timeout.
     fn can_buffer_input(&self) -> bool {
         let max = self.limits().pipeline_bytes_max;
-        let max = if self.reads_no_replies() { max } else { max.min(PIPELINE_AHEAD_BYTES_MAX) };
+        let ahead_max = if self.pipeline.has_share() { 1 } else { PIPELINE_AHEAD_BYTES_MAX };
+        let max = if self.reads_no_replies() { max } else { max.min(ahead_max) };
         self.login.is_authenticated() && self.input.kept_bytes() < max
     }
 
@@ -317,6 +326,12 @@ impl Connection {
     /// Buffered bytes of commands that were not started.
     pub fn kept_bytes(&self) -> usize {
         self.input.kept_bytes() + self.context.session.transaction.as_ref().map_or(0, |open| open.bytes())
+    }
+
+    /// The bytes of its buffered commands and unsent replies.
+    #[inline]
+    pub fn memory_bytes(&self) -> usize {
+        self.kept_bytes() + self.input.taken_bytes() + self.pipeline.memory_bytes()
     }
 
     /// Whether the oldest command is a paused `WAIT`, which needs [`Connection::on_tick`].

@@ -82,7 +82,7 @@ impl Context {
         Work::Scan(Box::new(Scan::new(keyspace, self.settings.hash_seed, read, wanted, sections)))
     }
 
-    /// The connection, for `CLIENT LIST`.
+    /// The connection, for `CLIENT LIST`. The caller adds its memory.
     pub(crate) fn client_info(&self, user: &str) -> ClientInfo {
         ClientInfo {
             peer: self.peer.clone(),
@@ -93,6 +93,7 @@ impl Context {
             database: self.settings.about.database(),
             protocol: self.session.proto as u8 + 2,
             since_ms: self.session.since_ms,
+            memory_bytes: 0,
         }
     }
 }

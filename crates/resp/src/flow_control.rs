@@ -15,6 +15,8 @@ use crate::key_request::KeyRequest;
 
 /// Bytes of values in concurrent writes of one client: far below `limits.request_bytes_max`, which all clients share.
 const WRITING_BYTES_MAX: usize = 8 << 20;
+/// The same while the node is overloaded.
+const SHARED_WRITING_BYTES_MAX: usize = 256 << 10;
 /// The initial read window.
 const READS_INITIAL: usize = 8;
 
@@ -33,12 +35,23 @@ pub(crate) struct FlowControl {
     writes_max: usize,
     /// Commands that block later ones.
     barriers: usize,
+    /// The limit of commands in progress, and of concurrent writes, while the node is overloaded.
+    share: Option<usize>,
 }
 
 impl FlowControl {
     pub(crate) fn new(limits: &Limits) -> FlowControl {
         let (window, writes_max) = (READS_INITIAL.min(limits.reads_max), limits.pipeline_max);
-        FlowControl { reads: 0, window, buffered: 0, writing: 0, writes: 0, writes_max, barriers: 0 }
+        FlowControl {
+            reads: 0,
+            window,
+            buffered: 0,
+            writing: 0,
+            writes: 0,
+            writes_max,
+            barriers: 0,
+            share: None,
+        }
     }
 
     pub(crate) fn admits_read(&self) -> bool {
@@ -46,7 +59,22 @@ impl FlowControl {
     }
 
     pub(crate) fn admits_write(&self) -> bool {
-        self.writing < WRITING_BYTES_MAX && self.writes < self.writes_max
+        let writing_max = if self.has_share() { SHARED_WRITING_BYTES_MAX } else { WRITING_BYTES_MAX };
+        self.writing < writing_max && self.writes < self.writes_max && self.is_within_share(self.writes)
+    }
+
+    #[inline]
+    pub(crate) fn set_share(&mut self, share: Option<usize>) {
+        self.share = share;
+    }
+
+    pub(crate) fn has_share(&self) -> bool {
+        self.share.is_some()
+    }
+
+    /// Whether the client may have more than `count` in progress. If not, a response is to come, and the question with it.
+    pub(crate) fn is_within_share(&self, count: usize) -> bool {
+        self.share.is_none_or(|share| count < share)
     }
 
     /// Whether another command can be started, apart from the limit for buffered replies.

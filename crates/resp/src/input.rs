@@ -112,6 +112,11 @@ impl Input {
         self.chunk.len() - self.at + self.backlog_bytes + self.incomplete_bytes()
     }
 
+    /// Bytes of the commands that were taken from the current buffer, such as a large one that is in progress.
+    pub(crate) fn taken_bytes(&self) -> usize {
+        self.at
+    }
+
     /// The next complete command.
     pub(crate) fn next(&mut self, limits: &Limits, auth: AuthState) -> Result<Option<Parsed>, ProtocolError> {
         loop {

@@ -57,6 +57,12 @@ impl Pipeline {
         self.output.len()
     }
 
+    /// The bytes of replies. Those of started requests count for the shard instead.
+    #[inline]
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.flow.buffered() + self.output.len()
+    }
+
     /// What the last `WATCH` has read, unless it failed.
     pub(crate) fn watch(&self) -> Option<Watch> {
         self.last.watch
@@ -81,7 +87,18 @@ impl Pipeline {
     }
 
     pub(crate) fn can_start_command(&self, limits: &Limits) -> bool {
-        self.flow.admits_command() && self.can_buffer_replies(limits)
+        self.flow.admits_command()
+            && self.can_buffer_replies(limits)
+            && self.flow.is_within_share(self.pending.len())
+    }
+
+    #[inline]
+    pub(crate) fn set_share(&mut self, share: Option<usize>) {
+        self.flow.set_share(share);
+    }
+
+    pub(crate) fn has_share(&self) -> bool {
+        self.flow.has_share()
     }
 
     pub(crate) fn can_buffer_replies(&self, limits: &Limits) -> bool {

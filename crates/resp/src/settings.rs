@@ -139,15 +139,27 @@ pub struct ClientInfo {
     pub protocol: u8,
     /// When it was accepted, wall milliseconds.
     pub since_ms: u64,
+    /// The memory of its commands, replies, subscriptions and messages.
+    pub memory_bytes: usize,
 }
 
 impl ClientInfo {
     /// Its line in `CLIENT LIST`, at `wall_ms`.
     pub fn line(&self, wall_ms: u64) -> String {
-        let ClientInfo { peer, name, user, lib_name, lib_version, database, protocol, since_ms } = self;
+        let ClientInfo {
+            peer,
+            name,
+            user,
+            lib_name,
+            lib_version,
+            database,
+            protocol,
+            since_ms,
+            memory_bytes,
+        } = self;
         let age = wall_ms.saturating_sub(*since_ms) / 1_000;
         format!(
-            "id={} addr={} laddr={} name={name} age={age} db={database} user={user} resp={protocol} lib-name={lib_name} lib-ver={lib_version}\n",
+            "id={} addr={} laddr={} name={name} age={age} db={database} tot-mem={memory_bytes} user={user} resp={protocol} lib-name={lib_name} lib-ver={lib_version}\n",
             peer.id, peer.addr, peer.local_addr
         )
     }

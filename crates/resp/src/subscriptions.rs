@@ -47,6 +47,8 @@ pub struct Confirmation {
 pub struct Subscriptions {
     by_kind: [Index; 3],
     subscribers: BTreeMap<u64, Subscriber>,
+    /// The sum of [`Subscriber::bytes`].
+    bytes: usize,
 }
 
 /// The subscribers of each name of one kind.
@@ -62,12 +64,29 @@ struct Index {
 #[derive(Debug, Default)]
 struct Subscriber {
     names_by_kind: [BTreeSet<Bytes>; 3],
+    /// The sum of [`subscription_bytes`] over all names.
+    name_bytes: usize,
     queue: VecDeque<Push>,
     queued_bytes: usize,
     has_overflowed: bool,
 }
 
 impl Subscriptions {
+    /// The memory of all subscriptions and waiting messages. A message counts for each subscriber, as each will copy it.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The part of [`Subscriptions::bytes`] of each subscriber.
+    pub fn bytes_by_client(&self) -> impl Iterator<Item = (u64, usize)> {
+        self.subscribers.iter().map(|(client, subscriber)| (*client, subscriber.bytes()))
+    }
+
+    /// The same of one client.
+    pub fn bytes_of(&self, client: u64) -> usize {
+        self.subscribers.get(&client).map_or(0, Subscriber::bytes)
+    }
+
     /// Changes the subscriptions of `client`. Returns `None` and changes nothing above `subscriptions_max`.
     pub fn change(&mut self, client: u64, change: SubscriptionChange) -> Option<Confirmation> {
         if let SubscriptionChange::Add(kind, names) = &change
@@ -76,11 +95,14 @@ impl Subscriptions {
             return None;
         }
         let subscriber = self.subscribers.entry(client).or_default();
+        self.bytes -= subscriber.bytes();
         let mut pushes = subscriber.take(usize::MAX);
         match change {
             SubscriptionChange::Add(kind, names) => {
                 for name in names {
-                    subscriber.names_by_kind[kind as usize].insert(name.clone());
+                    if subscriber.names_by_kind[kind as usize].insert(name.clone()) {
+                        subscriber.name_bytes += subscription_bytes(&name);
+                    }
                     self.by_kind[kind as usize].add(&name, client);
                     pushes.push(Push::Subscribed(kind, name, subscriber.count(kind)));
                 }
@@ -93,12 +115,15 @@ impl Subscriptions {
                     pushes.push(Push::Unsubscribed(kind, None, subscriber.count(kind)));
                 }
                 for name in names {
-                    subscriber.names_by_kind[kind as usize].remove(&name);
+                    if subscriber.names_by_kind[kind as usize].remove(&name) {
+                        subscriber.name_bytes -= subscription_bytes(&name);
+                    }
                     self.by_kind[kind as usize].remove(&name, client);
                     pushes.push(Push::Unsubscribed(kind, Some(name), subscriber.count(kind)));
                 }
             }
         }
+        self.bytes += subscriber.bytes();
         Some(Confirmation {
             pushes,
             is_subscribed: subscriber.names_by_kind.iter().any(|names| !names.is_empty()),
@@ -108,6 +133,7 @@ impl Subscriptions {
     /// Forgets the subscriptions and messages of `client`.
     pub fn remove(&mut self, client: u64) {
         let Some(subscriber) = self.subscribers.remove(&client) else { return };
+        self.bytes -= subscriber.bytes();
         for (index, names) in self.by_kind.iter_mut().zip(subscriber.names_by_kind) {
             for name in names {
                 index.remove(&name, client);
@@ -119,7 +145,11 @@ impl Subscriptions {
     /// overflowed.
     pub fn take(&mut self, client: u64, bytes: usize) -> Option<(Vec<Push>, bool)> {
         let Some(subscriber) = self.subscribers.get_mut(&client) else { return Some((Vec::new(), false)) };
-        (!subscriber.has_overflowed).then(|| (subscriber.take(bytes), !subscriber.queue.is_empty()))
+        self.bytes -= subscriber.bytes();
+        let taken =
+            (!subscriber.has_overflowed).then(|| (subscriber.take(bytes), !subscriber.queue.is_empty()));
+        self.bytes += subscriber.bytes();
+        taken
     }
 
     /// Answers `request` for this node. Calls `wake` with each client whose queue gets its first message or overflows.
@@ -136,13 +166,12 @@ impl Subscriptions {
                 for (push, clients) in matching(&self.by_kind, *kind, channel, message) {
                     deliveries += clients.len() as u64;
                     for client in clients {
-                        if self
-                            .subscribers
-                            .get_mut(client)
-                            .is_some_and(|it| it.enqueue(&push, queue_bytes_max))
-                        {
+                        let Some(subscriber) = self.subscribers.get_mut(client) else { continue };
+                        self.bytes -= subscriber.bytes();
+                        if subscriber.enqueue(&push, queue_bytes_max) {
                             wake(*client);
                         }
+                        self.bytes += subscriber.bytes();
                     }
                 }
                 reply.counts.push(deliveries);
@@ -187,6 +216,11 @@ fn matching<'a>(
 /// How many subscriptions one to `name` counts as, for its memory.
 fn weight(name: &[u8]) -> usize {
     1 + name.len() / 256
+}
+
+/// The memory of one subscription: its name, and about 256 bytes in the index and with its subscriber.
+fn subscription_bytes(name: &[u8]) -> usize {
+    256 + name.len()
 }
 
 /// The bytes of a pattern after its first star. Each of them may be compared with every byte of a channel.
@@ -243,6 +277,10 @@ impl Index {
 }
 
 impl Subscriber {
+    fn bytes(&self) -> usize {
+        self.name_bytes + if self.has_overflowed { 0 } else { self.queued_bytes }
+    }
+
     /// The number in a confirmation. Redis counts sharded channels apart from the others.
     fn count(&self, kind: ChannelKind) -> usize {
         let [plain, patterns, sharded] = &self.names_by_kind;

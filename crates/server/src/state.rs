@@ -1,6 +1,7 @@
 //! What all threads of a node share: identity, clock, inboxes, counters and run state. It has no data of clients.
 
 mod addresses;
+pub(crate) mod client_memory;
 pub(crate) mod clock;
 pub(crate) mod counters;
 pub(crate) mod descriptors;
@@ -14,7 +15,7 @@ pub(crate) mod heartbeats;
 pub(crate) mod limits;
 mod lineages;
 pub(crate) mod log_limiter;
-mod memory_budget;
+pub(crate) mod memory_budget;
 pub(crate) mod node_info;
 pub(crate) mod partial_commands;
 pub(crate) mod peer_health;
@@ -208,7 +209,15 @@ impl NodeState {
         for id in woken {
             self.inboxes[id.shard()].push(ShardMessage::RedisMessages(id));
         }
+        for (id, bytes) in self.redis_clients.take_largest(self.clients_bytes_max()) {
+            self.inboxes[id.shard()].push(ShardMessage::RedisTooLarge(id, bytes));
+        }
         reply
+    }
+
+    /// The memory that all Redis clients may hold together.
+    pub(crate) fn clients_bytes_max(&self) -> usize {
+        self.storage.budget.clients_bytes_max(self.info.config.limits.value_bytes_max.0)
     }
 
     pub(crate) fn send_to_all(&self, message: impl Fn() -> ShardMessage) {

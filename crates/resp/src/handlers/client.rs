@@ -41,7 +41,9 @@ pub(super) fn set_name(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 }
 
 pub(super) fn info(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
-    let line = call.context.client_info(call.login.user_name()).line(call.context.now.wall_ms);
+    let mut client = call.context.client_info(call.login.user_name());
+    client.memory_bytes = call.pipeline.memory_bytes();
+    let line = client.line(call.context.now.wall_ms);
     call.reply(|w| w.verbatim(&line))
 }
 

@@ -244,7 +244,8 @@ section! {
         value_bytes_max: ByteSize = ByteSize(VALUE_BYTES_DEFAULT as u64), ByteSize(1) => ByteSize(VALUE_BYTES_MAX as u64);
         /// Values of this size or more are logged as a warning.
         value_bytes_warn: ByteSize = kib(64), ByteSize(1) => ByteSize(VALUE_BYTES_MAX as u64);
-        /// Maximum number of requests that this node coordinates at a time.
+        /// Maximum number of requests that this node coordinates at a time. Clients wait for their turn when half of them
+        /// are in progress, or sooner if latency rises.
         requests_max: usize = 16_384, 1 => 1_048_576;
         /// Maximum total size of these requests.
         request_bytes_max: ByteSize = mib(256), mib(1) => ByteSize(64 << 30);
@@ -263,7 +264,8 @@ section! {
     /// The memory of a node; a part of `[limits]`.
     pub struct MemoryConfig = "limits" {
         /// Memory budget of the process, at least 32 MiB. 0 means three quarters of the machine's memory or of the container's
-        /// limit. Values that don't fit are read from disk. If the keys alone fill it, new keys are refused.
+        /// limit. Values that don't fit are read from disk. If the keys alone fill it, new keys are refused. Redis clients
+        /// may hold a quarter of it, and the limits on the bytes of all commands, bodies and watches are at most an eighth.
         memory_bytes_max: ByteSize = ByteSize(0), ByteSize(0) => ByteSize(1 << 50);
     }
 }

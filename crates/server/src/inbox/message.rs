@@ -44,6 +44,8 @@ pub(crate) enum ShardMessage {
     RedisTimeouts,
     /// Another client asked to close this connection.
     RedisKill(ConnectionId),
+    /// This client holds these bytes, and must be closed because all together hold too much.
+    RedisTooLarge(ConnectionId, usize),
     /// The failed login with this number can be answered now.
     RedisLoginFailed(ConnectionId, u64),
     /// Certificates or users were reloaded: check the connections.

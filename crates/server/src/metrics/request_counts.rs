@@ -5,8 +5,8 @@
 //! - verb, level and arrival time travel with the request in [`Origin::tag`], so that its response needs no lookup;
 //! - all label values are in lists here: clients can't add any.
 //!
-//! The latency is the time from the tick that took the request to the tick that sent the response. Time in the inbox before that
-//! is not included.
+//! The latency is the time from the tick that started the request to the tick that sent the response. Time in the inbox or waiting
+//! for its turn is not included.
 
 use quorate_coordinator::{Origin, Tag};
 use quorate_status::Requests;

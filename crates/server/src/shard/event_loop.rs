@@ -6,6 +6,7 @@
 //! - a write is applied and acknowledged only when the log is durable up to it;
 //! - a tick takes at most [`TICK_MESSAGES_MAX`] messages or [`TICK_BYTES_MAX`] bytes (and the rest of the read that reached
 //!   them), so that one busy socket does not delay timers and other sockets;
+//! - while requests of clients wait for their turn, the messages of peers are handled before any of them starts;
 //! - no task, channel or allocation for each request.
 //!
 //! One sync for everything that is ready makes durability cheap when clients pipeline, and passing work to another thread
@@ -35,6 +36,7 @@ use crate::shard::log::ShardLog;
 use crate::shard::peer_links::PeerLinks;
 use crate::shard::redis::connections::RedisConnections;
 use crate::shard::slow_log::SlowLog;
+use crate::shard::start_queue::StartQueue;
 use crate::shard::storage::StoreDriver;
 use crate::state::NodeState;
 
@@ -51,6 +53,8 @@ const TICK_BYTES_MAX: usize = 4 << 20;
 
 /// The limit of batches of requests between two shards.
 const SHARD_QUEUE_MAX: &str = "shard_queue_max";
+/// The limit of work that a shard has started for its clients.
+const STARTED_WORK_MAX: &str = "started_work_max";
 /// The limit of requests that wait for a status.
 const STATUS_REQUESTS_MAX: &str = "status_requests_max";
 
@@ -69,6 +73,7 @@ pub(crate) struct ShardLoop {
     pub(crate) http_requests: HttpRequests,
     pub(crate) cross_shard: CrossShard,
     pub(crate) admission: Admission,
+    pub(crate) start_queue: StartQueue,
     pub(crate) store_driver: StoreDriver,
     /// Taken from the inbox and not handled yet.
     pub(crate) messages: VecDeque<ShardMessage>,
@@ -151,6 +156,7 @@ impl ShardLoop {
         self.now = self.state.clock.now();
         self.state.heartbeats.beat(self.index, self.now.mono);
         self.redis.set_time(self.now);
+        self.start_queue.set_time(self.now.mono);
         self.now
     }
 
@@ -195,6 +201,7 @@ impl ShardLoop {
         let Draining::Started(drain) = self.draining else { return };
         let clients_idle = || {
             self.messages.is_empty()
+                && self.start_queue.is_empty()
                 && !self.redis.has_work()
                 && self.cross_shard.is_idle()
                 && self.broadcasts.is_idle()
@@ -209,6 +216,7 @@ impl ShardLoop {
     fn is_due(&self) -> bool {
         let now = self.state.clock.mono();
         self.redis.has_work()
+            || self.start_queue.is_due()
             || !self.state.inboxes[self.index].is_empty()
             || self.shard.next_timer().is_some_and(|due| due <= now)
     }
@@ -216,7 +224,8 @@ impl ShardLoop {
     /// Waits for a message or the next timer.
     async fn wait(&mut self, mut timer: Pin<&mut Sleep>) {
         let inbox = &self.state.inboxes[self.index];
-        let Some(due) = self.shard.next_timer().into_iter().chain(self.redis.next_timer()).min() else {
+        let timers = [self.shard.next_timer(), self.redis.next_timer(), self.start_queue.next_timer()];
+        let Some(due) = timers.into_iter().flatten().min() else {
             return inbox.ready().await;
         };
         let due = self.state.clock.instant(due).into();

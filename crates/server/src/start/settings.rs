@@ -10,8 +10,9 @@ use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{KeyspaceId, NodeId};
 use quorate_wal as wal;
 
-use crate::config::{Config, NodeConfig, RespListener, SplitPolicy, SyncPolicy};
+use crate::config::{ByteSize, Config, NodeConfig, RespListener, SplitPolicy, SyncPolicy};
 use crate::listen::bound::Bound;
+use crate::state::memory_budget::MemoryBudget;
 use crate::state::{NodeIdentity, NodeState};
 
 /// The settings of shard `shard` of `shards`.
@@ -53,13 +54,25 @@ pub(crate) fn shard_config(
     config.watches.watch_prefixes_max = watches.watch_prefixes_max;
     config.watches.watch_keys_max = watches.watch_keys_max;
     config.watches.watch_bytes_max = watches.watch_bytes_max.0 as usize;
-    config.watches.watches_bytes_max = watches.watches_bytes_max.0 as usize / shards;
+    config.watches.watches_bytes_max = within_memory(all, watches.watches_bytes_max) / shards;
     config.watches.watch_set_bytes_max = watches.watch_set_bytes_max.0 as usize;
     config.watches.watch_sets_bytes_max /= shards;
     config.watches.watch_streams_bytes_max /= shards;
     config.watches.watch_idle = watches.watch_idle;
     config.syncs_every_write = all.wal.sync == SyncPolicy::Always;
     config
+}
+
+/// The bytes of the requests of HTTP and native clients that may wait for their turn.
+pub(crate) fn waiting_bytes_max(config: &Config) -> usize {
+    within_memory(config, config.limits.request_bytes_max)
+}
+
+/// A configured limit on one kind of buffer, lowered to half of `clients_bytes_max`. The defaults suit a large machine, and
+/// each alone would exceed the memory of a small one.
+fn within_memory(config: &Config, limit: ByteSize) -> usize {
+    let budget = MemoryBudget::of_this_machine(config.memory_bytes_max(), 1);
+    (limit.0 as usize).min(budget.clients_bytes_max(config.limits.value_bytes_max.0) / 2)
 }
 
 /// The owner that the data directory must have.
@@ -156,11 +169,12 @@ fn cluster_map(config: &Config, identity: &NodeIdentity, listener: &RespListener
 
 fn resp_limits(config: &Config) -> quorate_resp::Limits {
     let resp = &config.resp;
+    let commands_bytes_max = within_memory(config, resp.commands_bytes_max);
     quorate_resp::Limits {
         arguments_max: resp.arguments_max,
         argument_bytes_max: (config.limits.value_bytes_max.0 + ARGUMENT_SLACK_BYTES) as u32,
         // At most the limit of all commands together.
-        command_bytes_max: resp.command_bytes_max.0.min(resp.commands_bytes_max.0) as u32,
+        command_bytes_max: resp.command_bytes_max.0.min(commands_bytes_max as u64) as u32,
         pipeline_max: resp.pipeline_max,
         value_bytes_max: config.limits.value_bytes_max.0 as usize,
         split: match resp.split {
@@ -170,11 +184,11 @@ fn resp_limits(config: &Config) -> quorate_resp::Limits {
         },
         reads_max: resp.reads_max,
         output_pause_bytes: resp.output_pause_bytes.0 as usize,
-        output_bytes_max: resp.output_bytes_max.0 as usize,
+        output_bytes_max: within_memory(config, resp.output_bytes_max),
         write_timeout: resp.write_timeout,
         command_timeout: resp.command_timeout,
         pipeline_bytes_max: resp.pipeline_bytes_max.0 as usize,
-        commands_bytes_max: resp.commands_bytes_max.0 as usize,
+        commands_bytes_max,
         ..quorate_resp::Limits::default()
     }
 }
@@ -207,7 +221,8 @@ pub(crate) fn http(
         requests_max: http.requests_max,
         head_bytes_max: http.head_bytes_max.0 as usize,
         body_bytes_max: http.body_bytes_max.0 as usize,
-        bodies_bytes_max: http.bodies_bytes_max.0 as usize,
+        bodies_bytes_max: within_memory(config, http.bodies_bytes_max)
+            .max(http.body_bytes_max.min(http.bodies_bytes_max).0 as usize),
         head_timeout: http.head_timeout,
         body_timeout: http.body_timeout,
         write_timeout: http.write_timeout,

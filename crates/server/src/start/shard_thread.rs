@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use quorate_node::{Effects, LimitsReached, Shard};
+use quorate_node::{Budget, Effects, LimitsReached, Shard};
 use quorate_transport::Transport;
 use quorate_types::Now;
 use tokio::runtime::Runtime;
@@ -23,8 +23,9 @@ use crate::shard::log::ShardLog;
 use crate::shard::peer_links::PeerLinks;
 use crate::shard::redis::connections::RedisConnections;
 use crate::shard::slow_log::SlowLog;
+use crate::shard::start_queue::StartQueue;
 use crate::shard::storage::StoreDriver;
-use crate::start::{differences, seed};
+use crate::start::{differences, seed, settings};
 use crate::state::NodeState;
 use crate::state::heartbeats::wake_regularly;
 
@@ -64,6 +65,8 @@ impl ShardThread {
         let config = &state.info.config;
         let listeners = config.nodes.iter().flat_map(|node| &node.resp_addr.0);
         let levels: Vec<_> = listeners.map(|listener| (listener.read, listener.write)).collect();
+        let (limits, shards) = (&config.limits, state.inboxes.len());
+        let budget = Budget::new(limits.requests_max.div_ceil(shards), limits.request_deadline);
         ShardLoop {
             index,
             log: ShardLog::new(&state, index),
@@ -77,6 +80,7 @@ impl ShardThread {
             http_requests: HttpRequests::default(),
             cross_shard: CrossShard::new(index, &state.inboxes, config.limits.requests_max),
             admission: Admission::new(config),
+            start_queue: StartQueue::new(budget, settings::waiting_bytes_max(config) / shards),
             slow_log: SlowLog::default(),
             store_driver,
             messages: VecDeque::new(),

@@ -24,6 +24,10 @@ quorate_types::counters! {
     peer_frames_dropped,
     /// Requests refused because the queue to the shard of their key was full: `shard_queue_max`.
     shard_queue_max_hit,
+    /// Requests that waited for their turn, because their shard had started as much work as it can answer soon.
+    requests_delayed,
+    /// Requests of HTTP and native clients refused because they would have waited too long for their turn: `started_work_max`.
+    started_work_max_hit,
     /// Requests for a status refused because `status_requests_max` were waiting.
     status_requests_max_hit,
     /// Scrapes refused because `scrapes_max` were in progress.
@@ -108,6 +112,8 @@ quorate_types::counters! {
     resp_subscriptions_max_hit,
     /// Subscribers closed because they read too slowly: `resp.subscriber_bytes_max`.
     resp_subscriber_bytes_max_hit,
+    /// Redis clients closed because they held the most memory when all together held `clients_bytes_max`.
+    resp_clients_bytes_max_hit,
     /// Published messages passed to subscribers of this node.
     resp_messages_delivered,
     /// Requests that this node sent to all nodes: publications, `PUBSUB` commands and scripts.

@@ -14,6 +14,8 @@ use tracing::info;
 
 /// A smaller budget would not hold the process itself.
 const BYTES_MIN: u64 = 32 << 20;
+/// Room for the pipelines of a few dozen clients.
+const CLIENTS_BYTES_MIN: u64 = 16 << 20;
 /// Most changes of all shards that wait for a checkpoint. A start replays up to twice as much.
 const CHANGES_BYTES_MAX: u64 = 64 << 20;
 
@@ -74,6 +76,12 @@ impl MemoryBudget {
 
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// `clients_bytes_max`: a quarter of the budget, but enough for a few of the largest values.
+    pub(crate) fn clients_bytes_max(&self, value_bytes_max: u64) -> usize {
+        let bytes = (self.bytes() / 4).max(CLIENTS_BYTES_MIN).max(4 * value_bytes_max);
+        usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
     /// The limits of each shard, if `other_bytes` of the process are not in a store.

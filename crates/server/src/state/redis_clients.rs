@@ -1,4 +1,6 @@
-//! The connected Redis clients of all shards, for `CLIENT LIST` and `CLIENT KILL`, and their subscriptions.
+//! The connected Redis clients of all shards, for `CLIENT LIST` and `CLIENT KILL`, their subscriptions and their memory.
+//!
+//! The locks are taken in the order of the fields.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,6 +9,7 @@ use quorate_resp::{ClientFilter, ClientInfo, ScriptCache, Subscriptions};
 
 use crate::connection_id::ConnectionId;
 use crate::mutex::Mutex;
+use crate::state::client_memory::ClientMemory;
 use crate::state::partial_commands::PartialCommands;
 
 /// The node's list of Redis clients. Locked only when a client connects, disconnects, changes its name or lists the others.
@@ -15,6 +18,8 @@ pub(crate) struct RedisClients {
     clients: Mutex<BTreeMap<u64, ClientInfo>>,
     /// Locked for each message too.
     pub(crate) subscriptions: Mutex<Subscriptions>,
+    /// Locked whenever the memory of a client changes by much.
+    memory: Mutex<ClientMemory>,
     pub(crate) scripts: Arc<ScriptCache>,
     pub(crate) partial_commands: Arc<PartialCommands>,
 }
@@ -27,6 +32,32 @@ impl RedisClients {
     pub(crate) fn remove(&self, connection: ConnectionId) {
         self.clients.lock().remove(&connection.0);
         self.subscriptions.lock().remove(connection.0);
+        self.memory.lock().remove(connection.0);
+    }
+
+    /// Sets the bytes of the commands and replies of a connection.
+    pub(crate) fn set_memory(&self, connection: ConnectionId, bytes: usize) {
+        self.memory.lock().set(connection.0, bytes);
+    }
+
+    /// The memory that all clients hold.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let subscribers = self.subscriptions.lock().bytes();
+        subscribers + self.memory.lock().bytes()
+    }
+
+    /// If all clients hold more than `bytes_max`, returns the largest with their bytes. They must be closed, and get no further
+    /// message.
+    pub(crate) fn take_largest(&self, bytes_max: usize) -> Vec<(ConnectionId, usize)> {
+        let mut subscriptions = self.subscriptions.lock();
+        let mut memory = self.memory.lock();
+        if subscriptions.bytes() + memory.bytes() <= bytes_max {
+            return Vec::new();
+        }
+        // A little more than necessary, so that the next message does not cause another search.
+        let largest = memory.choose_largest(subscriptions.bytes_by_client(), bytes_max / 16 * 15);
+        largest.iter().for_each(|(client, _)| subscriptions.remove(*client));
+        largest.into_iter().map(|(client, bytes)| (ConnectionId(client), bytes)).collect()
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -34,7 +65,13 @@ impl RedisClients {
     }
 
     pub(crate) fn all(&self) -> Vec<ClientInfo> {
-        self.clients.lock().values().cloned().collect()
+        let (clients, subscriptions, memory) =
+            (self.clients.lock(), self.subscriptions.lock(), self.memory.lock());
+        let with_memory = |(&id, client): (&u64, &ClientInfo)| ClientInfo {
+            memory_bytes: subscriptions.bytes_of(id) + memory.bytes_of(id),
+            ..client.clone()
+        };
+        clients.iter().map(with_memory).collect()
     }
 
     /// The connections that match the filter of `CLIENT KILL`.

@@ -3,6 +3,7 @@
 mod atomic;
 mod bounds;
 mod deletion;
+mod overload;
 mod pipelines;
 mod siblings;
 

@@ -23,9 +23,11 @@ use crate::shard::admission::authorize;
 use crate::shard::connections::ConnectionKind;
 use crate::shard::cross_shard::is_counted;
 use crate::shard::event_loop::{
-    Draining, SHARD_QUEUE_MAX, STATUS_REQUESTS_MAX, ShardLoop, TICK_BYTES_MAX, TICK_MESSAGES_MAX,
+    Draining, SHARD_QUEUE_MAX, STARTED_WORK_MAX, STATUS_REQUESTS_MAX, ShardLoop, TICK_BYTES_MAX,
+    TICK_MESSAGES_MAX,
 };
 use crate::shard::in_flight::InFlightLimit;
+use crate::shard::start_queue::Waiting;
 use crate::state::NodeState;
 
 /// How long connected clients may send one more request when the node drains. A little longer than for HTTP clients, so that
@@ -60,7 +62,26 @@ impl ShardLoop {
         if taken.bytes > 0 {
             self.state.inboxes[self.index].frames_handled(taken.bytes);
         }
+        if !self.start_queue.is_empty() {
+            self.start_waiting(now);
+        }
         !self.messages.is_empty()
+    }
+
+    /// Starts waiting requests as far as the budget allows. It does so in every tick, so that peers can't starve the clients.
+    fn start_waiting(&mut self, now: Now) {
+        for origin in self.start_queue.take_overdue(now.mono) {
+            self.refuse(origin, STARTED_WORK_MAX);
+        }
+        for _ in 0..TICK_MESSAGES_MAX {
+            let is_open = |connection: ConnectionId| !connection.is_redis() || self.redis.is_open(connection);
+            let Some(Waiting { origin, request, trace }) = self.start_queue.start_next(now.mono, is_open)
+            else {
+                break;
+            };
+            self.start(now, origin, request, trace.map(|trace| *trace));
+        }
+        self.redis.set_share(self.start_queue.share());
     }
 
     fn on_message(&mut self, now: Now, message: ShardMessage, taken: &mut Taken) {
@@ -75,9 +96,8 @@ impl ShardLoop {
                 taken.messages += self.take_redis_requests(now);
             }
             ShardMessage::HttpRequest(request, trace, reply) => {
-                taken.messages += 1;
                 let origin = self.http_requests.add(self.index, reply);
-                self.on_request(now, origin, *request, trace);
+                taken.messages += self.on_request(now, origin, *request, trace);
             }
             ShardMessage::RedisReadClosed(connection) => {
                 self.redis.on_read_closed(connection);
@@ -92,6 +112,7 @@ impl ShardLoop {
             }
             ShardMessage::PolicyChanged => self.follow_policy(now),
             ShardMessage::RedisKill(connection) => self.redis.kill(connection),
+            ShardMessage::RedisTooLarge(connection, bytes) => self.redis.close_for_memory(connection, bytes),
             ShardMessage::Closed { connection, .. } if connection.is_redis() => self.redis.close(connection),
             ShardMessage::Connected(connection) => self.on_connected(now, *connection),
             ShardMessage::Closed { connection, why } => self.on_closed(now, connection, why),
@@ -232,14 +253,14 @@ impl ShardLoop {
         let mut taken = 0;
         for message in frames.into_iter().flat_map(decode) {
             let request = Request::try_from(message?)?;
-            taken += 1;
             in_flight.add();
             let session = SessionId(connection.0);
             let origin =
                 Origin { connection: connection.0, session, number: request.number, tag: Tag::default() };
             match authorize(&self.state, client, &request.body) {
-                Ok(()) => self.on_request(now, origin, request, None),
+                Ok(()) => taken += self.on_request(now, origin, request, None),
                 Err(denied) => {
+                    taken += 1;
                     let origin = Origin { tag: self.meter.tag(now.mono, &request.body), ..origin };
                     self.respond_with(origin, ResponseBody::Refused(denied));
                 }
@@ -248,25 +269,52 @@ impl ShardLoop {
         Ok(taken)
     }
 
-    /// Handles the requests that Redis commands have caused, and returns their number.
+    /// Handles the requests that Redis commands have caused, and returns how many do not wait.
     fn take_redis_requests(&mut self, now: Now) -> usize {
         let mut requests = self.redis.take_requests();
-        let taken = requests.len();
+        let mut taken = 0;
         for (origin, request) in requests.drain(..) {
-            self.on_request(now, origin, request, None);
+            taken += self.on_request(now, origin, request, None);
         }
         self.redis.reuse(requests);
         taken
     }
 
-    /// Only HTTP requests have a trace. They go to the shard of their key at once and never cross.
-    fn on_request(&mut self, now: Now, mut origin: Origin, mut request: Request, trace: Option<Trace>) {
+    /// Starts a request, or lets it wait. Returns what it counts for the limit of a tick: one that waits costs almost nothing,
+    /// so the tick goes on to the messages of peers behind it.
+    fn on_request(
+        &mut self,
+        now: Now,
+        mut origin: Origin,
+        mut request: Request,
+        trace: Option<Trace>,
+    ) -> usize {
         origin.tag = self.meter.tag(now.mono, &request.body);
         self.admission.admit(now.mono, &mut request, &self.state.counters);
+        if self.is_retried_elsewhere(origin, &request.body) {
+            self.respond_with(origin, ResponseBody::Refused(Refusal::ShuttingDown));
+        } else if self.start_queue.try_start(&origin, &request) {
+            self.start(now, origin, request, trace);
+        } else {
+            self.wait_for_turn(now, Waiting { origin, request, trace: trace.map(Box::new) });
+            return 0;
+        }
+        1
+    }
+
+    #[inline(never)]
+    fn wait_for_turn(&mut self, now: Now, waiting: Waiting) {
+        match self.start_queue.push(now.mono, waiting) {
+            Ok(()) => self.state.counters.requests_delayed.increment(),
+            Err(origin) => self.refuse(origin, STARTED_WORK_MAX),
+        }
+        self.redis.set_share(self.start_queue.share());
+    }
+
+    /// Only HTTP requests have a trace. They go to the shard of their key at once and never cross.
+    #[inline]
+    fn start(&mut self, now: Now, origin: Origin, request: Request, trace: Option<Trace>) {
         match owner(&request.body, &self.state) {
-            Some(_) if self.is_retried_elsewhere(origin, &request.body) => {
-                self.respond_with(origin, ResponseBody::Refused(Refusal::ShuttingDown));
-            }
             Some(shard) if shard == self.index => {
                 let event = match trace {
                     None => Event::Request { origin, request },
@@ -276,6 +324,7 @@ impl ShardLoop {
             }
             Some(shard) => {
                 if let Err(refused) = self.cross_shard.request(shard, origin, request) {
+                    self.start_queue.finish(&refused);
                     self.refuse(refused, SHARD_QUEUE_MAX);
                 }
             }
@@ -304,6 +353,7 @@ impl ShardLoop {
     fn is_retried_elsewhere(&self, origin: Origin, body: &RequestBody) -> bool {
         let connection = ConnectionId(origin.connection);
         matches!(self.draining, Draining::LastRequests(_))
+            && body.target() != Target::Node
             && (matches!(body, RequestBody::Watch(_)) || !connection.is_http() && !connection.is_redis())
     }
 

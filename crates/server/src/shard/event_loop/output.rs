@@ -12,7 +12,7 @@ use crate::connection_id::ConnectionId;
 use crate::disk::hints::Commands;
 use crate::inbox::message::ShardMessage;
 use crate::shard::admission::count_limits;
-use crate::shard::event_loop::{SHARD_QUEUE_MAX, STATUS_REQUESTS_MAX, ShardLoop};
+use crate::shard::event_loop::{SHARD_QUEUE_MAX, STARTED_WORK_MAX, STATUS_REQUESTS_MAX, ShardLoop};
 use crate::shard::trace_log;
 
 impl ShardLoop {
@@ -141,8 +141,14 @@ impl ShardLoop {
         }
     }
 
-    /// Sends a response to a connection of this shard.
+    /// Ends a started request of this shard's connections with its response.
+    #[inline]
     pub(super) fn respond_here(&mut self, origin: Origin, response: Response) {
+        self.start_queue.finish(&origin);
+        self.send_to_client(origin, response);
+    }
+
+    fn send_to_client(&mut self, origin: Origin, response: Response) {
         if matches!(response.body, ResponseBody::Executed(_) | ResponseBody::Changed(_)) {
             count_limits(&response.body, &self.state.counters);
         }
@@ -157,9 +163,9 @@ impl ShardLoop {
         }
     }
 
-    /// Responds with `body` to a request of this shard's connections.
+    /// Responds with `body` to a request of this shard's connections that holds none of the budget.
     pub(super) fn respond_with(&mut self, origin: Origin, body: ResponseBody) {
-        self.respond_here(origin, Response { number: origin.number, body, receipt: None });
+        self.send_to_client(origin, Response { number: origin.number, body, receipt: None });
     }
 
     fn finish_duplicate(&mut self, origin: Origin) {
@@ -171,6 +177,7 @@ impl ShardLoop {
 
     /// Ends a duplicate of this shard's connections without a response.
     pub(super) fn finish_duplicate_here(&mut self, origin: Origin) {
+        self.start_queue.finish(&origin);
         self.meter.unanswered(&origin);
         let connection = ConnectionId(origin.connection);
         if connection.is_http() {
@@ -185,6 +192,7 @@ impl ShardLoop {
         let counters = &self.state.counters;
         match limit {
             STATUS_REQUESTS_MAX => counters.status_requests_max_hit.increment(),
+            STARTED_WORK_MAX => counters.started_work_max_hit.increment(),
             _ => counters.shard_queue_max_hit.increment(),
         }
         let refusal = Refusal::Overloaded { limit: limit.to_owned() };
@@ -195,6 +203,7 @@ impl ShardLoop {
         let mut refused = std::mem::take(&mut self.refused);
         self.cross_shard.flush(&mut refused);
         for origin in refused.drain(..) {
+            self.start_queue.finish(&origin);
             self.refuse(origin, SHARD_QUEUE_MAX);
         }
         self.refused = refused;

@@ -19,6 +19,8 @@ use crate::state::partial_commands::PartialCommand;
 
 /// Memory for replies that an idle connection keeps.
 const OUTPUT_KEPT_BYTES: usize = 16 << 10;
+/// The memory of a client is rounded down to this, so that ordinary commands and replies take no lock.
+const MEMORY_STEP_BYTES: usize = 16 << 10;
 
 pub(super) struct RedisClient {
     pub(super) machine: Connection,
@@ -34,6 +36,8 @@ pub(super) struct RedisClient {
     pub(super) is_dirty: bool,
     pub(super) pipeline: Pipeline,
     pub(super) partial_command: PartialCommand,
+    /// The memory that the node knows it to hold.
+    pub(super) reported_bytes: usize,
     /// Whether it is not read from, because it does not read its replies and its commands have no space.
     pub(super) is_read_stopped: bool,
     /// Whether messages wait for room in its output.
@@ -66,6 +70,14 @@ impl RedisClient {
             || self.closing.is_some()
             || self.machine.incomplete_command_bytes() > 0
             || self.machine.awaits_replicas()
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.machine.memory_bytes() / MEMORY_STEP_BYTES * MEMORY_STEP_BYTES
+    }
+
+    pub(super) fn memory_has_changed(&self) -> bool {
+        self.memory_bytes() != self.reported_bytes
     }
 
     /// Counts the bytes of its commands, and lets its reader go on if more are useful and have space. `false`: there is no

@@ -38,6 +38,7 @@ use timeouts::TimeoutCheck;
 mod access;
 mod databases;
 mod drain;
+mod memory;
 mod subscribers;
 mod timeouts;
 
@@ -66,6 +67,8 @@ pub(crate) struct RedisConnections {
     replica_check: TimeoutCheck,
     /// Whether each client is closed after its next replies.
     is_draining: bool,
+    /// While the shard is overloaded: how many commands each client may have in progress.
+    share: Option<usize>,
 }
 
 impl RedisConnections {
@@ -84,12 +87,22 @@ impl RedisConnections {
             timeout_check: TimeoutCheck::default(),
             replica_check: TimeoutCheck::default(),
             is_draining: false,
+            share: None,
         }
     }
 
     /// Sets the time of this tick.
     pub(crate) fn set_time(&mut self, now: Now) {
         self.now = now;
+    }
+
+    /// Limits the commands that each client may have in progress, from its next input or response on.
+    pub(crate) fn set_share(&mut self, share: Option<usize>) {
+        self.share = share;
+    }
+
+    pub(crate) fn is_open(&self, id: ConnectionId) -> bool {
+        self.open.contains_key(&id.0)
     }
 
     /// Gives all clients the current members and keyspace.
@@ -168,6 +181,7 @@ impl RedisConnections {
             is_dirty: false,
             pipeline: Pipeline::default(),
             partial_command: PartialCommand::new(&clients.partial_commands),
+            reported_bytes: 0,
             is_read_stopped: false,
             has_messages: false,
             creating: None,
@@ -187,6 +201,7 @@ impl RedisConnections {
             blocked.since = self.now.mono;
         }
         client.pipeline.on_input();
+        client.machine.set_share(self.share);
         client.machine.on_bytes(self.now, bytes, &mut self.effects);
         self.carry_out(id);
     }
@@ -204,6 +219,7 @@ impl RedisConnections {
             return self.on_created(id, &name, &response);
         }
         client.pipeline.on_response();
+        client.machine.set_share(self.share);
         client.machine.on_response(self.now, response, &mut self.effects);
         if self.effects.is_quiet() && !client.machine.awaits_replicas() {
             // The usual case: everything else is done when the replies of this tick are sent.
@@ -276,6 +292,9 @@ impl RedisConnections {
         if client.machine.incomplete_command_bytes() > 0 {
             self.timeout_check.schedule(inbox, client.machine.limits());
         }
+        if client.memory_has_changed() {
+            self.report_memory(id);
+        }
     }
 
     /// Answers the requests of the machine in order, and then those of the commands that waited for them.
@@ -305,7 +324,9 @@ impl RedisConnections {
                 DriverReply::Selected
             }
             DriverRequest::Subscriptions(change) => {
-                DriverReply::Subscriptions(self.state.redis_clients.subscriptions.lock().change(id.0, change))
+                let confirmation = self.state.redis_clients.subscriptions.lock().change(id.0, change);
+                self.enforce_memory_limit();
+                DriverReply::Subscriptions(confirmation)
             }
             DriverRequest::OwnChannels(request) => {
                 DriverReply::Broadcast(self.state.answer_for_channels(&request))
@@ -393,6 +414,9 @@ impl RedisConnections {
             self.carry_out(id);
         } else {
             client.update_reading(&self.state.counters);
+            if client.memory_has_changed() {
+                self.report_memory(id);
+            }
         }
         if has_messages {
             self.deliver(id);

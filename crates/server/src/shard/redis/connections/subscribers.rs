@@ -24,6 +24,9 @@ impl RedisConnections {
             self.state.counters.resp_messages_delivered.add(messages.len() as u64);
             client.machine.on_messages(&messages);
             client.mark_dirty(id, &mut self.dirty);
+            if client.memory_has_changed() {
+                self.report_memory(id);
+            }
         }
     }
 }

@@ -1,0 +1,266 @@
+//! Starts the requests of a shard's connections within its [`Budget`], and lets the others wait for their turn.
+//!
+//! Invariants:
+//! - the requests of one connection start in the order of their arrival;
+//! - connections with waiting requests take turns, so a long pipeline gets no more than a short one;
+//! - a connection with nothing waiting may start one small request beside the budget, so a light client does not wait for the
+//!   others. At most [`EXTRA_REQUESTS_MAX`] are in progress;
+//! - a request of a Redis client waits as long as it takes, since such a client can't repeat one command of a pipeline. Its
+//!   deadline begins when it starts. Any other request is refused if it would have less than half of its time left.
+
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, VecDeque};
+use std::hash::BuildHasherDefault;
+use std::time::Duration;
+
+use quorate_coordinator::{Origin, Tag};
+use quorate_node::Budget;
+use quorate_types::{Mono, Trace};
+use quorate_wire::{Request, Verb};
+
+use crate::connection_id::ConnectionId;
+use crate::metrics::request_labels::Labels;
+use crate::shard::connections::NumberHasher;
+
+/// The work that a connection starts in one turn. Its replies then share a write.
+const TURN_WORK: u32 = 32;
+const EXTRA_REQUESTS_MAX: usize = 64;
+/// The least time between two searches for requests that have waited too long.
+const OVERDUE_CHECK_EVERY: Duration = Duration::from_millis(5);
+
+type NumberMap<K, V> = HashMap<K, V, BuildHasherDefault<NumberHasher>>;
+
+/// A request that has not started. Its tag has the time of its arrival.
+#[derive(Debug)]
+pub(crate) struct Waiting {
+    pub(crate) origin: Origin,
+    pub(crate) request: Request,
+    pub(crate) trace: Option<Box<Trace>>,
+}
+
+impl Waiting {
+    fn is_refusable(&self) -> bool {
+        !ConnectionId(self.origin.connection).is_redis()
+    }
+
+    fn wait_max(&self) -> Duration {
+        Duration::from_millis(self.request.time_left_ms.into()) / 2
+    }
+
+    fn is_overdue(&self, now: Mono) -> bool {
+        self.is_refusable() && self.origin.tag.elapsed(now) > self.wait_max()
+    }
+
+    /// What it counts for the limit on waiting bytes. Those of Redis clients are limited by their connections.
+    fn counted_bytes(&self) -> usize {
+        let key_bytes = self.request.body.key().map_or(0, bytes::Bytes::len);
+        let bytes = size_of::<Waiting>() + key_bytes + Budget::bytes_of(&self.request.body);
+        if self.is_refusable() { bytes } else { 0 }
+    }
+}
+
+/// The started work of a shard's connections, and their requests that wait.
+#[derive(Debug)]
+pub(crate) struct StartQueue {
+    budget: Budget,
+    now: Mono,
+    /// What started requests weigh above 1, by connection and number.
+    large: NumberMap<(u64, u64), u32>,
+    /// The number of the request that each of these connections has started beside the budget.
+    extra: NumberMap<u64, u64>,
+    /// No queue in it is empty.
+    queues: NumberMap<u64, VecDeque<Waiting>>,
+    /// The keys of `queues`. The first has its turn.
+    turns: VecDeque<u64>,
+    turn_work: u32,
+    waiting_bytes: usize,
+    waiting_bytes_max: usize,
+    overdue_check: Option<Mono>,
+}
+
+impl StartQueue {
+    pub(crate) fn new(budget: Budget, waiting_bytes_max: usize) -> StartQueue {
+        StartQueue {
+            budget,
+            now: Mono(0),
+            large: HashMap::default(),
+            extra: HashMap::default(),
+            queues: HashMap::default(),
+            turns: VecDeque::new(),
+            turn_work: 0,
+            waiting_bytes: 0,
+            waiting_bytes_max,
+            overdue_check: None,
+        }
+    }
+
+    /// Sets the time of this tick.
+    #[inline]
+    pub(crate) fn set_time(&mut self, now: Mono) {
+        self.now = now;
+        self.budget.on_time(now);
+        if !self.is_empty() {
+            self.budget.on_waiting();
+        }
+    }
+
+    /// Whether no request waits.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.turns.is_empty()
+    }
+
+    /// Whether a waiting request can start.
+    pub(crate) fn is_due(&self) -> bool {
+        !self.is_empty() && self.budget.has_room()
+    }
+
+    /// When [`StartQueue::take_overdue`] must be called.
+    pub(crate) fn next_timer(&self) -> Option<Mono> {
+        self.overdue_check
+    }
+
+    /// While requests wait: how many commands a Redis connection needs to have in progress to use its turns.
+    pub(crate) fn share(&self) -> Option<usize> {
+        let share = (2 * self.budget.limit() as usize).checked_div(self.turns.len())?;
+        Some(share.max(TURN_WORK as usize))
+    }
+
+    /// Whether a request that has just arrived starts now. If so, [`StartQueue::finish`] must follow.
+    #[inline]
+    pub(crate) fn try_start(&mut self, origin: &Origin, request: &Request) -> bool {
+        if !takes_budget(origin) {
+            return true;
+        }
+        let weight = Budget::weight(Budget::bytes_of(&request.body));
+        if self.is_empty() && self.budget.has_room() {
+            self.start(origin, weight);
+            return true;
+        }
+        weight == 1 && self.try_start_extra(origin)
+    }
+
+    #[inline]
+    fn start(&mut self, origin: &Origin, weight: u32) {
+        self.budget.start(weight);
+        if weight > 1 {
+            // A duplicate has the number of its original. The first of them to end releases the bytes of both.
+            *self.large.entry((origin.connection, origin.number)).or_default() += weight - 1;
+        }
+    }
+
+    fn try_start_extra(&mut self, origin: &Origin) -> bool {
+        let may_start = !self.queues.contains_key(&origin.connection)
+            && !self.extra.contains_key(&origin.connection)
+            && self.extra.len() < EXTRA_REQUESTS_MAX.min(self.budget.limit() as usize);
+        if may_start {
+            self.extra.insert(origin.connection, origin.number);
+        }
+        may_start
+    }
+
+    /// A request that had started has ended.
+    #[inline]
+    pub(crate) fn finish(&mut self, origin: &Origin) {
+        if !takes_budget(origin) {
+            return;
+        }
+        if !self.extra.is_empty() && self.extra.get(&origin.connection) == Some(&origin.number) {
+            self.extra.remove(&origin.connection);
+            return;
+        }
+        let more =
+            if self.large.is_empty() { None } else { self.large.remove(&(origin.connection, origin.number)) };
+        self.budget.finish(1 + more.unwrap_or(0), origin.tag.elapsed_ns(self.now));
+    }
+
+    /// Lets a request wait, or returns its origin if it must be refused.
+    pub(crate) fn push(&mut self, now: Mono, waiting: Waiting) -> Result<(), Origin> {
+        let (connection, bytes) = (waiting.origin.connection, waiting.counted_bytes());
+        if waiting.is_refusable() {
+            // If earlier requests of its connection have waited for long, the client learns of the overload at once.
+            let oldest = self.queues.get(&connection).and_then(VecDeque::front);
+            let is_long = oldest.is_some_and(|it| it.origin.tag.elapsed(now) > waiting.wait_max() / 2);
+            if is_long || self.waiting_bytes >= self.waiting_bytes_max {
+                return Err(waiting.origin);
+            }
+            self.overdue_check.get_or_insert(now + OVERDUE_CHECK_EVERY);
+        }
+        self.waiting_bytes += bytes;
+        let queue = self.queues.entry(connection).or_insert_with(|| {
+            self.turns.push_back(connection);
+            VecDeque::new()
+        });
+        queue.push_back(waiting);
+        Ok(())
+    }
+
+    /// Starts the request whose turn it is, if there is room. Drops those of connections that are not `is_open`.
+    pub(crate) fn start_next(
+        &mut self,
+        now: Mono,
+        is_open: impl Fn(ConnectionId) -> bool,
+    ) -> Option<Waiting> {
+        while self.budget.has_room() {
+            let mut next = self.pop()?;
+            if !is_open(ConnectionId(next.origin.connection)) {
+                continue;
+            }
+            if next.is_refusable() {
+                let waited_ms = u32::try_from(next.origin.tag.elapsed(now).as_millis()).unwrap_or(u32::MAX);
+                next.request.time_left_ms = next.request.time_left_ms.saturating_sub(waited_ms).max(1);
+            }
+            // The budget follows the latency without this wait, which it causes itself.
+            next.origin.tag = Tag::new(now, next.origin.tag.own());
+            self.start(&next.origin, Budget::weight(Budget::bytes_of(&next.request.body)));
+            return Some(next);
+        }
+        None
+    }
+
+    fn pop(&mut self) -> Option<Waiting> {
+        let Entry::Occupied(mut queue) = self.queues.entry(*self.turns.front()?) else {
+            unreachable!("each connection that takes turns has a queue");
+        };
+        let next = queue.get_mut().pop_front().expect("no queue is empty");
+        self.waiting_bytes -= next.counted_bytes();
+        self.turn_work += Budget::weight(Budget::bytes_of(&next.request.body));
+        if queue.get().is_empty() {
+            queue.remove();
+            self.turns.pop_front();
+            self.turn_work = 0;
+        } else if self.turn_work >= TURN_WORK {
+            self.turns.rotate_left(1);
+            self.turn_work = 0;
+        }
+        Some(next)
+    }
+
+    /// Removes the requests that have waited too long, if it is time to look for them.
+    pub(crate) fn take_overdue(&mut self, now: Mono) -> Vec<Origin> {
+        let mut overdue = Vec::new();
+        if self.overdue_check.take_if(|due| *due <= now).is_none() {
+            return overdue;
+        }
+        self.queues.retain(|_, queue| {
+            while let Some(late) = queue.pop_front_if(|waiting| waiting.is_overdue(now)) {
+                self.waiting_bytes -= late.counted_bytes();
+                overdue.push(late.origin);
+            }
+            !queue.is_empty()
+        });
+        self.turns.retain(|connection| self.queues.contains_key(connection));
+        self.overdue_check = (self.waiting_bytes > 0).then(|| now + OVERDUE_CHECK_EVERY);
+        overdue
+    }
+}
+
+/// Whether a request counts as work. Those of operators must get through under any load, and those of watches wait on purpose.
+#[inline]
+fn takes_budget(origin: &Origin) -> bool {
+    use Verb::{Change, Delete, Expire, Get, Page, Put};
+    let verb = Labels::of(origin.tag).verb();
+    [Get, Put, Delete, Expire, Page, Change].iter().any(|counted| *counted as usize == verb)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,150 @@
+use bytes::Bytes;
+use quorate_coordinator::Tag;
+use quorate_types::{KeyspaceId, SessionId};
+use quorate_wire::{ExpiryRequest, RequestBody};
+
+use super::*;
+
+/// A queue whose budget is `limit` small requests.
+fn queue(limit: usize) -> StartQueue {
+    StartQueue::new(Budget::new(2 * limit, Duration::from_secs(2)), 1 << 20)
+}
+
+fn at(ms: u64) -> Mono {
+    Mono(ms * 1_000_000)
+}
+
+fn redis(serial: u64) -> ConnectionId {
+    ConnectionId::redis(serial, 0)
+}
+
+fn put(connection: ConnectionId, number: u64, bytes: usize, now: Mono) -> Waiting {
+    let body = RequestBody::Put {
+        keyspace: KeyspaceId(1),
+        key: Bytes::from_static(b"k"),
+        value: vec![0; bytes].into(),
+        level: None,
+        expiry: ExpiryRequest::Never,
+        version: None,
+    };
+    let tag = Tag::new(now, Labels::new(Verb::Put, None).0);
+    let origin = Origin { connection: connection.0, session: SessionId::NONE, number, tag };
+    Waiting {
+        origin,
+        request: Request { number, time_left_ms: 2_000, want_receipt: false, body },
+        trace: None,
+    }
+}
+
+/// Offers `count` small requests, and returns those that start at once.
+fn offer(queue: &mut StartQueue, connection: ConnectionId, count: u64, now: Mono) -> Vec<Origin> {
+    let mut started = Vec::new();
+    for waiting in (0..count).map(|number| put(connection, number, 1, now)) {
+        if queue.try_start(&waiting.origin, &waiting.request) {
+            started.push(waiting.origin);
+        } else {
+            queue.push(now, waiting).unwrap();
+        }
+    }
+    started
+}
+
+/// Starts and finishes all that wait, and returns the connection and number of each.
+fn serve(queue: &mut StartQueue, is_open: impl Fn(ConnectionId) -> bool) -> Vec<(ConnectionId, u64)> {
+    let mut order = Vec::new();
+    while let Some(Waiting { origin, .. }) = queue.start_next(at(0), &is_open) {
+        queue.finish(&origin);
+        order.push((ConnectionId(origin.connection), origin.number));
+    }
+    order
+}
+
+#[test]
+fn connections_take_turns_and_keep_the_order_of_their_requests() {
+    let mut queue = queue(4);
+    let started = [offer(&mut queue, redis(1), 45, at(0)), offer(&mut queue, redis(2), 3, at(0))];
+    assert_eq!(started.each_ref().map(Vec::len), [5, 1], "the budget, and one more for each");
+    assert!(!queue.is_due());
+    started.iter().flatten().for_each(|origin| queue.finish(origin));
+    assert!(queue.is_due());
+    let of = |serial, numbers: std::ops::Range<u64>| numbers.map(move |number| (redis(serial), number));
+    let expected: Vec<_> = of(1, 5..37).chain(of(2, 1..3)).chain(of(1, 37..45)).collect();
+    assert_eq!(serve(&mut queue, |_| true), expected);
+    assert_eq!(queue.share(), None);
+}
+
+#[test]
+fn a_light_client_does_not_wait_behind_a_pipeline_but_many_of_them_do() {
+    let mut queue = queue(100);
+    offer(&mut queue, redis(0), 1_000, at(0));
+    for _ in 0..1_000 {
+        let started = offer(&mut queue, redis(1), 1, at(0));
+        queue.finish(&started[0]);
+    }
+    let started = (1..200).flat_map(|serial| offer(&mut queue, redis(serial), 1, at(0)));
+    assert_eq!(started.count(), EXTRA_REQUESTS_MAX - 1);
+}
+
+#[test]
+fn a_large_request_takes_the_room_of_many_and_gives_it_back() {
+    let mut queue = queue(60);
+    let large = put(redis(1), 0, 1 << 20, at(0));
+    assert!(queue.try_start(&large.origin, &large.request));
+    let second = put(redis(2), 0, 1 << 20, at(0));
+    assert!(!queue.try_start(&second.origin, &second.request));
+    queue.finish(&large.origin);
+    assert_eq!(offer(&mut queue, redis(3), 100, at(0)).len(), 61);
+}
+
+#[test]
+fn only_requests_of_other_clients_than_redis_are_refused_and_long_before_their_deadline() {
+    let (mut queue, native) = (queue(1), ConnectionId::new(1, 0));
+    offer(&mut queue, redis(1), 5, at(0));
+    offer(&mut queue, native, 2, at(0));
+    let late = put(native, 3, 1, at(501));
+    let origin = late.origin;
+    assert_eq!(
+        queue.push(at(501), late),
+        Err(origin),
+        "its connection has waited for a quarter of the deadline"
+    );
+    assert_eq!(queue.take_overdue(at(990)), []);
+    let overdue = queue.take_overdue(at(1_001));
+    assert_eq!(
+        overdue.iter().map(|it| (it.connection, it.number)).collect::<Vec<_>>(),
+        [0, 1].map(|n| (native.0, n))
+    );
+    assert_eq!(queue.next_timer(), None);
+    assert!(!queue.is_empty());
+}
+
+#[test]
+fn the_time_that_a_request_has_waited_counts_for_its_deadline_unless_it_is_from_redis() {
+    let mut queue = queue(1);
+    let first = offer(&mut queue, redis(1), 3, at(0))[0];
+    offer(&mut queue, ConnectionId::http(0), 1, at(0));
+    let mut finished = first;
+    let left = [(); 2].map(|()| {
+        queue.finish(&finished);
+        let next = queue.start_next(at(300), |_| true).unwrap();
+        finished = next.origin;
+        next.request.time_left_ms
+    });
+    assert_eq!(left, [2_000, 1_700]);
+}
+
+#[test]
+fn the_bytes_of_waiting_requests_are_limited() {
+    let (mut queue, native) = (queue(1), ConnectionId::new(1, 0));
+    offer(&mut queue, redis(1), 1, at(0));
+    let waits = [0, 1, 2].map(|number| queue.push(at(0), put(native, number, 600_000, at(0))).is_ok());
+    assert_eq!(waits, [true, true, false]);
+}
+
+#[test]
+fn the_requests_of_a_closed_connection_never_start() {
+    let mut queue = queue(2);
+    let started = [offer(&mut queue, redis(1), 50, at(0)), offer(&mut queue, redis(2), 2, at(0))];
+    started.iter().flatten().for_each(|origin| queue.finish(origin));
+    assert_eq!(serve(&mut queue, |connection| connection != redis(1)), [(redis(2), 1)]);
+}
