@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use criterion::{Criterion, Throughput};
-use quorate_coordinator::{
-    Attempt, ClientWrite, Coordinator, CoordinatorConfig, Effect, KeyspacePolicy, Liveness, Origin,
-    RecordPart, Tag,
-};
+use quorate_coordinator::machine::{ClientWrite, Coordinator, Effect};
+use quorate_coordinator::{Attempt, CoordinatorConfig, KeyspacePolicy, Liveness, Origin, RecordPart, Tag};
 use quorate_types::{Mono, NodeId, Now, SessionId, Token};
 
 use super::samples::{HASH_SEED, MEASURED_FOR, keys, keyspace, ring, value, version};

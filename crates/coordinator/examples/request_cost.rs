@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_coordinator::machine::{ClientRead, Coordinator, Effect, UnstampedWrite};
 use quorate_coordinator::{
-    Attempt, ClientRead, Coordinator, CoordinatorConfig, Effect, KeyspacePolicy, Liveness, Origin, ReadReply,
-    RecordPart, Tag, UnstampedWrite,
+    Attempt, CoordinatorConfig, KeyspacePolicy, Liveness, Origin, ReadReply, RecordPart, Tag,
 };
 use quorate_ring::{Member, Ring};
 use quorate_types::{KeyspaceId, Level, Mono, NodeId, Now, Record, SessionId, Timestamp, Version};
@@ -81,7 +81,7 @@ impl Bench {
             value: Some(value.clone()),
             part: RecordPart::Both,
             expires_at_ms: None,
-            level: Some(level),
+            level: Some(level.into()),
             deadline: self.now.mono + Duration::from_secs(2),
             want_receipt: false,
         }
@@ -103,7 +103,7 @@ impl Bench {
             keyspace: KEYSPACE,
             key: key.clone(),
             token: self.ring.token(key),
-            level: Some(level),
+            level: Some(level.into()),
             deadline: self.now.mono + Duration::from_secs(2),
             want_receipt: false,
         };

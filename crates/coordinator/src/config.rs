@@ -61,7 +61,7 @@ pub struct CoordinatorConfig {
     /// How long an `explain` waits for silent replicas.
     pub explain_timeout: Duration,
     /// Requests that are answered this long after their arrival are slow, and reported by
-    /// [`Effect::Slow`](crate::Effect::Slow); `None`: none are.
+    /// [`Effect::Slow`](crate::machine::Effect::Slow); `None`: none are.
     pub slow_after: Option<Duration>,
 }
 

@@ -195,7 +195,7 @@ impl Coordinator {
         &mut self,
         now: Now,
         live: &impl Liveness,
-        write: &UnstampedWrite<Consistency>,
+        write: &UnstampedWrite,
         predicate: impl Fn(NodeId) -> bool,
     ) -> bool {
         let context = Context { now, shared: &mut self.shared, out: &mut Vec::new() };
@@ -214,10 +214,9 @@ impl Coordinator {
         &mut self,
         now: Now,
         live: &impl Liveness,
-        write: UnstampedWrite<impl Into<Consistency>>,
+        write: UnstampedWrite,
         out: &mut Vec<Effect>,
     ) {
-        let write = write.with_consistency();
         let request = PlanRequest::of_write(&write);
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.evict_stragglers(&mut context, request.bytes);
@@ -238,7 +237,7 @@ impl Coordinator {
         &mut self,
         now: Now,
         live: &impl Liveness,
-        write: &UnstampedWrite<Consistency>,
+        write: &UnstampedWrite,
         out: &mut Vec<Effect>,
     ) -> bool {
         let mut context = Context { now, shared: &mut self.shared, out };
@@ -268,16 +267,7 @@ impl Coordinator {
     ///
     /// Answered at once, with nothing sent: as [`Self::start_write`].
     #[inline]
-    pub fn start_read(
-        &mut self,
-        now: Now,
-        live: &impl Liveness,
-        read: ClientRead<impl Into<Consistency>>,
-        out: &mut Vec<Effect>,
-    ) {
-        let ClientRead { origin, keyspace, key, token, level, deadline, want_receipt } = read;
-        let read =
-            ClientRead { origin, keyspace, key, token, level: level.map(Into::into), deadline, want_receipt };
+    pub fn start_read(&mut self, now: Now, live: &impl Liveness, read: ClientRead, out: &mut Vec<Effect>) {
         self.start_causal_read(now, live, read, None, out);
     }
 

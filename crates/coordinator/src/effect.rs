@@ -88,7 +88,7 @@ pub enum Effect {
     },
 }
 
-/// An action for the node that only changes cause: see [`Coordinator::next_change_effect`](crate::Coordinator::next_change_effect).
+/// An action for the node that only changes cause: see [`Coordinator::next_change_effect`](crate::machine::Coordinator::next_change_effect).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ChangeEffect {
     /// Ask a replica to promise or accept, then call `on_propose_reply`.

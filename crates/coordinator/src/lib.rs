@@ -10,6 +10,9 @@
 //! (versions come with the request, or are requested by an effect), stores no hints (it reports which ones to store),
 //! stores no sessions, and gets the liveness of nodes from [`Liveness`].
 //!
+//! The coordinator that a node uses is in the module `machine`. At the root of this crate, `Coordinator`, `Effect`, `ClientRead`,
+//! `ClientWrite` and `UnstampedWrite` wrap its plain reads and writes in the shapes that the examples of releases use.
+//!
 //! A [`Watch`] is a machine of the same kind. It turns the changed keys that replicas report into events for one watcher.
 //!
 //! ```
@@ -111,11 +114,13 @@ mod explain;
 mod keyless;
 mod latency;
 mod limits;
+pub mod machine;
 mod page;
 mod plan;
 mod query;
 mod quorum;
 mod read;
+mod released;
 mod replicas;
 mod request;
 mod shortage;
@@ -129,19 +134,21 @@ mod write;
 
 pub use change::direct::{BUSY_VALUE_BYTES_MAX, OnlyCopy};
 pub use config::{CoordinatorConfig, HedgePolicy};
-pub use coordinator::{Coordinator, InFlight};
+pub use coordinator::InFlight;
 pub use counters::Counters;
-pub use effect::{ChangeEffect, Effect, IfBehind, PageAsk, RoundEnd};
+pub use effect::{ChangeEffect, IfBehind, PageAsk, RoundEnd};
 pub use keyless::KeylessProgram;
 pub use limits::Load;
 pub use quorate_commands::Interpreter;
 pub use quorate_types::{KeyspacePolicy, ReadRepairPolicy};
 pub use read::direct::{DirectReader, ReadRoute};
 pub use read::watched::{WatchRead, WatchReadResult};
+#[expect(deprecated, reason = "an alias for programs written against release 0.1.0")]
+pub use released::Part;
+pub use released::{ClientRead, ClientWrite, Coordinator, Effect, UnstampedWrite};
 pub use request::{
-    Attempt, ChangeKind, ClientChange, ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin,
-    PageHandle, PageReply, ReadHandle, ReadReply, RecordPart, SentPut, StampHandle, UnstampedWrite,
-    WriteHandle, WriteResult,
+    Attempt, ChangeKind, ClientChange, ClientExplain, ClientPage, Liveness, Origin, PageHandle, PageReply,
+    ReadHandle, ReadReply, RecordPart, SentPut, StampHandle, WriteHandle, WriteResult,
 };
 pub use slow::{Replies, RequestTarget, SlowRequest};
 pub use tag::Tag;
@@ -149,7 +156,3 @@ pub use truncation::Truncation;
 pub use watch::context::{WatchContext, WatchEffect};
 pub use watch::holders::HoldersCache;
 pub use watch::{Demand, Watch};
-
-/// The name of [`RecordPart`] in release 0.1.0.
-#[deprecated(note = "renamed to `RecordPart`")]
-pub type Part = RecordPart;

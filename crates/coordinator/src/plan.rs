@@ -36,7 +36,7 @@ pub(crate) struct PlanRequest {
 }
 
 impl PlanRequest {
-    pub(crate) fn of_write(write: &UnstampedWrite<Consistency>) -> PlanRequest {
+    pub(crate) fn of_write(write: &UnstampedWrite) -> PlanRequest {
         let UnstampedWrite { keyspace, token, level, deadline, .. } = *write;
         let (partition, bytes) = (token.partition(), write.bytes());
         PlanRequest { keyspace, partition, level, operation: Operation::Write, deadline, bytes }

@@ -23,9 +23,7 @@
 //! Sources: Attiya, Bar-Noy, Dolev, Sharing Memory Robustly in Message-Passing Systems (JACM 1995); Lynch and
 //! Shvartsman (FTCS 1997) for several writers.
 
-use quorate_types::{
-    BucketId, Consistency, NodeId, Record, Refusal, Version, WriteOutcome, crash_point, mutant, rarely,
-};
+use quorate_types::{BucketId, NodeId, Record, Refusal, Version, WriteOutcome, crash_point, mutant, rarely};
 use quorate_wire::{FullIf, ReadResult, ResponseBody};
 
 use crate::context::Context;
@@ -50,7 +48,7 @@ enum Phase {
 #[derive(Debug)]
 pub(crate) struct QueryTask {
     pub(crate) tracker: Tracker,
-    write: UnstampedWrite<Consistency>,
+    write: UnstampedWrite,
     plan: Plan,
     phase: Phase,
     newest: Option<Version>,
@@ -63,7 +61,7 @@ impl Queries {
     pub(crate) fn start(
         &mut self,
         context: &mut Context,
-        write: UnstampedWrite<Consistency>,
+        write: UnstampedWrite,
         plan: &Plan,
         tracker: Tracker,
     ) {
@@ -148,7 +146,7 @@ impl Queries {
         &mut self,
         context: &mut Context,
         has_changed: impl Fn(BucketId) -> bool,
-    ) -> Vec<UnstampedWrite<Consistency>> {
+    ) -> Vec<UnstampedWrite> {
         let slots = self.slots_where(|task| task.phase == Phase::Asking && has_changed(task.plan.bucket));
         let withdraw = |slot| {
             let QueryTask { tracker, write, plan, .. } = self.release(context, slot)?;

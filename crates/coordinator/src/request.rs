@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use quorate_types::{
-    Consistency, Expiry, KeyspaceId, Level, Mono, NodeId, PageStart, PartitionId, Record, Refusal, SessionId,
-    Token, Version,
+    Consistency, Expiry, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Record, Refusal, SessionId, Token,
+    Version,
 };
 use quorate_wire::{Command, PageResult, Program, ReadResult, ScanScope};
 
@@ -171,10 +171,8 @@ impl ClientWrite {
 
 /// A validated put, delete or change of the expiry without a version, which at LINEARIZABLE is issued after the first
 /// phase.
-///
-/// `L` is [`Level`] or [`Consistency`].
 #[derive(Clone, Debug)]
-pub struct UnstampedWrite<L = Level> {
+pub struct UnstampedWrite {
     /// Where the answer goes.
     pub origin: Origin,
     /// The keyspace.
@@ -190,33 +188,14 @@ pub struct UnstampedWrite<L = Level> {
     /// When the value expires, wall milliseconds.
     pub expires_at_ms: Option<u64>,
     /// How many replicas must have it on disk; `None` = the keyspace's default.
-    pub level: Option<L>,
+    pub level: Option<Consistency>,
     /// When to stop waiting, for both phases.
     pub deadline: Mono,
     /// Whether the answer includes a receipt.
     pub want_receipt: bool,
 }
 
-impl<L: Into<Consistency>> UnstampedWrite<L> {
-    #[inline]
-    pub(crate) fn with_consistency(self) -> UnstampedWrite<Consistency> {
-        let Self { origin, keyspace, key, token, value, part, expires_at_ms, deadline, want_receipt, .. } =
-            self;
-        let level = self.level.map(L::into);
-        UnstampedWrite {
-            origin,
-            keyspace,
-            key,
-            token,
-            value,
-            part,
-            expires_at_ms,
-            level,
-            deadline,
-            want_receipt,
-        }
-    }
-
+impl UnstampedWrite {
     /// The write with its version.
     pub fn stamped(self, version: Version, attempt: Attempt) -> ClientWrite {
         let UnstampedWrite {
@@ -241,7 +220,7 @@ impl<L: Into<Consistency>> UnstampedWrite<L> {
             part,
             attempt,
             expires_at_ms,
-            level: level.map(L::into),
+            level,
             deadline,
             want_receipt,
         }
@@ -254,10 +233,8 @@ impl<L: Into<Consistency>> UnstampedWrite<L> {
 }
 
 /// A get.
-///
-/// `L` is [`Level`] or [`Consistency`].
 #[derive(Clone, Debug)]
-pub struct ClientRead<L = Consistency> {
+pub struct ClientRead {
     /// Where the answer goes.
     pub origin: Origin,
     /// The keyspace.
@@ -267,7 +244,7 @@ pub struct ClientRead<L = Consistency> {
     /// The key's token.
     pub token: Token,
     /// How many replicas must answer; `None` = the keyspace's default.
-    pub level: Option<L>,
+    pub level: Option<Consistency>,
     /// When to stop waiting.
     pub deadline: Mono,
     /// Whether the answer includes a receipt.
@@ -310,7 +287,7 @@ pub struct ClientExplain {
     pub deadline: Mono,
 }
 
-/// A replica's answer to [`Effect::Read`](crate::Effect::Read).
+/// A replica's answer to [`Effect::Read`](crate::machine::Effect::Read).
 #[derive(Clone, Debug)]
 pub struct ReadReply {
     /// The replica.
@@ -321,7 +298,7 @@ pub struct ReadReply {
     pub result: ReadResult,
 }
 
-/// A replica's answer to [`Effect::ReadPage`](crate::Effect::ReadPage).
+/// A replica's answer to [`Effect::ReadPage`](crate::machine::Effect::ReadPage).
 #[derive(Clone, Debug)]
 pub struct PageReply {
     /// The replica.

@@ -21,15 +21,14 @@ mod writes;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_coordinator::machine::{ClientRead, ClientWrite, Coordinator, Effect, UnstampedWrite};
 use quorate_coordinator::{
-    ClientChange, ClientExplain, ClientPage, ClientRead, ClientWrite, Coordinator, Effect, Interpreter,
-    Origin, RecordPart, RequestTarget, Tag, UnstampedWrite, WatchRead,
+    ClientChange, ClientExplain, ClientPage, Interpreter, Origin, RecordPart, RequestTarget, Tag, WatchRead,
 };
 use quorate_membership::Topology;
 use quorate_store::Store;
 use quorate_types::{
-    CausalContext, Consistency, Dot, KeyspaceId, Mono, NodeId, Now, Refusal, SessionId, Sibling, Siblings,
-    Version,
+    CausalContext, Dot, KeyspaceId, Mono, NodeId, Now, Refusal, SessionId, Sibling, Siblings, Version,
 };
 use quorate_wire::{ExpiryRequest, Request, RequestBody, Response, Target};
 
@@ -58,7 +57,7 @@ const WATCH_READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// A write, and what decides its version and its expiry.
 #[derive(Debug)]
 struct PendingWrite {
-    write: UnstampedWrite<Consistency>,
+    write: UnstampedWrite,
     expiry: ExpiryRequest,
     /// The version of the first attempt, if this is a retry.
     version: Option<Version>,
@@ -84,7 +83,7 @@ impl PendingWrite {
     }
 
     /// The write as it starts now, from when a time to live counts.
-    fn started(self, now: Now) -> UnstampedWrite<Consistency> {
+    fn started(self, now: Now) -> UnstampedWrite {
         let expires_at_ms = match self.expiry {
             ExpiryRequest::Never | ExpiryRequest::Keep => None,
             ExpiryRequest::TtlMs(ttl) => Some(now.wall_ms.saturating_add(ttl)),

@@ -15,7 +15,7 @@ mod dispatch;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use quorate_coordinator::Effect;
+use quorate_coordinator::machine::Effect;
 use quorate_membership::Topology;
 use quorate_ring::Ring;
 use quorate_store::Store;

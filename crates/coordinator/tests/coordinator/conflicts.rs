@@ -1,6 +1,7 @@
 //! Writes that replicas refuse because they have something newer.
 
-use quorate_coordinator::{Attempt, ChangeEffect, ClientWrite, KeyspacePolicy, RoundEnd};
+use quorate_coordinator::machine::ClientWrite;
+use quorate_coordinator::{Attempt, ChangeEffect, KeyspacePolicy, RoundEnd};
 use quorate_types::{Level, Refusal};
 
 use crate::harness::{Harness, at};

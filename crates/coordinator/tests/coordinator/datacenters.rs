@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_coordinator::{
-    ChangeEffect, ChangeKind, ClientChange, ClientRead, Coordinator, CoordinatorConfig, Truncation,
-};
+use quorate_coordinator::machine::{ClientRead, Coordinator};
+use quorate_coordinator::{ChangeEffect, ChangeKind, ClientChange, CoordinatorConfig, Truncation};
 use quorate_membership::{Founder, Step, Topology};
 use quorate_ring::Member;
 use quorate_types::Consistency::{

@@ -8,15 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_coordinator::machine::{ClientRead, ClientWrite, Coordinator, Effect, UnstampedWrite};
 use quorate_coordinator::{
-    Attempt, ClientExplain, ClientPage, ClientRead, ClientWrite, Coordinator, CoordinatorConfig, Effect,
-    IfBehind, KeyspacePolicy, Liveness, Origin, PageHandle, PageReply, ReadHandle, ReadReply, RecordPart,
-    RequestTarget, SlowRequest, StampHandle, Tag, UnstampedWrite, WriteHandle, WriteResult,
+    Attempt, ClientExplain, ClientPage, CoordinatorConfig, IfBehind, KeyspacePolicy, Liveness, Origin,
+    PageHandle, PageReply, ReadHandle, ReadReply, RecordPart, RequestTarget, SlowRequest, StampHandle, Tag,
+    WriteHandle, WriteResult,
 };
 use quorate_ring::{Member, Ring};
 use quorate_types::{
-    Consistency, Expiry, KeyspaceId, Level, Mono, NodeId, Now, PageStart, ReadOutcome, Receipt, Record,
-    Refusal, SessionId, Timestamp, Token, Version, WriteOutcome,
+    Consistency, Expiry, KeyspaceId, Mono, NodeId, Now, PageStart, ReadOutcome, Receipt, Record, Refusal,
+    SessionId, Timestamp, Token, Version, WriteOutcome,
 };
 use quorate_wire::{
     FullIf, PageOutcome, PageResult, Purpose, ReadDigest, ReadResult, Response, ResponseBody,
@@ -177,7 +178,7 @@ impl Harness {
             value: Some(value.to_owned().into()),
             part: RecordPart::Both,
             expires_at_ms: None,
-            level: Some(Level::Linearizable),
+            level: Some(Consistency::Linearizable),
             deadline: self.deadline(),
             want_receipt: true,
         }

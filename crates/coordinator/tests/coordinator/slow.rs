@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_coordinator::{
-    ClientRead, ClientWrite, CoordinatorConfig, KeyspacePolicy, Origin, Tag, UnstampedWrite,
-};
+use quorate_coordinator::machine::{ClientRead, ClientWrite, UnstampedWrite};
+use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy, Origin, Tag};
 use quorate_types::{Level, Mono};
 use quorate_wire::PageResult;
 

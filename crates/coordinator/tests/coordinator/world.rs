@@ -8,9 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_coordinator::machine::{ClientRead, ClientWrite, Coordinator, Effect};
 use quorate_coordinator::{
-    Attempt, ClientRead, ClientWrite, Coordinator, CoordinatorConfig, Effect, InFlight, KeyspacePolicy,
-    Liveness, Origin, ReadHandle, ReadReply, RecordPart, Tag, WriteHandle, WriteResult,
+    Attempt, CoordinatorConfig, InFlight, KeyspacePolicy, Liveness, Origin, ReadHandle, ReadReply,
+    RecordPart, Tag, WriteHandle, WriteResult,
 };
 use quorate_ring::{Member, Ring};
 use quorate_types::{
@@ -260,7 +261,7 @@ impl World {
             keyspace: KEYSPACE,
             key: key.clone(),
             token: self.ring.token(&key),
-            level: Some(level),
+            level: Some(level.into()),
             deadline: self.now.mono + Duration::from_millis(700),
             want_receipt: false,
         };

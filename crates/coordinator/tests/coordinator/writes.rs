@@ -1,6 +1,7 @@
 //! Writes: outcomes, hints, receipts.
 
-use quorate_coordinator::{Attempt, ClientWrite, KeyspacePolicy, RecordPart};
+use quorate_coordinator::machine::ClientWrite;
+use quorate_coordinator::{Attempt, KeyspacePolicy, RecordPart};
 use quorate_types::{Expiry, Level, NodeId, Record, Refusal, WriteOutcome};
 use quorate_wire::ResponseBody;
 
@@ -134,8 +135,10 @@ fn a_write_that_all_live_replicas_refuse_is_rejected_and_leaves_no_hint_for_one_
 #[test]
 fn a_retry_is_never_rejected_because_the_first_attempt_may_have_been_applied() {
     let mut harness = no_handoff();
-    let retry =
-        quorate_coordinator::ClientWrite { attempt: Attempt::Retry, ..harness.client_write(5, Level::One) };
+    let retry = quorate_coordinator::machine::ClientWrite {
+        attempt: Attempt::Retry,
+        ..harness.client_write(5, Level::One)
+    };
     harness.start_write(retry);
     assert_eq!((harness.refuse(0), harness.refuse(1)), (vec![], vec![]));
     assert_eq!(harness.refuse(2), ["indeterminate 0 of 1 as Some(5)"]);
@@ -209,15 +212,18 @@ fn a_receipt_names_who_acked_when_who_was_hinted_and_who_refused() {
 #[test]
 fn deletes_and_expiries_are_carried_whole_and_answered_absolutely() {
     let mut harness = harness();
-    let expiring =
-        quorate_coordinator::ClientWrite { expires_at_ms: Some(77), ..harness.client_write(5, Level::One) };
+    let expiring = quorate_coordinator::machine::ClientWrite {
+        expires_at_ms: Some(77),
+        ..harness.client_write(5, Level::One)
+    };
     assert_eq!(harness.start_write(expiring)[0], "write r0 v5@5 until 77");
     harness.ack(0);
     let Some(ResponseBody::Write(WriteOutcome::Written { expires_at_ms, .. })) = harness.last_answer else {
         panic!("{:?}", harness.last_answer)
     };
     assert_eq!(expires_at_ms, Some(77));
-    let delete = quorate_coordinator::ClientWrite { value: None, ..harness.client_write(6, Level::One) };
+    let delete =
+        quorate_coordinator::machine::ClientWrite { value: None, ..harness.client_write(6, Level::One) };
     assert_eq!(harness.start_write(delete)[0], "write r0 -@6");
 }
 
@@ -257,12 +263,12 @@ fn an_impossible_level_and_an_unknown_keyspace_are_rejected_with_nothing_sent() 
         harness.put(Level::Exactly(4)),
         ["rejected: the level needs 4 replicas, but the keyspace has n = 3"]
     );
-    let stray = quorate_coordinator::ClientWrite {
+    let stray = quorate_coordinator::machine::ClientWrite {
         keyspace: quorate_types::KeyspaceId(1),
         ..harness.client_write(5, Level::One)
     };
     assert_eq!(harness.start_write(stray), [format!("rejected: {}", Refusal::UnknownKeyspace)]);
-    let late = quorate_coordinator::ClientWrite {
+    let late = quorate_coordinator::machine::ClientWrite {
         deadline: harness.now.mono,
         ..harness.client_write(5, Level::One)
     };

@@ -9,7 +9,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_coordinator::{ClientRead, DirectReader, IfBehind, ReadHandle, ReadReply};
+use quorate_coordinator::machine::ClientRead;
+use quorate_coordinator::{DirectReader, IfBehind, ReadHandle, ReadReply};
 use quorate_store::record_digest;
 use quorate_types::{KeyspaceId, Mono, NodeId, Record, RecordKind, Refusal, rarely};
 use quorate_wire::{ConfirmReads, PROTOCOL_CONFIRM, PeerMessage, ReadResult, UnconfirmedRead};

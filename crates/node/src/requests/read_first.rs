@@ -16,7 +16,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_coordinator::{ClientRead, Origin, ReadReply, RecordPart, SlowRequest, Tag};
+use quorate_coordinator::machine::ClientRead;
+use quorate_coordinator::{Origin, ReadReply, RecordPart, SlowRequest, Tag};
 use quorate_types::{Consistency, ReadOutcome, Record, Refusal, SessionId, Trace, WriteOutcome};
 use quorate_wire::{ExpiryRequest, ReadResult, ResponseBody};
 

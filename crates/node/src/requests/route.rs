@@ -1,8 +1,8 @@
 //! Sends the coordinator's requests to the local replica or to links, and passes the results back to it.
 
+use quorate_coordinator::machine::Effect;
 use quorate_coordinator::{
-    ChangeEffect, Effect, IfBehind, Origin, PageReply, ReadHandle, ReadReply, RoundEnd, WriteHandle,
-    WriteResult,
+    ChangeEffect, IfBehind, Origin, PageReply, ReadHandle, ReadReply, RoundEnd, WriteHandle, WriteResult,
 };
 use quorate_types::{NodeId, Now, ReadOutcome, Refusal};
 use quorate_wire::{

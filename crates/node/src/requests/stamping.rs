@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 
-use quorate_coordinator::{Attempt, RequestTarget, StampHandle, UnstampedWrite};
+use quorate_coordinator::machine::UnstampedWrite;
+use quorate_coordinator::{Attempt, RequestTarget, StampHandle};
 use quorate_store::Held;
-use quorate_types::{Consistency, Now, Refusal, Timestamp, Version};
+use quorate_types::{Now, Refusal, Timestamp, Version};
 
 use super::truncation_tasks::{Task, Unstamped};
 use super::{PendingWrite, Requests};
@@ -159,7 +160,7 @@ impl Requests {
 pub(super) fn stored_future_version(
     cx: &Context,
     replica: &LocalReplica,
-    write: &UnstampedWrite<Consistency>,
+    write: &UnstampedWrite,
 ) -> Option<Version> {
     let newest = replica.store().newest();
     if newest.wall_ms() <= cx.now.wall_ms || newest <= cx.clock.latest() {
@@ -168,7 +169,7 @@ pub(super) fn stored_future_version(
     newest_held(replica, write)
 }
 
-fn newest_held(replica: &LocalReplica, write: &UnstampedWrite<Consistency>) -> Option<Version> {
+fn newest_held(replica: &LocalReplica, write: &UnstampedWrite) -> Option<Version> {
     replica.store().held(write.keyspace, write.token, &write.key).map(Held::newest)
 }
 
@@ -177,7 +178,7 @@ fn newest_held(replica: &LocalReplica, write: &UnstampedWrite<Consistency>) -> O
 pub(super) fn check_retry(
     cx: &mut Context,
     replica: &LocalReplica,
-    write: &UnstampedWrite<Consistency>,
+    write: &UnstampedWrite,
     version: Version,
 ) -> Result<(), Refusal> {
     let known =

@@ -13,7 +13,8 @@
 //! - older releases don't ask first. Between them and this one, a replica that holds a version from the future refuses
 //!   a mark below it, and the coordinator retries with a larger timestamp.
 
-use quorate_coordinator::{Coordinator, Origin, Replies, RequestTarget, Truncation};
+use quorate_coordinator::machine::Coordinator;
+use quorate_coordinator::{Origin, Replies, RequestTarget, Truncation};
 use quorate_membership::EPOCH_FIRST;
 use quorate_types::{
     Consistency, KeyspaceId, Mono, NodeId, Receipt, Refusal, Timestamp, TruncationMark, Version, WriteOutcome,

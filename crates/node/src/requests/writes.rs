@@ -1,6 +1,7 @@
 //! Puts, deletes and changes of an expiry: checks them, and passes them to the coordinator with their version.
 
-use quorate_coordinator::{Attempt, Origin, RecordPart, UnstampedWrite};
+use quorate_coordinator::machine::UnstampedWrite;
+use quorate_coordinator::{Attempt, Origin, RecordPart};
 use quorate_types::{
     BucketId, Consistency, KeyspaceId, Mono, Refusal, Version, collection, crash_point, mutant, rarely,
 };
@@ -155,12 +156,7 @@ impl Requests {
 
     /// Whether a client's write can reach its level only with a replica whose memory is full.
     #[cold]
-    fn needs_full_replica(
-        &mut self,
-        cx: &Context,
-        replica: &LocalReplica,
-        write: &UnstampedWrite<Consistency>,
-    ) -> bool {
+    fn needs_full_replica(&mut self, cx: &Context, replica: &LocalReplica, write: &UnstampedWrite) -> bool {
         self.coordinator.depends_on(cx.now, cx.peers, write, |node| {
             let link = cx.peers.links().speaking_to(node, write.token.partition(), PROTOCOL_ORDER);
             if node == cx.config.node {

@@ -1,0 +1,5 @@
+//! The coordinator that a node uses, with its requests and effects. They may change with any release.
+
+pub use crate::coordinator::Coordinator;
+pub use crate::effect::Effect;
+pub use crate::request::{ClientRead, ClientWrite, UnstampedWrite};

@@ -1,0 +1,294 @@
+//! The coordinator as the examples of releases use it: a wrapper of [`machine::Coordinator`] whose shapes never change.
+
+#![allow(missing_docs, reason = "the items of the same name in `machine` describe the fields and methods")]
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_membership::Topology;
+use quorate_ring::Ring;
+use quorate_types::{
+    Consistency, KeyedRecord, KeyspaceId, Level, Mono, NodeId, Now, Refusal, Token, Version,
+};
+use quorate_wire::{FullIf, Purpose, Response};
+
+use crate::config::CoordinatorConfig;
+use crate::effect::{IfBehind, PageAsk};
+use crate::machine;
+use crate::request::{
+    Attempt, Liveness, Origin, PageHandle, ReadHandle, ReadReply, RecordPart, StampHandle, WriteHandle,
+};
+use crate::slow::SlowRequest;
+
+/// The name of [`RecordPart`] in release 0.1.0.
+#[deprecated = "renamed to `RecordPart`"]
+pub type Part = RecordPart;
+
+/// Makes a `$to` from the listed fields of `$from`, the fields that all requests have, and the others that are given.
+macro_rules! convert {
+    ($from:ident => $($to:ident)::+ { $($field:ident),* } $(, $given:ident)*) => {
+        $($to)::+ {
+            origin: $from.origin,
+            keyspace: $from.keyspace,
+            key: $from.key,
+            token: $from.token,
+            level: $from.level.map(Into::into),
+            deadline: $from.deadline,
+            want_receipt: $from.want_receipt,
+            $($field: $from.$field,)*
+            $($given,)*
+        }
+    };
+}
+
+/// The released shape of [`machine::ClientWrite`].
+#[derive(Clone, Debug)]
+pub struct ClientWrite {
+    pub origin: Origin,
+    pub keyspace: KeyspaceId,
+    pub key: Bytes,
+    pub token: Token,
+    pub value: Option<Bytes>,
+    pub version: Version,
+    pub part: RecordPart,
+    pub attempt: Attempt,
+    pub expires_at_ms: Option<u64>,
+    pub level: Option<Consistency>,
+    pub deadline: Mono,
+    pub want_receipt: bool,
+}
+
+/// The released shape of [`machine::UnstampedWrite`].
+#[derive(Clone, Debug)]
+pub struct UnstampedWrite {
+    pub origin: Origin,
+    pub keyspace: KeyspaceId,
+    pub key: Bytes,
+    pub token: Token,
+    pub value: Option<Bytes>,
+    pub part: RecordPart,
+    pub expires_at_ms: Option<u64>,
+    pub level: Option<Level>,
+    pub deadline: Mono,
+    pub want_receipt: bool,
+}
+
+impl UnstampedWrite {
+    pub fn stamped(self, version: Version, attempt: Attempt) -> ClientWrite {
+        let write = self;
+        convert!(write => ClientWrite { value, part, expires_at_ms }, version, attempt)
+    }
+}
+
+/// The released shape of [`machine::ClientRead`].
+#[derive(Clone, Debug)]
+pub struct ClientRead {
+    pub origin: Origin,
+    pub keyspace: KeyspaceId,
+    pub key: Bytes,
+    pub token: Token,
+    pub level: Option<Level>,
+    pub deadline: Mono,
+    pub want_receipt: bool,
+}
+
+/// The released shape of [`machine::Effect`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    Write {
+        to: NodeId,
+        handle: WriteHandle,
+        write: KeyedRecord,
+        purpose: Purpose,
+        time_left_ms: u32,
+    },
+    Read {
+        to: NodeId,
+        handle: ReadHandle,
+        keyspace: KeyspaceId,
+        key: Bytes,
+        token: Token,
+        full: FullIf,
+        if_behind: IfBehind,
+        deadline: Mono,
+    },
+    ReadPage {
+        to: NodeId,
+        handle: PageHandle,
+        ask: PageAsk,
+    },
+    Stamp {
+        handle: StampHandle,
+        above: Option<Version>,
+    },
+    Answer {
+        origin: Origin,
+        response: Response,
+    },
+    Slow(Box<SlowRequest>),
+    Hint {
+        target: NodeId,
+        hint: KeyedRecord,
+    },
+}
+
+impl Effect {
+    fn of(effect: machine::Effect) -> Effect {
+        match effect {
+            machine::Effect::Write { to, handle, write, purpose, time_left_ms } => {
+                Effect::Write { to, handle, write, purpose, time_left_ms }
+            }
+            machine::Effect::Read { to, handle, keyspace, key, token, full, if_behind, deadline } => {
+                Effect::Read { to, handle, keyspace, key, token, full, if_behind, deadline }
+            }
+            machine::Effect::ReadPage { to, handle, ask } => Effect::ReadPage { to, handle, ask },
+            machine::Effect::Stamp { handle, above } => Effect::Stamp { handle, above },
+            machine::Effect::Answer { origin, response } => Effect::Answer { origin, response },
+            machine::Effect::Slow(request) => Effect::Slow(request),
+            machine::Effect::Hint { target, hint } => Effect::Hint { target, hint },
+        }
+    }
+}
+
+/// The plain reads and writes of a [`machine::Coordinator`], with the released requests and effects.
+#[derive(Debug)]
+pub struct Coordinator {
+    machine: machine::Coordinator,
+    /// Empty between calls, and kept for its capacity.
+    effects: Vec<machine::Effect>,
+}
+
+impl Coordinator {
+    pub fn new(config: CoordinatorConfig, ring: Arc<Ring>) -> Coordinator {
+        Coordinator { machine: machine::Coordinator::new(config, ring), effects: Vec::new() }
+    }
+
+    pub fn start_write(&mut self, now: Now, live: &impl Liveness, write: ClientWrite, out: &mut Vec<Effect>) {
+        let write = convert!(write => machine::ClientWrite { value, version, part, attempt, expires_at_ms });
+        self.machine.start_write(now, live, write, &mut self.effects);
+        self.emit(out);
+    }
+
+    pub fn start_unstamped_write(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        write: UnstampedWrite,
+        out: &mut Vec<Effect>,
+    ) {
+        let write = convert!(write => machine::UnstampedWrite { value, part, expires_at_ms });
+        self.machine.start_unstamped_write(now, live, write, &mut self.effects);
+        self.emit(out);
+    }
+
+    pub fn start_read(&mut self, now: Now, live: &impl Liveness, read: ClientRead, out: &mut Vec<Effect>) {
+        self.machine.start_read(now, live, convert!(read => machine::ClientRead {}), &mut self.effects);
+        self.emit(out);
+    }
+
+    pub fn on_stamp(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        stamp: (StampHandle, Result<Version, Refusal>),
+        out: &mut Vec<Effect>,
+    ) {
+        self.machine.on_stamp(now, live, stamp, &mut self.effects);
+        self.emit(out);
+    }
+
+    pub fn on_write_acked(&mut self, now: Now, from: NodeId, handle: WriteHandle, out: &mut Vec<Effect>) {
+        self.machine.on_write_acked(now, from, handle, &mut self.effects);
+        self.emit(out);
+    }
+
+    pub fn on_read_reply(&mut self, now: Now, live: &impl Liveness, reply: ReadReply, out: &mut Vec<Effect>) {
+        self.machine.on_read_reply(now, live, reply, &mut self.effects);
+        self.emit(out);
+    }
+
+    pub fn on_topology(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        topology: &Arc<Topology>,
+        out: &mut Vec<Effect>,
+    ) {
+        self.machine.on_topology(now, live, topology, &mut self.effects);
+        self.emit(out);
+    }
+
+    pub fn on_tick(&mut self, now: Now, live: &impl Liveness, out: &mut Vec<Effect>) {
+        self.machine.on_tick(now, live, &mut self.effects);
+        self.emit(out);
+    }
+
+    pub fn next_timer(&self) -> Option<Mono> {
+        self.machine.next_timer()
+    }
+
+    fn emit(&mut self, out: &mut Vec<Effect>) {
+        out.extend(self.effects.drain(..).map(Effect::of));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_ring::Member;
+    use quorate_types::{KeyspacePolicy, SessionId, Timestamp};
+    use quorate_wire::ReadResult;
+
+    use super::*;
+    use crate::tag::Tag;
+
+    struct AllUp;
+
+    impl Liveness for AllUp {
+        fn is_alive(&self, _: NodeId) -> bool {
+            true
+        }
+
+        fn read_p99(&self, _: NodeId) -> Option<std::time::Duration> {
+            None
+        }
+    }
+
+    #[test]
+    fn a_linearizable_write_in_the_released_shape_is_queried_stamped_sent_and_answered() {
+        let (node, keyspace, now) = (NodeId(1), KeyspaceId(1), Now { mono: Mono(0), wall_ms: 1 });
+        let ring = Arc::new(Ring::build(7, &[Member::new(node, 1.0, None)], &[(keyspace, 1)]).unwrap());
+        let mut config = CoordinatorConfig::new(node);
+        config.keyspaces.insert(keyspace, KeyspacePolicy { n: 1, ..KeyspacePolicy::default() });
+        let origin = Origin { connection: 1, session: SessionId(1), number: 1, tag: Tag::default() };
+        let write = UnstampedWrite {
+            origin,
+            keyspace,
+            key: "k".into(),
+            token: ring.token(b"k"),
+            value: Some("v".into()),
+            part: RecordPart::Both,
+            expires_at_ms: Some(9),
+            level: Some(Level::Linearizable),
+            deadline: Mono(1_000_000_000),
+            want_receipt: false,
+        };
+        let (mut coordinator, mut out) = (Coordinator::new(config, ring), Vec::new());
+        coordinator.start_unstamped_write(now, &AllUp, write, &mut out);
+
+        let Some(Effect::Read { handle, .. }) = out.pop() else { panic!("no query") };
+        let reply = ReadReply { from: node, handle, result: ReadResult::Record(None) };
+        coordinator.on_read_reply(now, &AllUp, reply, &mut out);
+
+        let Some(Effect::Stamp { handle, above: None }) = out.pop() else { panic!("no request for a stamp") };
+        let version = Version::new(Timestamp(5), node);
+        coordinator.on_stamp(now, &AllUp, (handle, Ok(version)), &mut out);
+
+        let Some(Effect::Write { handle, write, .. }) = out.pop() else { panic!("no write") };
+        assert_eq!(write.record, quorate_types::Record::put(version, "v", Some(9)));
+        coordinator.on_write_acked(now, node, handle, &mut out);
+        assert!(
+            matches!(out[..], [Effect::Answer { origin: answered, .. }] if answered == origin),
+            "{out:?}"
+        );
+    }
+}
