@@ -97,7 +97,7 @@ fn the_table_itself_has_no_upward_arrow() {
 }
 
 /// The modules of `crates/server`: each may use those before it.
-const SERVER_MODULES: [&str; 14] = [
+const SERVER_MODULES: [&str; 15] = [
     "config",
     "error",
     "release_memory",
@@ -112,6 +112,7 @@ const SERVER_MODULES: [&str; 14] = [
     "shard",
     "listen",
     "start",
+    "released",
 ];
 
 #[test]

@@ -12,7 +12,6 @@
 //! happened).
 
 mod blob;
-mod deprecated;
 mod error;
 #[allow(missing_docs, reason = "common fields are explained once, in the module")]
 mod event;
@@ -20,6 +19,7 @@ mod memory;
 mod outcome;
 mod promise;
 mod reader;
+mod released;
 pub mod text;
 mod value;
 mod writer;

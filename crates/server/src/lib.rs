@@ -54,6 +54,7 @@
 //! - When the log fails, the node refuses writes, reports the reason in [`Replica::failed`], and still answers reads.
 //!
 //! # Not guaranteed
+//! - That hidden items, such as the module `internal`, stay compatible. All documented ones do.
 //! - The order of responses on one connection: each has the number of its request.
 //! - A response to every request in progress at a shutdown: `drain_timeout` limits the wait.
 //!
@@ -72,6 +73,7 @@ pub mod logs;
 mod metrics;
 mod mutex;
 mod release_memory;
+mod released;
 mod report;
 mod shard;
 mod start;
@@ -82,11 +84,12 @@ mod tests;
 pub use error::{JoinError, StartError};
 pub use quorate_store::DiskError;
 pub use release_memory::{Pace, ReleaseMemory};
+pub use released::*;
 pub use start::process::{Ended, Process};
 pub use start::replica::{Replica, ShutDown, StartOptions};
 pub use state::descriptors::raise_descriptor_limit;
 pub use state::security::policy::read_secret;
 
-/// The former name of [`ReleaseMemory`].
-#[deprecated(note = "renamed to `ReleaseMemory`")]
-pub type GiveBack = ReleaseMemory;
+/// What only other crates of Quorate need. It may change with any release.
+#[doc(hidden)]
+pub mod internal {}

@@ -42,12 +42,12 @@ use quorate_types::{Mono, NodeId};
 use quorate_wal::testkit::SimIo;
 
 use crate::clocks::ClockError;
-#[doc(hidden)]
-pub use crate::deprecated::cluster::*;
 pub use crate::history::ReadRepairPolicy;
 use crate::kernel::{Kernel, TraceEvent};
 use crate::observe::{Change, MessageEvent};
 use crate::random::Streams;
+#[doc(hidden)]
+pub use crate::released::cluster::*;
 use changes::Changes;
 use client::Clients;
 pub(crate) use client::put_body;

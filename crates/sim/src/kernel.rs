@@ -15,7 +15,7 @@ use crate::random::{Stream, Streams};
 mod trace;
 
 #[doc(hidden)]
-pub use crate::deprecated::kernel::*;
+pub use crate::released::kernel::*;
 pub use trace::{CHECKPOINT_EVERY, Trace, TraceEvent};
 
 /// The order of simultaneous events.

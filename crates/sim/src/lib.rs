@@ -40,7 +40,6 @@
 pub mod clocks;
 pub mod cluster;
 pub mod cuts;
-mod deprecated;
 pub mod events;
 mod interpreter;
 pub mod kernel;
@@ -49,6 +48,7 @@ pub mod mutants;
 pub mod observe;
 pub mod plan;
 pub mod random;
+mod released;
 pub mod run;
 pub mod scenarios;
 pub mod shrink;
@@ -59,13 +59,13 @@ pub mod testkit;
 /// The consistency checker: see [`quorate_checker`].
 pub mod check {
     #[doc(hidden)]
-    pub use crate::deprecated::check::*;
+    pub use crate::released::check::*;
     pub use quorate_checker::*;
 }
 
 /// Recorded histories: see [`quorate_checker::history`].
 pub mod history {
     #[doc(hidden)]
-    pub use crate::deprecated::history::*;
+    pub use crate::released::history::*;
     pub use quorate_checker::history::*;
 }

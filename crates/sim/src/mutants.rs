@@ -10,9 +10,9 @@ use quorate_types::mutants as cluster;
 use quorate_types::mutants::{datacenters, programs, watches};
 use quorate_wal::mutants as log;
 
-#[doc(hidden)]
-pub use crate::deprecated::mutants::*;
 use crate::plan::{Plan, Shape};
+#[doc(hidden)]
+pub use crate::released::mutants::*;
 use crate::run::{Report, run};
 
 /// Every mutant must be found within this many seeds.

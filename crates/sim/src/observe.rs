@@ -3,11 +3,11 @@
 use quorate_types::Mono;
 use serde::Serialize;
 
-#[doc(hidden)]
-pub use crate::deprecated::observe::*;
 use crate::history;
 use crate::kernel::TraceEvent;
 use crate::plan::{Condition, Fault};
+#[doc(hidden)]
+pub use crate::released::observe::*;
 
 /// Receives the events of a run. It can't change the run: the trace is the same with and without an observer.
 pub trait Observer {

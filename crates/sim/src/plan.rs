@@ -33,9 +33,9 @@ use serde::{Deserialize, Serialize};
 use toml::de::DeTable;
 
 use crate::cluster::{ClusterSpec, Datacenters, Membership, Storage, listed};
-#[doc(hidden)]
-pub use crate::deprecated::plan::*;
 use crate::history::text;
+#[doc(hidden)]
+pub use crate::released::plan::*;
 pub use changes::Change;
 pub use draw::Shape;
 pub use expect::{Condition, Expect};

@@ -67,6 +67,7 @@
 //! - Corrupt, foreign, missing and outdated files are reported with location and remedy; nothing is overwritten.
 //!
 //! # Not guaranteed
+//! - That hidden items, such as the module `internal`, stay compatible. All documented ones do.
 //! - Durability of what the caller applied before its log record was durable.
 //! - A second copy of a value: a [`LostValue`] must come from another replica. A run that is missing or cut short stops the start.
 //! - Eviction of keys, tombstones, siblings, votes, and values of up to 16 bytes.
@@ -131,3 +132,7 @@ pub use journal::Journal;
 pub use memory::{Access, Page, Store, StoreConfig, Ticket};
 pub use outline::{Listing, key_digest};
 pub use scan::ScanBudget;
+
+/// What only other crates of Quorate need. It may change with any release.
+#[doc(hidden)]
+pub mod internal {}

@@ -64,6 +64,7 @@
 //! functions are. A cancelled dial or TLS handshake closes its socket.
 //!
 //! # Not guaranteed
+//! - That hidden items, such as the module `internal`, stay compatible. All documented ones do.
 //! - Delivery of an accepted frame: only a reply proves it.
 //! - Order, exactly once, or arrival over [`memory`]: that is what it is for. The protocols above must not assume them.
 //!
@@ -78,6 +79,7 @@ mod error;
 pub mod handshake;
 pub mod memory;
 mod redial;
+mod released;
 mod socket;
 mod tcp;
 pub mod tls;
@@ -86,9 +88,10 @@ pub use connection::{Connection, Detached, FrameSink, FrameSource, Listener, Tra
 pub use dialer::{Dialer, RedialHandle};
 pub use error::{SendError, TransportError};
 pub use redial::{Redial, RedialOptions};
+pub use released::*;
 pub use socket::{DetachedSocket, Socket};
 pub use tcp::{Tcp, TcpOptions};
 
-/// The former name of [`RedialHandle`].
-#[deprecated = "renamed to `RedialHandle`"]
-pub type Nudge = RedialHandle;
+/// What only other crates of Quorate need. It may change with any release.
+#[doc(hidden)]
+pub mod internal {}

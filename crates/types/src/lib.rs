@@ -21,6 +21,7 @@
 //! - [`Hlc`] never issues a timestamp twice, never runs backwards, never beyond its durable ceiling.
 //!
 //! # Not guaranteed
+//! - That hidden items, such as the module `internal`, stay compatible. All documented ones do.
 //! - That a larger version was written later in real time: wall clocks order only as well as they agree.
 //!
 //! Sources: Kulkarni et al., Logical Physical Clocks (2014); Dynamo (SOSP 2007) §4.
@@ -47,6 +48,7 @@ mod prefetch;
 mod read_repair;
 mod record;
 mod record_kind;
+mod released;
 mod siblings;
 mod text;
 mod time;
@@ -77,6 +79,7 @@ pub use prefetch::{prefetch, prefetch_after};
 pub use read_repair::ReadRepairPolicy;
 pub use record::{Expiry, KeyedRecord, Merge, Record, RecordRef, value_hash};
 pub use record_kind::RecordKind;
+pub use released::*;
 pub use siblings::{Sibling, Siblings};
 pub use text::{NotText, bare_value, decode_text, line_and_column, lookalike};
 pub use time::{Mono, Now};
@@ -89,15 +92,6 @@ pub use units::number_with_unit;
 pub use version::{Timestamp, Version, VersionInvalid};
 pub use vote::{EncodedChain, KeyVote};
 
-/// The former name of [`RangeCount`].
-#[deprecated = "renamed to `RangeCount`"]
-pub type Cut = RangeCount;
-
-/// The former name of [`failpoints`].
-#[deprecated = "renamed to `failpoints`"]
-pub mod points {
-    pub use crate::failpoints::{
-        Crash, Crashed as Died, Failpoints as Scene, Kind, Point, Seeds as Chance, fires, pass,
-        with_failpoints as in_scene,
-    };
-}
+/// What only other crates of Quorate need. It may change with any release.
+#[doc(hidden)]
+pub mod internal {}

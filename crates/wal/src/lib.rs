@@ -108,8 +108,8 @@
 
 mod batch;
 mod debug;
-mod deprecated;
 mod error;
+mod released;
 mod task;
 /// Runs the examples of the README.
 #[cfg(doctest)]
@@ -146,8 +146,6 @@ pub mod testkit;
 pub mod typed;
 
 pub use batch::Batch;
-#[allow(deprecated)]
-pub use deprecated::{Chore, ChoreDone, Chores};
 pub use driver::{Append, Lead, OnDurable, Retention, Stager, Tail, Underway, Wal, Watermark};
 pub use error::{Corruption, CorruptionProof, Error, Foreign, MissingProof};
 pub use frame::{FrameHeader, FrameKind, Record};
@@ -164,6 +162,8 @@ pub use options::{
     SPARE_SEGMENTS_MAX, STAGED_BYTES_MAX, SyncPolicy,
 };
 pub use recovery::{Recovery, TailState};
+#[allow(deprecated)]
+pub use released::{Chore, ChoreDone, Chores};
 pub use replay::{Replay, ReplayAhead};
 pub use segment::{Begun, FORMAT_VERSION, MAGIC, Predecessor, SEGMENT_HEADER_BYTES, SegmentHeader};
 pub use space::MakeRoom;

@@ -8,9 +8,9 @@ use quorate_types::{Consistency, KeyspaceId, Version, WriteOutcome};
 use quorate_wire::{ExpiryRequest, Request, RequestBody, Response};
 
 use super::tasks::Task;
-#[doc(hidden)]
-pub use crate::deprecated::client::*;
 use crate::kernel::Kernel;
+#[doc(hidden)]
+pub use crate::released::client::*;
 
 /// The response to a write.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -456,7 +456,7 @@ fn pairs<'a>(left: &'a [usize], right: &'a [usize]) -> impl Iterator<Item = (usi
 /// # The names of 0.1.0
 #[allow(missing_docs)]
 impl Cluster {
-    crate::deprecated::renamed_methods! {
+    crate::released::renamed_methods! {
         forget_disk_faults = clear_disk_faults(&mut Self, k: usize);
         hint_ledger = hint_counts(&Self, k: usize, at_ns: u64) -> Option<HintCounts>;
         keep_sights = record_events(&mut Self);
