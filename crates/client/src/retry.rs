@@ -91,7 +91,7 @@ fn after_admin(reply: &AdminReply) -> Decision {
 fn after_refusal(refusal: &Refusal) -> Decision {
     let failure = Failure::Refused(refusal.clone());
     match refusal {
-        full if full.is_disk_full() || full.is_memory_full() => {
+        local if local.is_disk_full() || local.is_memory_full() || local.is_disk_stalled() => {
             Decision::Retry(RetryMode::OtherNode, failure)
         }
         Refusal::Overloaded { .. } | Refusal::NewestUnknown { .. } => {

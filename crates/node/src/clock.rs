@@ -9,12 +9,14 @@
 //! - no timestamp at or above a ceiling is issued before the ceiling is durable; a restart begins at the highest stored one;
 //! - at most one ceiling is in flight to the log;
 //! - a write without a timestamp waits in order, and a ceiling for it is logged in the same tick: after a start or a
-//!   long pause, writes wait for two syncs at most and none fails. Their timestamps are as of their arrival. Beyond
-//!   `clock_parked_max`: `Overloaded { clock_ceiling }`.
+//!   long pause, writes wait for two syncs at most. Their timestamps are as of their arrival. One is refused at its deadline
+//!   (`disk_stall`), or beyond `clock_parked_max` (`clock_ceiling`).
 //!
 //! Source: Kulkarni et al., Logical Physical Clocks (2014).
 
 mod skew;
+
+use std::time::Duration;
 
 use quorate_types::{ClockSkew, FutureStamps, Generation, Hlc, HlcExhausted, Mono, Now, Timestamp, mutant};
 
@@ -33,6 +35,8 @@ pub(crate) struct Clock {
     durable: Timestamp,
     /// Sequence number and value of the ceiling in flight to the log.
     pending: Option<(u64, Timestamp)>,
+    /// When the last ceiling was logged, and for how long it was in flight.
+    flight: (Mono, Duration),
     used: Option<Mono>,
     wanted: bool,
 }
@@ -43,7 +47,16 @@ impl Clock {
     pub(crate) fn new(shard: usize, generation: Generation, start: Timestamp, config: ClockConfig) -> Clock {
         let hlc = Hlc::new(shard, start, config.skew_max);
         let future = FutureStamps::new(shard, generation);
-        Clock { hlc, future, config, durable: start, pending: None, used: None, wanted: false }
+        Clock {
+            hlc,
+            future,
+            config,
+            durable: start,
+            pending: None,
+            flight: (Mono(0), Duration::ZERO),
+            used: None,
+            wanted: false,
+        }
     }
 
     /// Marks the clock as in use.
@@ -98,11 +111,18 @@ impl Clock {
     /// The ceiling to append to the log now as record `sequence`, if one is needed.
     pub(crate) fn ceiling_to_log(&mut self, now: Now, sequence: u64) -> Option<Timestamp> {
         let idle = self.used.is_none_or(|used| now.mono.since(used) > self.config.idle_after);
-        if self.pending.is_some() || (idle && !self.wanted) {
+        if self.pending.is_some() {
+            self.flight.1 = now.mono.since(self.flight.0);
             return None;
         }
-        let ceiling = self.hlc.ceiling_wanted(now.wall_ms, self.config.ahead)?;
-        self.wanted = false;
+        if idle && !self.wanted {
+            return None;
+        }
+        // On a slow disk, the timestamps of peers would pass each ceiling before it is durable. A restart begins at the
+        // ceiling, which must therefore stay well within the skew that peers accept.
+        let ahead = (2 * self.flight.1).min(self.config.skew_max / 2).max(self.config.ahead);
+        let ceiling = self.hlc.ceiling_wanted(now.wall_ms, ahead)?;
+        (self.wanted, self.flight) = (false, (now.mono, Duration::ZERO));
         self.pending = Some((sequence, ceiling));
         mutant!(CeilingNotAwaited => self.hlc.raise_ceiling(ceiling));
         Some(ceiling)
@@ -155,6 +175,17 @@ mod tests {
         assert!(stamps.issue(now(0)).is_err());
         assert_eq!(stamps.on_logged(5), Some(ceiling));
         assert!(stamps.issue(now(0)).unwrap() < ceiling);
+    }
+
+    #[test]
+    fn after_a_slow_sync_the_next_ceiling_is_further_ahead_up_to_half_of_the_skew() {
+        for (sync_ms, ahead_ms) in [(400, 1_000), (1_200, 2_400), (9_000, 2_500)] {
+            let mut stamps = stamps(Timestamp(0));
+            stamps.ceiling_to_log(now(0), 1).unwrap();
+            assert_eq!(stamps.ceiling_to_log(now(sync_ms), 2), None);
+            stamps.on_logged(1);
+            assert_eq!(stamps.ceiling_to_log(now(9_000), 2).unwrap().wall_ms(), 109_000 + ahead_ms);
+        }
     }
 
     #[test]

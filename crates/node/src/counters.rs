@@ -87,6 +87,8 @@ counters! {
     limit_disk_reads,
     /// Writes refused because those in progress already take an eighth of the free disk space.
     limit_disk_backlog,
+    /// Writes refused because the disk was too slow for their deadline, or had not answered for seconds.
+    limit_disk_stall,
     /// Requests refused after a start, because their partition was not loaded by their deadline.
     limit_loading,
     /// Times that writes waited for a checkpoint, because too much had changed.

@@ -119,6 +119,7 @@ pub use quorate_membership::{
     Contacts, Founder, KnownContact, LineageGuard, Placement, ReplicaSets, Saved, Topology, TopologyInvalid,
 };
 pub use replica::headroom::{Fullness, Shortage};
+pub use replica::log_waits::LogWait;
 pub use shard::Shard;
 pub use slow::{SlowAnswer, Wait, WaitedFor};
 pub use span::{FinishedSpan, Span, SpanKind, SpanOutcome};

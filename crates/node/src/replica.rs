@@ -15,6 +15,7 @@ mod further;
 pub(crate) mod headroom;
 pub(crate) mod incoming;
 pub(crate) mod log_queue;
+pub(crate) mod log_waits;
 pub(crate) mod memory;
 mod order;
 pub(crate) mod outline;
@@ -37,6 +38,7 @@ use self::damage::Damage;
 use self::dots::Dots;
 use self::incoming::Incoming;
 use self::log_queue::{Entry, LogQueue, PendingVote};
+use self::log_waits::LogWaits;
 use self::memory::Memory;
 use self::reads::{Reader, Reads, Waiting};
 use self::seals::Seals;
@@ -109,7 +111,7 @@ impl LocalReplica {
             incoming: Incoming::default(),
             streams: Streams::new(config, &store),
             draining: None,
-            storage: Storage { store, log: LogQueue::new() },
+            storage: Storage { store, log: LogQueue::new(), waits: LogWaits::default() },
         }
     }
 
@@ -205,7 +207,7 @@ impl LocalReplica {
     /// Applies the next durable entry. Every record of the log enters the store here, in the order of the log.
     #[inline]
     pub(crate) fn apply_next(&mut self, cx: &mut Context) -> Applied {
-        let Storage { store, log } = &mut self.storage;
+        let Storage { store, log, .. } = &mut self.storage;
         let Some(entry) = log.peek_durable() else { return Applied::Nothing };
         if store.needs_checkpoint() {
             self.stall = Some(Stall::Checkpoint);

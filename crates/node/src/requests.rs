@@ -310,6 +310,7 @@ impl Requests {
             self.truncations.next_timer(),
             self.direct.next_timer(),
             self.siblings.next_timer(),
+            self.stamps.next_timer(),
         ])
     }
 

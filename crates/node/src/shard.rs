@@ -260,6 +260,7 @@ impl Shard {
         self.replica.seals.flush_latest(cx);
         cx.peers.flush(now, self.replica.backlog.credit_bytes(cx.config), cx.out);
         self.replica.memory.maintain_store(cx, &mut self.replica.storage);
+        self.replica.storage.measure_log_wait(now.mono);
         cx.report.flush_spans(cx.out);
     }
 

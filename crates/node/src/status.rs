@@ -53,7 +53,7 @@ pub struct ShardStatus {
 
 /// How often each limit of a shard was reached since its start. Compared after every tick, so it is small and has no names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LimitsReached([u64; 17]);
+pub struct LimitsReached([u64; 18]);
 
 // Named after the counter; the limit's own name is in the table of metrics.
 macro_rules! reached {
@@ -85,6 +85,7 @@ reached! { |node, coordinator|
     node.limit_segment_bytes,
     node.limit_disk_reads,
     node.limit_disk_backlog,
+    node.limit_disk_stall,
     node.limit_loading,
     node.limit_watch_prefixes,
     node.limit_watch_keys,

@@ -23,6 +23,7 @@ pub(crate) mod peer_links;
 mod reader;
 pub(crate) mod redis;
 pub(crate) mod slow_log;
+pub(crate) mod standby;
 pub(crate) mod start_queue;
 pub(crate) mod storage;
 mod trace_log;

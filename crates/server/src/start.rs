@@ -49,6 +49,7 @@ use crate::listen::http_security::HttpSecurity;
 use crate::listen::recovering;
 use crate::listen::thread::ListenerThread;
 use crate::report::peers::PeerReports;
+use crate::shard::standby::ThreadPair;
 use crate::shard::storage::StoreDriver;
 use crate::start::join::Membership;
 use crate::start::replica::{Replica, StartOptions, Threads};
@@ -381,10 +382,13 @@ impl Starter<'_> {
                 topology,
                 store_driver: driver.clone(),
             };
-            let runtime = runtime()?;
-            threads
-                .others
-                .push(("a shard", state.spawn(&format!("shard-{index}"), move || thread.run(&runtime))?));
+            let pair = Arc::new(ThreadPair::new(Arc::clone(state), runtime()?));
+            for (name, task) in [("shard", Some(thread.into_task())), ("standby", None)] {
+                let pair = Arc::clone(&pair);
+                threads
+                    .others
+                    .push(("a shard", state.spawn(&format!("{name}-{index}"), move || pair.run(task))?));
+            }
         }
         Ok((AdminCommands { state: Arc::clone(state), checkpoints }, opening))
     }

@@ -60,7 +60,7 @@ use fault::FaultState;
 use first_dials::FirstDials;
 use first_inbound_links::FirstInboundLinks;
 use gossip_watch::GossipWatch;
-use heartbeats::Heartbeats;
+use heartbeats::{HUNG_AFTER, Heartbeats};
 use node_info::NodeInfo;
 use peer_health::{PeerHealth, PeerTransition};
 use redis_clients::RedisClients;
@@ -340,6 +340,16 @@ impl NodeState {
                 NodeEvent::PeerDown { peer, why: why.to_string() }
             }
         });
+    }
+
+    /// A sentence for each shard that hangs, and for the disk if it does.
+    pub(crate) fn hung(&self) -> Vec<String> {
+        let mut hung = self.heartbeats.stalled(self.clock.mono(), HUNG_AFTER);
+        let wait = self.storage.log_wait().oldest;
+        if wait > HUNG_AFTER {
+            hung.push(format!("the disk has not answered for {} s: writes are refused", wait.as_secs()));
+        }
+        hung
     }
 
     /// Whether clients are refused.

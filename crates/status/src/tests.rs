@@ -198,3 +198,24 @@ fn keyspaces_with_the_same_replicas_are_judged_by_their_own_levels() {
     let lacking: Vec<_> = cluster.coverage().iter().map(|covered| covered.lacking).collect();
     assert_eq!(lacking, [0, PARTITIONS, 0]);
 }
+
+/// The verdict and the reasons of a cluster whose first node has these figures.
+fn with_figures(figures: &[(&str, u64)]) -> (ClusterHealth, Vec<String>) {
+    let mut cluster = cluster(3, &[]);
+    let figures = figures.iter().map(|(name, value)| ((*name).to_owned(), *value));
+    cluster.statuses[0].as_mut().unwrap().counters.extend(figures);
+    (cluster.health(), cluster.reasons())
+}
+
+#[test]
+fn a_disk_that_is_slow_or_hangs_degrades_the_cluster_but_one_long_wait_does_not() {
+    assert_eq!(with_figures(&[("log_wait_ms", 2_000)]), (ClusterHealth::Healthy, vec![]));
+    let slow = "the disk of n1 is slow, and writes wait 1,200 ms for it: check the disk and its other users";
+    assert_eq!(
+        with_figures(&[("log_slow_commit_ms", 1_200)]),
+        (ClusterHealth::Degraded, vec![slow.to_owned()])
+    );
+    let hung = "the disk of n1 has not answered for 30s, so n1 refuses writes: check the disk";
+    let found = with_figures(&[("log_wait_ms", 30_000), ("disk_stalled", 1)]);
+    assert_eq!(found, (ClusterHealth::Degraded, vec![hung.to_owned()]));
+}

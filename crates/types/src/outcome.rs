@@ -189,6 +189,8 @@ impl From<LevelUnmeetable> for Refusal {
 /// The `limit` of [`Refusal::Overloaded`] when the node's disk is full.
 pub const DISK_SPACE: &str = "disk_space";
 
+/// The `limit` of [`Refusal::disk_stalled`].
+const DISK_STALL: &str = "disk_stall";
 /// The `limit` of [`Refusal::memory_full`].
 const MEMORY: &str = "memory_bytes_max";
 /// The `limit` of [`Refusal::value_unreadable`].
@@ -221,6 +223,16 @@ impl Refusal {
     /// The node's disk is full: it takes no writes until there is room.
     pub fn disk_full() -> Refusal {
         Refusal::Overloaded { limit: DISK_SPACE.to_owned() }
+    }
+
+    /// The node's disk is too slow for the write, or does not answer.
+    pub fn disk_stalled() -> Refusal {
+        Refusal::Overloaded { limit: DISK_STALL.to_owned() }
+    }
+
+    /// Whether it is [`Refusal::disk_stalled`].
+    pub fn is_disk_stalled(&self) -> bool {
+        matches!(self, Refusal::Overloaded { limit } if limit == DISK_STALL)
     }
 
     /// The keys of a replica fill its memory: it takes no new ones.
@@ -299,6 +311,7 @@ impl Refusal {
 fn overloaded(limit: &str) -> String {
     match limit {
         DISK_SPACE => "the node's disk is full; it takes writes again when there is room".to_owned(),
+        DISK_STALL => "the node's disk is slow or does not answer (disk_stall); use another node".to_owned(),
         MEMORY => "the keys of a replica fill its memory_bytes_max, so it takes no new ones; overwrites and deletions work. Raise the limit, delete keys, or add nodes".to_owned(),
         UNREADABLE => "a replica can't read a value from its disk; `kvctl lost list` shows the keys. Try again; if no other replica has the value, write the key again or run `kvctl lost give-up`".to_owned(),
         CATCHING_UP => "the replicas of the key that answer are catching up after the loss of their disks; ask again later".to_owned(),

@@ -375,6 +375,8 @@ impl Rounds {
         }
         for waiter in late {
             let why = match (&self.failures.1, waiter.round_trips) {
+                // A ballot waits only for a clock ceiling to reach the disk.
+                _ if self.phase == Phase::Stamping => Refusal::disk_stalled(),
                 (Some(why), _) => why.clone(),
                 (None, 0) => Refusal::contended(),
                 (None, _) => Refusal::NewestUnknown {

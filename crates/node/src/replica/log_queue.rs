@@ -264,6 +264,11 @@ impl LogQueue {
         self.bytes
     }
 
+    /// The last record that is durable.
+    pub(super) fn durable_through(&self) -> u64 {
+        self.durable
+    }
+
     /// The last record that is applied, or is being applied.
     pub(crate) fn applied_through(&self) -> u64 {
         self.failed.unwrap_or(self.first - 1)

@@ -8,9 +8,10 @@
 
 use quorate_store::disk::{DiskRoom, Runs, SpaceLevel};
 use quorate_store::{Access, LostValue, MemoryLimits, Page, Store};
-use quorate_types::{BucketId, PageStart, PartitionId, Refusal, crash_point};
+use quorate_types::{BucketId, Mono, PageStart, PartitionId, Refusal, crash_point};
 
 use super::log_queue::LogQueue;
+use super::log_waits::{LogWait, LogWaits};
 use crate::checks::overloaded;
 use crate::context::Context;
 use crate::counters::NodeCounters;
@@ -21,6 +22,7 @@ use crate::topology::ShardTopology;
 pub(crate) struct Storage {
     pub(super) store: Store,
     pub(super) log: LogQueue,
+    pub(super) waits: LogWaits,
 }
 
 impl Storage {
@@ -31,7 +33,7 @@ impl Storage {
         if self.store.disk_room().level < level { Ok(()) } else { Err(Refusal::disk_full()) }
     }
 
-    /// Refuses a write for which the disk has no room. `has_value` is called only if the disk is full.
+    /// Refuses a write for which the disk has no room, or is too slow. `has_value` is called only if the disk is full.
     #[inline]
     pub(crate) fn check_disk(
         &self,
@@ -42,11 +44,39 @@ impl Storage {
         if self.store.disk_room().level == SpaceLevel::Full && has_value() {
             return Err(Refusal::disk_full());
         }
+        if self.is_stalled() {
+            counters.limit_disk_stall += 1;
+            return Err(Refusal::disk_stalled());
+        }
         if self.store.exceeds_disk_room(self.log.bytes()) {
             counters.limit_disk_backlog += 1;
             return Err(overloaded("disk_backlog"));
         }
         Ok(())
+    }
+
+    #[inline]
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.waits.is_stalled()
+    }
+
+    /// Measures how long records wait for the log, at the end of a tick.
+    #[inline]
+    pub(crate) fn measure_log_wait(&mut self, now: Mono) {
+        if self.log.has_failed() || self.store.disk_room().level == SpaceLevel::Exhausted {
+            // Writes are refused for that reason, and the speed of the disk is not what records wait for.
+            self.waits = LogWaits::default();
+        } else {
+            self.waits.measure(now, self.log.durable_through(), self.log.next_sequence() - 1);
+        }
+    }
+
+    pub(crate) fn log_wait(&self) -> LogWait {
+        self.waits.report()
+    }
+
+    pub(crate) fn set_log_overflow(&mut self, records: usize) {
+        self.waits.set_overflow(records);
     }
 
     /// For a driver that only knows whether the disk is full.

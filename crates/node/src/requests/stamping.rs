@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use quorate_coordinator::machine::UnstampedWrite;
 use quorate_coordinator::{Attempt, RequestTarget, StampHandle};
 use quorate_store::Held;
-use quorate_types::{Now, Refusal, Timestamp, Version};
+use quorate_types::{Mono, Now, Refusal, Timestamp, Version};
 
 use super::truncation_tasks::{Task, Unstamped};
 use super::{PendingWrite, Requests};
@@ -13,8 +13,9 @@ use crate::checks::overloaded;
 use crate::context::Context;
 use crate::replica::LocalReplica;
 use crate::slow::WaitedFor;
+use crate::timers::earliest;
 
-/// A write that waits for a clock ceiling, and since when.
+/// A write that waits for a clock ceiling, and since when. It waits until its deadline at most.
 ///
 /// Its timestamp is taken from the wall time at which it arrived: a slow disk may make a ceiling durable only after
 /// the clock has passed it.
@@ -34,15 +35,32 @@ pub(super) enum ParkedWrite {
     Truncation(Box<Unstamped>),
 }
 
+impl ParkedWrite {
+    /// `None`: the coordinator has the request, and answers it at its deadline.
+    fn deadline(&self) -> Option<Mono> {
+        match self {
+            ParkedWrite::Write(pending) => Some(pending.write.deadline),
+            ParkedWrite::Stamp(_) => None,
+            ParkedWrite::Truncation(unstamped) => Some(unstamped.deadline),
+        }
+    }
+}
+
 /// Issues versions in the order in which the writes arrived.
 #[derive(Debug, Default)]
 pub(super) struct Stamps {
     parked: VecDeque<Parked>,
+    /// No deadline of a parked write is earlier.
+    due: Option<Mono>,
 }
 
 impl Stamps {
     pub(super) fn parked(&self) -> usize {
         self.parked.len()
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Mono> {
+        self.due.filter(|_| !self.parked.is_empty())
     }
 
     /// Issues a version larger than `above`. `None`: the write must wait for a clock ceiling, behind earlier ones, so
@@ -71,6 +89,7 @@ impl Stamps {
             return Err(overloaded("clock_ceiling"));
         }
         cx.counters.clock_parked += 1;
+        self.due = earliest(&[self.next_timer(), what.deadline()]);
         self.parked.push_back(Parked { what, since: cx.now });
         Ok(())
     }
@@ -125,17 +144,38 @@ impl Requests {
     /// Refuses all writes that wait for a clock ceiling, because none can be logged. Nothing of them was written.
     pub(crate) fn refuse_parked(&mut self, cx: &mut Context, why: &Refusal) {
         for parked in std::mem::take(&mut self.stamps.parked) {
-            match parked.what {
-                ParkedWrite::Write(pending) => {
-                    pending.record_if_slow(cx, Some(parked.since.mono), WaitedFor::ClockCeiling);
-                    self.sessions.refuse(cx, pending.write.origin, why.clone());
-                }
-                ParkedWrite::Stamp(handle) => self.on_stamp(cx, handle, Err(why.clone())),
-                ParkedWrite::Truncation(unstamped) => {
-                    let wait = (unstamped.keyspace, RequestTarget::Truncation, WaitedFor::ClockCeiling);
-                    cx.record_if_slow(unstamped.origin, Some(parked.since.mono), || Some(wait));
-                    self.sessions.refuse(cx, unstamped.origin, why.clone());
-                }
+            self.refuse_one(cx, parked, why.clone());
+        }
+    }
+
+    /// Refuses the parked writes whose deadline has passed, or all if the disk is stalled. They have no version yet, so no
+    /// replica has them.
+    #[cold]
+    fn refuse_late(&mut self, cx: &mut Context, replica: &LocalReplica) {
+        let is_late = |parked: &Parked| {
+            replica.storage.is_stalled()
+                || parked.what.deadline().is_some_and(|deadline| deadline <= cx.now.mono)
+        };
+        let (late, waiting): (VecDeque<_>, _) = self.stamps.parked.drain(..).partition(is_late);
+        self.stamps.due = waiting.iter().filter_map(|parked| parked.what.deadline()).min();
+        self.stamps.parked = waiting;
+        for parked in late {
+            cx.counters.limit_disk_stall += 1;
+            self.refuse_one(cx, parked, Refusal::disk_stalled());
+        }
+    }
+
+    fn refuse_one(&mut self, cx: &mut Context, parked: Parked, why: Refusal) {
+        match parked.what {
+            ParkedWrite::Write(pending) => {
+                pending.record_if_slow(cx, Some(parked.since.mono), WaitedFor::ClockCeiling);
+                self.sessions.refuse(cx, pending.write.origin, why);
+            }
+            ParkedWrite::Stamp(handle) => self.on_stamp(cx, handle, Err(why)),
+            ParkedWrite::Truncation(unstamped) => {
+                let wait = (unstamped.keyspace, RequestTarget::Truncation, WaitedFor::ClockCeiling);
+                cx.record_if_slow(unstamped.origin, Some(parked.since.mono), || Some(wait));
+                self.sessions.refuse(cx, unstamped.origin, why);
             }
         }
     }
@@ -151,6 +191,9 @@ impl Requests {
             cx.counters.clock_ahead_refused += refused;
             cx.counters.clock_skew_refused += refused;
             return self.refuse_parked(cx, &why);
+        }
+        if replica.storage.is_stalled() || self.stamps.next_timer().is_some_and(|due| due <= cx.now.mono) {
+            self.refuse_late(cx, replica);
         }
         replica.storage.log_ceiling(cx);
     }

@@ -13,6 +13,7 @@ use crate::cross_shard::{ActiveTopology, TopologyUpdate};
 use crate::effects::Effects;
 use crate::event::{Drain, LinkId};
 use crate::replica::headroom::Fullness;
+use crate::replica::log_waits::LogWait;
 use crate::status::{LimitsReached, Queue, ShardStatus};
 use crate::watches::WatchLoad;
 
@@ -207,6 +208,16 @@ impl Shard {
     /// Sets what the node's disk has room for.
     pub fn set_disk_room(&mut self, room: DiskRoom) {
         self.replica.storage.set_disk_room(room);
+    }
+
+    /// How the disk keeps up with the log, as of the last tick.
+    pub fn log_wait(&self) -> LogWait {
+        self.replica.storage.log_wait()
+    }
+
+    /// Sets how many records the driver holds because the buffer of the log is full. New writes are refused while there are any.
+    pub fn set_log_overflow(&mut self, records: usize) {
+        self.replica.storage.set_log_overflow(records);
     }
 
     /// Sets the limits of the store's memory.

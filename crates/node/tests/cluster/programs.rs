@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_commands::OwnedArgs;
-use quorate_types::{Level, Refusal};
+use quorate_types::{Level, Refusal, WriteOutcome};
 use quorate_wire::{
     ExpiryRequest, Output, PROTOCOL_CHANGES, Program, RequestBody, ResponseBody, Watch, Writes,
 };
@@ -28,6 +28,10 @@ fn run(cluster: &mut Cluster, program: Program) -> ResponseBody {
     )
 }
 
+fn rejected(reason: Refusal) -> ResponseBody {
+    ResponseBody::Write(WriteOutcome::Rejected { reason })
+}
+
 #[test]
 fn beside_older_members_only_the_transactions_of_their_release_run() {
     let mut cluster = Cluster::new(Plan { protocol: PROTOCOL_CHANGES, has_agreement: true, ..Plan::new(1) });
@@ -38,6 +42,15 @@ fn beside_older_members_only_the_transactions_of_their_release_run() {
     assert_eq!(cluster.copies("k"), [None, None, None]);
     run(&mut cluster, program("INCR k"));
     assert_eq!(cluster.value(0, "k", Level::Quorum), "1");
+}
+
+#[test]
+fn a_program_whose_ballot_waits_for_the_disk_until_its_deadline_names_the_disk() {
+    let mut cluster = Cluster::new(Plan::new(1));
+    cluster.run(Duration::from_secs(15));
+    let node = cluster.replicas("k")[0];
+    (cluster.nodes[node].log_stalled, cluster.patience_ms) = (true, 700);
+    assert_eq!(run(&mut cluster, program("INCR k")), rejected(Refusal::disk_stalled()));
 }
 
 /// The cases with an expiry are those of redis/redis#9068 and #9194.

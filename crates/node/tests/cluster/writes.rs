@@ -223,6 +223,44 @@ fn a_replica_whose_disk_is_full_refuses_writes_by_name_and_gets_them_as_hints_wh
 }
 
 #[test]
+fn a_replica_whose_disk_hangs_refuses_writes_by_name_so_that_no_coordinator_waits_for_it() {
+    let mut cluster = Cluster::new(Plan::new(1));
+    let replicas = cluster.replicas("k");
+    cluster.nodes[replicas[0]].log_stalled = true;
+    assert!(is_written(&cluster.put(replicas[1], "k", "v", Level::Quorum)));
+    cluster.run(Duration::from_secs(4));
+    let own = cluster.start_put(replicas[0], "k", "w", Level::One);
+    let other = cluster.start_put(replicas[1], "k", "x", Level::All);
+    cluster.run(10 * MS);
+    assert_eq!(cluster.answers[&own][0].body, ResponseBody::Refused(Refusal::disk_stalled()));
+    assert!(matches!(
+        cluster.answers[&other][0].body,
+        ResponseBody::Write(WriteOutcome::Indeterminate { .. })
+    ));
+    assert_eq!(cluster.counter(replicas[0], "limit_disk_stall"), 2);
+    assert_eq!(cluster.value(replicas[0], "k", Level::Quorum), "x", "reads are answered");
+    cluster.unstall_log(replicas[0]);
+    cluster.run(Duration::from_secs(5));
+    assert_eq!(cluster.copies("k"), vec![Some("x".to_owned()); 3]);
+    assert!(is_written(&cluster.put(replicas[0], "k", "y", Level::All)));
+}
+
+#[test]
+fn a_write_that_waits_for_a_clock_ceiling_is_refused_at_its_deadline_and_never_applied() {
+    let mut cluster = Cluster::new(Plan::new(1));
+    cluster.run(Duration::from_secs(15));
+    (cluster.nodes[0].log_stalled, cluster.patience_ms) = (true, 700);
+    let asked = cluster.start_put(0, "k", "v", Level::Quorum);
+    cluster.run(690 * MS);
+    assert!(!cluster.answers.contains_key(&asked));
+    cluster.run(20 * MS);
+    assert_eq!(cluster.answers[&asked][0].body, ResponseBody::Refused(Refusal::disk_stalled()));
+    cluster.unstall_log(0);
+    cluster.run(Duration::from_secs(1));
+    assert_eq!(cluster.copies("k"), [None, None, None]);
+}
+
+#[test]
 fn when_too_many_hints_wait_for_the_disk_new_writes_are_overloaded_before_anything_is_sent() {
     let tune = |config: &mut quorate_node::ShardConfig| config.limits.hints_pending_max = 3;
     let mut cluster = Cluster::new(Plan { tune, ..Plan::new(1) });

@@ -17,7 +17,6 @@ use crate::report::{Snapshot, cluster, exposition, readiness};
 use crate::shard::event_loop::shard_for;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
-use crate::state::heartbeats::HUNG_AFTER;
 
 /// Gives the HTTP server access to the node's shards and state.
 pub(crate) struct HttpNode {
@@ -59,7 +58,7 @@ impl Node for HttpNode {
     }
 
     fn hung(&self) -> Vec<String> {
-        self.state.heartbeats.stalled(self.state.clock.mono(), HUNG_AFTER)
+        self.state.hung()
     }
 
     fn has_descriptor(&self) -> bool {

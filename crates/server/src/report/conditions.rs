@@ -4,7 +4,7 @@
 
 use std::sync::atomic::Ordering;
 
-use quorate_node::{Fullness, Shortage};
+use quorate_node::{Fullness, LogWait, Shortage};
 
 use crate::state::NodeState;
 use crate::state::heartbeats::UNREADY_AFTER;
@@ -24,6 +24,7 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
     let mut figures = Vec::from(plain.map(|(name, value)| (name.to_owned(), value)));
     figures.extend(of_fullness(&state.storage.fullness()).map(|(name, value)| (name.to_owned(), value)));
     figures.extend(capacity(state).map(|(name, value)| (name.to_owned(), value)));
+    figures.extend(of_log(state.storage.log_wait()).map(|(name, value)| (name.to_owned(), value)));
     for (shard, idle) in state.heartbeats.idle_longer_than(now, UNREADY_AFTER) {
         figures.push((format!("shard_stalled_seconds:{shard}"), idle.as_secs()));
     }
@@ -44,6 +45,14 @@ fn is_separate(state: &NodeState) -> bool {
         && topology.view().copies_moved == 0
         && (state.has_refused_topology.load(Ordering::Relaxed) || !state.info.lineages.others().is_empty())
         && topology.members().len() == 1
+}
+
+fn of_log(wait: LogWait) -> [(&'static str, u64); 3] {
+    [
+        ("log_wait_ms", wait.oldest.as_millis() as u64),
+        ("log_slow_commit_ms", wait.slow_commit.unwrap_or_default().as_millis() as u64),
+        ("disk_stalled", wait.is_stalled.into()),
+    ]
 }
 
 /// Each figure is that of the shard for which it is worst.

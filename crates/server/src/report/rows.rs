@@ -184,6 +184,8 @@ metrics! {
         "The longest sync since the start.";
     Log Gauge "quorate_wal_sync_recent_seconds" = Found(|s| bare(micros(s.status.wal.sync_us))),
         "Duration of recent syncs: the first quartile of the last 16.";
+    Log Gauge "quorate_wal_wait_seconds" = Found(|s| bare(s.counter("log_wait_ms") as f64 / 1e3)),
+        "How long the oldest record that is not committed yet has waited for the disk.";
     Log Gauge "quorate_wal_durable_lag_records" = Found(|s| bare(s.wal.1.staged.get().saturating_sub(s.wal.1.durable.get()))),
         "Records appended to the log that are not durable yet.";
     Log Gauge "quorate_wal_staged_bytes" = Found(|s| bare(s.wal.0.staged_bytes)),

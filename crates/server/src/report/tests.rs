@@ -22,6 +22,7 @@ const FIXED: &[&str] = &[
     "peer_bytes_max",
     "disk_reads_max",
     "disk_backlog",
+    "disk_stall",
     "forward_bytes",
     "forward_hints",
     "loading",

@@ -112,7 +112,7 @@ impl ShardLoop {
             let has_more = self.take_messages(now);
             // Other shards work on their part of these requests while this one works on its own.
             self.flush_cross_shard();
-            self.finish_tick(now);
+            self.finish_tick(now).await;
             self.state.counters.turns.increment();
             if has_more {
                 self.state.counters.turns_over_budget.increment();
@@ -135,14 +135,14 @@ impl ShardLoop {
 
     /// Appends, sends and commits; repeats that for the effects of the commit. Each round reads the clock, so that receipts
     /// show the time that the disk took.
-    fn finish_tick(&mut self, mut now: Now) {
+    async fn finish_tick(&mut self, mut now: Now) {
         loop {
             self.report_durable(now);
             self.shard.on_log_durable(self.log.durable_lsn().get());
             self.shard.end_tick(now, &mut self.effects);
             self.append(now);
             self.carry_out();
-            if !self.log.commit(self.messages.len()) {
+            if !self.log.commit(self.messages.len()).await {
                 break;
             }
             now = self.update_clock();
@@ -171,6 +171,7 @@ impl ShardLoop {
     fn append(&mut self, now: Now) {
         let appended = self.log.append(&self.effects.log);
         self.effects.log.clear();
+        self.shard.set_log_overflow(self.log.overflow());
         if let Err(failure) = appended {
             self.log_failed(now, &failure);
         }

@@ -4,29 +4,37 @@
 //! - records are appended and reported durable in the order of their sequence numbers;
 //! - the shard commits in its own thread if that is fast: always without a sync (`interval`, `os`); with a sync only few
 //!   records, while no message waits and recent syncs took less than `inline_sync_below`. On a fast disk, passing a sync to
-//!   another thread costs more than the sync;
+//!   another thread costs more than the sync. If that commit hangs, the standby thread continues the shard;
 //! - the flusher thread commits everything else, and the shard goes on meanwhile;
-//! - a commit contains the records of all shards. The others are woken when it is durable.
+//! - a commit contains the records of all shards. The others are woken when it is durable;
+//! - a full buffer blocks the shard for [`BUFFER_WAIT_MAX`] at most. The records then wait here, and new writes are refused.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use quorate_node::{LogBuffer, LogRecord};
-use quorate_wal::{Durability, Error, Lead, Lsn, Stager, Wal};
+use quorate_wal::{Durability, Error, Lsn, Stager, Wal};
 
 use crate::config::{SyncPolicy, WalConfig};
+use crate::shard::standby::commit_inline;
 use crate::state::NodeState;
 use crate::state::counters::Counters;
 
 /// The most records of a sync in the shard's own thread. Clients with more requests in flight send the next ones meanwhile, and
 /// would wait for the shard (ARCHITECTURE.md).
 const INLINE_RECORDS_MAX: u64 = 128;
+/// Waiting for the buffer slows writers down to the rate of the disk. A longer wait would make peers declare the node down.
+const BUFFER_WAIT_MAX: Duration = Duration::from_secs(1);
+const BUFFER_CHECK_EVERY: Duration = Duration::from_millis(1);
 
 /// Appends a shard's records and reports when they are durable. After an error the log takes no more records; acknowledged ones are durable.
 pub(crate) struct ShardLog {
     wal: Wal,
     config: WalConfig,
+    /// Records for which the buffer of the log had no room, each with its bytes.
+    overflow: Vec<(LogRecord<'static>, Vec<u8>)>,
     outstanding: VecDeque<Appended>,
     /// Reported as durable; the shard may not have applied them.
     reported: VecDeque<Appended>,
@@ -62,6 +70,7 @@ impl ShardLog {
         ShardLog {
             wal,
             config,
+            overflow: Vec::new(),
             outstanding: VecDeque::new(),
             reported: VecDeque::new(),
             must_wake,
@@ -72,49 +81,81 @@ impl ShardLog {
 
     /// Appends the records of a tick. They are not on disk yet.
     pub(crate) fn append(&mut self, records: &LogBuffer) -> Result<(), Error> {
-        let Some(through) = records.last_sequence() else { return Ok(()) };
-        if self.failed {
+        if self.failed || (records.is_empty() && !self.has_overflow()) {
             return Ok(());
         }
-        let must_sync = records.records().any(|record| record.must_be_durable);
-        let (mut first, mut last) = (None, Lsn::ZERO);
-        let mut stager = self.wal.stager();
-        for record in records.records() {
-            last = match stage(&mut stager, &record) {
-                Err(Error::Full { .. }) => {
-                    drop(stager);
-                    // The buffer is full. This shard waits until it is written.
-                    self.wal.commit_to(self.wal.last_lsn())?;
-                    stager = self.wal.stager();
-                    stage(&mut stager, &record)?
-                }
+        let staged = if self.has_overflow() { 0 } else { self.stage(records.records())? };
+        if staged < records.len() || self.has_overflow() {
+            self.stage_later(records.records().skip(staged))?;
+        }
+        Ok(())
+    }
+
+    /// Stages records until the buffer is full, and returns their number.
+    fn stage<'a>(&mut self, records: impl Iterator<Item = LogRecord<'a>>) -> Result<usize, Error> {
+        let (mut stager, mut count) = (self.wal.stager(), 0);
+        let mut appended = Appended { first: Lsn::ZERO, last: Lsn::ZERO, through: 0, must_sync: false };
+        for record in records {
+            appended.last = match stage(&mut stager, &record) {
+                Err(Error::Full { .. }) => break,
                 staged => staged?,
             };
-            first = first.or(Some(last));
+            if count == 0 {
+                appended.first = appended.last;
+            }
+            appended.through = record.sequence;
+            appended.must_sync |= record.must_be_durable;
+            count += 1;
         }
         drop(stager);
-        self.outstanding.push_back(Appended { first: first.unwrap_or(last), last, through, must_sync });
-        Ok(())
+        self.outstanding.extend((count > 0).then_some(appended));
+        Ok(count)
+    }
+
+    /// Adds `records` to the overflow, and stages as much of it as fits. Only a new overflow is waited for.
+    #[cold]
+    fn stage_later<'a>(&mut self, records: impl Iterator<Item = LogRecord<'a>>) -> Result<(), Error> {
+        let until = Instant::now() + if self.has_overflow() { Duration::ZERO } else { BUFFER_WAIT_MAX };
+        let mut overflow = std::mem::take(&mut self.overflow);
+        overflow.extend(records.map(|record| (LogRecord { bytes: &[], ..record }, record.bytes.to_vec())));
+        loop {
+            let staged = self.stage(overflow.iter().map(|(record, bytes)| LogRecord { bytes, ..*record }))?;
+            overflow.drain(..staged);
+            if overflow.is_empty() || Instant::now() >= until {
+                self.overflow = overflow;
+                return Ok(());
+            }
+            self.wal.request_commit();
+            std::thread::sleep(BUFFER_CHECK_EVERY);
+        }
+    }
+
+    /// How many records wait for room in the buffer of the log.
+    pub(crate) fn overflow(&self) -> usize {
+        self.overflow.len()
+    }
+
+    fn has_overflow(&self) -> bool {
+        !self.overflow.is_empty()
     }
 
     /// Commits the outstanding records, here or by the flusher thread. Returns whether more of them may be durable now.
     /// `messages`: how many wait for the next tick.
-    pub(crate) fn commit(&mut self, messages: usize) -> bool {
+    pub(crate) async fn commit(&mut self, messages: usize) -> bool {
         if self.is_idle() {
             return false;
         }
-        if !self.is_inline(messages) {
+        if self.has_overflow() || !self.is_inline(messages) {
             self.counters.log_batches_flushed.increment();
             self.wal.request_commit();
             return self.wait_for_commit();
         }
-        match self.wal.try_lead() {
-            Ok(Lead::Led(_)) | Err(_) => {
-                self.counters.log_batches_inline.increment();
-                true
-            }
-            Ok(_) => self.wait_for_commit(),
+        commit_inline().await;
+        if self.outstanding.back().is_some_and(|newest| self.is_committed(newest)) {
+            self.counters.log_batches_inline.increment();
+            return true;
         }
+        self.wait_for_commit() || self.wal_stopped().is_some()
     }
 
     fn is_inline(&self, messages: usize) -> bool {
@@ -166,12 +207,13 @@ impl ShardLog {
 
     /// Whether nothing is outstanding.
     pub(crate) fn is_idle(&self) -> bool {
-        self.outstanding.is_empty() || self.failed
+        (self.outstanding.is_empty() && !self.has_overflow()) || self.failed
     }
 
     /// Records that the log has failed. Returns whether that is new.
     pub(crate) fn set_failed(&mut self) -> bool {
         self.outstanding.clear();
+        self.overflow.clear();
         !std::mem::replace(&mut self.failed, true)
     }
 

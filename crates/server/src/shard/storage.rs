@@ -119,6 +119,7 @@ impl StoreDriver {
         let storage = ShardStorage {
             memory: store.memory(),
             fullness: shard.fullness(),
+            log_wait: shard.log_wait(),
             has_changes: self.has_changes,
             partitions_loading: store.partitions_loading(),
             lost_values: store.lost_values().len(),

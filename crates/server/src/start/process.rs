@@ -15,7 +15,6 @@ use crate::error::StartError;
 use crate::start::reload::reload;
 use crate::start::replica::{Replica, ShutDown};
 use crate::state::NodeState;
-use crate::state::heartbeats::HUNG_AFTER;
 use crate::state::thread::{runtime, spawn};
 
 /// How the node ended.
@@ -206,10 +205,10 @@ async fn ended(
     }
 }
 
-/// Resolves when shards hang, and names them: they would never finish their requests.
+/// Resolves when shards or the disk hang, and names them: the shutdown would never end.
 pub(crate) async fn hung(state: &NodeState) -> String {
     loop {
-        let hung = state.heartbeats.stalled(state.clock.mono(), HUNG_AFTER);
+        let hung = state.hung();
         // After a stop, shards make no ticks.
         if !hung.is_empty() && !state.run_state.is_stopped() {
             return hung.join("; ");

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use quorate_node::{Budget, Effects, LimitsReached, Shard};
 use quorate_transport::Transport;
 use quorate_types::Now;
-use tokio::runtime::Runtime;
 
 use crate::disk::hints::HintQueue;
 use crate::disk::topology::TopologyQueue;
@@ -23,6 +22,7 @@ use crate::shard::log::ShardLog;
 use crate::shard::peer_links::PeerLinks;
 use crate::shard::redis::connections::RedisConnections;
 use crate::shard::slow_log::SlowLog;
+use crate::shard::standby::Task;
 use crate::shard::start_queue::StartQueue;
 use crate::shard::storage::StoreDriver;
 use crate::start::{differences, seed, settings};
@@ -40,9 +40,9 @@ pub(crate) struct ShardThread {
 }
 
 impl ShardThread {
-    /// Runs until the node stops.
-    pub(crate) fn run(self, runtime: &Runtime) {
-        runtime.block_on(async {
+    /// The task that runs until the node stops.
+    pub(crate) fn into_task(self) -> Task {
+        Box::pin(async {
             let transport = self.state.security.transport();
             let inbox = Arc::clone(&self.state.inboxes[self.index]);
             tokio::spawn(wake_regularly(Arc::clone(&inbox)));
@@ -54,7 +54,7 @@ impl ShardThread {
                 }
             }
             Box::pin(self.into_loop(&transport).run()).await;
-        });
+        })
     }
 
     /// Must be called on the shard's runtime, since the links begin to dial.

@@ -182,6 +182,8 @@ quorate_types::counters! {
     turns_over_budget,
     /// Log batches that a shard wrote and synced in its own thread.
     log_batches_inline,
+    /// Commits in a shard's own thread that took so long that its standby thread continued the shard.
+    log_commits_taken_over,
     /// Log batches written by the flusher thread.
     log_batches_flushed,
     /// Hint batches written and synced.

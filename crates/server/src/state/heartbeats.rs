@@ -1,4 +1,4 @@
-//! Detects shards that hang, for example on a disk that does not answer: their event loop makes no ticks, and requests for
+//! Detects shards that hang: their event loop makes no ticks, and requests for
 //! their keys wait.
 //!
 //! A shard without work makes a tick every [`HEARTBEAT_EVERY`]. The times are kept here, since a hanging shard can't be asked.

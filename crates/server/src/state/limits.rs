@@ -27,6 +27,7 @@ pub(crate) const LIMITS: &[(&str, &str)] = &[
     ("segment_bytes", "limit_segment_bytes"),
     ("disk_reads_max", "limit_disk_reads"),
     ("disk_backlog", "limit_disk_backlog"),
+    ("disk_stall", "limit_disk_stall"),
     ("loading", "limit_loading"),
     ("peer_requests_max", "limit_peer_requests"),
     ("peer_bytes_max", "limit_peer_bytes"),

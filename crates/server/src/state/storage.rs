@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_node::Fullness;
+use quorate_node::{Fullness, LogWait};
 use quorate_store::MemoryUse;
 use quorate_store::disk::Checkpoints;
 use quorate_wal::Wal;
@@ -31,6 +31,7 @@ pub(crate) struct Storage {
 pub(crate) struct ShardStorage {
     pub(crate) memory: MemoryUse,
     pub(crate) fullness: Fullness,
+    pub(crate) log_wait: LogWait,
     pub(crate) has_changes: bool,
     pub(crate) partitions_loading: usize,
     pub(crate) lost_values: usize,
@@ -100,6 +101,14 @@ impl Storage {
     /// How full each shard is.
     pub(crate) fn fullness(&self) -> Vec<Fullness> {
         self.shards.iter().map(|shard| shard.lock().fullness).collect()
+    }
+
+    /// How the disk keeps up with the log, for the shard that it is worst for.
+    pub(crate) fn log_wait(&self) -> LogWait {
+        let waits = self.shards.iter().map(|shard| shard.lock().log_wait);
+        waits
+            .max_by_key(|wait| (wait.is_stalled, wait.slow_commit.is_some(), wait.oldest))
+            .unwrap_or_default()
     }
 
     /// The memory of all stores.

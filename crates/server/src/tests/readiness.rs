@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use quorate_types::{Consistency, NodeId, Timestamp, Version, WriteOutcome};
+use quorate_types::{Consistency, NodeId, Refusal, Timestamp, Version, WriteOutcome};
 use quorate_wal::Io;
 use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
-use super::cluster::{Cluster, keyspace, poll};
+use super::cluster::{Cluster, keyspace, poll, put};
 use super::disk_fault::Faulty;
 use super::http::send;
 use crate::start::process::hung;
@@ -48,34 +48,52 @@ fn a_node_is_ready_while_it_sees_enough_replicas_of_every_partition_and_says_wha
 }
 
 #[test]
-fn a_node_with_a_shard_that_hangs_is_not_ready_and_then_not_alive_until_the_shard_goes_on() {
+fn a_node_whose_disk_hangs_answers_every_request_and_is_not_ready_and_then_not_alive_until_the_disk_goes_on()
+{
     let mut cluster = Cluster::start_with_wal(0, "inline_sync_below = \"1s\"\n", "[[keyspace]]\nn = 1\n");
     cluster.nodes = 1;
     let disk = Faulty::new();
     let io: Arc<dyn Io> = disk.clone();
     let replica = Replica::start_on(&cluster.config(), "n1", &StartOptions::default(), &io).unwrap();
-    let n1 = cluster.http_addr("n1");
-    assert_eq!(send(n1, "GET /health/live", "").0, 200);
+    let (n1, mut client) = (cluster.http_addr("n1"), cluster.client("n1"));
+    let ResponseBody::Write(WriteOutcome::Written { version, .. }) = client.call(put("old", "v")) else {
+        panic!("the disk works")
+    };
 
     disk.hold();
-    let written = std::thread::spawn(move || send(n1, "PUT /api/v1/store/k", "v").0);
-    for check in ["GET /health/ready", "GET /health/live"] {
-        let mut said = (200, String::new());
-        poll("the silence is noticed", || {
-            said = send(n1, check, "");
-            said.0 == 503
+    // Retries need no clock ceiling. Together they are more than the buffer of the log holds.
+    std::thread::scope(|scope| {
+        for number in 0..40 {
+            let mut client = cluster.client("n1");
+            let (key, value) = (Bytes::from(format!("k{number}")), Bytes::from(vec![b'v'; 1 << 20]));
+            let (expiry, version) = (ExpiryRequest::Never, Some(version));
+            let put = RequestBody::Put { keyspace: keyspace(), key, value, level: None, expiry, version };
+            scope.spawn(move || match client.call(put) {
+                ResponseBody::Write(WriteOutcome::Indeterminate { .. }) => {}
+                refused => assert_eq!(refused, ResponseBody::Refused(Refusal::disk_stalled())),
+            });
+        }
+    });
+    for (check, why) in
+        [("ready", "the disk of n1 has not answered for "), ("live", "the disk has not answered for ")]
+    {
+        poll(check, || {
+            let (status, said) = send(n1, &format!("GET /health/{check}"), "");
+            status == 503 && said.contains(why)
         });
-        assert!(said.1.contains("shard 0 has done nothing for "), "{said:?}");
     }
+    assert_eq!(client.call(put("k", "v")), ResponseBody::Refused(Refusal::disk_stalled()));
+    assert_eq!(send(n1, "GET /api/v1/store/old", "").0, 200);
+    let metrics = send(n1, "GET /metrics", "").1;
+    let wait = metrics.lines().find_map(|line| line.strip_prefix("quorate_wal_wait_seconds "));
+    assert!(wait.unwrap().parse::<f64>().unwrap() >= 10.0, "{wait:?}");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let why = runtime.block_on(hung(&replica.state));
-    assert!(
-        why.starts_with("shard 0 has done nothing for "),
-        "a process that ends does not wait for it: {why}"
-    );
+    assert!(why.starts_with("the disk has not answered"), "a process that ends does not wait for it: {why}");
+
     disk.release();
-    poll("it is alive again", || send(n1, "GET /health/live", "").0 == 200);
-    assert_eq!(written.join().unwrap(), 503, "its deadline has passed: it may or may not be written");
+    poll("it is ready again", || send(n1, "GET /health/ready", "").0 == 200);
+    poll("it takes writes again", || send(n1, "PUT /api/v1/store/k", "v").0 < 300);
     assert!(replica.shut_down().drained);
 }
 

@@ -3,7 +3,7 @@
 use quorate_wire::NodeStatus;
 
 use super::{Alert, Check, Reason, Severity, labelled, nonzero};
-use crate::text::{age, counted};
+use crate::text::{age, count, counted};
 
 pub(super) const REASONS: &[Reason] = &[
     Reason {
@@ -16,12 +16,21 @@ pub(super) const REASONS: &[Reason] = &[
         check: Check::Node(log_stopped),
     },
     Reason {
+        name: "disk-stalled",
+        severity: Severity::Degraded,
+        fails_readiness: true,
+        alert: Alert::critical("QuorateDiskStalled", "1m"),
+        meaning: "Writes wait a second or more for the node's disk, again and again. After three seconds without an answer of the disk, the node refuses them.",
+        action: "Check the disk, its limits and its other users. Restart no other node meanwhile.",
+        check: Check::Node(disk_stalled),
+    },
+    Reason {
         name: "shard-stalled",
         severity: Severity::Degraded,
         fails_readiness: true,
         alert: Alert::critical("QuorateShardStalled", "1m"),
         meaning: "A shard has done nothing for seconds, and requests for its keys wait.",
-        action: "Check whether the disk answers.",
+        action: "Check whether the process swaps or gets too little processor time.",
         check: Check::Node(shard_stalled),
     },
     Reason {
@@ -46,6 +55,20 @@ pub(super) const REASONS: &[Reason] = &[
 
 fn log_stopped(node: &NodeStatus) -> Option<String> {
     Some(format!("{} takes no writes: {}", node.name, node.wal.failed.as_ref()?))
+}
+
+fn disk_stalled(node: &NodeStatus) -> Option<String> {
+    let name = &node.name;
+    if nonzero(node, "disk_stalled").is_some() {
+        let wait = age(nonzero(node, "log_wait_ms").unwrap_or(0));
+        return Some(format!(
+            "the disk of {name} has not answered for {wait}, so {name} refuses writes: check the disk"
+        ));
+    }
+    let wait_ms = count(nonzero(node, "log_slow_commit_ms")?);
+    Some(format!(
+        "the disk of {name} is slow, and writes wait {wait_ms} ms for it: check the disk and its other users"
+    ))
 }
 
 fn shard_stalled(node: &NodeStatus) -> Option<String> {
