@@ -15,7 +15,7 @@ use crate::counters::Counters;
 use crate::deadlines::Deadlines;
 use crate::effect::{ChangeEffect, Effect};
 use crate::latency::Latencies;
-use crate::limits::{HedgeBudget, Load, REQUEST_BYTES_MAX, REQUESTS_MAX};
+use crate::limits::{DiskTakes, HedgeBudget, Load, REQUEST_BYTES_MAX, REQUESTS_MAX};
 use crate::replicas::{ReplicaMask, Replicas};
 use crate::request::{Liveness, Origin};
 use crate::slab::Slot;
@@ -41,6 +41,7 @@ pub(crate) struct Shared {
     pub(crate) truncated: BTreeMap<KeyspaceId, TruncationMark>,
     pub(crate) change_effects: VecDeque<ChangeEffect>,
     pub(crate) programs: Environment,
+    pub(crate) disk_takes: DiskTakes,
     /// For the reads of watches, by the number of their origin.
     pub(crate) caveats: BTreeMap<u64, Caveats>,
 }

@@ -26,7 +26,7 @@ use crate::effect::Effect;
 use crate::explain::Explains;
 use crate::keyless::KeylessPrograms;
 use crate::latency::Latencies;
-use crate::limits::{HedgeBudget, Load};
+use crate::limits::{DiskTakes, HedgeBudget, Load};
 use crate::page::Pages;
 use crate::plan::{Operation, PlanRequest, choose_replicas, plan};
 use crate::query::Queries;
@@ -107,6 +107,7 @@ impl Coordinator {
             truncated: BTreeMap::new(),
             change_effects: VecDeque::new(),
             programs: Environment::default(),
+            disk_takes: DiskTakes::AllValues,
             caveats: BTreeMap::new(),
         };
         Coordinator {

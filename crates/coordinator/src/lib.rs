@@ -138,7 +138,7 @@ pub use coordinator::InFlight;
 pub use counters::Counters;
 pub use effect::{ChangeEffect, IfBehind, PageAsk, RoundEnd};
 pub use keyless::KeylessProgram;
-pub use limits::Load;
+pub use limits::{DiskTakes, Load};
 pub use quorate_commands::Interpreter;
 pub use quorate_types::{KeyspacePolicy, ReadRepairPolicy};
 pub use read::direct::{DirectReader, ReadRoute};

@@ -4,6 +4,18 @@ use quorate_types::Refusal;
 
 use crate::config::{CoordinatorConfig, HedgePolicy};
 
+/// Which values the disk of a node has room for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DiskTakes {
+    /// The disk is not full.
+    AllValues,
+    /// Only values that replace a larger or an identical one.
+    SmallerValues,
+    /// Keys can only be deleted.
+    NoValues,
+}
+
 /// The name of the limit on requests in flight.
 pub(crate) const REQUESTS_MAX: &str = "requests_max";
 /// The name of the limit on their bytes.

@@ -105,6 +105,11 @@ impl<'a> Held<'a> {
         self.record.value.map(if self.has_stub() { packed::read_u64 } else { value_hash })
     }
 
+    /// Whether its value is `value`, judged by their hashes.
+    pub fn has_value(self, value: Option<&[u8]>) -> bool {
+        self.value_hash() == value.map(value_hash)
+    }
+
     /// Its [`record_digest`](crate::record_digest).
     pub fn digest(self, key: &[u8]) -> u128 {
         KeyDigest::of(key).with(self.record, self.value_hash())

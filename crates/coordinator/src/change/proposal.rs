@@ -8,8 +8,9 @@ use quorate_wire::{
     Chain, ChainedRecord, Changed, CommandResult, MadeChange, Output, Program, Promise, Watch,
 };
 
-use super::waiter::Waiter;
+use super::waiter::{DISK_FULL, Waiter};
 use crate::context::Context;
+use crate::limits::DiskTakes;
 use crate::request::{ChangeKind, SentPut};
 
 /// The changes that a chain lists.
@@ -43,6 +44,7 @@ pub(super) struct Draft {
     writers: u32,
     /// How many requests of the batch it includes.
     pub(super) requests: usize,
+    disk_takes: DiskTakes,
 }
 
 /// What a chain tells of a request.
@@ -74,8 +76,17 @@ impl Draft {
             ..KeyState::default()
         };
         let has_other_expiry = record.is_some_and(|record| record.expiry.version > record.version);
-        let mut draft =
-            Draft { state, chain, base, has_other_expiry, already_applied: 0, writers: 0, requests: 0 };
+        let disk_takes = context.shared.disk_takes;
+        let mut draft = Draft {
+            state,
+            chain,
+            base,
+            has_other_expiry,
+            already_applied: 0,
+            writers: 0,
+            requests: 0,
+            disk_takes,
+        };
         let environment = &mut context.shared.programs;
         // A request that was proposed can't skip a round, because the chain keeps only the last ballot of each node.
         let last_proposed = batch.iter().rposition(Waiter::was_proposed);
@@ -176,7 +187,21 @@ impl Draft {
         if program.watch.is_some_and(|watch| !self.is_unchanged(watch)) {
             return Output::WatchFailed;
         }
-        run_program(program, Some(key), &mut self.state, environment)
+        let before = (self.disk_takes != DiskTakes::AllValues).then(|| self.state.clone());
+        let output = run_program(program, Some(key), &mut self.state, environment);
+        // Judged before anything is proposed, so that the refusal is exact. A replica's refusal would leave the outcome open.
+        let Some(before) = before.filter(|before| !self.fits_full_disk(before)) else {
+            return output;
+        };
+        self.state = before;
+        Output::Aborted(DISK_FULL.to_owned())
+    }
+
+    /// Whether a full disk has room for what a program has made of the key.
+    fn fits_full_disk(&self, before: &KeyState) -> bool {
+        let Some(new) = self.state.value.as_ref().filter(|_| self.state.is_written) else { return true };
+        self.disk_takes == DiskTakes::SmallerValues
+            && before.value.as_ref().is_some_and(|old| new.len() < old.len() || new == old)
     }
 
     fn run(&mut self, index: usize, waiter: &mut Waiter, environment: &mut Environment) -> Changed {

@@ -15,6 +15,9 @@ use crate::slab::Slot;
 use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
 
+/// The error of a program that was aborted for lack of disk space. Its client gets [`Refusal::disk_full`].
+pub(super) const DISK_FULL: &str = "the disk is full";
+
 /// The result of a request in a round that was proposed.
 #[derive(Debug)]
 pub(super) struct Attempt {
@@ -166,6 +169,9 @@ impl Waiter {
         context.counters().changes_written += u64::from(changed.is_written);
         let body =
             match (self.change.kind, changed.version.filter(|_| changed.is_written), self.take_output()) {
+                (.., Some(Output::Aborted(error))) if error == DISK_FULL => {
+                    ResponseBody::Write(WriteOutcome::Rejected { reason: Refusal::disk_full() })
+                }
                 (.., Some(output)) => {
                     context.counters().changes_unmet += u64::from(output == Output::WatchFailed);
                     let (is_written, version) = (changed.is_written, changed.version.or(changed.based_on));

@@ -9,6 +9,7 @@ use crate::change::direct::OnlyCopy;
 use crate::context::Context;
 use crate::effect::{ChangeEffect, Effect, RoundEnd};
 use crate::keyless::KeylessProgram;
+use crate::limits::DiskTakes;
 use crate::request::{ClientChange, Liveness, ReadHandle, WriteHandle};
 
 impl Coordinator {
@@ -49,6 +50,11 @@ impl Coordinator {
     /// Sets the interpreter for the scripts of programs.
     pub fn set_interpreter(&mut self, interpreter: Box<dyn Interpreter>) {
         self.shared.programs.interpreter = Some(interpreter);
+    }
+
+    /// Sets which values the node's disk has room for. A program that writes another one is rejected.
+    pub fn set_disk_takes(&mut self, values: DiskTakes) {
+        self.shared.disk_takes = values;
     }
 
     /// Runs a program that has no key, and so needs no round.

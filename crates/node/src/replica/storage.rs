@@ -2,8 +2,8 @@
 //!
 //! | record | refused |
 //! |---|---|
-//! | a value | from [`SpaceLevel::Full`] on |
-//! | a deletion, an expiry, a promise, a seal, a purge | at [`SpaceLevel::Exhausted`] |
+//! | a value, unless a change has made it smaller or left it as it was | from [`SpaceLevel::Full`] on |
+//! | any other value, a deletion, an expiry, a promise, a seal, a purge | at [`SpaceLevel::Exhausted`] |
 //! | a truncation, the drop of a bucket, a clock ceiling | never: they are few and small, and they are the way out |
 
 use quorate_store::disk::{DiskRoom, Runs, SpaceLevel};

@@ -111,7 +111,7 @@ impl Acceptor<'_> {
         proposal: Proposal,
         reply: ReplyTo<ReadHandle>,
     ) -> Result<(), Refusal> {
-        self.check_fits(cx, &proposal)?;
+        self.check_fits(cx, token, &proposal)?;
         if proposal.accept.is_none() {
             self.check_memory(cx, token, &proposal)?;
         }
@@ -137,13 +137,22 @@ impl Acceptor<'_> {
         self.votes.check_ballot(store, (keyspace, token, key), || store.vote(keyspace, token, key), ballot)
     }
 
-    /// Refuses a proposal for which the log or the disk has no room.
-    fn check_fits(&self, cx: &mut Context, proposal: &Proposal) -> Result<(), Refusal> {
+    /// Refuses a proposal for which the log or the disk has no room. A full disk takes a value that replaces a larger or
+    /// an equal one, because a merge then gives the space back.
+    fn check_fits(&self, cx: &mut Context, token: Token, proposal: &Proposal) -> Result<(), Refusal> {
         if let Some(ChainedRecord { record, chain }) = &proposal.accept {
             check_vote_size(cx.config, &proposal.key, record.as_ref(), chain.as_ref())?;
         }
-        let writes_value = || proposal.accept.iter().flat_map(|accept| &accept.record).any(has_value);
-        self.storage.check_disk(cx.counters, writes_value)
+        let needs_space = |record: &Record| {
+            let (held, value) =
+                (self.storage.store.held(proposal.keyspace, token, &proposal.key), record.view().value);
+            let frees_as_much =
+                |held: Held<'_>| value_bytes(Some(record)) < held.value_bytes() || held.has_value(value);
+            has_value(record)
+                && !(self.storage.store.disk_room().takes_smaller_values && held.is_some_and(frees_as_much))
+        };
+        let records = || proposal.accept.iter().flat_map(|accept| &accept.record);
+        self.storage.check_disk(cx.counters, || records().any(needs_space))
     }
 
     /// Refuses a new key while memory is full.

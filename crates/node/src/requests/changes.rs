@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use quorate_coordinator::{
-    BUSY_VALUE_BYTES_MAX, ChangeKind, ClientChange, KeylessProgram, OnlyCopy, Origin, SentPut, Tag,
+    BUSY_VALUE_BYTES_MAX, ChangeKind, ClientChange, DiskTakes, KeylessProgram, OnlyCopy, Origin, SentPut, Tag,
 };
+use quorate_store::disk::SpaceLevel;
 use quorate_types::{Consistency, KeyspaceId, Mono, Refusal, Token};
 use quorate_wire::{
     Command, Condition, ExpiryRequest, PROTOCOL_PROGRAMS, Request, RequestBody, SENT_ONCE, Writes,
@@ -82,7 +83,7 @@ impl Requests {
         request: Request,
         deadline: Mono,
     ) -> Result<(), Refusal> {
-        let RequestBody::Program { keyspace, key, program } = request.body else {
+        let RequestBody::Program { keyspace, key, mut program } = request.body else {
             unreachable!("called for programs only")
         };
         if program.needs_upgrade {
@@ -99,8 +100,19 @@ impl Requests {
         };
         let token = cx.topology.checked_key(&key)?;
         cx.peers.check_protocol(cx.topology, "compare-and-set")?;
-        if program.writes > Writes::OnlyDeletes {
+        let room = replica.store().disk_room();
+        let is_disk_full = room.level >= SpaceLevel::Full;
+        self.coordinator.set_disk_takes(match room.level {
+            SpaceLevel::Full if room.takes_smaller_values => DiskTakes::SmallerValues,
+            _ if is_disk_full => DiskTakes::NoValues,
+            _ => DiskTakes::AllValues,
+        });
+        if program.writes > Writes::OnlyDeletes && !is_disk_full {
             replica.storage.check_disk(cx.counters, || true)?;
+        }
+        if is_disk_full || replica.memory.headroom().is_memory_full() || cx.peers.rooms().is_any_full() {
+            // The key is read first, so a program that writes nothing needs no promise, which would need room.
+            program.writes = program.writes.min(Writes::Sometimes);
         }
         check_hints(cx, replica)?;
         let change = ClientChange {

@@ -280,6 +280,11 @@ impl Cluster {
         }
     }
 
+    /// Changes a setting that the driver makes, in all shards of all nodes.
+    pub fn configure(&mut self, set: impl Fn(&mut Shard)) {
+        self.nodes.iter_mut().flat_map(|node| &mut node.shards).for_each(|machine| set(&mut machine.shard));
+    }
+
     pub fn shards(&self, node: usize) -> impl Iterator<Item = &Shard> {
         self.nodes[node].shards.iter().map(|machine| &machine.shard)
     }

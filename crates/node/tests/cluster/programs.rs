@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_commands::OwnedArgs;
+use quorate_store::disk::{DiskRoom, SpaceLevel};
 use quorate_types::{Level, Refusal, WriteOutcome};
 use quorate_wire::{
     ExpiryRequest, Output, PROTOCOL_CHANGES, Program, RequestBody, ResponseBody, Watch, Writes,
@@ -100,4 +101,45 @@ fn a_change_of_a_large_value_leaves_no_hint() {
         cluster.run(Duration::from_secs(1));
         assert_eq!(cluster.hints_for(replicas[0], replicas[1]), 1);
     }
+}
+
+fn is_written(body: &ResponseBody) -> Option<bool> {
+    if let ResponseBody::Executed(executed) = body { Some(executed.is_written) } else { None }
+}
+
+#[test]
+fn on_full_disks_a_program_may_read_shrink_or_delete_its_key_and_one_that_grows_it_is_rejected() {
+    let mut cluster = Cluster::new(Plan::new(1));
+    run(&mut cluster, program("RPUSH k a b"));
+    cluster.run(Duration::from_millis(10));
+    let mut room = DiskRoom::default();
+    room.level = SpaceLevel::Full;
+    cluster.configure(|shard| shard.set_disk_room(room));
+    let rounds = cluster.all_counters("change_rounds");
+    assert_eq!(run(&mut cluster, program("RPUSH k c")), rejected(Refusal::disk_full()));
+    assert_eq!(is_written(&run(&mut cluster, program("LLEN k"))), Some(false));
+    assert_eq!(cluster.all_counters("change_rounds"), rounds, "neither has written to a log");
+    let mut nearly_exhausted = room;
+    nearly_exhausted.takes_smaller_values = false;
+    cluster.configure(|shard| shard.set_disk_room(nearly_exhausted));
+    assert_eq!(run(&mut cluster, program("LPOP k")), rejected(Refusal::disk_full()));
+    cluster.configure(|shard| shard.set_disk_room(room));
+    for line in ["PEXPIRE k 60000", "LPOP k", "LPOP k"] {
+        assert_eq!(is_written(&run(&mut cluster, program(line))), Some(true), "{line}");
+    }
+    assert_eq!(is_written(&run(&mut cluster, program("LPOP k"))), Some(false));
+    assert_eq!(run(&mut cluster, program("RPUSH k c")), rejected(Refusal::disk_full()));
+}
+
+#[test]
+fn with_full_memory_a_program_may_find_its_key_missing_but_not_create_it() {
+    let mut cluster = Cluster::new(Plan::new(1));
+    cluster.configure(|shard| {
+        let mut limits = shard.store().limits();
+        limits.index_bytes_max = 0;
+        shard.set_memory_limits(limits);
+    });
+    cluster.run(Duration::from_secs(1));
+    assert_eq!(is_written(&run(&mut cluster, program("LPOP k"))), Some(false));
+    assert_eq!(run(&mut cluster, program("RPUSH k a")), rejected(Refusal::memory_full()));
 }

@@ -52,11 +52,18 @@ pub struct DiskRoom {
     pub available_bytes: Option<u64>,
     /// The limit of the changes of all shards that wait for a checkpoint, and also of the writes that wait behind them.
     pub backlog_bytes_max: usize,
+    /// Whether a full disk takes a value that replaces a larger one. Both need space until a merge.
+    pub takes_smaller_values: bool,
 }
 
 impl Default for DiskRoom {
     fn default() -> DiskRoom {
-        DiskRoom { level: SpaceLevel::Ample, available_bytes: None, backlog_bytes_max: usize::MAX }
+        DiskRoom {
+            level: SpaceLevel::Ample,
+            available_bytes: None,
+            backlog_bytes_max: usize::MAX,
+            takes_smaller_values: true,
+        }
     }
 }
 
@@ -146,6 +153,8 @@ impl DiskSpace {
                 (usable != UNKNOWN).then_some(available)
             },
             backlog_bytes_max: usize::try_from(backlog).unwrap_or(usize::MAX),
+            // The rest is for deletions and merges.
+            takes_smaller_values: usable >= self.limits.reserve_bytes / 4 * 3,
         }
     }
 

@@ -72,7 +72,7 @@ impl Acceptor<'_> {
         proposal: Proposal,
         handle: ReadHandle,
     ) {
-        match self.check_fits(cx, &proposal) {
+        match self.check_fits(cx, token, &proposal) {
             Ok(()) => self.promise_and_accept(cx, token, proposal, VoteWaiter::Direct(handle)),
             Err(why) => reply_vote(cx, ReplyTo::Coordinator(handle), Err(why)),
         }
@@ -87,7 +87,7 @@ impl Acceptor<'_> {
         (link, id): (LinkId, u64),
     ) -> Result<(), Refusal> {
         let (base, proposal) = (proposal.base, proposal.into_accept());
-        self.check_fits(cx, &proposal)?;
+        self.check_fits(cx, token, &proposal)?;
         self.check_memory(cx, token, &proposal)?;
         check_complete(cx.topology, token)?;
         self.check_base(token, &proposal, base)?;
