@@ -49,6 +49,8 @@ pub struct Fullness {
     pub key_bytes_max: u64,
     /// Why moves to it are paused.
     pub shortage: Option<Shortage>,
+    /// Whether the copies that it lost with its disk wait for disk space.
+    pub is_refill_paused: bool,
     /// The size of the largest value that its log could not take recently; 0 if there was none.
     pub oversized_value_bytes: u64,
 }
@@ -70,6 +72,8 @@ pub(crate) struct Headroom {
     is_replacing: bool,
     /// While moves are paused: the size of the record that did not fit.
     paused_at: Option<u64>,
+    /// The same for the copies that were lost with a disk.
+    refill_paused_at: Option<u64>,
     /// The largest value that did not fit into the log, and when the last one was refused.
     oversized: Option<(u64, Mono)>,
     oversized_for: Duration,
@@ -106,6 +110,8 @@ impl Headroom {
             self.moved = ([current, 0], now.mono + MEASURED_WITHIN);
         }
         self.paused_at = self.paused_at.filter(|bytes| !self.fits(*bytes));
+        self.refill_paused_at =
+            self.refill_paused_at.filter(|bytes| self.lacks_disk(bytes + self.unmeasured()));
         self.oversized = self.oversized.filter(|(_, at)| now.mono.since(*at) < self.oversized_for);
     }
 
@@ -134,6 +140,22 @@ impl Headroom {
             self.paused_at = Some(bytes);
         }
         fits
+    }
+
+    /// As [`Headroom::admit_moved`], for a copy that was lost with a disk. It waits only for disk space: the keys must be
+    /// able to take as much memory as they did before.
+    pub(crate) fn admit_refilled(&mut self, bytes: u64) -> bool {
+        let fits = !self.lacks_disk(bytes + self.unmeasured());
+        if fits {
+            self.moved.0[1] += bytes;
+        } else {
+            self.refill_paused_at = Some(bytes);
+        }
+        fits
+    }
+
+    pub(crate) fn is_refill_paused(&self) -> bool {
+        self.refill_paused_at.is_some()
     }
 
     pub(crate) fn are_moves_paused(&self) -> bool {
@@ -167,13 +189,18 @@ impl Headroom {
             key_bytes_max: self.share(CLIENTS_SHARE),
             // A pause that only waits for the next measurement is not worth a report.
             shortage: self.paused_at.and_then(|bytes| self.shortage(bytes)),
+            is_refill_paused: self.refill_paused_at.is_some_and(|bytes| self.lacks_disk(bytes)),
             oversized_value_bytes: self.oversized.map_or(0, |(bytes, _)| bytes),
         }
     }
 
-    /// Whether `bytes` may move here in addition to those that the free disk space may not show yet.
     fn fits(&self, bytes: u64) -> bool {
-        self.shortage(bytes + self.moved.0.iter().sum::<u64>()).is_none()
+        self.shortage(bytes + self.unmeasured()).is_none()
+    }
+
+    /// The bytes that have moved here, and that the free disk space may not show yet.
+    fn unmeasured(&self) -> u64 {
+        self.moved.0.iter().sum()
     }
 
     fn shortage(&self, bytes: u64) -> Option<Shortage> {
@@ -181,8 +208,12 @@ impl Headroom {
         if key_bytes >= self.share(MOVES_SHARE) || !self.has_room_for_purges() {
             return Some(Shortage::Memory);
         }
+        self.lacks_disk(bytes).then_some(Shortage::Disk)
+    }
+
+    fn lacks_disk(&self, bytes: u64) -> bool {
         // Each byte is written to the log and to a run, and all shards share the disk.
-        self.disk_bytes.is_some_and(|free| free < 2 * bytes * self.shards).then_some(Shortage::Disk)
+        self.disk_bytes.is_some_and(|free| free < 2 * bytes * self.shards)
     }
 
     fn live_key_bytes(&self) -> u64 {

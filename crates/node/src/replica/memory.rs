@@ -107,6 +107,12 @@ impl Memory {
             let fits = headroom.admit_moved(write.bytes() as u64);
             return if fits { Ok(()) } else { Err(overloaded("room for moves")) };
         }
+        // The writes of clients come first. Other replicas answer reads until the copy is complete.
+        if cx.topology.active().behind.contains(write.token.partition())
+            && !headroom.admit_refilled(write.bytes() as u64)
+        {
+            return Err(overloaded("room for lost copies"));
+        }
         let by_now = Timestamp::from_parts(cx.now.wall_ms, 0);
         let enables_purge = write.record.view().dead_from().is_some_and(|from| from <= by_now)
             || (headroom.is_purge_enough() && store.is_due(write.bucket(), by_now));

@@ -56,13 +56,14 @@ fn of_log(wait: LogWait) -> [(&'static str, u64); 3] {
 }
 
 /// Each figure is that of the shard for which it is worst.
-fn of_fullness(shards: &[Fullness]) -> [(&'static str, u64); 5] {
+fn of_fullness(shards: &[Fullness]) -> [(&'static str, u64); 6] {
     let worst = |figure: fn(&Fullness) -> u64| shards.iter().map(figure).max().unwrap_or(0);
     [
         ("keys_memory_percent", worst(|it| it.key_bytes * 100 / it.key_bytes_max.max(1))),
         ("dead_keys_memory_percent", worst(|it| it.dead_key_bytes * 100 / it.key_bytes_max.max(1))),
         ("moves_wait_for_disk", worst(|it| (it.shortage == Some(Shortage::Disk)).into())),
         ("moves_wait_for_memory", worst(|it| (it.shortage == Some(Shortage::Memory)).into())),
+        ("refill_waits_for_disk", worst(|it| it.is_refill_paused.into())),
         ("oversized_value_bytes", worst(|it| it.oversized_value_bytes)),
     ]
 }

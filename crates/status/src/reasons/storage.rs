@@ -39,7 +39,7 @@ pub(super) const REASONS: &[Reason] = &[
         fails_readiness: true,
         alert: Alert::warning("QuorateBehind", "15m"),
         meaning: "The node lost its disk, or was started with an older copy of it, and its copies are still incomplete.",
-        action: "Start the nodes that are down: it reads its partitions from all other replicas.",
+        action: "Start the nodes that are down: it reads its partitions from all other replicas. If its disk is nearly full, free some space.",
         check: Check::Node(catching_up),
     },
     Reason {
@@ -82,7 +82,11 @@ fn shard_stalled(node: &NodeStatus) -> Option<String> {
 fn catching_up(node: &NodeStatus) -> Option<String> {
     let partitions = counted(nonzero(node, "partitions_behind")?, "partition");
     let left = nonzero(node, "catch_up_seconds_left");
-    let left = left.map_or(String::new(), |seconds| format!("; about {} left", age(seconds * 1000)));
+    let left = if nonzero(node, "refill_waits_for_disk").is_some() {
+        "; this is paused because its disk is nearly full: free some space".to_owned()
+    } else {
+        left.map_or(String::new(), |seconds| format!("; about {} left", age(seconds * 1000)))
+    };
     Some(format!(
         "{} lost its disk and recovers {partitions}: it takes writes, other replicas answer reads{left}",
         node.name

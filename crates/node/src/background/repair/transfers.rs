@@ -190,7 +190,10 @@ impl Transfers {
                 transfer.sources.clear();
             }
             let is_move = || !topology.replicas(placed(topology, bucket)).contains(&cx.config.node);
-            if !(replica.memory.headroom().are_moves_paused() && is_move()) {
+            let headroom = replica.memory.headroom();
+            let is_paused =
+                (headroom.are_moves_paused() && is_move()) || (headroom.is_refill_paused() && !is_move());
+            if !is_paused {
                 transfer.pull(bucket, machine);
             }
             pulled.extend(transfer.sources.is_empty().then_some(bucket));
