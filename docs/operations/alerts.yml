@@ -98,6 +98,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: The node refuses writes and answers reads: its disk is full, or the log could not be written or synced."
           action: "Free disk space, or delete keys, keyspaces or snapshots: writes are then accepted again. After a disk error, repair the disk and restart the node."
+      - alert: QuorateDiskFills
+        expr: "quorate_health_reason{reason=\"disk-fills\"} == 1"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The data takes 80 % of the disk space that it can use, or less than 256 MiB or 1,000 inodes are left; soon writes are refused."
+          action: "Enlarge the disk, delete snapshots, keys or other files, or add nodes."
+      - alert: QuorateDiskStalled
+        expr: "quorate_health_reason{reason=\"disk-stalled\"} == 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Writes wait a second or more for the node's disk, again and again. After three seconds without an answer of the disk, the node refuses them."
+          action: "Check the disk, its limits and its other users. Restart no other node meanwhile."
       - alert: QuorateShardStalled
         expr: "quorate_health_reason{reason=\"shard-stalled\"} == 1"
         for: 1m
@@ -105,7 +121,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }}: A shard has done nothing for seconds, and requests for its keys wait."
-          action: "Check whether the disk answers."
+          action: "Check whether the process swaps or gets too little processor time."
       - alert: QuorateBehind
         expr: "quorate_health_reason{reason=\"catching-up\"} == 1"
         for: 15m
@@ -113,7 +129,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }}: The node lost its disk, or was started with an older copy of it, and its copies are still incomplete."
-          action: "Start the nodes that are down: it reads its partitions from all other replicas."
+          action: "Start the nodes that are down: it reads its partitions from all other replicas. If its disk is nearly full, free some space."
       - alert: QuorateValuesLost
         expr: "quorate_health_reason{reason=\"values-lost\"} == 1"
         for: 5m
@@ -235,7 +251,7 @@ groups:
           summary: "{{ $labels.instance }}: 1 % of the requests take longer than 250 ms."
           action: "The log lines \"slow request\" show what the requests waited for, and the slow replica."
       - alert: QuorateLimitHit
-        expr: "sum by (instance, limit) (rate(quorate_limit_hits_total{limit!~\"key_bytes_max|value_bytes_max|value_bytes_warn|sibling.*|change_.*|transaction_size_max|keys_listed_max|collection_reply_bytes_max|match_steps_max|argument_bytes_max|channel.*|session_keys_max|clock_skew_.*|hint_window|hints_bytes_per_target_max|hedge_percent_max|stragglers_max|background_max|failed_logins_max|tls_handshake_timeout\"}[5m])) > 0"
+        expr: "sum by (instance, limit) (rate(quorate_limit_hits_total{limit!~\"key_bytes_max|value_bytes_max|value_bytes_warn|sibling.*|change_.*|transaction_size_max|keys_listed_max|collection_reply_bytes_max|match_steps_max|argument_bytes_max|channel.*|session_keys_max|clock_skew_.*|hint_window|hints_disk_share|hints_bytes_per_target_max|hedge_percent_max|stragglers_max|background_max|failed_logins_max|tls_handshake_timeout\"}[5m])) > 0"
         for: 5m
         labels:
           severity: warning
@@ -258,6 +274,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: A sync of the log takes more than 50 ms on average, and every write waits for one."
           action: "Check for other users of the disk and for disk errors. The log should have a disk of its own."
+      - alert: QuorateDiskFullSoon
+        expr: "predict_linear(quorate_disk_available_bytes[1h], 6 * 3600) < 0"
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: At the rate of the last hour, the disk is full within six hours."
+          action: "Find what grows: the data, snapshots, or files of other programs. Enlarge the disk or add nodes."
       - alert: QuorateMergesFail
         expr: "increase(quorate_merges_failed_total[15m]) > 0"
         for: 30m
@@ -307,13 +331,13 @@ groups:
           summary: "{{ $labels.instance }}: Hints have waited for an hour, a third of the default of hint_window."
           action: "Start the target. After hint_window it pulls the missed writes from other replicas, which takes longer."
       - alert: QuorateHintsLost
-        expr: "increase(quorate_hints_refused_total[10m]) > 0 or increase(quorate_hints_expired_total[10m]) > 0 or increase(quorate_hints_dropped_total[10m]) > 0 or increase(quorate_limit_hits_total{limit=\"hint_window\"}[10m]) > 0"
+        expr: "increase(quorate_hints_refused_total[10m]) > 0 or increase(quorate_hints_expired_total[10m]) > 0 or increase(quorate_hints_dropped_total[10m]) > 0 or increase(quorate_limit_hits_total{limit=~\"hint_window|hints_disk_share\"}[10m]) > 0"
         for: 0m
         labels:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }}: Writes that a replica missed are not stored as hints any more: it must pull them from other replicas."
-          action: "Start the target; `kvctl repair` shows when its copies are identical. Or raise hint_window and hints_bytes_per_target_max."
+          action: "Start the target; `kvctl repair` shows when its copies are identical. Or raise hint_window and hints_bytes_per_target_max, and free disk space."
       - alert: QuorateCopiesDiffer
         expr: "quorate_repair_proof_age_seconds > 3600"
         for: 5m

@@ -219,3 +219,22 @@ fn a_disk_that_is_slow_or_hangs_degrades_the_cluster_but_one_long_wait_does_not(
     let found = with_figures(&[("log_wait_ms", 30_000), ("disk_stalled", 1)]);
     assert_eq!(found, (ClusterHealth::Degraded, vec![hung.to_owned()]));
 }
+
+#[test]
+fn a_disk_that_fills_is_a_warning_whether_the_data_or_something_else_takes_its_space_or_inodes() {
+    for (used_mib, free_mib, inodes, left) in [
+        (7_900, 2_100, 1_000, None),
+        (8_000, 2_000, 1_000, Some("2.0 GiB")),
+        (1, 255, 1_000, Some("255.0 MiB")),
+        (1, 2_000, 999, Some("999 inodes")),
+    ] {
+        let (used, free) = (("disk_data_bytes", used_mib << 20), ("values_disk_free_bytes", free_mib << 20));
+        let advice = "enlarge it, delete snapshots, keys or other files, or add nodes";
+        let reasons =
+            left.iter().map(|left| format!("the disk of n1 has only {left} left: {advice}")).collect();
+        assert_eq!(
+            with_figures(&[used, free, ("disk_free_inodes", inodes)]),
+            (ClusterHealth::Healthy, reasons)
+        );
+    }
+}

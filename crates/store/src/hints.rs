@@ -5,7 +5,7 @@
 //!   number of shards;
 //! - a hint counts as durable after [`HintLogs::sync`] and not before;
 //! - at most `bytes_per_target_max` per target; further hints are refused with an error, never dropped silently;
-//! - only [`HintLogs::delivered`] removes a hint of an intact log; after a crash some may be delivered again;
+//! - only [`HintLogs::delivered`] and [`HintLogs::discard`] remove a hint of an intact log; after a crash some may be delivered again;
 //! - a damaged log is set aside and [reported](HintLogs::take_damaged), and the hints of its successor have higher numbers;
 //! - a log is reopened after a disk error: a failed sync loses only the hints that it covered.
 //!
@@ -166,6 +166,16 @@ impl HintLogs {
     pub fn delivered(&mut self, target: NodeId, through: HintNumber) -> Result<(), DiskError> {
         let through = HintNumber(through.0.saturating_sub(self.offset(target)));
         self.logs.get_mut(&target).map_or(Ok(()), |log| log.delivered(through))
+    }
+
+    /// Deletes the hints for `target` to free their disk space. After an error, they may come back with the next start.
+    pub fn discard(&mut self, target: NodeId) -> Result<(), DiskError> {
+        self.logs.get_mut(&target).map_or(Ok(()), TargetLog::discard)
+    }
+
+    /// The size of all pending hints.
+    pub fn bytes(&self) -> u64 {
+        self.logs.values().map(|log| log.status().bytes).sum()
     }
 
     /// The status of each target with pending hints.

@@ -70,6 +70,10 @@ pub trait Io: Send + Sync {
     fn free_bytes(&self, _dir: &Path) -> Option<u64> {
         None
     }
+    /// How many more files the file system of `dir` can hold; `None` if that is unlimited or unknown, which is the default.
+    fn free_inodes(&self, _dir: &Path) -> Option<u64> {
+        None
+    }
     /// Fails like a write to a full disk if [`Io::free_bytes`] reports fewer than `bytes`.
     fn check_room(&self, dir: &Path, bytes: u64) -> io::Result<()> {
         match self.free_bytes(dir) {

@@ -5,6 +5,9 @@
 //! - every `Append` and `ReadPage` gets a result, also if the disk fails;
 //! - every shard gets every change of a target's backlog.
 //!
+//! Hints give way to writes. They take a fifth of the free disk space at most, and are deleted when it runs low. That is
+//! safe, because no level counts a hint: repair brings the target the same writes, and no tombstone is purged before that.
+//!
 //! It first reads the logs, while the node already serves. Commands wait until then, and the shards know of no backlog.
 //!
 //! The queue is bounded by the shards: each has at most twice `hints_pending_max` appends and one page for each target in it,
@@ -13,11 +16,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::mpsc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use quorate_http::NodeEvent;
 use quorate_node::{Event, HintBacklog, HintCommand};
+use quorate_store::disk::SpaceLevel;
 use quorate_store::hints::{DamagedHints, HintLogs, HintOptions, HintStatus};
 use quorate_store::{DiskError, Hint, HintNumber};
 use quorate_types::NodeId;
@@ -27,6 +32,9 @@ use tracing::{error, warn};
 use crate::error::StartError;
 use crate::inbox::message::ShardMessage;
 use crate::state::NodeState;
+
+/// How often the free space is checked while hints wait and no command comes.
+const CHECK_EVERY: Duration = Duration::from_millis(100);
 
 /// Sends commands to the thread, which ends when the last of these is dropped.
 pub(crate) type HintQueue = mpsc::Sender<Commands>;
@@ -114,15 +122,21 @@ impl HintThread {
 
     /// Runs until every shard has dropped its queue. If the node is killed, the logs are not flushed.
     fn run(mut self) {
-        while let Ok(first) = self.batches.recv() {
+        loop {
+            let wait = if self.logs.bytes() > self.segment_bytes() { CHECK_EVERY } else { Duration::MAX };
+            let first = match self.batches.recv_timeout(wait) {
+                Err(RecvTimeoutError::Disconnected) => break,
+                received => received.ok(),
+            };
             if !self.state.run_state.may_run() && self.state.is_killed() {
                 return;
             }
-            self.take(first);
+            first.into_iter().for_each(|commands| self.take(commands));
             while let Ok(more) = self.batches.try_recv() {
                 self.take(more);
             }
             self.finish_batch();
+            self.give_way();
         }
         if self.state.is_killed() {
             return;
@@ -152,28 +166,63 @@ impl HintThread {
     }
 
     fn append(&mut self, shard: usize, target: NodeId, hint: &Hint) {
-        let taken = self.logs.append(target, hint);
+        let stored = self.store(target, hint);
         let appends = &mut self.batch_for(target).shards[shard];
         appends.taken += 1;
-        match taken {
-            Ok(_) => {
-                self.full.remove(&target);
-            }
-            Err(failure) => {
-                appends.refused += 1;
-                self.refused(target, &failure);
-            }
+        let Err(failure) = stored else {
+            self.full.remove(&target);
+            return;
+        };
+        appends.refused += 1;
+        self.state.counters.hints_not_stored.increment();
+        if self.full.insert(target) {
+            warn!(target = %target, %failure, "hints refused; the target will pull these writes from other replicas");
         }
     }
 
-    fn refused(&mut self, target: NodeId, failure: &DiskError) {
-        let counters = &self.state.counters;
-        counters.hints_not_stored.increment();
-        if matches!(failure, DiskError::HintsFull { .. }) {
-            counters.hints_bytes_per_target_max_hit.increment();
+    /// The error is for the log.
+    fn store(&mut self, target: NodeId, hint: &Hint) -> Result<(), String> {
+        // The free space does not include that of the hints, so a quarter of it is a fifth of both.
+        let share = self.state.info.disk_room().available_bytes.map_or(u64::MAX, |free| free / 4);
+        if self.logs.bytes() + hint.encoded_len() as u64 > share.max(self.segment_bytes()) {
+            self.state.counters.hints_disk_share_hit.increment();
+            return Err("hints take a fifth of the free disk space (hints_disk_share)".to_owned());
         }
-        if self.full.insert(target) {
-            warn!(target = %target, %failure, "hints refused; the target will pull these writes from other replicas");
+        self.logs.append(target, hint).map(drop).map_err(|failure| {
+            if matches!(failure, DiskError::HintsFull { .. }) {
+                self.state.counters.hints_bytes_per_target_max_hit.increment();
+            }
+            failure.to_string()
+        })
+    }
+
+    /// A log takes this much space even if it is empty, so fewer hints are neither refused nor deleted.
+    fn segment_bytes(&self) -> u64 {
+        self.state.info.config.hints.hint_segment_bytes.0
+    }
+
+    /// Deletes hints if disk space is low. Called between batches, when all hints are synced and reported.
+    fn give_way(&mut self) {
+        if self.state.info.disk_room().level < SpaceLevel::Low {
+            return;
+        }
+        let bytes_min = self.segment_bytes();
+        for HintStatus { target, taken, bytes, .. } in self.logs.status() {
+            if bytes <= bytes_min {
+                continue;
+            }
+            let (name, failure) = (self.state.info.name_of(target), self.logs.discard(target).err());
+            let failure = failure.as_ref().map(tracing::field::display);
+            warn!(
+                target = name,
+                bytes,
+                failure,
+                "hints deleted because disk space is low; repair brings their writes to the target"
+            );
+            self.state.counters.hints_disk_share_hit.add(taken);
+            self.notify_all(|_| Event::HintsFound { target, backlog: HintBacklog::default() });
+            self.batch_for(target);
+            self.report_stored();
         }
     }
 

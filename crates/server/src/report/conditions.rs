@@ -20,10 +20,12 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
         ("clock_ahead_ms", state.peer_health.clock_ahead_ms().unwrap_or_default()),
         ("partitions_behind", state.peer_health.partitions_behind()),
         ("lost_values", storage.lost_values),
+        ("disk_data_bytes", storage.run_bytes + storage.log_bytes),
     ];
     let mut figures = Vec::from(plain.map(|(name, value)| (name.to_owned(), value)));
     figures.extend(of_fullness(&state.storage.fullness()).map(|(name, value)| (name.to_owned(), value)));
     figures.extend(capacity(state).map(|(name, value)| (name.to_owned(), value)));
+    figures.extend(state.info.disk_space.free_inodes().map(|free| ("disk_free_inodes".to_owned(), free)));
     figures.extend(of_log(state.storage.log_wait()).map(|(name, value)| (name.to_owned(), value)));
     for (shard, idle) in state.heartbeats.idle_longer_than(now, UNREADY_AFTER) {
         figures.push((format!("shard_stalled_seconds:{shard}"), idle.as_secs()));

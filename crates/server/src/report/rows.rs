@@ -85,6 +85,10 @@ fn by_tls(snapshot: &Snapshot, plain: &str, tls: &str) -> Vec<Sample> {
     vec![Sample::of("false", snapshot.counter(plain)), Sample::of("true", snapshot.counter(tls))]
 }
 
+fn if_known(snapshot: &Snapshot, figure: &str) -> Vec<Sample> {
+    snapshot.counters.get(figure).map_or_else(Vec::new, |value| bare(*value))
+}
+
 fn oldest_hints(snapshot: &Snapshot) -> Vec<Sample> {
     let age = |hints: &quorate_wire::HintStatus| {
         hints.oldest_wall_ms.map(|oldest| snapshot.wall_ms.saturating_sub(oldest) as f64 / 1e3)
@@ -200,6 +204,10 @@ metrics! {
         "Rotations of the log to its next segment.";
     Log Counter "quorate_wal_rotation_stalls" = Found(|s| bare(s.wal.0.rotation_stalls)),
         "Rotations that had to wait until the next segment was created.";
+    Log Gauge "quorate_disk_available_bytes" = Found(|s| if_known(s, "values_disk_free_bytes")),
+        "Free space of the data directory's disk that is left before the node refuses values.";
+    Log Gauge "quorate_disk_free_inodes" = Found(|s| if_known(s, "disk_free_inodes")),
+        "How many more files that disk can hold. Absent if its file system has no such limit.";
     Log Gauge "quorate_wal_failed" = Found(|s| bare(u64::from(s.status.wal.failed.is_some()))),
         "1 while the node refuses writes: its disk is full, or its log has failed.";
     Store Gauge "quorate_store_keys" ["keyspace"] = Found(|s| per_keyspace(s, |keyspace| keyspace.keys)),

@@ -23,6 +23,7 @@ const FIXED: &[&str] = &[
     "disk_reads_max",
     "disk_backlog",
     "disk_stall",
+    "hints_disk_share",
     "forward_bytes",
     "forward_hints",
     "loading",

@@ -190,6 +190,8 @@ quorate_types::counters! {
     hint_batches,
     /// Hints not stored because those for their target have `hints_bytes_per_target_max`.
     hints_bytes_per_target_max_hit,
+    /// Hints not stored because they would take more than a fifth of the free disk space, or deleted because it ran low.
+    hints_disk_share_hit,
     /// Hints not stored because of `hints_bytes_per_target_max`, a full disk or a disk error.
     hints_not_stored,
     /// Hint logs that were damaged and set aside. Repair brings their writes to the target.

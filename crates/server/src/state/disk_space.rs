@@ -12,7 +12,7 @@ use crate::state::NodeState;
 pub(crate) fn why_full(level: SpaceLevel) -> Option<String> {
     let remedy = match level {
         SpaceLevel::Full => {
-            "Free some space, or give data up with `kvctl del`, `truncate`, `keyspace drop` or `snapshot delete`"
+            "Free some space or inodes, or give data up with `kvctl del`, `truncate`, `keyspace drop` or `snapshot delete`"
         }
         SpaceLevel::Exhausted => {
             "The reserve is used up too. Delete snapshots or other files, enlarge the disk, and check its quota and inodes"

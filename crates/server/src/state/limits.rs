@@ -45,6 +45,7 @@ pub(crate) const LIMITS: &[(&str, &str)] = &[
     ("scrapes_max", "scrapes_max_hit"),
     ("hints_pending_max", "limit_hints_pending"),
     ("hints_bytes_per_target_max", "hints_bytes_per_target_max_hit"),
+    ("hints_disk_share", "hints_disk_share_hit"),
     ("hint_window", "hints_beyond_window"),
     ("clock_parked_max", "limit_clock_parked"),
     ("clock_skew_max", "clock_skew_refused"),

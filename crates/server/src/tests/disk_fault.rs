@@ -20,6 +20,9 @@ pub(super) struct Faulty {
 struct Faults {
     broken: AtomicBool,
     space: DiskSpace,
+    /// What [`Io::free_bytes`] reports, whatever is written.
+    reported_bytes: Mutex<Option<u64>>,
+    inodes: DiskSpace,
     held: Mutex<bool>,
     /// Only opening a file of a hint log waits while the disk is held.
     holds_only_hints: AtomicBool,
@@ -32,7 +35,7 @@ struct FaultyFile {
     faults: Arc<Faults>,
 }
 
-/// Bytes by which files may grow; `None`: any.
+/// Bytes by which files may grow, or files that may be created; `None`: any.
 #[derive(Default)]
 struct DiskSpace(Mutex<Option<u64>>);
 
@@ -98,6 +101,15 @@ impl Faulty {
         *self.faults.space.0.lock().unwrap() = bytes;
     }
 
+    pub(super) fn report_free(&self, bytes: u64) {
+        *self.faults.reported_bytes.lock().unwrap() = Some(bytes);
+    }
+
+    /// From now on so many files may be created, and as many as are deleted.
+    pub(super) fn set_free_inodes(&self, inodes: u64) {
+        *self.faults.inodes.0.lock().unwrap() = Some(inodes);
+    }
+
     fn len_of(&self, path: &Path) -> u64 {
         self.disk.open(path, OpenMode::Read).and_then(|file| file.len()).unwrap_or(0)
     }
@@ -114,6 +126,7 @@ impl Io for Faulty {
             self.faults.wait_for_release();
         }
         if mode == OpenMode::Create {
+            self.faults.inodes.take((!path.exists()).into())?;
             self.faults.space.free(self.len_of(path));
         }
         let file = self.disk.open(path, mode)?;
@@ -122,12 +135,13 @@ impl Io for Faulty {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.faults.space.free(self.len_of(to));
+        self.faults.inodes.free(to.exists().into());
         self.disk.rename(from, to)
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.faults.space.free(self.len_of(path));
-        self.disk.remove(path)
+        self.disk.remove(path).inspect(|()| self.faults.inodes.free(1))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -152,6 +166,14 @@ impl Io for Faulty {
 
     fn fill_random(&self, bytes: &mut [u8]) -> io::Result<()> {
         self.disk.fill_random(bytes)
+    }
+
+    fn free_bytes(&self, _dir: &Path) -> Option<u64> {
+        *self.faults.reported_bytes.lock().unwrap()
+    }
+
+    fn free_inodes(&self, _dir: &Path) -> Option<u64> {
+        *self.faults.inodes.0.lock().unwrap()
     }
 
     fn check_room(&self, _dir: &Path, bytes: u64) -> io::Result<()> {

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use quorate_store::disk::RESERVE_BYTES;
-use quorate_types::{ReadOutcome, Refusal, WriteOutcome};
+use quorate_types::{Consistency, NodeId, ReadOutcome, Refusal, WriteOutcome};
 use quorate_wal::Io;
 use quorate_wire::ResponseBody;
 
-use super::cluster::{Cluster, Raw, get, poll, put};
+use super::cluster::{Cluster, Raw, get, poll, put, put_at};
 use super::disk_fault::Faulty;
 use super::http::send;
 use super::resp::Client;
@@ -138,4 +138,89 @@ fn a_disk_that_only_the_log_fills_takes_writes_without_anybody_freeing_space() {
     disk.set_free(Some(1 << 20));
     overwrite(1_600);
     assert!(replica.shut_down().checkpointed);
+}
+
+fn is_written(answer: &ResponseBody) -> bool {
+    matches!(answer, ResponseBody::Write(WriteOutcome::Written { .. }))
+}
+
+/// The value of a sample in the metrics of `node`.
+fn metric(cluster: &Cluster, node: &str, sample: &str) -> Option<u64> {
+    let metrics = send(cluster.http_addr(node), "GET /metrics", "").1;
+    metrics.lines().find_map(|line| line.strip_prefix(sample)?.strip_prefix(' ')?.parse().ok())
+}
+
+#[test]
+fn a_lack_of_inodes_is_announced_and_a_node_without_one_starts_and_serves_reads() {
+    let mut cluster = Cluster::start(0, "[[keyspace]]\nn = 1\n");
+    cluster.nodes = 1;
+    let disk = Faulty::new();
+    disk.report_free(1 << 30);
+    disk.set_free_inodes(500);
+    let replica = start(&cluster, &disk);
+    let last = cluster.data_dir("n1").join("reserve-inodes/15");
+    poll("it has a reserve", || last.exists());
+    assert!(is_written(&cluster.client("n1").call(put("k0", "v"))));
+    assert_eq!(metric(&cluster, "n1", "quorate_health_reason{reason=\"disk-fills\"}"), Some(1));
+    replica.kill();
+    disk.set_free_inodes(0);
+    for _ in 0..2 {
+        let replica = start(&cluster, &disk);
+        let mut client = cluster.client("n1");
+        all_are_read(&mut client, 1);
+        poll("writes are refused", || {
+            client.call(put("k0", "w")) == ResponseBody::Refused(Refusal::disk_full())
+        });
+        replica.kill();
+    }
+    let _replica = start(&cluster, &disk);
+    disk.set_free_inodes(500);
+    let mut client = cluster.client("n1");
+    poll("it takes writes again", || is_written(&client.call(put("k0", "again"))));
+}
+
+#[test]
+fn hints_take_a_fifth_of_the_free_space_and_are_deleted_before_writes_are_refused() {
+    let mut cluster = Cluster::start(3, "[hints]\nhint_segment_bytes = \"4MiB\"\n[server]\nshards = 1\n");
+    cluster.kill("n1");
+    cluster.kill("n3");
+    let disk = Faulty::new();
+    // 48 MiB before values are refused.
+    disk.report_free(56 << 20);
+    let _replica = start(&cluster, &disk);
+    await_reserve(&cluster);
+    let (mut client, value) = (cluster.client("n1"), "v".repeat(500 << 10));
+    let hint_bytes = || metric(&cluster, "n1", "quorate_hints_bytes{target=\"n3\"}").unwrap_or(0);
+    poll("hints are refused", || {
+        client.call(put("k", &value));
+        metric(&cluster, "n1", "quorate_limit_hits_total{limit=\"hints_disk_share\"}") > Some(0)
+    });
+    poll("the others are stored", || (11 << 20..=12 << 20).contains(&hint_bytes()));
+
+    disk.report_free(12 << 20);
+    let log = cluster.data_dir("n1").join("hints").join(NodeId::of_name("n3").to_string());
+    let file_bytes =
+        || log.read_dir().unwrap().flat_map(|file| file?.metadata()).map(|it| it.len()).sum::<u64>();
+    poll("the hints are deleted", || hint_bytes() < 4 << 20 && file_bytes() <= 8 << 20);
+    poll("writes go on", || is_written(&client.call(put("k", "last"))));
+}
+
+#[test]
+fn the_refill_of_a_lost_disk_pauses_for_room_while_writes_go_on() {
+    let mut cluster = Cluster::start(3, "[server]\nshards = 1\n");
+    poll("all have the key", || is_written(&cluster.client("n2").call(put_at("k0", "v", Consistency::All))));
+    poll("n1 has registered its disk", || {
+        cluster.replica("n1").is_founded() && cluster.replica("n1").is_ready()
+    });
+    cluster.kill("n1");
+    std::fs::remove_dir_all(cluster.data_dir("n1")).unwrap();
+    let disk = Faulty::new();
+    // Enough for values, but less than the two segments that pulled records leave free.
+    disk.report_free(15 << 20);
+    let _replica = start(&cluster, &disk);
+    let ready = || send(cluster.http_addr("n1"), "GET /health/ready", "");
+    poll("it pauses", || ready().1.contains("this is paused because its disk is nearly full"));
+    poll("it takes writes", || is_written(&cluster.client("n1").call(put_at("k1", "v", Consistency::All))));
+    disk.report_free(1 << 30);
+    poll("it has its copies", || ready().0 == 200);
 }

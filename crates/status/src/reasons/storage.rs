@@ -3,7 +3,14 @@
 use quorate_wire::NodeStatus;
 
 use super::{Alert, Check, Reason, Severity, labelled, nonzero};
-use crate::text::{age, count, counted};
+use crate::cluster::counter;
+use crate::text::{age, bytes, count, counted};
+
+/// The data may take this share of the space that it can use without a warning.
+const DISK_PERCENT_WARN: u64 = 80;
+/// Less space or fewer inodes are a warning, whatever has taken the rest.
+const DISK_BYTES_WARN: u64 = 256 << 20;
+const INODES_WARN: u64 = 1_000;
 
 pub(super) const REASONS: &[Reason] = &[
     Reason {
@@ -14,6 +21,15 @@ pub(super) const REASONS: &[Reason] = &[
         meaning: "The node refuses writes and answers reads: its disk is full, or the log could not be written or synced.",
         action: "Free disk space, or delete keys, keyspaces or snapshots: writes are then accepted again. After a disk error, repair the disk and restart the node.",
         check: Check::Node(log_stopped),
+    },
+    Reason {
+        name: "disk-fills",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateDiskFills", "10m"),
+        meaning: "The data takes 80 % of the disk space that it can use, or less than 256 MiB or 1,000 inodes are left; soon writes are refused.",
+        action: "Enlarge the disk, delete snapshots, keys or other files, or add nodes.",
+        check: Check::Node(disk_fills),
     },
     Reason {
         name: "disk-stalled",
@@ -55,6 +71,22 @@ pub(super) const REASONS: &[Reason] = &[
 
 fn log_stopped(node: &NodeStatus) -> Option<String> {
     Some(format!("{} takes no writes: {}", node.name, node.wal.failed.as_ref()?))
+}
+
+/// A disk that is full already has the reason `log-stopped`.
+fn disk_fills(node: &NodeStatus) -> Option<String> {
+    let (free, used) = (nonzero(node, "values_disk_free_bytes")?, counter(node, "disk_data_bytes")?);
+    let left = match counter(node, "disk_free_inodes") {
+        _ if free < DISK_BYTES_WARN || used / DISK_PERCENT_WARN >= used.saturating_add(free) / 100 => {
+            bytes(free)
+        }
+        Some(inodes) if inodes < INODES_WARN => counted(inodes, "inode"),
+        _ => return None,
+    };
+    Some(format!(
+        "the disk of {} has only {left} left: enlarge it, delete snapshots, keys or other files, or add nodes",
+        node.name
+    ))
 }
 
 fn disk_stalled(node: &NodeStatus) -> Option<String> {

@@ -2,6 +2,8 @@
 //!
 //! A node needs space to start, to record a deletion or a new topology, and, on copy-on-write file systems, to write into
 //! existing segments. [`DiskSpace`](super::DiskSpace) decides when the file is deleted and created again.
+//!
+//! If the file system has a limited number of inodes, the reserve includes some empty files, which hold one each.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,12 +18,16 @@ use crate::error::{DiskError, is_full};
 /// Bytes kept: a start on a full disk takes less than a tenth of them.
 pub const RESERVE_BYTES: u64 = 8 << 20;
 
+/// Inodes kept: a start, a checkpoint and a merge each need a few.
+pub(super) const RESERVE_INODES: u64 = 16;
+
 const PIECE_BYTES: u64 = 1 << 20;
 
 /// A file that reserves space for when the disk is full.
 pub struct Reserve {
     io: Arc<dyn Io>,
     path: PathBuf,
+    inodes_dir: PathBuf,
     bytes: u64,
     is_spent: AtomicBool,
 }
@@ -33,7 +39,8 @@ impl Reserve {
     }
 
     pub(super) fn with_bytes(io: Arc<dyn Io>, dir: &Path, bytes: u64) -> Reserve {
-        Reserve { io, path: dir.join("reserve"), bytes, is_spent: AtomicBool::new(false) }
+        let (path, inodes_dir) = (dir.join("reserve"), dir.join("reserve-inodes"));
+        Reserve { io, path, inodes_dir, bytes, is_spent: AtomicBool::new(false) }
     }
 
     /// The bytes that [`Reserve::spend`] would free.
@@ -41,10 +48,11 @@ impl Reserve {
         self.io.open(&self.path, OpenMode::Read).and_then(|file| file.len()).unwrap_or(0)
     }
 
-    /// Deletes the file; returns whether that freed space.
+    /// Deletes the files; returns whether that freed space.
     pub fn spend(&self) -> bool {
         self.is_spent.store(true, Ordering::Relaxed);
-        self.io.remove(&self.path).is_ok()
+        let removed = self.inode_files().filter(|path| self.io.remove(path).is_ok()).count();
+        self.io.remove(&self.path).is_ok() || removed > 0
     }
 
     /// Whether the disk was full, and [`Reserve::refill`] has not found space since.
@@ -54,11 +62,25 @@ impl Reserve {
 
     /// Restores the file. On a full disk it takes the remaining space and [`Reserve::is_spent`] is true. Blocking.
     pub fn refill(&self) -> Result<(), DiskError> {
-        let filled = self.fill();
+        let filled = self.fill().and_then(|()| self.fill_inodes());
         // The node can do without this file, so no other failure may keep it from taking writes.
         let lacks_room = filled.as_ref().is_err_and(is_full);
         self.is_spent.store(lacks_room, Ordering::Relaxed);
         if lacks_room { Ok(()) } else { filled.map_err(DiskError::io("write", &self.path)) }
+    }
+
+    /// The empty files; none if inodes are not limited.
+    fn inode_files(&self) -> impl Iterator<Item = PathBuf> {
+        let is_limited = self.path.parent().and_then(|dir| self.io.free_inodes(dir)).is_some();
+        (0..if is_limited { RESERVE_INODES } else { 0 })
+            .map(|number| self.inodes_dir.join(number.to_string()))
+    }
+
+    fn fill_inodes(&self) -> io::Result<()> {
+        self.inode_files().try_for_each(|path| {
+            self.io.create_dir(&self.inodes_dir)?;
+            self.io.open(&path, OpenMode::Create).map(drop)
+        })
     }
 
     fn fill(&self) -> io::Result<()> {

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64};
 
 use quorate_wal::{Io, Wal};
 
-use super::reserve::{RESERVE_BYTES, Reserve};
+use super::reserve::{RESERVE_BYTES, RESERVE_INODES, Reserve};
 use crate::error::DiskError;
 
 /// The time from the last use of the reserve, or the last attempt to refill it, to the next attempt.
@@ -116,6 +116,7 @@ pub struct DiskSpace {
     refill_due_ms: AtomicU64,
     /// The free bytes and those of the reserve at the last check.
     usable_bytes: AtomicU64,
+    free_inodes: AtomicU64,
     level: AtomicU8,
 }
 
@@ -129,6 +130,7 @@ impl DiskSpace {
             limits,
             refill_due_ms: AtomicU64::new(0),
             usable_bytes: AtomicU64::new(UNKNOWN),
+            free_inodes: AtomicU64::new(UNKNOWN),
             level: AtomicU8::new(SpaceLevel::Ample as u8),
         }
     }
@@ -158,6 +160,11 @@ impl DiskSpace {
         }
     }
 
+    /// How many more files the disk can hold, as of the last measurement; `None` if that is not limited.
+    pub fn free_inodes(&self) -> Option<u64> {
+        Some(self.free_inodes.load(Relaxed)).filter(|free| *free != UNKNOWN)
+    }
+
     /// Measures the free space, and removes the spare segments of `wal` if it is low. `checkpoint_failure` is the error of the
     /// last checkpoint. Blocks on the disk.
     pub fn measure(&self, wal: &Wal, checkpoint_failure: Option<&DiskError>) {
@@ -168,6 +175,8 @@ impl DiskSpace {
             usable = self.read_usable_bytes();
         }
         let level = if is_stuck { SpaceLevel::Exhausted } else { self.limits.level(usable, before) };
+        self.free_inodes.store(self.io.free_inodes(&self.dir).unwrap_or(UNKNOWN), Relaxed);
+        let level = if self.lacks_inodes() { level.max(SpaceLevel::Full) } else { level };
         self.usable_bytes.store(usable, Relaxed);
         self.level.store(level as u8, Relaxed);
     }
@@ -244,10 +253,17 @@ impl DiskSpace {
         // The manifest needs some space too.
         let with_manifest = bytes + self.limits.reserve_bytes / 8;
         let fits_only_with_reserve = bytes..with_manifest + self.limits.reserve_bytes;
-        if self.level() >= SpaceLevel::Full && fits_only_with_reserve.contains(&self.read_usable_bytes()) {
+        // The result and the manifest need an inode each.
+        if self.free_inodes().is_some_and(|free| free < 2)
+            || self.level() >= SpaceLevel::Full && fits_only_with_reserve.contains(&self.read_usable_bytes())
+        {
             self.spend_reserve();
         }
         self.io.check_room(&self.dir, bytes)
+    }
+
+    fn lacks_inodes(&self) -> bool {
+        self.free_inodes().is_some_and(|free| free < RESERVE_INODES)
     }
 
     fn read_usable_bytes(&self) -> u64 {

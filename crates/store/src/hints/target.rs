@@ -183,6 +183,14 @@ impl TargetLog {
         Ok(())
     }
 
+    /// Deletes all hints, and the segments that held them.
+    pub fn discard(&mut self) -> Result<(), DiskError> {
+        self.delivered(self.log.as_ref().map_err(Clone::clone)?.last())?;
+        self.sync()?;
+        self.log.as_ref().map_err(Clone::clone)?.wal.remove_spares();
+        Ok(())
+    }
+
     pub fn status(&self) -> HintStatus {
         HintStatus {
             target: self.target,

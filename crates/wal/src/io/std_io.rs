@@ -141,6 +141,12 @@ impl Io for StdIo {
         Some(system.f_bavail.saturating_mul(system.f_frsize))
     }
 
+    #[cfg(unix)]
+    fn free_inodes(&self, dir: &Path) -> Option<u64> {
+        // A file system that creates inodes as needed, such as btrfs, reports none.
+        rustix::fs::statvfs(dir).ok().filter(|system| system.f_files > 0).map(|system| system.f_favail)
+    }
+
     fn monotonic(&self) -> Duration {
         static START: OnceLock<Instant> = OnceLock::new();
         START.get_or_init(Instant::now).elapsed()
