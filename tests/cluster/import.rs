@@ -102,7 +102,7 @@ impl Cache {
             unsent.extend(self.reply(&command, 1_000 + evicted));
             if commands.buffer().is_empty() {
                 values_max = values_max.max(unsent.len() / 100_000);
-                stream.write_all(&std::mem::take(&mut unsent)).unwrap();
+                stream.write_all(&std::mem::take(&mut unsent)).expect("kvctl reads all replies");
             }
         }
         (evicted, values_max)
@@ -126,7 +126,10 @@ impl Cache {
             "STRLEN" | "GET" if is_set => b"-WRONGTYPE\r\n".into(),
             "STRLEN" | "MEMORY" => b":100000\r\n".into(),
             "GET" => bulk(&value),
-            "DUMP" => bulk(&to_payload(&encode(Kind::Set, [Element::new(&value)]).unwrap()).unwrap()),
+            "DUMP" => {
+                let set = encode(Kind::Set, [Element::new(&value)]).expect("it has a member");
+                bulk(&to_payload(&set).expect("it was just encoded"))
+            }
             "PTTL" => b":-1\r\n".into(),
             _ => b"-ERR unknown command\r\n".into(),
         }
@@ -135,7 +138,7 @@ impl Cache {
 
 fn next_command(commands: &mut BufReader<&TcpStream>) -> Option<Vec<String>> {
     let mut lines = commands.lines().map(Result::unwrap);
-    let words: usize = lines.next()?[1..].parse().unwrap();
+    let words: usize = lines.next()?[1..].parse().expect("a command begins with its length");
     (0..words).map(|_| lines.nth(1)).collect()
 }
 

@@ -4,7 +4,7 @@
 //! A collection is read with `DUMP`, which returns it whole and shows whether its fields expire.
 //!
 //! Replies that wait to be read count as the server's memory, for which a cache evicts keys. So the size of each value is
-//! asked first, and values are requested in batches of at most [`IN_FLIGHT_BYTES_MAX`]. One that is larger, or whose size the
+//! asked first, and values are requested in batches of at most 256 KiB. One that is larger, or whose size the
 //! server does not tell, is requested alone.
 
 use std::io::{self, BufRead, Read as _, Write};
