@@ -131,7 +131,9 @@ impl HintThread {
             if !self.state.run_state.may_run() && self.state.is_killed() {
                 return;
             }
-            first.into_iter().for_each(|commands| self.take(commands));
+            if let Some(first) = first {
+                self.take(first);
+            }
             while let Ok(more) = self.batches.try_recv() {
                 self.take(more);
             }

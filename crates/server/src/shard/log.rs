@@ -235,3 +235,36 @@ fn stage(stager: &mut Stager<'_>, record: &LogRecord<'_>) -> Result<Lsn, Error> 
         stager.stage(record.kind, &[record.bytes])
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_wal::{Options, StdIo};
+
+    use super::*;
+
+    #[test]
+    fn records_that_overflow_the_buffer_are_logged_later_in_order_and_reported_only_then() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = Options::new(dir.path()).record_bytes_max(2_500).staged_bytes_max(2_500);
+        let (wal, _) = Wal::open(&options, StdIo::shared()).unwrap();
+        let record = |sequence| LogRecord { sequence, kind: 1, bytes: &[], must_be_durable: true };
+        let mut log = ShardLog {
+            wal: wal.clone(),
+            config: WalConfig::default(),
+            overflow: (1..=4).map(|sequence| (record(sequence), vec![0; 1_000])).collect(),
+            outstanding: VecDeque::new(),
+            reported: VecDeque::new(),
+            must_wake: Arc::default(),
+            failed: false,
+            counters: Arc::default(),
+        };
+        log.stage_later([record(5)].into_iter()).unwrap();
+        assert_eq!((log.overflow(), log.newly_durable(0).unwrap()), (3, None));
+        wal.sync_to(wal.last_lsn()).unwrap();
+        assert_eq!((log.newly_durable(0).unwrap(), log.is_idle()), (Some(2), false));
+        log.append(&LogBuffer::default()).unwrap();
+        wal.sync_to(wal.last_lsn()).unwrap();
+        assert_eq!((log.newly_durable(2).unwrap(), log.is_idle()), (Some(5), true));
+        assert_eq!(wal.durable_lsn(), Lsn::new(5));
+    }
+}

@@ -61,19 +61,11 @@ fn a_node_whose_disk_hangs_answers_every_request_and_is_not_ready_and_then_not_a
     };
 
     disk.hold();
-    // Retries need no clock ceiling. Together they are more than the buffer of the log holds.
-    std::thread::scope(|scope| {
-        for number in 0..40 {
-            let mut client = cluster.client("n1");
-            let (key, value) = (Bytes::from(format!("k{number}")), Bytes::from(vec![b'v'; 1 << 20]));
-            let (expiry, version) = (ExpiryRequest::Never, Some(version));
-            let put = RequestBody::Put { keyspace: keyspace(), key, value, level: None, expiry, version };
-            scope.spawn(move || match client.call(put) {
-                ResponseBody::Write(WriteOutcome::Indeterminate { .. }) => {}
-                refused => assert_eq!(refused, ResponseBody::Refused(Refusal::disk_stalled())),
-            });
-        }
-    });
+    // A retry needs no clock ceiling, so it reaches the log.
+    let (key, value, expiry, version) = ("new".into(), "v".into(), ExpiryRequest::Never, Some(version));
+    let answer =
+        client.call(RequestBody::Put { keyspace: keyspace(), key, value, level: None, expiry, version });
+    assert!(matches!(answer, ResponseBody::Write(WriteOutcome::Indeterminate { .. })), "{answer:?}");
     for (check, why) in
         [("ready", "the disk of n1 has not answered for "), ("live", "the disk has not answered for ")]
     {
