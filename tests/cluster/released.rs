@@ -2,14 +2,15 @@
 
 mod data_0_1;
 mod data_0_2;
+mod data_0_3;
 mod interfaces;
 
 use std::collections::BTreeMap;
 
 use flate2::read::GzDecoder;
-use quorate_client::{Options, Read, ScanOptions};
+use quorate_client::{ClientError, Options, Read, ScanOptions};
 use quorate_test_support::cluster::{Cluster, node_id};
-use quorate_types::{Level, Record};
+use quorate_types::{Level, Record, collection};
 
 /// What a read finds: the value, and when it expires.
 type Found = Option<(Vec<u8>, Option<u64>)>;
@@ -28,13 +29,20 @@ fn unpack(archive: &[u8], cluster: &Cluster) {
     tar::Archive::new(GzDecoder::new(archive)).unpack(cluster.folder()).expect("unpacked");
 }
 
-/// Reads every key at QUORUM, through one node after the other, and lists all that there are.
+/// Reads every key at QUORUM, through one node after the other, and lists all that are no collections.
 fn assert_keys(cluster: &Cluster, keyspace: &str, stored: &Keys) {
-    let client = cluster.client_of(&[1, 2, 3, 4]).expect("the cluster answers");
+    let nodes: Vec<_> = (1..=cluster.nodes().min(4)).collect();
+    let client = cluster.client_of(&nodes).expect("the cluster answers");
     let options = Options::default().level(Level::Quorum).keyspace(keyspace);
     for (i, (key, expected)) in stored.iter().enumerate() {
-        let through = options.clone().coordinator(node_id(1 + i % 4));
-        let found = match cluster.block_on(client.get(key.clone(), &through)).expect("answered").value {
+        let through = options.clone().coordinator(node_id(nodes[i % nodes.len()]));
+        let mut answer = None;
+        // After a restore the nodes are busy catching up.
+        cluster.await_that("enough replicas answer a read", || {
+            let read = answer.insert(cluster.block_on(client.get(key.clone(), &through)));
+            !matches!(read, Err(ClientError::ReadTimedOut { .. } | ClientError::Unavailable { .. }))
+        });
+        let found = match answer.expect("it was asked").expect("answered").value {
             Read::Found(record) => value_of(&record),
             _ => None,
         };
@@ -46,6 +54,7 @@ fn assert_keys(cluster: &Cluster, keyspace: &str, stored: &Keys) {
             let entries = page.expect("scanned").entries;
             listed.extend(entries.iter().map(|(key, record)| (key.to_vec(), value_of(record))));
         }
+        listed.retain(|_, found| !found.as_ref().is_some_and(|(value, _)| collection::has_mark(value)));
         listed
     });
     let live = stored.iter().filter(|(_, found)| found.is_some());

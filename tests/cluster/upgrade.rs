@@ -24,10 +24,10 @@ const WRITES_BETWEEN: usize = 400;
 /// How far the clocks by which nodes judge an expiry may be from the test's.
 const CLOCK_ERROR_MS: u64 = 500;
 
-/// The released binary; the caller must provide its path.
-fn released() -> PathBuf {
-    let path = std::env::var_os("RELEASED_REPLICA");
-    path.expect("RELEASED_REPLICA names the `replica` of the release, as .ci/nightly builds it").into()
+/// The `replica` of a release, whose path is in this variable.
+fn released(variable: &str) -> Launch {
+    let path = std::env::var_os(variable).unwrap_or_else(|| panic!("{variable} is not set"));
+    Launch { program: Some(path.into()), ..Launch::default() }
 }
 
 fn now_ms() -> u64 {
@@ -261,23 +261,31 @@ fn start_released(spec: &Spec, old: &Launch) -> (Cluster, Load) {
 }
 
 #[test]
-#[ignore = "RELEASED_REPLICA must name a released `replica`: .ci/nightly builds one"]
+#[ignore = "REPLICA_0_1 must name the `replica` of release 0.1.0: .ci/nightly builds one"]
 fn a_released_cluster_is_upgraded_under_load_without_a_stale_read_and_founds_its_topology() {
-    upgrade_and_grow(&Launch { program: Some(released()), ..Launch::default() });
+    upgrade_and_grow(&released("REPLICA_0_1"));
 }
 
 #[test]
-#[ignore = "PREVIOUS_REPLICA must name the `replica` of release 0.2.0: .ci/nightly builds one"]
+#[ignore = "REPLICA_0_2 must name the `replica` of release 0.2.0: .ci/nightly builds one"]
 fn data_centres_are_refused_until_all_members_are_upgraded() {
     crate::transcript::replay("transcripts/placement_upgrade.md");
 }
 
 #[test]
-#[ignore = "PREVIOUS_REPLICA must name the `replica` of release 0.2.0: .ci/nightly builds one"]
+#[ignore = "REPLICA_0_2 must name the `replica` of release 0.2.0: .ci/nightly builds one"]
 fn a_cluster_of_protocol_5_is_upgraded_under_load_and_a_node_can_go_back() {
-    let path = std::env::var_os("PREVIOUS_REPLICA").expect("PREVIOUS_REPLICA names a `replica`");
-    let old = Launch { program: Some(path.into()), ..Launch::default() };
-    let (mut cluster, load) = start_released(&Spec { shards: 2, ..Spec::default() }, &old);
+    upgrade_and_go_back(&released("REPLICA_0_2"));
+}
+
+#[test]
+#[ignore = "REPLICA_0_3 must name the `replica` of release 0.3.0: .ci/nightly builds one"]
+fn a_cluster_of_protocol_6_is_upgraded_under_load_and_a_node_can_go_back() {
+    upgrade_and_go_back(&released("REPLICA_0_3"));
+}
+
+fn upgrade_and_go_back(old: &Launch) {
+    let (mut cluster, load) = start_released(&Spec { shards: 2, ..Spec::default() }, old);
     std::thread::scope(|scope| {
         let _over = load.start(scope);
         load.await_writes(&cluster);
@@ -409,7 +417,7 @@ fn files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 /// The error with which the release refuses the directory of n1.
 fn refused_by_release(cluster: &mut Cluster) -> String {
-    cluster.launch(1).program = Some(released());
+    cluster.launch(1).program = released("REPLICA_0_1").program;
     let ended = cluster.command(1).stderr(Stdio::piped()).output().expect("it starts");
     cluster.launch(1).program = None;
     let said = String::from_utf8_lossy(&ended.stderr).into_owned();
@@ -418,7 +426,7 @@ fn refused_by_release(cluster: &mut Cluster) -> String {
 }
 
 #[test]
-#[ignore = "RELEASED_REPLICA must name a released `replica`: .ci/nightly builds one"]
+#[ignore = "REPLICA_0_1 must name the `replica` of release 0.1.0: .ci/nightly builds one"]
 fn the_release_refuses_a_directory_with_runs_by_name_and_nothing_is_lost() {
     let mut cluster = Cluster::start(&Spec { nodes: 1, n: 1, ..Spec::default() });
     cluster.put(1, "k", "v", Level::One).expect("written");

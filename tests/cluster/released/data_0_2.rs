@@ -10,14 +10,14 @@ const EXPIRY_MS: u64 = 2_100_000_000_000;
 const SECRET: &str = "758b3b775c31d9fc16470a52f6a0815026e8a5ab";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Moment {
+pub(super) enum Moment {
     /// Of the backup and the snapshot.
     Backup,
     /// When the nodes were killed. n3 has missed the writes since the backup.
     End,
 }
 
-fn stored(moment: Moment) -> Keys {
+pub(super) fn stored(moment: Moment) -> Keys {
     let mut keys = Keys::new();
     for i in 0..2_000 {
         let value = match i % 10 {
@@ -49,13 +49,16 @@ fn unpacked() -> Cluster {
 }
 
 /// Restores all nodes from the directory that `source` names for each.
-fn restore(cluster: &Cluster, source: impl Fn(usize) -> String) {
-    for k in 1..=4 {
-        cluster.run(&format!("restore --from {} --node n{k} --data-dir @data/n{k} --replace", source(k)));
+pub(super) fn restore(cluster: &Cluster, source: impl Fn(&str) -> String) {
+    for node in (1..=cluster.nodes()).map(|k| cluster.name(k)) {
+        cluster.run(&format!(
+            "restore --from {} --node {node} --data-dir @data/{node} --replace",
+            source(&node)
+        ));
     }
 }
 
-fn start_and_check(cluster: &mut Cluster, moment: Moment) {
+pub(super) fn start_and_check(cluster: &mut Cluster, moment: Moment) {
     cluster.start_all();
     assert_keys(cluster, "default", &stored(moment));
     assert_keys(
@@ -70,17 +73,22 @@ fn start_and_check(cluster: &mut Cluster, moment: Moment) {
     assert!(keyspaces.contains("emptied") && !keyspaces.contains("dropped"), "{keyspaces}");
 }
 
+/// Restarts all nodes with the users file.
+pub(super) fn assert_user_logs_in(cluster: &mut Cluster, secret: &str) {
+    cluster.kill_all();
+    cluster.edit_config(|text| text + "[auth]\nusers_file = \"users.toml\"\n");
+    cluster.spawn_together(&(1..=cluster.nodes()).collect::<Vec<_>>());
+    let mut redis = Connection::to(&cluster.at(7319), None);
+    assert!(redis.redis("INCR hits").expect("a reply").starts_with("-NOAUTH"));
+    assert_eq!(redis.redis(&format!("AUTH app {secret}")).expect("a reply"), "+OK");
+    cluster.await_that("the counter is read", || redis.redis("GET hits").expect("a reply") == "43");
+}
+
 #[test]
 fn what_release_0_2_0_stored_opens_whole_and_its_user_logs_in() {
     let mut cluster = unpacked();
     start_and_check(&mut cluster, Moment::End);
-    cluster.kill_all();
-    cluster.edit_config(|text| text + "[auth]\nusers_file = \"users.toml\"\n");
-    cluster.spawn_together(&[1, 2, 3, 4]);
-    let mut redis = Connection::to(&cluster.at(7319), None);
-    assert!(redis.redis("INCR hits").expect("a reply").starts_with("-NOAUTH"));
-    assert_eq!(redis.redis(&format!("AUTH app {SECRET}")).expect("a reply"), "+OK");
-    cluster.await_that("the counter is read", || redis.redis("GET hits").expect("a reply") == "43");
+    assert_user_logs_in(&mut cluster, SECRET);
 }
 
 #[test]
@@ -95,6 +103,6 @@ fn the_backup_of_release_0_2_0_is_restored() {
 #[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn the_snapshots_of_release_0_2_0_are_restored() {
     let mut cluster = unpacked();
-    restore(&cluster, |k| format!("@data/n{k}/snapshots/first"));
+    restore(&cluster, |node| format!("@data/{node}/snapshots/first"));
     start_and_check(&mut cluster, Moment::Backup);
 }

@@ -8,9 +8,22 @@ use quorate_test_support::cluster::Cluster;
 use quorate_test_support::connection::Connection;
 use quorate_types::Level;
 
-/// The nodes of 0.2.0, without its data.
+/// The lines of the file of this name in the folders of these releases, each once.
+macro_rules! listed {
+    ($file:literal, $($release:literal),*) => {
+        [$(include_str!(concat!("../../released/", $release, "/", $file))),*]
+            .into_iter()
+            .flat_map(str::lines)
+            .collect::<BTreeSet<_>>()
+    };
+}
+
+/// The metric that only a cluster with several data centres has. The test of the data of 0.3.0 checks it.
+pub(super) const LAG_METRIC: &str = "quorate_replication_lag_seconds";
+
+/// The nodes of 0.3.0, without its data.
 fn start() -> Cluster {
-    Cluster::start_config(include_str!("../../released/0.2.0/cluster.toml"), 3)
+    Cluster::start_config(include_str!("../../released/0.3.0/cluster.toml"), 3)
 }
 
 fn help_of(verb: &str) -> String {
@@ -21,9 +34,9 @@ fn help_of(verb: &str) -> String {
 }
 
 #[test]
-fn kvctl_has_the_verbs_and_flags_of_release_0_2_0() {
+fn kvctl_has_the_verbs_and_flags_of_all_releases() {
     let mut helps = BTreeMap::new();
-    for line in include_str!("../../released/0.2.0/kvctl-flags.txt").lines() {
+    for line in listed!("kvctl-flags.txt", "0.2.0", "0.3.0") {
         let (verb, flag) = line.rsplit_once(' ').unwrap_or(("", line));
         let help = helps.entry(verb).or_insert_with(|| help_of(verb));
         assert!(help.split_whitespace().any(|word| word == flag), "kvctl {line} is gone");
@@ -31,9 +44,9 @@ fn kvctl_has_the_verbs_and_flags_of_release_0_2_0() {
 }
 
 #[test]
-fn a_node_has_the_redis_commands_of_release_0_2_0() {
+fn a_node_has_the_redis_commands_of_all_releases() {
     let cluster = start();
-    for command in include_str!("../../released/0.2.0/redis-commands.txt").lines() {
+    for command in listed!("redis-commands.txt", "0.2.0", "0.3.0") {
         // Without arguments it may be refused, but for another reason.
         let reply = Connection::to(&cluster.at(7319), None).redis(command).expect("a reply");
         assert!(
@@ -44,14 +57,14 @@ fn a_node_has_the_redis_commands_of_release_0_2_0() {
 }
 
 /// The names of the families and samples that n1 shows.
-fn metrics(cluster: &Cluster) -> BTreeSet<String> {
+pub(super) fn metrics(cluster: &Cluster) -> BTreeSet<String> {
     let (_, page) = Connection::to(&cluster.at(7310), None).http("GET /metrics", "", "").expect("an answer");
     let names = page.lines().filter_map(|line| line.trim_start_matches("# TYPE ").split(['{', ' ']).next());
     names.map(str::to_owned).collect()
 }
 
 #[test]
-fn a_node_has_the_metrics_of_both_releases() {
+fn a_node_has_the_metrics_of_all_releases() {
     let mut cluster = start();
     cluster.write_keys();
     // Some have no sample until copies were compared, or until there is a hint.
@@ -61,11 +74,7 @@ fn a_node_has_the_metrics_of_both_releases() {
     cluster.put(1, "missed", "by n3", Level::Quorum).expect("written");
     cluster.await_that("the hint is shown", || metrics(&cluster).contains("quorate_hints_durable"));
     let shown = metrics(&cluster);
-    let released = [
-        include_str!("../../released/0.1.0/metric-names.txt"),
-        include_str!("../../released/0.2.0/metric-names.txt"),
-    ];
-    let gone: Vec<&str> =
-        released.into_iter().flat_map(str::lines).filter(|name| !shown.contains(*name)).collect();
-    assert!(gone.is_empty(), "{gone:?}");
+    let released = listed!("metric-names.txt", "0.1.0", "0.2.0", "0.3.0");
+    let gone: Vec<&str> = released.into_iter().filter(|name| !shown.contains(*name)).collect();
+    assert_eq!(gone, [LAG_METRIC]);
 }

@@ -97,6 +97,8 @@ impl Spec {
 /// How a replica is started, beside its configuration.
 #[derive(Clone, Default)]
 pub struct Launch {
+    /// The name of the node; `None`: `n1`, `n2` and so on.
+    pub name: Option<&'static str>,
     /// The replica's program; `None`: the one that was built with the tests.
     pub program: Option<PathBuf>,
     /// A wrapper command that prepares the environment and then executes the replica.
@@ -202,8 +204,12 @@ impl Cluster {
         self.folder.path().join("cluster.toml")
     }
 
+    pub fn name(&self, k: usize) -> String {
+        self.launches.get(k - 1).and_then(|launch| launch.name).map_or_else(|| format!("n{k}"), str::to_owned)
+    }
+
     pub fn data_dir(&self, k: usize) -> PathBuf {
-        self.folder.path().join("data").join(format!("n{k}"))
+        self.folder.path().join("data").join(self.name(k))
     }
 
     pub fn folder(&self) -> &Path {
@@ -264,11 +270,11 @@ impl Cluster {
 
     /// The command that runs replica `k`.
     pub fn command(&self, k: usize) -> Command {
-        let Launch { program, before, has_no_file, arguments, environment } = &self.launches[k - 1];
+        let Launch { program, before, has_no_file, arguments, environment, .. } = &self.launches[k - 1];
         let replica = program.clone().unwrap_or_else(|| binary("replica")).into();
         let mut line = before.iter().cloned().chain([replica]);
         let mut command = Command::new(line.next().expect("the replica at least"));
-        command.args(line).args(["--node", &format!("n{k}")]);
+        command.args(line).args(["--node", &self.name(k)]);
         if *has_no_file {
             let data = self.folder().join("data");
             std::fs::create_dir_all(&data).expect("a folder without cluster.toml");
@@ -364,7 +370,7 @@ impl Cluster {
     /// The status of replica `k`; `None` if it does not answer.
     pub fn status(&self, k: usize) -> Option<NodeStatus> {
         let client = self.client_of(&[k])?;
-        let options = Options::default().coordinator(node_id(k)).without_retries();
+        let options = Options::default().coordinator(NodeId::of_name(&self.name(k))).without_retries();
         self.runtime.block_on(client.status(&options)).ok().map(|reply| reply.value)
     }
 
