@@ -79,6 +79,8 @@ class Release:
             if summary["crate_id"] == 0 and number in crate["index"]
         }
         self.paths: dict[Item, list[str]] = defaultdict(list)
+        # The paths of what is re-exported from other projects.
+        self.foreign: list[str] = []
         for name, crate in self.crates.items():
             self.add_paths(Item(name, crate["root"]), name)
         for item, paths in self.paths.items():
@@ -105,6 +107,7 @@ class Release:
             if use:
                 item, name = self.find(module.crate, use["id"]), use["name"]
             if item is None:
+                self.foreign.append(f"{prefix}::{name}")
                 continue
             if use and use["is_glob"]:
                 self.add_paths(item, prefix)
@@ -238,6 +241,9 @@ class Description:
             if path.startswith(PUBLIC):
                 self.describe(item)
                 self.add_other_name(path, item)
+        for path in release.foreign:
+            if path.startswith(PUBLIC) and self.holds(path):
+                self.lines[path].append(f"use {path} as _;")
         for item in self.described:
             self.lines[release.paths[item][0]].extend(self.trait_impls(item))
         for name, crate in release.crates.items():
@@ -252,8 +258,9 @@ class Description:
         return [self.release[Item(parent.crate, number)] for number in numbers]
 
     def impls(self, item: Item) -> list[Json]:
-        numbers = kind_of(self.release[item]["inner"])[1].get("impls", [])
-        return [child["inner"]["impl"] for child in self.children(item, numbers)]
+        """The `impl` blocks of a struct or enum."""
+        kind, it = kind_of(self.release[item]["inner"])
+        return [child["inner"]["impl"] for child in self.children(item, it["impls"])] if kind in ("struct", "enum") else []
 
     def add_other_name(self, path: str, item: Item) -> None:
         first, (kind, it) = self.release.paths[item][0], kind_of(self.release[item]["inner"])
@@ -268,12 +275,10 @@ class Description:
         named = self.release[item]
         for owner, (path, *_) in self.release.paths.items():
             if owner == item and self.holds(path):
-                lines = self.shape(item) if "function" in named["inner"] else [f"use {path} as _;"]
-                self.lines[path].extend(lines)
-            elif owner.crate == item.crate and owner not in self.described and "type_alias" not in self.release[owner]["inner"]:
-                for impl in self.impls(owner) if isinstance(kind_of(self.release[owner]["inner"])[1], dict) else []:
-                    if item.id in impl["items"]:
-                        self.lines[path].extend(self.member(owner, impl, named))
+                self.lines[path].extend(self.shape(item) if "function" in named["inner"] else [f"use {path} as _;"])
+            for impl in self.impls(owner):
+                if owner.crate == item.crate and item.id in impl["items"]:
+                    self.lines[path].extend(self.member(owner, impl, named))
 
     def describe(self, item: Item) -> None:
         """Describes `item`, and all our types that it exposes."""
@@ -360,13 +365,17 @@ class Description:
         caller, implementor = Syntax(self.release, item.crate, "This"), Syntax(self.release, item.crate)
         for member in self.children(item, it["items"]):
             kind, declared = kind_of(member["inner"])
-            used, holds = f"<This as {name}>::{member['name']}", self.holds(f"{path}::{member['name']}")
+            used = f"<This as {name}>::{member['name']}"
             if kind == "assoc_const":
-                yield from [f"fn _<This: {name}>() -> {caller.type(declared['type'])} {{ {used} }}"] * holds
-                required += [f"const {member['name']}: {implementor.type(declared['type'])} = loop {{}};"] * (not declared["value"])
+                use = f"fn _<This: {name}>() -> {caller.type(declared['type'])} {{ {used} }}"
+                definition = f"const {member['name']}: {implementor.type(declared['type'])} = loop {{}};"
             else:
-                yield from [call(caller, used, declared, it["generics"], this=f"This: {name}")] * holds
-                required += [f"{signature(implementor, member['name'], declared)} {{ loop {{}} }}"] * (not declared["has_body"])
+                use = call(caller, used, declared, it["generics"], this=f"This: {name}")
+                definition = f"{signature(implementor, member['name'], declared)} {{ loop {{}} }}"
+            if self.holds(f"{path}::{member['name']}"):
+                yield use
+            if not (declared.get("value") or declared.get("has_body")):
+                required.append(definition)
         if self.holds(f"impl {path}"):
             parameters = angled([*implementor.parameters(it["generics"]), "This"])
             head = f"impl{parameters} {name} for Own<This> where Self: {implementor.bounds(it['bounds'])}"
@@ -377,7 +386,7 @@ class Description:
     def trait_impls(self, item: Item) -> Iterator[str]:
         """The traits that a type implements, unless they need a type that is not promised."""
         path, traits = self.release.paths[item][0], defaultdict(list)
-        for impl in self.impls(item) if kind_of(self.release[item]["inner"])[0] in ("struct", "enum") else []:
+        for impl in self.impls(item):
             name = impl["trait"] and impl["trait"]["path"].split("::")[-1]
             if not name or name in IGNORED_TRAITS or impl["blanket_impl"] or impl["is_negative"]:
                 continue

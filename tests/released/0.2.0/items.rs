@@ -127,6 +127,7 @@ same!(Aftermath, DataState);
 fields!(Attempt, { addr: String, node: Option<NodeId>, fate: Failure });
 fn _10(a: Attempt) -> impl Clone + Debug + Display + Send + Sync { a }
 same!(quorate_client::BitField, BitField);
+use quorate_client::Bytes as _;
 same!(quorate_client::CausalContext, CausalContext);
 same!(quorate_client::Change, Change);
 same!(quorate_client::ChangeRefused, ChangeRefused);
