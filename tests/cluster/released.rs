@@ -40,7 +40,12 @@ fn assert_keys(cluster: &Cluster, keyspace: &str, stored: &Keys) {
         // After a restore the nodes are busy catching up.
         cluster.await_that("enough replicas answer a read", || {
             let read = answer.insert(cluster.block_on(client.get(key.clone(), &through)));
-            !matches!(read, Err(ClientError::ReadTimedOut { .. } | ClientError::Unavailable { .. }))
+            !matches!(
+                read,
+                Err(ClientError::ReadTimedOut { .. }
+                    | ClientError::Unavailable { .. }
+                    | ClientError::NoAnswer { .. })
+            )
         });
         let found = match answer.expect("it was asked").expect("answered").value {
             Read::Found(record) => value_of(&record),
