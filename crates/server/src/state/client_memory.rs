@@ -69,7 +69,9 @@ mod tests {
     #[test]
     fn the_largest_are_chosen_with_their_messages_and_only_once() {
         let mut memory = ClientMemory::default();
-        [(1, 50), (2, 40), (3, 10)].into_iter().for_each(|(client, bytes)| memory.set(client, bytes));
+        for (client, bytes) in [(1, 50), (2, 40), (3, 10)] {
+            memory.set(client, bytes);
+        }
         assert_eq!(memory.choose_largest([(3, 60), (4, 5)].into_iter(), 50), [(3, 70), (1, 50)]);
         memory.set(1, 80);
         assert_eq!(memory.bytes(), 40);

@@ -56,7 +56,9 @@ impl RedisClients {
         }
         // A little more than necessary, so that the next message does not cause another search.
         let largest = memory.choose_largest(subscriptions.bytes_by_client(), bytes_max / 16 * 15);
-        largest.iter().for_each(|(client, _)| subscriptions.remove(*client));
+        for (client, _) in &largest {
+            subscriptions.remove(*client);
+        }
         largest.into_iter().map(|(client, bytes)| (ConnectionId(client), bytes)).collect()
     }
 

@@ -92,7 +92,9 @@ fn of_the_clients_that_read_no_replies_some_are_closed_and_a_small_one_is_served
     small.send(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$500000\r\n{}\r\n", "v".repeat(500_000)).as_bytes());
     small.expect("+OK\r\n");
     let mut stuck = [(); 20].map(|()| connect());
-    stuck.iter_mut().for_each(|client| client.send("GET k\r\n".repeat(100).as_bytes()));
+    for client in &mut stuck {
+        client.send("GET k\r\n".repeat(100).as_bytes());
+    }
     let mut observer = cluster.client("n1");
     poll("some are closed", || observer.counter("resp_clients_bytes_max_hit") > 0);
     small.assert_reply("STRLEN k", ":500000\r\n");
