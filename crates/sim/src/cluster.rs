@@ -13,6 +13,8 @@
 //! the machines and their processes, `client` the responses, and `invariants` what the checks have seen.
 
 mod backups;
+mod bandwidth;
+mod capacity;
 mod changes;
 pub mod client;
 mod control;
@@ -48,6 +50,7 @@ use crate::observe::{Change, MessageEvent};
 use crate::random::Streams;
 #[doc(hidden)]
 pub use crate::released::cluster::*;
+pub use capacity::Capacity;
 use changes::Changes;
 use client::Clients;
 pub(crate) use client::put_body;
@@ -258,6 +261,7 @@ impl Cluster {
         match self.kernel.take_due().unwrap_or(Task::Nothing) {
             Task::Nothing => {}
             Task::Dial { from, to } => self.links.dial(&mut self.kernel, &mut self.replicas, from, to),
+            Task::PacketSent { from, to } => self.links.end_packet(&mut self.kernel, from, to),
             Task::CloseHalfOpen { link } => {
                 self.links.close_half_open(&mut self.kernel, &mut self.replicas, link);
             }
@@ -291,7 +295,7 @@ impl Cluster {
 
     /// Carries out the effects of a tick: first frames, then the log. It stops at a crash.
     fn apply_effects(&mut self, k: usize, shard: usize, out: &mut Effects) {
-        self.links.send_frames(self.kernel.now(), (k, shard), out);
+        self.links.send_frames(&mut self.kernel, (k, shard), out);
         if self.replicas[k].machine.crash_after(Moment::Frames) {
             return;
         }
@@ -391,6 +395,7 @@ impl Cluster {
     pub(crate) fn start_spare(&mut self, streams: Streams) -> usize {
         (self.spec.nodes, self.changes) = (self.spec.nodes + 1, None);
         self.replicas.add(streams, &self.spec);
+        self.set_capacity(self.links.capacity);
         self.restart(self.spec.nodes);
         self.spec.nodes
     }

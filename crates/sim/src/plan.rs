@@ -6,6 +6,7 @@
 //! - a plan in a file is all that is needed to repeat the run.
 
 mod atomic;
+mod bursts;
 mod changes;
 mod combinations;
 mod crash_points;
@@ -32,12 +33,13 @@ use quorate_types::{Consistency, TomlFault, toml_faults};
 use serde::{Deserialize, Serialize};
 use toml::de::DeTable;
 
-use crate::cluster::{ClusterSpec, Datacenters, Membership, Storage, listed};
+use crate::cluster::{Capacity, ClusterSpec, Datacenters, Membership, Storage, listed};
 use crate::history::text;
 #[doc(hidden)]
 pub use crate::released::plan::*;
+pub use bursts::{Burst, BurstKind};
 pub use changes::Change;
-pub use draw::Shape;
+pub use draw::{FIRST_CAPACITY_SEED, Shape};
 pub use expect::{Condition, Expect};
 pub use fault::{Fault, LinkConditions, Restart};
 pub use limits::{RUN_MS_MAX, STEPS_MAX, VALUE_BYTES_MAX};
@@ -81,6 +83,9 @@ pub struct Plan {
     /// How its nodes use memory and disk.
     #[serde(default, skip_serializing_if = "Storage::is_default")]
     pub storage: Storage,
+    /// How much its shards, disks and links can do.
+    #[serde(default, skip_serializing_if = "Capacity::is_unlimited")]
+    pub capacity: Capacity,
     /// Keys with given replicas.
     #[serde(default, rename = "key", skip_serializing_if = "Vec::is_empty")]
     pub keys: Vec<PlacedKey>,
@@ -137,6 +142,8 @@ pub enum Action {
         /// What it does.
         what: WatchAction,
     },
+    /// Clients send more requests than the cluster can take. It waits for the end of an earlier burst.
+    Burst(Burst),
     /// The request with this id is sent a second time.
     Again(u64),
     /// Waits until a condition holds. All later steps are delayed by that time.
@@ -378,6 +385,7 @@ impl Plan {
         tuning.hint_bytes_per_target_max > 100_000
             && !may_drop_far_hints
             && !self.has_changes()
+            && !self.has_bursts()
             && !self.requests().any(|request| request.what.is_atomic())
             && self.run_ms * 2 < tuning.hint_window_ms
             && !self.faults().any(|(_, fault)| fault.may_lose_state() || expires_hints(fault))
@@ -424,7 +432,7 @@ mod tests {
 
     #[test]
     fn a_plan_is_the_same_after_it_was_written_to_a_file_and_read() {
-        for seed in (0..15).chain((100..200).step_by(5)) {
+        for seed in (0..15).chain((100..200).step_by(5)).chain(FIRST_CAPACITY_SEED..FIRST_CAPACITY_SEED + 5) {
             let plan = Plan::draw(seed, Shape::default());
             assert_eq!(Plan::parse(&plan.to_toml()).unwrap(), plan, "seed {seed}");
         }

@@ -9,6 +9,7 @@
 //! A failed `assert!` of the code under test is caught and reported as a violation, with the plan.
 
 mod atomic;
+mod bursts;
 mod checks;
 mod conditions;
 mod context;
@@ -43,6 +44,7 @@ use quorate_wire::{Entries, PageOutcome, Response, ResponseBody};
 use crate::observe::{Observer, RunEvent};
 use crate::plan::{Action, ClientRequest, Condition, FIRST_RELAY_CLIENT, Plan, RequestKind};
 use atomic::AtomicKeys;
+use bursts::{BURST_KEYS, Bursts};
 use conditions::unmet;
 use context::Context;
 use datacenters::{Lags, record_layout};
@@ -75,6 +77,7 @@ struct Run<'a> {
     relays: Relays,
     operator: Operator,
     lags: Lags,
+    bursts: Bursts,
 }
 
 /// Runs a plan.
@@ -144,6 +147,7 @@ impl<'a> Run<'a> {
             relays,
             operator,
             lags,
+            bursts: Bursts::default(),
         }
     }
 
@@ -152,7 +156,11 @@ impl<'a> Run<'a> {
         for step in self.cx.plan.steps.clone() {
             self.run_to(self.cx.begin + Duration::from_millis(step.at_ms) + later);
             match &step.act {
-                Action::Fault(fault) => self.faults.begin(&mut self.cx, &mut self.processes, fault),
+                Action::Fault(fault) => {
+                    self.bursts.on_fault(&self.cx, fault);
+                    self.faults.begin(&mut self.cx, &mut self.processes, fault);
+                }
+                Action::Burst(burst) => self.bursts.begin(&mut self.cx, burst),
                 Action::Ask(request) if request.client < FIRST_RELAY_CLIENT => self.dispatch(request),
                 Action::Ask(request) => {
                     self.relays.enqueue(request);
@@ -168,6 +176,9 @@ impl<'a> Run<'a> {
             }
         }
         self.run_to(self.cx.begin + self.cx.plan.run_time() + later);
+        while !self.bursts.is_over() {
+            self.run_for(CHECK_INTERVAL);
+        }
         self.quiesce();
         self.check();
     }
@@ -177,7 +188,7 @@ impl<'a> Run<'a> {
         while self.cx.now() < until {
             let faults = [self.faults.next_timer(), self.processes.next_timer()];
             let clients = [self.operator.next_timer(), self.relays.next_timer(), self.watchers.next_timer()];
-            let next = faults.into_iter().chain(clients).flatten().min();
+            let next = faults.into_iter().chain(clients).chain([self.bursts.next_timer()]).flatten().min();
             self.cx.cluster.run_until_event(next.map_or(until, |at| at.min(until)));
             self.operator.record_topologies(&mut self.cx);
             self.take_answers();
@@ -190,6 +201,7 @@ impl<'a> Run<'a> {
             self.operator.request_changes(&mut self.cx);
             self.advance_relays();
             self.watchers.send_due(&mut self.cx);
+            self.bursts.advance(&mut self.cx);
             self.cx.report_events();
         }
     }
@@ -222,6 +234,9 @@ impl<'a> Run<'a> {
     /// Passes each new answer to the client that has asked.
     fn take_answers(&mut self) {
         for mut answer in self.cx.cluster.take_responses() {
+            if self.bursts.on_answer(&mut self.cx, &answer) {
+                continue;
+            }
             self.relays.on_answer(self.cx.now(), &answer);
             if let Some(Response { body: ResponseBody::Page(outcome), .. }) = &mut answer.response {
                 // The history does not know the keys that have checks of their own.
@@ -233,7 +248,9 @@ impl<'a> Run<'a> {
                         .chain(self.expiries.names())
                 };
                 let omit = |entries: &mut Entries| {
-                    entries.retain(|(listed, _)| omitted().all(|key| key.name != *listed));
+                    entries.retain(|(listed, _)| {
+                        !listed.starts_with(BURST_KEYS.as_bytes()) && omitted().all(|key| key.name != *listed)
+                    });
                 };
                 match outcome {
                     PageOutcome::Page { entries, .. } => omit(entries),

@@ -9,7 +9,7 @@ use crate::plan::Fault;
 
 /// The names of all faults, recoveries, reachable limits and named points.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    [Fault::NAMES, COUNTERS, OF_DATACENTERS, OF_WATCHERS]
+    [Fault::NAMES, COUNTERS, OF_DATACENTERS, OF_WATCHERS, OF_BURSTS]
         .into_iter()
         .flatten()
         .copied()
@@ -18,6 +18,9 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 
 /// Counters of plans with data centres.
 pub const OF_DATACENTERS: &[&str] = &["local request checked", "crossings of a write checked", "lag checked"];
+
+/// Counters of plans with a limited capacity.
+pub const OF_BURSTS: &[&str] = &["burst checked", "recovery from a burst checked"];
 
 /// Counters of plans with watchers.
 pub const OF_WATCHERS: &[&str] = &[

@@ -17,7 +17,7 @@ use super::disks::{DiskImage, SECTOR_BYTES, files, flip_bit, hint_segments, is_r
 use super::machine::{DiskEvent, Moment};
 use super::process::Process;
 use super::run_files::{schedule_interval, schedule_space_check};
-use super::{ClientResponse, Cluster, Storage, WriteResult, backups, node_id};
+use super::{Capacity, ClientResponse, Cluster, Storage, WriteResult, backups, node_id};
 use crate::history::HintCounts;
 use crate::kernel::TraceEvent;
 use crate::observe::MessageEvent;
@@ -163,6 +163,20 @@ impl Cluster {
             Target::Node => panic!("not a request for a shard"),
         };
         partition.shard(self.replicas[k].machine.shards())
+    }
+}
+
+/// # Capacity
+impl Cluster {
+    /// Sets the capacity of all shards, disks and links from now on.
+    pub fn set_capacity(&mut self, capacity: Capacity) {
+        self.links.capacity = capacity;
+        (1..=self.spec.nodes).for_each(|k| self.replicas[k].machine.capacity = capacity);
+    }
+
+    /// Each sync and read that replica `k` begins from now on takes `time` longer than usual.
+    pub fn slow_disk(&mut self, k: usize, time: Duration) {
+        self.replicas[k].machine.disk_delay = time;
     }
 }
 

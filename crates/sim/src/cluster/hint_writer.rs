@@ -56,6 +56,9 @@ impl HintWriter {
     }
 
     pub fn run(&mut self, host: &mut Host<'_>, shard: usize, command: HintCommand) {
+        if let HintCommand::Append { hint, .. } = &command {
+            host.occupy_disk(hint.encoded_len());
+        }
         let (sync_time, machine) = (host.sync_time(), &mut *host.machine);
         match command {
             HintCommand::Append { target, hint } => {

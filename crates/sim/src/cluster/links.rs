@@ -12,6 +12,8 @@ use quorate_transport::memory::{Endpoint, Network};
 use quorate_types::{Mono, NodeId};
 use quorate_wire::{LinkEpoch, Message, PeerMessage, decode};
 
+use super::bandwidth::{Frame, SendQueues};
+use super::capacity::{Capacity, transfer_time};
 use super::replica::Replicas;
 use super::tasks::{ShardId, Task};
 use super::{Datacenters, node_id};
@@ -42,6 +44,9 @@ pub(super) struct Links {
     protocol: u16,
     pub network: Network,
     pub datacenters: Datacenters,
+    pub capacity: Capacity,
+    /// The frames from one node to another that wait because of that capacity.
+    unsent: BTreeMap<(usize, usize), SendQueues>,
     /// How often each directed link is cut.
     cut: BTreeMap<(usize, usize), usize>,
     /// Directed links on which messages are held back.
@@ -64,6 +69,8 @@ impl Links {
             protocol,
             network,
             datacenters,
+            capacity: Capacity::default(),
+            unsent: BTreeMap::new(),
             cut,
             clogged,
             unseen,
@@ -235,7 +242,8 @@ impl Links {
         }
     }
 
-    pub fn send_frames(&mut self, now: Mono, (k, shard): ShardId, out: &mut Effects) {
+    pub fn send_frames(&mut self, kernel: &mut Kernel<Task>, (k, shard): ShardId, out: &mut Effects) {
+        let now = kernel.now();
         for (link, message) in out.sends.drain(..) {
             let Some((to, to_shard)) = self.other_end(link, (k, shard)) else { continue };
             let frame = quorate_wire::frame_of(&message).expect("within the frame's limit");
@@ -243,17 +251,48 @@ impl Links {
                 let (kind, bytes) = (message.kind(), frame.len());
                 messages.push(MessageEvent { at: now, from: k, to, kind, bytes, arrived: false });
             }
-            let distance =
-                if self.is_far(k, to) { self.datacenters.round_trip() / 2 } else { Duration::ZERO };
-            let (from, to) = (endpoint(k, shard), endpoint(to, to_shard));
             // The simulated network has no connections, so each frame begins with the id of its link.
-            self.network.send(
-                now + distance,
-                from,
-                to,
-                [&link.0.to_be_bytes()[..], &frame[..]].concat().into(),
-            );
+            let bytes = [&link.0.to_be_bytes()[..], &frame[..]].concat().into();
+            let frame = Frame { link, from: (k, shard), to: (to, to_shard), bytes };
+            if let Some(queues) = self.unsent.get_mut(&(k, to)) {
+                queues.push(frame);
+            } else if self.rate(k, to).is_some() {
+                self.unsent.entry((k, to)).or_default().push(frame);
+                self.begin_packet(kernel, k, to);
+            } else {
+                self.transmit(now, frame);
+            }
         }
+    }
+
+    fn rate(&self, from: usize, to: usize) -> Option<u64> {
+        if self.is_far(from, to) {
+            self.capacity.far_bytes_per_second
+        } else {
+            self.capacity.link_bytes_per_second
+        }
+    }
+
+    fn begin_packet(&mut self, kernel: &mut Kernel<Task>, from: usize, to: usize) {
+        let Some(bytes) = self.unsent[&(from, to)].packet_bytes() else {
+            return drop(self.unsent.remove(&(from, to)));
+        };
+        let takes = self.rate(from, to).map_or(Duration::ZERO, |rate| transfer_time(bytes, rate));
+        kernel.at(kernel.now() + takes, Task::PacketSent { from, to });
+    }
+
+    pub fn end_packet(&mut self, kernel: &mut Kernel<Task>, from: usize, to: usize) {
+        let queues = self.unsent.get_mut(&(from, to)).expect("it stays while a packet is being sent");
+        if let Some(frame) = queues.end_packet(|link| !self.up.contains_key(&link)) {
+            self.transmit(kernel.now(), frame);
+        }
+        self.begin_packet(kernel, from, to);
+    }
+
+    fn transmit(&mut self, now: Mono, Frame { from, to, bytes, .. }: Frame) {
+        let distance =
+            if self.is_far(from.0, to.0) { self.datacenters.round_trip() / 2 } else { Duration::ZERO };
+        self.network.send(now + distance, endpoint(from.0, from.1), endpoint(to.0, to.1), bytes);
     }
 
     pub fn cut(&mut self, from: usize, to: usize) {

@@ -104,6 +104,7 @@ impl LogWriter {
         if self.has_failed || out.log.is_empty() {
             return;
         }
+        host.occupy_disk(out.log.records().map(|record| record.bytes.len()).sum());
         match self.stage(shard, out) {
             Ok(()) => self.begin_batch(host),
             Err(_) => self.fail(host),

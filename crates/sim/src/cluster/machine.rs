@@ -2,6 +2,8 @@
 //!
 //! Events wait in an inbox, in their order, until the shard's next tick. A paused process has no ticks, and the first one
 //! after the pause handles everything that has arrived meanwhile.
+//!
+//! If events cost time, a tick takes a limited number of them, and the next one begins only when their time has passed.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,6 +15,7 @@ use quorate_types::{Mono, NodeId};
 use quorate_wal::testkit::SimIo;
 use serde::{Deserialize, Serialize};
 
+use super::capacity::{Capacity, transfer_time, weight};
 use super::tasks::{ShardId, Task, Work};
 use super::{ClusterSpec, Storage, Tuning, node_id};
 use crate::clocks::WallClock;
@@ -20,6 +23,8 @@ use crate::kernel::Kernel;
 use crate::random::{Stream, Streams};
 
 pub(super) const DIR: &str = "/data";
+/// The most events in a tick if they cost time, as in a server.
+const TICK_EVENTS_MAX: u64 = 512;
 
 /// When in a tick a replica crashes that has reached its crash point. In a step of a checkpoint or of hint logs, which
 /// sends no frames, both later moments are the end of the step.
@@ -49,6 +54,11 @@ pub(crate) struct Machine {
     disk: SimIo,
     /// No sync or read ends before this.
     stalled_until: Mono,
+    /// When the disk has written all that it was given, if it has a limited rate.
+    written_at: Mono,
+    /// What a slow disk adds to each sync and read.
+    pub disk_delay: Duration,
+    pub capacity: Capacity,
     /// Decides how long the disk takes.
     random: Stream,
     points: Points,
@@ -63,6 +73,8 @@ struct Inbox {
     scheduled: bool,
     /// The shard's next timer.
     timer: Option<Mono>,
+    /// When the time of its last tick has passed.
+    busy_until: Mono,
 }
 
 /// The planned crash point and the rare branches of [`quorate_types::failpoints`].
@@ -88,6 +100,9 @@ impl Machine {
             inboxes: Vec::new(),
             disk: SimIo::new(streams.number("disk", &[k as u64])),
             stalled_until: Mono(0),
+            written_at: Mono(0),
+            disk_delay: Duration::ZERO,
+            capacity: Capacity::default(),
             random: streams.stream("sync", &[k as u64]),
             points: Points { failpoints, ..Points::default() },
             wall: WallClock::default(),
@@ -162,10 +177,12 @@ impl Machine {
         }
     }
 
-    fn schedule_tick(&mut self, kernel: &mut Kernel<Task>, shard: usize, after: Duration) {
+    /// Schedules a tick if events wait for one.
+    pub fn schedule_tick(&mut self, kernel: &mut Kernel<Task>, shard: usize, after: Duration) {
         let inbox = &mut self.inboxes[shard];
         if !self.is_paused && !inbox.events.is_empty() && !std::mem::replace(&mut inbox.scheduled, true) {
-            kernel.at(kernel.now() + after, self.task(Work::Tick { shard }));
+            let at = inbox.busy_until.max(kernel.now() + after);
+            kernel.at(at, self.task(Work::Tick { shard }));
         }
     }
 
@@ -174,9 +191,19 @@ impl Machine {
     }
 
     /// The events for a tick that begins now; `None` during a pause.
-    pub fn begin_tick(&mut self, shard: usize) -> Option<impl Iterator<Item = Event>> {
-        self.inboxes[shard].scheduled = false;
-        (!self.is_paused).then(|| self.inboxes[shard].events.drain(..))
+    pub fn begin_tick(&mut self, now: Mono, shard: usize) -> Option<impl Iterator<Item = Event>> {
+        let inbox = &mut self.inboxes[shard];
+        inbox.scheduled = false;
+        if self.is_paused {
+            return None;
+        }
+        let Some(event_us) = self.capacity.event_us else { return Some(inbox.events.drain(..)) };
+        let (mut taken, mut events) = (0, 0);
+        while let Some(event) = inbox.events.get(taken).filter(|_| events < TICK_EVENTS_MAX) {
+            (taken, events) = (taken + 1, events + weight(event));
+        }
+        inbox.busy_until = now + Duration::from_micros(event_us * events);
+        Some(inbox.events.drain(..taken))
     }
 
     pub fn set_timer(&mut self, shard: usize, timer: Option<Mono>) {
@@ -186,7 +213,7 @@ impl Machine {
     /// The next timer of each shard that may run and has no scheduled tick.
     pub fn timers(&self) -> impl Iterator<Item = (ShardId, Mono)> {
         let idle = self.inboxes.iter().enumerate().filter(|(_, inbox)| !self.is_paused && !inbox.scheduled);
-        idle.filter_map(|(shard, inbox)| Some(((self.k, shard), inbox.timer?)))
+        idle.filter_map(|(shard, inbox)| Some(((self.k, shard), inbox.timer?.max(inbox.busy_until))))
     }
 
     /// Runs no more ticks after a crash that is not yet handled.
@@ -249,7 +276,7 @@ impl Machine {
     /// Ends the faults of the disk, removes the crash point, and takes no more rare branches.
     pub fn clear_faults(&mut self) {
         self.points.failpoints.disable();
-        self.stalled_until = Mono(0);
+        (self.stalled_until, self.disk_delay) = (Mono(0), Duration::ZERO);
         self.disk.end_faults();
         // The log tries a full disk again after a second by the clock of the disk, which does not run by itself.
         self.disk.advance(Duration::from_secs(1));
@@ -322,10 +349,19 @@ impl Host<'_> {
         self.kernel.at(self.kernel.now() + after, self.machine.task(work));
     }
 
+    /// The disk is given `bytes` to write. Later operations wait for that, if it has a limited rate.
+    pub fn occupy_disk(&mut self, bytes: usize) {
+        if let Some(rate) = self.machine.capacity.disk_bytes_per_second {
+            self.machine.written_at =
+                self.machine.written_at.max(self.kernel.now()) + transfer_time(bytes, rate);
+        }
+    }
+
     /// Draws the time of a disk operation that begins now. A stall prolongs it.
     pub fn disk_time(&mut self, least_us: u64, spread_us: u64) -> Duration {
         let (now, takes_us) = (self.kernel.now(), least_us + self.machine.random.below(spread_us));
-        (now + Duration::from_micros(takes_us)).max(self.machine.stalled_until).since(now)
+        let Machine { written_at, disk_delay, stalled_until, .. } = *self.machine;
+        (now.max(written_at) + Duration::from_micros(takes_us) + disk_delay).max(stalled_until).since(now)
     }
 
     pub fn sync_time(&mut self) -> Duration {

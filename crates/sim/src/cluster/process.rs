@@ -157,13 +157,15 @@ impl Process {
         }
         if out.is_none() {
             host.detect_power_loss();
+        } else {
+            host.machine.schedule_tick(host.kernel, index, Duration::ZERO);
         }
         out
     }
 
     fn handle_events(&mut self, machine: &mut Machine, index: usize, now: Now) -> Option<Effects> {
         let (shard, mut out) = (&mut self.shards[index], Effects::new());
-        machine.begin_tick(index)?.for_each(|event| shard.on_event(now, event, &mut out));
+        machine.begin_tick(now.mono, index)?.for_each(|event| shard.on_event(now, event, &mut out));
         if shard.next_timer().is_some_and(|at| at <= now.mono) {
             shard.on_event(now, Event::Tick, &mut out);
         }

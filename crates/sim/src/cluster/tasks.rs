@@ -14,6 +14,8 @@ pub(crate) enum Task {
     Process { k: usize, incarnation: u64, work: Work },
     /// A shard connects to a shard of a peer, unless there is a link.
     Dial { from: ShardId, to: ShardId },
+    /// A network with a limited rate has sent a packet from one node to another.
+    PacketSent { from: usize, to: usize },
     /// The remaining end of a half-open link learns that it is closed.
     CloseHalfOpen { link: LinkId },
 }

@@ -5,8 +5,8 @@
 use quorate_types::Consistency;
 
 use super::{
-    Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart, Step, changes, combinations,
-    crash_points, datacenters, disks, inspections, relays, watches,
+    Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart, Step, bursts, changes,
+    combinations, crash_points, datacenters, disks, inspections, relays, watches,
 };
 use crate::clocks::ClockError;
 use crate::cluster::{ClusterSpec, KeyspaceSpec, ReadRepairPolicy, Tuning};
@@ -18,6 +18,9 @@ use crate::random::{Stream, Streams, pick};
 pub(super) const HOT_KEYS: u64 = 6;
 /// Kinds of fault that [`one_fault`] knows.
 const KINDS: u64 = 18;
+
+/// The plans of this seed and all later ones have a limited capacity and a burst.
+pub const FIRST_CAPACITY_SEED: u64 = 1_000_000_000;
 
 /// The fixed parameters of a random plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,19 +105,33 @@ const WATCH_STAGES: &[(&str, Stage)] = &[
     ("plan: watchers", watches::watchers),
 ];
 
+/// The stages of a plan with a limited capacity. It has few faults, because most rules for bursts need a healthy cluster.
+const CAPACITY_STAGES: &[(&str, Stage)] = &[
+    ("plan: capacity", bursts::capacity),
+    ("plan: clients", asks),
+    ("plan: atomic", super::atomic::requests),
+    ("plan: burst", bursts::burst),
+    ("plan: repair", repair),
+    ("plan: changes", changes::changes),
+    ("plan: programs", super::programs::requests),
+];
+
 impl Plan {
     /// Whether the plan of a seed has data centres, unless the number of nodes is given: every fifth from 100 on.
     pub fn draws_datacenters(seed: u64) -> bool {
-        seed >= 100 && seed.is_multiple_of(5)
+        (100..FIRST_CAPACITY_SEED).contains(&seed) && seed.is_multiple_of(5)
     }
 
     /// Whether the plan of a seed has watchers: every seventh from 101 on.
     pub fn draws_watchers(seed: u64) -> bool {
-        seed >= 101 && (seed - 101).is_multiple_of(7)
+        (101..FIRST_CAPACITY_SEED).contains(&seed) && (seed - 101).is_multiple_of(7)
     }
 
     /// The plan of a seed.
     pub fn draw(seed: u64, shape: Shape) -> Plan {
+        if seed >= FIRST_CAPACITY_SEED {
+            return Plan::draw_stages(seed, shape, CAPACITY_STAGES);
+        }
         let first =
             if Plan::draws_datacenters(seed) && shape.nodes.is_none() { DATACENTER_STAGES } else { STAGES };
         let last = if Plan::draws_watchers(seed) { WATCH_STAGES } else { &[] };
@@ -278,7 +295,7 @@ fn one_fault(draw: &mut Stream, cluster: &ClusterSpec, kind: u64, clocks: &[u64]
     }
 }
 
-fn cut(draw: &mut Stream, nodes: usize, node: usize, to: usize) -> Cut {
+pub(super) fn cut(draw: &mut Stream, nodes: usize, node: usize, to: usize) -> Cut {
     let mask = 1 + draw.below((1 << nodes) - 1);
     let side = (1..=nodes).filter(|k| mask >> (k - 1) & 1 == 1).collect();
     match draw.below(8) {

@@ -106,6 +106,8 @@ pub enum Fault {
     Rot { node: usize, bits: u64, back: Restart },
     /// The syncs of a disk do not finish for some time.
     Stall { node: usize, ms: u64 },
+    /// Each sync and read of a disk takes `sync_ms` longer for some time.
+    SlowDisk { node: usize, sync_ms: u64, ms: u64 },
     /// A sector of a disk can't be read for some time.
     FailReads {
         node: usize,
@@ -169,6 +171,7 @@ impl Fault {
         "short writes",
         "disk full",
         "disk stalled",
+        "disk slow",
         "disk wiped",
         "disk kept",
         "old disk back",
@@ -214,6 +217,7 @@ impl Fault {
             Fault::ShortWrites { .. } => "short writes",
             Fault::Full { .. } => "disk full",
             Fault::Stall { .. } => "disk stalled",
+            Fault::SlowDisk { .. } => "disk slow",
             Fault::Wipe { .. } => "disk wiped",
             Fault::SaveDisk { .. } => "disk kept",
             Fault::OldDisk { .. } => "old disk back",
@@ -275,6 +279,7 @@ impl Fault {
             | Fault::ShortWrites { .. }
             | Fault::Full { .. }
             | Fault::Stall { .. }
+            | Fault::SlowDisk { .. }
             | Fault::FailReads { .. }
             | Fault::StaleReads { .. }
             | Fault::RotRuns { .. }
@@ -301,6 +306,7 @@ impl Fault {
             | Fault::ShortWrites { node, .. }
             | Fault::Full { node, .. }
             | Fault::Stall { node, .. }
+            | Fault::SlowDisk { node, .. }
             | Fault::Wipe { node, .. }
             | Fault::SaveDisk { node }
             | Fault::OldDisk { node, .. }

@@ -45,6 +45,7 @@ const LIMITS: &[Limit] = &[
     ("keys", 1, MILLION),
     ("writes_percent", 0, 100),
     ("deletes_percent", 0, 100),
+    ("burst.bytes", 0, 4 << 10),
     ("bytes", 0, 16 << 20),
     ("least_us", 0, HOUR_US),
     ("more_us", 0, HOUR_US),
@@ -90,6 +91,13 @@ const LIMITS: &[Limit] = &[
     ("scrub_interval_ms", 2, MS),
     ("changes_bytes_max", 1, 1 << 30),
     ("read_us_most", 1, HOUR_US),
+    ("event_us", 50, 10_000),
+    ("disk_bytes_per_second", 1_000, 1 << 40),
+    ("link_bytes_per_second", 1_000, 1 << 40),
+    ("far_bytes_per_second", 1_000, 1 << 40),
+    ("sync_ms", 0, 60_000),
+    ("work_ms", 1, 20_000),
+    ("started_max", 1, MILLION),
 ];
 
 impl Plan {

@@ -32,6 +32,9 @@ impl Plan {
         for (place, Step { at_ms, act: action }) in (1..).zip(&self.steps) {
             let wrong = |what| PlanInvalid::Step { place, at_ms: *at_ms, what };
             earlier.check(action, &self.cluster).map_err(wrong)?;
+            if matches!(action, Action::Burst(_)) && self.capacity.event_us.is_none() {
+                return Err(wrong("a burst needs capacity.event_us".to_owned()));
+            }
             if let Some(name) =
                 datacenter_of(action).filter(|name| self.datacenters.nodes_in(name).is_empty())
             {
@@ -103,6 +106,7 @@ impl EarlierRequests {
             Action::Change { by, what } => [what.nodes(), vec![*by]].concat(),
             Action::Session(request) => request.ask.retry_by.into_iter().chain([request.ask.by]).collect(),
             Action::Watch { what, .. } => what.check(cluster)?.into_iter().collect(),
+            Action::Burst(burst) => burst.by.clone(),
             Action::Again(_) | Action::Say(_) => Vec::new(),
         };
         self.missing(action).map_or(Ok(()), Err)?;
@@ -272,6 +276,13 @@ mod tests {
         );
         assert!(with("[3, 4]", 3, "").starts_with("invalid cluster: "));
         assert_eq!(with("[3, 4]", 2, cut), "step 1 (at 5 ms): there is no data centre \"mars\"");
+    }
+
+    #[test]
+    fn a_burst_is_refused_if_shards_have_no_limit() {
+        let burst = "[[step]]\nat_ms = 5\ndo.burst = {}";
+        assert_eq!(refused(burst), "step 1 (at 5 ms): a burst needs capacity.event_us");
+        assert_eq!(refused(&format!("capacity.event_us = 500\n{burst}")), "accepted");
     }
 
     #[test]

@@ -15,7 +15,7 @@ use super::recorder::Key;
 use super::requests::{Intent, Op, READER, WRITER, value};
 use super::sessions::circumstances;
 use super::{Run, datacenters, full_disks, full_memory, watches};
-use crate::cluster::{KeyspaceSpec, ReadRepairPolicy};
+use crate::cluster::{Capacity, KeyspaceSpec, ReadRepairPolicy};
 use crate::history::{Event, NodeEventKind, StateTime};
 use crate::plan::{ClientRequest, RequestKind};
 
@@ -33,6 +33,7 @@ impl Run<'_> {
         datacenters::check(&mut self.cx);
         // The requests of the checks follow each other quickly.
         self.cx.cluster.set_round_trip(Duration::ZERO);
+        self.cx.cluster.set_capacity(Capacity::default());
         self.run_for(self.cx.plan.datacenters.round_trip());
         self.check_atomic_keys();
         self.programs.check(&mut self.cx);
@@ -239,7 +240,10 @@ impl Run<'_> {
         let spaces = &self.cx.plan.cluster.keyspaces;
         let is_checked = |key: &&Key| those(&spaces[key.space]) && !is_exempt(&self.cx, key);
         let keys: Vec<Key> = self.cx.recorder.keys.iter().filter(is_checked).cloned().collect();
-        let are_all = spaces.iter().all(&those) && keys.len() == self.cx.recorder.keys.len();
+        // The keys of bursts are not in the history, so only anti-entropy must make their copies equal.
+        let are_all = spaces.iter().all(&those)
+            && keys.len() == self.cx.recorder.keys.len()
+            && !self.cx.plan.has_bursts();
         for key in keys {
             let name = key.name.as_bytes();
             let replicas = self.cx.cluster.replicas_in(key.space, name).into_iter();

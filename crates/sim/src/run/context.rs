@@ -64,6 +64,7 @@ impl<'a> Context<'a> {
             LinkFaults::default(),
         );
         cluster.set_storage(plan.storage);
+        cluster.set_capacity(plan.capacity);
         let begin = cluster.now().mono;
         let mut recorder = Recorder::new(&plan, begin);
         if observer.is_some() {

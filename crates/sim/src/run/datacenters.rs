@@ -96,10 +96,12 @@ fn is_local(cx: &Context<'_>, op: &Op) -> bool {
         && cx.groups_ever_counted(&op.key, op.level, op.by).flatten().all(|k| near.contains(&k))
 }
 
-/// Whether requests may fail without a fault in the plan: at small limits, or by rare branches that close links.
+/// Whether requests may fail without a fault in the plan: at small limits, for lack of capacity, or by rare branches
+/// that close links.
 pub(super) fn has_hidden_faults(cx: &Context<'_>) -> bool {
     let (tuning, usual) = (&cx.plan.cluster.tuning, Tuning::default());
     tuning.rare_branches
+        || !cx.plan.capacity.is_unlimited()
         || tuning.peer_requests_max < usual.peer_requests_max
         || tuning.session_numbers < usual.session_numbers
 }

@@ -122,6 +122,10 @@ impl Faults {
                 cx.cluster.stall_disk(node, Duration::from_millis(ms));
                 (node, ms, |_, _| ())
             }
+            Fault::SlowDisk { node, sync_ms, ms } => {
+                cx.cluster.slow_disk(node, Duration::from_millis(sync_ms));
+                (node, ms, |cluster, k| cluster.slow_disk(k, Duration::ZERO))
+            }
             _ => return processes.replace_data(cx, fault),
         };
         self.ends.push((cx.after(ms), FaultEnd::Disk(fault.name(), node, undo)));

@@ -163,34 +163,33 @@ impl Sent {
     fn program(&self, cx: &Context<'_>, watch: Option<Watch>) -> RequestBody {
         let (key, id) = (self.key.name.as_str(), self.request.id.to_string());
         let command = |words: &[&str]| words.iter().collect::<OwnedArgs>().args().to_instruction();
-        let script = |source: &'static str| {
-            Instruction::Script(Script {
-                source: source.into(),
-                arguments: vec![id.clone().into()],
-                keys: 1,
-                ..Script::default()
-            })
-        };
         let (instructions, writes) = match self.kind {
             Push => (vec![command(&["RPUSH", key, &id]), command(&["PUBLISH", key, &id])], Writes::Usually),
-            ListProgram::Script => (vec![script(PUSH)], Writes::Usually),
-            AbortedScript => (vec![script(PUSH_AND_ABORT)], Writes::Usually),
+            ListProgram::Script => (vec![script(PUSH, &id)], Writes::Usually),
+            AbortedScript => (vec![script(PUSH_AND_ABORT, &id)], Writes::Usually),
             Pop => (vec![command(&["LPOP", key])], Writes::Sometimes),
             Drain => {
                 (vec![command(&["LRANGE", key, "0", "-1"]), command(&["DEL", key])], Writes::OnlyDeletes)
             }
         };
-        let program = Box::new(Program {
-            instructions,
-            watch,
-            writes,
-            may_write: true,
-            may_publish: true,
-            needs_upgrade: true,
-        });
+        let program = program(instructions, watch, writes);
         let keyspace = cx.plan.cluster.keyspaces[self.key.space].id();
         RequestBody::Program { keyspace, key: Some(key.to_owned().into()), program }
     }
+}
+
+fn script(source: &'static str, argument: &str) -> Instruction {
+    let arguments = vec![argument.to_owned().into()];
+    Instruction::Script(Script { source: source.into(), arguments, keys: 1, ..Script::default() })
+}
+
+fn program(instructions: Vec<Instruction>, watch: Option<Watch>, writes: Writes) -> Box<Program> {
+    Box::new(Program { instructions, watch, writes, may_write: true, may_publish: true, needs_upgrade: true })
+}
+
+/// A script that pushes an element.
+pub(super) fn push_script() -> Box<Program> {
+    program(vec![script(PUSH, "")], None, Writes::Usually)
 }
 
 fn read(cx: &Context<'_>, key: &Key) -> RequestBody {

@@ -3,13 +3,14 @@
 //! `CHAOS_SEED=17 cargo test -p quorate-sim --test sim chaos` runs one seed, `CHAOS_SEEDS=500` that many, from
 //! `CHAOS_FROM=1000` on. `CHAOS_FIRST=1` stops at the first failure, `CHAOS_MS=100000` sets the duration of each run.
 //! `CHAOS_DATACENTERS=1` runs only the seeds whose plans have data centres, and `CHAOS_WATCHES=1` those with watchers.
+//! `CHAOS_CAPACITY=1` runs the seeds whose plans have a limited capacity and a burst.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use quorate_sim::plan::{Fault, Plan, Shape};
+use quorate_sim::plan::{FIRST_CAPACITY_SEED, Fault, Plan, Shape};
 use quorate_sim::run::run;
-use quorate_sim::sometimes::{OF_DATACENTERS, OF_WATCHERS};
+use quorate_sim::sometimes::{OF_BURSTS, OF_DATACENTERS, OF_WATCHERS};
 use quorate_sim::sweep::Sweep;
 
 use crate::number;
@@ -40,7 +41,8 @@ fn sweep_from(next: &AtomicUsize, seeds: &[u64]) -> Sweep {
 #[test]
 fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_holds() {
     let one = number("CHAOS_SEED");
-    let from = one.or(number("CHAOS_FROM")).unwrap_or(1);
+    let offset = number("CHAOS_CAPACITY").map_or(0, |_| FIRST_CAPACITY_SEED);
+    let from = one.unwrap_or(offset + number("CHAOS_FROM").unwrap_or(1));
     let count = if one.is_some() { 1 } else { number("CHAOS_SEEDS").unwrap_or(SEEDS) };
     let only_datacenters = number("CHAOS_DATACENTERS").is_some();
     let only_watchers = number("CHAOS_WATCHES").is_some();
@@ -65,6 +67,10 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
     if one.is_none() && count >= SEEDS_FOR_ALL_EVENTS {
         let needs_datacenters = |name| OF_DATACENTERS.contains(&name) || name == "data centre cut off";
         let is_expected = |name| {
+            let needs_capacity = OF_BURSTS.contains(&name) || name == "disk slow";
+            if needs_capacity || from >= FIRST_CAPACITY_SEED {
+                return needs_capacity && from >= FIRST_CAPACITY_SEED;
+            }
             needs_datacenters(name) == only_datacenters
                 && OF_WATCHERS.contains(&name) == only_watchers
                 && !RARE.contains(&name)

@@ -1,0 +1,95 @@
+//! Bursts of load, and the stages of random plans with a limited capacity.
+
+use quorate_types::Consistency;
+use serde::{Deserialize, Serialize};
+
+use super::draw::cut;
+use super::{Action, Fault, Plan, Step};
+use crate::cluster::Tuning;
+use crate::history::text;
+use crate::random::{Stream, pick};
+
+/// More requests at once than the cluster can take, each for a key of its own in the first keyspace.
+///
+/// The capacity for such requests is measured before the burst, and again after it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct Burst {
+    /// The operation of its requests.
+    pub what: BurstKind,
+    /// The level of gets and puts.
+    #[serde(with = "text")]
+    pub level: Consistency,
+    /// The size of the values of puts.
+    pub bytes: usize,
+    /// Its size, as the time that its requests take at the measured capacity.
+    pub work_ms: u64,
+    /// The requests that its clients start at one shard at a time; `None`: as many as the budget of a server allows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub started_max: Option<usize>,
+    /// The nodes that receive the requests; empty: all.
+    pub by: Vec<usize>,
+}
+
+impl Default for Burst {
+    /// As many puts at QUORUM as arrive in half a second at ten times the capacity.
+    fn default() -> Burst {
+        let (what, level) = (BurstKind::Put, Consistency::Quorum);
+        Burst { what, level, bytes: 0, work_ms: 5_000, started_max: None, by: Vec::new() }
+    }
+}
+
+/// The operation of the requests of a burst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum BurstKind {
+    /// Read a key.
+    Get,
+    /// Write a value.
+    Put,
+    /// Add one to a counter, as a Redis client does.
+    Increment,
+    /// Run a script that pushes to a list.
+    Script,
+}
+
+impl Plan {
+    pub(crate) fn has_bursts(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step.act, Action::Burst(_)))
+    }
+}
+
+/// Slow shards, disks and links. The limits are those of a real node, because small ones refuse requests without any load.
+pub(super) fn capacity(draw: &mut Stream, plan: &mut Plan) {
+    let (sync_us_most, turn_us) = (pick(draw, &[200, 2_000]), pick(draw, &[0, 20, 300]));
+    plan.cluster.tuning = Tuning { sync_us_most, turn_us, ..Tuning::default() };
+    plan.cluster.keyspaces.truncate(1);
+    // The requests of a burst grow with the number of shards, and so does the time of a run.
+    plan.cluster.shards = pick(draw, &[1, 1, 1, 2]);
+    plan.capacity.event_us = Some(pick(draw, &[100, 120]));
+    plan.capacity.disk_bytes_per_second = pick(draw, &[None, Some(1 << 20), Some(10 << 20)]);
+    plan.capacity.link_bytes_per_second = pick(draw, &[None, Some(1 << 20), Some(10 << 20)]);
+}
+
+/// One burst. Half of the plans have a fault while it lasts.
+pub(super) fn burst(draw: &mut Stream, plan: &mut Plan) {
+    use BurstKind::{Get, Increment, Put, Script};
+    let burst = Burst {
+        what: pick(draw, &[Get, Put, Put, Increment, Increment, Script]),
+        bytes: pick(draw, &[0, 0, 1_000]),
+        work_ms: 3_000,
+        ..Burst::default()
+    };
+    let at_ms = draw.below(plan.run_ms.div_ceil(4));
+    plan.steps.push(Step { at_ms, act: Action::Burst(burst) });
+    let (nodes, node, ms) = (plan.cluster.nodes, plan.random_node(draw), 100 + draw.below(3_000));
+    let fault = match draw.below(8) {
+        0 | 1 => Fault::Cut { ways: cut(draw, nodes, node, 1 + node % nodes), ms, flap_ms: 0 },
+        2 => Fault::Stall { node, ms },
+        3 => Fault::SlowDisk { node, sync_ms: pick(draw, &[30, 300, 1_200]), ms },
+        _ => return,
+    };
+    plan.add_fault(at_ms + 500 + draw.below(2_000), fault);
+}
