@@ -82,6 +82,12 @@ pub trait Liveness {
         false
     }
 
+    /// Until when a request for `partition` that was `sent` to `node` at that time may have waited in the queue of its link.
+    /// That is the present, until the link answers only later messages. `None`: nothing is known.
+    fn queued_until(&self, _node: NodeId, _partition: PartitionId, _sent: Mono) -> Option<Mono> {
+        None
+    }
+
     /// The time within which `node` answers 99 of 100 reads; `None`: use what the coordinator measured itself.
     fn read_p99(&self, node: NodeId) -> Option<std::time::Duration>;
 }

@@ -8,6 +8,7 @@
 //! - no client waits for a forward, and its acknowledgement counts for no level;
 //! - a write that was forwarded is passed on only within its new data centre;
 //! - forwards use at most half of `link_outstanding_bytes_max`, which leaves room for clients. Further ones become hints;
+//! - a forward waits for as long as its link answers earlier writes. As a hint it would join the same queue a second time;
 //! - forwards in flight are only in memory. After a crash, anti-entropy makes up for them.
 
 use std::collections::BTreeMap;

@@ -11,6 +11,7 @@ pub(crate) mod inbound;
 pub(crate) mod links;
 pub(crate) mod liveness;
 pub(crate) mod outbound;
+mod progress;
 mod rooms;
 
 use std::time::Duration;
@@ -67,6 +68,10 @@ impl Liveness for Peers {
 
     fn is_alive(&self, node: NodeId) -> bool {
         self.detector.is_alive(node)
+    }
+
+    fn queued_until(&self, node: NodeId, partition: PartitionId, sent: Mono) -> Option<Mono> {
+        Some(self.links.find(node, partition)?.1.overtaken_at(sent).unwrap_or(self.detector.now()))
     }
 
     /// `None`: the coordinator measures its own reads, queueing on this side included, which pings do not show.
@@ -192,6 +197,13 @@ impl Peers {
         out.sends.push((link, PeerMessage::Pong { number, wall_ms }));
     }
 
+    pub(crate) fn on_pong(&mut self, now: Now, link: LinkId, number: u64, wall_ms: u64) {
+        if let Some((sent, outbound)) = self.detector.ping_sent(link, number).zip(self.links.outbound(link)) {
+            outbound.on_pong(now.mono, sent);
+        }
+        self.detector.on_pong(self.detector.clocks().by_own_clock(now), link, number, wall_ms);
+    }
+
     pub(crate) fn outbound_to(
         &mut self,
         node: NodeId,
@@ -270,7 +282,7 @@ impl Peers {
         let RemoteRead { to, partition, if_behind, sent, trace } = read;
         let Some((link, outbound)) = self.links.to(to, partition) else { return false };
         let trace = trace.filter(|_| outbound.takes_traces());
-        let id = outbound.on_read_sent(sent);
+        let id = outbound.on_read_sent(self.detector.now(), sent);
         // The complement of the tag marks that all replicas are read, so that an incomplete one answers too.
         // Older peers are never incomplete.
         let is_marked = if_behind == IfBehind::Answer && outbound.speaks(PROTOCOL_REPAIR);
@@ -283,6 +295,6 @@ impl Peers {
     /// Read `id` of `link` is answered. Returns the peer and who waits for it, unless it has ended before.
     pub(crate) fn take_read(&mut self, link: LinkId, id: u64) -> Option<(NodeId, ReadKind)> {
         let outbound = self.links.outbound(link)?;
-        Some((outbound.node(), outbound.on_read_answered(id)?))
+        Some((outbound.node(), outbound.on_read_answered(self.detector.now(), id)?))
     }
 }

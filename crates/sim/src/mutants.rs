@@ -7,10 +7,10 @@
 use std::fmt;
 
 use quorate_types::mutants as cluster;
-use quorate_types::mutants::{datacenters, programs, watches};
+use quorate_types::mutants::{datacenters, load, programs, watches};
 use quorate_wal::mutants as log;
 
-use crate::plan::{Plan, Shape};
+use crate::plan::{FIRST_CAPACITY_SEED, Plan, Shape};
 #[doc(hidden)]
 pub use crate::released::mutants::*;
 use crate::run::{Report, run};
@@ -31,6 +31,8 @@ pub enum Mutant {
     Datacenters(datacenters::Mutant),
     /// Of watches.
     Watches(watches::Mutant),
+    /// Of the behaviour under load.
+    Load(load::Mutant),
     /// Of the log.
     Log(log::Mutant),
 }
@@ -52,7 +54,7 @@ const OF_THE_LOG: &[log::Mutant] = &[
 ];
 
 impl Mutant {
-    /// All of the cluster, of programs, of data centres and of watches, and [`OF_THE_LOG`].
+    /// All of the cluster, of programs, of data centres, of watches and of load, and [`OF_THE_LOG`].
     pub fn all() -> Vec<Mutant> {
         let of_the_cluster = cluster::Mutant::ALL.iter().copied().map(Mutant::Cluster);
         let of_programs = programs::Mutant::ALL.iter().copied().map(Mutant::Programs);
@@ -61,13 +63,14 @@ impl Mutant {
             .chain(of_programs)
             .chain(of_datacenters)
             .chain(watches::Mutant::ALL.iter().copied().map(Mutant::Watches))
+            .chain(load::Mutant::ALL.iter().copied().map(Mutant::Load))
             .chain(OF_THE_LOG.iter().copied().map(Mutant::Log))
             .collect()
     }
 
-    /// Whether it needs data centres or watchers. Few random plans have those, so a scenario must find it.
+    /// Whether it needs data centres, watchers or load. Few random plans have those, so a scenario must find it.
     pub fn needs_scenario(self) -> bool {
-        matches!(self, Mutant::Datacenters(_) | Mutant::Watches(_))
+        matches!(self, Mutant::Datacenters(_) | Mutant::Watches(_) | Mutant::Load(_))
     }
 
     /// Runs `plan` with only this bug.
@@ -77,6 +80,7 @@ impl Mutant {
             Mutant::Programs(mutant) => programs::with(Some(mutant), || run(plan)),
             Mutant::Datacenters(mutant) => datacenters::with(Some(mutant), || run(plan)),
             Mutant::Watches(mutant) => watches::with(Some(mutant), || run(plan)),
+            Mutant::Load(mutant) => load::with(Some(mutant), || run(plan)),
             Mutant::Log(mutant) => log::with(Some(mutant), || run(plan)),
         }
     }
@@ -89,6 +93,7 @@ impl fmt::Display for Mutant {
             Mutant::Programs(mutant) => write!(f, "{mutant:?}"),
             Mutant::Datacenters(mutant) => write!(f, "{mutant:?}"),
             Mutant::Watches(mutant) => write!(f, "{mutant:?}"),
+            Mutant::Load(mutant) => write!(f, "{mutant:?}"),
             Mutant::Log(mutant) => write!(f, "wal::{mutant:?}"),
         }
     }
@@ -116,10 +121,11 @@ pub enum Search {
     Ours(u64),
 }
 
-/// Searches for `mutant` in the seeds of a range, in plans that have data centres or watchers only if it needs them.
+/// Searches for `mutant` in the seeds of a range, in plans that have data centres, watchers or load only if it needs them.
 pub fn search(mutant: Mutant, range: u64, seeds_max: u64) -> Search {
     let draw = if mutant.needs_scenario() { Plan::draw } else { Plan::draw_basic };
-    let seeds = ((range + 1) * RANGE..).filter(|seed| match mutant {
+    let offset = if matches!(mutant, Mutant::Load(_)) { FIRST_CAPACITY_SEED } else { 0 };
+    let seeds = (offset + (range + 1) * RANGE..).filter(|seed| match mutant {
         Mutant::Datacenters(_) => Plan::draws_datacenters(*seed),
         Mutant::Watches(_) => Plan::draws_watchers(*seed),
         _ => true,

@@ -288,3 +288,16 @@ pub mod watches {
         ExpiryChangeDropped: "a change of only the expiry is not reported",
     }
 }
+
+/// Bugs that show only under load.
+pub mod load {
+    mutants! {
+        #[non_exhaustive]
+        QueuedWritesGivenUp: "a write is given up and sent again as a hint while its link still answers earlier ones",
+        LateAnswersIgnored: "the answers to writes that were given up do not count as progress of their link",
+        LargeForwardBatches: "a batch of forwards is so large that its peer looks silent until it has arrived",
+        QueuedPhaseRepeated: "a phase of a round is repeated while its messages still wait in queues",
+        RecoveryRoundsFlood: "a replica begins the rounds for thousands of abandoned promises at once",
+        ProgramsNotProlonged: "a program whose outcome is open at its deadline gets no more time",
+    }
+}

@@ -23,7 +23,7 @@ use crate::peers::Peers;
 use crate::replica::LocalReplica;
 use crate::topology::ShardTopology;
 
-/// A write becomes a hint within this time. A version that is older was chosen by a client.
+/// A write becomes a hint within this time, apart from its wait in the queue of a link. A version that is older was chosen by a client.
 const HINT_DELAY_MS_MAX: u64 = 60_000;
 
 /// This shard's hints for one remote node.
@@ -43,6 +43,8 @@ pub(crate) struct Lag {
     /// stands for all nodes.
     dropped: BTreeMap<Option<NodeId>, u64>,
     has_restarted: bool,
+    /// The longest time for which a write was in flight.
+    in_flight_ms_max: u64,
     /// The start of this process, or the oldest hint that it has found if that is older.
     started_ms: Option<u64>,
     /// As of when the buckets that each shard of this node compares were identical.
@@ -76,6 +78,9 @@ impl Job for Lag {
         if !cx.topology.current().has_datacenters() {
             return;
         }
+        if let Some(sent) = cx.peers.links().oldest_writes().map(|(_, sent)| sent).min() {
+            self.in_flight_ms_max = self.in_flight_ms_max.max(cx.now.mono.since(sent).as_millis() as u64);
+        }
         // The hints of a replaced disk are gone too.
         if has_restarted || !cx.topology.active().behind.is_empty() {
             self.on_dropped(cx, None);
@@ -93,7 +98,8 @@ impl Job for Lag {
     fn on_result(&mut self, cx: &mut Context, replica: &mut LocalReplica, result: &JobResult) {
         match *result {
             JobResult::RemoteHintKept { target, written_ms } => {
-                let delay_ms = cx.now.wall_ms.saturating_sub(written_ms).min(HINT_DELAY_MS_MAX);
+                let delay_ms =
+                    cx.now.wall_ms.saturating_sub(written_ms).min(HINT_DELAY_MS_MAX + self.in_flight_ms_max);
                 let since_ms = cx.now.wall_ms - delay_ms;
                 let hinted = self.hinted.entry(target).or_insert(Hinted { since_ms, delay_ms });
                 *hinted = Hinted {

@@ -30,7 +30,7 @@ impl Peers {
         else {
             return false;
         };
-        let (id, tag) = (outbound.on_read_sent(sent), outbound.tag());
+        let (id, tag) = (outbound.on_read_sent(self.detector.now(), sent), outbound.tag());
         match last_message(link, out) {
             Some(PeerMessage::ProposeCombined { tag: their_tag, proposals })
                 if *their_tag == tag

@@ -144,12 +144,17 @@ impl Links {
         Some((*link, outbound))
     }
 
-    /// The same, if the peer speaks `protocol`.
-    pub(crate) fn speaking_to(&self, peer: NodeId, partition: PartitionId, protocol: u16) -> Option<LinkId> {
+    /// The same, for reading only.
+    pub(crate) fn find(&self, peer: NodeId, partition: PartitionId) -> Option<&(LinkId, Outbound<Waiter>)> {
         let at = self.routes.binary_search_by_key(&peer, |route| route.peer).ok()?;
         let links = &self.routes[at].links;
         let entry = (*links.get(partition.shard(links.len().max(1)))?)?;
-        let (link, outbound) = self.outbound[entry.slot].as_ref()?;
+        self.outbound[entry.slot].as_ref()
+    }
+
+    /// The same, if the peer speaks `protocol`.
+    pub(crate) fn speaking_to(&self, peer: NodeId, partition: PartitionId, protocol: u16) -> Option<LinkId> {
+        let (link, outbound) = self.find(peer, partition)?;
         outbound.speaks(protocol).then_some(*link)
     }
 

@@ -179,6 +179,11 @@ impl FailureDetector {
         self.last_tick = Some(now.max(self.last_tick.unwrap_or(now)));
     }
 
+    /// The time of the event that is being handled.
+    pub(crate) fn now(&self) -> Mono {
+        self.last_tick.unwrap_or(Mono(0))
+    }
+
     pub(crate) fn on_outbound_up(&mut self, now: Mono, link: LinkId, peer: LinkPeer) {
         let state = LinkState {
             peer: peer.node,
@@ -227,6 +232,14 @@ impl FailureDetector {
             }
             _ => false,
         }
+    }
+
+    /// When the ping with this number was first sent, if it is not answered yet.
+    pub(crate) fn ping_sent(&self, link: LinkId, number: u64) -> Option<Mono> {
+        self.links
+            .get(&link)
+            .filter(|state| state.ping == number && !state.answered)
+            .map(|state| state.pinged)
     }
 
     pub(crate) fn on_pong(&mut self, now: Now, link: LinkId, number: u64, wall_ms: u64) {

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - batches are numbered from 1 within the link's epoch, without gaps; each is sent once;
 //! - every write accepted by [`Outbound::push`] gets exactly one result: acknowledged, refused, or lost (the link
-//!   ended, or no answer came in time);
+//!   ended, or for too long it answered neither this write nor anything [before it](super::progress));
 //! - an acknowledgement of another epoch, or of a batch that was never sent or already has its result, is ignored;
 //! - outstanding requests are limited in bytes and in batches: above that the peer counts as overloaded.
 
@@ -18,12 +18,15 @@ use quorate_wire::{
 };
 
 use super::inbound;
+use super::progress::Progress;
 use crate::config::ShardLimits;
 use crate::event::{LinkId, LinkPeer};
 use crate::waiter::{PendingRead, ReadKind};
 
 /// A batch is closed when its keys and values reach this many bytes: far below the frame limit.
 const BATCH_BYTES: usize = 2 << 20;
+/// The same for forwards. A peer answers only whole batches, so one that takes seconds on a slow link makes it look silent.
+const FORWARD_BATCH_BYTES: usize = 64 << 10;
 /// A batch is closed when it has this many writes.
 const BATCH_WRITES: usize = 8_192;
 /// An acknowledgement may come this much later than its writes' deadlines.
@@ -70,9 +73,14 @@ pub(crate) struct Outbound<W> {
     batches: usize,
     bytes: usize,
     writes: u64,
-    reads: BTreeMap<u64, PendingRead>,
+    /// Each with the time at which it was sent.
+    reads: BTreeMap<u64, (PendingRead, Mono)>,
     /// The id of the next read. Ids are never reused, so a duplicate answer finds nothing.
     next_read: u64,
+    progress: Progress,
+    /// The highest batch number and read id that were given up.
+    expired_batch: u64,
+    expired_read: u64,
 }
 
 impl<W: Copy> Outbound<W> {
@@ -96,6 +104,9 @@ impl<W: Copy> Outbound<W> {
             writes: 0,
             reads: BTreeMap::new(),
             next_read: 1,
+            progress: Progress::default(),
+            expired_batch: 0,
+            expired_read: 0,
         }
     }
 
@@ -132,7 +143,9 @@ impl<W: Copy> Outbound<W> {
     #[inline]
     pub(crate) fn push(&mut self, now: Mono, write: ReplicaWrite, waiter: W, trace: Option<&Trace>) {
         let bytes = sent_bytes(&write);
-        if self.open_bytes + bytes > BATCH_BYTES || self.open.writes.len() >= BATCH_WRITES {
+        let mut bytes_max = if write.purpose == Purpose::Forward { FORWARD_BATCH_BYTES } else { BATCH_BYTES };
+        mutant!(load::LargeForwardBatches => bytes_max = BATCH_BYTES);
+        if self.open_bytes + bytes > bytes_max || self.open.writes.len() >= BATCH_WRITES {
             self.close(now);
         }
         self.open_bytes += bytes;
@@ -188,9 +201,14 @@ impl<W: Copy> Outbound<W> {
     }
 
     /// Acknowledgements and refusals from the peer.
-    pub(crate) fn on_acks(&mut self, acks: Acks, settled: &mut Vec<Settled<W>>) {
+    pub(crate) fn on_acks(&mut self, now: Mono, acks: Acks, settled: &mut Vec<Settled<W>>) {
         if acks.epoch != self.epoch {
             return;
+        }
+        let numbers =
+            acks.ranges.iter().map(|range| range.first).chain(acks.partial.iter().map(|it| it.batch));
+        if let Some(sent) = numbers.filter_map(|batch| self.sent_at(batch)).min() {
+            self.progress.on_answer(now, sent);
         }
         for range in acks.ranges {
             self.on_range(range, settled);
@@ -199,6 +217,13 @@ impl<W: Copy> Outbound<W> {
             self.on_partial(partial, settled);
         }
         self.forget_settled();
+    }
+
+    /// When a batch that may still be answered was sent. One that was given up still holds up all that wait now.
+    fn sent_at(&self, batch: u64) -> Option<Mono> {
+        let waiting = || self.sent.get(usize::try_from(batch.checked_sub(self.first)?).ok()?)?.as_ref();
+        mutant!(load::LateAnswersIgnored => return waiting().map(|batch| batch.opened));
+        waiting().map(|batch| batch.opened).or((batch <= self.expired_batch).then_some(Mono(0)))
     }
 
     fn on_range(&mut self, range: BatchRange, settled: &mut Vec<Settled<W>>) {
@@ -246,34 +271,58 @@ impl<W: Copy> Outbound<W> {
     /// Gives up writes and reads that were not answered in time. Returns the reads.
     pub(crate) fn expire(&mut self, now: Mono, settled: &mut Vec<Settled<W>>) -> Vec<PendingRead> {
         for at in 0..self.sent.len() {
-            let expired = self.sent[at].as_ref().is_some_and(|batch| batch.expires <= now);
-            if expired && let Some(batch) = self.take(self.first + at as u64) {
+            let (number, Some(batch)) = (self.first + at as u64, &self.sent[at]) else { continue };
+            let mut is_overdue = self.progress.is_overdue(now, batch.opened, batch.expires);
+            mutant!(load::QueuedWritesGivenUp => is_overdue = batch.expires <= now);
+            if is_overdue && let Some(batch) = self.take(number) {
+                self.expired_batch = self.expired_batch.max(number);
                 settled.extend(batch.waiters.into_iter().map(|waiter| (waiter, WriteResult::Lost)));
             }
         }
         self.forget_settled();
-        self.reads.extract_if(.., |_, read| read.deadline <= now).map(|(_, read)| read).collect()
+        let overdue = self.reads.extract_if(.., |_, (read, sent)| match read.kind {
+            // A client waits for these, and nothing is sent again in their place.
+            ReadKind::Confirm(_) | ReadKind::Dot(_) => read.deadline <= now,
+            _ => self.progress.is_overdue(now, *sent, read.deadline),
+        });
+        overdue
+            .inspect(|(id, _)| self.expired_read = self.expired_read.max(*id))
+            .map(|(_, (read, _))| read)
+            .collect()
+    }
+
+    /// Since when a request that was `sent` at that time is certainly not in the queue of this link any more.
+    pub(crate) fn overtaken_at(&self, sent: Mono) -> Option<Mono> {
+        self.progress.overtaken_at(sent)
+    }
+
+    /// A ping that was `sent` at that time is answered.
+    pub(crate) fn on_pong(&mut self, now: Mono, sent: Mono) {
+        self.progress.on_answer(now, sent);
     }
 
     /// The link ended: all writes without a result are lost. Returns the unanswered reads.
-    pub(crate) fn lose(mut self, now: Mono, settled: &mut Vec<Settled<W>>) -> BTreeMap<u64, PendingRead> {
+    pub(crate) fn lose(mut self, now: Mono, settled: &mut Vec<Settled<W>>) -> Vec<PendingRead> {
         self.close(now);
         let waiters = self.sent.into_iter().flatten().flat_map(|batch| batch.waiters);
         settled.extend(waiters.map(|waiter| (waiter, WriteResult::Lost)));
-        self.reads
+        self.reads.into_values().map(|(read, _)| read).collect()
     }
 
     /// Registers a read. Returns the id to send it with.
-    pub(crate) fn on_read_sent(&mut self, read: PendingRead) -> u64 {
+    pub(crate) fn on_read_sent(&mut self, now: Mono, read: PendingRead) -> u64 {
         let id = self.next_read;
         self.next_read += 1;
-        self.reads.insert(id, read);
+        self.reads.insert(id, (read, now));
         id
     }
 
     /// The read that `id` answers, if it was sent on this link and is not answered yet.
-    pub(crate) fn on_read_answered(&mut self, id: u64) -> Option<ReadKind> {
-        self.reads.remove(&id).map(|read| read.kind)
+    pub(crate) fn on_read_answered(&mut self, now: Mono, id: u64) -> Option<ReadKind> {
+        let read = self.reads.remove(&id);
+        let sent = read.map(|(_, sent)| sent).or((id <= self.expired_read).then_some(Mono(0)))?;
+        self.progress.on_answer(now, sent);
+        read.map(|(read, _)| read.kind)
     }
 
     /// The number of unanswered writes and reads.

@@ -269,7 +269,7 @@ impl Shard {
         self.watches.on_link_lost(&mut self.shared.context(now, out), &self.replica, from);
         let reads = gone.lose(now.mono, &mut self.settled);
         self.dispatch_settled(now, from, out);
-        for read in reads.into_values() {
+        for read in reads {
             self.requests.fail_read(&mut self.shared.context(now, out), from, read);
         }
         self.dispatch_outcomes(now, out);
@@ -309,9 +309,8 @@ impl Shard {
         let (cx, replica) = (&mut self.shared.context(now, out), &mut self.replica);
         match message {
             PeerMessage::Pong { number, wall_ms } => {
-                let detector = cx.peers.detector_mut();
-                detector.on_pong(detector.clocks().by_own_clock(now), link, number, wall_ms);
-                if detector.are_clocks_compared() {
+                cx.peers.on_pong(now, link, number, wall_ms);
+                if cx.peers.detector().are_clocks_compared() {
                     cx.clock.begin(now.mono);
                 }
                 self.requests.on_pong(cx, peer.node);
@@ -320,7 +319,7 @@ impl Shard {
             PeerMessage::Acks(acks) => {
                 self.jobs.hints.handoff_mut().on_credit(peer.node, acks.credit_bytes);
                 if let Some(outbound) = cx.peers.outbound(link) {
-                    outbound.on_acks(acks, &mut self.settled);
+                    outbound.on_acks(now.mono, acks, &mut self.settled);
                 }
                 self.dispatch_settled(now, peer.node, out);
             }

@@ -52,7 +52,7 @@ fn acks(ranges: &[(u64, u64)]) -> Acks {
 
 fn settle(link: &mut Outbound<u32>, acks: Acks) -> Vec<Settled<u32>> {
     let mut settled = Vec::new();
-    link.on_acks(acks, &mut settled);
+    link.on_acks(Mono(0), acks, &mut settled);
     settled
 }
 
@@ -130,30 +130,94 @@ fn what_nobody_answers_is_lost_after_its_deadline_and_holds_nobody_back() {
     assert_eq!(settle(&mut link, acks(&[(1, 1)])), [], "too late");
 }
 
+fn ms(ms: u64) -> Mono {
+    Mono(ms * 1_000_000)
+}
+
+/// Sends batch n at n tenths of a second, with the waiter n.
+fn link_with_batches(count: u32) -> Outbound<u32> {
+    let mut link = link();
+    for batch in 1..=count {
+        let now = ms(100 * u64::from(batch));
+        link.push(now, write(10), batch, None);
+        link.flush(now, LINK, &mut Vec::new());
+    }
+    link
+}
+
+fn lost_by(link: &mut Outbound<u32>, now: Mono) -> Vec<u32> {
+    let mut lost = Vec::new();
+    link.expire(now, &mut lost);
+    lost.into_iter().map(|(waiter, _)| waiter).collect()
+}
+
+#[test]
+fn the_timeout_of_a_batch_counts_from_the_last_answer_to_an_earlier_one() {
+    let mut link = link_with_batches(4);
+    link.on_acks(ms(1_000), acks(&[(1, 1)]), &mut Vec::new());
+    link.on_acks(ms(2_000), acks(&[(3, 3)]), &mut Vec::new());
+    assert_eq!([2_499, 2_500, 3_499, 3_500].map(|at| lost_by(&mut link, ms(at))), [&[][..], &[2], &[], &[4]]);
+}
+
+#[test]
+fn the_answer_to_a_batch_that_was_given_up_shows_progress_too() {
+    let mut link = link_with_batches(2);
+    assert_eq!(lost_by(&mut link, ms(1_600)), [1]);
+    link.on_acks(ms(1_650), acks(&[(1, 1)]), &mut Vec::new());
+    assert_eq!([3_149, 3_150].map(|at| lost_by(&mut link, ms(at))), [&[][..], &[2]]);
+}
+
+#[test]
+fn a_request_is_overtaken_by_the_first_later_answer_that_no_earlier_one_follows() {
+    let mut link = link_with_batches(4);
+    let mut answer = |at, batch| {
+        link.on_acks(ms(at), acks(&[(batch, batch)]), &mut Vec::new());
+        link.overtaken_at(ms(250))
+    };
+    let overtaken = [answer(500, 1), answer(600, 3), answer(700, 2), answer(800, 4)];
+    assert_eq!(overtaken, [None, Some(ms(600)), None, Some(ms(800))]);
+    link.on_pong(ms(900), ms(850));
+    assert_eq!(link.overtaken_at(ms(250)), Some(ms(800)));
+}
+
+#[test]
+fn a_proposal_waits_behind_earlier_writes_but_the_request_for_a_dot_does_not() {
+    let mut link = link_with_batches(1);
+    let [proposal, dot] = [ReadKind::Proposal(ReadHandle::from_raw(5)), ReadKind::Dot(1)]
+        .map(|kind| PendingRead { deadline: ms(450), kind });
+    link.on_read_sent(ms(200), proposal);
+    link.on_read_sent(ms(200), dot);
+    link.on_acks(ms(400), acks(&[(1, 1)]), &mut Vec::new());
+    let expired = [450, 649, 650].map(|at| link.expire(ms(at), &mut Vec::new()));
+    assert_eq!(expired, [&[dot][..], &[], &[proposal]]);
+}
+
 #[test]
 fn a_lost_link_loses_what_was_sent_and_what_was_about_to_be() {
     let mut link = link();
     send(&mut link, &[1]);
     link.push(Mono(0), write(1), 2, None);
     let read = PendingRead { deadline: Mono(9), kind: ReadKind::Key(ReadHandle::from_raw(5)) };
-    let ids = [link.on_read_sent(read), link.on_read_sent(read)];
-    assert_eq!(link.on_read_answered(ids[0]), Some(read.kind));
-    assert_eq!(link.on_read_answered(ids[0]), None, "a doubled answer");
+    let ids = [link.on_read_sent(Mono(0), read), link.on_read_sent(Mono(0), read)];
+    assert_eq!(link.on_read_answered(Mono(0), ids[0]), Some(read.kind));
+    assert_eq!(link.on_read_answered(Mono(0), ids[0]), None, "a doubled answer");
     let mut lost = Vec::new();
     let reads = link.lose(Mono(0), &mut lost);
     assert_eq!(lost, [(1, WriteResult::Lost), (2, WriteResult::Lost)]);
-    assert_eq!(reads, BTreeMap::from([(ids[1], read)]));
+    assert_eq!(reads, [read]);
 }
 
 #[test]
 fn a_read_that_was_never_answered_is_forgotten_after_its_deadline() {
     let mut link = link();
-    let id =
-        link.on_read_sent(PendingRead { deadline: Mono(9), kind: ReadKind::Key(ReadHandle::from_raw(5)) });
+    let id = link.on_read_sent(
+        Mono(0),
+        PendingRead { deadline: Mono(9), kind: ReadKind::Key(ReadHandle::from_raw(5)) },
+    );
     link.expire(Mono(8), &mut Vec::new());
     assert_eq!(link.in_flight(), 1);
     link.expire(Mono(9), &mut Vec::new());
-    assert_eq!((link.in_flight(), link.on_read_answered(id)), (0, None));
+    assert_eq!((link.in_flight(), link.on_read_answered(Mono(0), id)), (0, None));
 }
 
 #[test]
@@ -190,10 +254,10 @@ proptest! {
                     pushed += a as u32;
                     link.flush(Mono(0), LINK, &mut Vec::new());
                 }
-                1 => link.on_acks(acks(&[(a, b)]), &mut settled),
+                1 => link.on_acks(Mono(0), acks(&[(a, b)]), &mut settled),
                 _ => {
                     let partial = vec![PartialBatch { batch: a, refused: vec![(b as u32, Refusal::NotReplica)] }];
-                    link.on_acks(Acks { partial, ..acks(&[]) }, &mut settled);
+                    link.on_acks(Mono(0), Acks { partial, ..acks(&[]) }, &mut settled);
                 }
             }
         }
