@@ -30,6 +30,7 @@
 //! - a key has one round at a time here, for up to 16 requests in the order of their arrival. It begins again when the
 //!   replicas of the key change, so that promises need not move with a partition;
 //! - every answer rests on a record that a majority holds, even the answer that a condition is false (CASSANDRA-12126);
+//! - a phase does not time out while its messages may still be queued: another attempt would only join the same queues;
 //! - a failure is `Indeterminate` once a proposal that writes for the request was sent.
 //!
 //! Source: Rystsov, CASPaxos: Replicated State Machines without logs (2018).

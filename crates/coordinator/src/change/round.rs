@@ -28,7 +28,8 @@ use crate::tracker::Tracker;
 const BATCH_MAX: usize = 16;
 /// A change of a larger value leaves no hint, because each would hold the whole value. Anti-entropy repairs the replica.
 const HINT_BYTES_MAX: usize = 16 << 10;
-/// A phase without enough answers begins again after this time and two round trips. The wait doubles with each failure.
+/// A phase without enough answers begins again this long and two round trips after its messages have left their queues. The
+/// wait doubles with each failure.
 const SILENCE_MAX: Duration = Duration::from_millis(250);
 /// The bounds of the estimated time of a round. Distant replicas raise the upper one by two round trips.
 const ROUND_MIN: Duration = Duration::from_millis(1);
@@ -79,7 +80,8 @@ pub(super) struct Rounds {
     checked: Mono,
     phase: Phase,
     handle: Option<Slot>,
-    /// When the phase stops waiting.
+    /// When the phase last asked other replicas, and when it stops waiting.
+    asked: Mono,
     until: Mono,
     pub(super) tracker: Tracker,
     /// The merged answers; while confirming and accepting, the proposal.
@@ -111,6 +113,7 @@ impl Rounds {
             checked: Mono(0),
             phase: Phase::Waiting,
             handle: None,
+            asked: context.now.mono,
             until: context.now.mono,
             newest: Promise::default(),
             waiting_draft: None,
@@ -236,12 +239,18 @@ impl Rounds {
         (SILENCE_MAX + 2 * self.round_trip(step)) * (1 << self.failures.0.min(4))
     }
 
+    /// Until when answers are of use. The wait of the phase may be prolonged for as long as a request has time.
+    fn answers_deadline(&self) -> Mono {
+        self.batch.last().map_or(self.until, |last| self.until.max(last.final_deadline()))
+    }
+
     /// Begins a phase that asks `members`, and waits for them for `time`.
     fn ask(&mut self, step: &mut Step, phase: Phase, members: ReplicaMask, time: Duration) -> ReadHandle {
         let handle = ReadHandle::from(self.begin_phase(step, phase));
         self.wait(step, time);
         self.tracker = Tracker::new(step.context, self.batch[0].change.origin, self.plan.quorum);
         self.tracker.ask(members);
+        self.asked = step.context.now.mono;
         (self.newest, self.holders) = (Promise::default(), ReplicaMask::NONE);
         // A combined proposal is the round trip that the local promise was counted as.
         if !matches!(phase, Phase::Combined(_)) {
@@ -260,7 +269,7 @@ impl Rounds {
             token: self.token,
             full,
             if_behind: IfBehind::Refuse,
-            deadline: self.until,
+            deadline: self.answers_deadline(),
         }));
     }
 
@@ -304,8 +313,13 @@ impl Rounds {
     ) {
         for member in members.iter() {
             let (to, proposal) = (self.tracker.node(member), self.proposal(ballot, accept));
-            let effect =
-                ChangeEffect::Propose { to, handle, token: self.token, proposal, deadline: self.until };
+            let effect = ChangeEffect::Propose {
+                to,
+                handle,
+                token: self.token,
+                proposal,
+                deadline: self.answers_deadline(),
+            };
             step.context.shared.change_effects.push_back(effect);
         }
     }
@@ -389,9 +403,28 @@ impl Rounds {
         if self.batch.is_empty() || (self.phase == Phase::Waiting && self.until <= now) {
             self.begin(step);
         } else if self.until <= now {
-            self.tracker.silent = std::mem::take(&mut self.tracker.waiting);
-            self.proceed(step);
+            self.on_silence(step);
         }
+    }
+
+    /// The wait of the phase is over. It goes on if its messages may only have been queued.
+    fn on_silence(&mut self, step: &mut Step) {
+        let of_member =
+            |member| step.live.queued_until(self.tracker.node(member), self.token.partition(), self.asked);
+        // Replicas that have answered count too: the local one accepts a combined proposal only after them.
+        let mut queued_until = self.tracker.asked.iter().filter_map(of_member).max();
+        mutant!(load::QueuedPhaseRepeated => queued_until = None);
+        let left = queued_until
+            .map_or(Duration::ZERO, |at| (at + self.silence_max(step)).since(step.context.now.mono));
+        // Waiting longer is always safe, and the requests still end at their deadlines. But a phase does not wait for answers that
+        // it can do without, nor after a refusal: the next attempt may succeed without the replica that is silent.
+        let is_needed = !self.tracker.waiting.is_empty() && !self.tracker.is_met();
+        if left.is_zero() || !is_needed || !self.tracker.refusals.is_empty() {
+            self.tracker.silent = std::mem::take(&mut self.tracker.waiting);
+            return self.proceed(step);
+        }
+        self.until = Mono(u64::MAX);
+        self.wait(step, left);
     }
 
     /// Continues as far as the answers allow.

@@ -71,8 +71,10 @@ impl Waiter {
         context.shared.load.enter(bytes);
         let id = change.kind.id();
         let (started, attempts) = (context.now.mono, Vec::new());
+        let mut may_extend = change.kind == ChangeKind::SentOnce;
+        mutant!(load::ProgramsNotProlonged => may_extend &= change.program.is_none());
         Waiter {
-            may_extend: change.kind == ChangeKind::SentOnce && change.program.is_none(),
+            may_extend,
             change,
             bytes,
             proposed: None,
@@ -125,6 +127,12 @@ impl Waiter {
             context.wake(*deadline, slot);
         }
         *deadline <= now
+    }
+
+    /// Its deadline, with the time that it may still get in addition.
+    pub(super) fn final_deadline(&self) -> Mono {
+        let deadline = self.change.deadline;
+        if self.may_extend { deadline + deadline.since(self.started) } else { deadline }
     }
 
     /// Takes the request out of the coordinator without an answer.

@@ -68,7 +68,8 @@ impl Rounds {
         let Some(handle) = self.handle else { return };
         let (others, late) =
             (self.plan.alive.without(self.tracker.asked), std::mem::take(&mut self.tracker.silent));
-        (self.phase, self.until) = (Phase::Preparing(ballot), Mono(u64::MAX));
+        (self.phase, self.asked, self.until) =
+            (Phase::Preparing(ballot), step.context.now.mono, Mono(u64::MAX));
         self.wait(step, self.silence_max(step));
         self.tracker.ask(others.or(late));
         self.send(step, others, handle.into(), ballot, None);
@@ -106,7 +107,7 @@ impl Rounds {
                 expires_at_ms: record.expiry.at_ms,
                 chain: chain.bytes.clone(),
             });
-            let (to, token, deadline) = (self.tracker.node(member), self.token, self.until);
+            let (to, token, deadline) = (self.tracker.node(member), self.token, self.answers_deadline());
             step.context.shared.change_effects.push_back(ChangeEffect::ProposeCombined {
                 to,
                 handle,
