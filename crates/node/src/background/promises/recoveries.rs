@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use quorate_types::{BucketId, Mono, NodeId};
+use quorate_types::{BucketId, Mono, NodeId, mutant};
 
 use super::CHECK_EVERY;
 use crate::context::Context;
@@ -16,6 +16,8 @@ use crate::replica::voting::RECOVER_AFTER;
 
 /// The rounds of one shard take at most this part of a replica's `peer_requests_max`.
 const REQUESTS_DIVISOR: usize = 8;
+/// No budget of clients limits these rounds. So many end in time even on a slow shard; one that does not leaves new open promises.
+const ROUNDS_MAX: usize = 128;
 
 #[derive(Debug, Default)]
 pub(super) struct Recoveries {
@@ -45,9 +47,11 @@ impl Recoveries {
         if self.paused_until.take_if(|until| *until <= now).is_some() {
             self.begun.retain(|promise| votes.open_ballot(store, promise).is_some());
         }
+        let mut rounds_max = cx.config.limits.peer_requests_max.div_ceil(REQUESTS_DIVISOR).min(ROUNDS_MAX);
+        mutant!(load::RecoveryRoundsFlood => rounds_max = usize::MAX);
         loop {
             let next = self.waiting.first_entry().filter(|next| next.key().0 <= now)?;
-            if self.begun.len() >= cx.config.limits.peer_requests_max.div_ceil(REQUESTS_DIVISOR) {
+            if self.begun.len() >= rounds_max {
                 cx.counters.limit_recovery_rounds += u64::from(self.paused_until.is_none());
                 self.paused_until.get_or_insert(now + CHECK_EVERY);
                 return None;
