@@ -31,6 +31,12 @@ const BUGS: &[(&str, &str)] = &[
     ("fsync-eio-retry", "FailedLogAcks"),
     ("hint-half-written-at-the-tail", "wal::NoChecksum"),
     ("hint-owner-crashes-before-flush", "HintsNotSynced"),
+    ("load-abandoned-rounds", "RecoveryRoundsFlood"),
+    ("load-counters", "QueuedPhaseRepeated"),
+    ("load-far-backlog", "QueuedWritesGivenUp"),
+    ("load-far-batch", "LargeForwardBatches"),
+    ("load-far-late-answers", "LateAnswersIgnored"),
+    ("load-patient-script", "ProgramsNotProlonged"),
     ("monotonic-read-without-its-repair", "RepairNotAwaited"),
     ("ours-duplicated-put", "DuplicateRestamped"),
     ("overload-and-retries", "RetryRestamped"),
@@ -83,7 +89,7 @@ fn each_regression_fails_with_its_planted_bug_and_passes_without() {
 }
 
 #[test]
-fn each_bug_of_data_centres_and_watches_has_a_scenario() {
+fn each_bug_of_data_centres_watches_and_load_has_a_scenario() {
     for mutant in Mutant::all().into_iter().filter(|mutant| mutant.needs_scenario()) {
         assert!(BUGS.iter().any(|(_, bug)| mutant.to_string() == *bug), "{mutant}");
     }
