@@ -124,7 +124,7 @@ mod tests {
     fn a_pause_of_the_process_is_no_stall() {
         let mut waits = LogWaits::default();
         waits.measure(Mono(0), 0, 1);
-        waits.measure(Mono(0) + Duration::from_secs(60), 0, 1);
+        waits.measure(Mono(0) + Duration::from_mins(1), 0, 1);
         assert!(!waits.is_stalled());
     }
 }

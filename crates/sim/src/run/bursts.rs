@@ -374,7 +374,9 @@ fn request(cx: &Context<'_>, burst: &Burst, key: Bytes) -> RequestBody {
         BurstKind::Increment => {
             RequestBody::Change { keyspace, key, commands: vec![Command::Increment(1)], id: Some(SENT_ONCE) }
         }
-        BurstKind::Script => RequestBody::Program { keyspace, key: Some(key), program: push_script() },
+        BurstKind::Script => {
+            RequestBody::Program { keyspace, key: Some(key), program: Box::new(push_script()) }
+        }
     }
 }
 

@@ -172,7 +172,7 @@ impl Sent {
                 (vec![command(&["LRANGE", key, "0", "-1"]), command(&["DEL", key])], Writes::OnlyDeletes)
             }
         };
-        let program = program(instructions, watch, writes);
+        let program = Box::new(program(instructions, watch, writes));
         let keyspace = cx.plan.cluster.keyspaces[self.key.space].id();
         RequestBody::Program { keyspace, key: Some(key.to_owned().into()), program }
     }
@@ -183,12 +183,12 @@ fn script(source: &'static str, argument: &str) -> Instruction {
     Instruction::Script(Script { source: source.into(), arguments, keys: 1, ..Script::default() })
 }
 
-fn program(instructions: Vec<Instruction>, watch: Option<Watch>, writes: Writes) -> Box<Program> {
-    Box::new(Program { instructions, watch, writes, may_write: true, may_publish: true, needs_upgrade: true })
+fn program(instructions: Vec<Instruction>, watch: Option<Watch>, writes: Writes) -> Program {
+    Program { instructions, watch, writes, may_write: true, may_publish: true, needs_upgrade: true }
 }
 
 /// A script that pushes an element.
-pub(super) fn push_script() -> Box<Program> {
+pub(super) fn push_script() -> Program {
     program(vec![script(PUSH, "")], None, Writes::Usually)
 }
 
