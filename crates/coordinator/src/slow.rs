@@ -7,7 +7,7 @@ use quorate_types::{KeyspaceId, NodeId, PageStart, PartitionId, Receipt};
 
 use crate::request::Origin;
 
-/// A request that was answered [`slow_after`](crate::machine::CoordinatorConfig::slow_after) or more after its arrival.
+/// A request that was answered [`slow_after`](crate::CoordinatorConfig::slow_after) or more after its arrival.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlowRequest {
     /// The request.
