@@ -5,7 +5,7 @@
 //!
 //! Replies that wait to be read count as the server's memory, for which a cache evicts keys. So the size of each value is
 //! asked first, and values are requested in batches of at most 256 KiB. One that is larger, or whose size the
-//! server does not tell, is requested alone.
+//! server does not report, is requested alone.
 
 use std::io::{self, BufRead, Read as _, Write};
 
@@ -32,7 +32,7 @@ pub struct Server<R, W> {
 /// A key whose value is still to be read.
 struct Wanted {
     key: Vec<u8>,
-    /// About the size of the reply, if the server has told it.
+    /// About the size of the reply, if the server has reported it.
     bytes: Option<usize>,
 }
 
