@@ -20,7 +20,7 @@ pub const HANDSHAKE_BYTES_MAX: usize = 4096;
 /// The oldest protocol that this build speaks.
 pub const PROTOCOL_MIN: u16 = 1;
 /// The newest protocol that this build speaks.
-pub const PROTOCOL_MAX: u16 = PROTOCOL_ORDER;
+pub const PROTOCOL_MAX: u16 = 7;
 /// The first protocol with [`Traced`](crate::PeerMessage::Traced); older peers get requests without traces.
 pub const PROTOCOL_TRACED: u16 = 2;
 /// The first protocol in which nodes truncate keyspaces and compare their copies.
