@@ -7,21 +7,24 @@
 //! target is 30 ms, then 300 keep the shard busy, and more would only wait. The target lies above the *base latency*, which is what
 //! requests take without a queue. So a slow disk or a far region does not count as overload.
 //!
+//! After a quiet time nothing is known about the capacity. The limit then begins low, and doubles with each round trip for as long as
+//! the answers come in half of the target.
+//!
 //! Invariants:
 //! - the limit is at least [`LIMIT_MIN`], unless the configured maximum is smaller, so there is always progress;
 //! - the base latency rises only while little is in progress, so a standing queue can't become the base.
 //!
-//! Sources: Little's law; Brakmo and Peterson, TCP Vegas (1995).
+//! Sources: Little's law; the slow start of TCP; Brakmo and Peterson, TCP Vegas (1995).
 
 use std::time::Duration;
 
-use quorate_types::Mono;
+use quorate_types::{Mono, mutant};
 use quorate_wire::{Command, RequestBody};
 
 /// The smallest limit, and the weight of the largest request.
 const LIMIT_MIN: u32 = 64;
-/// The limit is at least this while no request has to wait, so that one full pipeline starts at once.
-const LIMIT_INITIAL: u32 = 1_024;
+/// The limit is at least this while no request has to wait. Even a slow shard finishes that much within a deadline.
+const LIMIT_INITIAL: u32 = 256;
 /// The limit is at most this many times the work that was last seen in progress.
 const GROWTH_MAX: u32 = 4;
 /// How long requests may wait in queues, unless the base latency is longer.
@@ -96,6 +99,7 @@ impl Budget {
     /// Whether another request may start.
     #[inline]
     pub fn has_room(&self) -> bool {
+        mutant!(load::BudgetIgnored => return true);
         self.started < self.limit
     }
 
@@ -110,6 +114,10 @@ impl Budget {
     #[inline]
     pub fn finish(&mut self, weight: u32, latency_ns: u64) {
         assert!(self.started >= weight, "work of {weight} has ended, but only {} had started", self.started);
+        // A limit that is not used says nothing about the capacity.
+        if 2 * self.interval.peak > self.limit && u128::from(latency_ns) <= self.target().as_nanos() / 2 {
+            self.limit = self.limit.saturating_add(weight).min(self.limit_max);
+        }
         self.started -= weight;
         self.interval.finished_work += u64::from(weight);
         self.interval.finished += 1;
@@ -139,7 +147,7 @@ impl Budget {
         let mut wanted = 0;
         if let Some(latency) = latencies_ns.checked_div(finished).map(Duration::from_nanos) {
             self.learn_base_latency(latency, peak);
-            let target = (self.base_latency + self.base_latency.max(QUEUEING_TARGET)).min(self.target_max);
+            let target = self.target();
             // What finishes within the target. The rate never exceeds the capacity, so this can't overshoot.
             wanted = (finished_work as f64 * target.div_duration_f64(now.since(began))) as u32;
             if latency <= target {
@@ -151,6 +159,12 @@ impl Budget {
         wanted = wanted.min(peak.saturating_mul(GROWTH_MAX));
         let least = if has_made_wait { LIMIT_MIN } else { LIMIT_INITIAL };
         self.limit = wanted.max(least).min(self.limit_max);
+    }
+
+    /// The latency that the limit aims at.
+    #[inline]
+    fn target(&self) -> Duration {
+        (self.base_latency + self.base_latency.max(QUEUEING_TARGET)).min(self.target_max)
     }
 
     fn learn_base_latency(&mut self, latency: Duration, peak: u32) {
@@ -220,6 +234,14 @@ mod tests {
             assert!(answers >= per_ms as u64 * 9_500, "{answers} answers at {per_ms}/ms and {base_ms} ms");
             assert!(longest_ms <= latency_ms_max, "{longest_ms} ms at {per_ms}/ms and {base_ms} ms");
         }
+    }
+
+    #[test]
+    fn the_first_burst_neither_exceeds_the_deadline_of_a_slow_shard_nor_holds_back_a_fast_one() {
+        let (_, longest_ms) = Saturated::new().run(1, 1, 1);
+        assert!(longest_ms <= 300, "{longest_ms} ms");
+        let (answers, _) = Saturated::new().run(1, 300, 10);
+        assert!(answers >= 285_000, "{answers} answers");
     }
 
     #[test]

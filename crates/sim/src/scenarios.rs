@@ -34,7 +34,7 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "dc-witness", "dc-lag-without-handoff", "delay",
     "delete-half", "drop", "duplicate", "fail-put-recover", "gossip-stale-heartbeat",
     "handoff-by-coordinating", "load-abandoned-rounds", "load-clients-wait", "load-counters", "load-far-backlog",
-    "load-far-batch", "load-far-late-answers", "load-patient-script",
+    "load-far-batch", "load-far-late-answers", "load-hung-disk", "load-patient-script",
     "lock-under-pauses", "majority-lost", "membership-half", "membership-loss-10",
     "membership-single", "memory-full", "merkle-minimal", "partition-lww", "partition-siblings",
     "primary-down-forward", "read-invalid", "read-nonreplica-failed", "read-one-failed", "read-repair-only",

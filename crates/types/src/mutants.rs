@@ -293,6 +293,8 @@ pub mod watches {
 pub mod load {
     mutants! {
         #[non_exhaustive]
+        BudgetIgnored: "requests start whatever work is in progress",
+        StalledDiskTakesWrites: "a node whose disk hangs keeps taking writes",
         QueuedWritesGivenUp: "a write is given up and sent again as a hint while its link still answers earlier ones",
         LateAnswersIgnored: "the answers to writes that were given up do not count as progress of their link",
         LargeForwardBatches: "a batch of forwards is so large that its peer looks silent until it has arrived",

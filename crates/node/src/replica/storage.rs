@@ -8,7 +8,7 @@
 
 use quorate_store::disk::{DiskRoom, Runs, SpaceLevel};
 use quorate_store::{Access, LostValue, MemoryLimits, Page, Store};
-use quorate_types::{BucketId, Mono, PageStart, PartitionId, Refusal, crash_point};
+use quorate_types::{BucketId, Mono, PageStart, PartitionId, Refusal, crash_point, mutant};
 
 use super::log_queue::LogQueue;
 use super::log_waits::{LogWait, LogWaits};
@@ -57,6 +57,7 @@ impl Storage {
 
     #[inline]
     pub(crate) fn is_stalled(&self) -> bool {
+        mutant!(load::StalledDiskTakesWrites => return false);
         self.waits.is_stalled()
     }
 
