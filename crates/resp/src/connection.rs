@@ -292,7 +292,8 @@ impl Connection {
         self.login.is_authenticated() && self.input.kept_bytes() < max
     }
 
-    fn reads_no_replies(&self) -> bool {
+    /// Whether so many replies are unsent that no further command starts.
+    pub fn reads_no_replies(&self) -> bool {
         self.pipeline.output_bytes() >= self.limits().output_pause_bytes
     }
 

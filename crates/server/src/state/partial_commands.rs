@@ -36,6 +36,11 @@ impl PartialCommand {
         self.all.bytes() < max
     }
 
+    /// The bytes of all other connections.
+    pub(crate) fn bytes_of_others(&self) -> usize {
+        self.all.bytes() - self.bytes
+    }
+
     /// Sets the bytes of this connection. `false`: they have grown, and all together are above `max`.
     pub(crate) fn set(&mut self, bytes: usize, max: usize) -> bool {
         let bytes = if bytes < COUNTED_FROM_BYTES { 0 } else { bytes };

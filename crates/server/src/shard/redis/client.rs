@@ -21,6 +21,9 @@ use crate::state::partial_commands::PartialCommand;
 const OUTPUT_KEPT_BYTES: usize = 16 << 10;
 /// The memory of a client is rounded down to this, so that ordinary commands and replies take no lock.
 const MEMORY_STEP_BYTES: usize = 16 << 10;
+/// The node reads ahead for a client only while the others have fewer bytes buffered. More means that it can't keep up, and then
+/// buffering only takes time from the commands.
+const READ_AHEAD_BESIDE_BYTES_MAX: usize = 2 << 20;
 
 pub(super) struct RedisClient {
     pub(super) machine: Connection,
@@ -88,7 +91,9 @@ impl RedisClient {
         let fits = self.partial_command.set(machine.kept_bytes(), max);
         let (wants, is_paused) = (machine.wants_bytes(), machine.is_paused());
         let reads = wants && (!is_paused || machine.discards_input() || self.partial_command.has_space(max));
-        if reads {
+        // It has commands to go on with, and its next responses bring it here again.
+        let can_wait = || is_paused && !machine.discards_input() && !machine.reads_no_replies();
+        if reads && !(can_wait() && self.partial_command.bytes_of_others() > READ_AHEAD_BESIDE_BYTES_MAX) {
             self.read_control.resume();
         } else {
             self.read_control.pause();
