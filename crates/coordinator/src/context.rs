@@ -127,12 +127,9 @@ impl Context<'_> {
     pub(crate) fn refuse(&mut self, origin: Origin, reason: Refusal) {
         let counters = self.counters();
         counters.refused_at_once += 1;
-        if let Refusal::Overloaded { limit } = &reason {
-            match limit.as_str() {
-                REQUESTS_MAX => counters.limit_requests += 1,
-                REQUEST_BYTES_MAX => counters.limit_request_bytes += 1,
-                _ => {}
-            }
+        if let Refusal::Overloaded { limit: text } | Refusal::Unsupported { what: text } = &reason {
+            counters.limit_requests += u64::from(text == REQUESTS_MAX);
+            counters.limit_request_bytes += u64::from(text.ends_with(REQUEST_BYTES_MAX));
         }
         self.answer(origin, ResponseBody::Refused(reason), None);
     }

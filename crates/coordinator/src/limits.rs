@@ -48,10 +48,17 @@ impl Load {
         if self.unanswered >= config.requests_max {
             return full(REQUESTS_MAX);
         }
-        if !self.bytes_fit(config, bytes) {
+        if self.bytes_fit(config, bytes) {
+            return Ok(());
+        }
+        if bytes <= config.request_bytes_max {
             return full(REQUEST_BYTES_MAX);
         }
-        Ok(())
+        let max = config.request_bytes_max;
+        let what = format!(
+            "a request of {bytes} bytes, since a shard holds at most {max}; nothing was done. Split it, or raise limits.{REQUEST_BYTES_MAX}"
+        );
+        Err(Refusal::Unsupported { what })
     }
 
     pub(crate) fn enter(&mut self, bytes: u64) {
@@ -85,6 +92,16 @@ impl HedgeBudget {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_request_that_can_fit_later_is_refused_as_overload() {
+        let config =
+            CoordinatorConfig { request_bytes_max: 100, ..CoordinatorConfig::new(quorate_types::NodeId(1)) };
+        let load = Load { bytes: 1, ..Load::default() };
+        assert_eq!(load.admits(&config, 99), Ok(()));
+        assert!(matches!(load.admits(&config, 100), Err(Refusal::Overloaded { .. })));
+        assert!(matches!(load.admits(&config, 101), Err(Refusal::Unsupported { .. })));
+    }
 
     #[test]
     fn at_most_five_in_a_hundred_reads_are_hedged() {
