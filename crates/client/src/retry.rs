@@ -119,7 +119,7 @@ pub(crate) fn overload_of(body: &ResponseBody) -> Option<&Refusal> {
     // The variant also carries other temporary refusals, such as contention for one key. Queues are named by their limits.
     let Refusal::Overloaded { limit } = reason else { return None };
     let is_queue = limit.ends_with("_max") && limit != "frame_bytes_max" && !reason.is_memory_full();
-    (is_queue || limit == "disk_backlog").then_some(reason)
+    (is_queue || limit == "disk_backlog" || reason.limit_and_wait().is_some()).then_some(reason)
 }
 
 /// The decision after a lost request.

@@ -1,8 +1,8 @@
 //! Limits the concurrent requests of a connection, and lowers that limit while its node is overloaded.
 //!
 //! All requests of a client share the window, so a retry takes the place of another request and adds nothing to the node's
-//! queue. The protocol has no field for a time to wait, so the client finds the rate as TCP does: it backs off at a refusal,
-//! and probes for more while requests are accepted.
+//! queue. Nothing is sent for the time that a refusal asks for. Beyond that, the client finds the rate as TCP does: it backs off
+//! at a refusal, and probes for more while requests are accepted.
 //!
 //! Invariants:
 //! - the requests that were in flight together shrink the window once, however many of them are refused;
@@ -153,6 +153,8 @@ impl Window {
             }
             _ => Duration::ZERO,
         };
+        let pause =
+            pause.max(reason.limit_and_wait().map_or(Duration::ZERO, |(_, wait)| wait).min(self.pause_max));
         state.overload =
             Some(Overload { reason: reason.clone(), at: Instant::now(), pause, accepted_since: 0 });
         self.is_limited.store(true, Ordering::Relaxed);

@@ -10,6 +10,8 @@
 //! | 504 | too few replicas acknowledged a write in time | unknown |
 //! | 507 | the node's disk is full | failed |
 
+use std::time::Duration;
+
 use axum::http::StatusCode;
 use quorate_types::{ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome};
 use quorate_wire::{PageOutcome, RequestBody, ResponseBody};
@@ -172,9 +174,10 @@ pub(crate) fn refused(refusal: &Refusal) -> Problem {
             Problem::failed(StatusCode::INSUFFICIENT_STORAGE, "memory-full", detail.clone()).retry_soon()
         }
         Refusal::Overloaded { limit } => {
+            let (limit, wait) = refusal.limit_and_wait().unwrap_or((limit, Duration::ZERO));
             Problem::failed(StatusCode::TOO_MANY_REQUESTS, "overloaded", detail.clone())
-                .with("limit", limit.clone())
-                .retry_soon()
+                .with("limit", limit.to_owned())
+                .retry_after(wait)
         }
         Refusal::DeadlinePassed => failed("deadline-passed"),
         Refusal::ShuttingDown => failed("shutting-down"),

@@ -1,5 +1,7 @@
 //! Problem documents (RFC 9457), the bodies of all errors.
 
+use std::time::Duration;
+
 use axum::extract::Request;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -77,7 +79,12 @@ impl Problem {
 
     /// Adds `Retry-After: 1`.
     pub(crate) fn retry_soon(self) -> Problem {
-        self.header(header::RETRY_AFTER, HeaderValue::from_static("1"))
+        self.retry_after(Duration::ZERO)
+    }
+
+    /// Adds `Retry-After` with `wait` in whole seconds, and at least one.
+    pub(crate) fn retry_after(self, wait: Duration) -> Problem {
+        self.header(header::RETRY_AFTER, HeaderValue::from((wait.as_secs_f64().ceil() as u64).max(1)))
     }
 
     pub(crate) fn status(&self) -> StatusCode {

@@ -6,6 +6,8 @@
 //! - *Indeterminate*: it may survive; a retry is safe only with the same version;
 //! - *Rejected*: it will never be applied.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -212,6 +214,9 @@ const SUPERSEDED: &str = "superseded";
 /// The `limit` of [`Refusal::behind_session`].
 const BEHIND_SESSION: &str = "session";
 
+/// What stands between the name and the milliseconds in the `limit` of [`Refusal::overloaded_for`].
+const WAIT_MS: &str = "; wait ms: ";
+
 /// How the `limit` of [`Refusal::datacenter_unavailable`] begins.
 const DATACENTER: &str = "datacenter ";
 
@@ -223,6 +228,18 @@ impl Refusal {
     /// The node's disk is full: it takes no writes until there is room.
     pub fn disk_full() -> Refusal {
         Refusal::Overloaded { limit: DISK_SPACE.to_owned() }
+    }
+
+    /// The `limit` of this name is reached, and the client should `wait` before it sends more. Clients of all releases can decode it.
+    pub fn overloaded_for(limit: &str, wait: Duration) -> Refusal {
+        Refusal::Overloaded { limit: format!("{limit}{WAIT_MS}{}", wait.as_millis()) }
+    }
+
+    /// The name of the limit and the time to wait, if it is [`Refusal::overloaded_for`].
+    pub fn limit_and_wait(&self) -> Option<(&str, Duration)> {
+        let Refusal::Overloaded { limit } = self else { return None };
+        let (name, ms) = limit.split_once(WAIT_MS)?;
+        Some((name, Duration::from_millis(ms.parse().ok()?)))
     }
 
     /// The node's disk is too slow for the write, or does not answer.
@@ -319,9 +336,10 @@ fn overloaded(limit: &str) -> String {
         NEWER_VERSION => "the replica has a newer version of the key".to_owned(),
         SUPERSEDED => "the repeated write is superseded by a newer version of the key; it may never have been visible".to_owned(),
         BEHIND_SESSION => "no replica that answers has what this session has seen of the key; try again, or without the session or context".to_owned(),
-        _ => match limit.strip_prefix(DATACENTER) {
-            Some(name_and_advice) => format!("too few replicas answer in data centre {name_and_advice}"),
-            None => format!("overloaded: {limit} is exhausted"),
+        _ => match (limit.strip_prefix(DATACENTER), limit.split_once(WAIT_MS)) {
+            (Some(name_and_advice), _) => format!("too few replicas answer in data centre {name_and_advice}"),
+            (_, Some((name, ms))) => format!("overloaded: {name} is exhausted; try again in {ms} ms"),
+            _ => format!("overloaded: {limit} is exhausted"),
         },
     }
 }

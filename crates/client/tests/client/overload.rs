@@ -110,6 +110,19 @@ async fn only_load_shrinks_the_window_and_only_for_five_seconds() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn nothing_is_sent_for_the_time_that_a_refusal_asks_for() {
+    let (fakes, client) = one_node().await;
+    let busy = Refusal::overloaded_for("started_work_max", Duration::from_millis(200));
+    fakes.nodes[0].says(move |_| Act::Answer(ResponseBody::Refused(busy.clone())));
+    client.put("k", "v", &Options::default().without_retries()).await.unwrap_err();
+    fakes.nodes[0].says(|_| Act::Answer(written()));
+    let refused_at = Instant::now();
+    client.put("k", "v", &Options::default()).await.unwrap();
+    assert!(refused_at.elapsed() >= Duration::from_millis(200));
+    assert_eq!(fakes.total_requests(), 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn no_batch_of_an_import_goes_to_an_overloaded_node() {
     let (fakes, client) = one_node().await;
     limit(&fakes.nodes[0], 2);

@@ -42,6 +42,12 @@ async fn every_outcome_has_its_status_and_the_state_of_the_data() {
         assert_eq!((reply.status, reply.problem()), (status, (kind.to_owned(), outcome.to_owned())));
         assert_eq!(reply.header("retry-after").is_some(), matches!(status, 429 | 503 | 507), "{kind}");
     }
+    let busy = Refusal::overloaded_for("started_work_max", std::time::Duration::from_millis(2_500));
+    server.node.respond_with(ResponseBody::Refused(busy));
+    let reply = server.send("PUT /api/v1/store/k", "", "v").await;
+    let document: serde_json::Value = serde_json::from_slice(&reply.body).unwrap();
+    assert_eq!((reply.status, reply.header("retry-after")), (429, Some("3")));
+    assert_eq!(document["limit"], "started_work_max");
     let unknown =
         WriteOutcome::Indeterminate { acked: 1, required: 2, version: Some(version), expires_at_ms: Some(7) };
     server.node.respond_with(ResponseBody::Write(unknown));

@@ -28,6 +28,9 @@ const EXTRA_REQUESTS_MAX: usize = 64;
 /// The least time between two searches for requests that have waited too long.
 const OVERDUE_CHECK_EVERY: Duration = Duration::from_millis(5);
 
+/// The shortest time that a refused client is asked to wait.
+const ADVISED_WAIT_MIN: Duration = Duration::from_millis(5);
+
 type NumberMap<K, V> = HashMap<K, V, BuildHasherDefault<NumberHasher>>;
 
 /// A request that has not started. Its tag has the time of its arrival.
@@ -36,6 +39,20 @@ pub(crate) struct Waiting {
     pub(crate) origin: Origin,
     pub(crate) request: Request,
     pub(crate) trace: Option<Box<Trace>>,
+}
+
+/// A request that will not start, and how long its client should wait before it sends another.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Refused {
+    pub(crate) origin: Origin,
+    pub(crate) wait: Duration,
+}
+
+impl Refused {
+    /// The queue of the connection takes `queueing`. The client returns while most of it is left, so the shard does not run idle.
+    fn new(origin: Origin, queueing: Duration) -> Refused {
+        Refused { origin, wait: ADVISED_WAIT_MIN.max(queueing / 4) }
+    }
 }
 
 impl Waiting {
@@ -173,15 +190,15 @@ impl StartQueue {
         self.budget.finish(1 + more.unwrap_or(0), origin.tag.elapsed_ns(self.now));
     }
 
-    /// Lets a request wait, or returns its origin if it must be refused.
-    pub(crate) fn push(&mut self, now: Mono, waiting: Waiting) -> Result<(), Origin> {
+    /// Lets a request wait, or refuses it.
+    pub(crate) fn push(&mut self, now: Mono, waiting: Waiting) -> Result<(), Refused> {
         let (connection, bytes) = (waiting.origin.connection, waiting.counted_bytes());
         if waiting.is_refusable() {
             // If earlier requests of its connection have waited for long, the client learns of the overload at once.
             let oldest = self.queues.get(&connection).and_then(VecDeque::front);
-            let is_long = oldest.is_some_and(|it| it.origin.tag.elapsed(now) > waiting.wait_max() / 2);
-            if is_long || self.waiting_bytes >= self.waiting_bytes_max {
-                return Err(waiting.origin);
+            let queueing = oldest.map_or(Duration::ZERO, |it| it.origin.tag.elapsed(now));
+            if queueing > waiting.wait_max() / 2 || self.waiting_bytes >= self.waiting_bytes_max {
+                return Err(Refused::new(waiting.origin, queueing));
             }
             self.overdue_check.get_or_insert(now + OVERDUE_CHECK_EVERY);
         }
@@ -236,7 +253,7 @@ impl StartQueue {
     }
 
     /// Removes the requests that have waited too long, if it is time to look for them.
-    pub(crate) fn take_overdue(&mut self, now: Mono) -> Vec<Origin> {
+    pub(crate) fn take_overdue(&mut self, now: Mono) -> Vec<Refused> {
         let mut overdue = Vec::new();
         if self.overdue_check.take_if(|due| *due <= now).is_none() {
             return overdue;
@@ -244,7 +261,7 @@ impl StartQueue {
         self.queues.retain(|_, queue| {
             while let Some(late) = queue.pop_front_if(|waiting| waiting.is_overdue(now)) {
                 self.waiting_bytes -= late.counted_bytes();
-                overdue.push(late.origin);
+                overdue.push(Refused::new(late.origin, late.wait_max()));
             }
             !queue.is_empty()
         });

@@ -23,8 +23,7 @@ use crate::shard::admission::authorize;
 use crate::shard::connections::ConnectionKind;
 use crate::shard::cross_shard::is_counted;
 use crate::shard::event_loop::{
-    Draining, SHARD_QUEUE_MAX, STARTED_WORK_MAX, STATUS_REQUESTS_MAX, ShardLoop, TICK_BYTES_MAX,
-    TICK_MESSAGES_MAX,
+    Draining, SHARD_QUEUE_MAX, STATUS_REQUESTS_MAX, ShardLoop, TICK_BYTES_MAX, TICK_MESSAGES_MAX,
 };
 use crate::shard::in_flight::InFlightLimit;
 use crate::shard::start_queue::Waiting;
@@ -70,8 +69,8 @@ impl ShardLoop {
 
     /// Starts waiting requests as far as the budget allows. It does so in every tick, so that peers can't starve the clients.
     fn start_waiting(&mut self, now: Now) {
-        for origin in self.start_queue.take_overdue(now.mono) {
-            self.refuse(origin, STARTED_WORK_MAX);
+        for refused in self.start_queue.take_overdue(now.mono) {
+            self.refuse_to_start(&refused);
         }
         for _ in 0..TICK_MESSAGES_MAX {
             let is_open = |connection: ConnectionId| !connection.is_redis() || self.redis.is_open(connection);
@@ -306,7 +305,7 @@ impl ShardLoop {
     fn wait_for_turn(&mut self, now: Now, waiting: Waiting) {
         match self.start_queue.push(now.mono, waiting) {
             Ok(()) => self.state.counters.requests_delayed.increment(),
-            Err(origin) => self.refuse(origin, STARTED_WORK_MAX),
+            Err(refused) => self.refuse_to_start(&refused),
         }
         self.redis.set_share(self.start_queue.share());
     }

@@ -13,6 +13,7 @@ use crate::disk::hints::Commands;
 use crate::inbox::message::ShardMessage;
 use crate::shard::admission::count_limits;
 use crate::shard::event_loop::{SHARD_QUEUE_MAX, STARTED_WORK_MAX, STATUS_REQUESTS_MAX, ShardLoop};
+use crate::shard::start_queue::Refused;
 use crate::shard::trace_log;
 
 impl ShardLoop {
@@ -192,11 +193,17 @@ impl ShardLoop {
         let counters = &self.state.counters;
         match limit {
             STATUS_REQUESTS_MAX => counters.status_requests_max_hit.increment(),
-            STARTED_WORK_MAX => counters.started_work_max_hit.increment(),
             _ => counters.shard_queue_max_hit.increment(),
         }
         let refusal = Refusal::Overloaded { limit: limit.to_owned() };
         self.respond_with(origin, ResponseBody::Refused(refusal));
+    }
+
+    /// Refuses a request that would wait too long for its turn.
+    pub(super) fn refuse_to_start(&mut self, refused: &Refused) {
+        self.state.counters.started_work_max_hit.increment();
+        let refusal = Refusal::overloaded_for(STARTED_WORK_MAX, refused.wait);
+        self.respond_with(refused.origin, ResponseBody::Refused(refusal));
     }
 
     pub(super) fn flush_cross_shard(&mut self) {

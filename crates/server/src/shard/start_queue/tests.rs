@@ -105,13 +105,13 @@ fn only_requests_of_other_clients_than_redis_are_refused_and_long_before_their_d
     let origin = late.origin;
     assert_eq!(
         queue.push(at(501), late),
-        Err(origin),
+        Err(Refused { origin, wait: Duration::from_millis(501) / 4 }),
         "its connection has waited for a quarter of the deadline"
     );
     assert_eq!(queue.take_overdue(at(990)), []);
     let overdue = queue.take_overdue(at(1_001));
     assert_eq!(
-        overdue.iter().map(|it| (it.connection, it.number)).collect::<Vec<_>>(),
+        overdue.iter().map(|it| (it.origin.connection, it.origin.number)).collect::<Vec<_>>(),
         [0, 1].map(|n| (native.0, n))
     );
     assert_eq!(queue.next_timer(), None);

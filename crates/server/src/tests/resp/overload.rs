@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use quorate_types::{Refusal, WriteOutcome};
+use quorate_types::WriteOutcome;
 use quorate_wire::ResponseBody;
 
 use super::{Client, ONE};
@@ -40,12 +40,11 @@ fn a_native_client_waits_too_and_what_is_refused_beyond_the_bytes_that_may_wait_
     let (mut client, value) = (cluster.client("n1"), "v".repeat(10_000));
     (0..300).for_each(|i| _ = client.send(put(&format!("k{i}"), &value)));
     client.flush();
-    let refusal = ResponseBody::Refused(Refusal::Overloaded { limit: "started_work_max".to_owned() });
+    let is_refused = |body: &&ResponseBody| matches!(body, ResponseBody::Refused(why) if matches!(why.limit_and_wait(), Some(("started_work_max", wait)) if !wait.is_zero()));
     let answers: Vec<ResponseBody> = (0..300).map(|_| client.recv().body).collect();
     let written =
         answers.iter().filter(|body| matches!(body, ResponseBody::Write(WriteOutcome::Written { .. })));
-    let (written, refused) =
-        (written.count() as u64, answers.iter().filter(|body| **body == refusal).count() as u64);
+    let (written, refused) = (written.count() as u64, answers.iter().filter(is_refused).count() as u64);
     assert!(written > 100 && refused > 0 && written + refused == 300, "{written} written, {refused} refused");
     assert_eq!(client.status().keyspaces[0].keys, written);
     assert_eq!(client.counter("started_work_max_hit"), refused);
