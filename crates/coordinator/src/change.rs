@@ -48,6 +48,7 @@ use quorate_wire::Promise;
 
 use self::direct::{DirectChanges, has_only_copy};
 use self::round::{Phases, Rounds, Step};
+pub(crate) use self::waiter::FromAfar;
 use self::waiter::Waiter;
 use crate::answer::NotServed;
 use crate::context::{Context, Shared};
@@ -97,7 +98,13 @@ impl Changes {
             })
     }
 
-    pub(crate) fn start(&mut self, context: &mut Context, live: &dyn Liveness, change: ClientChange) {
+    pub(crate) fn start(
+        &mut self,
+        context: &mut Context,
+        live: &dyn Liveness,
+        change: ClientChange,
+        from_afar: Option<Box<FromAfar>>,
+    ) {
         let ClientChange { origin, keyspace, token, level, deadline, kind, .. } = change;
         if let (ChangeKind::Change(_) | ChangeKind::SentOnce, Err(why)) =
             (kind, admit(context, deadline, change.bytes()))
@@ -105,7 +112,8 @@ impl Changes {
             return context.refuse(origin, why);
         }
         let found = self.find(&change);
-        let waiter = Waiter::new(context, change);
+        let mut waiter = Waiter::new(context, change);
+        waiter.from_afar = from_afar;
         if let Some(slot) = found {
             context.wake(deadline, slot);
             return self.step(context, live, slot, |rounds, _| rounds.push(waiter));

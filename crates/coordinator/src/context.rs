@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_commands::Environment;
 use quorate_membership::Topology;
-use quorate_types::{KeyspaceId, Mono, NodeId, Now, Receipt, Refusal, TruncationMark};
+use quorate_types::{KeyspaceId, Mono, NodeId, Now, Receipt, Record, Refusal, TruncationMark};
 use quorate_wire::{Response, ResponseBody};
 
 use crate::answer::{Caveats, NotServed, PlanError};
@@ -44,6 +44,8 @@ pub(crate) struct Shared {
     pub(crate) disk_takes: DiskTakes,
     /// For the reads of watches, by the number of their origin.
     pub(crate) caveats: BTreeMap<u64, Caveats>,
+    /// The records on which the answers to delegated changes rest, by the number of their origin.
+    pub(crate) decided: BTreeMap<u64, Record>,
 }
 
 impl Shared {

@@ -22,6 +22,7 @@ use crate::config::CoordinatorConfig;
 use crate::context::{Context, Shared, lost_members};
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
+use crate::delegation::Delegations;
 use crate::effect::Effect;
 use crate::explain::Explains;
 use crate::keyless::KeylessPrograms;
@@ -76,6 +77,7 @@ pub struct Coordinator {
     shared: Shared,
     writes: Writes,
     changes: Changes,
+    delegations: Delegations,
     keyless: KeylessPrograms,
     queries: Queries,
     reads: Reads,
@@ -109,11 +111,13 @@ impl Coordinator {
             programs: Environment::default(),
             disk_takes: DiskTakes::AllValues,
             caveats: BTreeMap::new(),
+            decided: BTreeMap::new(),
         };
         Coordinator {
             shared,
             writes: Writes::new(),
             changes: Changes::new(),
+            delegations: Delegations::new(Kind::Delegation),
             keyless: KeylessPrograms::new(),
             queries: Queries::new(Kind::Query),
             reads: Reads::new(Kind::Read),
@@ -394,7 +398,7 @@ impl Coordinator {
             Kind::Read => self.reads.get(slot).map(|task| task.tracker.origin),
             Kind::Explain => self.explains.get(slot).map(|task| task.tracker.origin),
             Kind::Page => self.pages.get(slot).map(|task| task.tracker.origin),
-            Kind::Change | Kind::DirectChange | Kind::ChangePhase | Kind::Program => None,
+            Kind::Change | Kind::DirectChange | Kind::ChangePhase | Kind::Delegation | Kind::Program => None,
             Kind::Query => self.queries.get(slot).map(|task| task.tracker.origin),
         }
     }
@@ -424,6 +428,7 @@ impl Coordinator {
         match slot.kind() {
             Some(Kind::Write) => self.writes.on_write_result(&mut context, from, slot, result),
             Some(Kind::Read) => self.reads.on_repair_result(&mut context, from, slot, &result),
+            Some(Kind::Delegation) => self.delegations.on_stored(&mut context, (from, slot), result),
             _ => context.counters().answers_stale += 1,
         }
     }
@@ -454,6 +459,9 @@ impl Coordinator {
                     held.map(|held| Promise { held, ..Promise::default() }),
                 );
             }
+            Some(Kind::Delegation) => {
+                self.delegations.on_read_reply(&mut context, live, (reply.from, slot), reply.result);
+            }
             Some(Kind::Query) => self.queries.on_reply(&mut context, reply),
             _ => context.counters().answers_stale += 1,
         }
@@ -482,6 +490,7 @@ impl Coordinator {
     pub fn on_peer_down(&mut self, now: Now, live: &impl Liveness, node: NodeId, out: &mut Vec<Effect>) {
         let mut context = Context { now, shared: &mut self.shared, out };
         self.changes.on_peer_down(&mut context, live, node);
+        self.delegations.on_peer_down(&mut context, live, node);
         self.queries.on_peer_down(&mut context, node);
         self.reads.on_peer_down(&mut context, live, node);
         self.pages.on_peer_down(&mut context, live, node);
@@ -502,6 +511,7 @@ impl Coordinator {
                 Some(Kind::Query) => self.queries.on_timer(&mut context, slot),
                 Some(Kind::Change) => self.changes.on_timer(&mut context, live, slot),
                 Some(Kind::DirectChange) => self.changes.direct.on_timer(&mut context, slot),
+                Some(Kind::Delegation) => self.delegations.on_timer(&mut context, live, slot),
                 Some(Kind::Program) => self.keyless.proceed(&mut context, slot),
                 Some(Kind::ChangePhase) | None => {}
             }

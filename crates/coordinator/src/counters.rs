@@ -29,6 +29,8 @@ quorate_types::counters! {
     change_rounds_combined,
     /// Changes that needed no round, because this node has the only copy of their key.
     changes_direct,
+    /// Changes that were sent to a replica in the home data centre, which coordinated them.
+    changes_delegated,
     /// Phases of changes that began again, mostly because another node changed the key at the same time.
     change_retries,
     /// Reads that met an unfinished change of their key, and continued as one.

@@ -126,7 +126,21 @@ pub enum ChangeEffect {
         /// The proposal.
         proposal: Box<quorate_wire::Proposal>,
     },
-    /// A read continues as a change, or a change starts again because it may be possible without a round: call `start_change`.
+    /// Ask a replica in the home to coordinate a change, then call `on_decision`.
+    Delegate {
+        /// The replica.
+        to: NodeId,
+        /// The handle for the answer.
+        handle: ReadHandle,
+        /// The key's token.
+        token: Token,
+        /// The change.
+        delegation: Box<quorate_wire::Delegation>,
+        /// Answers after this are ignored.
+        deadline: Mono,
+    },
+    /// A read continues as a change, or a change starts again because it may be possible without a round or was not
+    /// delegated: call `start_change`.
     Start(Box<ClientChange>),
     /// A replica lacks the record of a change, and only a round can repair it: start one without commands.
     Repair {

@@ -109,6 +109,7 @@ mod context;
 mod coordinator;
 mod counters;
 mod deadlines;
+mod delegation;
 mod effect;
 mod explain;
 mod keyless;

@@ -82,6 +82,11 @@ pub trait Liveness {
         false
     }
 
+    /// Whether `node` can be sent a [delegation](quorate_wire::Delegation) for `partition` now.
+    fn takes_delegations(&self, _node: NodeId, _partition: PartitionId) -> bool {
+        false
+    }
+
     /// Until when a request for `partition` that was `sent` to `node` at that time may have waited in the queue of its link.
     /// That is the present, until the link answers only later messages. `None`: nothing is known.
     fn queued_until(&self, _node: NodeId, _partition: PartitionId, _sent: Mono) -> Option<Mono> {

@@ -21,6 +21,7 @@ pub(crate) enum Kind {
     Change = 6,
     ChangePhase = 7,
     Program = 8,
+    Delegation = 9,
     DirectChange = 12,
 }
 
@@ -47,6 +48,7 @@ impl Slot {
             6 => Some(Kind::Change),
             7 => Some(Kind::ChangePhase),
             8 => Some(Kind::Program),
+            9 => Some(Kind::Delegation),
             12 => Some(Kind::DirectChange),
             _ => None,
         }

@@ -142,6 +142,7 @@ fn needs_of_message(topology: &ShardTopology, message: &PeerMessage) -> Option<N
         PeerMessage::ProposeCombined { proposals, .. } => Needs::Partitions(
             proposals.iter().map(|(_, proposal)| topology.partition_of(&proposal.key)).collect(),
         ),
+        PeerMessage::Delegate { delegation, .. } => Needs::Partition(topology.partition_of(&delegation.key)),
         PeerMessage::IssueDot { request, .. } => Needs::Partition(topology.partition_of(&request.key)),
         PeerMessage::Outline(request) => Needs::Partition(request.bucket.partition),
         PeerMessage::Compare(_) | PeerMessage::CompareSum(_) => Needs::All,

@@ -20,7 +20,8 @@ use quorate_coordinator::{IfBehind, Liveness};
 use quorate_membership::Topology;
 use quorate_types::{Mono, NodeId, Now, PartitionId, Refusal, Trace, crash_point};
 use quorate_wire::{
-    PROTOCOL_CHANGES, PROTOCOL_COMBINED, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PeerMessage, Room, Traced,
+    PROTOCOL_CHANGES, PROTOCOL_COMBINED, PROTOCOL_DELEGATE, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PeerMessage,
+    Room, Traced,
 };
 
 use self::inbound::Inbound;
@@ -38,6 +39,8 @@ use crate::waiter::{PendingRead, ReadKind, Waiter};
 /// No client waits for a forward, and a small one is mostly headers. So on a busy long link it waits for others, for the round
 /// trip divided by this number.
 const FORWARD_DELAY_DIVISOR: u32 = 25;
+/// A pong that was already on its way proves nothing, so one repetition is not enough. Anti-entropy makes up for further losses.
+const MARK_REPEATS: u8 = 3;
 
 /// The links of a shard, and what they show about the nodes at their other ends.
 #[derive(Debug)]
@@ -64,6 +67,10 @@ type ByPeer<T> = Vec<(NodeId, T)>;
 impl Liveness for Peers {
     fn takes_combined_proposals(&self) -> bool {
         self.links.all_older_than(PROTOCOL_COMBINED).all(|older| !self.is_alive(older))
+    }
+
+    fn takes_delegations(&self, node: NodeId, partition: PartitionId) -> bool {
+        self.links.speaking_to(node, partition, PROTOCOL_DELEGATE).is_some()
     }
 
     fn is_alive(&self, node: NodeId) -> bool {
@@ -254,6 +261,19 @@ impl Peers {
 
     pub(crate) fn on_room(&mut self, link: LinkId, peer: NodeId, room: Room) {
         self.rooms.insert(link, peer, room);
+    }
+
+    /// The mark of a truncation has risen. A cut may lose its message without closing a link, so it is sent again as soon as the
+    /// peers have shown that they are reachable.
+    pub(crate) fn repeat_marks(&mut self) {
+        self.links.all_outbound().for_each(|(_, link)| link.mark_repeats = MARK_REPEATS);
+    }
+
+    /// `link` has brought a pong. Returns whether the marks must be sent on it again.
+    pub(crate) fn take_mark_repeat(&mut self, link: LinkId) -> bool {
+        let Some(link) = self.links.outbound(link).filter(|link| link.mark_repeats > 0) else { return false };
+        link.mark_repeats -= 1;
+        link.speaks(PROTOCOL_REPAIR)
     }
 
     /// Tags further requests with a new topology.

@@ -7,6 +7,7 @@
 
 mod causal;
 mod changes;
+mod delegated;
 mod direct_reads;
 mod pages;
 mod read_first;
@@ -33,6 +34,7 @@ use quorate_types::{
 use quorate_wire::{ExpiryRequest, Request, RequestBody, Response, Target};
 
 use self::causal::check_context;
+use self::delegated::Delegated;
 use self::direct_reads::DirectReads;
 use self::read_first::InternalRequests;
 use self::sessions::Sessions;
@@ -103,6 +105,7 @@ pub(crate) struct Requests {
     sessions: Sessions,
     stamps: Stamps,
     direct: DirectReads,
+    delegated: Delegated,
     internal: InternalRequests,
     siblings: SiblingWrites,
     truncations: Truncations,
@@ -143,9 +146,10 @@ impl Requests {
             sessions: Sessions::new(limits.session_numbers, limits.session_slots_max, limits.session_grace),
             stamps: Stamps::default(),
             direct: DirectReads::default(),
+            delegated: Delegated::default(),
             internal: InternalRequests::default(),
             siblings: SiblingWrites::default(),
-            truncations: Truncations::default(),
+            truncations: Truncations::new(config.shard),
         }
     }
 

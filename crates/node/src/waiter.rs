@@ -57,6 +57,7 @@ pub(crate) enum ReadKind {
     Key(ReadHandle),
     Page(PageHandle),
     Proposal(ReadHandle),
+    Delegation(ReadHandle),
     /// The batch of direct reads with this number.
     Confirm(u64),
     /// The dot of the write with this number.

@@ -216,6 +216,9 @@ pub mod datacenters {
         ForwardCounts: "a copy for another data centre counts as an acknowledgement of a local write",
         IncompleteAnswersLocally: "incomplete replicas answer a local read although other data centres were not asked",
         RoundAtLocalLevel: "a round of compare-and-set uses a majority of the coordinator's data centre",
+        FarRounds: "a node outside the home coordinates the rounds of its clients itself",
+        LocalWriteNotSent: "a change is delegated to the home without the local write before it",
+        DecisionNotStored: "a delegated change is answered before the local replicas have its record",
         ForwardBeforeMayExist: "a write is forwarded before any replica has accepted it",
         AbsentByFarVotes: "a member is declared absent without a majority of its own data centre",
     }
@@ -240,13 +243,14 @@ pub mod scans {
     }
 }
 
-/// Bugs in the execution of programs.
+/// Bugs in the execution of programs, and in what they build on.
 pub mod programs {
     mutants! {
         #[non_exhaustive]
         ReplyOfFailedAttempt: "a program replies with the result of its first attempt, even if a later one was committed",
         AbortedScriptWrites: "the writes of a script that hit a limit are kept",
         PublishedBeforeCommit: "the messages of a program count as published when an attempt is proposed",
+        MarkIgnoresRounds: "a truncation neither pauses promises, nor asks whether one came before its mark",
         WatchIgnored: "a transaction runs although its watched key has changed",
     }
 }

@@ -203,6 +203,8 @@ const TOO_LATE: &str = "repeating a write after its partition was purged (purge_
 
 /// The `limit` of [`Refusal::Overloaded`] for releases without [`Refusal::CatchingUp`].
 const CATCHING_UP: &str = "catching_up";
+/// The `limit` of [`Refusal::truncating`].
+const TRUNCATING: &str = "truncation";
 /// The `limit` of [`Refusal::contended`].
 const CONTENDED: &str = "contention";
 
@@ -277,6 +279,11 @@ impl Refusal {
         Refusal::Overloaded { limit: CONTENDED.to_owned() }
     }
 
+    /// The replica promises no ballot while it waits for the mark of a truncation.
+    pub fn truncating() -> Refusal {
+        Refusal::Overloaded { limit: TRUNCATING.to_owned() }
+    }
+
     /// The entry of a receipt that [`Receipt::is_superseded`] looks for.
     pub fn repeat_superseded() -> Refusal {
         Refusal::Overloaded { limit: SUPERSEDED.to_owned() }
@@ -333,6 +340,7 @@ fn overloaded(limit: &str) -> String {
         UNREADABLE => "a replica can't read a value from its disk; `kvctl lost list` shows the keys. Try again; if no other replica has the value, write the key again or run `kvctl lost give-up`".to_owned(),
         CATCHING_UP => "the replicas of the key that answer are catching up after the loss of their disks; ask again later".to_owned(),
         CONTENDED => "other changes of the key came first; try again, and send changes of one key to one node".to_owned(),
+        TRUNCATING => "the keyspace is being truncated; try again".to_owned(),
         NEWER_VERSION => "the replica has a newer version of the key".to_owned(),
         SUPERSEDED => "the repeated write is superseded by a newer version of the key; it may never have been visible".to_owned(),
         BEHIND_SESSION => "no replica that answers has what this session has seen of the key; try again, or without the session or context".to_owned(),

@@ -6,6 +6,7 @@
 
 mod body;
 mod checks;
+mod delegation;
 mod traced;
 
 use bytes::Bytes;
@@ -13,6 +14,7 @@ use bytes::Bytes;
 use self::body::Body;
 use crate::frame::{FRAME_HEADER_BYTES, FRAME_VERSION, MESSAGE_HEADER_BYTES, PREFIX_BYTES};
 use crate::lineage::LINEAGE_HEADER;
+use crate::message::Later;
 use crate::{Kind, Lineage, Message, WireError};
 
 /// The messages of `frame`, which is a whole frame with its header.
@@ -61,7 +63,8 @@ impl Messages {
             return Ok(None);
         }
         let (kind, body) = split_message(&self.frame[self.at..])?;
-        let message = Body { kind, frame: &self.frame, rest: body }.message()?;
+        let message =
+            Body { kind, frame: &self.frame, rest: body }.message(Later::of_byte(self.frame[self.at]))?;
         self.at += MESSAGE_HEADER_BYTES + body.len();
         Ok(Some(message))
     }
@@ -83,7 +86,9 @@ fn split_message(rest: &[u8]) -> Result<(Kind, &[u8]), WireError> {
 
 /// The kind of a message that begins with these bytes, if this build reads it.
 fn known_kind(byte: u8, version: u8) -> Result<Kind, WireError> {
-    let kind = Kind::of_byte(byte).ok_or(WireError::UnknownType { found: byte })?;
+    let kind = Kind::of_byte(byte)
+        .or_else(|| Later::of_byte(byte).map(Later::kind))
+        .ok_or(WireError::UnknownType { found: byte })?;
     if version != kind.version() {
         return Err(WireError::UnknownVersion { kind, found: version, known: kind.version() });
     }

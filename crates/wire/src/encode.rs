@@ -60,6 +60,9 @@ pub(crate) mod sealed {
     /// A message's kind and the encoder of its body.
     pub trait Body {
         fn body_kind(&self) -> Kind;
+        fn body_type(&self) -> u8 {
+            self.body_kind() as u8
+        }
         fn body(&self, out: &mut BoundedBuffer<'_>) -> postcard::Result<()>;
     }
 }
@@ -81,6 +84,10 @@ macro_rules! whole {
 whole!(Hello, HelloReply, Login, Request, Response, StorageRequest, StorageReply);
 
 impl sealed::Body for PeerMessage {
+    fn body_type(&self) -> u8 {
+        self.type_byte()
+    }
+
     fn body_kind(&self) -> Kind {
         self.kind()
     }
@@ -121,6 +128,8 @@ impl sealed::Body for PeerMessage {
             }
             PeerMessage::AskNewest { id, keyspace } => out.put(&(id, keyspace)),
             PeerMessage::Newest { id, newest } => out.put(&(id, newest)),
+            PeerMessage::Resume { id, keyspace, mark } => out.put(&(id, keyspace, mark)),
+            PeerMessage::Resumed { id, arrival } => out.put(&(id, arrival)),
             PeerMessage::LatestSeal { through } => out.put(through),
             PeerMessage::Inventory(inventory) => out.put(inventory),
             PeerMessage::Room(room) => out.put(room),
@@ -143,6 +152,8 @@ impl sealed::Body for PeerMessage {
             PeerMessage::ReadsConfirmed { id, except } => out.put(&(id, except)),
             PeerMessage::Changes { stream, ask } => out.put(&(stream, ask)),
             PeerMessage::Changed(reply) => out.put(reply),
+            PeerMessage::Delegate { id, delegation } => out.put(&(id, delegation)),
+            PeerMessage::Decided { id, decision } => out.put(&(id, decision)),
             PeerMessage::IssueDot { id, request } => out.put(&(id, request)),
             PeerMessage::DotIssued { id, result } => out.put(&(id, result)),
             PeerMessage::Topology(update) => out.put(update),
@@ -165,6 +176,10 @@ fn traced_body(traced: &Traced, out: &mut BoundedBuffer<'_>) -> postcard::Result
 }
 
 impl sealed::Body for Message {
+    fn body_type(&self) -> u8 {
+        if let Message::Peer(message) = self { message.type_byte() } else { self.kind() as u8 }
+    }
+
     fn body_kind(&self) -> Kind {
         self.kind()
     }

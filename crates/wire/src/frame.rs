@@ -69,7 +69,7 @@ impl FrameWriter {
 
     fn push_message(&mut self, message: &impl Encode) -> postcard::Result<()> {
         let kind = message.body_kind();
-        self.buffer.put_slice(&[kind as u8, kind.version(), 0, 0, 0, 0]);
+        self.buffer.put_slice(&[message.body_type(), kind.version(), 0, 0, 0, 0]);
         let body_at = self.buffer.len();
         message.body(&mut BoundedBuffer { buffer: &mut self.buffer, bytes_max: self.bytes_max })?;
         let body_bytes = (self.buffer.len() - body_at) as u32;

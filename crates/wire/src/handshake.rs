@@ -41,6 +41,10 @@ pub const PROTOCOL_CONFIRM: u16 = 6;
 pub const PROTOCOL_DATACENTERS: u16 = 6;
 /// The first protocol with watches.
 pub const PROTOCOL_WATCH: u16 = 6;
+/// The first protocol in which replicas pause their promises for a truncation.
+pub const PROTOCOL_PAUSE: u16 = 7;
+/// The first protocol in which changes are [delegated](crate::Delegation) to the home.
+pub const PROTOCOL_DELEGATE: u16 = 7;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.
 /// Older nodes ignore it, since they take the smaller of the two protocol numbers.
 pub const IS_FOUNDED: u16 = 1 << 14;

@@ -61,6 +61,7 @@ mod cluster_change;
 mod confirm;
 mod datacenter_view;
 mod decode;
+mod delegation;
 mod dots;
 mod encode;
 mod error;
@@ -108,6 +109,7 @@ pub use cluster_change::ClusterChange;
 pub use confirm::{ConfirmReads, UnconfirmedRead};
 pub use datacenter_view::{DatacenterView, Datacenters};
 pub use decode::{Messages, decode};
+pub use delegation::{Decision, Delegation};
 pub use dots::{DotRequest, IssuedDot};
 pub use encode::Encode;
 pub use error::{FirstBytes, WireError};
@@ -119,14 +121,15 @@ pub use frame::{
 pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
     HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, MAGIC, PROTOCOL_CHANGES,
-    PROTOCOL_COMBINED, PROTOCOL_CONFIRM, PROTOCOL_DATACENTERS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER,
-    PROTOCOL_PROGRAMS, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, PROTOCOL_WATCH, Role, Welcome,
+    PROTOCOL_COMBINED, PROTOCOL_CONFIRM, PROTOCOL_DATACENTERS, PROTOCOL_DELEGATE, PROTOCOL_MAX, PROTOCOL_MIN,
+    PROTOCOL_ORDER, PROTOCOL_PAUSE, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED,
+    PROTOCOL_WATCH, Role, Welcome,
 };
 pub use keyspace::{Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME};
 pub use lineage::Lineage;
 pub use login::Login;
 pub use message::{Kind, Message};
-pub use peer::PeerMessage;
+pub use peer::{MarkArrival, PeerMessage};
 pub use program::{Executed, Instruction, Output, Program, Publication, Script, Watch, Writes};
 pub use proposal::{
     Base, Bases, CHAIN_BYTES_MAX, Chain, ChainedRecord, CombinedProposal, MadeChange, Promise, Proposal,

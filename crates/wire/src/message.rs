@@ -11,15 +11,38 @@ use crate::{
     Hello, HelloReply, Login, PeerMessage, Request, Response, StorageReply, StorageRequest, WireError,
 };
 
-/// Defines [`Kind`] and the mappings to it from one table: variants of [`Message`], then those of [`PeerMessage`].
+/// Defines [`Kind`] and the mappings to it from one table: variants of [`Message`], then those of [`PeerMessage`], then
+/// the [`Later`] ones.
 macro_rules! kinds {
-    ($($name:ident = $byte:literal),*; $($peer:ident = $peer_byte:literal,)*) => {
-        /// The type byte of a message.
+    ($($name:ident = $byte:literal),*; $($peer:ident = $peer_byte:literal),*; $($later:ident = $later_byte:literal like $like:ident,)*) => {
+        /// The type byte of a message. Those that were added with protocol 7 or later have the kind of a related message.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(u8)]
         pub enum Kind {
             $(#[doc = concat!("[`", stringify!($name), "`].")] $name = $byte,)*
             $(#[doc = concat!("[`PeerMessage::", stringify!($peer), "`].")] $peer = $peer_byte,)*
+        }
+
+        /// The type byte of a message that is newer than [`Kind`], which programs may match without a wildcard.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[repr(u8)]
+        pub(crate) enum Later {
+            $($later = $later_byte,)*
+        }
+
+        impl Later {
+            pub(crate) fn of_byte(byte: u8) -> Option<Later> {
+                match byte {
+                    $($later_byte => Some(Later::$later),)*
+                    _ => None,
+                }
+            }
+
+            pub(crate) fn kind(self) -> Kind {
+                match self {
+                    $(Later::$later => Kind::$like,)*
+                }
+            }
         }
 
         const KINDS: &[Kind] = &[$(Kind::$name,)* $(Kind::$peer,)*];
@@ -39,6 +62,14 @@ macro_rules! kinds {
             pub fn kind(&self) -> Kind {
                 match self {
                     $(PeerMessage::$peer { .. } => Kind::$peer,)*
+                    $(PeerMessage::$later { .. } => Kind::$like,)*
+                }
+            }
+
+            pub(crate) fn type_byte(&self) -> u8 {
+                match self {
+                    $(PeerMessage::$later { .. } => Later::$later as u8,)*
+                    _ => self.kind() as u8,
                 }
             }
         }
@@ -75,7 +106,10 @@ kinds! {
     Identical = 61,
     ProposeCombined = 62, Accepted = 63,
     ConfirmReads = 64, ReadsConfirmed = 65,
-    Changes = 66, Changed = 67,
+    Changes = 66, Changed = 67;
+
+    Resume = 80 like Truncate, Resumed = 81 like Truncated,
+    Delegate = 82 like Propose, Decided = 83 like ProposeReply,
 }
 
 impl Kind {

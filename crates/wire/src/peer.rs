@@ -10,12 +10,23 @@
 
 use bytes::Bytes;
 use quorate_types::{KeyspaceId, PageStart, PartitionId, Refusal, Timestamp, TruncationMark};
+use serde::{Deserialize, Serialize};
 
 use crate::{
     Acks, Broadcast, BroadcastReply, CombinedProposal, Compare, CompareSum, Difference, DotRequest, FullIf,
     Gossip, Inventory, IssuedDot, OutlineRequest, Outlined, PageResult, Promise, Proposal, ReadResult, Room,
     ScanScope, TopologyMessage, Traced, Vote, WriteBatch,
 };
+
+/// When the mark of a truncation has reached the log of a shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum MarkArrival {
+    /// Before any promise of a higher ballot.
+    InTime,
+    /// Possibly after such a promise, or not at all.
+    Late,
+}
 
 /// One message between two nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,8 +150,25 @@ pub enum PeerMessage {
     Newest {
         /// The id of the request.
         id: u64,
-        /// No record of the sender's shard in that keyspace is newer.
+        /// No record or ballot of the sender's shard in that keyspace is newer.
         newest: Timestamp,
+    },
+    /// Ends the pause of promises that an `AskNewest` has begun. It follows the `Truncate` on its link, and needs
+    /// [`PROTOCOL_PAUSE`](crate::PROTOCOL_PAUSE).
+    Resume {
+        /// The id of the `AskNewest`, if there was one.
+        id: u64,
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The mark of the truncation.
+        mark: TruncationMark,
+    },
+    /// The reply to a `Resume`.
+    Resumed {
+        /// The id of the request.
+        id: u64,
+        /// When the mark reached the sender's shard.
+        arrival: MarkArrival,
     },
     /// The latest seal that the sender has heard of. It goes both ways, from [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER) on.
     LatestSeal {
@@ -192,6 +220,20 @@ pub enum PeerMessage {
         id: u64,
         /// What the replica holds, or why it refuses.
         result: Box<Result<Promise, Refusal>>,
+    },
+    /// Asks a replica in the home to coordinate a change. Needs [`PROTOCOL_DELEGATE`](crate::PROTOCOL_DELEGATE).
+    Delegate {
+        /// The id of the request.
+        id: u64,
+        /// The change.
+        delegation: Box<crate::Delegation>,
+    },
+    /// The reply to a `Delegate`.
+    Decided {
+        /// The id of the request.
+        id: u64,
+        /// The outcome of the change.
+        decision: Box<crate::Decision>,
     },
     /// Asks for the dot of a write.
     IssueDot {

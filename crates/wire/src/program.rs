@@ -1,16 +1,17 @@
 //! Programs: Redis commands and scripts that run atomically on one key.
 //!
-//! A program goes from the connection of a Redis client to a shard of the same node, and only the record that it writes is
-//! sent to other nodes. These types therefore have no encoding. A shard can trust the permissions in a program, because no
-//! client can send one.
+//! A program goes from the connection of a Redis client to a shard of the same node, which may [delegate](crate::Delegation)
+//! it to another node. Requests and responses can't encode these types. So a shard can trust the permissions in a program,
+//! because no client can send one.
 
 use bytes::Bytes;
 use quorate_types::{ReadOutcome, Version};
+use serde::{Deserialize, Serialize};
 
 use crate::Reply;
 
 /// One command, one script, or the commands of a transaction on one key.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Program {
     /// What it runs, in order.
     pub instructions: Vec<Instruction>,
@@ -39,7 +40,7 @@ impl Program {
 }
 
 /// What is known of a program's writes before it runs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Writes {
     /// It only reads.
     #[default]
@@ -53,7 +54,7 @@ pub enum Writes {
 }
 
 /// A part of a program that has one reply.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Instruction {
     /// A Redis command: a buffer, and the start and end of each argument in it.
     Command(Bytes, Box<[(u32, u32)]>),
@@ -78,7 +79,7 @@ impl Instruction {
 }
 
 /// A call of a script.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Script {
     /// Its text.
     pub source: Bytes,
@@ -95,7 +96,7 @@ pub struct Script {
 }
 
 /// The state of a key as `WATCH` read it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Watch {
     /// The version of its value or tombstone.
     pub version: Option<Version>,
@@ -119,7 +120,7 @@ impl Watch {
 }
 
 /// A message that a program publishes once it is committed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Publication {
     /// The channel.
     pub channel: Bytes,
@@ -128,7 +129,7 @@ pub struct Publication {
 }
 
 /// The result of one run of a program.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Output {
     /// It ran to its end.
     Finished {
@@ -144,7 +145,7 @@ pub enum Output {
 }
 
 /// The answer to a program that was decided. One that was not is answered as a write.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Executed {
     /// The result of the run that was committed.
     pub output: Output,

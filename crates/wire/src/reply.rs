@@ -1,5 +1,7 @@
 //! The replies to Redis commands as trees, because RESP2, RESP3 and Lua each represent them differently.
 
+mod encoding;
+
 use std::borrow::Cow;
 
 use bytes::Bytes;

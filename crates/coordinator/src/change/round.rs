@@ -238,7 +238,8 @@ impl Rounds {
 
     fn stamp(&mut self, step: &mut Step) {
         let handle = StampHandle::from(self.begin_phase(step, Phase::Stamping));
-        let above = self.batch.iter().map(|waiter| waiter.id).fold(self.above, Ord::max);
+        let of_waiter = |waiter: &Waiter| waiter.id.max(waiter.far_write().map(Record::newest));
+        let above = self.batch.iter().map(of_waiter).fold(self.above, Ord::max);
         step.context.out.push(Effect::Stamp { handle, above });
     }
 
@@ -309,7 +310,7 @@ impl Rounds {
             Ok(promise) => {
                 self.tracker.on_answer(step.context, member, None);
                 if !matches!(self.phase, Phase::Combined(_) | Phase::Accepting) {
-                    self.merge(member, promise);
+                    self.merge(ReplicaMask::one(member), promise);
                 }
             }
             Err(why) => {
@@ -322,8 +323,8 @@ impl Rounds {
         self.proceed(step);
     }
 
-    /// Adds what `member` holds to the answers of the others.
-    fn merge(&mut self, member: u8, promise: Promise) {
+    /// Adds what `members` hold to the answers of the others.
+    fn merge(&mut self, members: ReplicaMask, promise: Promise) {
         let versions =
             |promise: &Promise| promise.held.record.as_ref().map(|record| (record.version, record.expiry));
         let (before, theirs) = (versions(&self.newest), versions(&promise));
@@ -334,7 +335,7 @@ impl Rounds {
             self.holders = ReplicaMask::NONE;
         }
         if versions(&self.newest) == theirs {
-            self.holders.insert(member);
+            self.holders = self.holders.or(members);
         }
         self.above = self.above.max(self.newest.held.record.as_ref().map(Record::newest));
     }
@@ -430,6 +431,11 @@ impl Rounds {
     }
 
     fn accept(&mut self, step: &mut Step, ballot: Version) {
+        // Its forward could have reached a voter just before the promise, so the round treats it as a put that a minority has.
+        for record in self.batch.iter().filter_map(Waiter::far_write).cloned().collect::<Vec<_>>() {
+            let held = ChainedRecord { record: Some(record), chain: None };
+            self.merge(ReplicaMask::NONE, Promise { held, ..Promise::default() });
+        }
         let Some(draft) = self.draft(step, ballot.timestamp.0) else { return };
         mutant!(MadeWithoutMajority if draft.has_already_applied() && !draft.writes() => return self.succeed(step));
         // A replica outside the home may have an unfinished round of a request at another level.

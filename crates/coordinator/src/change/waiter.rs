@@ -26,8 +26,16 @@ pub(super) struct Attempt {
     pub(super) output: Option<Arc<Output>>,
 }
 
+/// What a change has if another data centre has [delegated](crate::delegation) it.
+#[derive(Debug)]
+pub(crate) struct FromAfar {
+    /// A write that the replicas there have, and the voters may still lack.
+    pub(crate) local: Option<Record>,
+}
+
 #[derive(Debug)]
 pub(super) struct Waiter {
+    pub(super) from_afar: Option<Box<FromAfar>>,
     pub(super) change: ClientChange,
     pub(super) started: Mono,
     /// What it adds to the load of the coordinator.
@@ -57,7 +65,7 @@ impl ClientChange {
             && (self.program.is_some() || !self.commands.is_empty())
     }
 
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         (self.key.len()
             + Command::memory_of(&self.commands)
             + self.program.as_deref().map_or(0, Program::bytes)) as u64
@@ -74,6 +82,7 @@ impl Waiter {
         let mut may_extend = change.kind == ChangeKind::SentOnce;
         mutant!(load::ProgramsNotProlonged => may_extend &= change.program.is_none());
         Waiter {
+            from_afar: None,
             may_extend,
             change,
             bytes,
@@ -99,9 +108,14 @@ impl Waiter {
         self.proposed.is_some() || !self.attempts.is_empty()
     }
 
-    /// Whether it is a new change that no round has proposed.
+    /// The write that it has brought along, which only a full round takes into account.
+    pub(super) fn far_write(&self) -> Option<&Record> {
+        self.from_afar.as_ref()?.local.as_ref()
+    }
+
+    /// Whether it is a new change that no round has proposed, and that builds on what the voters have.
     pub(super) fn is_new(&self) -> bool {
-        self.change.is_new() && !self.was_proposed()
+        self.change.is_new() && !self.was_proposed() && self.far_write().is_none()
     }
 
     /// Keeps the result that was proposed last, before another round replaces it.
@@ -151,7 +165,7 @@ impl Waiter {
                 (*kind == ChangeKind::Read || !commands.is_empty()) && !commands.iter().any(is_unconditional)
             }
         };
-        self.id.is_none() && !self.was_proposed() && may_write_nothing
+        self.id.is_none() && !self.was_proposed() && may_write_nothing && self.far_write().is_none()
     }
 
     /// How long its program must wait for time to run.
@@ -174,6 +188,9 @@ impl Waiter {
             context.counters().changes_forgotten += 1;
             return self.fail(context, tracker, &NotServed::Rejected(Refusal::too_late()));
         };
+        if let Some(record) = record.filter(|_| self.from_afar.is_some()) {
+            context.shared.decided.insert(self.change.origin.number, record.clone());
+        }
         context.counters().changes_written += u64::from(changed.is_written);
         let body =
             match (self.change.kind, changed.version.filter(|_| changed.is_written), self.take_output()) {

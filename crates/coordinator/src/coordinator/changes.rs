@@ -1,16 +1,18 @@
 //! The entry points for changes and programs.
 
 use quorate_commands::Interpreter;
-use quorate_types::{NodeId, Now, Refusal};
-use quorate_wire::{Promise, Proposal};
+use quorate_types::{NodeId, Now, Record, Refusal};
+use quorate_wire::{Decision, Promise, Proposal};
 
 use super::Coordinator;
+use crate::change::FromAfar;
 use crate::change::direct::OnlyCopy;
 use crate::context::Context;
+use crate::delegation::{delegate_of, level_of_round};
 use crate::effect::{ChangeEffect, Effect, RoundEnd};
 use crate::keyless::KeylessProgram;
 use crate::limits::DiskTakes;
-use crate::request::{ClientChange, Liveness, ReadHandle, WriteHandle};
+use crate::request::{ClientChange, Liveness, Origin, ReadHandle, WriteHandle};
 
 impl Coordinator {
     /// Starts a change, or queues it behind the others of its key.
@@ -21,7 +23,57 @@ impl Coordinator {
         change: ClientChange,
         out: &mut Vec<Effect>,
     ) {
-        self.changes.start(&mut Context { now, shared: &mut self.shared, out }, live, change);
+        self.changes.start(&mut Context { now, shared: &mut self.shared, out }, live, change, None);
+    }
+
+    /// Starts the change of a client in a cluster with several data centres. Outside the home it is delegated.
+    pub fn start_or_delegate(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        change: ClientChange,
+        out: &mut Vec<Effect>,
+    ) {
+        let context = &mut Context { now, shared: &mut self.shared, out };
+        if let Some((plan, _)) = delegate_of(context, live, &change) {
+            return self.delegations.start(context, live, change, &plan);
+        }
+        let level = level_of_round(context, live, &change);
+        self.changes.start(context, live, ClientChange { level, ..change }, None);
+    }
+
+    /// The answer to [`ChangeEffect::Delegate`], or `None` if it can't come any more.
+    pub fn on_decision(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        (handle, decision): (ReadHandle, Option<Box<Decision>>),
+        out: &mut Vec<Effect>,
+    ) {
+        self.delegations.on_decision(
+            &mut Context { now, shared: &mut self.shared, out },
+            live,
+            handle.slot(),
+            decision,
+        );
+    }
+
+    /// Starts a change that another node has delegated together with its `local` record. No other such change may have the
+    /// number of its origin. Its answer must be followed by [`Self::end_delegated`].
+    pub fn start_delegated(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        (change, local): (ClientChange, Option<Record>),
+        out: &mut Vec<Effect>,
+    ) {
+        let context = &mut Context { now, shared: &mut self.shared, out };
+        self.changes.start(context, live, change, Some(Box::new(FromAfar { local })));
+    }
+
+    /// The record on which the answer to a delegated change rests.
+    pub fn end_delegated(&mut self, origin: Origin) -> Option<Record> {
+        self.shared.decided.remove(&origin.number)
     }
 
     /// Whether `change` needs no round: this node has the only copy of its key, and no other request is ahead of it.
@@ -72,7 +124,7 @@ impl Coordinator {
     ) {
         let mut context = Context { now, shared: &mut self.shared, out };
         if let Some(change) = self.writes.take_change(&mut context, handle.slot()) {
-            self.changes.start(&mut context, live, change);
+            self.changes.start(&mut context, live, change, None);
         }
     }
 

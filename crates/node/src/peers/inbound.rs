@@ -51,6 +51,8 @@ pub(crate) struct Inbound {
     pub(crate) last_ping: Option<(Mono, u64)>,
     /// The id of the last combined proposal.
     pub(crate) last_combined: u64,
+    /// The id of the last delegated change.
+    pub(crate) last_delegated: u64,
     epoch: Option<LinkEpoch>,
     /// Batches `first ..`.
     states: VecDeque<State>,
@@ -66,6 +68,7 @@ impl Inbound {
             protocol,
             last_ping: None,
             last_combined: 0,
+            last_delegated: 0,
             epoch: None,
             states: VecDeque::new(),
             first: 1,
@@ -80,6 +83,7 @@ impl Inbound {
                 epoch: Some(epoch),
                 last_ping: self.last_ping,
                 last_combined: self.last_combined,
+                last_delegated: self.last_delegated,
                 ..Inbound::new(self.peer, self.protocol)
             };
         }

@@ -105,6 +105,11 @@ impl Links {
         self.protocols.get(&peer).copied()
     }
 
+    /// Whether `peer` did not speak `protocol` on its last link.
+    pub(crate) fn is_older_than(&self, peer: NodeId, protocol: u16) -> bool {
+        self.last_protocol_of(peer).is_some_and(|spoken| spoken < protocol)
+    }
+
     /// A member that did not speak `protocol` on its last link.
     pub(crate) fn older_than(&self, protocol: u16, topology: &Topology) -> Option<NodeId> {
         self.all_older_than(protocol).find(|peer| topology.member(*peer).is_some())

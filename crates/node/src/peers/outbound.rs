@@ -53,6 +53,8 @@ type Traces = Vec<(u32, Trace)>;
 #[derive(Debug)]
 pub(crate) struct Outbound<W> {
     pub(crate) peer: LinkPeer,
+    /// With how many more pongs the marks of truncations are sent again.
+    pub(crate) mark_repeats: u8,
     epoch: LinkEpoch,
     protocol: u16,
     /// The topology tag of requests.
@@ -91,6 +93,7 @@ impl<W: Copy> Outbound<W> {
             protocol,
             tag,
             open: empty_batch(epoch, tag),
+            mark_repeats: 0,
             open_traces: Vec::new(),
             open_waiters: Vec::new(),
             open_bytes: 0,

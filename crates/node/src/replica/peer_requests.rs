@@ -9,18 +9,19 @@
 use quorate_coordinator::{IfBehind, PageAsk};
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{
-    BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, RecordKind, Refusal, Token, TruncationMark,
-    Version, crash_point, mutant,
+    BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, RecordKind, Refusal, Timestamp, Token,
+    TruncationMark, Version, crash_point, mutant,
 };
 use quorate_wire::{
-    CombinedProposal, ConfirmReads, FullIf, PROTOCOL_ORDER, PageResult, PeerMessage, Purpose, ReadResult,
-    WriteBatch,
+    CombinedProposal, ConfirmReads, FullIf, MarkArrival, PROTOCOL_ORDER, PROTOCOL_PAUSE, PageResult,
+    PeerMessage, Purpose, ReadResult, WriteBatch,
 };
 
 use super::log_queue::value_bytes;
 use super::order::{Sender, check_order};
 use super::reads::{LocalPage, LocalRead};
-use super::truncation::check_mark;
+use super::truncation::{check_mark, newest_of};
+use super::voting::pauses::TruncationId;
 use super::voting::reply_vote;
 use super::{LocalReplica, READ_AHEAD};
 use crate::checks::{check_key, check_value, has_value, overloaded, wrong_shard};
@@ -335,6 +336,37 @@ impl LocalReplica {
             .and_then(|()| if has_asked { Ok(()) } else { check_mark(cx, self.store(), keyspace, mark) });
         let reply = self.marks.accept(cx, &mut self.storage, keyspace, mark, checked);
         cx.out.sends.extend(reply.map(|reply| (link, reply)));
+    }
+
+    /// The first phase of a truncation: returns a timestamp that no record and no ballot of the keyspace exceeds.
+    pub(crate) fn on_ask_newest(
+        &mut self,
+        cx: &Context,
+        truncation: TruncationId,
+        keyspace: KeyspaceId,
+    ) -> Timestamp {
+        let ballot = self.votes.newest_ballot(&mut self.storage, cx.clock, keyspace);
+        // An older coordinator would never end the pause.
+        if !cx.peers.links().is_older_than(truncation.0, PROTOCOL_PAUSE) {
+            self.votes.pauses.begin(cx.now.mono, truncation, keyspace, ballot);
+        }
+        newest_of(self.store(), cx.clock, keyspace).max(ballot)
+    }
+
+    /// Ends the pause for a truncation.
+    pub(crate) fn on_resume(
+        &mut self,
+        cx: &Context,
+        truncation: TruncationId,
+        keyspace: KeyspaceId,
+        mark: TruncationMark,
+    ) -> MarkArrival {
+        let paused_at = self.votes.pauses.end(cx.now.mono, truncation, keyspace);
+        let ballot =
+            paused_at.unwrap_or_else(|| self.votes.newest_ballot(&mut self.storage, cx.clock, keyspace));
+        mutant!(programs::MarkIgnoresRounds => return MarkArrival::InTime);
+        let is_logged = self.marks.logged(self.store(), keyspace) >= Some(mark);
+        if is_logged && ballot <= mark.0 { MarkArrival::InTime } else { MarkArrival::Late }
     }
 }
 

@@ -53,8 +53,7 @@ impl Marks {
         missed: Missed,
         out: &mut Effects,
     ) {
-        let pending = self.pending.get(&keyspace).map(|(pending, _)| *pending);
-        if Some(mark) > pending.max(storage.store.truncation(keyspace)) && !storage.log.has_failed() {
+        if Some(mark) > self.logged(&storage.store, keyspace) && !storage.log.has_failed() {
             self.pending.insert(keyspace, (mark, missed));
             storage.log.append_truncation(keyspace, mark, &mut out.log);
             crash_point!("truncation.queued");
@@ -81,6 +80,7 @@ impl Marks {
         let message = confirmation(cx.topology, keyspace, mark);
         cx.out.sends.extend(cx.peers.links().speaking(PROTOCOL_REPAIR).map(|link| (link, message.clone())));
         cx.out.cross_shard.push(message);
+        cx.peers.repeat_marks();
         Merge::Changed
     }
 
@@ -118,6 +118,11 @@ impl Marks {
         self.pending.contains_key(&keyspace)
     }
 
+    /// The largest mark of a keyspace that is in the log.
+    pub(super) fn logged(&self, store: &Store, keyspace: KeyspaceId) -> Option<TruncationMark> {
+        self.pending.get(&keyspace).map(|(pending, _)| *pending).max(store.truncation(keyspace))
+    }
+
     pub(crate) fn is_missed(&self, keyspace: KeyspaceId) -> bool {
         matches!(self.pending.get(&keyspace), Some((_, Missed::Yes)))
     }
@@ -145,13 +150,9 @@ fn confirmation(topology: &ShardTopology, keyspace: KeyspaceId, mark: Truncation
 }
 
 /// A timestamp that no record of this shard in `keyspace` exceeds.
-pub(crate) fn newest_of(store: &Store, clock: &Clock, keyspace: KeyspaceId) -> Timestamp {
+pub(super) fn newest_of(store: &Store, clock: &Clock, keyspace: KeyspaceId) -> Timestamp {
     // The clock has followed the writes in the part of the log that is not replayed yet.
     store.newest_of(keyspace).max(if store.is_loading() { clock.latest() } else { Timestamp(0) })
-}
-
-pub(crate) fn newest_reply(store: &Store, clock: &Clock, id: u64, keyspace: KeyspaceId) -> PeerMessage {
-    PeerMessage::Newest { id, newest: newest_of(store, clock, keyspace) }
 }
 
 pub(crate) fn send_held_marks(cx: &mut Context, store: &Store, link: LinkId) {

@@ -7,7 +7,7 @@
 //!
 //! | arrives | taken if |
 //! |---|---|
-//! | prepare | its ballot is above the promise and the record |
+//! | prepare | its ballot is above the promise and the record, and no truncation [pauses] promises |
 //! | accept | its ballot is not below the promise |
 //! | put, write-back | its version is not below the promise, or it is the record |
 //! | hint, pulled record | it or the record is not below an open promise; a pulled record also if this replica is incomplete |
@@ -18,6 +18,7 @@
 //! - purged votes count as a promise of their partition;
 //! - an incomplete replica does not vote: it may have lost a promise.
 
+pub(super) mod pauses;
 mod single_step;
 mod unapplied;
 
@@ -35,6 +36,7 @@ use quorate_types::{
 };
 use quorate_wire::{CHAIN_BYTES_MAX, ChainedRecord, PeerMessage, Promise, Proposal, Purpose};
 
+use self::pauses::Pauses;
 use self::unapplied::Unapplied;
 use super::backlog::Backlog;
 use super::damage::Damage;
@@ -44,7 +46,9 @@ use super::memory::check_has_value;
 use super::reads::{Reads, Waiting, unreadable};
 use super::recent_promises::{OpenPromise, RecentPromises};
 use super::storage::Storage;
+use super::truncation::newest_of;
 use crate::checks::has_value;
+use crate::clock::Clock;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::effects::Effects;
@@ -64,6 +68,7 @@ pub(crate) struct Votes {
     /// The promises of the store that may be open, each with the time at which that is checked.
     watched: VecDeque<(Mono, OpenPromise)>,
     unapplied: Unapplied,
+    pub(super) pauses: Pauses,
 }
 
 /// What a vote needs of the replica, borrowed for one step.
@@ -113,6 +118,7 @@ impl Acceptor<'_> {
     ) -> Result<(), Refusal> {
         self.check_fits(cx, token, &proposal)?;
         if proposal.accept.is_none() {
+            self.votes.pauses.check(cx.now.mono, proposal.keyspace)?;
             self.check_memory(cx, token, &proposal)?;
         }
         let Proposal { keyspace, key, ballot, accept } = proposal;
@@ -302,6 +308,17 @@ impl Votes {
             // A client's key is a part of its frame, which it would keep in memory.
             self.watch_promise(OpenPromise { key: Bytes::copy_from_slice(key), ..promise });
         }
+    }
+
+    /// A timestamp that no ballot of `keyspace` exceeds, of which this replica has heard.
+    pub(super) fn newest_ballot(
+        &mut self,
+        storage: &mut Storage,
+        clock: &Clock,
+        keyspace: KeyspaceId,
+    ) -> Timestamp {
+        self.store_promises(storage);
+        newest_of(&storage.store, clock, keyspace.for_votes())
     }
 
     /// When [`Votes::store_promises`] is due.

@@ -74,7 +74,7 @@ impl Requests {
         Ok(())
     }
 
-    /// Starts a program. It comes from a connection of this node, so it is never a duplicate.
+    /// Starts a program. It comes from a Redis connection, so it is never a duplicate.
     pub(super) fn begin_program(
         &mut self,
         cx: &mut Context,
@@ -132,6 +132,13 @@ impl Requests {
     }
 
     fn queue_change(&mut self, cx: &mut Context, replica: &mut LocalReplica, change: ClientChange) {
+        if self.delegated.contains(change.origin) {
+            let local = self.delegated.take_local(change.origin);
+            return self.coordinator.start_delegated(cx.now, cx.peers, (change, local), &mut self.effects);
+        }
+        if cx.topology.current().has_datacenters() && !self.coordinator.may_start_direct(cx.now, &change) {
+            return self.coordinator.start_or_delegate(cx.now, cx.peers, change, &mut self.effects);
+        }
         self.arrived_changes.push(change);
         if self.arrived_changes.len() == READ_AHEAD {
             self.start_arrived_changes(cx, replica);

@@ -92,7 +92,7 @@ impl Requests {
                 replica.reader().read_page(cx, LocalPage { ask, reply });
             }
             Effect::Answer { origin, response } if is_internal(origin) => {
-                self.on_internal_answer(cx, replica, origin, response.body);
+                self.on_internal_answer(cx, replica, origin, response);
             }
             Effect::Stamp { handle, above } => self.stamp(cx, replica, handle, above),
             Effect::Answer { origin, response } => self.answer(cx, hints, origin, response),
@@ -128,6 +128,17 @@ impl Requests {
                     self.fail_read(cx, to, sent);
                 }
             }
+            ChangeEffect::Delegate { to, handle, token, delegation, deadline } => {
+                let sent = PendingRead { deadline, kind: ReadKind::Delegation(handle) };
+                let read = RemoteRead {
+                    to,
+                    partition: token.partition(),
+                    if_behind: IfBehind::Refuse,
+                    sent,
+                    trace: None,
+                };
+                self.ask_replica(cx, read, |id, _| PeerMessage::Delegate { id, delegation });
+            }
             ChangeEffect::AcceptLocally { handle, token, proposal } => {
                 replica.acceptor().accept_last(cx, token, *proposal, handle);
             }
@@ -158,6 +169,7 @@ impl Requests {
                 let result = PageResult::Refused(Refusal::Unreachable);
                 self.on_page_reply(cx, PageReply { from, handle, result });
             }
+            ReadKind::Delegation(handle) => self.on_decision(cx, handle, None),
             ReadKind::Confirm(batch) => self.on_unconfirmed(cx, from, batch),
             ReadKind::Dot(number) => self.siblings.on_unanswered(number),
             _ => cx.notify_jobs(JobResult::Unanswered(read.kind)),
@@ -169,13 +181,15 @@ impl Requests {
         cx: &mut Context,
         replica: &mut LocalReplica,
         origin: Origin,
-        body: ResponseBody,
+        response: Response,
     ) {
         if origin.session == WATCH_SESSION {
-            let result = self.coordinator.end_watch_read(origin, body);
+            let result = self.coordinator.end_watch_read(origin, response.body);
             cx.emit(Outcome::WatchRead(origin.number, Box::new(result)));
+        } else if self.delegated.contains(origin) {
+            self.answer_delegated(cx, origin, response);
         } else {
-            self.on_read_first(cx, replica, origin.number, body);
+            self.on_read_first(cx, replica, origin.number, response.body);
         }
     }
 

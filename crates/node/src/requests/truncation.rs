@@ -6,6 +6,9 @@
 //! difference. For example, n3 is down during a truncation at QUORUM. When it returns, n1 sends the mark before any
 //! request, and n3 holds back reads of the keyspace until it has applied it.
 //!
+//! Between the two phases the replicas promise no ballots, so that no round carries old data over the mark
+//! (`replica/voting/pauses.rs`).
+//!
 //! Invariants:
 //! - a node whose mark rises sends it on all links before any other response, and sends all its marks first on each
 //!   new link: so a mark spreads to every reachable node even if its coordinator fails;
@@ -19,18 +22,20 @@ use quorate_membership::EPOCH_FIRST;
 use quorate_types::{
     Consistency, KeyspaceId, Mono, NodeId, Receipt, Refusal, Timestamp, TruncationMark, Version, WriteOutcome,
 };
-use quorate_wire::{PROTOCOL_ORDER, PROTOCOL_REPAIR, PeerMessage, Response, ResponseBody};
+use quorate_wire::{
+    MarkArrival, PROTOCOL_ORDER, PROTOCOL_PAUSE, PROTOCOL_REPAIR, PeerMessage, Response, ResponseBody,
+};
 
 use super::sessions::Sessions;
 use super::stamping::{ParkedWrite, Stamps};
 use super::truncation_tasks::query::Query;
-use super::truncation_tasks::{Task, Truncations, Unstamped};
+use super::truncation_tasks::{Order, Task, Truncations, Unstamped};
 use crate::checks::overloaded;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::event::{LinkId, LinkPeer};
 use crate::replica::LocalReplica;
-use crate::replica::truncation::{Missed, newest_of, newest_reply, send_held_marks};
+use crate::replica::truncation::{Missed, send_held_marks};
 use crate::slow::WaitedFor;
 use crate::timers::time_left_ms;
 
@@ -54,7 +59,12 @@ pub(crate) struct Truncator<'a> {
 }
 
 impl Truncator<'_> {
-    pub(super) fn on_request(&mut self, cx: &mut Context, replica: &LocalReplica, request: &TruncateRequest) {
+    pub(super) fn on_request(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        request: &TruncateRequest,
+    ) {
         let origin = request.origin;
         if !self.sessions.deduplicate(cx, origin, request.version) {
             return;
@@ -69,7 +79,7 @@ impl Truncator<'_> {
     fn try_truncate(
         &mut self,
         cx: &mut Context,
-        replica: &LocalReplica,
+        replica: &mut LocalReplica,
         request: &TruncateRequest,
     ) -> Result<(), ResponseBody> {
         let refused = ResponseBody::Refused;
@@ -90,7 +100,8 @@ impl Truncator<'_> {
             self.sessions.send(cx, origin, Response { number: origin.number, body, receipt });
             return Ok(());
         }
-        let unstamped = Unstamped { origin, keyspace, deadline, replicas };
+        let id = self.truncations.next_id();
+        let unstamped = Unstamped { id, origin, keyspace, deadline, replicas };
         if let Some(version) = version {
             check_truncation_retry(cx, replica, keyspace, version).map_err(refused)?;
             self.truncations.begin(Task::new(cx.now.mono, unstamped, version).keeping_its_stamp());
@@ -98,10 +109,10 @@ impl Truncator<'_> {
         }
         cx.clock.check_not_ahead(cx.now, cx.peers, cx.counters).map_err(refused)?;
         let older = cx.peers.links().all_older_than(PROTOCOL_ORDER).collect();
-        let (id, request) = self.truncations.queries.begin(cx.now.mono, unstamped, older);
+        let request = self.truncations.queries.begin(cx.now.mono, unstamped, older);
         cx.out.sends.extend(cx.peers.links().asking(PROTOCOL_ORDER).map(|link| (link, request.clone())));
         cx.out.cross_shard.push(request);
-        let newest = newest_of(replica.store(), cx.clock, keyspace);
+        let newest = replica.on_ask_newest(cx, (cx.config.node, id), keyspace);
         self.on_newest(own_shard(cx.config, cx.config.shard), id, newest);
         Ok(())
     }
@@ -133,18 +144,19 @@ impl Truncator<'_> {
             self.end_query(cx, replica, query);
         }
         self.truncations.count(cx.topology.current());
-        for (keyspace, mark, deadline) in self.truncations.take_unsent() {
-            let order =
-                PeerMessage::Truncate { keyspace, mark, time_left_ms: time_left_ms(cx.now.mono, deadline) };
-            let links = cx.peers.links().asking(PROTOCOL_REPAIR);
-            cx.out.sends.extend(links.map(|link| (link, order.clone())));
-            cx.out.cross_shard.push(order);
-            if let Some(held) = replica.store().truncation(keyspace) {
-                self.confirm_own(cx, keyspace, held);
+        for order @ Order { id, keyspace, mark, .. } in self.truncations.take_unsent() {
+            for (protocol, message) in messages(cx.now.mono, order) {
+                cx.out.sends.extend(cx.peers.links().asking(protocol).map(|link| (link, message.clone())));
+                cx.out.cross_shard.push(message);
             }
             match replica.log().check_running() {
                 Ok(()) => replica.marks.append(&mut replica.storage, keyspace, mark, Missed::No, cx.out),
                 Err(why) => self.truncations.on_refused(cx.config.node, keyspace, mark, &why),
+            }
+            let arrival = replica.on_resume(cx, (cx.config.node, id), keyspace, mark);
+            self.on_resumed(own_shard(cx.config, cx.config.shard), id, arrival);
+            if let Some(held) = replica.store().truncation(keyspace) {
+                self.confirm_own(cx, keyspace, held);
             }
         }
         for (task, outcome) in self.truncations.take_ended(cx.now.mono, cx.config.node) {
@@ -189,11 +201,8 @@ impl Truncator<'_> {
         send_held_marks(cx, replica.store(), link);
         let queries = self.truncations.queries.requests().filter(|_| protocol >= PROTOCOL_ORDER);
         cx.out.sends.extend(queries.map(|request| (link, request)));
-        let open = self.truncations.sent().map(|(keyspace, mark, deadline)| {
-            let time_left_ms = time_left_ms(cx.now.mono, deadline);
-            PeerMessage::Truncate { keyspace, mark, time_left_ms }
-        });
-        cx.out.sends.extend(open.map(|message| (link, message)));
+        let open = self.truncations.sent().flat_map(|order| messages(cx.now.mono, order));
+        cx.out.sends.extend(open.filter(|(since, _)| protocol >= *since).map(|(_, message)| (link, message)));
     }
 
     /// Another shard of this node coordinates a truncation, or has confirmed one.
@@ -213,8 +222,14 @@ impl Truncator<'_> {
                 self.on_truncated(cx, replica, Some(own_shard(cx.config, shard)), message);
             }
             PeerMessage::AskNewest { id, keyspace } => {
-                cx.out.cross_shard.push(newest_reply(replica.store(), cx.clock, id, keyspace));
+                let newest = replica.on_ask_newest(cx, (cx.config.node, id), keyspace);
+                cx.out.cross_shard.push(PeerMessage::Newest { id, newest });
             }
+            PeerMessage::Resume { id, keyspace, mark } => {
+                let arrival = replica.on_resume(cx, (cx.config.node, id), keyspace, mark);
+                cx.out.cross_shard.push(PeerMessage::Resumed { id, arrival });
+            }
+            PeerMessage::Resumed { id, arrival } => self.on_resumed(own_shard(cx.config, shard), id, arrival),
             PeerMessage::Newest { id, newest } => self.on_newest(own_shard(cx.config, shard), id, newest),
             _ => cx.counters.messages_unexpected += 1,
         }
@@ -234,6 +249,9 @@ impl Truncator<'_> {
             replica.marks.append(&mut replica.storage, keyspace, mark, Missed::Yes, cx.out);
             if let Some(from) = from {
                 self.truncations.on_held(from, epoch.unwrap_or(EPOCH_FIRST), keyspace, mark);
+                if cx.peers.links().is_older_than(from.node, PROTOCOL_PAUSE) {
+                    self.truncations.assume_in_time(from);
+                }
             }
             return;
         };
@@ -259,11 +277,26 @@ impl Truncator<'_> {
         self.truncations.queries.on_answer(from, id, newest);
     }
 
+    pub(crate) fn on_resumed(&mut self, from: LinkPeer, id: u64, arrival: MarkArrival) {
+        self.truncations.on_resumed(from, id, arrival);
+    }
+
     /// The local replica has applied a mark.
     pub(crate) fn on_mark_applied(&mut self, cx: &Context, keyspace: KeyspaceId, mark: TruncationMark) {
         self.coordinator.on_truncated(keyspace, mark);
         self.confirm_own(cx, keyspace, mark);
     }
+}
+
+/// The second phase of a truncation, each message with the protocol that it needs. The pause ends only behind the mark.
+fn messages(now: Mono, Order { id, keyspace, mark, deadline }: Order) -> [(u16, PeerMessage); 2] {
+    [
+        (
+            PROTOCOL_REPAIR,
+            PeerMessage::Truncate { keyspace, mark, time_left_ms: time_left_ms(now, deadline) },
+        ),
+        (PROTOCOL_PAUSE, PeerMessage::Resume { id, keyspace, mark }),
+    ]
 }
 
 /// The replicas that must confirm the truncation, or why it is refused.

@@ -14,7 +14,7 @@ use crate::effects::Effects;
 use crate::event::{Direction, LinkId, LinkLoss, LinkPeer};
 use crate::outcome::{JobResult, Outcome};
 use crate::replica::streams::Requester;
-use crate::replica::truncation::newest_reply;
+use crate::replica::truncation::send_held_marks;
 use crate::replica::{Applied, READ_AHEAD};
 use crate::waiter::{ReadKind, Waiter};
 
@@ -314,6 +314,9 @@ impl Shard {
                     cx.clock.begin(now.mono);
                 }
                 self.requests.on_pong(cx, peer.node);
+                if cx.peers.take_mark_repeat(link) {
+                    send_held_marks(cx, replica.store(), link);
+                }
             }
             PeerMessage::Room(room) => cx.peers.on_room(link, peer.node, room),
             PeerMessage::Acks(acks) => {
@@ -348,6 +351,11 @@ impl Shard {
                     }
                 }
             }
+            PeerMessage::Decided { id, decision } => {
+                if let Some((_, ReadKind::Delegation(handle))) = cx.peers.take_read(link, id) {
+                    self.requests.on_decision(cx, handle, Some(decision));
+                }
+            }
             PeerMessage::ReadsConfirmed { id, except } => {
                 if let Some((from, ReadKind::Confirm(batch))) = cx.peers.take_read(link, id) {
                     self.requests.on_confirmed(cx, from, batch, except);
@@ -363,6 +371,7 @@ impl Shard {
             }
             PeerMessage::Changed(reply) => self.watches.on_reply(cx, replica, &reply),
             PeerMessage::Newest { id, newest } => self.requests.truncator().on_newest(peer, id, newest),
+            PeerMessage::Resumed { id, arrival } => self.requests.truncator().on_resumed(peer, id, arrival),
             _ => cx.counters.messages_unexpected += 1,
         }
     }
@@ -416,6 +425,9 @@ impl Shard {
             PeerMessage::ReadPage { .. } => replica.on_read_page(cx, link, peer, message),
             PeerMessage::Propose { .. } => replica.on_propose(cx, link, peer, message),
             PeerMessage::ProposeCombined { tag, proposals } => replica.on_combined(cx, link, tag, proposals),
+            PeerMessage::Delegate { id, delegation } => {
+                self.requests.on_delegation(cx, replica, (link, id), *delegation);
+            }
             PeerMessage::IssueDot { id, request } => {
                 let result = Box::new(replica.dots.issue_dot(cx, &replica.storage, *request));
                 out.sends.push((link, PeerMessage::DotIssued { id, result }));
@@ -433,7 +445,12 @@ impl Shard {
                 self.requests.truncator().on_truncated(cx, replica, None, message);
             }
             PeerMessage::AskNewest { id, keyspace } => {
-                cx.out.sends.push((link, newest_reply(replica.store(), cx.clock, id, keyspace)));
+                let newest = replica.on_ask_newest(cx, (peer, id), keyspace);
+                cx.out.sends.push((link, PeerMessage::Newest { id, newest }));
+            }
+            PeerMessage::Resume { id, keyspace, mark } => {
+                let arrival = replica.on_resume(cx, (peer, id), keyspace, mark);
+                cx.out.sends.push((link, PeerMessage::Resumed { id, arrival }));
             }
             PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_) => {
                 self.cluster.on_message(cx, link, message);

@@ -4,12 +4,14 @@ use std::ops::RangeFrom;
 
 use quorate_types::Consistency;
 
-use super::{Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind};
+use super::{Action, ClientRequest, Fault, LinkConditions, ListProgram, Plan, RequestKind, Step};
 use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
 /// The first id of their requests.
 const IDS: u64 = 2_000_000;
+/// The same for [`around_truncations`].
+const TRUNCATED_IDS: u64 = 3_000_000;
 const PUT: RequestKind = RequestKind::Put { ttl_ms: None, bytes: 0 };
 
 /// In a third of the seeds: bursts of requests for one key each through all nodes, and a counter with many increments.
@@ -82,6 +84,35 @@ pub(super) fn quorum_puts(draw: &mut Stream, plan: &mut Plan) {
                     Consistency::Linearizable,
                 ],
             );
+        }
+    }
+}
+
+/// Counters and lists that are changed before each truncation, while it spreads, and after it.
+pub(super) fn around_truncations(draw: &mut Stream, plan: &mut Plan) {
+    let truncation = |step: &Step| match &step.act {
+        Action::Ask(ask) if ask.what == RequestKind::Truncate => Some((step.at_ms, ask.space)),
+        _ => None,
+    };
+    let (truncations, mut ids): (Vec<_>, _) =
+        (plan.steps.iter().filter_map(truncation).collect(), TRUNCATED_IDS..);
+    for (at_ms, space) in truncations {
+        for what in [RequestKind::Increment, RequestKind::Program(ListProgram::Push)] {
+            let (key, within_ms) =
+                (format!("cleared-{}", ids.start - TRUNCATED_IDS), pick(draw, &[3, 20, 200]));
+            let during = (0..6).map(|_| at_ms + draw.below(within_ms));
+            let times: Vec<_> =
+                during.chain([at_ms.saturating_sub(300), (at_ms + 1_000).min(plan.run_ms)]).collect();
+            for (at_ms, id) in times.into_iter().zip(&mut ids) {
+                let request = ClientRequest::new(
+                    id,
+                    plan.random_node(draw),
+                    key.clone(),
+                    Consistency::Linearizable,
+                    what.clone(),
+                );
+                plan.add_request(at_ms, ClientRequest { client: 14, space, ..request });
+            }
         }
     }
 }

@@ -5,6 +5,8 @@
 //!   for that has what was acknowledged, and no more than was sent;
 //! - C3: in the end no promise is open.
 //!
+//! A truncation is a delete of each key. Below a majority it counts as never acknowledged.
+//!
 //! Puts and deletes from QUORUM up are part of that order (O2), and so are reads of a majority that repair before they
 //! answer (O3). Until such a put is acknowledged it may move to another version, so reads and false conditions that may
 //! have seen it under an earlier one are left out.
@@ -19,7 +21,7 @@ use quorate_wire::{
 };
 
 use super::context::Context;
-use super::recorder::Key;
+use super::recorder::{Key, Truncation};
 use crate::cluster::{ClientResponse, put_body};
 use crate::history::NodeEventKind;
 use crate::observe::RunEvent;
@@ -161,7 +163,11 @@ impl AtomicKeys {
                 wrong.push("a promise stays open".to_owned());
             }
             if must_be_linearizable(cx, key, known) {
-                wrong.extend(known.interleaved().or_else(|| known.unexplained(ordered_reads(cx, key))));
+                let truncations = truncations_of(cx, key);
+                wrong.extend(
+                    known.interleaved().or_else(|| known.unexplained(ordered_reads(cx, key), &truncations)),
+                );
+                cx.add("key with changes and truncations checked", (!truncations.is_empty()).into());
                 let has_quorum_puts = known.requests.iter().any(Recorded::may_move);
                 cx.add("key with changes and quorum puts checked", has_quorum_puts.into());
                 cx.count("key with changes checked");
@@ -182,13 +188,19 @@ fn majorities(cx: &Context<'_>, key: &Key) -> &'static [Consistency] {
     }
 }
 
+/// The truncations that may have deleted the key. Stand-ins take no part in them.
+pub(super) fn truncations_of(cx: &Context<'_>, key: &Key) -> Vec<Truncation> {
+    use Consistency::{All, EachQuorum, Linearizable, Quorum};
+    cx.recorder.truncations(key.space, &[Quorum, EachQuorum, All, Linearizable])
+}
+
 /// The levels at which reads of the key are linearizable.
 fn ordered_reads(cx: &Context<'_>, key: &Key) -> &'static [Consistency] {
     let is_blocking = cx.plan.cluster.keyspaces[key.space].read_repair == ReadRepairPolicy::Blocking;
     if is_blocking { majorities(cx, key) } else { &[Consistency::Linearizable] }
 }
 
-/// Changes survive the loss of one disk. Puts and older copies of disks are promised less, and truncations are not atomic.
+/// Changes survive the loss of one disk. Puts and older copies of disks are promised less.
 fn must_be_linearizable(cx: &Context<'_>, key: &Key, known: &AtomicKey) -> bool {
     let mut puts =
         known.requests.iter().filter(|one| matches!(one.operation.action, Action::Put(_))).peekable();
@@ -207,10 +219,6 @@ pub(super) fn keeps_changes(cx: &Context<'_>, key: &Key, lost_disks_max: usize) 
     let count = |what| events.iter().filter(|event| event.what == what && may_vote(event.node)).count();
     count(NodeEventKind::Wipe) <= lost_disks_max * usize::from(is_replicated)
         && count(NodeEventKind::OldDisk) == 0
-        && !cx
-            .plan
-            .requests()
-            .any(|request| request.what == RequestKind::Truncate && request.space == key.space)
 }
 
 impl AtomicKey {
@@ -281,7 +289,7 @@ impl AtomicKey {
     }
 
     /// Checks the writes, the reads at the levels `ordered_reads`, and the last read.
-    fn unexplained(&self, ordered_reads: &[Consistency]) -> Option<String> {
+    fn unexplained(&self, ordered_reads: &[Consistency], truncations: &[Truncation]) -> Option<String> {
         let is_last = |one: &Recorded| self.requests.last().is_some_and(|last| std::ptr::eq(last, one));
         let counts = |one: &&Recorded| match one.operation.action {
             Action::Get if one.operation.answer.is_none() => false,
@@ -290,13 +298,18 @@ impl AtomicKey {
             }
             _ => one.may_exist() && !self.may_be_early(one),
         };
-        let operations: Vec<Operation> =
+        let mut operations: Vec<Operation> =
             self.requests.iter().filter(counts).map(|one| one.operation).collect();
         if self.requests.len() > OPERATIONS_MAX / 2
             && operations.iter().all(|one| matches!(one.action, Action::Get | Action::Increment(_)))
         {
-            return miscounted(&operations);
+            return miscounted(&operations, truncations);
         }
+        operations.extend(truncations.iter().map(|&Truncation { begun, acknowledged }| Operation {
+            action: Action::Put(None),
+            begun,
+            answer: acknowledged.map(|at| (at, Answer::Written)),
+        }));
         match is_linearizable(&operations) {
             Some(true) => None,
             Some(false) => Some(format!("no order explains the answers: {operations:?}")),
@@ -305,8 +318,9 @@ impl AtomicKey {
     }
 }
 
-/// Each value of a counter lies between the sum of what was acknowledged before it, and of what was sent.
-fn miscounted(operations: &[Operation]) -> Option<String> {
+/// Each value of a counter lies between the sum of what was acknowledged before it, and of what was sent. The first leaves
+/// out what a truncation may have deleted, and the second what one has deleted.
+fn miscounted(operations: &[Operation], truncations: &[Truncation]) -> Option<String> {
     let sum = |counts: &dyn Fn(&Operation) -> bool| -> i64 {
         operations
             .iter()
@@ -316,9 +330,11 @@ fn miscounted(operations: &[Operation]) -> Option<String> {
     };
     operations.iter().find_map(|operation| {
         let (ended, Answer::Value(value)) = operation.answer? else { return None };
-        let bounds = sum(&|one| one.answer.is_some_and(|(at, _)| at < operation.begun))..=sum(&|one| {
-            one.begun <= ended
-        });
+        let is_kept =
+            |one: &Operation| !truncations.iter().any(|it| it.begun <= ended && it.may_follow(one.begun));
+        let is_deleted = |(at, _)| truncations.iter().any(|it| it.is_between(at, operation.begun));
+        let least = sum(&|one| one.answer.is_some_and(|(at, _)| at < operation.begun) && is_kept(one));
+        let bounds = least..=sum(&|one| one.begun <= ended && !one.answer.is_some_and(is_deleted));
         (!bounds.contains(&value.unwrap_or(0)))
             .then(|| format!("the counter is not within {bounds:?}: {operation:?}"))
     })

@@ -3,21 +3,23 @@
 //! - L1: each element whose push was acknowledged is taken or left exactly once, and as the reply named it. One whose push has
 //!   an unknown outcome appears at most once, and one whose push failed or was aborted never does;
 //! - L2: a program publishes exactly the element that it pushed;
-//! - L3: a transaction after `WATCH` finds the list as its client read it.
+//! - L3: a transaction after `WATCH` finds the list as its client read it;
+//! - L4: an element that was pushed before a truncation is gone after it. Only a truncation excuses the loss of an element.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_commands::OwnedArgs;
 use quorate_types::collection::Collection;
-use quorate_types::{Consistency, ReadOutcome, WriteOutcome};
+use quorate_types::{Consistency, Mono, ReadOutcome, WriteOutcome};
 use quorate_wire::{
     Executed, Instruction, Output, Program, Reply, RequestBody, ResponseBody, Script, Watch, Writes,
 };
 
-use super::atomic::keeps_changes;
+use super::atomic::{keeps_changes, truncations_of};
 use super::context::Context;
-use super::recorder::Key;
+use super::recorder::{Key, Truncation};
 use crate::cluster::ClientResponse;
 use crate::interpreter::{PUSH, PUSH_AND_ABORT};
 use crate::observe::RunEvent;
@@ -34,8 +36,10 @@ pub(super) struct Programs {
 /// The replies that clients received for one list.
 #[derive(Default)]
 struct List {
-    pushed: BTreeSet<String>,
-    taken: Vec<String>,
+    /// Each element with the time from the request that pushed it to its reply.
+    pushed: BTreeMap<String, Range<Mono>>,
+    /// Each element with the time at which the request that took it began.
+    taken: Vec<(String, Mono)>,
     /// Violations of L3.
     unnoticed_changes: Vec<String>,
 }
@@ -44,6 +48,7 @@ struct Sent {
     key: Key,
     request: ClientRequest,
     kind: ListProgram,
+    begun: Mono,
     /// The elements that a `Drain` has read.
     watched: Vec<String>,
 }
@@ -57,7 +62,7 @@ impl Programs {
         let key = cx.key(request.space, &request.key);
         cx.cluster.track(key.space, &key.name);
         self.lists.entry(key.clone()).or_default();
-        let sent = Sent { key, request: request.clone(), kind, watched: Vec::new() };
+        let sent = Sent { key, request: request.clone(), kind, begun: cx.now(), watched: Vec::new() };
         let body = if kind == Drain { read(cx, &sent.key) } else { sent.program(cx, None) };
         self.send(cx, sent, body);
     }
@@ -94,7 +99,7 @@ impl Programs {
         match (sent.kind, &executed.output, executed.replies()) {
             (Push, _, [Reply::Integer(1..), _]) => pushed = Some(id.to_string()),
             (ListProgram::Script, _, [Reply::Bulk(element)]) => pushed = Some(text(element)),
-            (Pop, _, [Reply::Bulk(element)]) => list.taken.push(text(element)),
+            (Pop, _, [Reply::Bulk(element)]) => list.taken.push((text(element), sent.begun)),
             (Pop, _, [Reply::Null]) | (AbortedScript, Output::Aborted(_), _) => {}
             (Drain, Output::WatchFailed, _) => cx.count("watched list changed"),
             (Drain, _, [Reply::Array(found), _]) => {
@@ -102,7 +107,7 @@ impl Programs {
                     list.unnoticed_changes
                         .push(format!("#{id} watched {:?}, but ran on {found:?} (L3)", sent.watched));
                 }
-                list.taken.extend_from_slice(&sent.watched);
+                list.taken.extend(sent.watched.iter().map(|element| (element.clone(), sent.begun)));
             }
             (kind, output, _) => {
                 cx.fail_key(&sent.key, format!("#{id}: {output:?} is no answer to {kind:?}"));
@@ -112,7 +117,7 @@ impl Programs {
         if published != pushed.as_slice() {
             cx.fail_key(&sent.key, format!("#{id} pushed {pushed:?}, but published {published:?} (L2)"));
         }
-        list.pushed.extend(pushed);
+        list.pushed.extend(pushed.map(|element| (element, sent.begun..cx.now())));
     }
 
     /// Reads what is left of each list, and accounts for all elements.
@@ -128,7 +133,7 @@ impl Programs {
             });
             let unknown: Vec<_> = self.unknown.values().filter(|sent| sent.key == *key).collect();
             let wrong = match left {
-                Some(left) => list.miscounted(&left, &unknown),
+                Some(left) => list.miscounted(&left, &unknown, &truncations_of(cx, key)),
                 None => Some("no node can read the list after the faults".to_owned()),
             };
             for what in list.unnoticed_changes.iter().cloned().chain(wrong) {
@@ -140,22 +145,33 @@ impl Programs {
 }
 
 impl List {
-    fn miscounted(&self, left: &[String], unknown: &[&Sent]) -> Option<String> {
+    fn miscounted(&self, left: &[String], unknown: &[&Sent], truncations: &[Truncation]) -> Option<String> {
         let (mut missing, mut ids) = (self.pushed.clone(), BTreeSet::new());
-        for element in self.taken.iter().chain(left) {
+        let taken = self.taken.iter().map(|(element, at)| (element, *at));
+        for (element, found_from) in taken.chain(left.iter().map(|element| (element, Mono(u64::MAX)))) {
             let id = element.split(':').next().and_then(|id| id.parse().ok());
             let may_have_pushed = |sent: &&Sent| Some(sent.request.id) == id && sent.kind != AbortedScript;
             if !ids.insert(id) {
                 return Some(format!("the element {element} appears twice (L1)"));
             }
-            if !missing.remove(element) && !unknown.iter().any(may_have_pushed) {
-                return Some(format!("no client has pushed the element {element} (L1)"));
+            match missing.remove(element) {
+                None if !unknown.iter().any(may_have_pushed) => {
+                    return Some(format!("no client has pushed the element {element} (L1)"));
+                }
+                Some(push) if truncations.iter().any(|it| it.is_between(push.end, found_from)) => {
+                    return Some(format!("the element {element} has survived a truncation (L4)"));
+                }
+                _ => {}
             }
         }
-        missing.retain(|element| !unknown.iter().any(|sent| sent.watched.contains(element)));
+        missing.retain(|element, push| {
+            !unknown.iter().any(|sent| sent.watched.contains(element))
+                && !truncations.iter().any(|it| it.may_follow(push.start))
+        });
         let pops = unknown.iter().filter(|sent| sent.kind == Pop).count();
-        (missing.len() > pops)
-            .then(|| format!("{missing:?} are lost, though only {pops} pops have an unknown outcome (L1)"))
+        (missing.len() > pops).then(|| {
+            format!("{:?} are lost, though only {pops} pops have an unknown outcome (L1)", missing.keys())
+        })
     }
 }
 

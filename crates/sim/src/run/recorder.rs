@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use quorate_types::{Mono, Record, Version, WriteOutcome};
+use quorate_types::{Consistency, Mono, Record, Version, WriteOutcome};
 use quorate_wire::{Response, ResponseBody};
 
 use super::Tally;
@@ -98,6 +98,24 @@ impl Recorder {
         use Outcome::{Deleted, Found, NotFound, Scanned, Written};
         let outcome = self.outcome(op);
         matches!(outcome, Some(Written { .. } | Found(_) | Deleted { .. } | NotFound { .. } | Scanned { .. }))
+    }
+
+    /// The truncations of a keyspace that may have been applied. One counts as acknowledged only at one of the `levels`.
+    pub fn truncations(&self, space: usize, levels: &[Consistency]) -> Vec<Truncation> {
+        let (mut found, at) = (BTreeMap::new(), |since_start: Mono| Mono(self.begin.0 + since_start.0));
+        for (id, (op, recorded)) in self.ops.iter().zip(self.history.ops()).enumerate() {
+            let is_refused =
+                matches!(self.outcome(id), Some(Outcome::Rejected { .. } | Outcome::Unavailable { .. }));
+            if op.intent != Intent::Truncate || op.key.space != space || is_refused {
+                continue;
+            }
+            let first = Truncation { begun: at(recorded.begun), acknowledged: None };
+            let truncation = found.entry(op.retry_of.unwrap_or(id)).or_insert(first);
+            if self.succeeded(id) && levels.contains(&op.level) {
+                truncation.acknowledged.get_or_insert(at(recorded.answers[0].at));
+            }
+        }
+        found.into_values().collect()
     }
 
     /// Nanoseconds since the start of the cluster, but never less than the time of the last event.
@@ -309,6 +327,26 @@ pub(super) fn retry_version(answer: &ClientResponse) -> Option<(Version, Option<
             version: Some(version), expires_at_ms, ..
         }) => Some((*version, *expires_at_ms)),
         _ => None,
+    }
+}
+
+/// A truncation with all its attempts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Truncation {
+    pub begun: Mono,
+    /// `None`: it may take effect at any later time, or never.
+    pub acknowledged: Option<Mono>,
+}
+
+impl Truncation {
+    /// Whether it may delete what a request writes that has begun `at` that time.
+    pub fn may_follow(&self, at: Mono) -> bool {
+        self.acknowledged.is_none_or(|acknowledged| acknowledged >= at)
+    }
+
+    /// Whether it has certainly taken effect after `from` and before `to`.
+    pub fn is_between(&self, from: Mono, to: Mono) -> bool {
+        from < self.begun && self.acknowledged.is_some_and(|acknowledged| acknowledged < to)
     }
 }
 

@@ -9,6 +9,7 @@ use quorate_types::{Expiry, KeyspaceId, PageStart, PartitionId, ReadOutcome, Rec
 use serde::Deserialize;
 use serde_bytes::Bytes as Slice;
 
+use crate::message::Later;
 use crate::{
     Acks, BatchRange, ChangesAsk, ChangesReply, CombinedProposal, Compare, CompareSum, ConfirmReads, FullIf,
     Inventory, Kind, LinkEpoch, Message, OutlineRequest, PageOutcome, PageResult, PeerMessage, ReadResult,
@@ -38,7 +39,7 @@ pub(super) struct Body<'a> {
 }
 
 impl<'a> Body<'a> {
-    pub(super) fn message(mut self) -> Result<Message, WireError> {
+    pub(super) fn message(mut self, later: Option<Later>) -> Result<Message, WireError> {
         let message = match self.kind {
             Kind::Hello => Message::Hello(self.take()?),
             Kind::HelloReply => Message::HelloReply(self.take()?),
@@ -47,11 +48,25 @@ impl<'a> Body<'a> {
             Kind::Response => Message::Response(self.response()?),
             Kind::StorageRequest => Message::StorageRequest(self.take()?),
             Kind::StorageReply => Message::StorageReply(self.take()?),
-            _ => Message::Peer(self.peer_message()?),
+            _ => Message::Peer(match later {
+                Some(later) => self.later_message(later)?,
+                None => self.peer_message()?,
+            }),
         };
         match self.rest.len() {
             0 => Ok(message),
             bytes => Err(WireError::TrailingBytes { kind: self.kind, bytes: bytes as u64 }),
+        }
+    }
+
+    fn later_message(&mut self, later: Later) -> Result<PeerMessage, WireError> {
+        match later {
+            Later::Resume => {
+                self.take().map(|(id, keyspace, mark)| PeerMessage::Resume { id, keyspace, mark })
+            }
+            Later::Resumed => self.take().map(|(id, arrival)| PeerMessage::Resumed { id, arrival }),
+            Later::Delegate => self.delegate(),
+            Later::Decided => self.decided(),
         }
     }
 

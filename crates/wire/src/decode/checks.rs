@@ -102,12 +102,12 @@ impl<'a> Body<'a> {
         entries.iter().try_for_each(|(key, record)| self.check_entry(key, record))
     }
 
-    fn check_entry(&self, key: &[u8], record: &Record) -> Result<(), WireError> {
+    pub(super) fn check_entry(&self, key: &[u8], record: &Record) -> Result<(), WireError> {
         self.check_key(key)?;
         record.value.as_deref().map_or(Ok(()), |value| self.check_value(value))
     }
 
-    fn check_key(&self, key: &[u8]) -> Result<(), WireError> {
+    pub(super) fn check_key(&self, key: &[u8]) -> Result<(), WireError> {
         let (bytes, bytes_max) = (key.len() as u64, KEY_BYTES_MAX as u64);
         if bytes == 0 || bytes > bytes_max {
             return Err(WireError::KeyLength { kind: self.kind, bytes, bytes_max });
@@ -115,7 +115,7 @@ impl<'a> Body<'a> {
         Ok(())
     }
 
-    fn check_value(&self, value: &[u8]) -> Result<(), WireError> {
+    pub(super) fn check_value(&self, value: &[u8]) -> Result<(), WireError> {
         let (bytes, bytes_max) = (value.len() as u64, VALUE_BYTES_MAX as u64);
         if bytes > bytes_max {
             return Err(WireError::ValueLength { kind: self.kind, bytes, bytes_max });

@@ -8,9 +8,9 @@ use quorate_types::{
 };
 use quorate_wire::{
     Acks, BatchRange, CopyView, ExpiryRequest, Explanation, FullIf, HandshakeRefusal, Hello, HelloReply,
-    LinkEpoch, Message, PageOutcome, PageResult, PartialBatch, PeerMessage, Purpose, ReadDigest, ReadResult,
-    ReplicaView, ReplicaWrite, Request, RequestBody, Response, ResponseBody, Role, Traced, Welcome,
-    WriteBatch,
+    LinkEpoch, MarkArrival, Message, PageOutcome, PageResult, PartialBatch, PeerMessage, Purpose, ReadDigest,
+    ReadResult, ReplicaView, ReplicaWrite, Request, RequestBody, Response, ResponseBody, Role, Traced,
+    Welcome, WriteBatch,
 };
 
 mod admin;
@@ -18,6 +18,7 @@ mod broadcast;
 mod changed_keys;
 mod changes;
 mod confirm;
+mod delegation;
 mod health;
 mod placement;
 mod repair;
@@ -103,7 +104,17 @@ pub fn all() -> Vec<(String, Message)> {
     add("broadcast", broadcast::all());
     add("confirm", confirm::all());
     add("changed_keys", changed_keys::all());
+    add("pause", pauses().into_iter().map(Message::Peer).collect());
+    add("delegation", delegation::all());
     named
+}
+
+fn pauses() -> Vec<PeerMessage> {
+    vec![
+        PeerMessage::Resume { id: 5, keyspace: KS, mark: TruncationMark(Timestamp(77)) },
+        PeerMessage::Resumed { id: 5, arrival: MarkArrival::InTime },
+        PeerMessage::Resumed { id: 5, arrival: MarkArrival::Late },
+    ]
 }
 
 fn order() -> Vec<PeerMessage> {

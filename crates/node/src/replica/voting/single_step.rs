@@ -29,7 +29,9 @@ impl Acceptor<'_> {
     pub(crate) fn latest(&mut self, cx: &Context, change: &ClientChange) -> Option<Latest> {
         let ClientChange { keyspace, token, ref key, .. } = *change;
         let (store, bucket) = (&self.storage.store, BucketId { keyspace, partition: token.partition() });
-        if self.headroom.is_memory_full() || check_complete(cx.topology, token).is_err() {
+        let may_promise =
+            check_complete(cx.topology, token).and(self.votes.pauses.check(cx.now.mono, keyspace));
+        if self.headroom.is_memory_full() || may_promise.is_err() {
             return None;
         }
         let vote = store.vote(keyspace, token, key);
@@ -90,6 +92,7 @@ impl Acceptor<'_> {
         self.check_fits(cx, token, &proposal)?;
         self.check_memory(cx, token, &proposal)?;
         check_complete(cx.topology, token)?;
+        self.votes.pauses.check(cx.now.mono, proposal.keyspace)?;
         self.check_base(token, &proposal, base)?;
         self.promise_and_accept(cx, token, proposal, VoteWaiter::Combined(link, id));
         Ok(())

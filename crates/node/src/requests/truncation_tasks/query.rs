@@ -15,7 +15,6 @@ use crate::event::LinkPeer;
 /// A truncation that waits for the newest timestamps.
 #[derive(Debug)]
 pub(crate) struct Query {
-    id: u64,
     pub(crate) started: Mono,
     pub(crate) unstamped: Unstamped,
     /// The newest timestamp that was reported.
@@ -28,7 +27,7 @@ pub(crate) struct Query {
 
 impl Query {
     fn request(&self) -> PeerMessage {
-        PeerMessage::AskNewest { id: self.id, keyspace: self.unstamped.keyspace }
+        PeerMessage::AskNewest { id: self.unstamped.id, keyspace: self.unstamped.keyspace }
     }
 
     pub(crate) fn answered(&self) -> Vec<NodeId> {
@@ -48,7 +47,6 @@ impl Query {
 #[derive(Debug, Default)]
 pub(crate) struct Queries {
     open: Vec<Query>,
-    last_id: u64,
 }
 
 impl Queries {
@@ -56,19 +54,13 @@ impl Queries {
         self.open.len()
     }
 
-    /// Begins a query, which does not wait for the nodes of `older` releases. Returns its id and its request.
-    pub(crate) fn begin(
-        &mut self,
-        now: Mono,
-        unstamped: Unstamped,
-        older: BTreeSet<NodeId>,
-    ) -> (u64, PeerMessage) {
-        self.last_id += 1;
-        let (id, newest, shards) = (self.last_id, Timestamp(0), BTreeMap::new());
-        let query = Query { id, started: now, unstamped, newest, shards, nodes: older };
+    /// Begins a query, which does not wait for the nodes of `older` releases. Returns its request.
+    pub(crate) fn begin(&mut self, now: Mono, unstamped: Unstamped, older: BTreeSet<NodeId>) -> PeerMessage {
+        let (newest, shards) = (Timestamp(0), BTreeMap::new());
+        let query = Query { started: now, unstamped, newest, shards, nodes: older };
         let request = query.request();
         self.open.push(query);
-        (id, request)
+        request
     }
 
     /// The requests of all queries, for a node that links later.
@@ -77,7 +69,7 @@ impl Queries {
     }
 
     pub(crate) fn on_answer(&mut self, from: LinkPeer, id: u64, newest: Timestamp) {
-        let Some(query) = self.open.iter_mut().find(|query| query.id == id) else { return };
+        let Some(query) = self.open.iter_mut().find(|query| query.unstamped.id == id) else { return };
         query.newest = query.newest.max(newest);
         let shards = query.shards.entry((from.node, from.shards)).or_default();
         shards.insert(from.shard);

@@ -21,19 +21,20 @@ fn truncating() -> (Topology, Task) {
     let replicas =
         Truncation::new(&founded, founded.keyspace(KEYSPACE).unwrap(), Consistency::Quorum, NodeId(1))
             .unwrap();
-    let unstamped = Unstamped { origin, keyspace: KEYSPACE, deadline: Mono(1), replicas };
+    let unstamped = Unstamped { id: 1, origin, keyspace: KEYSPACE, deadline: Mono(1), replicas };
     let mut task = Task::new(Mono(0), unstamped, Version::new(Timestamp(5), NODES[0]));
     assert_eq!(confirmed(&mut task, NODES[0], &founded, &founded), 1);
     (founded, task)
 }
 
+fn process(node: NodeId, generation: u64) -> LinkPeer {
+    LinkPeer { node, generation: Generation(generation), shard: 0, shards: 1 }
+}
+
 /// `node` confirms with `theirs`, and the coordinator has `ours`. Returns the confirmations that count.
 fn confirmed(task: &mut Task, node: NodeId, theirs: &Topology, ours: &Topology) -> u8 {
-    task.on_held(
-        LinkPeer { node, generation: Generation(1), shard: 0, shards: 1 },
-        theirs.epoch(),
-        task.mark(),
-    );
+    task.on_resumed(process(node, 1), MarkArrival::InTime);
+    task.on_held(process(node, 1), theirs.epoch(), task.mark());
     task.count(ours);
     task.replicas.acked()
 }
@@ -50,6 +51,21 @@ fn a_confirmation_of_a_newer_epoch_counts_only_by_the_replica_sets_of_that_epoch
     assert_eq!(confirmed(&mut task, NODES[1], &joint, &founded), 1);
     assert_eq!(confirmed(&mut task, NODES[1], &joint, &joint), 1, "the new set has only one");
     assert_eq!(confirmed(&mut task, node, &joint, &joint), 2);
+}
+
+#[test]
+fn a_mark_counts_only_if_it_was_in_time_for_the_process_that_confirms_it() {
+    let (founded, mut task) = truncating();
+    task.on_resumed(process(NODES[1], 1), MarkArrival::InTime);
+    task.on_held(process(NODES[1], 2), founded.epoch(), task.mark());
+    task.on_resumed(process(NODES[2], 1), MarkArrival::Late);
+    task.on_held(process(NODES[2], 1), founded.epoch(), task.mark());
+    task.count(&founded);
+    assert_eq!(task.outcome(Mono(0), NODES[0]), None);
+    task.on_resumed(process(NODES[1], 2), MarkArrival::Late);
+    task.count(&founded);
+    let unknown = WriteOutcome::Indeterminate { acked: 1, required: 2, version: None, expires_at_ms: None };
+    assert_eq!(task.outcome(Mono(0), NODES[0]), Some(unknown));
 }
 
 #[test]
