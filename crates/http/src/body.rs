@@ -1,7 +1,9 @@
 //! Reads request bodies within their limits: `body_bytes_max`, `body_timeout`, `bodies_bytes_max`.
+//! Counts the bodies of answers until they are sent.
 
 use axum::body::{Body, HttpBody as _};
 use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::Response;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use tokio::sync::OwnedSemaphorePermit;
@@ -10,10 +12,26 @@ use crate::frontend::Frontend;
 use crate::node::Counter;
 use crate::problem::Problem;
 
-/// A complete body; it counts towards `bodies_bytes_max` until it is dropped.
+/// A complete body; it counts towards its limit until it is dropped.
 pub(crate) struct BufferedBody {
     pub(crate) bytes: Bytes,
     _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for BufferedBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// Counts the answer to a read until its client has taken it, or refuses it if other clients leave too much unread.
+pub(crate) async fn count_until_sent(frontend: &Frontend, response: Response) -> Result<Response, Problem> {
+    let Some(permit) = frontend.reserve_unsent(response.body().size_hint().lower() as usize)? else {
+        return Ok(response);
+    };
+    let (head, body) = response.into_parts();
+    let bytes = body.collect().await.expect("the body of a read is in memory").to_bytes();
+    Ok(Response::from_parts(head, Bytes::from_owner(BufferedBody { bytes, _permit: permit }).into()))
 }
 
 /// Reads `body`. One of unknown length reserves `body_bytes_max`.

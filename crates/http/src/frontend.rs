@@ -19,6 +19,9 @@ use crate::problem::Problem;
 use crate::view_cache::{Snapshot, ViewCache};
 use crate::{outcome, trace};
 
+/// Unsent answers up to this size are bounded by the number of connections alone.
+const SMALL_ANSWER_BYTES: usize = 16 << 10;
+
 /// One HTTP listener with its node, role and limits. [`Frontend::serve`] accepts connections.
 pub struct Frontend {
     pub(crate) node: Arc<dyn Node>,
@@ -40,7 +43,7 @@ struct Capacity {
     bodies: Arc<Semaphore>,
     subscribers: Arc<Semaphore>,
     watches: Arc<Semaphore>,
-    unsent_events: Arc<Semaphore>,
+    unsent: Arc<Semaphore>,
 }
 
 /// What a listener serves beside the dashboard.
@@ -107,7 +110,7 @@ impl Frontend {
                 bodies: Arc::new(Semaphore::new(limits.bodies_bytes_max)),
                 subscribers: Arc::new(Semaphore::new(limits.subscribers_max)),
                 watches: Arc::new(Semaphore::new(limits.watches_max())),
-                unsent_events: Arc::new(Semaphore::new(limits.bodies_bytes_max)),
+                unsent: Arc::new(Semaphore::new(limits.bodies_bytes_max)),
             },
             limits,
         }
@@ -223,13 +226,17 @@ impl Frontend {
         })
     }
 
-    /// Reserves memory for a batch of events until it is sent. A batch above the limit takes all of it.
-    pub(crate) fn reserve_unsent_events(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Problem> {
+    /// Reserves memory for an answer or a batch of events until it is sent. A small one needs none, and one above the limit takes
+    /// all of it.
+    pub(crate) fn reserve_unsent(&self, bytes: usize) -> Result<Option<OwnedSemaphorePermit>, Problem> {
+        if bytes <= SMALL_ANSWER_BYTES {
+            return Ok(None);
+        }
         let permits = u32::try_from(bytes.min(self.limits.bodies_bytes_max)).unwrap_or(u32::MAX);
-        Arc::clone(&self.free.unsent_events).try_acquire_many_owned(permits).map_err(|_| {
+        Arc::clone(&self.free.unsent).try_acquire_many_owned(permits).map(Some).map_err(|_| {
             self.count(Counter::UnsentBytesMax);
             overloaded("http_unsent_bytes_max")
-                .with_advice("Resume the watch later, or raise http.bodies_bytes_max")
+                .with_advice("Try again or resume the watch later, or raise http.bodies_bytes_max")
         })
     }
 }

@@ -191,7 +191,7 @@ pub enum Counter {
     SubscriberCutOff,
     /// Watches and long polls refused by `http_watches_max`.
     WatchesMax,
-    /// Watches ended by `http_unsent_bytes_max`.
+    /// Watches ended and reads refused by `http_unsent_bytes_max`.
     UnsentBytesMax,
     /// Request heads that were invalid, too large, or incomplete after `http.head_timeout`.
     HeadBroken,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodRouter, get, post};
@@ -20,7 +20,7 @@ use crate::node::Counter;
 use crate::problem::{Problem, no_route};
 use crate::trace::{self, RequestTrace, TRACEPARENT};
 use crate::{
-    admin, batch, dashboard, events, fault, head, health, page, repair, reply, scan, snapshots, store,
+    admin, batch, body, dashboard, events, fault, head, health, page, repair, reply, scan, snapshots, store,
     topology, truncate, views, watch,
 };
 
@@ -156,7 +156,13 @@ impl Listener {
 
     async fn answer(&self, request: Request, next: Next) -> Result<Response, Problem> {
         let request = head::checked(&self.frontend, request)?;
-        match access::admit(self.needs(request.uri().path()), &request) {
+        let path = request.uri().path();
+        let reads_keys =
+            request.method() == Method::GET && (path.starts_with("/api/v1/store") || path == "/api/v1/scan");
+        match access::admit(self.needs(path), &request) {
+            Ok(user) if reads_keys => {
+                body::count_until_sent(&self.frontend, USER.scope(user, next.run(request)).await).await
+            }
             Ok(user) => Ok(USER.scope(user, next.run(request)).await),
             Err((problem, delay)) => {
                 if !delay.is_zero() {

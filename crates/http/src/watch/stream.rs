@@ -24,9 +24,6 @@ use crate::params::{self, Params};
 use crate::problem::Problem;
 use crate::{outcome, sse};
 
-/// Batches up to this size need no reservation, so that stuck clients don't end the streams of those that keep up.
-const SMALL_BATCH_BYTES: usize = 16 << 10;
-
 /// The stream of one client.
 struct Stream {
     watch: OpenWatch,
@@ -97,9 +94,7 @@ impl Stream {
         let events = self.watch.next(wait).await?;
         let OpenWatch { frontend, watcher, .. } = &self.watch;
         let text = self.encoder.batch(&events, watcher.cursor(), &*frontend.node);
-        if text.len() > SMALL_BATCH_BYTES {
-            self.unsent = Some(frontend.reserve_unsent_events(text.len())?);
-        }
+        self.unsent = frontend.reserve_unsent(text.len())?;
         Ok(text)
     }
 }

@@ -5,6 +5,7 @@
 //! - connections with waiting requests take turns, so a long pipeline gets no more than a short one;
 //! - a connection with nothing waiting may start one small request beside the budget, so a light client does not wait for the
 //!   others. At most [`EXTRA_REQUESTS_MAX`] are in progress;
+//! - the size of a value is unknown until it is read, so only as many reads start as the memory has room for the largest values;
 //! - a request of a Redis client waits as long as it takes, since such a client can't repeat one command of a pipeline. Its
 //!   deadline begins when it starts. Any other request is refused if it would have less than half of its time left.
 
@@ -80,6 +81,9 @@ impl Waiting {
 #[derive(Debug)]
 pub(crate) struct StartQueue {
     budget: Budget,
+    /// The started reads within the budget, and their limit.
+    reads: usize,
+    reads_max: usize,
     now: Mono,
     /// What started requests weigh above 1, by connection and number.
     large: NumberMap<(u64, u64), u32>,
@@ -96,9 +100,11 @@ pub(crate) struct StartQueue {
 }
 
 impl StartQueue {
-    pub(crate) fn new(budget: Budget, waiting_bytes_max: usize) -> StartQueue {
+    pub(crate) fn new(budget: Budget, reads_max: usize, waiting_bytes_max: usize) -> StartQueue {
         StartQueue {
             budget,
+            reads: 0,
+            reads_max,
             now: Mono(0),
             large: HashMap::default(),
             extra: HashMap::default(),
@@ -128,7 +134,12 @@ impl StartQueue {
 
     /// Whether a waiting request can start.
     pub(crate) fn is_due(&self) -> bool {
-        !self.is_empty() && self.budget.has_room()
+        !self.is_empty() && self.has_room()
+    }
+
+    #[inline]
+    fn has_room(&self) -> bool {
+        self.budget.has_room() && self.reads < self.reads_max
     }
 
     /// When [`StartQueue::take_overdue`] must be called.
@@ -149,7 +160,7 @@ impl StartQueue {
             return true;
         }
         let weight = Budget::weight(Budget::bytes_of(&request.body));
-        if self.is_empty() && self.budget.has_room() {
+        if self.is_empty() && self.has_room() {
             self.start(origin, weight);
             return true;
         }
@@ -159,6 +170,7 @@ impl StartQueue {
     #[inline]
     fn start(&mut self, origin: &Origin, weight: u32) {
         self.budget.start(weight);
+        self.reads += usize::from(is_read(origin));
         if weight > 1 {
             // A duplicate has the number of its original. The first of them to end releases the bytes of both.
             *self.large.entry((origin.connection, origin.number)).or_default() += weight - 1;
@@ -168,7 +180,7 @@ impl StartQueue {
     fn try_start_extra(&mut self, origin: &Origin) -> bool {
         let may_start = !self.queues.contains_key(&origin.connection)
             && !self.extra.contains_key(&origin.connection)
-            && self.extra.len() < EXTRA_REQUESTS_MAX.min(self.budget.limit() as usize);
+            && self.extra.len() < EXTRA_REQUESTS_MAX.min(self.budget.limit() as usize).min(self.reads_max);
         if may_start {
             self.extra.insert(origin.connection, origin.number);
         }
@@ -187,6 +199,7 @@ impl StartQueue {
         }
         let more =
             if self.large.is_empty() { None } else { self.large.remove(&(origin.connection, origin.number)) };
+        self.reads -= usize::from(is_read(origin));
         self.budget.finish(1 + more.unwrap_or(0), origin.tag.elapsed_ns(self.now));
     }
 
@@ -217,7 +230,7 @@ impl StartQueue {
         now: Mono,
         is_open: impl Fn(ConnectionId) -> bool,
     ) -> Option<Waiting> {
-        while self.budget.has_room() {
+        while self.has_room() {
             let mut next = self.pop()?;
             if !is_open(ConnectionId(next.origin.connection)) {
                 continue;
@@ -277,6 +290,11 @@ fn takes_budget(origin: &Origin) -> bool {
     use Verb::{Change, Delete, Expire, Get, Page, Put};
     let verb = Labels::of(origin.tag).verb();
     [Get, Put, Delete, Expire, Page, Change].iter().any(|counted| *counted as usize == verb)
+}
+
+#[inline]
+fn is_read(origin: &Origin) -> bool {
+    [Verb::Get as usize, Verb::Page as usize].contains(&Labels::of(origin.tag).verb())
 }
 
 #[cfg(test)]

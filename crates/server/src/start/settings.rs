@@ -68,6 +68,13 @@ pub(crate) fn waiting_bytes_max(config: &Config) -> usize {
     within_memory(config, config.limits.request_bytes_max)
 }
 
+/// The reads that a shard starts at a time: so many of the largest values fit into half of `clients_bytes_max`.
+pub(crate) fn reads_max(config: &Config, shards: usize) -> usize {
+    const READS_MIN: usize = 8;
+    let values = within_memory(config, ByteSize(u64::MAX)) / config.limits.value_bytes_max.0.max(1) as usize;
+    (values / shards).max(READS_MIN)
+}
+
 /// A configured limit on one kind of buffer, lowered to half of `clients_bytes_max`. The defaults suit a large machine, and
 /// each alone would exceed the memory of a small one.
 fn within_memory(config: &Config, limit: ByteSize) -> usize {

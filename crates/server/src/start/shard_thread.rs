@@ -80,7 +80,11 @@ impl ShardThread {
             http_requests: HttpRequests::default(),
             cross_shard: CrossShard::new(index, &state.inboxes, config.limits.requests_max),
             admission: Admission::new(config),
-            start_queue: StartQueue::new(budget, settings::waiting_bytes_max(config) / shards),
+            start_queue: StartQueue::new(
+                budget,
+                settings::reads_max(config, shards),
+                settings::waiting_bytes_max(config) / shards,
+            ),
             slow_log: SlowLog::default(),
             store_driver,
             messages: VecDeque::new(),

@@ -144,7 +144,7 @@ quorate_types::counters! {
     http_subscribers_cut_off,
     /// Watches and long polls refused because `http_watches_max` were open.
     http_watches_max_hit,
-    /// Watches ended because the events that clients had not read took `http_unsent_bytes_max`.
+    /// Watches ended and reads refused because the events and answers that clients had not read took `http_unsent_bytes_max`.
     http_unsent_bytes_max_hit,
     /// Connections closed without a valid request head: invalid, above `http.head_bytes_max`, or after `http.head_timeout`.
     http_heads_broken,
