@@ -11,7 +11,7 @@
 //!
 //! Invariants:
 //! - there is one reply for each command, in order (except with `CLIENT REPLY`);
-//! - a command waits only for earlier commands on the same key that it depends on;
+//! - a command waits only for earlier commands on the same key;
 //! - no command is started while `pipeline_max` are unanswered, `output_pause_bytes` of replies are buffered, or the read window
 //!   is full (`flow_control`);
 //! - input that arrives meanwhile is buffered: up to `pipeline_bytes_max` if the client reads no replies, else up to

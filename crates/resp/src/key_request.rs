@@ -235,9 +235,9 @@ impl KeyRequest {
         self.options.is_in_session
     }
 
-    /// In a session, reads of a key wait for each other too: a later one must not return an older value.
+    /// A read counts as a write if it can't share its request: that gets the context of a session, or a second one follows.
     pub(crate) fn order_mode(&self) -> Mode {
-        if self.is_in_session() { Mode::Write } else { self.mode }
+        if self.is_in_session() || self.operation.may_need_second_request() { Mode::Write } else { self.mode }
     }
 
     /// Whether its only request may be [joined](crate::join) with others. In a keyspace with siblings, no put replaces another.

@@ -1,8 +1,11 @@
-//! Orders the requests on one key: a read waits for earlier writes. Reads do not wait for each other, nor requests on different
-//! keys.
+//! Orders the requests on one key: each waits until the one before it is answered. Requests on different keys do not wait.
+//!
+//! Reads wait for each other too. Two concurrent reads may ask different replicas, and the earlier one may then return the newer
+//! value. Consecutive equal reads stay cheap, because they *share* one request. That is safe if the request is sent after all of
+//! them have arrived: it then sees every write that was acknowledged before any of them.
 //!
 //! Invariants:
-//! - for each token, either one write or any number of reads are in progress;
+//! - for each token, one request is in progress. No read is added to it once it is sent;
 //! - queued requests of a token are started in order, and later ones do not overtake them. Consecutive writes may be
 //!   [joined](crate::join), and then count as one;
 //! - two keys with the same token (a 64-bit hash) wait for each other, which only costs time.
@@ -10,6 +13,7 @@
 use std::collections::VecDeque;
 
 use hashbrown::HashTable;
+use quorate_types::mutant;
 use quorate_wire::{Request, ResponseBody};
 
 use crate::join::{join, split};
@@ -17,7 +21,7 @@ use crate::join::{join, split};
 /// The index of a joined request in the command of its first part, whose own request has the index 0.
 pub(crate) const JOINED: usize = 1;
 
-/// Whether a request reads or writes its key.
+/// Whether an operation reads or writes its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
     Read,
@@ -27,37 +31,12 @@ pub(crate) enum Mode {
 #[derive(Debug)]
 struct Busy {
     token: u64,
-    readers: u32,
-    writing: bool,
+    /// That of the request in progress.
+    mode: Mode,
+    /// The operations that it serves.
+    operations: u32,
     /// The requests that wait, if there were any.
     queue: Option<Box<Queue>>,
-}
-
-impl Busy {
-    fn next_mode(&self) -> Option<Mode> {
-        self.queue.as_ref()?.requests.front().map(|(mode, _)| *mode)
-    }
-
-    fn takes(&self, mode: Mode) -> bool {
-        match mode {
-            Mode::Read => !self.writing,
-            Mode::Write => !self.writing && self.readers == 0,
-        }
-    }
-
-    fn begin(&mut self, mode: Mode) {
-        match mode {
-            Mode::Read => self.readers += 1,
-            Mode::Write => self.writing = true,
-        }
-    }
-
-    fn end(&mut self, mode: Mode) {
-        match mode {
-            Mode::Read => self.readers -= 1,
-            Mode::Write => self.writing = false,
-        }
-    }
 }
 
 #[derive(Debug, Default)]
@@ -85,49 +64,75 @@ impl Queue {
     }
 }
 
+/// Whether the response to the read `sent` also answers `read`. A receipt describes one request, so it is not shared.
+fn answers_too(sent: &Request, read: &Request) -> bool {
+    sent.body == read.body && !sent.want_receipt && !read.want_receipt
+}
+
 /// The tokens with requests in progress.
 #[derive(Debug, Default)]
 pub(crate) struct KeyOrder {
     busy: HashTable<Busy>,
+    /// The number of a read in progress, and that of a read which shares it. The read window bounds the length.
+    shared: VecDeque<(u64, u64)>,
 }
 
 impl KeyOrder {
-    /// Returns `request` if it can be sent now; else queues it until [`KeyOrder::release`] returns it.
+    /// Appends `request` to `unsent` if it can be sent now. Otherwise it shares one of those, or waits for [`KeyOrder::release`].
     #[inline]
-    pub(crate) fn admit(&mut self, token: u64, mode: Mode, request: Request) -> Option<Request> {
+    pub(crate) fn admit(&mut self, token: u64, mode: Mode, request: Request, unsent: &mut Vec<Request>) {
         let Some(busy) = self.busy.find_mut(token, |busy| busy.token == token) else {
-            let mut busy = Busy { token, readers: 0, writing: false, queue: None };
-            busy.begin(mode);
-            self.busy.insert_unique(token, busy, |other| other.token);
-            return Some(request);
+            self.busy
+                .insert_unique(token, Busy { token, mode, operations: 1, queue: None }, |other| other.token);
+            return unsent.push(request);
         };
-        if busy.next_mode().is_none() && busy.takes(mode) {
-            busy.begin(mode);
-            return Some(request);
+        let is_next = busy.queue.as_ref().is_none_or(|queue| queue.requests.is_empty());
+        if is_next && (busy.mode, mode) == (Mode::Read, Mode::Read) {
+            // An equal request has the same token, so it is the one in progress.
+            if let Some(first) = unsent.iter().rfind(|first| answers_too(first, &request)) {
+                busy.operations += 1;
+                return self.shared.push_back((first.number, request.number));
+            }
+            mutant!(redis::ReadsOverlap => { busy.operations += 1; return unsent.push(request) });
         }
         busy.queue.get_or_insert_default().requests.push_back((mode, request));
-        None
     }
 
-    /// A request has finished. Appends the queued ones that can be sent now to `requests`. `may_join` tells whether the request
-    /// with a given number may be joined with others.
+    /// An operation has finished. Appends the next request to `unsent`, if that can be sent now. `may_join` tells whether the
+    /// request with a given number may be joined with others.
     pub(crate) fn release(
         &mut self,
         token: u64,
-        mode: Mode,
-        mut may_join: impl FnMut(u64) -> bool,
-        requests: &mut Vec<Request>,
+        may_join: impl FnMut(u64) -> bool,
+        unsent: &mut Vec<Request>,
     ) {
         let Ok(mut entry) = self.busy.find_entry(token, |busy| busy.token == token) else { return };
         let busy = entry.get_mut();
-        busy.end(mode);
-        while let Some(next) = busy.next_mode().filter(|next| busy.takes(*next)) {
-            busy.begin(next);
-            requests.extend(busy.queue.as_mut().and_then(|queue| queue.start_next(&mut may_join)));
+        assert!(busy.operations > 0, "the token {token} is busy without an operation");
+        busy.operations -= 1;
+        if busy.operations > 0 {
+            return;
         }
-        if busy.readers == 0 && !busy.writing {
-            entry.remove();
+        let Some(queue) = busy.queue.as_mut().filter(|queue| !queue.requests.is_empty()) else {
+            return drop(entry.remove());
+        };
+        (busy.mode, busy.operations) = (queue.requests[0].0, 1);
+        let next = queue.start_next(may_join).expect("the queue has a request");
+        while busy.mode == Mode::Read
+            && let Some((_, read)) =
+                queue.requests.pop_front_if(|(mode, read)| *mode == Mode::Read && answers_too(&next, read))
+        {
+            busy.operations += 1;
+            self.shared.push_back((next.number, read.number));
         }
+        unsent.push(next);
+    }
+
+    /// Removes and returns the number of the next read that shares the request `number`.
+    #[inline]
+    pub(crate) fn next_sharing(&mut self, number: u64) -> Option<u64> {
+        let at = self.shared.iter().position(|(sent, _)| *sent == number)?;
+        self.shared.remove(at).map(|(_, read)| read)
     }
 
     /// A joined request is answered. Returns the number and the response of each part, or none if they stay queued.
@@ -152,38 +157,42 @@ mod tests {
 
     use super::*;
 
-    fn request(number: u64) -> Request {
-        Request { number, want_receipt: false, time_left_ms: 0, body: RequestBody::Ring }
+    /// Admits equal requests of one token together, and returns the numbers of those that are sent.
+    fn admitted(order: &mut KeyOrder, token: u64, requests: &[(u64, Mode)]) -> Vec<u64> {
+        let mut unsent = Vec::new();
+        for &(number, mode) in requests {
+            let request = Request { number, want_receipt: false, time_left_ms: 0, body: RequestBody::Ring };
+            order.admit(token, mode, request, &mut unsent);
+        }
+        unsent.into_iter().map(|request| request.number).collect()
     }
 
-    fn released(order: &mut KeyOrder, token: u64, mode: Mode) -> Vec<u64> {
-        let mut requests = Vec::new();
-        order.release(token, mode, |_| false, &mut requests);
-        requests.into_iter().map(|request| request.number).collect()
+    fn released(order: &mut KeyOrder, token: u64) -> Vec<u64> {
+        let mut unsent = Vec::new();
+        order.release(token, |_| false, &mut unsent);
+        unsent.into_iter().map(|request| request.number).collect()
     }
 
     #[test]
     fn a_read_behind_a_write_waits_for_it_and_other_keys_go_on() {
         let mut order = KeyOrder::default();
-        assert!(order.admit(1, Mode::Write, request(1)).is_some());
-        assert!(order.admit(1, Mode::Read, request(2)).is_none());
-        assert!(order.admit(2, Mode::Write, request(3)).is_some());
-        assert_eq!(released(&mut order, 1, Mode::Write), [2]);
-        assert!(released(&mut order, 1, Mode::Read).is_empty());
-        assert!(released(&mut order, 2, Mode::Write).is_empty());
+        assert_eq!(admitted(&mut order, 1, &[(1, Mode::Write), (2, Mode::Read)]), [1]);
+        assert_eq!(admitted(&mut order, 2, &[(3, Mode::Write)]), [3]);
+        assert_eq!(released(&mut order, 1), [2]);
+        assert!(released(&mut order, 1).is_empty());
+        assert!(released(&mut order, 2).is_empty());
         assert!(order.busy.is_empty());
     }
 
     #[test]
-    fn reads_go_together_and_nothing_overtakes_a_write_that_waits() {
+    fn reads_share_a_request_and_nothing_overtakes_a_write_that_waits() {
+        use Mode::{Read, Write};
         let mut order = KeyOrder::default();
-        assert!(order.admit(1, Mode::Read, request(1)).is_some());
-        assert!(order.admit(1, Mode::Read, request(2)).is_some());
-        assert!(order.admit(1, Mode::Write, request(3)).is_none());
-        assert!(order.admit(1, Mode::Read, request(4)).is_none(), "it would overtake the write");
-        assert!(order.admit(1, Mode::Read, request(5)).is_none());
-        assert!(released(&mut order, 1, Mode::Read).is_empty());
-        assert_eq!(released(&mut order, 1, Mode::Read), [3]);
-        assert_eq!(released(&mut order, 1, Mode::Write), [4, 5]);
+        assert_eq!(admitted(&mut order, 1, &[(1, Read), (2, Read), (3, Write), (4, Read), (5, Read)]), [1]);
+        assert_eq!([order.next_sharing(1), order.next_sharing(1)], [Some(2), None]);
+        assert!(released(&mut order, 1).is_empty());
+        assert_eq!(released(&mut order, 1), [3]);
+        assert_eq!(released(&mut order, 1), [4]);
+        assert_eq!([order.next_sharing(4), order.next_sharing(4)], [Some(5), None]);
     }
 }

@@ -24,7 +24,7 @@ use crate::encode::Writer;
 use crate::flow_control::FlowControl;
 use crate::key_request::{KeyRequest, Operation};
 use crate::limits::Limits;
-use crate::order::{JOINED, KeyOrder, Mode};
+use crate::order::{JOINED, KeyOrder};
 use crate::pending::{Flush, Pending, PendingCommand, Work, command_and_request, number};
 use crate::seen::SeenKeys;
 use crate::session::LastResults;
@@ -133,7 +133,7 @@ impl Pipeline {
         let number = number(self.pending.next_position(), 0);
         self.push(Work::One(request), context);
         let first = Request { number, want_receipt: context.session.receipts, time_left_ms: 0, body };
-        effects.asks.extend(self.order.admit(token, mode, first));
+        self.order.admit(token, mode, first, &mut effects.asks);
     }
 
     /// Starts the oldest command if it is a [`Work::DeferredOne`].
@@ -184,9 +184,19 @@ impl Pipeline {
         self.pending.push(PendingCommand { proto: context.session.proto, muted: context.muted, work });
     }
 
-    /// Continues the command that sent the request.
+    /// Continues the command that sent the request, and then those that share it.
     #[inline]
-    pub(crate) fn on_response(&mut self, response: Response, context: &Context, effects: &mut Effects) {
+    pub(crate) fn on_response(&mut self, mut response: Response, context: &Context, effects: &mut Effects) {
+        let sent = response.number;
+        while let Some(number) = self.order.next_sharing(sent) {
+            self.answer(response.clone(), context, effects);
+            response.number = number;
+        }
+        self.answer(response, context, effects);
+    }
+
+    #[inline]
+    fn answer(&mut self, response: Response, context: &Context, effects: &mut Effects) {
         if self.reply_at_once(&response, context, effects).is_none() {
             self.keep_response(response, context, effects);
         } else if self.pending.oldest_done().is_some() {
@@ -231,9 +241,9 @@ impl Pipeline {
             }
             _ => return None,
         }
-        let (token, mode) = (one.token, one.mode);
+        let token = one.token;
         self.pending.pop();
-        self.release_key(token, mode, context, effects);
+        self.release_key(token, context, effects);
         Some(())
     }
 
@@ -261,8 +271,8 @@ impl Pipeline {
                     }
                     self.flow.finish(one, &context.settings.limits);
                     self.last.writes.record(one, &context.settings.about);
-                    let (token, mode) = (one.token, one.order_mode());
-                    self.release_key(token, mode, context, effects);
+                    let token = one.token;
+                    self.release_key(token, context, effects);
                 }
             }
             Work::MultiKey(_) => self.on_multi_key_response(position, request, body, context, effects),
@@ -306,15 +316,15 @@ impl Pipeline {
             self.flow.finish(part, &context.settings.limits);
             self.last.writes.record(part, &context.settings.about);
         }
-        self.release_key(token, Mode::Write, context, effects);
+        self.release_key(token, context, effects);
     }
 
     /// Starts the requests that have waited for one which has finished.
     #[inline]
-    fn release_key(&mut self, token: u64, mode: Mode, context: &Context, effects: &mut Effects) {
+    fn release_key(&mut self, token: u64, context: &Context, effects: &mut Effects) {
         let may_join =
             |number| self.pending.key_request(number).is_some_and(|one| one.may_join(&context.settings));
-        self.order.release(token, mode, may_join, &mut effects.asks);
+        self.order.release(token, may_join, &mut effects.asks);
     }
 
     /// Gives the requests in `effects` what the session has seen of their keys.

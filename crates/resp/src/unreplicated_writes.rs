@@ -3,6 +3,8 @@
 //! Invariants:
 //! - all such keys since the last successful `WAIT` are stored, unless they exceed [`KEYS_BYTES_MAX`], which is recorded.
 
+use std::collections::BTreeSet;
+
 use bytes::{Bytes, BytesMut};
 use quorate_commands::{OwnedArgs, Span};
 
@@ -70,8 +72,11 @@ impl UnreplicatedWrites {
             return (usize::from(acked), None);
         }
         let mut from = 0;
-        // An empty command name.
         let keys = self.ends.iter().map(|&to| (std::mem::replace(&mut from, to), to));
+        // Each key once, because the checks of one key would wait for each other.
+        let mut seen = BTreeSet::new();
+        let keys = keys.filter(|&(from, to)| seen.insert(&self.keys[from as usize..to as usize]));
+        // An empty command name.
         let spans: Box<[Span]> = std::iter::once((0, 0)).chain(keys).collect();
         (usize::from(acked), Some(OwnedArgs::new(Bytes::copy_from_slice(&self.keys), spans)))
     }

@@ -251,6 +251,14 @@ pub mod programs {
     }
 }
 
+/// Bugs in the order that a Redis connection sees.
+pub mod redis {
+    mutants! {
+        #[non_exhaustive]
+        ReadsOverlap: "a connection sends a read while its earlier read of the key is not answered",
+    }
+}
+
 /// Bugs in the shorter forms of a change.
 pub mod changes {
     mutants! {

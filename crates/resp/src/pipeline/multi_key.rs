@@ -23,7 +23,7 @@ impl Pipeline {
             let Some(request) = command.request(at) else { return };
             self.flow.start(request);
             let first = Request { number: number(position, at), want_receipt, time_left_ms, body };
-            effects.asks.extend(self.order.admit(request.token, request.order_mode(), first));
+            self.order.admit(request.token, request.order_mode(), first, &mut effects.asks);
         }
         if !command.is_barrier() {
             self.flow.remove_barrier();
@@ -43,7 +43,7 @@ impl Pipeline {
             return;
         };
         let Some(request) = command.request(at) else { return };
-        let (token, mode) = (request.token, request.order_mode());
+        let token = request.token;
         self.last.seen.record(request, &body, &mut effects.counts);
         if let Some(body) = request.on_response(body) {
             let (want_receipt, time_left_ms) = (context.session.receipts, command.time_left_ms());
@@ -56,7 +56,7 @@ impl Pipeline {
         }
         self.flow.finish(request, limits);
         self.last.writes.record(request, &context.settings.about);
-        self.order.release(token, mode, |_| false, &mut effects.asks);
+        self.order.release(token, |_| false, &mut effects.asks);
         let was_barrier = command.is_barrier();
         self.flow.release_bytes(command.finish(at, limits.output_bytes_max));
         if was_barrier && !command.is_barrier() {

@@ -23,11 +23,13 @@ fn large(client: &mut TestClient, key: &str, bytes: usize) -> String {
 #[test]
 fn the_read_window_starts_at_eight_and_grows_to_reads_max() {
     let mut client = TestClient::with(limits(), None);
-    client.sends("GET k\r\n".repeat(100).into());
+    let gets =
+        |count| Bytes::from((0..count).map(|key| format!("GET {key}\r\n")).collect::<Vec<_>>().concat());
+    client.sends(gets(100));
     assert_eq!(client.waiting.len(), 8);
     client.answer_all();
     assert_eq!(client.output(), "$-1\r\n".repeat(100));
-    client.sends("GET k\r\n".repeat(32).into());
+    client.sends(gets(32));
     assert_eq!(client.waiting.len(), 32);
     assert!(!client.connection.is_paused(), "everything was begun: more is welcome");
     client.sends("GET k\r\n".into());
@@ -43,7 +45,7 @@ fn large_values_that_are_not_taken_stop_the_reads_behind_them() {
     let reply = large(&mut client, "k", 20_000);
     client.sends("GET k\r\n".repeat(50).into());
     client.answer_all();
-    assert_eq!(client.asked, 1 + 8, "the first ones were begun before anybody knew");
+    assert_eq!(client.asked, 1 + 1, "the first eight share a request, and no further one has begun");
     let mut replies = String::new();
     while replies.len() < 50 * reply.len() {
         assert!(

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use quorate_types::ReadOutcome;
+use quorate_wire::ResponseBody;
 
 use super::node::{Failure, TestClient};
 use crate::Limits;
@@ -13,6 +15,22 @@ fn a_get_behind_a_set_in_one_pipeline_sees_it_and_others_go_on() {
     assert_eq!(client.waiting.len(), 2, "the set, and the get of the other key");
     client.answer_all();
     assert_eq!(client.output(), "+OK\r\n$1\r\n1\r\n$-1\r\n+OK\r\n$1\r\n2\r\n");
+}
+
+#[test]
+fn reads_of_a_key_share_a_request_only_if_it_is_sent_after_they_arrived() {
+    let mut client = TestClient::new();
+    client.call("SET k old");
+    client.sends("GET k\r\nSTRLEN k\r\nMGET k k\r\n".into());
+    client.sends("GET k\r\n".into());
+    client.sends("EXISTS k\r\nKV.GET k LEVEL ALL\r\n".into());
+    assert_eq!(client.waiting.len(), 1);
+    client.answer(0);
+    assert_eq!(client.output(), "$3\r\nold\r\n:3\r\n*2\r\n$3\r\nold\r\n$3\r\nold\r\n");
+    assert_eq!(client.waiting.len(), 1);
+    client.answer_with(ResponseBody::Read(ReadOutcome::NotFound { expired: None }));
+    assert_eq!(client.output(), "$-1\r\n:0\r\n");
+    assert_eq!(client.waiting.len(), 1, "another level needs a request of its own");
 }
 
 #[test]
@@ -139,7 +157,7 @@ proptest! {
             8 => format!("SET k{key} {value} EX 100\r\n"),
             9 => format!("SET k{key} {value} KEEPTTL\r\nTTL k{key}\r\n"),
             0 | 10 => format!("SET k{key} {value}\r\n"),
-            1 => format!("GET k{key}\r\n"),
+            1 => format!("GET k{key}\r\nMGET k{key} k0\r\nEXISTS k{key}\r\n"),
             _ => format!("DEL k{key} k{}\r\n", (key + 1) % 4),
         }).collect();
         let mut expected = TestClient::new();

@@ -128,7 +128,7 @@ fn wait_waits_for_as_many_replicas_as_are_wanted_and_counts_all_writes_since_it_
     assert_eq!(client.asked, before, "two replicas had them when they were answered");
     client.sends("WAIT 2 100\r\nPING\r\n".into());
     assert!(
-        client.waiting.len() == 4 && client.waiting.iter().all(|ask| ask.time_left_ms == 50),
+        client.waiting.len() == 3 && client.waiting.iter().all(|ask| ask.time_left_ms == 50),
         "{:?}",
         client.waiting
     );

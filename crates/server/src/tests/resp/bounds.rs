@@ -30,11 +30,11 @@ fn a_client_that_asks_for_large_values_and_does_not_read_makes_the_node_read_few
     let mut client = Client::new(cluster.resp_addr("n1"));
     let reply = set(&mut client, "k", 200_000);
     let mut observer = cluster.client("n1");
-    let before = observer.counter("requests");
+    let before = observer.counter("resp_commands");
     client.send("GET k\r\n".repeat(300).as_bytes());
     let mut begun = 0;
     poll("some were begun", || {
-        begun = observer.counter("requests") - before;
+        begun = observer.counter("resp_commands") - before;
         begun > 5
     });
     // What the sockets take, and then a few that wait.
