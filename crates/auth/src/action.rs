@@ -25,6 +25,8 @@ pub enum Subject<'a> {
     None,
     /// A key.
     Key(&'a [u8]),
+    /// The channel of a message.
+    Channel(&'a [u8]),
     /// Members or keyspaces.
     Change(&'a Admin),
     /// A snapshot, or the parameters of a route.

@@ -1,7 +1,7 @@
 //! Effects of a connection: requests to the node and to the driver, and counters.
 
 use bytes::Bytes;
-use quorate_auth::{Principal, Rights};
+use quorate_auth::{Principal, Rights, Subject};
 use quorate_types::{KeyspaceId, NodeId};
 use quorate_wire::{Broadcast, BroadcastReply, ChannelRequest, Request};
 
@@ -54,9 +54,28 @@ pub enum AccessEvent {
         needs: Rights,
         /// The keyspace in which it needs them.
         keyspace: Option<KeyspaceId>,
-        /// Its keys.
-        keys: Vec<Bytes>,
+        /// Its keys or channels.
+        names: Names,
     },
+}
+
+/// What a command names, for the audit log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Names {
+    /// Keys.
+    Keys(Vec<Bytes>),
+    /// Channels, or patterns of them.
+    Channels(Vec<Bytes>),
+}
+
+impl Names {
+    /// The subject of each line that the command gets. There is at least one.
+    pub fn subjects(&self) -> impl Iterator<Item = Subject<'_>> {
+        let (Names::Keys(names) | Names::Channels(names)) = self;
+        let subject = if matches!(self, Names::Keys(_)) { Subject::Key } else { Subject::Channel };
+        names.iter().map(move |name| subject(name)).chain(names.is_empty().then_some(Subject::None))
+    }
 }
 
 /// The filter of `CLIENT KILL`: connections that match all given fields.

@@ -18,6 +18,7 @@ use quorate_auth::Rights;
 use quorate_commands::{Args, Group, wrong_arity};
 
 use crate::call::{Call, Command, Handled, Verb};
+use crate::effects::Names;
 use crate::encode::Proto;
 use crate::login::NO_AUTH;
 use crate::unsupported::{UNSUPPORTED_OF_ACL, UNSUPPORTED_OF_CLUSTER, is_among, refused};
@@ -46,11 +47,18 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     }
     if command.group == Group::PubSub {
         let keyspace = call.context.settings.about.listener_keyspace();
-        call.login.authorize_in(keyspace, &command.full_name(of), command.needs, Vec::new(), call.effects)?;
+        let channels =
+            Names::Channels(pubsub::channel_positions(command, args).map(|at| args.bytes(at)).collect());
+        call.login.authorize_in(keyspace, &command.full_name(of), command.needs, channels, call.effects)?;
     } else if !call.context.has_database && command.needs.without(Rights::READ_WRITE) != command.needs {
         return Err(database::NO_DATABASE.into());
     } else if needs_check {
-        let keys = command.key_positions(args.len()).map(|at| args.bytes(at)).collect();
+        let keys = if script::is_eval(command) {
+            // A script has one key, which it may name several times.
+            script::key_positions(args).unwrap_or_default().take(1).map(|at| args.bytes(at)).collect()
+        } else {
+            command.key_positions(args.len()).map(|at| args.bytes(at)).collect()
+        };
         let name = command.full_name(of);
         call.login.authorize(&name, command.needs, keys, &call.context.settings, call.effects)?;
     }

@@ -90,7 +90,7 @@ mod wait;
 
 pub use cluster::{ClusterEndpoint, ClusterMap};
 pub use connection::Connection;
-pub use effects::{AccessEvent, ClientFilter, Counts, DriverReply, DriverRequest, Effects};
+pub use effects::{AccessEvent, ClientFilter, Counts, DriverReply, DriverRequest, Effects, Names};
 pub use encode::{Proto, Writer};
 pub use info::{expired_counter, expiring_counter};
 pub use limits::{Limits, Split};

@@ -7,7 +7,7 @@ use quorate_auth::{Action, Decision, Principal, Rights, Subject, Users};
 use quorate_types::KeyspaceId;
 use quorate_wire::RequestBody;
 
-use crate::effects::{AccessEvent, Effects};
+use crate::effects::{AccessEvent, Effects, Names};
 use crate::settings::Settings;
 
 pub(crate) const NO_AUTH: &str = "NOAUTH Authentication required.";
@@ -78,6 +78,12 @@ impl Login {
         self.user.as_ref().map_or(Rights::NONE, |user| user.rights(Some(keyspace)))
     }
 
+    /// The user, if it may write `keyspace` and the audit log has its writes.
+    pub(crate) fn audited_writer(&self, keyspace: KeyspaceId) -> Option<&Principal> {
+        let is_audited = |user: &&Principal| !user.unaudited_rights(Some(keyspace)).contains(Rights::WRITE);
+        self.user.as_ref().filter(|_| self.may_write(keyspace)).filter(is_audited)
+    }
+
     /// The user, if it may create keyspaces.
     pub(crate) fn operator(&self) -> Option<Principal> {
         self.user.clone().filter(|user| user.rights(None).contains(Rights::OPERATE))
@@ -88,7 +94,7 @@ impl Login {
         if self.rights_in(KeyspaceId::of_name(keyspace)).contains(Rights::WRITE) {
             return Ok(());
         }
-        self.authorize_in(keyspace, "select", Rights::READ, Vec::new(), effects)
+        self.authorize_in(keyspace, "select", Rights::READ, Names::Keys(Vec::new()), effects)
     }
 
     fn set_user(&mut self, user: Option<Principal>, keyspace: KeyspaceId) {
@@ -106,7 +112,7 @@ impl Login {
         settings: &Settings,
         effects: &mut Effects,
     ) -> Result<(), String> {
-        self.authorize_in(&settings.about.keyspace, name, needs, keys, effects)
+        self.authorize_in(&settings.about.keyspace, name, needs, Names::Keys(keys), effects)
     }
 
     /// The same for a keyspace that need not be the selected one.
@@ -115,7 +121,7 @@ impl Login {
         keyspace_name: &str,
         name: &str,
         needs: Rights,
-        keys: Vec<Bytes>,
+        names: Names,
         effects: &mut Effects,
     ) -> Result<(), String> {
         let (user, keyspace) = (self.user.clone().ok_or(NO_AUTH)?, Some(KeyspaceId::of_name(keyspace_name)));
@@ -123,7 +129,7 @@ impl Login {
         if decision == Decision::Allow {
             return Ok(());
         }
-        effects.access.push(AccessEvent::Command { user, name: name.to_owned(), needs, keyspace, keys });
+        effects.access.push(AccessEvent::Command { user, name: name.to_owned(), needs, keyspace, names });
         let Decision::Deny { missing } = decision else { return Ok(()) };
         let (user, missing) = (self.user_name(), missing.in_keyspace(Some(keyspace_name)));
         // A change is named by its request, which is no command of Redis.

@@ -1,5 +1,8 @@
 //! Settings of a connection that commands change. Changes apply to later commands only.
 
+use std::collections::VecDeque;
+
+use quorate_auth::Principal;
 use quorate_types::{Consistency, Receipt};
 use quorate_wire::Watch;
 
@@ -48,6 +51,8 @@ pub(crate) struct LastResults {
     pub(crate) writes: UnreplicatedWrites,
     pub(crate) seen: SeenKeys,
     pub(crate) watch: Option<Watch>,
+    /// The position and the user of each pending script whose messages go to the audit log, in order.
+    pub(crate) audited_scripts: VecDeque<(u64, Principal)>,
     /// The number of replies to operations on one key, which varies the seed of random choices.
     pub(crate) replies: u64,
     pub(crate) receipt: Option<Box<Receipt>>,

@@ -127,3 +127,34 @@ fn channels_need_the_rights_of_the_listeners_keyspace_in_every_database() {
     reader.expect("-NOPERM the user may no longer read channels…");
     assert_eq!(reader.0.rest(), b"");
 }
+
+#[test]
+fn the_audit_log_names_the_keys_of_scripts_and_the_channels_of_messages() {
+    let cluster = start_with_users(&["support --read default"]);
+    cluster.write("users.toml", &cluster.text("users.toml").replace("audit = \"none\"", "audit = \"all\""));
+    cluster.reload(1);
+    let mut support = Client::logged_in(&cluster, "support");
+    support.check("EVAL return(redis.call('get',KEYS[1])) 1 patient; PUBLISH denied m", "$-1; -NOPERM…");
+    support.check("SUBSCRIBE heard", "*[subscribe heard :1]");
+    // The message belongs to the user that sent the script, though another one has logged in by its commit.
+    let login = format!("AUTH support {}", cluster.secret("support"));
+    let commands = format!("PUBLISH plain m; EVAL return(redis.call('publish','scripted','m')) 0; {login}");
+    Client::logged_in(&cluster, "admin").check(&commands, ":0; :0; +OK");
+    let lines = || -> Vec<String> {
+        let named = |line: &serde_json::Value| {
+            let field = ["key", "channel"].into_iter().find(|field| line[field].is_string())?;
+            Some(format!("{} {} {field} {}", line["user"], line["verb"], line[field]).replace('"', ""))
+        };
+        cluster.audit().iter().filter_map(named).collect()
+    };
+    cluster
+        .await_that("the last message is audited", || lines().iter().any(|line| line.contains("scripted")));
+    let expected = [
+        "support eval key patient",
+        "support publish channel denied",
+        "support subscribe channel heard",
+        "admin publish channel plain",
+        "admin publish channel scripted",
+    ];
+    assert_eq!(lines(), expected);
+}

@@ -91,10 +91,15 @@ pub(super) fn request(
 ) -> Result<RequestBody, String> {
     let options = call.context.request_options();
     program.may_write = program.writes != Writes::Never && call.login.may_write(options.keyspace);
-    program.may_publish = call.login.may_write(call.context.settings.about.channels_keyspace());
+    let channels = call.context.settings.about.channels_keyspace();
+    program.may_publish = call.login.may_write(channels);
+    let publisher = program.has_script().then(|| call.login.audited_writer(channels).cloned()).flatten();
     let body = options.program(key, program);
     if let Some(key) = body.key() {
         call.login.authorize_change(key, &body, &call.context.settings, call.effects)?;
+    }
+    if let Some(user) = publisher {
+        call.pipeline.audit_messages(user);
     }
     Ok(body)
 }

@@ -69,6 +69,15 @@ const PUBSUB: &[Command] = commands! {
         "Returns the number of subscribers of each sharded channel.";
 };
 
+/// The positions of the channels or patterns on which `command` sends or receives messages.
+pub(super) fn channel_positions(command: &Command, args: &Args<'_>) -> std::ops::Range<usize> {
+    match command.name {
+        "publish" | "spublish" => 1..2,
+        "subscribe" | "psubscribe" | "ssubscribe" => 1..args.len(),
+        _ => 0..0,
+    }
+}
+
 /// Handles the commands that differ while a client of RESP2 is subscribed, since it can't tell replies from messages.
 /// Returns `None` for those that run as usual.
 #[cold]

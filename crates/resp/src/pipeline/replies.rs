@@ -1,13 +1,14 @@
 //! Writes the replies of finished commands, in order.
 
 use bytes::BytesMut;
+use quorate_auth::{Principal, Rights};
 use quorate_commands::{PATTERN_TOO_SLOW, REPLY_TOO_LARGE};
 use quorate_types::Now;
 use quorate_wire::{NodeStatus, ResponseBody};
 
 use crate::cluster::ClusterMap;
 use crate::context::Context;
-use crate::effects::{Counts, Effects};
+use crate::effects::{AccessEvent, Counts, Effects, Names};
 use crate::encode::Writer;
 use crate::key_request::KeyRequest;
 use crate::pending::{Flush, PendingCommand, StatusReply, Work};
@@ -33,14 +34,33 @@ impl Pipeline {
         }
     }
 
+    /// Has the messages of the current command passed to the audit log when they are sent. The user may change before that.
+    pub(crate) fn audit_messages(&mut self, user: Principal) {
+        let (position, scripts) = (self.pending.next_position(), &mut self.last.audited_scripts);
+        // A split transaction has several programs at one position.
+        scripts.pop_back_if(|(earlier, _)| *earlier == position);
+        scripts.push_back((position, user));
+    }
+
     fn write_replies(&mut self, context: &Context, effects: &mut Effects) {
         let (Pipeline { last, pending, flow, output, .. }, Context { settings, now, .. }) = (self, context);
         let mut replies = Replies { settings, last, now: *now };
         while output.len() < settings.limits.output_pause_bytes {
-            let Some(entry) = pending.oldest_done() else { return };
+            let (Some((position, _)), Some(entry)) = (pending.oldest(), pending.oldest_done()) else {
+                return;
+            };
             effects.counts.add(&entry.work);
+            let publisher = replies.last.audited_scripts.pop_front_if(|(at, _)| *at <= position);
             for publication in entry.work.publications() {
-                effects.broadcasts.push(broadcast_of(publication, settings.about.channels_keyspace()));
+                let keyspace = settings.about.channels_keyspace();
+                effects.broadcasts.push(broadcast_of(publication, keyspace));
+                effects.access.extend(publisher.iter().map(|(_, user)| AccessEvent::Command {
+                    user: user.clone(),
+                    name: "publish".into(),
+                    needs: Rights::WRITE,
+                    keyspace: Some(keyspace),
+                    names: Names::Channels(vec![publication.channel.clone()]),
+                }));
             }
             if !entry.muted {
                 replies.write(entry, &mut effects.counts, output);

@@ -75,6 +75,7 @@ struct Certificate {
 #[serde(rename_all = "lowercase")]
 pub(crate) enum SubjectText {
     Key(String),
+    Channel(String),
     Detail(String),
 }
 
@@ -98,6 +99,7 @@ impl<'a> Entry<'a> {
         let subject = match action.subject {
             Subject::None => None,
             Subject::Key(key) => Some(SubjectText::Key(shortened(key, key_to_text))),
+            Subject::Channel(name) => Some(SubjectText::Channel(shortened(name, key_to_text))),
             Subject::Change(admin) => admin.change().map(|change| SubjectText::Detail(change.details())),
             Subject::Text(text) => Some(SubjectText::Detail(shortened_text(text))),
         };

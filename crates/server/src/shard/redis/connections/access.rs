@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_auth::{Action, Subject};
+use quorate_auth::Action;
 use quorate_resp::{AccessEvent, DriverReply};
 
 use super::RedisConnections;
@@ -31,13 +31,9 @@ impl RedisConnections {
             let Some(client) = self.open.get(&id.0) else { continue };
             match event {
                 AccessEvent::LoggedIn(user) => self.state.security.logged_in(&client.caller, &user),
-                AccessEvent::Command { user, name, needs, keyspace, keys } => {
-                    let subjects = keys
-                        .iter()
-                        .map(|key| Subject::Key(key))
-                        .chain(keys.is_empty().then_some(Subject::None));
+                AccessEvent::Command { user, name, needs, keyspace, names } => {
                     // The machine has decided the same. A command that is denied has one line.
-                    let _ = subjects.into_iter().try_for_each(|subject| {
+                    let _ = names.subjects().try_for_each(|subject| {
                         self.state.authorize(
                             &client.caller,
                             &user,
