@@ -114,6 +114,7 @@ impl Connection {
     }
 
     /// Closes the connection if it has subscriptions, and its user may no longer read.
+    #[inline]
     fn check_subscriber(&mut self, effects: &mut Effects) {
         if self.context.session.is_subscribed
             && self.closing == Closing::No
@@ -415,6 +416,8 @@ impl Connection {
             Ok(()) => {}
             Err(error) => self.error(&error, effects),
         }
+        // With RESP3, a subscriber can log in as another user.
+        self.check_subscriber(effects);
     }
 
     #[cold]

@@ -89,6 +89,10 @@ impl Login {
         self.user.clone().filter(|user| user.rights(None).contains(Rights::OPERATE))
     }
 
+    pub(crate) fn may_select(&self, keyspace: KeyspaceId) -> bool {
+        self.may_write(keyspace) || self.rights_in(keyspace).contains(Rights::READ)
+    }
+
     /// Checks that the user may read or write `keyspace`.
     pub(crate) fn authorize_select(&self, keyspace: &str, effects: &mut Effects) -> Result<(), String> {
         if self.rights_in(KeyspaceId::of_name(keyspace)).contains(Rights::WRITE) {

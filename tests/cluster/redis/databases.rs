@@ -56,3 +56,23 @@ fn a_database_has_its_own_rights_and_only_an_operator_creates_it() {
             .any(|line| line.contains("topology change") && line.contains("db1"))
     });
 }
+
+#[test]
+fn a_connection_follows_a_dropped_keyspace_and_another_login() {
+    let cluster = start_with_users(&["writer --write default"]);
+    let [mut admin, mut watcher] = ["admin"; 2].map(|user| Client::logged_in(&cluster, user));
+    watcher.check("SELECT 1; WATCH k", "+OK; +OK");
+    admin.check("SELECT 1; SET k v", "+OK; +OK");
+    cluster.run("--user admin --secret-file @admin.secret keyspace drop db1 --yes");
+    cluster.await_that("its shard knows of the drop", || admin.0.redis("EXISTS k").unwrap().starts_with('-'));
+    admin.check("SELECT 1; GET k; SET other v", "+OK; $-1; +OK");
+    watcher.check("MULTI; SET k mine; EXEC; GET other", "+OK; +QUEUED; *-1; v");
+
+    let login = format!("AUTH writer {}", cluster.secret("writer"));
+    watcher.check(&format!("{login}; GET other; SELECT 1"), "+OK; -NOPERM…; -NOPERM…");
+    admin.check(
+        &format!("HELLO 3; SUBSCRIBE news; {login}"),
+        "%…; >[subscribe news :1]; +OK; -NOPERM the user may no longer read channels…",
+    );
+    assert_eq!(admin.0.rest(), b"");
+}

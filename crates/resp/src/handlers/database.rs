@@ -7,6 +7,7 @@ use quorate_commands::{Args, NOT_A_NUMBER, Reply, unsupported};
 use quorate_types::is_name;
 
 use crate::call::{Call, Handled};
+use crate::context::Context;
 use crate::effects::DriverRequest;
 use crate::pending::ReplyFormat;
 use crate::settings::ServerInfo;
@@ -30,8 +31,12 @@ pub(super) fn select(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 
 /// Whether this `SELECT` would change nothing.
 pub(super) fn is_selected(call: &Call<'_>, args: &Args<'_>) -> bool {
-    let about = &call.context.settings.about;
-    call.context.has_database && keyspace(about, args).is_ok_and(|name| name == about.keyspace)
+    let Context { settings, policy, has_database, .. } = &*call.context;
+    let about = &settings.about;
+    // Since the last `SELECT`, the keyspace may have been dropped, and the user or its rights may have changed.
+    let is_usable = about.keyspace == about.listener_keyspace()
+        || policy.is_some() && call.login.may_select(settings.keyspace);
+    *has_database && is_usable && keyspace(about, args).is_ok_and(|name| name == about.keyspace)
 }
 
 /// The name of the keyspace that a `SELECT` asks for.
