@@ -38,6 +38,7 @@ use crate::input::{Input, Parsed};
 use crate::limits::{AuthState, Limits};
 use crate::login::Login;
 use crate::pipeline::Pipeline;
+use crate::purges::PurgeHorizon;
 use crate::push::Push;
 use crate::script_cache::ScriptCache;
 use crate::session::Session;
@@ -91,6 +92,7 @@ impl Connection {
             has_outdated_slots: false,
             has_database: true,
             scripts: Arc::default(),
+            purges: Arc::default(),
             peer,
             session,
             eof: false,
@@ -103,6 +105,11 @@ impl Connection {
     /// Uses the scripts of the node instead of a cache of its own.
     pub fn set_scripts(&mut self, scripts: Arc<ScriptCache>) {
         self.context.scripts = scripts;
+    }
+
+    /// Uses what the node knows of purges. Without that, `WATCH` assumes that there are none.
+    pub fn set_purges(&mut self, purges: Arc<PurgeHorizon>) {
+        self.context.purges = purges;
     }
 
     /// Replaces the users after a reload. Closes the connection if its user or its secret was removed.

@@ -10,6 +10,7 @@ use crate::cursor::Cursor;
 use crate::effects::Effects;
 use crate::key_request::RequestOptions;
 use crate::pending::Work;
+use crate::purges::PurgeHorizon;
 use crate::scan::{Scan, ScanOptions, ScanReply};
 use crate::script_cache::ScriptCache;
 use crate::sections::RingSections;
@@ -27,6 +28,7 @@ pub(crate) struct Context {
     /// False from a `SELECT` until it has succeeded.
     pub(crate) has_database: bool,
     pub(crate) scripts: Arc<ScriptCache>,
+    pub(crate) purges: Arc<PurgeHorizon>,
     pub(crate) peer: Peer,
     pub(crate) session: Session,
     /// Whether the client has closed its sending side.

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use quorate_auth::Principal;
-use quorate_types::{Consistency, Receipt};
+use quorate_types::{Consistency, Mono, Receipt};
 use quorate_wire::Watch;
 
 use crate::Proto;
@@ -42,6 +42,8 @@ pub(crate) struct Session {
     pub(crate) transaction: Option<Box<Transaction>>,
     /// Between `WATCH` and `EXEC`, `DISCARD` or `UNWATCH`.
     pub(crate) watched: Option<Watched>,
+    /// When the read of that `WATCH` began.
+    pub(crate) watched_at: Mono,
     pub(crate) since_ms: u64,
 }
 

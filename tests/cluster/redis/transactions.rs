@@ -62,3 +62,20 @@ fn new_commands_wait_until_all_members_are_upgraded() {
     cluster.spawn(2);
     cluster.await_that("hashes work", || client.0.redis("HSET k f v").unwrap().starts_with(':'));
 }
+
+#[test]
+fn a_watch_of_a_missing_key_notices_a_write_that_was_flushed_or_purged() {
+    let cluster = start(1, "[repair]\npurge_delay = \"14s\"\nrepair_interval = \"1s\"\n");
+    let [mut client, mut other] = [1; 2].map(|k| Client::at(&cluster, k));
+    // After the first truncation, a missing key has its mark as the version.
+    for _ in 0..2 {
+        client.check("WATCH k", "+OK");
+        other.check("SET k v; FLUSHDB", "+OK; +OK");
+        client.check("MULTI; SET k mine; EXEC", "+OK; +QUEUED; *-1");
+    }
+    client.check("WATCH k", "+OK");
+    other.check("SET k v; UNLINK k", "+OK; :1");
+    cluster.await_that("the tombstone is purged", || cluster.counter(1, "purged") > Some(0));
+    client.check("MULTI; SET k mine; EXEC", "+OK; +QUEUED; *-1");
+    client.check("WATCH k; MULTI; SET k mine; EXEC", "+OK; +OK; +QUEUED; *[+OK]");
+}

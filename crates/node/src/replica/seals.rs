@@ -193,6 +193,11 @@ impl Seals {
         Ok(())
     }
 
+    /// The latest seal of any partition in the cluster that this shard knows of.
+    pub(crate) fn latest(&self) -> Timestamp {
+        self.latest
+    }
+
     /// Whether a purge waits for the log.
     pub(crate) fn is_purging(&self) -> bool {
         self.purges > 0

@@ -15,6 +15,7 @@ use crate::event::{Drain, LinkId};
 use crate::replica::headroom::Fullness;
 use crate::replica::log_waits::LogWait;
 use crate::status::{LimitsReached, Queue, ShardStatus};
+use crate::timers::mono_at;
 use crate::watches::WatchLoad;
 
 impl Shard {
@@ -50,6 +51,13 @@ impl Shard {
             Some(Drain::Clients) => clients_idle,
             Some(Drain::All) => clients_idle && self.replica.is_idle(),
         }
+    }
+
+    /// The time up to which deletions may be sealed, and so purged, in any partition of the cluster.
+    pub fn sealed_through(&mut self, now: Now) -> Mono {
+        // The version of a deletion comes from a clock that may be behind.
+        let sealed_ms = self.replica.seals.latest().wall_ms() + self.shared.clock.skew_max_ms();
+        mono_at(self.shared.observe_time(now), sealed_ms)
     }
 
     /// Writes that wait for a clock ceiling.

@@ -56,6 +56,12 @@ pub(super) fn exec(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         return call.reply(|w| w.reply(&Reply::Array(replies)));
     }
     program.watch = watched.and(call.pipeline.watch());
+    // A key that had a value would have another version now, or none. A missing one may look exactly as it did.
+    if program.watch.is_some_and(|watch| !watch.exists)
+        && call.context.purges.has_passed(call.context.session.watched_at, call.context.now.mono)
+    {
+        return call.reply(|w| w.reply(&Reply::NullArray));
+    }
     program.needs_upgrade |= program.watch.is_some();
     program::begin(call, Operation::Transaction, key, program)
 }
@@ -96,6 +102,7 @@ pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if earlier.is_some() {
         return call.ok();
     }
+    call.context.session.watched_at = call.context.now.mono;
     let read = |key| RequestBody::Get { keyspace, key, level: Some(Consistency::Linearizable) };
     call.begin(Operation::Watch, key, call.context.request_options(), read)
 }

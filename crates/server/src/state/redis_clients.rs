@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_resp::{ClientFilter, ClientInfo, ScriptCache, Subscriptions};
+use quorate_resp::{ClientFilter, ClientInfo, PurgeHorizon, ScriptCache, Subscriptions};
 
 use crate::connection_id::ConnectionId;
 use crate::mutex::Mutex;
@@ -21,6 +21,7 @@ pub(crate) struct RedisClients {
     /// Locked whenever the memory of a client changes by much.
     memory: Mutex<ClientMemory>,
     pub(crate) scripts: Arc<ScriptCache>,
+    pub(crate) purges: Arc<PurgeHorizon>,
     pub(crate) partial_commands: Arc<PartialCommands>,
 }
 

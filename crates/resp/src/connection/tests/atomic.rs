@@ -159,3 +159,22 @@ fn rename_copies_value_and_expiry_in_order_with_the_commands_on_both_keys() {
     client.fail_writes(Failure::UnavailableFor("b"));
     assert!(client.call("RENAME b c").starts_with("-PARTIAL the new key was written"));
 }
+
+#[test]
+fn exec_fails_only_if_the_key_was_missing_and_a_purge_has_reached_the_time_of_its_watch() {
+    let done = "*1\r\n+OK\r\n";
+    for (key, purged_ms, waited_ms, reply) in [
+        ("missing", 9_000, 60_000, done),
+        ("missing", 11_000, 900, done),
+        ("missing", 11_000, 1_000, "*-1\r\n"),
+        ("present", 11_000, 60_000, done),
+    ] {
+        let (mut client, purges) = (TestClient::new(), std::sync::Arc::<crate::PurgeHorizon>::default());
+        client.connection.set_purges(purges.clone());
+        client.passes(10_000);
+        client.call(&format!("SET present v\r\nWATCH {key}\r\nMULTI\r\nSET {key} mine"));
+        purges.raise(quorate_types::Mono(purged_ms * 1_000_000));
+        client.passes(waited_ms);
+        assert_eq!(client.call("EXEC"), reply, "{key}, purged up to {purged_ms} ms, after {waited_ms} ms");
+    }
+}

@@ -21,6 +21,8 @@ impl ShardLoop {
     pub(super) fn carry_out(&mut self) {
         // First: a client that sees a change may use it at once, through any shard.
         self.carry_out_topology();
+        // Before the log is synced, so that the other shards know of a purge before it is applied.
+        self.state.redis_clients.purges.raise(self.shard.sealed_through(self.now));
         self.store_driver.carry_out(&self.state, self.index, &self.shard, &mut self.effects);
         for (link, message) in self.effects.sends.drain(..) {
             self.connections.send(link, &message);

@@ -167,6 +167,7 @@ impl RedisConnections {
         machine.set_policy(self.settings.policy(&settings.about.keyspace));
         let clients = &self.state.redis_clients;
         machine.set_scripts(Arc::clone(&clients.scripts));
+        machine.set_purges(Arc::clone(&clients.purges));
         clients.set(id, machine.client_info());
         let read_control = Arc::new(ReadControl::default());
         let inbox = Arc::clone(&self.state.inboxes[self.shard]);
