@@ -10,7 +10,7 @@ use quorate_types::{
 use quorate_wire::{Admin, ChangesReply, Promise, WatchRequest};
 
 use crate::cross_shard::ActiveTopology;
-use crate::waiter::{ReadKind, Waiter};
+use crate::waiter::{PeerWrite, ReadKind, Waiter};
 
 /// Something that happened in one part and concerns another. The shard passes it on before its next step.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub(crate) enum Outcome {
     /// The coordinator has a write for the replicas in the data centre of this node.
     Forward(NodeId, KeyedRecord),
     /// The local replica accepted a write that another data centre has forwarded.
-    Forwarded(KeyedRecord),
+    Forwarded(KeyedRecord, PeerWrite),
     /// A truncation was applied to the store.
     Truncated(KeyspaceId, TruncationMark),
     /// The promise for this key has been open for so long that this shard must finish its round.

@@ -26,7 +26,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use quorate_auth::{Rights, Users};
 use quorate_commands::Args;
-use quorate_types::{KeyspacePolicy, Now};
+use quorate_types::{KeyspacePolicy, Mono, Now};
 use quorate_wire::Response;
 
 use crate::call::Call;
@@ -134,6 +134,12 @@ impl Connection {
     /// The name of the selected keyspace.
     pub fn keyspace(&self) -> &str {
         &self.context.settings.about.keyspace
+    }
+
+    /// A time by which all its writes so far were answered, or `None` if it has not written. `now` must be read from the clock
+    /// after their responses have arrived: another shard may have answered one after this shard's tick began.
+    pub fn last_write(&mut self, now: Mono) -> Option<Mono> {
+        self.pipeline.last_write(now)
     }
 
     /// Bytes of published messages that it takes now.

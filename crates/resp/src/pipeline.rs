@@ -15,7 +15,7 @@ mod wait;
 
 use bytes::BytesMut;
 use quorate_types::collection::has_mark;
-use quorate_types::{ReadOutcome, Refusal, WriteOutcome};
+use quorate_types::{Mono, ReadOutcome, Refusal, WriteOutcome};
 use quorate_wire::{Request, RequestBody, Response, ResponseBody, Watch};
 
 use crate::context::Context;
@@ -66,6 +66,13 @@ impl Pipeline {
     /// What the last `WATCH` has read, unless it failed.
     pub(crate) fn watch(&self) -> Option<Watch> {
         self.last.watch
+    }
+
+    pub(crate) fn last_write(&mut self, now: Mono) -> Option<Mono> {
+        if self.last.writes.take_has_written() {
+            self.last.written_at = Some(now);
+        }
+        self.last.written_at
     }
 
     pub(crate) fn forget_receipt(&mut self) {

@@ -51,6 +51,8 @@ pub(crate) struct Session {
 #[derive(Debug, Default)]
 pub(crate) struct LastResults {
     pub(crate) writes: UnreplicatedWrites,
+    /// No write was answered after this time, unless `writes` has a new one.
+    pub(crate) written_at: Option<Mono>,
     pub(crate) seen: SeenKeys,
     pub(crate) watch: Option<Watch>,
     /// The position and the user of each pending script whose messages go to the audit log, in order.

@@ -25,6 +25,8 @@ pub(crate) struct UnreplicatedWrites {
     acked: Option<u8>,
     /// Whether a `WAIT` succeeded: the next write clears the keys.
     settled: bool,
+    /// Whether there was any write since [`UnreplicatedWrites::take_has_written`].
+    has_written: bool,
 }
 
 impl UnreplicatedWrites {
@@ -44,6 +46,7 @@ impl UnreplicatedWrites {
         if self.settled {
             *self = UnreplicatedWrites::default();
         }
+        self.has_written = true;
         if usize::from(acked) >= replicas {
             return;
         }
@@ -53,6 +56,10 @@ impl UnreplicatedWrites {
         }
         self.keys.extend_from_slice(request.key());
         self.ends.push(self.keys.len() as u32);
+    }
+
+    pub(crate) fn take_has_written(&mut self) -> bool {
+        std::mem::take(&mut self.has_written)
     }
 
     /// Keeps only the lowest number of acknowledgements.

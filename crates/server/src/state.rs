@@ -29,6 +29,7 @@ pub(crate) mod storage;
 pub(crate) mod storage_queue;
 pub(crate) mod thread;
 pub(crate) mod topology_log;
+mod unacknowledged;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, PoisonError};
@@ -68,6 +69,7 @@ use run_state::RunState;
 use security::Security;
 use span_ids::SpanIds;
 use storage::Storage;
+use unacknowledged::Unacknowledged;
 
 /// The names and numbers of a node.
 #[derive(Clone, Debug)]
@@ -97,6 +99,7 @@ pub(crate) struct NodeState {
     pub(crate) descriptors: Descriptors,
     pub(crate) heartbeats: Heartbeats,
     pub(crate) redis_clients: RedisClients,
+    pub(crate) unacknowledged: Unacknowledged,
     pub(crate) span_ids: SpanIds,
     pub(crate) release_memory: Option<ReleaseMemory>,
     pub(crate) security: Arc<Security>,
@@ -154,6 +157,7 @@ impl NodeState {
             faults: FaultState::default(),
             counters: Arc::clone(&security.counters),
             redis_clients: RedisClients::default(),
+            unacknowledged: Unacknowledged::new(shards),
             release_memory,
             security,
             names: watch::Sender::new(Arc::new(Names::of_topology(active.topology.view()))),

@@ -256,6 +256,8 @@ pub mod redis {
     mutants! {
         #[non_exhaustive]
         ReadsOverlap: "a connection sends a read while its earlier read of the key is not answered",
+        MessageNotHeld: "a message goes to another data centre before that has acknowledged the write before it",
+        ForwardAckedAlone: "a replica acknowledges a forwarded write before a majority of its data centre has it",
     }
 }
 

@@ -1,5 +1,7 @@
 //! Publish and subscribe.
 
+use quorate_test_support::cluster::is_replica;
+
 use super::{Client, prepare, start, start_with_users};
 
 /// A busy machine must not make a node miss the deadline of a broadcast.
@@ -67,6 +69,36 @@ fn a_frozen_node_does_not_stop_publishers_and_a_restarted_one_gets_messages_at_o
     subscriber.check("SUBSCRIBE news", "*[subscribe news :1]");
     publisher.send("PUBLISH news back");
     subscriber.expect("*[message news back]");
+}
+
+#[test]
+fn a_message_reaches_another_data_centre_after_its_write_and_the_publisher_waits_for_neither() {
+    let mut cluster = prepare(3, PATIENT);
+    cluster.edit_config(|mut text| {
+        for (k, datacenter) in [(1, "eu"), (2, "us"), (3, "us")] {
+            let id = format!("id = \"n{k}\"\n");
+            text = text.replace(&id, &format!("{id}datacenter = \"{datacenter}\"\n"));
+        }
+        text.replace("n = 3\n", "copies = { eu = 1, us = 1 }\nhome = \"eu\"\n")
+    });
+    cluster.start_all();
+    let mut keys = (0..).map(|number| format!("key-{number}"));
+    let key = keys.find(|key| is_replica(&cluster.explain(1, key), 3)).unwrap();
+    let [mut writer, mut other, mut subscriber, mut reader] = [1, 1, 2, 2].map(|k| Client::at(&cluster, k));
+    subscriber.check("SUBSCRIBE news", "*[subscribe news :1]");
+
+    // The only far replica of the key does not answer. A connection that has not written is not held up.
+    cluster.signal(3, "STOP");
+    writer.check(&format!("SET {key} new; PUBLISH news written"), "+OK; :0");
+    drop(writer);
+    other.check("PUBLISH news unrelated", ":0");
+    subscriber.expect("*[message news unrelated]");
+    cluster.signal(3, "CONT");
+    subscriber.expect("*[message news written]");
+    reader.send("KV.CONSISTENCY READ LOCAL_QUORUM");
+    reader.reply();
+    cluster.await_peers_up(2, 2);
+    reader.check(&format!("GET {key}"), "new");
 }
 
 #[test]

@@ -21,6 +21,7 @@ use crate::cross_shard::Update;
 use crate::outcome::JobResult;
 use crate::peers::Peers;
 use crate::replica::LocalReplica;
+use crate::timers::mono_at;
 use crate::topology::ShardTopology;
 
 /// A write becomes a hint within this time, apart from its wait in the queue of a link. A version that is older was chosen by a client.
@@ -165,6 +166,20 @@ impl Lag {
             }
         }
         lags.into_iter().map(|(name, lag)| (name.to_owned(), lag)).collect()
+    }
+
+    /// Remote nodes that lack writes of this shard, each with a time that none of these writes precedes.
+    pub(crate) fn unacknowledged<'a>(
+        &'a self,
+        now: Now,
+        skew_max_ms: u64,
+        topology: &'a ShardTopology,
+        peers: &'a Peers,
+    ) -> impl Iterator<Item = (NodeId, Mono)> + 'a {
+        // The age of a hint is taken from its version, which may be ahead of this clock.
+        let since = move |hinted: &Hinted| mono_at(now, hinted.since_ms.saturating_sub(skew_max_ms));
+        let hinted = self.hinted.iter().map(move |(node, hinted)| (*node, since(hinted)));
+        peers.links().oldest_writes().filter(|(node, _)| topology.is_remote(*node)).chain(hinted)
     }
 
     /// An earlier process of this node may have had writes in flight.

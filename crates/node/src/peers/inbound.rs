@@ -106,6 +106,14 @@ impl Inbound {
         }
     }
 
+    /// The acknowledgement of `batch`, which is being executed, waits for one more call of [`Inbound::on_applied`].
+    pub(crate) fn hold(&mut self, batch: u64) {
+        let Some(State::Waiting(waiting)) = self.at(batch) else {
+            panic!("batch {batch} is not being executed")
+        };
+        waiting.writes += 1;
+    }
+
     /// One write of `batch` is durable and applied.
     pub(crate) fn on_applied(&mut self, epoch: LinkEpoch, batch: u64) {
         self.on_settled(epoch, batch, None);

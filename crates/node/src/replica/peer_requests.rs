@@ -107,14 +107,15 @@ impl LocalReplica {
                 (write.purpose, write.time_left_ms, cx.topology.ring().token(&write.key));
             let write = write.keyed(token);
             let bytes = write_bytes(&write);
-            let waiter = Waiter::Peer(PeerWrite { link, epoch, batch, index, bytes: bytes as u32 });
+            let from = PeerWrite { link, epoch, batch, index, bytes: bytes as u32 };
+            let waiter = Waiter::Peer(from);
             let is_forward = purpose == Purpose::Forward;
             let mutation =
                 Mutation { write, purpose: if is_forward { Purpose::Hint } else { purpose }, waiter };
             let span = cx.report.peer_span(peer, index, purpose.into(), mutation.write.keyspace, token);
             let mut checked = self.check_write(cx, (peer, sender), ring_hash, &mutation, time_left_ms);
             if is_forward && checked == Ok(true) {
-                checked = self.accept_forward(cx, &mutation.write).and(checked);
+                checked = self.accept_forward(cx, &mutation.write, from).and(checked);
             }
             match checked {
                 Ok(false) => acknowledge(cx.peers),
@@ -142,7 +143,7 @@ impl LocalReplica {
     }
 
     /// Has a forwarded write passed on, unless the hints that this may cause could make this node refuse its own clients.
-    fn accept_forward(&self, cx: &mut Context, write: &KeyedRecord) -> Result<(), Refusal> {
+    fn accept_forward(&self, cx: &mut Context, write: &KeyedRecord, from: PeerWrite) -> Result<(), Refusal> {
         if self.draining().is_some() {
             return Err(Refusal::ShuttingDown);
         }
@@ -150,7 +151,10 @@ impl LocalReplica {
             cx.counters.limit_forward_hints += 1;
             return Err(overloaded("hints_pending_max"));
         }
-        cx.emit(Outcome::Forwarded(write.clone()));
+        if let Some(inbound) = cx.peers.inbound(from.link) {
+            inbound.hold(from.batch);
+        }
+        cx.emit(Outcome::Forwarded(write.clone(), from));
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_store::disk::DiskRoom;
 use quorate_store::{Changes, LostValue, MemoryLimits, Store};
-use quorate_types::{KeyspaceId, Mono, Now, PartitionId, Timestamp};
+use quorate_types::{KeyspaceId, Mono, NodeId, Now, PartitionId, Timestamp};
 use quorate_wire::{GossipRow, RepairView};
 
 use super::{Shard, Shared};
@@ -51,6 +51,14 @@ impl Shard {
             Some(Drain::Clients) => clients_idle,
             Some(Drain::All) => clients_idle && self.replica.is_idle(),
         }
+    }
+
+    /// The nodes of other data centres that have not acknowledged writes which this shard has answered, each with a time that
+    /// none of these answers precedes. A node may be named several times. Writes whose hints were dropped are not included.
+    pub fn unacknowledged(&self, now: Now) -> impl Iterator<Item = (NodeId, Mono)> {
+        let Shared { topology, peers, clock, .. } = &self.shared;
+        let all = || self.jobs.lag.unacknowledged(now, clock.skew_max_ms(), topology, peers);
+        topology.current().has_datacenters().then(all).into_iter().flatten()
     }
 
     /// The time up to which deletions may be sealed, and so purged, in any partition of the cluster.

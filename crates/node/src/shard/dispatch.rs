@@ -83,8 +83,8 @@ impl Shard {
             Outcome::Forward(to, write) => {
                 self.forwards.with(&mut self.replica, &mut self.jobs.hints).forward(cx, to, write);
             }
-            Outcome::Forwarded(write) => {
-                self.forwards.with(&mut self.replica, &mut self.jobs.hints).pass_on(cx, &write);
+            Outcome::Forwarded(write, from) => {
+                self.forwards.with(&mut self.replica, &mut self.jobs.hints).pass_on(cx, &write, from);
             }
             Outcome::Truncated(keyspace, mark) => {
                 self.requests.truncator().on_mark_applied(cx, keyspace, mark);

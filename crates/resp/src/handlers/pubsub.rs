@@ -24,7 +24,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Subscribes to the channels that match the patterns.";
     "publish" 3 None WRITE NONE PubSub "2.0.0" Handler(|call, args| publish(call, args, Plain));
         "PUBLISH channel message"
-        "Sends a message to the subscribers at all nodes, and returns their number.";
+        "Sends a message to the subscribers at all nodes, and returns their number in this data centre.";
     "pubsub" -2 None LOGIN NONE PubSub "2.8.0" Subcommands, PUBSUB;
         "PUBSUB subcommand"
         "Describes the subscriptions at all nodes, or with resp.cluster at this node.";

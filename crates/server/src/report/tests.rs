@@ -58,6 +58,7 @@ const FIXED: &[&str] = &[
     "subscriptions_max",
     "clients_bytes_max",
     "broadcast_backlog",
+    "message_lag_max",
     "watch_sets_bytes_max",
     "watch_streams_bytes_max",
 ];

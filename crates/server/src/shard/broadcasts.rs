@@ -4,20 +4,28 @@
 //! - a broadcast is sent at most once to each node, and to none of an older release, which has no subscribers or scripts;
 //! - the broadcasts of a shard reach a node in order, because they use the same link until that is closed;
 //! - a node that misses a deadline is not waited for until it answers again, so a frozen node delays publishers only once;
-//! - broadcasts fill at most half the queue of a link, which they share with replication.
+//! - broadcasts fill at most half the queue of a link, which they share with replication;
+//! - no publisher waits for another data centre. Its message goes there when the [writes before it](HeldMessages) have arrived.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
+use quorate_membership::Topology;
 use quorate_node::{Direction, LinkId, LinkPeer};
-use quorate_resp::DriverReply;
+use quorate_resp::{DriverReply, HeldMessages};
 use quorate_types::{KeyspaceId, Mono, NodeId};
-use quorate_wire::{Broadcast, BroadcastReply, PROTOCOL_PROGRAMS, PeerMessage};
+use quorate_wire::{Broadcast, BroadcastReply, ChannelRequest, PROTOCOL_PROGRAMS, PeerMessage};
 
 use crate::connection_id::ConnectionId;
 use crate::shard::connections::ConnectionTable;
-use crate::shard::redis::connections::{RedisConnections, Requester};
+use crate::shard::redis::connections::{NewBroadcast, RedisConnections, Requester};
 use crate::state::NodeState;
+
+/// How often held messages are checked. The acknowledgements that release them may arrive at other shards.
+const HELD_CHECK_EVERY: Duration = Duration::from_millis(2);
+/// The id of broadcasts whose answers nothing waits for.
+const UNAWAITED: u64 = 0;
 
 /// The broadcasts of one shard that wait for answers, and the links that they use.
 pub(crate) struct Broadcasts {
@@ -27,6 +35,10 @@ pub(crate) struct Broadcasts {
     links: BTreeMap<NodeId, Vec<Link>>,
     pending: BTreeMap<u64, Pending>,
     last_id: u64,
+    /// The messages for each other data centre that has any.
+    held: BTreeMap<String, HeldMessages>,
+    /// What this shard has last shared of its unacknowledged writes, and a buffer for the next.
+    unacknowledged: [Vec<(NodeId, Mono)>; 2],
 }
 
 struct Link {
@@ -44,11 +56,32 @@ struct Pending {
 
 impl Broadcasts {
     pub(crate) fn new(state: Arc<NodeState>) -> Broadcasts {
-        Broadcasts { state, links: BTreeMap::new(), pending: BTreeMap::new(), last_id: 0 }
+        let (links, pending, last_id, held, unacknowledged) = Default::default();
+        Broadcasts { state, links, pending, last_id, held, unacknowledged }
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.pending.is_empty()
+        self.pending.is_empty() && self.held.is_empty()
+    }
+
+    pub(crate) fn next_timer(&self, now: Mono) -> Option<Mono> {
+        (!self.held.is_empty()).then(|| now + HELD_CHECK_EVERY)
+    }
+
+    /// Shows the unacknowledged writes of this shard to all shards. It takes a lock only if they have changed.
+    #[inline]
+    pub(crate) fn share_unacknowledged(
+        &mut self,
+        shard: usize,
+        writes: impl Iterator<Item = (NodeId, Mono)>,
+    ) {
+        let [shared, next] = &mut self.unacknowledged;
+        next.clear();
+        next.extend(writes);
+        if next != shared {
+            self.state.unacknowledged.set(shard, next);
+            std::mem::swap(shared, next);
+        }
     }
 
     pub(crate) fn on_link(
@@ -97,25 +130,26 @@ impl Broadcasts {
         }
     }
 
-    /// Sends the new broadcasts of `redis`, and gives it the results of the finished ones. It needs no timer of its own, as a
-    /// shard with peers ticks for its pings.
+    /// Sends the new broadcasts of `redis`, and gives it the results of the finished ones. Their deadlines need no timer, as
+    /// a shard with peers ticks for its pings.
     pub(crate) fn advance(
         &mut self,
         now: Mono,
         redis: &mut RedisConnections,
         connections: &mut ConnectionTable,
     ) {
-        for (requester, request) in redis.take_broadcasts() {
+        for new in redis.take_broadcasts() {
             self.forget_closed_links(connections);
-            match requester {
-                Some(requester)
-                    if self.current_links().any(|link| !link.is_late && self.is_full(link, connections)) =>
-                {
+            match new.requester {
+                Some(requester) if self.has_backlog(&new.request, connections) => {
                     self.state.counters.broadcast_backlog_hit.increment();
                     redis.on_driver_reply(requester, &DriverReply::LinkFull);
                 }
-                _ => self.send(now, requester, request, connections),
+                _ => self.send(now, new, connections),
             }
+        }
+        if !self.held.is_empty() {
+            self.send_held(now, connections);
         }
         while let Some(mut oldest) = self.pending.first_entry() {
             let Pending { awaited, deadline, .. } = oldest.get_mut();
@@ -132,23 +166,29 @@ impl Broadcasts {
         }
     }
 
-    fn send(
-        &mut self,
-        now: Mono,
-        requester: Option<Requester>,
-        request: Broadcast,
-        connections: &mut ConnectionTable,
-    ) {
+    fn send(&mut self, now: Mono, new: NewBroadcast, connections: &mut ConnectionTable) {
+        let NewBroadcast { request, requester, last_write } = new;
         self.state.counters.broadcasts.increment();
         self.last_id += 1;
         let (reply, mut awaited) = (self.apply(&request), Vec::new());
-        let message = PeerMessage::Broadcast { id: self.last_id, request: Box::new(request) };
-        for link in self.current_links() {
-            if self.is_full(link, connections) {
+        let topology = is_message(&request).then(|| self.state.info.topology());
+        let far = |node| self.other_datacenter(topology.as_deref()?, node);
+        let message = PeerMessage::Broadcast { id: self.last_id, request: Box::new(request.clone()) };
+        let mut datacenters = BTreeSet::new();
+        for (node, link) in self.current_links() {
+            if let Some(datacenter) = far(node) {
+                datacenters.insert(datacenter);
+            } else if self.send_on(link, &message, connections) && !link.is_late {
+                awaited.push(link.id);
+            }
+        }
+        let bytes_max = self.backlog_bytes_max();
+        for datacenter in datacenters {
+            let held = self.held.entry(datacenter.to_owned()).or_default();
+            if held.bytes() > bytes_max {
                 self.state.counters.broadcast_backlog_hit.increment();
             } else {
-                connections.send(LinkId(link.id.0), &message);
-                awaited.extend((!link.is_late).then_some(link.id));
+                held.push(last_write, request.clone());
             }
         }
         if let Some(requester) = requester {
@@ -157,12 +197,63 @@ impl Broadcasts {
         }
     }
 
-    fn current_links(&self) -> impl Iterator<Item = &Link> {
-        self.links.values().filter_map(|links| links.first())
+    /// Sends the held messages whose writes have arrived. Those for a data centre without links are lost, as on a broken link.
+    fn send_held(&mut self, now: Mono, connections: &mut ConnectionTable) {
+        self.forget_closed_links(connections);
+        let (topology, mut all) = (self.state.info.topology(), std::mem::take(&mut self.held));
+        all.retain(|datacenter, held| {
+            let is_there = |node| self.other_datacenter(&topology, node) == Some(datacenter.as_str());
+            let links = || self.current_links().filter(|(node, _)| is_there(*node)).map(|(_, link)| link);
+            let unacknowledged = self.state.unacknowledged.oldest(is_there);
+            // Many messages can become ready at once. They wait here until the links that answer have room.
+            while !links().any(|link| !link.is_late && self.is_full(link, connections)) {
+                let Some(request) = held.pop_ready(unacknowledged) else {
+                    self.state.counters.message_lag_max_hit.add(held.drop_overdue(now) as u64);
+                    break;
+                };
+                let message = PeerMessage::Broadcast { id: UNAWAITED, request: Box::new(request) };
+                for link in links() {
+                    self.send_on(link, &message, connections);
+                }
+            }
+            !held.is_empty() && links().next().is_some()
+        });
+        self.held = all;
+    }
+
+    /// Returns whether the link had room.
+    fn send_on(&self, link: &Link, message: &PeerMessage, connections: &mut ConnectionTable) -> bool {
+        let is_full = self.is_full(link, connections);
+        if is_full {
+            self.state.counters.broadcast_backlog_hit.increment();
+        } else {
+            connections.send(LinkId(link.id.0), message);
+        }
+        !is_full
+    }
+
+    /// The data centre of `node`, if it is a member of another one than this node.
+    fn other_datacenter<'a>(&self, topology: &'a Topology, node: NodeId) -> Option<&'a str> {
+        let datacenter = topology.has_datacenters().then(|| topology.member(node))??.datacenter.as_str();
+        (datacenter != self.state.local_datacenter(topology)).then_some(datacenter)
+    }
+
+    fn current_links(&self) -> impl Iterator<Item = (NodeId, &Link)> {
+        self.links.iter().filter_map(|(node, links)| Some((*node, links.first()?)))
+    }
+
+    /// Whether a node that still answers would miss `request`.
+    fn has_backlog(&self, request: &Broadcast, connections: &ConnectionTable) -> bool {
+        self.current_links().any(|(_, link)| !link.is_late && self.is_full(link, connections))
+            || is_message(request) && self.held.values().any(|held| held.bytes() > self.backlog_bytes_max())
     }
 
     fn is_full(&self, link: &Link, connections: &ConnectionTable) -> bool {
-        connections.queued_bytes(link.id) as u64 > self.state.info.config.limits.link_queue_bytes_max.0 / 2
+        connections.queued_bytes(link.id) > self.backlog_bytes_max()
+    }
+
+    fn backlog_bytes_max(&self) -> usize {
+        self.state.info.config.limits.link_queue_bytes_max.0 as usize / 2
     }
 
     /// Applies a broadcast to this node.
@@ -182,4 +273,8 @@ impl Broadcasts {
         }
         BroadcastReply::default()
     }
+}
+
+fn is_message(request: &Broadcast) -> bool {
+    matches!(request, Broadcast::Channels(_, ChannelRequest::Publish { .. }))
 }

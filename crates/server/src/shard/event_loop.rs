@@ -225,7 +225,12 @@ impl ShardLoop {
     /// Waits for a message or the next timer.
     async fn wait(&mut self, mut timer: Pin<&mut Sleep>) {
         let inbox = &self.state.inboxes[self.index];
-        let timers = [self.shard.next_timer(), self.redis.next_timer(), self.start_queue.next_timer()];
+        let timers = [
+            self.shard.next_timer(),
+            self.redis.next_timer(),
+            self.start_queue.next_timer(),
+            self.broadcasts.next_timer(self.now.mono),
+        ];
         let Some(due) = timers.into_iter().flatten().min() else {
             return inbox.ready().await;
         };

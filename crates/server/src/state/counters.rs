@@ -122,6 +122,8 @@ quorate_types::counters! {
     broadcasts_unanswered,
     /// Broadcasts refused, or not sent to one node, because half of `link_queue_bytes_max` was in use: `broadcast_backlog`.
     broadcast_backlog_hit,
+    /// Messages that another data centre missed, because it was too far behind the writes of their connection: `message_lag_max`.
+    message_lag_max_hit,
     /// Connections of HTTP clients accepted.
     http_connections_accepted,
     /// Connections of HTTP clients refused because `http.connections_max` were open.

@@ -60,6 +60,7 @@ pub(crate) const LIMITS: &[(&str, &str)] = &[
     ("channels_listed_max", "resp_channels_listed_max_hit"),
     ("subscriptions_max", "resp_subscriptions_max_hit"),
     ("broadcast_backlog", "broadcast_backlog_hit"),
+    ("message_lag_max", "message_lag_max_hit"),
     ("watch_prefixes_max", "limit_watch_prefixes"),
     ("watch_keys_max", "limit_watch_keys"),
     ("watch_bytes_max", "limit_watch_bytes"),

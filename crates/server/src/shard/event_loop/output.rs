@@ -27,6 +27,8 @@ impl ShardLoop {
         for (link, message) in self.effects.sends.drain(..) {
             self.connections.send(link, &message);
         }
+        // Before the responses, after which a client may publish through any shard.
+        self.broadcasts.share_unacknowledged(self.index, self.shard.unacknowledged(self.now));
         self.send_responses();
         for span in self.effects.spans.drain(..) {
             trace_log::log(&span, &self.state);

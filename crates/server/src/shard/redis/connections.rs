@@ -48,6 +48,15 @@ const CLOSING_TIMEOUT: Duration = Duration::from_secs(1);
 /// A connection, and the number of its request to the driver.
 pub(crate) type Requester = (ConnectionId, u64);
 
+/// A request to all nodes.
+pub(crate) struct NewBroadcast {
+    pub(crate) request: Broadcast,
+    /// The client that waits for the answers.
+    pub(crate) requester: Option<Requester>,
+    /// See [`Connection::last_write`].
+    pub(crate) last_write: Option<Mono>,
+}
+
 /// The Redis connections that a shard owns, with their unsent replies.
 pub(crate) struct RedisConnections {
     state: Arc<NodeState>,
@@ -60,8 +69,7 @@ pub(crate) struct RedisConnections {
     settings: CurrentSettings,
     effects: Effects,
     requests: Vec<(Origin, Request)>,
-    /// Requests to all nodes, each with the client that waits for the answers.
-    broadcasts: Vec<(Option<Requester>, Broadcast)>,
+    broadcasts: Vec<NewBroadcast>,
     timeout_check: TimeoutCheck,
     /// For clients that wait for replicas (`WAIT`).
     replica_check: TimeoutCheck,
@@ -128,7 +136,7 @@ impl RedisConnections {
     }
 
     /// The broadcasts of commands since the last call, in order.
-    pub(crate) fn take_broadcasts(&mut self) -> Vec<(Option<Requester>, Broadcast)> {
+    pub(crate) fn take_broadcasts(&mut self) -> Vec<NewBroadcast> {
         std::mem::take(&mut self.broadcasts)
     }
 
@@ -215,7 +223,7 @@ impl RedisConnections {
     }
 
     pub(crate) fn on_response(&mut self, id: ConnectionId, response: Response) {
-        let Some(client) = self.open.get_mut(&id.0) else { return self.publish_for_closed(&response) };
+        let Some(client) = self.open.get_mut(&id.0) else { return self.publish_for_closed(id, &response) };
         if let Some(name) = client.creating.take() {
             return self.on_created(id, &name, &response);
         }
@@ -228,16 +236,6 @@ impl RedisConnections {
         } else {
             self.carry_out(id);
         }
-    }
-
-    /// Publishes the messages of a program that was committed after its client had gone.
-    #[cold]
-    fn publish_for_closed(&mut self, response: &Response) {
-        let quorate_wire::ResponseBody::Executed(executed) = &response.body else { return };
-        let keyspace = quorate_types::KeyspaceId::of_name(&self.state.info.config.resp.keyspace);
-        self.broadcasts.extend(
-            executed.publications().iter().map(|one| (None, quorate_resp::broadcast_of(one, keyspace))),
-        );
     }
 
     /// Passes on a reply that was not known at once.
@@ -301,7 +299,9 @@ impl RedisConnections {
     /// Answers the requests of the machine in order, and then those of the commands that waited for them.
     fn answer_driver_requests(&mut self, id: ConnectionId) {
         while !self.effects.driver_requests.is_empty() || !self.effects.broadcasts.is_empty() {
-            self.broadcasts.extend(self.effects.broadcasts.drain(..).map(|broadcast| (None, broadcast)));
+            for broadcast in std::mem::take(&mut self.effects.broadcasts) {
+                self.broadcast(id, None, broadcast);
+            }
             for (number, request) in std::mem::take(&mut self.effects.driver_requests) {
                 if let Some(answer) = self.answer(id, number, request)
                     && let Some(client) = self.open.get_mut(&id.0)
@@ -333,7 +333,7 @@ impl RedisConnections {
                 DriverReply::Broadcast(self.state.answer_for_channels(&request))
             }
             DriverRequest::Broadcast(broadcast) => {
-                self.broadcasts.push((Some((id, number)), broadcast));
+                self.broadcast(id, Some(number), broadcast);
                 return None;
             }
             DriverRequest::Clients => DriverReply::Clients(self.state.redis_clients.all()),

@@ -1,11 +1,36 @@
-//! Moves published messages from the node's queues to the connections of their subscribers, as fast as these read them.
+//! Takes messages from their publishers, and moves them from the node's queues to the connections of their subscribers, as fast
+//! as these read them.
 
+use quorate_resp::broadcast_of;
+use quorate_types::KeyspaceId;
+use quorate_wire::{Broadcast, Response, ResponseBody};
 use tracing::warn;
 
-use super::RedisConnections;
+use super::{NewBroadcast, RedisConnections};
 use crate::connection_id::ConnectionId;
 
 impl RedisConnections {
+    /// Queues a broadcast of client `id`. `number` is that of the command that waits for the answers.
+    pub(super) fn broadcast(&mut self, id: ConnectionId, number: Option<u64>, request: Broadcast) {
+        let now = self.state.clock.mono();
+        let last_write = self.open.get_mut(&id.0).map_or(Some(now), |client| client.machine.last_write(now));
+        self.broadcasts.push(NewBroadcast {
+            request,
+            requester: number.map(|number| (id, number)),
+            last_write,
+        });
+    }
+
+    /// Publishes the messages of a program that was committed after its client had gone.
+    #[cold]
+    pub(super) fn publish_for_closed(&mut self, id: ConnectionId, response: &Response) {
+        let ResponseBody::Executed(executed) = &response.body else { return };
+        let keyspace = KeyspaceId::of_name(&self.state.info.config.resp.keyspace);
+        for publication in executed.publications() {
+            self.broadcast(id, None, broadcast_of(publication, keyspace));
+        }
+    }
+
     /// Gives a subscriber as many messages as it has room for, or closes it if it has fallen too far behind.
     pub(crate) fn deliver(&mut self, id: ConnectionId) {
         let Some(client) = self.open.get_mut(&id.0) else { return };
