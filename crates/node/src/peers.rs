@@ -106,6 +106,10 @@ impl Peers {
         &self.links
     }
 
+    pub(crate) fn restore_protocol(&mut self, peer: NodeId, protocol: u16) {
+        self.links.restore_protocol(peer, protocol);
+    }
+
     pub(crate) fn detector(&self) -> &FailureDetector {
         &self.detector
     }

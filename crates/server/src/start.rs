@@ -58,6 +58,7 @@ use crate::start::setup::NodeSetup;
 use crate::start::shard_thread::ShardThread;
 use crate::state::clock::wall_ms;
 use crate::state::node_info::NodeInfo;
+use crate::state::peer_protocols::PeerProtocols;
 use crate::state::security::Security;
 use crate::state::security::audit::Audit;
 use crate::state::security::policy::{OwnNode, Policy};
@@ -372,6 +373,7 @@ impl Starter<'_> {
             threads.checkpoints.insert(CheckpointThread::start(state, checkpoints)?).requests.clone();
         let driver =
             StoreDriver::new(Readers::start(state, &mut threads.others)?, checkpoints.clone(), state);
+        let protocols = Arc::new(PeerProtocols::open(Arc::clone(self.io), &self.setup.data_dir));
         for (index, shard) in shards.into_iter().enumerate() {
             let (hints, topology) = (hints.clone(), topology.clone());
             let thread = ShardThread {
@@ -380,6 +382,7 @@ impl Starter<'_> {
                 shard,
                 hints,
                 topology,
+                protocols: Arc::clone(&protocols),
                 store_driver: driver.clone(),
             };
             let pair = Arc::new(ThreadPair::new(Arc::clone(state), runtime()?));

@@ -19,6 +19,7 @@ pub(crate) mod memory_budget;
 pub(crate) mod node_info;
 pub(crate) mod partial_commands;
 pub(crate) mod peer_health;
+pub(crate) mod peer_protocols;
 pub(crate) mod process;
 pub(crate) mod redis_clients;
 pub(crate) mod ring_view;

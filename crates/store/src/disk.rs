@@ -27,6 +27,7 @@ mod identity;
 pub(crate) mod legacy;
 mod manifest;
 mod merge;
+pub(crate) mod protocols;
 mod recovery;
 mod reserve;
 mod run;

@@ -100,6 +100,11 @@ impl Links {
         self.inbound.insert(link, Inbound::new(peer, protocol));
     }
 
+    /// `peer` spoke `protocol` on its last link before this process started.
+    pub(crate) fn restore_protocol(&mut self, peer: NodeId, protocol: u16) {
+        self.protocols.entry(peer).or_insert(protocol);
+    }
+
     /// The protocol that `peer` spoke on its last link, if it has had one.
     pub(crate) fn last_protocol_of(&self, peer: NodeId) -> Option<u16> {
         self.protocols.get(&peer).copied()

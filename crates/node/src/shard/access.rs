@@ -53,6 +53,11 @@ impl Shard {
         }
     }
 
+    /// Sets the protocol that `peer` spoke before this process started. It counts until a link to that peer is up.
+    pub fn restore_protocol(&mut self, peer: NodeId, protocol: u16) {
+        self.shared.peers.restore_protocol(peer, protocol);
+    }
+
     /// The nodes of other data centres that have not acknowledged writes which this shard has answered, each with a time that
     /// none of these answers precedes. A node may be named several times. Writes whose hints were dropped are not included.
     pub fn unacknowledged(&self, now: Now) -> impl Iterator<Item = (NodeId, Mono)> {

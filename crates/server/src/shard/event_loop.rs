@@ -39,6 +39,7 @@ use crate::shard::slow_log::SlowLog;
 use crate::shard::start_queue::StartQueue;
 use crate::shard::storage::StoreDriver;
 use crate::state::NodeState;
+use crate::state::peer_protocols::PeerProtocols;
 
 mod connecting;
 mod health;
@@ -67,6 +68,7 @@ pub(crate) struct ShardLoop {
     pub(crate) links: PeerLinks,
     pub(crate) hints: HintQueue,
     pub(crate) topology: TopologyQueue,
+    pub(crate) protocols: Arc<PeerProtocols>,
     pub(crate) connections: ConnectionTable,
     pub(crate) redis: RedisConnections,
     pub(crate) broadcasts: Broadcasts,

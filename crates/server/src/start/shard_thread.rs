@@ -28,6 +28,7 @@ use crate::shard::storage::StoreDriver;
 use crate::start::{differences, seed, settings};
 use crate::state::NodeState;
 use crate::state::heartbeats::wake_regularly;
+use crate::state::peer_protocols::PeerProtocols;
 
 /// What the thread needs.
 pub(crate) struct ShardThread {
@@ -36,6 +37,7 @@ pub(crate) struct ShardThread {
     pub(crate) shard: Shard,
     pub(crate) hints: HintQueue,
     pub(crate) topology: TopologyQueue,
+    pub(crate) protocols: Arc<PeerProtocols>,
     pub(crate) store_driver: StoreDriver,
 }
 
@@ -59,7 +61,10 @@ impl ShardThread {
 
     /// Must be called on the shard's runtime, since the links begin to dial.
     fn into_loop(self, transport: &Arc<dyn Transport>) -> ShardLoop {
-        let ShardThread { index, state, shard, hints, topology, store_driver } = self;
+        let ShardThread { index, state, mut shard, hints, topology, protocols, store_driver } = self;
+        for (peer, protocol) in protocols.all() {
+            shard.restore_protocol(peer, protocol);
+        }
         #[cfg(feature = "scripts")]
         let shard = super::scripts::with_interpreter(shard, &state);
         let config = &state.info.config;
@@ -75,6 +80,7 @@ impl ShardThread {
             shard,
             hints,
             topology,
+            protocols,
             connections: ConnectionTable::new(Arc::clone(&state.counters)),
             broadcasts: Broadcasts::new(Arc::clone(&state)),
             http_requests: HttpRequests::default(),

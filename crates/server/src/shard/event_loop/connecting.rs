@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_node::{Direction, Event, LinkId, LinkLoss};
-use quorate_types::{Now, SessionId};
+use quorate_types::{NodeId, Now, SessionId};
 use tracing::debug;
 
 use crate::connection_id::ConnectionId;
@@ -43,12 +43,23 @@ impl ShardLoop {
                 let kept = (ended, security.links.add(connection.tls().as_ref()));
                 let reader = tokio::spawn(reader.run(connection.source, kept)).abort_handle();
                 self.connections.add(id, connection.sink, kind, reader);
-                if !matches!(direction, Direction::Outbound { .. }) {
+                if let Direction::Outbound { protocol, .. } = direction {
+                    self.remember_protocol(peer.node, protocol);
+                } else {
                     self.state.first_inbound_links.on_link(peer, self.index);
                 }
                 self.broadcasts.on_link(id, peer, direction, &self.connections);
                 self.event(now, Event::LinkUp { link: LinkId(id.0), peer, direction });
             }
+        }
+    }
+
+    /// Saves the protocol of a peer if it has changed. The runtime waits for that task when it is dropped.
+    fn remember_protocol(&self, peer: NodeId, protocol: u16) {
+        let topology = &self.shard.active_topology().topology;
+        if self.index == 0 && self.protocols.on_link(peer, protocol, |node| topology.member(node).is_some()) {
+            let protocols = Arc::clone(&self.protocols);
+            tokio::task::spawn_blocking(move || protocols.save());
         }
     }
 

@@ -1,0 +1,59 @@
+//! The file `protocols`: the protocol that each peer spoke when this node last had a link to it.
+//!
+//! It is a file of its own because earlier releases refuse additions to the others, and a node must be able to go back to them.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use bytes::{Buf, BufMut};
+use quorate_types::NodeId;
+use quorate_wal::Io;
+
+use super::envelope::{self, Kind, SMALL};
+use crate::error::DiskError;
+
+const KIND: Kind = Kind { magic: *b"QRPROTO\n", version: 1, bytes_max: SMALL };
+const NAME: &str = "protocols";
+
+/// The protocols in the data directory `dir`; none if the file is missing.
+pub fn read_protocols(io: &dyn Io, dir: &Path) -> Result<BTreeMap<NodeId, u16>, DiskError> {
+    let decode = |payload: &[u8]| {
+        let entry =
+            |mut bytes: &[u8]| Some((NodeId(bytes.try_get_u32_le().ok()?), bytes.try_get_u16_le().ok()?));
+        payload.chunks(6).map(entry).collect()
+    };
+    Ok(envelope::read(io, &dir.join(NAME), KIND, decode)?.unwrap_or_default())
+}
+
+/// Replaces them, atomically and durably. Blocks on the disk.
+pub fn publish_protocols(
+    io: &dyn Io,
+    dir: &Path,
+    protocols: &BTreeMap<NodeId, u16>,
+) -> Result<(), DiskError> {
+    let mut payload = Vec::new();
+    for (node, protocol) in protocols {
+        payload.put_u32_le(node.0);
+        payload.put_u16_le(*protocol);
+    }
+    envelope::publish(io, &dir.join(NAME), KIND, &payload)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_wal::testkit::SimIo;
+
+    use super::*;
+
+    #[test]
+    fn the_file_has_six_bytes_for_each_peer_and_may_be_missing() {
+        let (io, dir) = (SimIo::new(1), Path::new("/data"));
+        io.ensure_dir(dir).unwrap();
+        assert_eq!(read_protocols(&io, dir).unwrap(), BTreeMap::new());
+        let protocols = BTreeMap::from([(NodeId(0x0102_0304), 5)]);
+        publish_protocols(&io, dir, &protocols).unwrap();
+        let bytes = io.read(&dir.join("protocols"), SMALL).unwrap();
+        assert_eq!(bytes[..22], *b"QRPROTO\n\x01\0\0\0\x06\0\0\0\x04\x03\x02\x01\x05\0");
+        assert_eq!(read_protocols(&io, dir).unwrap(), protocols);
+    }
+}
