@@ -89,7 +89,19 @@ const CRATES: &[Crate] = &[
     entry(
         "sim",
         Kind::Disk,
-        &["types", "wal", "ring", "wire", "store", "coordinator", "node", "transport", "checker", "commands"],
+        &[
+            "types",
+            "wal",
+            "ring",
+            "wire",
+            "store",
+            "coordinator",
+            "node",
+            "transport",
+            "checker",
+            "commands",
+            "resp",
+        ],
     ),
 ];
 

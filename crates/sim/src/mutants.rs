@@ -7,7 +7,7 @@
 use std::fmt;
 
 use quorate_types::mutants as cluster;
-use quorate_types::mutants::{datacenters, load, programs, watches};
+use quorate_types::mutants::{datacenters, load, programs, redis, watches};
 use quorate_wal::mutants as log;
 
 use crate::plan::{FIRST_CAPACITY_SEED, Plan, Shape};
@@ -33,6 +33,8 @@ pub enum Mutant {
     Watches(watches::Mutant),
     /// Of the behaviour under load.
     Load(load::Mutant),
+    /// Of the order that a Redis connection sees.
+    Redis(redis::Mutant),
     /// Of the log.
     Log(log::Mutant),
 }
@@ -64,13 +66,14 @@ impl Mutant {
             .chain(of_datacenters)
             .chain(watches::Mutant::ALL.iter().copied().map(Mutant::Watches))
             .chain(load::Mutant::ALL.iter().copied().map(Mutant::Load))
+            .chain(redis::Mutant::ALL.iter().copied().map(Mutant::Redis))
             .chain(OF_THE_LOG.iter().copied().map(Mutant::Log))
             .collect()
     }
 
-    /// Whether it needs data centres, watchers or load. Few random plans have those, so a scenario must find it.
+    /// Whether it needs data centres, watchers, load or Redis clients. Few random plans have those, so a scenario must find it.
     pub fn needs_scenario(self) -> bool {
-        matches!(self, Mutant::Datacenters(_) | Mutant::Watches(_) | Mutant::Load(_))
+        matches!(self, Mutant::Datacenters(_) | Mutant::Watches(_) | Mutant::Load(_) | Mutant::Redis(_))
     }
 
     /// Runs `plan` with only this bug.
@@ -81,6 +84,7 @@ impl Mutant {
             Mutant::Datacenters(mutant) => datacenters::with(Some(mutant), || run(plan)),
             Mutant::Watches(mutant) => watches::with(Some(mutant), || run(plan)),
             Mutant::Load(mutant) => load::with(Some(mutant), || run(plan)),
+            Mutant::Redis(mutant) => redis::with(Some(mutant), || run(plan)),
             Mutant::Log(mutant) => log::with(Some(mutant), || run(plan)),
         }
     }
@@ -94,6 +98,7 @@ impl fmt::Display for Mutant {
             Mutant::Datacenters(mutant) => write!(f, "{mutant:?}"),
             Mutant::Watches(mutant) => write!(f, "{mutant:?}"),
             Mutant::Load(mutant) => write!(f, "{mutant:?}"),
+            Mutant::Redis(mutant) => write!(f, "{mutant:?}"),
             Mutant::Log(mutant) => write!(f, "wal::{mutant:?}"),
         }
     }
@@ -128,6 +133,8 @@ pub fn search(mutant: Mutant, range: u64, seeds_max: u64) -> Search {
     let seeds = (offset + (range + 1) * RANGE..).filter(|seed| match mutant {
         Mutant::Datacenters(_) => Plan::draws_datacenters(*seed),
         Mutant::Watches(_) => Plan::draws_watchers(*seed),
+        Mutant::Redis(redis::Mutant::ReadsOverlap) => Plan::draws_redis(*seed),
+        Mutant::Redis(_) => Plan::draws_redis(*seed) && Plan::draws_datacenters(*seed),
         _ => true,
     });
     for (i, seed) in (0..seeds_max).zip(seeds) {

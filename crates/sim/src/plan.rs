@@ -19,6 +19,7 @@ mod inspections;
 mod limits;
 mod load;
 mod programs;
+mod redis;
 mod references;
 mod relays;
 mod restores;
@@ -45,6 +46,7 @@ pub use fault::{Fault, LinkConditions, Restart};
 pub use limits::{RUN_MS_MAX, STEPS_MAX, VALUE_BYTES_MAX};
 pub use load::{Grid, Load};
 pub use programs::ListProgram;
+pub use redis::RedisClients;
 pub use sessions::SessionRequest;
 pub use watches::{WatchAction, WatchSpec};
 
@@ -144,6 +146,8 @@ pub enum Action {
     },
     /// Clients send more requests than the cluster can take. It waits for the end of an earlier burst.
     Burst(Burst),
+    /// Redis clients begin to send pipelines and messages.
+    Redis(RedisClients),
     /// The request with this id is sent a second time.
     Again(u64),
     /// Waits until a condition holds. All later steps are delayed by that time.

@@ -25,6 +25,7 @@ mod processes;
 mod programs;
 mod quiesce;
 mod recorder;
+mod redis;
 mod relays;
 mod report;
 mod requests;
@@ -54,6 +55,7 @@ use operator::Operator;
 use processes::Processes;
 use programs::Programs;
 pub use recorder::{Key, history_header};
+use redis::Redis;
 use relays::Relays;
 pub use report::{Ending, Report, Tally, Violation};
 use requests::Requests;
@@ -78,6 +80,7 @@ struct Run<'a> {
     operator: Operator,
     lags: Lags,
     bursts: Bursts,
+    redis: Redis,
 }
 
 /// Runs a plan.
@@ -148,6 +151,7 @@ impl<'a> Run<'a> {
             operator,
             lags,
             bursts: Bursts::default(),
+            redis: Redis::default(),
         }
     }
 
@@ -169,6 +173,7 @@ impl<'a> Run<'a> {
                 Action::Change { by, what } => self.operator.change(&mut self.cx, *by, what),
                 Action::Session(request) => self.sessions.request(&mut self.cx, request),
                 Action::Watch { watcher, what } => self.watchers.act(&mut self.cx, *watcher, what),
+                Action::Redis(clients) => self.redis.begin(&mut self.cx, clients),
                 Action::Again(id) => self.requests.duplicate(&mut self.cx, *id),
                 Action::Until { wanted, within_ms } => later += self.wait_until(wanted, *within_ms),
                 Action::Throughout { wanted, for_ms } => later += self.check_throughout(wanted, *for_ms),
@@ -188,7 +193,12 @@ impl<'a> Run<'a> {
         while self.cx.now() < until {
             let faults = [self.faults.next_timer(), self.processes.next_timer()];
             let clients = [self.operator.next_timer(), self.relays.next_timer(), self.watchers.next_timer()];
-            let next = faults.into_iter().chain(clients).chain([self.bursts.next_timer()]).flatten().min();
+            let next = faults
+                .into_iter()
+                .chain(clients)
+                .chain([self.bursts.next_timer(), self.redis.next_timer()])
+                .flatten()
+                .min();
             self.cx.cluster.run_until_event(next.map_or(until, |at| at.min(until)));
             self.operator.record_topologies(&mut self.cx);
             self.take_answers();
@@ -202,6 +212,7 @@ impl<'a> Run<'a> {
             self.advance_relays();
             self.watchers.send_due(&mut self.cx);
             self.bursts.advance(&mut self.cx);
+            self.redis.advance(&mut self.cx);
             self.cx.report_events();
         }
     }
@@ -234,7 +245,7 @@ impl<'a> Run<'a> {
     /// Passes each new answer to the client that has asked.
     fn take_answers(&mut self) {
         for mut answer in self.cx.cluster.take_responses() {
-            if self.bursts.on_answer(&mut self.cx, &answer) {
+            if self.bursts.on_answer(&mut self.cx, &answer) || self.redis.on_answer(&mut self.cx, &answer) {
                 continue;
             }
             self.relays.on_answer(self.cx.now(), &answer);
@@ -246,6 +257,7 @@ impl<'a> Run<'a> {
                         .chain(self.programs.names())
                         .chain(self.sessions.names())
                         .chain(self.expiries.names())
+                        .chain(self.redis.names())
                 };
                 let omit = |entries: &mut Entries| {
                     entries.retain(|(listed, _)| {

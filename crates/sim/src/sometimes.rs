@@ -9,7 +9,7 @@ use crate::plan::Fault;
 
 /// The names of all faults, recoveries, reachable limits and named points.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    [Fault::NAMES, COUNTERS, OF_DATACENTERS, OF_WATCHERS, OF_BURSTS]
+    [Fault::NAMES, COUNTERS, OF_DATACENTERS, OF_WATCHERS, OF_BURSTS, OF_REDIS]
         .into_iter()
         .flatten()
         .copied()
@@ -21,6 +21,10 @@ pub const OF_DATACENTERS: &[&str] = &["local request checked", "crossings of a w
 
 /// Counters of plans with a limited capacity.
 pub const OF_BURSTS: &[&str] = &["burst checked", "recovery from a burst checked"];
+
+/// Counters of plans with Redis clients.
+pub const OF_REDIS: &[&str] =
+    &["pipelined read checked", "read after a message checked", "read after a far message checked"];
 
 /// Counters of plans with watchers.
 pub const OF_WATCHERS: &[&str] = &[

@@ -105,6 +105,9 @@ const WATCH_STAGES: &[(&str, Stage)] = &[
     ("plan: watchers", watches::watchers),
 ];
 
+/// The stage that follows those in a plan with Redis clients.
+const REDIS_STAGES: &[(&str, Stage)] = &[("plan: redis", super::redis::clients)];
+
 /// The stages of a plan with a limited capacity. It has few faults, because most rules for bursts need a healthy cluster.
 const CAPACITY_STAGES: &[(&str, Stage)] = &[
     ("plan: capacity", bursts::capacity),
@@ -127,6 +130,11 @@ impl Plan {
         (101..FIRST_CAPACITY_SEED).contains(&seed) && (seed - 101).is_multiple_of(7)
     }
 
+    /// Whether the plan of a seed has Redis clients, unless its first keyspace has siblings: every third from 102 on.
+    pub fn draws_redis(seed: u64) -> bool {
+        (102..FIRST_CAPACITY_SEED).contains(&seed) && seed.is_multiple_of(3)
+    }
+
     /// The plan of a seed.
     pub fn draw(seed: u64, shape: Shape) -> Plan {
         if seed >= FIRST_CAPACITY_SEED {
@@ -135,10 +143,11 @@ impl Plan {
         let first =
             if Plan::draws_datacenters(seed) && shape.nodes.is_none() { DATACENTER_STAGES } else { STAGES };
         let last = if Plan::draws_watchers(seed) { WATCH_STAGES } else { &[] };
-        Plan::draw_stages(seed, shape, &[first, last].concat())
+        let redis = if Plan::draws_redis(seed) { REDIS_STAGES } else { &[] };
+        Plan::draw_stages(seed, shape, &[first, last, redis].concat())
     }
 
-    /// The plan of a seed without data centres and watchers.
+    /// The plan of a seed without data centres, watchers and Redis clients.
     #[cfg(feature = "mutants")]
     pub(crate) fn draw_basic(seed: u64, shape: Shape) -> Plan {
         Plan::draw_stages(seed, shape, STAGES)

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Fault;
 use crate::cluster::counter_names;
-use crate::sometimes::{OF_BURSTS, OF_WATCHERS};
+use crate::sometimes::{OF_BURSTS, OF_REDIS, OF_WATCHERS};
 
 /// The expected answer to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -150,9 +150,11 @@ impl Condition {
     pub(super) fn unknown_name(&self) -> Option<String> {
         match self {
             Condition::Counter { name, .. } => unknown("counter", name, &counter_names().collect::<Vec<_>>()),
-            Condition::Happened { name, .. } => {
-                unknown("event", name, &[Fault::NAMES, CONSEQUENCES, OF_WATCHERS, OF_BURSTS].concat())
-            }
+            Condition::Happened { name, .. } => unknown(
+                "event",
+                name,
+                &[Fault::NAMES, CONSEQUENCES, OF_WATCHERS, OF_BURSTS, OF_REDIS].concat(),
+            ),
             _ => None,
         }
     }

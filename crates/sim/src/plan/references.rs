@@ -107,6 +107,7 @@ impl EarlierRequests {
             Action::Session(request) => request.ask.retry_by.into_iter().chain([request.ask.by]).collect(),
             Action::Watch { what, .. } => what.check(cluster)?.into_iter().collect(),
             Action::Burst(burst) => burst.by.clone(),
+            Action::Redis(clients) => clients.readers.iter().copied().chain([clients.writer]).collect(),
             Action::Again(_) | Action::Say(_) => Vec::new(),
         };
         self.missing(action).map_or(Ok(()), Err)?;

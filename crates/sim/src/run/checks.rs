@@ -31,6 +31,7 @@ impl Run<'_> {
     pub(super) fn check(&mut self) {
         self.requests.check_expectations(&mut self.cx, &self.atomic);
         datacenters::check(&mut self.cx);
+        self.redis.check(&mut self.cx);
         // The requests of the checks follow each other quickly.
         self.cx.cluster.set_round_trip(Duration::ZERO);
         self.cx.cluster.set_capacity(Capacity::default());
