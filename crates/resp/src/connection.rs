@@ -11,7 +11,7 @@
 //!
 //! Invariants:
 //! - there is one reply for each command, in order (except with `CLIENT REPLY`);
-//! - a command waits only for earlier commands on the same key that it depends on;
+//! - a command waits only for earlier commands on the same key;
 //! - no command is started while `pipeline_max` are unanswered, `output_pause_bytes` of replies are buffered, or the read window
 //!   is full (`flow_control`);
 //! - input that arrives meanwhile is buffered: up to `pipeline_bytes_max` if the client reads no replies, else up to
@@ -26,7 +26,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use quorate_auth::{Rights, Users};
 use quorate_commands::Args;
-use quorate_types::{KeyspacePolicy, Now};
+use quorate_types::{KeyspacePolicy, Mono, Now};
 use quorate_wire::Response;
 
 use crate::call::Call;
@@ -38,6 +38,7 @@ use crate::input::{Input, Parsed};
 use crate::limits::{AuthState, Limits};
 use crate::login::Login;
 use crate::pipeline::Pipeline;
+use crate::purges::PurgeHorizon;
 use crate::push::Push;
 use crate::script_cache::ScriptCache;
 use crate::session::Session;
@@ -91,6 +92,7 @@ impl Connection {
             has_outdated_slots: false,
             has_database: true,
             scripts: Arc::default(),
+            purges: Arc::default(),
             peer,
             session,
             eof: false,
@@ -105,6 +107,11 @@ impl Connection {
         self.context.scripts = scripts;
     }
 
+    /// Uses what the node knows of purges. Without that, `WATCH` assumes that there are none.
+    pub fn set_purges(&mut self, purges: Arc<PurgeHorizon>) {
+        self.context.purges = purges;
+    }
+
     /// Replaces the users after a reload. Closes the connection if its user or its secret was removed.
     pub fn set_users(&mut self, users: Arc<Users>, effects: &mut Effects) {
         if !self.login.renew(users, self.context.settings.keyspace) && self.closing == Closing::No {
@@ -114,6 +121,7 @@ impl Connection {
     }
 
     /// Closes the connection if it has subscriptions, and its user may no longer read.
+    #[inline]
     fn check_subscriber(&mut self, effects: &mut Effects) {
         if self.context.session.is_subscribed
             && self.closing == Closing::No
@@ -126,6 +134,12 @@ impl Connection {
     /// The name of the selected keyspace.
     pub fn keyspace(&self) -> &str {
         &self.context.settings.about.keyspace
+    }
+
+    /// A time by which all its writes so far were answered, or `None` if it has not written. `now` must be read from the clock
+    /// after their responses have arrived: another shard may have answered one after this shard's tick began.
+    pub fn last_write(&mut self, now: Mono) -> Option<Mono> {
+        self.pipeline.last_write(now)
     }
 
     /// Bytes of published messages that it takes now.
@@ -415,6 +429,8 @@ impl Connection {
             Ok(()) => {}
             Err(error) => self.error(&error, effects),
         }
+        // With RESP3, a subscriber can log in as another user.
+        self.check_subscriber(effects);
     }
 
     #[cold]

@@ -1,6 +1,9 @@
 //! Settings of a connection that commands change. Changes apply to later commands only.
 
-use quorate_types::{Consistency, Receipt};
+use std::collections::VecDeque;
+
+use quorate_auth::Principal;
+use quorate_types::{Consistency, Mono, Receipt};
 use quorate_wire::Watch;
 
 use crate::Proto;
@@ -39,6 +42,8 @@ pub(crate) struct Session {
     pub(crate) transaction: Option<Box<Transaction>>,
     /// Between `WATCH` and `EXEC`, `DISCARD` or `UNWATCH`.
     pub(crate) watched: Option<Watched>,
+    /// When the read of that `WATCH` began.
+    pub(crate) watched_at: Mono,
     pub(crate) since_ms: u64,
 }
 
@@ -46,8 +51,12 @@ pub(crate) struct Session {
 #[derive(Debug, Default)]
 pub(crate) struct LastResults {
     pub(crate) writes: UnreplicatedWrites,
+    /// No write was answered after this time, unless `writes` has a new one.
+    pub(crate) written_at: Option<Mono>,
     pub(crate) seen: SeenKeys,
     pub(crate) watch: Option<Watch>,
+    /// The position and the user of each pending script whose messages go to the audit log, in order.
+    pub(crate) audited_scripts: VecDeque<(u64, Principal)>,
     /// The number of replies to operations on one key, which varies the seed of random choices.
     pub(crate) replies: u64,
     pub(crate) receipt: Option<Box<Receipt>>,

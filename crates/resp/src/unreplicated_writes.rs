@@ -3,6 +3,8 @@
 //! Invariants:
 //! - all such keys since the last successful `WAIT` are stored, unless they exceed [`KEYS_BYTES_MAX`], which is recorded.
 
+use std::collections::BTreeSet;
+
 use bytes::{Bytes, BytesMut};
 use quorate_commands::{OwnedArgs, Span};
 
@@ -23,6 +25,8 @@ pub(crate) struct UnreplicatedWrites {
     acked: Option<u8>,
     /// Whether a `WAIT` succeeded: the next write clears the keys.
     settled: bool,
+    /// Whether there was any write since [`UnreplicatedWrites::take_has_written`].
+    has_written: bool,
 }
 
 impl UnreplicatedWrites {
@@ -42,6 +46,7 @@ impl UnreplicatedWrites {
         if self.settled {
             *self = UnreplicatedWrites::default();
         }
+        self.has_written = true;
         if usize::from(acked) >= replicas {
             return;
         }
@@ -51,6 +56,10 @@ impl UnreplicatedWrites {
         }
         self.keys.extend_from_slice(request.key());
         self.ends.push(self.keys.len() as u32);
+    }
+
+    pub(crate) fn take_has_written(&mut self) -> bool {
+        std::mem::take(&mut self.has_written)
     }
 
     /// Keeps only the lowest number of acknowledgements.
@@ -70,8 +79,11 @@ impl UnreplicatedWrites {
             return (usize::from(acked), None);
         }
         let mut from = 0;
-        // An empty command name.
         let keys = self.ends.iter().map(|&to| (std::mem::replace(&mut from, to), to));
+        // Each key once, because the checks of one key would wait for each other.
+        let mut seen = BTreeSet::new();
+        let keys = keys.filter(|&(from, to)| seen.insert(&self.keys[from as usize..to as usize]));
+        // An empty command name.
         let spans: Box<[Span]> = std::iter::once((0, 0)).chain(keys).collect();
         (usize::from(acked), Some(OwnedArgs::new(Bytes::copy_from_slice(&self.keys), spans)))
     }

@@ -255,6 +255,16 @@ pub mod programs {
     }
 }
 
+/// Bugs in the order that a Redis connection sees.
+pub mod redis {
+    mutants! {
+        #[non_exhaustive]
+        ReadsOverlap: "a connection sends a read while its earlier read of the key is not answered",
+        MessageNotHeld: "a message goes to another data centre before that has acknowledged the write before it",
+        ForwardAckedAlone: "a replica acknowledges a forwarded write before a majority of its data centre has it",
+    }
+}
+
 /// Bugs in the shorter forms of a change.
 pub mod changes {
     mutants! {

@@ -1,5 +1,7 @@
 //! Publish and subscribe.
 
+use quorate_test_support::cluster::is_replica;
+
 use super::{Client, prepare, start, start_with_users};
 
 /// A busy machine must not make a node miss the deadline of a broadcast.
@@ -70,6 +72,36 @@ fn a_frozen_node_does_not_stop_publishers_and_a_restarted_one_gets_messages_at_o
 }
 
 #[test]
+fn a_message_reaches_another_data_centre_after_its_write_and_the_publisher_waits_for_neither() {
+    let mut cluster = prepare(3, PATIENT);
+    cluster.edit_config(|mut text| {
+        for (k, datacenter) in [(1, "eu"), (2, "us"), (3, "us")] {
+            let id = format!("id = \"n{k}\"\n");
+            text = text.replace(&id, &format!("{id}datacenter = \"{datacenter}\"\n"));
+        }
+        text.replace("n = 3\n", "copies = { eu = 1, us = 1 }\nhome = \"eu\"\n")
+    });
+    cluster.start_all();
+    let mut keys = (0..).map(|number| format!("key-{number}"));
+    let key = keys.find(|key| is_replica(&cluster.explain(1, key), 3)).unwrap();
+    let [mut writer, mut other, mut subscriber, mut reader] = [1, 1, 2, 2].map(|k| Client::at(&cluster, k));
+    subscriber.check("SUBSCRIBE news", "*[subscribe news :1]");
+
+    // The only far replica of the key does not answer. A connection that has not written is not held up.
+    cluster.signal(3, "STOP");
+    writer.check(&format!("SET {key} new; PUBLISH news written"), "+OK; :0");
+    drop(writer);
+    other.check("PUBLISH news unrelated", ":0");
+    subscriber.expect("*[message news unrelated]");
+    cluster.signal(3, "CONT");
+    subscriber.expect("*[message news written]");
+    reader.send("KV.CONSISTENCY READ LOCAL_QUORUM");
+    reader.reply();
+    cluster.await_peers_up(2, 2);
+    reader.check(&format!("GET {key}"), "new");
+}
+
+#[test]
 fn a_node_of_an_older_protocol_is_sent_no_broadcast() {
     let mut cluster = prepare(2, PATIENT);
     cluster.edit_config(|text| text.replace("[cluster]\n", "[cluster]\nprotocol_max = 3\n"));
@@ -126,4 +158,35 @@ fn channels_need_the_rights_of_the_listeners_keyspace_in_every_database() {
     cluster.reload(1);
     reader.expect("-NOPERM the user may no longer read channels…");
     assert_eq!(reader.0.rest(), b"");
+}
+
+#[test]
+fn the_audit_log_names_the_keys_of_scripts_and_the_channels_of_messages() {
+    let cluster = start_with_users(&["support --read default"]);
+    cluster.write("users.toml", &cluster.text("users.toml").replace("audit = \"none\"", "audit = \"all\""));
+    cluster.reload(1);
+    let mut support = Client::logged_in(&cluster, "support");
+    support.check("EVAL return(redis.call('get',KEYS[1])) 1 patient; PUBLISH denied m", "$-1; -NOPERM…");
+    support.check("SUBSCRIBE heard", "*[subscribe heard :1]");
+    // The message belongs to the user that sent the script, though another one has logged in by its commit.
+    let login = format!("AUTH support {}", cluster.secret("support"));
+    let commands = format!("PUBLISH plain m; EVAL return(redis.call('publish','scripted','m')) 0; {login}");
+    Client::logged_in(&cluster, "admin").check(&commands, ":0; :0; +OK");
+    let lines = || -> Vec<String> {
+        let named = |line: &serde_json::Value| {
+            let field = ["key", "channel"].into_iter().find(|field| line[field].is_string())?;
+            Some(format!("{} {} {field} {}", line["user"], line["verb"], line[field]).replace('"', ""))
+        };
+        cluster.audit().iter().filter_map(named).collect()
+    };
+    cluster
+        .await_that("the last message is audited", || lines().iter().any(|line| line.contains("scripted")));
+    let expected = [
+        "support eval key patient",
+        "support publish channel denied",
+        "support subscribe channel heard",
+        "admin publish channel plain",
+        "admin publish channel scripted",
+    ];
+    assert_eq!(lines(), expected);
 }

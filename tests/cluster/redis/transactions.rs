@@ -1,6 +1,6 @@
 //! Transactions through several nodes.
 
-use super::{Client, prepare, start};
+use super::{Client, Cluster, prepare, start};
 
 #[test]
 fn transactions_watch_one_key_or_are_split() {
@@ -58,7 +58,33 @@ fn new_commands_wait_until_all_members_are_upgraded() {
         .check("HSET k f v; EVAL return(7) 0; EXISTS k", "-TRYAGAIN…upgrade n2…; -TRYAGAIN…upgrade n2…; :0");
     client.check("MULTI; INCR n; EXEC; GETDEL n", "+OK; +QUEUED; *[:2]; 2");
 
-    cluster.kill(2);
+    // n1 remembers the older member over a restart, and later that it was upgraded.
+    let restart_alone = |cluster: &mut Cluster| {
+        cluster.kill(2);
+        cluster.terminate(1);
+        cluster.spawn(1);
+        Client::at(cluster, 1)
+    };
+    client = restart_alone(&mut cluster);
+    client.check("HSET k f v; EVAL return(7) 0", "-TRYAGAIN…upgrade n2…; -TRYAGAIN…upgrade n2…");
     cluster.spawn(2);
     cluster.await_that("hashes work", || client.0.redis("HSET k f v").unwrap().starts_with(':'));
+    restart_alone(&mut cluster).check("EVAL return(7) 0", ":7");
+}
+
+#[test]
+fn a_watch_of_a_missing_key_notices_a_write_that_was_flushed_or_purged() {
+    let cluster = start(1, "[repair]\npurge_delay = \"14s\"\nrepair_interval = \"1s\"\n");
+    let [mut client, mut other] = [1; 2].map(|k| Client::at(&cluster, k));
+    // After the first truncation, a missing key has its mark as the version.
+    for _ in 0..2 {
+        client.check("WATCH k", "+OK");
+        other.check("SET k v; FLUSHDB", "+OK; +OK");
+        client.check("MULTI; SET k mine; EXEC", "+OK; +QUEUED; *-1");
+    }
+    client.check("WATCH k", "+OK");
+    other.check("SET k v; UNLINK k", "+OK; :1");
+    cluster.await_that("the tombstone is purged", || cluster.counter(1, "purged") > Some(0));
+    client.check("MULTI; SET k mine; EXEC", "+OK; +QUEUED; *-1");
+    client.check("WATCH k; MULTI; SET k mine; EXEC", "+OK; +OK; +QUEUED; *[+OK]");
 }

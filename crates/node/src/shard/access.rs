@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_store::disk::DiskRoom;
 use quorate_store::{Changes, LostValue, MemoryLimits, Store};
-use quorate_types::{KeyspaceId, Mono, Now, PartitionId, Timestamp};
+use quorate_types::{KeyspaceId, Mono, NodeId, Now, PartitionId, Timestamp};
 use quorate_wire::{GossipRow, RepairView};
 
 use super::{Shard, Shared};
@@ -15,6 +15,7 @@ use crate::event::{Drain, LinkId};
 use crate::replica::headroom::Fullness;
 use crate::replica::log_waits::LogWait;
 use crate::status::{LimitsReached, Queue, ShardStatus};
+use crate::timers::mono_at;
 use crate::watches::WatchLoad;
 
 impl Shard {
@@ -50,6 +51,26 @@ impl Shard {
             Some(Drain::Clients) => clients_idle,
             Some(Drain::All) => clients_idle && self.replica.is_idle(),
         }
+    }
+
+    /// Sets the protocol that `peer` spoke before this process started. It counts until a link to that peer is up.
+    pub fn restore_protocol(&mut self, peer: NodeId, protocol: u16) {
+        self.shared.peers.restore_protocol(peer, protocol);
+    }
+
+    /// The nodes of other data centres that have not acknowledged writes which this shard has answered, each with a time that
+    /// none of these answers precedes. A node may be named several times. Writes whose hints were dropped are not included.
+    pub fn unacknowledged(&self, now: Now) -> impl Iterator<Item = (NodeId, Mono)> {
+        let Shared { topology, peers, clock, .. } = &self.shared;
+        let all = || self.jobs.lag.unacknowledged(now, clock.skew_max_ms(), topology, peers);
+        topology.current().has_datacenters().then(all).into_iter().flatten()
+    }
+
+    /// The time up to which deletions may be sealed, and so purged, in any partition of the cluster.
+    pub fn sealed_through(&mut self, now: Now) -> Mono {
+        // The version of a deletion comes from a clock that may be behind.
+        let sealed_ms = self.replica.seals.latest().wall_ms() + self.shared.clock.skew_max_ms();
+        mono_at(self.shared.observe_time(now), sealed_ms)
     }
 
     /// Writes that wait for a clock ceiling.

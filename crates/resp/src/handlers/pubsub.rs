@@ -24,7 +24,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
         "Subscribes to the channels that match the patterns.";
     "publish" 3 None WRITE NONE PubSub "2.0.0" Handler(|call, args| publish(call, args, Plain));
         "PUBLISH channel message"
-        "Sends a message to the subscribers at all nodes, and returns their number.";
+        "Sends a message to the subscribers at all nodes, and returns their number in this data centre.";
     "pubsub" -2 None LOGIN NONE PubSub "2.8.0" Subcommands, PUBSUB;
         "PUBSUB subcommand"
         "Describes the subscriptions at all nodes, or with resp.cluster at this node.";
@@ -68,6 +68,15 @@ const PUBSUB: &[Command] = commands! {
         "PUBSUB SHARDNUMSUB [channel ...]"
         "Returns the number of subscribers of each sharded channel.";
 };
+
+/// The positions of the channels or patterns on which `command` sends or receives messages.
+pub(super) fn channel_positions(command: &Command, args: &Args<'_>) -> std::ops::Range<usize> {
+    match command.name {
+        "publish" | "spublish" => 1..2,
+        "subscribe" | "psubscribe" | "ssubscribe" => 1..args.len(),
+        _ => 0..0,
+    }
+}
 
 /// Handles the commands that differ while a client of RESP2 is subscribed, since it can't tell replies from messages.
 /// Returns `None` for those that run as usual.

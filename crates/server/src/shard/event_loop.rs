@@ -39,6 +39,7 @@ use crate::shard::slow_log::SlowLog;
 use crate::shard::start_queue::StartQueue;
 use crate::shard::storage::StoreDriver;
 use crate::state::NodeState;
+use crate::state::peer_protocols::PeerProtocols;
 
 mod connecting;
 mod health;
@@ -67,6 +68,7 @@ pub(crate) struct ShardLoop {
     pub(crate) links: PeerLinks,
     pub(crate) hints: HintQueue,
     pub(crate) topology: TopologyQueue,
+    pub(crate) protocols: Arc<PeerProtocols>,
     pub(crate) connections: ConnectionTable,
     pub(crate) redis: RedisConnections,
     pub(crate) broadcasts: Broadcasts,
@@ -225,7 +227,12 @@ impl ShardLoop {
     /// Waits for a message or the next timer.
     async fn wait(&mut self, mut timer: Pin<&mut Sleep>) {
         let inbox = &self.state.inboxes[self.index];
-        let timers = [self.shard.next_timer(), self.redis.next_timer(), self.start_queue.next_timer()];
+        let timers = [
+            self.shard.next_timer(),
+            self.redis.next_timer(),
+            self.start_queue.next_timer(),
+            self.broadcasts.next_timer(self.now.mono),
+        ];
         let Some(due) = timers.into_iter().flatten().min() else {
             return inbox.ready().await;
         };

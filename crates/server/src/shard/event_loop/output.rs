@@ -21,10 +21,14 @@ impl ShardLoop {
     pub(super) fn carry_out(&mut self) {
         // First: a client that sees a change may use it at once, through any shard.
         self.carry_out_topology();
+        // Before the log is synced, so that the other shards know of a purge before it is applied.
+        self.state.redis_clients.purges.raise(self.shard.sealed_through(self.now));
         self.store_driver.carry_out(&self.state, self.index, &self.shard, &mut self.effects);
         for (link, message) in self.effects.sends.drain(..) {
             self.connections.send(link, &message);
         }
+        // Before the responses, after which a client may publish through any shard.
+        self.broadcasts.share_unacknowledged(self.index, self.shard.unacknowledged(self.now));
         self.send_responses();
         for span in self.effects.spans.drain(..) {
             trace_log::log(&span, &self.state);
