@@ -139,14 +139,18 @@ impl Watch {
         self.sources.on_link_lost(cx, node);
     }
 
-    /// A replica has answered a [`WatchEffect::Ask`]. `page` is `None` if the request was refused or could not be sent.
+    /// A replica has answered a [`WatchEffect::Ask`]. A request that could not be sent counts as refused.
     pub fn on_reply(
         &mut self,
         cx: &mut WatchContext,
         stream: u32,
         sequence: u64,
-        page: Option<&ChangedKeys>,
+        result: Result<&ChangedKeys, &Refusal>,
     ) {
+        if result == Err(&Refusal::CursorForeign) && self.sources.awaited(stream, sequence).is_some() {
+            return self.reset(cx, ResetReason::ClusterChanged);
+        }
+        let page = result.ok();
         let Some((node, page)) = self.sources.on_reply(cx, stream, sequence, page).zip(page) else { return };
         for changed in &page.keys {
             self.on_report(cx, node, changed);

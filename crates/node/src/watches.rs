@@ -292,7 +292,7 @@ impl Watches {
     /// A replica has answered a watch of this shard.
     pub(crate) fn on_reply(&mut self, cx: &mut Context, replica: &LocalReplica, reply: &ChangesReply) {
         let (number, stream, page) =
-            ((reply.stream >> 32) as u32, reply.stream as u32, reply.result.as_ref().ok());
+            ((reply.stream >> 32) as u32, reply.stream as u32, reply.result.as_ref());
         self.call(cx, replica, number, |watch, cx| watch.on_reply(cx, stream, reply.sequence, page));
     }
 

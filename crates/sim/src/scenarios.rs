@@ -46,7 +46,7 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "watch-backlog", "watch-crash-in-checkpoint", "watch-expiry", "watch-gap", "watch-late-write",
     "watch-lost-truncation", "watch-move", "watch-new-disk", "watch-one-copy", "watch-purge",
     "watch-purge-between-pages", "watch-purge-then-move", "watch-rolling-restart", "watch-slow-listing",
-    "watch-stuck", "watch-writes-in-listing", "tour",
+    "watch-stuck", "watch-volume-snapshots", "watch-writes-in-listing", "tour",
 );
 
 /// Bugs of Quorate and of other stores.

@@ -4,6 +4,7 @@
 //! identity               node and cluster id                           written once
 //! MANIFEST               replay point, ceiling, generation, runs       replaced as a whole
 //! topology               disk id, agreed topology, own vote            replaced as a whole
+//! starts                 ids and last checkpoints of earlier starts    replaced as a whole
 //! lock                   held while a process has the directory
 //! wal/                   the log (quorate-wal)
 //! runs/N-ID.run          what checkpoints up to N have changed         immutable
@@ -34,6 +35,7 @@ mod runs;
 mod scrub;
 pub mod snapshot;
 mod space;
+mod starts;
 mod topology;
 
 pub use catalog::{Catalog, KeyspaceSummary, RunFile, runs_dir};
@@ -53,6 +55,7 @@ pub(crate) use runs::ValueReader;
 pub use runs::{Runs, for_each_record};
 pub use scrub::Scrub;
 pub use space::{DiskRoom, DiskSpace, SpaceLevel, SpaceLimits};
+pub(crate) use starts::Starts;
 pub use topology::{FirstTopology, new_disk_id, publish_topology, read_topology, topology_path};
 
 use std::io::ErrorKind;

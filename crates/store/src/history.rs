@@ -87,6 +87,18 @@ impl Store {
         self.runs.checkpoint()
     }
 
+    /// The id of the start that has opened this store.
+    pub fn start_id(&self) -> u32 {
+        self.starts.current
+    }
+
+    /// Whether the start with the id `start` has published `checkpoint` on this disk. If such a checkpoint was published all the
+    /// same, the disk has since been replaced by an older copy of itself.
+    pub fn has_published(&self, start: u32, checkpoint: u64) -> bool {
+        let current = (start == self.start_id()).then(|| self.published_checkpoint());
+        current.or_else(|| self.starts.last_checkpoint_of(start)).is_some_and(|last| checkpoint <= last)
+    }
+
     /// The checkpoint that will have the next change.
     pub fn open_checkpoint(&self) -> u64 {
         self.changes.checkpoint.max(FIRST_CHECKPOINT)

@@ -9,6 +9,7 @@
 //! Source: DeCandia et al., Dynamo (SOSP 2007) §6.2, strategy 3: fixed equal partitions.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_types::{
@@ -22,7 +23,7 @@ use crate::changes::Changes;
 use crate::counts::Totals;
 use crate::damage::DamageState;
 use crate::digest::BucketDigest;
-use crate::disk::Runs;
+use crate::disk::{Runs, Starts};
 use crate::fetch::{Fetches, Purpose, Unreadable, Wanted};
 use crate::held::{Held, Residency};
 use crate::journal::Journal;
@@ -92,6 +93,7 @@ pub struct Store {
     pub(crate) loading: Loading,
     pub(crate) damage: DamageState,
     pub(crate) journal: Option<Journal>,
+    pub(crate) starts: Arc<Starts>,
 }
 
 impl Store {
@@ -111,6 +113,7 @@ impl Store {
             loading: Loading::default(),
             damage: DamageState::default(),
             journal: None,
+            starts: Arc::default(),
         }
     }
 

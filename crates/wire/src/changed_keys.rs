@@ -12,12 +12,20 @@ use crate::WatchFilter;
 /// A point in the order in which changes arrived at one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
-    /// The low bits of the node's disk id. Other disks use the same checkpoint numbers for other changes.
+    /// The low bits of the node's disk id, XOR the 32-bit id of the node's start. Other disks, and older copies of this one, use
+    /// the same checkpoint numbers for other changes.
     pub disk: u64,
     /// A published checkpoint.
     pub checkpoint: u64,
     /// The epoch of the node's topology. The position says nothing about partitions that moved to the node later.
     pub epoch: u64,
+}
+
+impl Position {
+    /// Whether both are of one disk, though perhaps of different starts.
+    pub fn has_disk_of(self, other: Position) -> bool {
+        self.disk >> u32::BITS == other.disk >> u32::BITS
+    }
 }
 
 /// Which changes a pass reports.
@@ -77,7 +85,8 @@ pub struct ChangesReply {
     pub stream: u64,
     /// The sequence number of the request.
     pub sequence: u64,
-    /// The page. A refusal ends the stream.
+    /// The page. A refusal ends the stream. From [`PROTOCOL_STARTS`](crate::PROTOCOL_STARTS) on, `CursorForeign` says that the
+    /// replica's disk has gone back to a time before the request's position.
     pub result: Result<ChangedKeys, Refusal>,
 }
 

@@ -219,7 +219,7 @@ impl Source {
 
     /// Whether `page` is from another disk than the earlier pages of its pass.
     pub(super) fn has_changed_disk(&self, page: &ChangedKeys) -> bool {
-        self.pass.as_ref().is_some_and(|pass| pass.position.disk != page.position.disk)
+        self.pass.as_ref().is_some_and(|pass| !pass.position.has_disk_of(page.position))
     }
 
     /// Takes the answer to `request`. Returns whether that ends the pass.

@@ -156,6 +156,12 @@ impl Sources {
         self.is_health_outdated = true;
     }
 
+    /// The index of the source and the number of the request, if one with this stream and sequence number is in flight.
+    pub(super) fn awaited(&self, stream: u32, sequence: u64) -> Option<(usize, u64)> {
+        let awaited = |(index, source): (usize, &Source)| Some((index, source.awaited(stream, sequence)?));
+        self.all.iter().enumerate().find_map(awaited)
+    }
+
     /// Takes an answer, or a refusal if `page` is `None`. Returns its sender if the page was awaited.
     pub(super) fn on_reply(
         &mut self,
@@ -164,8 +170,7 @@ impl Sources {
         sequence: u64,
         page: Option<&ChangedKeys>,
     ) -> Option<NodeId> {
-        let awaited = |(index, source): (usize, &Source)| Some((index, source.awaited(stream, sequence)?));
-        let (index, request) = self.all.iter().enumerate().find_map(awaited)?;
+        let (index, request) = self.awaited(stream, sequence)?;
         let source = &mut self.all[index];
         self.is_health_outdated |= source.passes() < 2 || page.is_none_or(|page| page.coverage.is_some());
         match page {
@@ -407,8 +412,9 @@ impl Sources {
 /// The position that holds for all `shards` of a node.
 fn position_of(shards: &[Source]) -> Option<Position> {
     shards.iter().try_fold(shards.first()?.positions.delivered?, |lowest, source| {
-        let Position { disk, checkpoint, epoch } =
-            source.positions.delivered.filter(|it| it.disk == lowest.disk)?;
-        Some(Position { disk, checkpoint: checkpoint.min(lowest.checkpoint), epoch: epoch.min(lowest.epoch) })
+        let other = source.positions.delivered.filter(|it| it.has_disk_of(lowest))?;
+        // The checkpoint must stay with the start that has published it.
+        let earlier = std::cmp::min_by_key(lowest, other, |position| position.checkpoint);
+        Some(Position { epoch: other.epoch.min(lowest.epoch), ..earlier })
     })
 }

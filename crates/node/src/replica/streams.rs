@@ -21,13 +21,13 @@ use std::time::Duration;
 use quorate_store::Store;
 use quorate_types::{KeyspaceId, Mono, Refusal, Timestamp, mutant};
 use quorate_wire::{
-    ChangedKeys, ChangesAsk, ChangesReply, ChangesRequest, NextPage, PeerMessage, Position, Since,
+    ChangedKeys, ChangesAsk, ChangesReply, ChangesRequest, NextPage, PROTOCOL_STARTS, PeerMessage, Position, Since,
     WatchFilter,
 };
 
 use self::holdings::Holdings;
 use self::key_sets::KeySets;
-use self::pass::Pass;
+use self::pass::{Pass, is_own};
 use crate::checks::overloaded;
 use crate::config::ShardConfig;
 use crate::context::Context;
@@ -52,6 +52,15 @@ pub(crate) enum Requester {
     Link(LinkId),
     /// One of this node.
     Shard(usize),
+}
+
+impl Requester {
+    fn speaks(self, cx: &Context, protocol: u16) -> bool {
+        match self {
+            Requester::Link(link) => cx.peers.links().inbound_speaks(link, protocol),
+            Requester::Shard(_) => true,
+        }
+    }
 }
 
 type StreamId = (Requester, u64);
@@ -290,7 +299,12 @@ impl Streams {
         let position = current_position(cx, store, request)?;
         let placement = cx.topology.current().keyspace(request.keyspace).ok_or(Refusal::UnknownKeyspace)?;
         let holdings = self.holdings.entry(request.keyspace).or_insert_with(|| Holdings::new(cx, placement));
-        let pass = Pass { store, holdings, request, position, horizon: self.horizon };
+        let is_own = is_own(store, position, request.since);
+        let pass = Pass { store, holdings, request, position, horizon: self.horizon, is_own };
+        // A disk that goes back alone gets a new id. So the others have gone back too, and none of them may vouch instead.
+        if pass.has_gone_back() && id.0.speaks(cx, PROTOCOL_STARTS) {
+            return Err(Refusal::CursorForeign);
+        }
         stream.may_use_set &=
             self.sets.contains(id) && stream.position.is_some_and(|last| last.disk == position.disk);
         let (page, work) = if stream.may_use_set {
@@ -354,7 +368,7 @@ fn current_position(cx: &Context, store: &Store, request: &ChangesRequest) -> Re
     let mut checkpoint = store.published_checkpoint();
     mutant!(watches::DiskIgnored => disk = 0);
     mutant!(watches::CursorIsTimestamp => checkpoint = store.newest_of(request.keyspace).0);
-    Ok(Position { disk, checkpoint, epoch: active.topology.epoch() })
+    Ok(Position { disk: disk ^ u64::from(store.start_id()), checkpoint, epoch: active.topology.epoch() })
 }
 
 fn reply(cx: &mut Context, (to, stream): StreamId, sequence: u64, result: Result<ChangedKeys, Refusal>) {

@@ -72,6 +72,7 @@ const BUGS: &[(&str, &str)] = &[
     ("watch-purge-then-move", "PullKeepsFloor"),
     ("watch-slow-listing", "ReadBeforeAllListed"),
     ("watch-stuck", "OverflowIgnored"),
+    ("watch-volume-snapshots", "StartIgnored"),
     ("watch-writes-in-listing", "PositionOfLastPage"),
 ];
 

@@ -1,4 +1,4 @@
-//! The checksummed envelope of small files: identity, manifest and topology.
+//! The checksummed envelope of small files: identity, manifest, topology and starts.
 //!
 //! ```text
 //! magic 8 | format version u32 | payload length u32 | payload | crc32 of all before u32

@@ -18,6 +18,7 @@ use super::legacy::image::{self, parts_dir};
 use super::legacy::migration::{self, migrate};
 use super::manifest::{self, Manifest};
 use super::runs::Runs;
+use super::starts::Starts;
 use super::topology::{FirstTopology, ensure_topology};
 use super::{ensure_dir, lock, names};
 use crate::error::DiskError;
@@ -159,7 +160,10 @@ fn recover(
     crash_point!("start.log_replayed");
     let topology =
         format.topology().map(|first| ensure_topology(&*io, dir, &first.beside_data)).transpose()?;
-    let manifest = replay.manifest(old, &recovery, wall_ms);
+    let manifest = replay.manifest(old.clone(), &recovery, wall_ms);
+    let previous = old.filter(|_| matches!(format, Format::Runs(_)));
+    let starts = previous.map(|old| Starts::begin(&*io, dir, &old, manifest.generation)).transpose()?;
+    let starts = Arc::new(starts.unwrap_or_default());
     manifest.publish(&*io, dir, catalog.as_ref())?;
     crash_point!("start.published");
     let Replay { mut stores, runs, checkpoint_records, log_records, .. } = replay;
@@ -168,6 +172,7 @@ fn recover(
     let report = RecoveryReport { checkpoint, checkpoint_records, log_records, last_lsn, tail };
     for store in &mut stores {
         while store.sweep(usize::MAX) {}
+        store.starts = Arc::clone(&starts);
     }
     let mut checkpoints = Checkpoints::new(io, dir, (manifest, catalog.unwrap_or_default(), runs), lock);
     checkpoints.sweep()?;

@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | is from a time when this disk held the partition | later changes | unless a later change was purged |
 //! | is from before the partition moved here, or there is none | all keys | unless anything was ever purged |
-//! | is of another disk | all keys | never, because that disk may have had other keys |
+//! | is of another disk, or this one has gone back since | all keys | never, because that disk may have had other keys |
 //!
 //! A page from a set vouches for all partitions, because a purge removes no key from the set.
 
@@ -32,6 +32,17 @@ pub(super) struct Pass<'a> {
     pub(super) position: Position,
     /// No position with an earlier checkpoint is vouched for.
     pub(super) horizon: u64,
+    /// What [`is_own`] says about the request's position.
+    pub(super) is_own: bool,
+}
+
+/// Whether the disk that is now at `position` has given out `since`, and still has all that it had then.
+pub(super) fn is_own(store: &Store, position: Position, since: Since) -> bool {
+    let Since::Position(since) = since else { return false };
+    let (disk, is_of_disk) = (position.disk ^ u64::from(store.start_id()), since.has_disk_of(position));
+    mutant!(watches::StartIgnored => return is_of_disk && since.checkpoint <= position.checkpoint);
+    mutant!(watches::CursorIsTimestamp => return is_of_disk);
+    is_of_disk && store.has_published((since.disk ^ disk) as u32, since.checkpoint)
 }
 
 /// The bytes that are left in a page. The first key always fits.
@@ -112,7 +123,7 @@ impl<'a> Pass<'a> {
         mutant!(watches::CursorIsTimestamp if self.request.since != Since::Now => return 0);
         match self.request.since {
             Since::Now => u64::MAX,
-            Since::Position(since) if self.is_own(since) && since.epoch >= held_since => since.checkpoint,
+            Since::Position(since) if self.is_own && since.epoch >= held_since => since.checkpoint,
             Since::Position(_) | Since::Beginning => 0,
         }
     }
@@ -121,7 +132,7 @@ impl<'a> Pass<'a> {
         mutant!(watches::PullKeepsFloor => held_since = 0);
         match self.request.since {
             Since::Now => true,
-            Since::Position(since) if !self.is_own(since) || since.checkpoint < self.horizon => false,
+            Since::Position(since) if !self.is_own || since.checkpoint < self.horizon => false,
             Since::Position(since) if since.epoch >= held_since => {
                 history.is_none_or(|history| history.is_complete_after(since.checkpoint))
             }
@@ -129,9 +140,9 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Whether this disk has given out `since`. A position in the future shows that it was replaced by an older copy of itself.
-    fn is_own(&self, since: Position) -> bool {
-        since.disk == self.position.disk && since.checkpoint <= self.position.checkpoint
+    /// Whether the request's position is of this disk, which has since been replaced by an older copy of itself.
+    pub(super) fn has_gone_back(&self) -> bool {
+        matches!(self.request.since, Since::Position(since) if since.has_disk_of(self.position) && !self.is_own)
     }
 
     /// Adds the matching records of a bucket that changed after `checkpoint` to `found`. Returns how many it examined.

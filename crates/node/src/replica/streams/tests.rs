@@ -143,7 +143,7 @@ impl Replica {
         checkpoints.write(wal).unwrap();
         stores[0].set_runs(checkpoints.runs().clone());
         Position {
-            disk: 0,
+            disk: stores[0].start_id().into(),
             checkpoint: checkpoints.runs().checkpoint(),
             epoch: self.topology.current().epoch(),
         }
@@ -360,10 +360,35 @@ fn a_position_of_another_disk_or_from_the_future_gets_all_keys_and_no_guarantee(
     let mut replica = Replica::new();
     replica.write("a", &put(5));
     let own = replica.checkpoint();
-    for position in [Position { disk: 1, ..own }, Position { checkpoint: 2, ..own }] {
+    for position in [Position { disk: 1 << 32, ..own }, Position { checkpoint: 2, ..own }] {
         let pages = replica.resume(position);
         assert_eq!((keys(&pages), unvouched(&pages).len()), (vec!["a"], PARTITIONS));
     }
+}
+
+#[test]
+fn a_disk_that_has_gone_back_knows_no_later_position_but_those_of_its_earlier_starts() {
+    let mut replica = Replica::new();
+    replica.write("a", &put(5));
+    // Release 0.3.0 gives out such a position at any start.
+    let first = replica.checkpoint();
+    assert_eq!(first.disk, 0);
+    let io = replica.io.clone();
+    let snapshot: Vec<_> = io.paths().into_iter().filter_map(|it| Some((io.contents(&it)?, it))).collect();
+    let of_same_start = replica.checkpoint();
+    replica = replica.restart(1);
+    let of_next_start = replica.checkpoint();
+    drop(replica);
+    io.paths().iter().for_each(|path| io.vanish(path));
+    snapshot.into_iter().for_each(|(bytes, path)| io.set_contents(&path, bytes));
+    replica = Replica::open(io, 1);
+    replica.store().finish_fetches().unwrap();
+    let [.., last] = [(); 3].map(|()| replica.checkpoint());
+    assert!(last.checkpoint > of_next_start.checkpoint);
+    replica = replica.restart(1);
+    replica.store().finish_fetches().unwrap();
+    let gaps = [first, of_same_start, of_next_start, last].map(|it| unvouched(&replica.resume(it)).len());
+    assert_eq!(gaps, [0, PARTITIONS, PARTITIONS, 0]);
 }
 
 #[test]

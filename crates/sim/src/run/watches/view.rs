@@ -293,10 +293,11 @@ fn may_purge(cx: &Context<'_>) -> bool {
     cx.plan.cluster.tuning.repair_interval_ms != REPAIR_INTERVAL_MS
 }
 
-/// Whether the topology is forced, or all voters have lost their disks.
+/// Whether the topology is forced, all voters have lost their disks, or a disk has gone back, which no peer need have noticed.
 fn may_change_lineage(cx: &Context<'_>) -> bool {
     let lost: Vec<_> = nodes_of_lost_disks(cx).collect();
     cx.topologies().after(0).any(|topology| topology.voters().iter().all(|node| lost.contains(node)))
+        || cx.plan.faults().any(|(_, fault)| matches!(fault, Fault::OldDisk { .. } | Fault::StaleReads { .. }))
         || cx
             .plan
             .steps
