@@ -217,6 +217,11 @@ impl Watch {
                 if self.sources.has_only_listed() { self.outdated_listings + 1 } else { 0 };
             self.reset(cx, ResetReason::CursorTooOld);
         }
+        // The watcher has no key yet, so it need not learn that the opening begins again.
+        if let Some(opening) = self.sources.delayed_opening() {
+            self.sources.restart(cx, opening);
+            self.keys = Keys::default();
+        }
         self.forget_lost_truncation(cx);
         if self.outdated_listings == OUTDATED_LISTINGS_MAX {
             // Only a waiting request can take the refusal to the watcher.
@@ -287,7 +292,8 @@ impl Watch {
         if !is_finished {
             return false;
         }
-        let has_advanced = self.sources.on_batch_delivered() && self.cursor.is_some();
+        let has_cursor = self.cursor.is_some() || self.sources.is_resumed();
+        let has_advanced = self.sources.on_batch_delivered() && has_cursor;
         if has_advanced || self.status == Status::Syncing {
             let cursor =
                 Some(Cursor { basis: self.basis, positions: self.sources.positions() }.encode(&self.query));
@@ -323,7 +329,7 @@ impl Watch {
     }
 
     fn reset(&mut self, cx: &mut WatchContext, reason: ResetReason) {
-        self.sources.restart(cx);
+        self.sources.restart(cx, Opening::Listing);
         (self.keys, self.events) = (Keys::default(), Events::default());
         (self.cursor, self.is_cursor_new) = (None, false);
         (self.status, self.stalls_at) = (Status::CatchingUp, None);

@@ -286,6 +286,7 @@ pub mod watches {
         OverflowIgnored: "a full set of changed keys drops further keys and is still used",
         PositionOfLastPage: "a pass gets the position of its last page instead of its first",
         ExpiryChangeDropped: "a change of only the expiry is not reported",
+        ResumptionAwaitsMajority: "a resumed watch asks no replica for further changes until a majority has answered",
         StartIgnored: "a disk that has gone back accepts a position once it has reached that checkpoint again",
     }
 }

@@ -120,7 +120,8 @@ pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
     HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, MAGIC, PROTOCOL_CHANGES,
     PROTOCOL_COMBINED, PROTOCOL_CONFIRM, PROTOCOL_DATACENTERS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER,
-    PROTOCOL_PROGRAMS, PROTOCOL_REPAIR, PROTOCOL_STARTS, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, PROTOCOL_WATCH, Role, Welcome,
+    PROTOCOL_PROGRAMS, PROTOCOL_REPAIR, PROTOCOL_STARTS, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, PROTOCOL_WATCH,
+    Role, Welcome,
 };
 pub use keyspace::{Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME};
 pub use lineage::Lineage;

@@ -53,6 +53,8 @@ pub(super) struct Health {
     pub(super) has_majority: bool,
     /// Whether such majorities have ever continued after their first pass.
     pub(super) has_followed: bool,
+    /// Whether the opening has ever had to wait for a majority.
+    has_waited: bool,
     /// When the watch must be reset for a gap that nobody can close.
     pub(super) reset_at: Option<Mono>,
 }
@@ -98,14 +100,11 @@ impl Sources {
         }
     }
 
-    /// Begins again with a listing. Request numbers are not used twice, so late answers find nothing.
-    pub(super) fn restart(&mut self, cx: &mut WatchContext) {
+    /// Begins again without positions. Request numbers are not used twice, so late answers find nothing.
+    pub(super) fn restart(&mut self, cx: &mut WatchContext, opening: Opening) {
         self.close(cx);
         let holders = Arc::clone(&self.holders);
-        *self = Sources {
-            requests: self.requests,
-            ..Sources::new(self.scope, Opening::Listing, &BTreeMap::new())
-        };
+        *self = Sources { requests: self.requests, ..Sources::new(self.scope, opening, &BTreeMap::new()) };
         self.follow_cluster(cx, holders);
     }
 
@@ -249,12 +248,16 @@ impl Sources {
         self.health
     }
 
-    /// Lets the opening go on without the sources that are down, if enough others are left.
+    /// Lets the opening go on without the sources that are down, if enough others are left. A resumption does so in any case,
+    /// because the sources that are up are not asked again before it ends, and would purge changes that they have not reported.
     fn check_opening(&mut self, cx: &mut WatchContext) {
         let if_up =
             |node| if self.is_up(cx, node) { self.holders.all().clone() } else { Partitions::default() };
         self.health.has_majority = self.holders.have_majority(if_up);
-        for source in self.all.iter_mut().filter(|source| self.health.has_majority && source.is_opening) {
+        self.health.has_waited |= !self.health.has_majority;
+        let mut may_go_on = self.health.has_majority || self.is_resumed();
+        mutant!(watches::ResumptionAwaitsMajority => may_go_on = self.health.has_majority);
+        for source in self.all.iter_mut().filter(|source| may_go_on && source.is_opening) {
             if source.is_failing() || !cx.is_alive(source.node) {
                 source.rewind(cx);
             }
@@ -388,7 +391,17 @@ impl Sources {
 
     /// Whether the watcher can't have a key or a cursor yet.
     pub(super) fn is_at_start(&self) -> bool {
-        self.frontier == Some(Token(0)) && self.opening != Opening::Resumption
+        self.frontier == Some(Token(0)) && !self.is_resumed()
+    }
+
+    /// The opening, if it has waited for a majority from its start until now. The first pages may be outdated by then.
+    pub(super) fn delayed_opening(&self) -> Option<Opening> {
+        self.opening().filter(|_| self.is_at_start() && self.health.has_waited && self.health.has_majority)
+    }
+
+    /// Whether the watch began with a cursor, and has not been reset.
+    pub(super) fn is_resumed(&self) -> bool {
+        self.opening == Opening::Resumption
     }
 
     /// Whether the watch began with a listing, and has not got beyond it.

@@ -21,8 +21,8 @@ use std::time::Duration;
 use quorate_store::Store;
 use quorate_types::{KeyspaceId, Mono, Refusal, Timestamp, mutant};
 use quorate_wire::{
-    ChangedKeys, ChangesAsk, ChangesReply, ChangesRequest, NextPage, PROTOCOL_STARTS, PeerMessage, Position, Since,
-    WatchFilter,
+    ChangedKeys, ChangesAsk, ChangesReply, ChangesRequest, NextPage, PROTOCOL_STARTS, PeerMessage, Position,
+    Since, WatchFilter,
 };
 
 use self::holdings::Holdings;

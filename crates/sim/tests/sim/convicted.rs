@@ -70,6 +70,7 @@ const BUGS: &[(&str, &str)] = &[
     ("watch-purge", "FloorLostAtStart"),
     ("watch-purge-between-pages", "EarlierAnswerVouches"),
     ("watch-purge-then-move", "PullKeepsFloor"),
+    ("watch-refill", "ResumptionAwaitsMajority"),
     ("watch-slow-listing", "ReadBeforeAllListed"),
     ("watch-stuck", "OverflowIgnored"),
     ("watch-volume-snapshots", "StartIgnored"),

@@ -37,7 +37,12 @@ pub(crate) struct Starts {
 
 impl Starts {
     /// Records a start with `generation`. `old` is the manifest that the previous start has left.
-    pub fn begin(io: &dyn Io, dir: &Path, old: &Manifest, generation: Generation) -> Result<Starts, DiskError> {
+    pub fn begin(
+        io: &dyn Io,
+        dir: &Path,
+        old: &Manifest,
+        generation: Generation,
+    ) -> Result<Starts, DiskError> {
         let path = dir.join("starts");
         let mut starts = envelope::read(io, &path, KIND, Starts::decode)?.unwrap_or_default();
         let mut id = [0; 4];

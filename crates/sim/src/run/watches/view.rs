@@ -297,7 +297,10 @@ fn may_purge(cx: &Context<'_>) -> bool {
 fn may_change_lineage(cx: &Context<'_>) -> bool {
     let lost: Vec<_> = nodes_of_lost_disks(cx).collect();
     cx.topologies().after(0).any(|topology| topology.voters().iter().all(|node| lost.contains(node)))
-        || cx.plan.faults().any(|(_, fault)| matches!(fault, Fault::OldDisk { .. } | Fault::StaleReads { .. }))
+        || cx
+            .plan
+            .faults()
+            .any(|(_, fault)| matches!(fault, Fault::OldDisk { .. } | Fault::StaleReads { .. }))
         || cx
             .plan
             .steps
