@@ -16,6 +16,7 @@
 pub(crate) mod context;
 mod cursor;
 mod events;
+mod handovers;
 pub(crate) mod holders;
 mod keys;
 mod partitions;
@@ -93,11 +94,12 @@ impl Watch {
             WatchFilter::Prefix(_) => Scope::All,
         };
         let empty = Cursor { basis: Basis::new(cx.topology, cx.node, None), positions: BTreeMap::new() };
-        let (opening, Cursor { basis, positions }) = match start {
+        let (opening, Cursor { mut basis, positions }) = match start {
             WatchStart::Listing | WatchStart::Reset => (Opening::Listing, empty),
             WatchStart::Now => (Opening::Now, empty),
             WatchStart::Cursor(text) => (Opening::Resumption, Cursor::decode(text, &query)?),
         };
+        basis.follow_rename(cx.topology, cx.node, positions.keys().copied());
         let mut watch = Watch {
             query,
             basis,
@@ -114,7 +116,7 @@ impl Watch {
         if *start == WatchStart::Reset {
             watch.events.push(WatchEvent::Reset(ResetReason::Interrupted));
         }
-        watch.on_cluster_changed(cx).map(|()| watch)
+        watch.follow_cluster(cx).map(|()| watch)
     }
 
     /// What it delivers.
@@ -124,6 +126,11 @@ impl Watch {
 
     /// The topology, a link or the liveness of a node has changed. The watch ends if its keyspace was dropped, or its node removed.
     pub fn on_cluster_changed(&mut self, cx: &mut WatchContext) -> Result<(), Refusal> {
+        self.basis.follow_rename(cx.topology, cx.node, [cx.node].into_iter());
+        self.follow_cluster(cx)
+    }
+
+    fn follow_cluster(&mut self, cx: &mut WatchContext) -> Result<(), Refusal> {
         let keyspace = cx.topology.keyspace(self.query.keyspace).ok_or(Refusal::UnknownKeyspace)?;
         if cx.topology.is_lost(cx.node) {
             return Err(Refusal::ShuttingDown);

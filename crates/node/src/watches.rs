@@ -96,6 +96,7 @@ impl Shared {
             bytes_max: self.bytes_max(cx),
             bytes_assured: config.watches.watches_bytes_max / 2 / self.load.prefixes.max(1),
             wait: (config.repair.purge_delay / 4).clamp(Duration::from_millis(100), REPLICA_WAIT_MAX),
+            purge_delay: config.repair.purge_delay,
             holders: &mut self.holders,
             out: &mut effects,
         });

@@ -44,7 +44,7 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "tombstone-not-revived", "update-invalid", "update-nonreplica-failed", "update-one-failed",
     "update-replicates", "update-stabilised", "update-two-failed", "wal-replay",
     "watch-backlog", "watch-crash-in-checkpoint", "watch-expiry", "watch-gap", "watch-late-write",
-    "watch-lost-truncation", "watch-move", "watch-new-disk", "watch-one-copy", "watch-purge",
+    "watch-lost-truncation", "watch-move", "watch-new-copies", "watch-new-disk", "watch-only-copy-moves", "watch-one-copy", "watch-purge",
     "watch-purge-between-pages", "watch-purge-then-move", "watch-refill", "watch-rolling-restart", "watch-slow-listing",
     "watch-stuck", "watch-volume-snapshots", "watch-writes-in-listing", "tour",
 );

@@ -287,6 +287,7 @@ pub mod watches {
         PositionOfLastPage: "a pass gets the position of its last page instead of its first",
         ExpiryChangeDropped: "a change of only the expiry is not reported",
         ResumptionAwaitsMajority: "a resumed watch asks no replica for further changes until a majority has answered",
+        HandoverIgnored: "a watch is reset when all sources of a partition with purges change at once",
         StartIgnored: "a disk that has gone back accepts a position once it has reached that checkpoint again",
     }
 }

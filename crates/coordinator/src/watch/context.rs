@@ -31,6 +31,8 @@ pub struct WatchContext<'a> {
     pub bytes_assured: usize,
     /// How long a replica may keep a request when nothing changes. The cursor of an idle watch is up to this old.
     pub wait: Duration,
+    /// The least time between the proof that all replicas have a deletion, and its purge.
+    pub purge_delay: Duration,
     /// What the watches of the shard share.
     pub holders: &'a mut HoldersCache,
     /// Receives the effects.

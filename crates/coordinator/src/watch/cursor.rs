@@ -40,6 +40,25 @@ impl Basis {
         (old.mark < current.mark).then_some(ResetReason::Truncated)
     }
 
+    /// Takes the data centre of `node` if its own has been renamed to that. The nodes `former` were in it under its old name, and a
+    /// member can't change its data centre.
+    pub(super) fn follow_rename(
+        &mut self,
+        topology: &Topology,
+        node: NodeId,
+        mut former: impl Iterator<Item = NodeId>,
+    ) {
+        let own = topology.datacenter_of(node);
+        let is_gone = |old| topology.datacenters().iter().all(|datacenter| datacenter.id != old);
+        if self.datacenter.is_some_and(is_gone)
+            && own.is_some()
+            && former.next().is_some_and(|first| topology.datacenter_of(first) == own)
+            && former.all(|other| topology.datacenter_of(other) == own)
+        {
+            self.datacenter = own;
+        }
+    }
+
     /// The same with the mark that a replica has.
     pub(super) fn with_mark(self, mark: Option<TruncationMark>) -> Basis {
         Basis { mark, ..self }

@@ -17,6 +17,8 @@ pub(super) struct Holders {
     /// At index `i`, the partitions whose majority is `i + 1` nodes.
     by_majority: Vec<Partitions>,
     all: Partitions,
+    /// The partitions that are getting new holders.
+    moving: Partitions,
 }
 
 impl Holders {
@@ -34,6 +36,9 @@ impl Holders {
             holders.by_majority.resize_with(holders.by_majority.len().max(majority), Partitions::default);
             holders.by_majority[majority - 1].insert(index);
             holders.all.insert(index);
+            if quorum.counted() != quorum.old_set() {
+                holders.moving.insert(index);
+            }
         }
         holders
     }
@@ -45,6 +50,10 @@ impl Holders {
 
     pub(super) fn all(&self) -> &Partitions {
         &self.all
+    }
+
+    pub(super) fn moving(&self) -> &Partitions {
+        &self.moving
     }
 
     /// The size of the largest majority.

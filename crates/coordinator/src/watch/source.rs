@@ -51,6 +51,13 @@ pub(super) struct Gaps {
     pub(super) reported: Moment,
 }
 
+/// The position of a source's last page, and when that was requested.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LastAnswer {
+    pub(super) position: Position,
+    pub(super) asked_at: Mono,
+}
+
 /// A pass of which some pages have arrived.
 #[derive(Debug)]
 struct Pass {
@@ -67,6 +74,7 @@ enum State {
     Idle,
     Asked {
         request: u64,
+        at: Mono,
         deadline: Mono,
         may_wait: bool,
         page_bytes: u32,
@@ -94,7 +102,7 @@ struct Stream {
 pub(super) struct Source {
     pub(super) node: NodeId,
     /// A partition of that shard, by which messages are routed.
-    partition: PartitionId,
+    pub(super) partition: PartitionId,
     pub(super) positions: Positions,
     pub(super) gaps: Gaps,
     /// Whether the reads of the opening wait for its pages.
@@ -102,6 +110,7 @@ pub(super) struct Source {
     /// When its last whole pass was requested, and the partitions of that pass.
     pub(super) last_pass: Moment,
     covered: Partitions,
+    pub(super) last_answer: Option<LastAnswer>,
     /// The last truncation that it had at its last answer.
     pub(super) mark: Option<TruncationMark>,
     pass: Option<Box<Pass>>,
@@ -118,6 +127,7 @@ impl Source {
             is_opening: false,
             last_pass: Moment::default(),
             covered: Partitions::default(),
+            last_answer: None,
             mark: None,
             pass: None,
             stream: Stream { number: None, sequence: 0, state: State::Idle, failures: 0, passes: 0 },
@@ -136,6 +146,12 @@ impl Source {
         } else {
             self.covered.without(&self.gaps.partitions)
         }
+    }
+
+    /// Those of `partitions` that it has not reported before, as far as that is known.
+    pub(super) fn new_among(&self, partitions: &Partitions) -> Partitions {
+        let has_unknown_past = self.positions.reported.is_some() && self.last_pass.requests == 0;
+        if has_unknown_past { Partitions::default() } else { partitions.without(&self.covered) }
     }
 
     /// The passes that have ended since its last failure.
@@ -196,8 +212,8 @@ impl Source {
             message.wait_ms = 0;
         }
         let deadline = cx.now.mono + Duration::from_millis(message.wait_ms.into()) + ANSWER_TIMEOUT;
-        self.stream.state =
-            State::Asked { request, deadline, may_wait: message.wait_ms > 0, page_bytes: message.bytes_max };
+        let (may_wait, page_bytes) = (message.wait_ms > 0, message.bytes_max);
+        self.stream.state = State::Asked { request, at: cx.now.mono, deadline, may_wait, page_bytes };
         self.stream.number.get_or_insert(request as u32);
         self.send(cx, ChangesAsk::Next(Box::new(message)));
     }
@@ -220,6 +236,14 @@ impl Source {
     /// Whether `page` is from another disk than the earlier pages of its pass.
     pub(super) fn has_changed_disk(&self, page: &ChangedKeys) -> bool {
         self.pass.as_ref().is_some_and(|pass| !pass.position.has_disk_of(page.position))
+    }
+
+    /// The request in flight was answered at `position`.
+    pub(super) fn on_answered(&mut self, position: Position) {
+        let State::Asked { at, .. } = self.stream.state else {
+            unreachable!("only awaited answers are taken")
+        };
+        self.last_answer = Some(LastAnswer { position, asked_at: at });
     }
 
     /// Takes the answer to `request`. Returns whether that ends the pass.

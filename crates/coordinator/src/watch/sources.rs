@@ -2,7 +2,8 @@
 //!
 //! A replica that has purged a deletion can't report it, and says so: its report has a *gap* in that partition. A deletion is
 //! purged only when every replica has it. So another replica closes the gap by vouching for the partition, in a pass that was
-//! requested after the gap was known. If all replicas have the gap, the watch must be reset.
+//! requested after the gap was known. If all replicas have the gap, the watch must be reset, unless they have just
+//! [taken the partition over](super::handovers).
 //!
 //! The first pass of all sources is the *opening*. Its keys are read only below the *frontier*, up to which every source has
 //! reported. So each key is read once, with all its reporters, and only a few pages are in memory at a time.
@@ -15,6 +16,7 @@ use quorate_types::{Mono, NodeId, PartitionId, Token, TruncationMark, mutant};
 use quorate_wire::{ChangedKeys, ChangesAsk, ChangesRequest, Position, Since, WatchQuery};
 
 use super::context::WatchContext;
+use super::handovers::Handovers;
 use super::holders::Holders;
 use super::partitions::{Partitions, Scope};
 use super::source::{Moment, Source};
@@ -66,6 +68,7 @@ pub(super) struct Sources {
     all: Vec<Source>,
     scope: Scope,
     holders: Arc<Holders>,
+    handovers: Handovers,
     opening: Opening,
     /// Whether the opening still has keys to report or to read.
     is_opening: bool,
@@ -89,6 +92,7 @@ impl Sources {
             all: positions.iter().map(source).collect(),
             scope,
             holders: Arc::default(),
+            handovers: Handovers::default(),
             opening,
             is_opening: true,
             frontier: Some(Token(0)),
@@ -138,6 +142,7 @@ impl Sources {
                 source.fail(cx);
             }
         }
+        self.handovers.follow(cx, holders.moving(), &self.all);
         (self.holders, self.is_health_outdated) = (holders, true);
     }
 
@@ -177,8 +182,11 @@ impl Sources {
             Some(_) if self.is_opening && !source.is_opening => source.on_recovered(cx),
             Some(page) if source.has_changed_disk(page) => source.rewind(cx),
             Some(page) => {
+                source.on_answered(page.position);
+                self.handovers.note(cx.now.mono, source);
                 self.record_gaps(cx, index, page);
                 if self.all[index].on_page(request, page, self.scope) {
+                    self.handovers.note(cx.now.mono, &self.all[index]);
                     self.close_gaps_by(index);
                 }
                 self.epoch = self.epoch.max(page.position.epoch);
@@ -196,8 +204,15 @@ impl Sources {
         if self.is_opening && self.opening != Opening::Resumption {
             return;
         }
-        let gaps = &mut self.all[index].gaps;
-        gaps.partitions.add(&self.scope.set_of(&coverage.unvouched));
+        // In a partition that it has reported before, a source may also have a gap because it has lost data.
+        let source = &mut self.all[index];
+        let mut taken_over = source.new_among(&self.handovers.complete_for(cx, source));
+        mutant!(watches::HandoverIgnored => taken_over = Partitions::default());
+        let (gaps, opened) = (&mut source.gaps, self.scope.set_of(&coverage.unvouched).without(&taken_over));
+        if opened.is_empty() {
+            return;
+        }
+        gaps.partitions.add(&opened);
         gaps.reported =
             Moment { requests: self.requests, epoch: gaps.reported.epoch.max(page.position.epoch) };
         self.last_gap = self.requests;

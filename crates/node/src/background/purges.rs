@@ -3,7 +3,8 @@
 //! A tombstone must stay until every replica has it, or an older value could come back. So a keyspace with several replicas
 //! is purged only as far as anti-entropy has proven them equal. For example, a key is deleted while n3 is down: its
 //! tombstone stays, however old it gets, until n3 has returned and was compared. A keyspace with one replica needs no
-//! proof, and is purged after `purge_delay`, or after [`BACKLOG_DELAY`] if it has many dead records.
+//! proof, and is purged after `purge_delay`, or after [`BACKLOG_DELAY`] if it has many dead records. After a move it is not
+//! purged for `purge_delay`, in which watches turn to its new replica.
 //!
 //! A step starts when the last one is fully applied, and drops a few thousand records, so that requests wait for about 2
 //! ms.
@@ -52,6 +53,8 @@ pub(crate) struct Purges {
     next: (KeyspaceId, PartitionId),
     /// Purges that all replicas agreed on: these are first.
     agreed: BTreeMap<(KeyspaceId, PartitionId), Timestamp>,
+    /// The partitions that have moved lately, each with the time until which rounds leave it out.
+    moved: BTreeMap<PartitionId, Mono>,
     /// Partitions per step.
     partitions: usize,
     /// The records that the last step has dropped so far.
@@ -67,6 +70,7 @@ impl Job for Purges {
             step_due: Mono(0),
             next: START,
             agreed: BTreeMap::new(),
+            moved: BTreeMap::new(),
             partitions: 1,
             dropped: 0,
         }
@@ -104,6 +108,7 @@ impl Job for Purges {
         let mut marks: Vec<PartitionMark> = agreed.map(mark).collect();
         if marks.is_empty() {
             if self.next == START {
+                self.moved.retain(|_, until| cx.now.mono < *until);
                 self.through = self.start_round(cx, replica);
             }
             marks = self
@@ -121,8 +126,13 @@ impl Job for Purges {
         }
     }
 
-    fn on_result(&mut self, _: &mut Context, replica: &mut LocalReplica, result: &JobResult) {
+    fn on_result(&mut self, cx: &mut Context, replica: &mut LocalReplica, result: &JobResult) {
         match result {
+            JobResult::TopologyReplaced(old) if unreplicated_keyspaces(cx.topology).next().is_some() => {
+                let until = cx.now.mono + cx.config.repair.purge_delay;
+                let moving = old.topology.misplaced().filter(|(_, place)| place.exchange.is_some());
+                self.moved.extend(moving.map(|(id, _)| (id.partition, until)));
+            }
             JobResult::PurgeAgreed(mark) => {
                 let through = self.agreed.entry((mark.keyspace, mark.partition)).or_default();
                 *through = mark.through.max(*through);
@@ -175,7 +185,8 @@ impl Purges {
                 let Some(partition) = replica.store().next_due(keyspace, from, through) else { break };
                 from = PartitionId(partition.0 + 1);
                 let bucket = BucketId { keyspace, partition };
-                if topology.current().replicas(bucket).len() == 1 && topology.may_prove(bucket, through) {
+                let is_alone = topology.current().replicas(bucket).len() == 1;
+                if is_alone && topology.may_prove(bucket, through) && !self.moved.contains_key(&partition) {
                     marks.push(PartitionMark { keyspace, partition, through });
                 }
             }

@@ -72,6 +72,19 @@ impl WatchAction {
     }
 }
 
+impl Action {
+    /// Whether it declares members lost.
+    pub(crate) fn gives_up_members(&self) -> bool {
+        let Action::Change { what, .. } = self else { return false };
+        match what {
+            Change::Remove { lost, .. }
+            | Change::Replace { lost, .. }
+            | Change::RemoveDatacenter { lost, .. } => *lost,
+            _ => matches!(what, Change::Force { .. }),
+        }
+    }
+}
+
 impl Plan {
     /// Whether any step is that of a watcher.
     pub(crate) fn has_watchers(&self) -> bool {
@@ -112,11 +125,8 @@ pub(super) fn rolling_restart(draw: &mut Stream, plan: &mut Plan) {
     }
     plan.steps.retain(|step| match step.act {
         Action::Fault(ref fault) => matches!(fault, Fault::Cut { ways: Cut::Datacenter(_), .. }),
-        Action::Change {
-            what: Change::Remove { lost, .. } | Change::Replace { lost, .. } | Change::RemoveDatacenter { lost, .. },
-            ..
-        } => !lost,
-        _ => true,
+        Action::Change { what: Change::Force { .. }, .. } => true,
+        _ => !step.act.gives_up_members(),
     });
     let Tuning { repair_interval_ms, purge_delay_ms, clock_skew_max_ms, turn_us, .. } = plan.cluster.tuning;
     plan.cluster.tuning =

@@ -62,6 +62,7 @@ const BUGS: &[(&str, &str)] = &[
     ("watch-gap", "UnvouchedPositionTaken"),
     ("watch-late-write", "CursorIsTimestamp"),
     ("watch-move", "NewBucketNotListed"),
+    ("watch-new-copies", "HandoverIgnored"),
     ("watch-new-disk", "DiskIgnored"),
     ("watch-one-copy", "UnknownNodeFromNow"),
     ("watch-one-copy", "ReporterNotRead"),

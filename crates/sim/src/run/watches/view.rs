@@ -16,6 +16,9 @@ use crate::run::datacenters::has_hidden_faults;
 use crate::run::recorder::Key;
 use crate::run::sessions::circumstances;
 
+/// A new source must have listed its keys within `purge_delay`. With the small pages of a simulation, that takes so many round trips.
+const ROUND_TRIPS_OF_LISTING: u64 = 25;
+
 pub(super) struct View {
     number: u64,
     space: usize,
@@ -28,6 +31,8 @@ pub(super) struct View {
     is_synced: bool,
     /// Whether it has always asked at once, and in one data centre.
     keeps_up: bool,
+    /// The node at which it was first synced while no copies were moving.
+    first_synced_by: Option<usize>,
     resets: u64,
 }
 
@@ -52,6 +57,7 @@ impl View {
             beginning: if spec.from_now { Beginning::Pending } else { Beginning::Listing },
             is_synced: false,
             keeps_up: spec.delay_ms == 0,
+            first_synced_by: None,
             resets: 0,
         }
     }
@@ -100,6 +106,9 @@ impl View {
                 WatchEvent::Synced => {
                     cx.add("watcher synced that must not be reset", self.must_keep_cursor(cx, by).into());
                     self.is_synced = true;
+                    if cx.cluster.topology().is_balanced() {
+                        self.first_synced_by.get_or_insert(by);
+                    }
                     if self.beginning == Beginning::Pending {
                         self.beginning = Beginning::Before(cx.recorder.ops.len());
                     }
@@ -165,7 +174,8 @@ impl View {
             ResetReason::Truncated => ("watcher reset by a truncation", cx.plan.truncates(self.space)),
             ResetReason::OtherDatacenter => (
                 "watcher reset by its data centre",
-                !cx.plan.datacenters.is_default() && (!self.keeps_up || cx.plan.has_changes()),
+                !cx.plan.datacenters.is_default()
+                    && (!self.keeps_up || (cx.plan.has_changes() && !self.must_follow_moves(cx, by))),
             ),
             ResetReason::Interrupted => ("watcher reset in its listing", true),
             _ => ("watcher reset by a change of the cluster", may_change_lineage(cx)),
@@ -187,6 +197,7 @@ impl View {
         let is_near = |k: &usize| plan.datacenters.of(*k) == plan.datacenters.of(by);
         // Some replica must keep its history while the others restart, catch up or move.
         let disturbed = if plan.may_disturb_two_replicas() { 2 } else { 1 };
+        let mut groups = cx.groups_ever_counted(&any_key, Consistency::LocalQuorum, by);
         self.keeps_up
             && plan.fails_one_replica_at_a_time()
             && !has_hidden_faults(cx)
@@ -194,9 +205,17 @@ impl View {
                 .storage
                 .checkpoint_interval_ms
                 .is_some_and(|ms| 4 * ms <= plan.cluster.tuning.purge_delay_ms)
-            && cx
-                .groups_ever_counted(&any_key, Consistency::LocalQuorum, by)
-                .all(|group| group.len() > disturbed && group.iter().all(is_near))
+            && (self.must_follow_moves(cx, by)
+                || groups.all(|group| group.len() > disturbed && group.iter().all(is_near)))
+    }
+
+    /// Whether W3 promises that no change of the topology resets it at node `by`, even if all its sources change.
+    fn must_follow_moves(&self, cx: &Context<'_>, by: usize) -> bool {
+        let plan = &cx.plan;
+        self.first_synced_by == Some(by)
+            && plan.faults().next().is_none()
+            && !plan.steps.iter().any(|step| step.act.gives_up_members())
+            && ROUND_TRIPS_OF_LISTING * plan.datacenters.rtt_ms <= plan.cluster.tuning.purge_delay_ms
     }
 
     /// Whether W1 promises that it has the final state of a key.
