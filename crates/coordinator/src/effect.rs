@@ -15,6 +15,8 @@ pub enum IfBehind {
     Refuse,
     /// It answers: all replicas of the key are asked, so what one lacks, another has.
     Answer,
+    /// It answers if it has pulled from all other replicas of its data centre, because the level counts only those.
+    AnswerLocally,
 }
 
 /// An action for the node. `to` may be the node itself.

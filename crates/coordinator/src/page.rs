@@ -252,7 +252,8 @@ impl PageTask {
         self.tracker.ask(ReplicaMask::one(member));
         self.asked_at.set(member, context.now.mono);
         let (to, handle) = (self.tracker.node(member), PageHandle::from(slot));
-        context.out.push(Effect::ReadPage { to, handle, ask: self.ask.clone() });
+        let if_behind = self.tracker.quorum.if_behind(member, self.ask.if_behind);
+        context.out.push(Effect::ReadPage { to, handle, ask: PageAsk { if_behind, ..self.ask.clone() } });
     }
 
     fn take(&mut self, context: &mut Context, from: NodeId, result: PageResult) {

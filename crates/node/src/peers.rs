@@ -20,7 +20,8 @@ use quorate_coordinator::{IfBehind, Liveness};
 use quorate_membership::Topology;
 use quorate_types::{Mono, NodeId, Now, PartitionId, Refusal, Trace, crash_point};
 use quorate_wire::{
-    PROTOCOL_CHANGES, PROTOCOL_COMBINED, PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PeerMessage, Room, Traced,
+    LOCAL_READ_MARK, PROTOCOL_CHANGES, PROTOCOL_COMBINED, PROTOCOL_LOCAL_READS, PROTOCOL_REPAIR,
+    PROTOCOL_TOPOLOGY, PeerMessage, Room, Traced,
 };
 
 use self::inbound::Inbound;
@@ -283,10 +284,15 @@ impl Peers {
         let Some((link, outbound)) = self.links.to(to, partition) else { return false };
         let trace = trace.filter(|_| outbound.takes_traces());
         let id = outbound.on_read_sent(self.detector.now(), sent);
-        // The complement of the tag marks that all replicas are read, so that an incomplete one answers too.
-        // Older peers are never incomplete.
-        let is_marked = if_behind == IfBehind::Answer && outbound.speaks(PROTOCOL_REPAIR);
-        let request = message(id, if is_marked { !outbound.tag() } else { outbound.tag() });
+        // The tag also says when an incomplete replica answers. Older peers are never incomplete, or refuse.
+        let tag = match if_behind {
+            IfBehind::Answer if outbound.speaks(PROTOCOL_REPAIR) => !outbound.tag(),
+            IfBehind::AnswerLocally if outbound.speaks(PROTOCOL_LOCAL_READS) => {
+                outbound.tag() ^ LOCAL_READ_MARK
+            }
+            _ => outbound.tag(),
+        };
+        let request = message(id, tag);
         let traces = trace.map_or_else(Vec::new, |trace| vec![(0, trace)]);
         out.sends.push((link, Traced::message(traces, request)));
         true

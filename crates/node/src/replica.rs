@@ -125,9 +125,10 @@ impl LocalReplica {
 
     #[inline]
     pub(crate) fn reader(&mut self) -> Reader<'_> {
-        let LocalReplica { reads, storage, marks, votes, .. } = self;
+        let LocalReplica { reads, storage, marks, votes, incoming, .. } = self;
         Reader {
             reads,
+            incoming,
             store: &mut storage.store,
             marks,
             uses_votes: votes.are_used(),

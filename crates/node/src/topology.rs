@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - a partition that is *behind* (its disk replaced a lost one) accepts writes, but is read only together with all
-//!   other replicas: acknowledged writes may exist on the others alone;
+//!   other replicas: acknowledged writes may exist on the others alone. Local levels need only the pulls from its data centre;
 //! - after a start, once a peer is linked, reads wait until shard 0 has verified that this disk is the one that the
 //!   cluster has recorded ([`crate::cluster`]);
 //! - each request carries the tag of the topology that it was planned by, which [`Topology::admits`] checks.
@@ -18,7 +18,7 @@ use quorate_store::LostValue;
 use quorate_types::{
     BucketId, KeyspaceId, NodeId, PARTITIONS, PartitionId, Refusal, Timestamp, Token, mutant,
 };
-use quorate_wire::{RequestBody, Target};
+use quorate_wire::{LOCAL_READ_MARK, RequestBody, Target};
 
 use self::inventories::Inventories;
 use crate::checks::{check_key, wrong_shard};
@@ -91,10 +91,14 @@ impl ShardTopology {
     }
 
     /// The topology tag of a request, and whether an incomplete partition answers it: the sender marks that by
-    /// sending the complement of the tag.
+    /// inverting all bits of the tag, or one.
     pub(crate) fn decode_tag(&self, tag: u64) -> (u64, IfBehind) {
-        let is_marked = tag != self.current().tag() && self.current().epoch_of(!tag).is_some();
-        if is_marked { (!tag, IfBehind::Answer) } else { (tag, IfBehind::Refuse) }
+        let (current, plain) = (self.current(), (tag, IfBehind::Refuse));
+        if tag == current.tag() {
+            return plain;
+        }
+        let marked = [(tag ^ LOCAL_READ_MARK, IfBehind::AnswerLocally), (!tag, IfBehind::Answer)];
+        marked.into_iter().find(|(tag, _)| current.epoch_of(*tag).is_some()).unwrap_or(plain)
     }
 
     /// Whether this node is a replica of a bucket whose records up to a time are nowhere but on its replicas.

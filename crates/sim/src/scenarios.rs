@@ -31,7 +31,7 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "cap-two-nodes", "capacity-vnodes", "classic-four-two", "clock-diamond", "create-replicates",
     "dc-add", "dc-cut", "dc-empty-disks", "dc-force", "dc-forward-hint", "dc-hints-full", "dc-home",
     "dc-lock", "dc-refused-write", "dc-remove", "dc-replace-after", "dc-slow-hints", "dc-slow-replica",
-    "dc-witness", "dc-lag-without-handoff", "delay",
+    "dc-witness", "dc-new-disk", "dc-new-disk-unregistered", "dc-lag-without-handoff", "delay",
     "delete-half", "drop", "duplicate", "fail-put-recover", "gossip-stale-heartbeat",
     "handoff-by-coordinating", "load-abandoned-rounds", "load-clients-wait", "load-counters", "load-far-backlog",
     "load-far-batch", "load-far-late-answers", "load-hung-disk", "load-patient-script",

@@ -214,6 +214,7 @@ pub mod datacenters {
         ForwarderKeepsNoHint: "a replica that passes a forwarded write on keeps no hint for those that miss it",
         DropResetsLag: "the replication lag forgets writes whose hints were dropped",
         ForwardCounts: "a copy for another data centre counts as an acknowledgement of a local write",
+        LocalAnswerWithoutPull: "a new disk answers local levels before it has pulled from its data centre",
         IncompleteAnswersLocally: "incomplete replicas answer a local read although other data centres were not asked",
         RoundAtLocalLevel: "a round of compare-and-set uses a majority of the coordinator's data centre",
         ForwardBeforeMayExist: "a write is forwarded before any replica has accepted it",

@@ -43,6 +43,10 @@ pub const PROTOCOL_DATACENTERS: u16 = 6;
 pub const PROTOCOL_WATCH: u16 = 6;
 /// The first protocol in which a replica refuses the [position](crate::Position) of a start that its disk does not know.
 pub const PROTOCOL_STARTS: u16 = 7;
+/// The first protocol in which a read says that its level counts only the replica's data centre.
+pub const PROTOCOL_LOCAL_READS: u16 = 7;
+/// The bit of its topology tag that such a read inverts.
+pub const LOCAL_READ_MARK: u64 = 1 << 63;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.
 /// Older nodes ignore it, since they take the smaller of the two protocol numbers.
 pub const IS_FOUNDED: u16 = 1 << 14;

@@ -17,6 +17,7 @@ use quorate_membership::ReplicaSets;
 use quorate_types::{Consistency, NodeId, mutant};
 
 use super::{Quorum, required_of};
+use crate::effect::IfBehind;
 use crate::replicas::{MEMBERS_MAX, ReplicaMask, Replicas};
 
 /// The data centres of a request's replicas, and the conditions that one number for each set can't express.
@@ -30,6 +31,8 @@ pub(super) struct Spread {
     pub(super) needs_each: bool,
     /// Whether a majority of the voters is needed in addition to the level.
     pub(super) needs_voters: bool,
+    /// Whether the level is a local one, and the coordinator's data centre has replicas in the old set.
+    is_local: bool,
 }
 
 impl Spread {
@@ -81,8 +84,9 @@ impl Quorum {
         mutant!(datacenters::LocalOfNewSetOnly if level.is_local() => sets[0] = sets[1]);
         mutant!(datacenters::EachSkipsNewDatacenter if needs_each => sets[1] = sets[0]);
         let voters = counted(Consistency::Quorum);
+        let is_local = level.is_local() && datacenters[usize::from(sets[0].first().unwrap_or(0))] == local;
         (quorum.sets, quorum.spread) =
-            (sets, Some(Spread { number_bits, voters, needs_each, needs_voters: false }));
+            (sets, Some(Spread { number_bits, voters, needs_each, needs_voters: false, is_local }));
         [quorum.required, quorum.required_of_new] = sets.map(|set| {
             if needs_each {
                 quorum.by_datacenter(set).map(ReplicaMask::majority).sum()
@@ -91,6 +95,13 @@ impl Quorum {
             }
         });
         quorum
+    }
+
+    /// What `member` is told to do if it is incomplete, in a read that tells the others `usual`.
+    #[inline]
+    pub(crate) fn if_behind(&self, member: u8, usual: IfBehind) -> IfBehind {
+        let is_local = self.spread.is_some_and(|spread| spread.is_local) && self.sets[0].contains(member);
+        if is_local && usual == IfBehind::Refuse { IfBehind::AnswerLocally } else { usual }
     }
 
     /// Splits `members` by their data centres.

@@ -200,7 +200,7 @@ impl ReadTask {
             key: self.key.clone(),
             token: self.token,
             full,
-            if_behind: self.if_behind,
+            if_behind: self.tracker.quorum.if_behind(member, self.if_behind),
             deadline: self.timing.deadline,
         });
     }

@@ -1,6 +1,6 @@
 //! Which buckets are being transferred to this replica. Until a bucket is complete, the replica does not know its seal.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_membership::Placement;
 use quorate_types::{BucketId, PartitionId};
@@ -14,6 +14,8 @@ pub(crate) struct Incoming {
     buckets: BTreeMap<BucketId, bool>,
     /// How many of them are not complete, for each [root](Inventories::root) that has any.
     pending: BTreeMap<BucketId, usize>,
+    /// Those that were pulled from all other replicas in this node's data centre, of which there is at least one.
+    pulled_locally: BTreeSet<BucketId>,
     /// The inventories by which the transfers were planned.
     inventories: Inventories,
 }
@@ -39,6 +41,16 @@ impl Incoming {
     pub(crate) fn is_complete(&self, layout: Placement<'_>, partition: PartitionId) -> bool {
         let root = self.inventories.root(layout.id(), partition);
         self.buckets.contains_key(&root) && !self.pending.contains_key(&root)
+    }
+
+    /// Whether a bucket was pulled from all other replicas in this node's data centre, or none of them has it in its inventory.
+    pub(crate) fn is_pulled_locally(&self, bucket: BucketId) -> bool {
+        let inventory = self.inventories.covering(bucket).filter(|_| !self.buckets.contains_key(&bucket));
+        self.pulled_locally.contains(&inventory.unwrap_or(bucket))
+    }
+
+    pub(crate) fn set_pulled_locally(&mut self, bucket: BucketId) {
+        self.pulled_locally.insert(bucket);
     }
 
     pub(crate) fn insert(&mut self, bucket: BucketId) {

@@ -216,7 +216,12 @@ impl LocalReplica {
                 .check_peer_request(cx.topology, request.tag, keyspace, partition, u32::MAX)
                 .and_then(|()| cx.topology.check_readable(partition, IfBehind::Refuse));
             mutant!(reads::ConfirmedUnchecked => checked = Ok(()));
-            if let Err(why) = checked {
+            // The batch does not name the levels of its reads, but a separate read does.
+            if checked == Err(Refusal::CatchingUp)
+                && self.reader().answers_locally(cx, BucketId { keyspace, partition })
+            {
+                except.push((at as u8, None));
+            } else if let Err(why) = checked {
                 except.push((at as u8, Some(ReadResult::Refused(why))));
             } else if self.reader().must_wait(cx, keyspace) || !self.store().is_loaded(partition) {
                 except.push((at as u8, None));

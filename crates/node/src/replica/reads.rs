@@ -16,6 +16,7 @@ use quorate_wire::{
 
 use super::READ_AHEAD;
 use super::further::with_further;
+use super::incoming::Incoming;
 use super::log_queue::PendingVote;
 use super::recent_promises::RecentPromises;
 use super::truncation::{Marks, send_mark};
@@ -105,6 +106,7 @@ pub(crate) struct Reader<'a> {
     pub(super) reads: &'a mut Reads,
     pub(super) store: &'a mut Store,
     pub(super) marks: &'a Marks,
+    pub(super) incoming: &'a Incoming,
     pub(super) uses_votes: bool,
     pub(super) promises: &'a RecentPromises,
 }
@@ -124,7 +126,8 @@ impl Reader<'_> {
             self.reads.after_sync.push(read.clone());
             return None;
         }
-        if let Err(why) = cx.topology.check_readable(read.token.partition(), read.if_behind) {
+        let bucket = BucketId { keyspace: read.keyspace, partition: read.token.partition() };
+        if let Err(why) = self.check_readable(cx, bucket, read.if_behind) {
             return Some(ReadResult::Refused(why));
         }
         if let Some(digest) = self.cold_digest(read) {
@@ -143,6 +146,23 @@ impl Reader<'_> {
             Ok(Access::Ready(Err(_))) => Some(ReadResult::Refused(unreadable(cx.counters))),
             Err(why) => Some(ReadResult::Refused(why)),
         }
+    }
+
+    /// Refuses a read of an incomplete bucket, unless the request allows it.
+    #[inline]
+    fn check_readable(&self, cx: &Context, bucket: BucketId, if_behind: IfBehind) -> Result<(), Refusal> {
+        match cx.topology.check_readable(bucket.partition, if_behind) {
+            Err(_) if if_behind == IfBehind::AnswerLocally && self.answers_locally(cx, bucket) => Ok(()),
+            checked => checked,
+        }
+    }
+
+    /// Whether an incomplete bucket has all that a local level must find, including the truncations of its sources.
+    #[cold]
+    pub(super) fn answers_locally(&self, cx: &Context, bucket: BucketId) -> bool {
+        self.incoming.is_pulled_locally(bucket)
+            && cx.topology.active().is_disk_verified
+            && !self.marks.is_pending(bucket.keyspace)
     }
 
     /// The digest of a value on disk, if that is enough: then only one replica reads its disk for a request.
@@ -232,13 +252,13 @@ impl Reader<'_> {
         if self.must_wait(cx, read.ask.keyspace) {
             return self.reads.held_back.push(DelayedRead::Page(read));
         }
-        let readable = cx.topology.check_readable(read.ask.partition, read.ask.if_behind);
+        let bucket = BucketId { keyspace: read.ask.keyspace, partition: read.ask.partition };
+        let readable = self.check_readable(cx, bucket, read.ask.if_behind);
         if let Err(why) = readable.and_then(|()| self.check_disk_reads(cx.counters)) {
             return self.reply_page(cx, &read, PageResult::Refused(why));
         }
-        let PageAsk { keyspace, partition, ref start, limit, bytes_max, .. } = read.ask;
+        let PageAsk { ref start, limit, bytes_max, .. } = read.ask;
         let (limit, bytes_max) = (limit as usize, bytes_max as usize);
-        let bucket = BucketId { keyspace, partition };
         let prefix = read.ask.scope.as_ref().map_or(&[][..], |scope| &scope.prefix);
         let result = match self.store.get_page_with_prefix(bucket, start.as_deref(), prefix, limit, bytes_max)
         {

@@ -21,6 +21,7 @@ const BUGS: &[(&str, &str)] = &[
     ("dc-hints-full", "DropResetsLag"),
     ("dc-home", "HomeWithoutPull"),
     ("dc-lock", "RoundAtLocalLevel"),
+    ("dc-new-disk", "LocalAnswerWithoutPull"),
     ("dc-refused-write", "ForwardBeforeMayExist"),
     ("dc-remove", "ShrinkWithoutPull"),
     ("dc-replace-after", "AbsentByFarVotes"),

@@ -7,6 +7,11 @@
 //! Invariants:
 //! - a bucket is complete when it was pulled from *every* other replica that is not lost, and that is durable here: a write
 //!   acknowledged at ONE may be on any of them. The nearest is pulled first, so remote ones usually only send a digest;
+//! - a bucket answers local levels once it was pulled from all other replicas of its data centre: a write that such a level must
+//!   find is on a majority of those replicas, and so on another one than the lost disk;
+//! - without a majority of the members, a new disk can't be registered, so its lost predecessor still counts for the writes that it has
+//!   acknowledged. All of those have ended `purge_delay` after the start. The disk then makes *early* transfers, which serve only local
+//!   levels and never complete;
 //! - a move that has no [room](crate::replica::headroom) stays begun, and is pulled again when there is room;
 //! - a transfer begins again when its partition changes;
 //! - where keyspaces share a layout, their [inventory](inventories) is pulled first, and adds the buckets that are in use;
@@ -59,8 +64,13 @@ enum Phase {
 struct Transfer {
     /// The epoch in which its partition had last changed when it began.
     changed: u64,
+    /// Whether it began before this disk was registered.
+    is_early: bool,
     phase: Phase,
     sources: BTreeMap<NodeId, SourceReplica>,
+    /// How many other replicas in this data centre have not given a complete copy yet. `None` if there are none, or the cluster has
+    /// only one data centre.
+    local_left: Option<usize>,
     /// Up to when the complete replicas refuse late writes, and have purged.
     sealed: Timestamp,
     purged: Timestamp,
@@ -68,7 +78,8 @@ struct Transfer {
 }
 
 impl Transfer {
-    fn new(topology: &Topology, keyspace: Placement<'_>, partition: PartitionId, node: NodeId) -> Transfer {
+    fn new(cx: &Context, keyspace: Placement<'_>, partition: PartitionId) -> Transfer {
+        let (topology, node) = (cx.topology.current(), cx.config.node);
         let replicas = keyspace.replicas(partition);
         let sources = replicas.iter().filter(|other| **other != node && !topology.is_lost(**other));
         let mut sources: BTreeMap<_, _> = sources.map(|other| (*other, SourceReplica::default())).collect();
@@ -76,8 +87,11 @@ impl Transfer {
         mutant!(FinishWithoutPull if phase == Phase::New => sources.clear());
         let is_near = |other: &NodeId| topology.datacenter_of(*other) == topology.datacenter_of(node);
         mutant!(datacenters::PullFromOwnDatacenter if sources.keys().any(is_near) => sources.retain(|other, _| is_near(other)));
+        let local = replicas.iter().filter(|other| **other != node && is_near(other)).count();
         Transfer {
+            local_left: (local > 0 && topology.has_datacenters()).then_some(local),
             changed: keyspace.changed(partition),
+            is_early: !cx.topology.active().is_disk_registered,
             phase,
             sources,
             sealed: Timestamp(0),
@@ -96,7 +110,7 @@ impl Transfer {
     }
 
     fn are_all_incomplete(&self) -> bool {
-        self.sources.values().all(|other| other.refusals >= BEHIND_AFTER)
+        !self.is_early && self.sources.values().all(|other| other.refusals >= BEHIND_AFTER)
     }
 }
 
@@ -105,6 +119,8 @@ impl Transfer {
 pub(super) struct Transfers {
     buckets: BTreeMap<BucketId, Transfer>,
     due: Mono,
+    /// From when on early transfers may pull.
+    early_from: Option<Mono>,
 }
 
 impl Transfers {
@@ -122,13 +138,14 @@ impl Transfers {
 
     /// Begins the transfers that the active topology needs, and cancels the others.
     pub(super) fn plan(&mut self, cx: &Context, replica: &mut LocalReplica, machine: &mut AntiEntropy) {
-        let (topology, node) = (cx.topology.current(), cx.config.node);
+        let (topology, is_early) = (cx.topology.current(), !cx.topology.active().is_disk_registered);
         let (roots, inventories) = (roots_to_pull(cx, topology), cx.topology.inventories());
         self.due = Mono(0);
         let are_inventories_valid = replica.incoming.reset(inventories);
         for (bucket, transfer) in std::mem::take(&mut self.buckets) {
             let layout = roots.get(&inventories.root(bucket.keyspace, bucket.partition));
             if layout.is_some_and(|layout| layout.changed(bucket.partition) == transfer.changed)
+                && transfer.is_early == is_early
                 && (are_inventories_valid || !is_inventory(topology, bucket))
             {
                 self.insert(replica, bucket, transfer);
@@ -141,7 +158,7 @@ impl Transfers {
         }
         for (root, layout) in roots {
             if self.phase(root).is_none() {
-                self.insert(replica, root, Transfer::new(topology, layout, root.partition, node));
+                self.insert(replica, root, Transfer::new(cx, layout, root.partition));
             }
         }
     }
@@ -160,7 +177,7 @@ impl Transfers {
                 && replica.incoming.is_pending(bucket)
                 && let Some(keyspace) = topology.keyspace(bucket.keyspace)
             {
-                let mut transfer = Transfer::new(topology, keyspace, bucket.partition, cx.config.node);
+                let mut transfer = Transfer::new(cx, keyspace, bucket.partition);
                 transfer.pull(bucket, machine);
                 self.insert(replica, bucket, transfer);
             }
@@ -177,6 +194,10 @@ impl Transfers {
     pub(super) fn poll(&mut self, cx: &mut Context, replica: &mut LocalReplica, machine: &mut AntiEntropy) {
         if self.next_timer(cx.topology, replica).is_none_or(|due| cx.now.mono < due) {
             return;
+        }
+        let early_from = *self.early_from.get_or_insert(cx.now.mono + cx.config.repair.purge_delay);
+        if !cx.topology.active().is_disk_registered && cx.now.mono < early_from {
+            return self.due = early_from;
         }
         self.due = cx.now.mono + RETRY;
         let topology = cx.topology.current();
@@ -225,6 +246,13 @@ impl Transfers {
             transfer.purged = transfer.purged.max(pulled.purged);
             transfer.votes_purged = transfer.votes_purged.max(pulled.votes_purged);
             transfer.sources.remove(&from);
+            // A replica that is lost or incomplete is never counted off: two local disks may have been the whole majority of a write.
+            if !cx.topology.is_remote(from) && pulled.scope == PullScope::Everything(Source::Complete) {
+                transfer.local_left = transfer.local_left.map(|left| left - 1);
+            }
+            if transfer.local_left == Some(0) {
+                replica.incoming.set_pulled_locally(bucket);
+            }
             mutant!(CaughtUpFromOne => transfer.sources.clear());
         } else if let Some(other) = transfer.sources.get_mut(&from) {
             let refusals =
@@ -244,9 +272,8 @@ impl Transfers {
         machine: &mut AntiEntropy,
         bucket: BucketId,
     ) {
-        let Some(transfer) = self.buckets.get(&bucket).filter(|_| replica.storage.check_log().is_ok()) else {
-            return;
-        };
+        let may_advance = |transfer: &&Transfer| !transfer.is_early && replica.storage.check_log().is_ok();
+        let Some(transfer) = self.buckets.get(&bucket).filter(may_advance) else { return };
         let (BucketId { keyspace, partition }, &Transfer { phase, sealed, purged, votes_purged, .. }) =
             (bucket, transfer);
         let (store, mark) = (replica.store(), PartitionMark { keyspace, partition, through: sealed });
@@ -314,6 +341,11 @@ impl Transfers {
 
     fn insert(&mut self, replica: &mut LocalReplica, bucket: BucketId, transfer: Transfer) {
         replica.incoming.insert(bucket);
+        let mut is_pulled_locally = transfer.local_left == Some(0);
+        mutant!(datacenters::LocalAnswerWithoutPull => is_pulled_locally = true);
+        if is_pulled_locally {
+            replica.incoming.set_pulled_locally(bucket);
+        }
         if transfer.phase == Phase::Complete {
             replica.incoming.complete(bucket);
         }
@@ -325,12 +357,13 @@ impl Transfers {
 fn roots_to_pull<'a>(cx: &Context, topology: &'a Topology) -> BTreeMap<BucketId, Placement<'a>> {
     let (node, inventories) = (cx.config.node, cx.topology.inventories());
     let mut roots = BTreeMap::new();
-    for layout in inventories.layouts(topology).filter(|_| cx.topology.active().is_disk_registered) {
-        let lacking = cx
-            .topology
-            .incomplete_partitions()
-            .filter(|partition| layout.replicas(*partition).contains(&node));
-        let moving = layout.exchanges().filter(|(_, exchange)| exchange.pulling.contains(&node));
+    let is_registered = cx.topology.active().is_disk_registered;
+    let may_pull = is_registered || (topology.is_founded() && topology.has_datacenters());
+    for layout in inventories.layouts(topology).filter(|_| may_pull) {
+        let behind = cx.topology.active().behind.iter();
+        let lacking = behind.filter(|partition| layout.replicas(*partition).contains(&node));
+        let moving =
+            layout.exchanges().filter(|(_, exchange)| is_registered && exchange.pulling.contains(&node));
         let own = lacking.chain(moving.map(|(partition, _)| partition)).filter(|one| cx.topology.owns(*one));
         roots.extend(own.map(|partition| (inventories.root(layout.id(), partition), layout)));
     }

@@ -12,7 +12,8 @@ use quorate_types::{
     ReadOutcome, Version, WriteOutcome,
 };
 use quorate_wire::{
-    PageResult, PeerMessage, Purpose, ReadResult, Request, RequestBody, Response, ResponseBody,
+    LOCAL_READ_MARK, PageResult, PeerMessage, Purpose, ReadResult, Request, RequestBody, Response,
+    ResponseBody,
 };
 
 use super::{Context, ReadId, counted_groups};
@@ -171,10 +172,16 @@ impl Requests {
         }
         let (ours, bucket) = (cx.replicas.topology_of(at), BucketId { keyspace, partition });
         // A request that asks every replica has the complement of its tag.
-        let Some(theirs) = ours.epoch_of(tag).and_then(|epoch| cx.topologies.get(&epoch)) else { return };
+        let local = ours.epoch_of(tag ^ LOCAL_READ_MARK);
+        let Some(theirs) = ours.epoch_of(tag).or(local).and_then(|epoch| cx.topologies.get(&epoch)) else {
+            return;
+        };
+        // Whether the copy then has what a local level must find is judged by G1.
+        let near = ours.within(ours.datacenter_of(node_id(at.0)), ours.replicas(bucket));
+        let may_answer = local.is_some() && near.count() > 1;
         if theirs.epoch() < ours.epoch() && disks(theirs, bucket) != disks(ours, bucket) {
             self.outdated.insert((link, id), partition);
-        } else if cx.replicas[at.0].shards()[0].active_topology().behind.contains(partition) {
+        } else if !may_answer && cx.replicas[at.0].shards()[0].active_topology().behind.contains(partition) {
             self.too_early.insert((link, id), partition);
         }
     }
