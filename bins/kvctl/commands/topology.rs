@@ -1,5 +1,7 @@
 //! `topology`, `keyspace` and `gossip`: turns their arguments into reports and changes.
 
+#[cfg(test)]
+mod advice;
 mod change;
 mod report;
 mod tables;
@@ -9,7 +11,7 @@ use std::slice::from_ref;
 use quorate_status::node_settings;
 use quorate_wire::{Change, ClusterChange, NodeSettings};
 
-use crate::cli::topology::{AskedNode, Keyspace, KeyspaceVerb, Share, Topology, TopologyVerb};
+use crate::cli::topology::{AskedNode, ChangeArgs, Keyspace, KeyspaceVerb, Share, Topology, TopologyVerb};
 use crate::cluster::session::{Session, rejected};
 use crate::output::answer::{Answer, Ended, Screen};
 use report::AdminSession;
@@ -25,11 +27,24 @@ pub async fn topology(session: &Session, args: &Topology, screen: &mut Screen<'_
             screen.terminal(),
         ))?);
     };
-    let (change, how) = match verb {
-        TopologyVerb::Wait => {
-            let settled = admin.wait(0, screen).await?;
-            return Ok(screen.show(&settled)?);
+    let Some((mut change, how)) = change_of(verb)? else {
+        let settled = admin.wait(0, screen).await?;
+        return Ok(screen.show(&settled)?);
+    };
+    if let (TopologyVerb::Force { datacenter, .. }, ClusterChange::Basic(Change::Force(names))) =
+        (verb, &mut change)
+    {
+        for datacenter in datacenter {
+            names.extend(members_of(&admin, datacenter).await?);
         }
+    }
+    admin.change(change, *how, screen).await
+}
+
+/// The change that `verb` asks for, if any. A forced one still lacks the members of its data centres.
+fn change_of(verb: &TopologyVerb) -> Result<Option<(ClusterChange, &ChangeArgs)>, Answer> {
+    Ok(Some(match verb {
+        TopologyVerb::Wait => return Ok(None),
         TopologyVerb::Add { nodes, addr, datacenter, share, how } => {
             (ClusterChange::add(settings(nodes, addr, share)?, datacenter.as_deref()), how)
         }
@@ -48,15 +63,8 @@ pub async fn topology(session: &Session, args: &Topology, screen: &mut Screen<'_
         }
         TopologyVerb::Set { nodes, share, how } => (Change::Set(settings(nodes, &[], share)?).into(), how),
         TopologyVerb::Undo(how) => (Change::Undo.into(), how),
-        TopologyVerb::Force { lost, datacenter, how } => {
-            let mut names = lost.clone();
-            for datacenter in datacenter {
-                names.extend(members_of(&admin, datacenter).await?);
-            }
-            (Change::Force(names).into(), how)
-        }
-    };
-    admin.change(change, *how, screen).await
+        TopologyVerb::Force { lost, how, .. } => (Change::Force(lost.clone()).into(), how),
+    }))
 }
 
 /// The sorted names of the members in `datacenter`.

@@ -35,6 +35,7 @@ mod fault;
 pub mod moves;
 mod node_settings;
 mod reasons;
+mod removals;
 mod requests;
 pub mod sample;
 mod security;

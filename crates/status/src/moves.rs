@@ -8,6 +8,7 @@ use quorate_wire::{
 
 use crate::cluster::counter;
 use crate::reasons::storage::values_lost;
+use crate::removals::Removals;
 use crate::text::{age, bytes, count, counted};
 
 /// Whether all copies are where they belong, and all members that leave are removed.
@@ -160,6 +161,7 @@ pub fn obstacles(report: &ClusterReport) -> Vec<String> {
             report.votes_reachable
         ));
     }
+    let mut removals = Removals::new(report);
     for one in MemberReport::all(report).iter().filter(|one| !one.gossip.is_linked) {
         let (name, link) = (&one.member.name, one.link());
         let what = match one.moves.needed_by {
@@ -167,10 +169,8 @@ pub fn obstacles(report: &ClusterReport) -> Vec<String> {
             0 => "the removal".to_owned(),
             partitions => counted(partitions, "partition"),
         };
-        let lost = if one.member.disk.is_some() { " --lost" } else { "" };
-        found.push(format!(
-            "{what} waiting for {name} ({link}): start it, or `kvctl topology remove {name}{lost}`"
-        ));
+        let or_else = removals.advice(one.member).map(|advice| format!(", or {advice}")).unwrap_or_default();
+        found.push(format!("{what} waiting for {name} ({link}): start it{or_else}"));
     }
     found.extend(topology.keyspaces.iter().flat_map(|entry| missing_members(topology, &entry.spec)));
     found

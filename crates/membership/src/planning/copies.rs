@@ -61,9 +61,11 @@ impl Planner<'_> {
                 return Err(Conflict
                     .because(problem, "add or replace a node, or lower n with `kvctl keyspace alter`"));
             }
+            let mut members = self.goal.members.iter().filter(|member| member.datacenter == *name);
+            let lost = if members.all(|member| member.state.is_lost()) { " --lost" } else { "" };
             let advice = match nodes {
                 0 => format!(
-                    "`kvctl topology remove --datacenter {name}` removes the nodes together with their copies"
+                    "`kvctl topology remove --datacenter {name}{lost}` removes the nodes together with their copies"
                 ),
                 _ => format!(
                     "add or replace a node, or run `kvctl keyspace alter {keyspace} --copies {name}={nodes}`"
