@@ -213,7 +213,8 @@ impl Task {
                     (KeyedRecord { keyspace, token, key, record }, context.time_left_ms(self.until));
                 Effect::Write { to, handle: slot.into(), write, purpose: Purpose::Hint, time_left_ms }
             } else {
-                let (full, if_behind) = (FullIf::Always, IfBehind::Refuse);
+                let (full, if_behind) =
+                    (FullIf::Always, self.tracker.quorum.if_behind(member, IfBehind::Refuse));
                 Effect::Read {
                     to,
                     handle: slot.into(),

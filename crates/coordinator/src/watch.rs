@@ -16,6 +16,7 @@
 pub(crate) mod context;
 mod cursor;
 mod events;
+mod handovers;
 pub(crate) mod holders;
 mod keys;
 mod partitions;
@@ -93,11 +94,12 @@ impl Watch {
             WatchFilter::Prefix(_) => Scope::All,
         };
         let empty = Cursor { basis: Basis::new(cx.topology, cx.node, None), positions: BTreeMap::new() };
-        let (opening, Cursor { basis, positions }) = match start {
+        let (opening, Cursor { mut basis, positions }) = match start {
             WatchStart::Listing | WatchStart::Reset => (Opening::Listing, empty),
             WatchStart::Now => (Opening::Now, empty),
             WatchStart::Cursor(text) => (Opening::Resumption, Cursor::decode(text, &query)?),
         };
+        basis.follow_rename(cx.topology, cx.node, positions.keys().copied());
         let mut watch = Watch {
             query,
             basis,
@@ -114,7 +116,7 @@ impl Watch {
         if *start == WatchStart::Reset {
             watch.events.push(WatchEvent::Reset(ResetReason::Interrupted));
         }
-        watch.on_cluster_changed(cx).map(|()| watch)
+        watch.follow_cluster(cx).map(|()| watch)
     }
 
     /// What it delivers.
@@ -124,6 +126,11 @@ impl Watch {
 
     /// The topology, a link or the liveness of a node has changed. The watch ends if its keyspace was dropped, or its node removed.
     pub fn on_cluster_changed(&mut self, cx: &mut WatchContext) -> Result<(), Refusal> {
+        self.basis.follow_rename(cx.topology, cx.node, [cx.node].into_iter());
+        self.follow_cluster(cx)
+    }
+
+    fn follow_cluster(&mut self, cx: &mut WatchContext) -> Result<(), Refusal> {
         let keyspace = cx.topology.keyspace(self.query.keyspace).ok_or(Refusal::UnknownKeyspace)?;
         if cx.topology.is_lost(cx.node) {
             return Err(Refusal::ShuttingDown);
@@ -139,14 +146,18 @@ impl Watch {
         self.sources.on_link_lost(cx, node);
     }
 
-    /// A replica has answered a [`WatchEffect::Ask`]. `page` is `None` if the request was refused or could not be sent.
+    /// A replica has answered a [`WatchEffect::Ask`]. A request that could not be sent counts as refused.
     pub fn on_reply(
         &mut self,
         cx: &mut WatchContext,
         stream: u32,
         sequence: u64,
-        page: Option<&ChangedKeys>,
+        result: Result<&ChangedKeys, &Refusal>,
     ) {
+        if result == Err(&Refusal::CursorForeign) && self.sources.awaited(stream, sequence).is_some() {
+            return self.reset(cx, ResetReason::ClusterChanged);
+        }
+        let page = result.ok();
         let Some((node, page)) = self.sources.on_reply(cx, stream, sequence, page).zip(page) else { return };
         for changed in &page.keys {
             self.on_report(cx, node, changed);
@@ -212,6 +223,11 @@ impl Watch {
             self.outdated_listings =
                 if self.sources.has_only_listed() { self.outdated_listings + 1 } else { 0 };
             self.reset(cx, ResetReason::CursorTooOld);
+        }
+        // The watcher has no key yet, so it need not learn that the opening begins again.
+        if let Some(opening) = self.sources.delayed_opening() {
+            self.sources.restart(cx, opening);
+            self.keys = Keys::default();
         }
         self.forget_lost_truncation(cx);
         if self.outdated_listings == OUTDATED_LISTINGS_MAX {
@@ -283,7 +299,8 @@ impl Watch {
         if !is_finished {
             return false;
         }
-        let has_advanced = self.sources.on_batch_delivered() && self.cursor.is_some();
+        let has_cursor = self.cursor.is_some() || self.sources.is_resumed();
+        let has_advanced = self.sources.on_batch_delivered() && has_cursor;
         if has_advanced || self.status == Status::Syncing {
             let cursor =
                 Some(Cursor { basis: self.basis, positions: self.sources.positions() }.encode(&self.query));
@@ -319,7 +336,7 @@ impl Watch {
     }
 
     fn reset(&mut self, cx: &mut WatchContext, reason: ResetReason) {
-        self.sources.restart(cx);
+        self.sources.restart(cx, Opening::Listing);
         (self.keys, self.events) = (Keys::default(), Events::default());
         (self.cursor, self.is_cursor_new) = (None, false);
         (self.status, self.stalls_at) = (Status::CatchingUp, None);

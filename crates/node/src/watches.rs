@@ -96,6 +96,7 @@ impl Shared {
             bytes_max: self.bytes_max(cx),
             bytes_assured: config.watches.watches_bytes_max / 2 / self.load.prefixes.max(1),
             wait: (config.repair.purge_delay / 4).clamp(Duration::from_millis(100), REPLICA_WAIT_MAX),
+            purge_delay: config.repair.purge_delay,
             holders: &mut self.holders,
             out: &mut effects,
         });
@@ -292,7 +293,7 @@ impl Watches {
     /// A replica has answered a watch of this shard.
     pub(crate) fn on_reply(&mut self, cx: &mut Context, replica: &LocalReplica, reply: &ChangesReply) {
         let (number, stream, page) =
-            ((reply.stream >> 32) as u32, reply.stream as u32, reply.result.as_ref().ok());
+            ((reply.stream >> 32) as u32, reply.stream as u32, reply.result.as_ref());
         self.call(cx, replica, number, |watch, cx| watch.on_reply(cx, stream, reply.sequence, page));
     }
 

@@ -31,7 +31,8 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "cap-two-nodes", "capacity-vnodes", "classic-four-two", "clock-diamond", "create-replicates",
     "dc-add", "dc-cut", "dc-empty-disks", "dc-force", "dc-forward-hint", "dc-hints-full", "dc-home",
     "dc-lock", "dc-refused-write", "dc-remove", "dc-replace-after", "dc-slow-hints", "dc-slow-replica",
-    "dc-far-counter", "dc-far-order", "dc-witness", "dc-lag-without-handoff", "delay",
+    "dc-far-counter", "dc-far-order",
+    "dc-witness", "dc-new-disk", "dc-new-disk-unregistered", "dc-lag-without-handoff", "delay",
     "delete-half", "drop", "duplicate", "fail-put-recover", "gossip-stale-heartbeat",
     "handoff-by-coordinating", "load-abandoned-rounds", "load-clients-wait", "load-counters", "load-far-backlog",
     "load-far-batch", "load-far-late-answers", "load-hung-disk", "load-patient-script",
@@ -46,9 +47,9 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "update-invalid", "update-nonreplica-failed", "update-one-failed",
     "update-replicates", "update-stabilised", "update-two-failed", "wal-replay",
     "watch-backlog", "watch-crash-in-checkpoint", "watch-expiry", "watch-gap", "watch-late-write",
-    "watch-lost-truncation", "watch-move", "watch-new-disk", "watch-one-copy", "watch-purge",
-    "watch-purge-between-pages", "watch-purge-then-move", "watch-rolling-restart", "watch-slow-listing",
-    "watch-stuck", "watch-writes-in-listing", "tour",
+    "watch-lost-truncation", "watch-move", "watch-new-copies", "watch-new-disk", "watch-only-copy-moves", "watch-one-copy", "watch-purge",
+    "watch-purge-between-pages", "watch-purge-then-move", "watch-refill", "watch-rolling-restart", "watch-slow-listing",
+    "watch-stuck", "watch-volume-snapshots", "watch-writes-in-listing", "tour",
 );
 
 /// Bugs of Quorate and of other stores.

@@ -214,6 +214,7 @@ pub mod datacenters {
         ForwarderKeepsNoHint: "a replica that passes a forwarded write on keeps no hint for those that miss it",
         DropResetsLag: "the replication lag forgets writes whose hints were dropped",
         ForwardCounts: "a copy for another data centre counts as an acknowledgement of a local write",
+        LocalAnswerWithoutPull: "a new disk answers local levels before it has pulled from its data centre",
         IncompleteAnswersLocally: "incomplete replicas answer a local read although other data centres were not asked",
         RoundAtLocalLevel: "a round of compare-and-set uses a majority of the coordinator's data centre",
         FarRounds: "a node outside the home coordinates the rounds of its clients itself",
@@ -300,6 +301,9 @@ pub mod watches {
         OverflowIgnored: "a full set of changed keys drops further keys and is still used",
         PositionOfLastPage: "a pass gets the position of its last page instead of its first",
         ExpiryChangeDropped: "a change of only the expiry is not reported",
+        ResumptionAwaitsMajority: "a resumed watch asks no replica for further changes until a majority has answered",
+        HandoverIgnored: "a watch is reset when all sources of a partition with purges change at once",
+        StartIgnored: "a disk that has gone back accepts a position once it has reached that checkpoint again",
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! A replica that has purged a deletion can't report it, and says so: its report has a *gap* in that partition. A deletion is
 //! purged only when every replica has it. So another replica closes the gap by vouching for the partition, in a pass that was
-//! requested after the gap was known. If all replicas have the gap, the watch must be reset.
+//! requested after the gap was known. If all replicas have the gap, the watch must be reset, unless they have just
+//! [taken the partition over](super::handovers).
 //!
 //! The first pass of all sources is the *opening*. Its keys are read only below the *frontier*, up to which every source has
 //! reported. So each key is read once, with all its reporters, and only a few pages are in memory at a time.
@@ -15,6 +16,7 @@ use quorate_types::{Mono, NodeId, PartitionId, Token, TruncationMark, mutant};
 use quorate_wire::{ChangedKeys, ChangesAsk, ChangesRequest, Position, Since, WatchQuery};
 
 use super::context::WatchContext;
+use super::handovers::Handovers;
 use super::holders::Holders;
 use super::partitions::{Partitions, Scope};
 use super::source::{Moment, Source};
@@ -53,6 +55,8 @@ pub(super) struct Health {
     pub(super) has_majority: bool,
     /// Whether such majorities have ever continued after their first pass.
     pub(super) has_followed: bool,
+    /// Whether the opening has ever had to wait for a majority.
+    has_waited: bool,
     /// When the watch must be reset for a gap that nobody can close.
     pub(super) reset_at: Option<Mono>,
 }
@@ -64,6 +68,7 @@ pub(super) struct Sources {
     all: Vec<Source>,
     scope: Scope,
     holders: Arc<Holders>,
+    handovers: Handovers,
     opening: Opening,
     /// Whether the opening still has keys to report or to read.
     is_opening: bool,
@@ -87,6 +92,7 @@ impl Sources {
             all: positions.iter().map(source).collect(),
             scope,
             holders: Arc::default(),
+            handovers: Handovers::default(),
             opening,
             is_opening: true,
             frontier: Some(Token(0)),
@@ -98,14 +104,11 @@ impl Sources {
         }
     }
 
-    /// Begins again with a listing. Request numbers are not used twice, so late answers find nothing.
-    pub(super) fn restart(&mut self, cx: &mut WatchContext) {
+    /// Begins again without positions. Request numbers are not used twice, so late answers find nothing.
+    pub(super) fn restart(&mut self, cx: &mut WatchContext, opening: Opening) {
         self.close(cx);
         let holders = Arc::clone(&self.holders);
-        *self = Sources {
-            requests: self.requests,
-            ..Sources::new(self.scope, Opening::Listing, &BTreeMap::new())
-        };
+        *self = Sources { requests: self.requests, ..Sources::new(self.scope, opening, &BTreeMap::new()) };
         self.follow_cluster(cx, holders);
     }
 
@@ -139,6 +142,7 @@ impl Sources {
                 source.fail(cx);
             }
         }
+        self.handovers.follow(cx, holders.moving(), &self.all);
         (self.holders, self.is_health_outdated) = (holders, true);
     }
 
@@ -156,6 +160,12 @@ impl Sources {
         self.is_health_outdated = true;
     }
 
+    /// The index of the source and the number of the request, if one with this stream and sequence number is in flight.
+    pub(super) fn awaited(&self, stream: u32, sequence: u64) -> Option<(usize, u64)> {
+        let awaited = |(index, source): (usize, &Source)| Some((index, source.awaited(stream, sequence)?));
+        self.all.iter().enumerate().find_map(awaited)
+    }
+
     /// Takes an answer, or a refusal if `page` is `None`. Returns its sender if the page was awaited.
     pub(super) fn on_reply(
         &mut self,
@@ -164,8 +174,7 @@ impl Sources {
         sequence: u64,
         page: Option<&ChangedKeys>,
     ) -> Option<NodeId> {
-        let awaited = |(index, source): (usize, &Source)| Some((index, source.awaited(stream, sequence)?));
-        let (index, request) = self.all.iter().enumerate().find_map(awaited)?;
+        let (index, request) = self.awaited(stream, sequence)?;
         let source = &mut self.all[index];
         self.is_health_outdated |= source.passes() < 2 || page.is_none_or(|page| page.coverage.is_some());
         match page {
@@ -173,8 +182,11 @@ impl Sources {
             Some(_) if self.is_opening && !source.is_opening => source.on_recovered(cx),
             Some(page) if source.has_changed_disk(page) => source.rewind(cx),
             Some(page) => {
+                source.on_answered(page.position);
+                self.handovers.note(cx.now.mono, source);
                 self.record_gaps(cx, index, page);
                 if self.all[index].on_page(request, page, self.scope) {
+                    self.handovers.note(cx.now.mono, &self.all[index]);
                     self.close_gaps_by(index);
                 }
                 self.epoch = self.epoch.max(page.position.epoch);
@@ -192,8 +204,15 @@ impl Sources {
         if self.is_opening && self.opening != Opening::Resumption {
             return;
         }
-        let gaps = &mut self.all[index].gaps;
-        gaps.partitions.add(&self.scope.set_of(&coverage.unvouched));
+        // In a partition that it has reported before, a source may also have a gap because it has lost data.
+        let source = &mut self.all[index];
+        let mut taken_over = source.new_among(&self.handovers.complete_for(cx, source));
+        mutant!(watches::HandoverIgnored => taken_over = Partitions::default());
+        let (gaps, opened) = (&mut source.gaps, self.scope.set_of(&coverage.unvouched).without(&taken_over));
+        if opened.is_empty() {
+            return;
+        }
+        gaps.partitions.add(&opened);
         gaps.reported =
             Moment { requests: self.requests, epoch: gaps.reported.epoch.max(page.position.epoch) };
         self.last_gap = self.requests;
@@ -244,12 +263,16 @@ impl Sources {
         self.health
     }
 
-    /// Lets the opening go on without the sources that are down, if enough others are left.
+    /// Lets the opening go on without the sources that are down, if enough others are left. A resumption does so in any case,
+    /// because the sources that are up are not asked again before it ends, and would purge changes that they have not reported.
     fn check_opening(&mut self, cx: &mut WatchContext) {
         let if_up =
             |node| if self.is_up(cx, node) { self.holders.all().clone() } else { Partitions::default() };
         self.health.has_majority = self.holders.have_majority(if_up);
-        for source in self.all.iter_mut().filter(|source| self.health.has_majority && source.is_opening) {
+        self.health.has_waited |= !self.health.has_majority;
+        let mut may_go_on = self.health.has_majority || self.is_resumed();
+        mutant!(watches::ResumptionAwaitsMajority => may_go_on = self.health.has_majority);
+        for source in self.all.iter_mut().filter(|source| may_go_on && source.is_opening) {
             if source.is_failing() || !cx.is_alive(source.node) {
                 source.rewind(cx);
             }
@@ -383,7 +406,17 @@ impl Sources {
 
     /// Whether the watcher can't have a key or a cursor yet.
     pub(super) fn is_at_start(&self) -> bool {
-        self.frontier == Some(Token(0)) && self.opening != Opening::Resumption
+        self.frontier == Some(Token(0)) && !self.is_resumed()
+    }
+
+    /// The opening, if it has waited for a majority from its start until now. The first pages may be outdated by then.
+    pub(super) fn delayed_opening(&self) -> Option<Opening> {
+        self.opening().filter(|_| self.is_at_start() && self.health.has_waited && self.health.has_majority)
+    }
+
+    /// Whether the watch began with a cursor, and has not been reset.
+    pub(super) fn is_resumed(&self) -> bool {
+        self.opening == Opening::Resumption
     }
 
     /// Whether the watch began with a listing, and has not got beyond it.
@@ -407,8 +440,9 @@ impl Sources {
 /// The position that holds for all `shards` of a node.
 fn position_of(shards: &[Source]) -> Option<Position> {
     shards.iter().try_fold(shards.first()?.positions.delivered?, |lowest, source| {
-        let Position { disk, checkpoint, epoch } =
-            source.positions.delivered.filter(|it| it.disk == lowest.disk)?;
-        Some(Position { disk, checkpoint: checkpoint.min(lowest.checkpoint), epoch: epoch.min(lowest.epoch) })
+        let other = source.positions.delivered.filter(|it| it.has_disk_of(lowest))?;
+        // The checkpoint must stay with the start that has published it.
+        let earlier = std::cmp::min_by_key(lowest, other, |position| position.checkpoint);
+        Some(Position { epoch: other.epoch.min(lowest.epoch), ..earlier })
     })
 }

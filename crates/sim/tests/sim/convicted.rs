@@ -24,6 +24,7 @@ const BUGS: &[(&str, &str)] = &[
     ("dc-hints-full", "DropResetsLag"),
     ("dc-home", "HomeWithoutPull"),
     ("dc-lock", "RoundAtLocalLevel"),
+    ("dc-new-disk", "LocalAnswerWithoutPull"),
     ("dc-refused-write", "ForwardBeforeMayExist"),
     ("dc-remove", "ShrinkWithoutPull"),
     ("dc-replace-after", "AbsentByFarVotes"),
@@ -69,6 +70,7 @@ const BUGS: &[(&str, &str)] = &[
     ("watch-gap", "UnvouchedPositionTaken"),
     ("watch-late-write", "CursorIsTimestamp"),
     ("watch-move", "NewBucketNotListed"),
+    ("watch-new-copies", "HandoverIgnored"),
     ("watch-new-disk", "DiskIgnored"),
     ("watch-one-copy", "UnknownNodeFromNow"),
     ("watch-one-copy", "ReporterNotRead"),
@@ -77,8 +79,10 @@ const BUGS: &[(&str, &str)] = &[
     ("watch-purge", "FloorLostAtStart"),
     ("watch-purge-between-pages", "EarlierAnswerVouches"),
     ("watch-purge-then-move", "PullKeepsFloor"),
+    ("watch-refill", "ResumptionAwaitsMajority"),
     ("watch-slow-listing", "ReadBeforeAllListed"),
     ("watch-stuck", "OverflowIgnored"),
+    ("watch-volume-snapshots", "StartIgnored"),
     ("watch-writes-in-listing", "PositionOfLastPage"),
 ];
 
