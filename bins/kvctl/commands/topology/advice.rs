@@ -42,7 +42,9 @@ impl State {
         let mut cluster =
             Cluster::start_in_datacenters(1, spec, Membership::default(), datacenters, Default::default());
         cluster.run_for(Duration::from_secs(1));
-        down.iter().for_each(|k| cluster.kill(*k));
+        for k in down {
+            cluster.kill(*k);
+        }
         cluster.run_for(Duration::from_secs(1));
         State(cluster)
     }

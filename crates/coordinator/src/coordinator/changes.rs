@@ -26,7 +26,7 @@ impl Coordinator {
         self.changes.start(&mut Context { now, shared: &mut self.shared, out }, live, change, None);
     }
 
-    /// Starts the change of a client in a cluster with several data centres. Outside the home it is delegated.
+    /// Starts the change of a client of a node outside the home, or in a keyspace without one. It is delegated if possible.
     pub fn start_or_delegate(
         &mut self,
         now: Now,

@@ -67,7 +67,9 @@ impl Handovers {
         }
         let (moving, vouched) = (moving.clone(), Partitions::default());
         let mut handover = Handover { epoch, moving, vouched, asked_at: BTreeMap::new(), until: None };
-        sources.iter().for_each(|source| handover.note(source));
+        for source in sources {
+            handover.note(source);
+        }
         if self.0.len() == EPOCHS_MAX {
             self.0.pop_front();
         }

@@ -136,7 +136,7 @@ impl Requests {
             let local = self.delegated.take_local(change.origin);
             return self.coordinator.start_delegated(cx.now, cx.peers, (change, local), &mut self.effects);
         }
-        if cx.topology.current().has_datacenters() && !self.coordinator.may_start_direct(cx.now, &change) {
+        if is_outside_home(cx, &change) && !self.coordinator.may_start_direct(cx.now, &change) {
             return self.coordinator.start_or_delegate(cx.now, cx.peers, change, &mut self.effects);
         }
         self.arrived_changes.push(change);
@@ -244,6 +244,16 @@ impl Requests {
         };
         self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects);
     }
+}
+
+/// Whether the cluster has several data centres, and this node's is not the only one with voters for the key.
+#[inline]
+fn is_outside_home(cx: &Context, change: &ClientChange) -> bool {
+    let topology = cx.topology.current();
+    let homes =
+        || topology.keyspace(change.keyspace).map(|keyspace| keyspace.homes(change.token.partition()));
+    topology.has_datacenters()
+        && homes().is_some_and(|homes| homes != [topology.datacenter_of(cx.config.node); 2])
 }
 
 fn check_hints(cx: &mut Context, replica: &LocalReplica) -> Result<(), Refusal> {

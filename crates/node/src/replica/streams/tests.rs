@@ -380,7 +380,9 @@ fn a_disk_that_has_gone_back_knows_no_later_position_but_those_of_its_earlier_st
     let of_next_start = replica.checkpoint();
     drop(replica);
     io.paths().iter().for_each(|path| io.vanish(path));
-    snapshot.into_iter().for_each(|(bytes, path)| io.set_contents(&path, bytes));
+    for (bytes, path) in snapshot {
+        io.set_contents(&path, bytes);
+    }
     replica = Replica::open(io, 1);
     replica.store().finish_fetches().unwrap();
     let [.., last] = [(); 3].map(|()| replica.checkpoint());
