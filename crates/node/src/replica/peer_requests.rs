@@ -357,7 +357,7 @@ impl LocalReplica {
         let ballot = self.votes.newest_ballot(&mut self.storage, cx.clock, keyspace);
         // An older coordinator would never end the pause.
         if !cx.peers.links().is_older_than(truncation.0, PROTOCOL_PAUSE) {
-            self.votes.pauses.begin(cx.now.mono, truncation, keyspace, ballot);
+            self.votes.pauses().begin(cx.now.mono, truncation, keyspace, ballot);
         }
         newest_of(self.store(), cx.clock, keyspace).max(ballot)
     }
@@ -370,7 +370,7 @@ impl LocalReplica {
         keyspace: KeyspaceId,
         mark: TruncationMark,
     ) -> MarkArrival {
-        let paused_at = self.votes.pauses.end(cx.now.mono, truncation, keyspace);
+        let paused_at = self.votes.pauses().end(cx.now.mono, truncation, keyspace);
         let ballot =
             paused_at.unwrap_or_else(|| self.votes.newest_ballot(&mut self.storage, cx.clock, keyspace));
         mutant!(programs::MarkIgnoresRounds => return MarkArrival::InTime);

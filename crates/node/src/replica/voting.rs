@@ -68,7 +68,7 @@ pub(crate) struct Votes {
     /// The promises of the store that may be open, each with the time at which that is checked.
     watched: VecDeque<(Mono, OpenPromise)>,
     unapplied: Unapplied,
-    pub(super) pauses: Pauses,
+    pauses: Pauses,
 }
 
 /// What a vote needs of the replica, borrowed for one step.
@@ -319,6 +319,10 @@ impl Votes {
     ) -> Timestamp {
         self.store_promises(storage);
         newest_of(&storage.store, clock, keyspace.for_votes())
+    }
+
+    pub(super) fn pauses(&mut self) -> &mut Pauses {
+        &mut self.pauses
     }
 
     /// When [`Votes::store_promises`] is due.
