@@ -46,6 +46,7 @@ pub mod kernel;
 #[cfg(feature = "mutants")]
 pub mod mutants;
 pub mod observe;
+mod pairs;
 pub mod plan;
 pub mod random;
 mod released;

@@ -21,6 +21,7 @@ mod full_disks;
 mod full_memory;
 mod liveness;
 mod operator;
+mod pairs;
 mod processes;
 mod programs;
 mod quiesce;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::plan::Fault;
 use crate::run::{Ending, Report};
-use crate::sometimes;
+use crate::{pairs, sometimes};
 
 /// The sums of many runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -91,6 +91,11 @@ impl Sweep {
     /// Rare events ([`sometimes`]) that never happened in these runs.
     pub fn never_fired(&self) -> impl Iterator<Item = &'static str> + '_ {
         sometimes::names().filter(|name| self.count(name) == 0)
+    }
+
+    /// The pairs of features that no run has judged, although the manual makes no exception for them.
+    pub fn unjudged_pairs(&self) -> Vec<&'static str> {
+        pairs::all().map(|(_, name)| name).filter(|name| self.count(name) == 0).collect()
     }
 
     /// Adds another sweep.

@@ -95,6 +95,7 @@ const DATACENTER_STAGES: &[(&str, Stage)] = &[
     ("plan: programs", super::programs::requests),
     ("plan: levels", datacenters::levels),
     ("plan: cuts", datacenters::cuts),
+    ("plan: restores", super::restores::restores),
 ];
 
 /// The stages that follow all others in a plan with watchers.

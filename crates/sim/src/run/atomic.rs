@@ -165,6 +165,7 @@ impl AtomicKeys {
                 let has_quorum_puts = known.requests.iter().any(Recorded::may_move);
                 cx.add("key with changes and quorum puts checked", has_quorum_puts.into());
                 cx.count("key with changes checked");
+                cx.judges(key, &[crate::pairs::Feature::Rounds]);
             }
             for what in wrong {
                 cx.fail_key(key, what);

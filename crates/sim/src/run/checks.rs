@@ -14,7 +14,7 @@ use super::liveness::{LAST_KEYS, check_overwrites};
 use super::recorder::Key;
 use super::requests::{Intent, Op, READER, WRITER, value};
 use super::sessions::circumstances;
-use super::{Run, datacenters, full_disks, full_memory, watches};
+use super::{Run, datacenters, full_disks, full_memory, pairs, watches};
 use crate::cluster::{Capacity, KeyspaceSpec, ReadRepairPolicy};
 use crate::history::{Event, NodeEventKind, StateTime};
 use crate::plan::{ClientRequest, RequestKind};
@@ -79,6 +79,9 @@ impl Run<'_> {
         count_points(&mut self.cx);
         self.cx.check_history();
         self.check_recovery();
+        if !self.cx.plan.is_scenario() && self.cx.has_passed() {
+            pairs::count(&mut self.cx);
+        }
     }
 
     /// Restores a backup, or fills disks or memory and frees them again, if the plan says so and nothing has failed yet.

@@ -9,6 +9,7 @@ use quorate_types::{BucketId, Consistency, Mono, Record, Timestamp};
 use quorate_wire::{Request, RequestBody};
 
 use super::Tally;
+use super::pairs::{Judged, OF_PLAIN_KEYS};
 use super::recorder::{Key, Recorder};
 use super::report::Violation;
 use crate::check::check;
@@ -16,6 +17,7 @@ use crate::cluster::{Cluster, Topologies, counted_groups, node_id};
 use crate::history::{KeyName, NodeEventKind};
 use crate::kernel::TraceEvent;
 use crate::observe::{Observer, RunEvent};
+use crate::pairs::Feature;
 use crate::plan::Plan;
 
 pub(super) struct Context<'a> {
@@ -38,6 +40,7 @@ pub(super) struct Context<'a> {
 #[derive(Default)]
 pub(super) struct Findings {
     pub tally: Tally,
+    pub judged: Judged,
     pub violations: Vec<Violation>,
     /// The last events before the first violation, or before the restarts at the end.
     pub last_events: Vec<TraceEvent>,
@@ -200,6 +203,11 @@ impl<'a> Context<'a> {
         *self.findings.tally.entry(what).or_default() += times;
     }
 
+    /// Notes that the checks of `features` apply to a key. Call it only after all conditions that turn them off.
+    pub fn judges(&mut self, key: &Key, features: &[Feature]) {
+        self.findings.judged.entry(key.clone()).or_default().extend(features);
+    }
+
     /// Adds the counters of this incarnation of a replica to the tally.
     pub fn add_counters(&mut self, k: usize) {
         for (name, count) in self.cluster.counters(k) {
@@ -263,6 +271,7 @@ impl<'a> Context<'a> {
             what: violation.what.clone(),
         }));
         self.findings.checked = Some(report);
+        self.recorder.keys.clone().iter().for_each(|key| self.judges(key, OF_PLAIN_KEYS));
     }
 
     /// Reports an event of now to the observer.

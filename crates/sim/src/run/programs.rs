@@ -21,6 +21,7 @@ use super::recorder::Key;
 use crate::cluster::ClientResponse;
 use crate::interpreter::{PUSH, PUSH_AND_ABORT};
 use crate::observe::RunEvent;
+use crate::pairs::Feature;
 use crate::plan::ClientRequest;
 use crate::plan::ListProgram::{self, AbortedScript, Drain, Pop, Push};
 
@@ -118,9 +119,13 @@ impl Programs {
     /// Reads what is left of each list, and accounts for all elements.
     pub fn check(&self, cx: &mut Context<'_>) {
         for (key, list) in &self.lists {
+            if !list.pushed.is_empty() {
+                cx.judges(key, &[Feature::Messages]);
+            }
             if !keeps_changes(cx, key, 1) {
                 continue;
             }
+            cx.judges(key, &[Feature::Programs]);
             let (body, running) = (read(cx, key), cx.running().collect::<Vec<_>>());
             let left = running.into_iter().find_map(|by| match cx.cluster.call(by, body.clone()) {
                 ResponseBody::Read(outcome) => elements(&outcome),

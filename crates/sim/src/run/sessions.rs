@@ -9,10 +9,12 @@ use quorate_types::{CausalContext, Consistency, ReadOutcome, Version, WriteOutco
 use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
 use super::context::Context;
+use super::pairs::OF_PLAIN_KEYS;
 use super::recorder::Key;
 use crate::cluster::{ClientResponse, node_id};
 use crate::history::NodeEventKind;
 use crate::observe::RunEvent;
+use crate::pairs::Feature;
 use crate::plan::{ClientRequest, Expect, RequestKind, SessionRequest};
 use guarantees::{Circumstances, Ending, Operation};
 
@@ -131,6 +133,11 @@ impl Sessions {
     /// Checks all answers for a key.
     pub fn check(&self, cx: &mut Context<'_>, key: &Key, circumstances: &Circumstances) {
         let operations = &self.keys[key];
+        if circumstances.lost_disks == 0 {
+            cx.judges(key, OF_PLAIN_KEYS);
+            cx.judges(key, &[Feature::Sessions]);
+            cx.judges(key, circumstances.has_siblings.then_some(Feature::Siblings).as_slice());
+        }
         let unexpected: Vec<_> = operations.iter().filter_map(unexpected).collect();
         for what in guarantees::broken(operations, circumstances).into_iter().chain(unexpected) {
             cx.fail_key(key, what);

@@ -118,11 +118,21 @@ impl Watchers {
 
 /// The values of a key at ALL.
 pub(super) fn read(cx: &mut Context<'_>, key: &Key) -> Result<Vec<Sibling>, String> {
-    let (space, by) = (&cx.plan.cluster.keyspaces[key.space], cx.replicas_of(key)[0]);
+    read_by(cx, cx.replicas_of(key)[0], key, Duration::from_millis(200))
+}
+
+/// The same through node `by`, with this `pause` between two attempts.
+pub(super) fn read_by(
+    cx: &mut Context<'_>,
+    by: usize,
+    key: &Key,
+    pause: Duration,
+) -> Result<Vec<Sibling>, String> {
+    let space = &cx.plan.cluster.keyspaces[key.space];
     let (keyspace, key, level) = (space.id(), key.name.clone().into(), Some(Consistency::All));
     let get = RequestBody::CausalGet { keyspace, key, level, context: Box::default() };
     let is_success = |body: &ResponseBody| is_read(body) || matches!(body, ResponseBody::Siblings(_));
-    Ok(match repeat(&mut cx.cluster, by, &get, Duration::from_millis(200), is_success)? {
+    Ok(match repeat(&mut cx.cluster, by, &get, pause, is_success)? {
         ResponseBody::Siblings(siblings) => siblings.values,
         ResponseBody::Read(ReadOutcome::Found { record }) => Siblings::of(record.view()).values,
         _ => Vec::new(),

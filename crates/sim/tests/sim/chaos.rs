@@ -19,6 +19,8 @@ use crate::number;
 const SEEDS: u64 = 6;
 /// With so many seeds, every event happens that is not [`RARE`].
 const SEEDS_FOR_ALL_EVENTS: u64 = 70;
+/// With so many seeds of all kinds, every pair of features is judged.
+const SEEDS_FOR_ALL_PAIRS: u64 = 1_000;
 
 /// Runs those of `seeds` that no other thread has taken.
 fn sweep_from(next: &AtomicUsize, seeds: &[u64]) -> Sweep {
@@ -64,6 +66,9 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
     }
     assert!(sweep.bad.is_empty(), "{} of {count} seeds: {:?}", sweep.bad.len(), sweep.bad);
     assert!(sweep.undecided.is_empty(), "undecided: {:?}", sweep.undecided);
+    if count >= SEEDS_FOR_ALL_PAIRS && from < FIRST_CAPACITY_SEED && !only_datacenters && !only_watchers {
+        assert_eq!(sweep.unjudged_pairs(), [""; 0], "these never happened");
+    }
     if one.is_none() && count >= SEEDS_FOR_ALL_EVENTS {
         let needs_datacenters = |name| OF_DATACENTERS.contains(&name) || name == "data centre cut off";
         let is_expected = |name| {

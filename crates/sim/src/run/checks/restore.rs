@@ -1,28 +1,32 @@
 //! Backs up what a run has left, and restores it after a new node has joined and all keyspaces were truncated.
 //!
 //! The nodes that were no members at the backup start with their old disks, before or after the restored ones. Only replies are
-//! judged: every key has the value that it had at the backup, writes succeed again, and no old disk changes either.
+//! judged: every key has the values that it had at the backup, writes succeed again, and no old disk changes either.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{Consistency, ReadOutcome};
-use quorate_wire::{Admin, Capacity, Change, NodeSettings, RequestBody, ResponseBody};
+use quorate_types::Consistency;
+use quorate_wire::{Admin, Capacity, ClusterChange, NodeSettings, RequestBody};
 
 use crate::cluster::{Cluster, node_id};
+use crate::pairs::Feature;
 use crate::random::{Stream, Streams, pick};
 use crate::run::context::Context;
 use crate::run::recorder::Key;
-use crate::run::retry::{is_applied, is_read, is_written, repeat};
-use crate::run::watches::Watchers;
+use crate::run::retry::{is_applied, is_written, repeat};
+use crate::run::watches::{Watchers, read_by};
 
 /// The time between two attempts of a request.
 const PAUSE: Duration = Duration::from_millis(500);
 /// Longest virtual time until the restored nodes have compared their copies, with the smallest limits that plans have.
 const CATCH_UP_MAX: Duration = Duration::from_mins(5);
+/// Longer than all that follows the backup. A value that expires sooner is not judged.
+const RESTORE_MS_MAX: u64 = 1_800_000;
 
-/// Keys with their values; `None` if a key must have none.
-type Expected = Vec<(Key, Option<Bytes>)>;
+/// The values of a key, each with the time at which it expires.
+type Values = Vec<(Bytes, Option<u64>)>;
 
 pub(super) fn check(cx: &mut Context<'_>, watchers: &mut Watchers) {
     let failed = back_up_and_restore(cx, watchers).err();
@@ -33,18 +37,27 @@ pub(super) fn check(cx: &mut Context<'_>, watchers: &mut Watchers) {
 
 fn back_up_and_restore(cx: &mut Context<'_>, watchers: &mut Watchers) -> Result<(), String> {
     let streams = Streams::new(cx.plan.seed);
-    let (cluster, mut draw) = (&mut cx.cluster, streams.stream("restore", &[]));
-    let is_member = |k: &usize| cluster.topology().voters().contains(&node_id(*k));
+    let mut draw = streams.stream("restore", &[]);
+    let is_member = |k: &usize| cx.cluster.topology().voters().contains(&node_id(*k));
     let (members, mut others): (Vec<_>, Vec<_>) = (1..=cx.plan.cluster.nodes).partition(is_member);
-    let mut expected = vec![put(cluster, members[0], "before-the-backup")?];
-    for key in &cx.recorder.keys {
-        let (value, expires) = read(cluster, members[0], key)?;
-        expected.extend((!expires).then(|| (key.clone(), value)));
+    let mut expected = vec![put(cx, members[0], "before-the-backup")?];
+    let asked = cx.plan.steps.iter().filter_map(|step| step.act.request());
+    let keys: BTreeSet<Key> =
+        asked.map(|ask| cx.key(ask.space, &ask.key)).chain(cx.recorder.keys.clone()).collect();
+    let end_ms = cx.cluster.now().wall_ms + RESTORE_MS_MAX;
+    for key in keys {
+        let values = read(cx, members[0], &key)?;
+        if values.iter().all(|(_, expires_at_ms)| expires_at_ms.is_none_or(|at| at > end_ms)) {
+            cx.judges(&key, &[Feature::Restores]);
+            expected.push((key, values));
+        }
     }
+    let cluster = &mut cx.cluster;
     members.iter().try_for_each(|k| cluster.back_up(*k)).map_err(|why| format!("the backup fails: {why}"))?;
 
     others.push(join_and_truncate(cluster, members[0], streams)?);
-    expected.push((put(cluster, members[0], "after-the-backup")?.0, None));
+    expected.push((put(cx, members[0], "after-the-backup")?.0, Vec::new()));
+    let cluster = &mut cx.cluster;
     members.iter().chain(&others).for_each(|k| cluster.kill(*k));
     members
         .iter()
@@ -60,11 +73,11 @@ fn back_up_and_restore(cx: &mut Context<'_>, watchers: &mut Watchers) -> Result<
         .run_until("the copies are complete", CATCH_UP_MAX, is_complete)
         .map_err(|late| late.to_string())?;
     for &k in &members {
-        expected.push(put(cluster, k, &format!("after-the-restore-{k}"))?);
+        expected.push(put(cx, k, &format!("after-the-restore-{k}"))?);
     }
-    start(cluster, &late, &mut draw);
-    cluster.run_for(Duration::from_secs(2));
-    check_values(cluster, &members, expected)?;
+    start(&mut cx.cluster, &late, &mut draw);
+    cx.cluster.run_for(Duration::from_secs(2));
+    check_values(cx, &members, expected)?;
     watchers.check_after_restore(cx, members[0]);
     cx.count("backup restored");
     cx.add("old disk started before the restored ones", early.len() as u64);
@@ -76,7 +89,11 @@ fn join_and_truncate(cluster: &mut Cluster, by: usize, streams: Streams) -> Resu
     let new = cluster.start_spare(streams);
     let settings =
         NodeSettings { capacity: Some(Capacity::from(0.1)), ..NodeSettings::named(&format!("n{new}")) };
-    let add = Admin::Apply { id: u64::MAX, change: Change::Add(vec![settings]) };
+    let datacenter = cluster.topology().member(node_id(by)).filter(|_| cluster.topology().has_datacenters());
+    let add = Admin::apply(
+        u64::MAX,
+        ClusterChange::add(vec![settings], datacenter.map(|it| it.datacenter.as_str())),
+    );
     repeat(cluster, by, &RequestBody::Admin(Box::new(add)), PAUSE, is_applied)
         .map_err(|why| format!("the join {why}"))?;
     for space in cluster.spec().keyspaces.clone() {
@@ -106,9 +123,9 @@ fn start(cluster: &mut Cluster, nodes: &[usize], draw: &mut Stream) {
     }
 }
 
-fn check_values(cluster: &mut Cluster, members: &[usize], expected: Expected) -> Result<(), String> {
+fn check_values(cx: &mut Context<'_>, members: &[usize], expected: Vec<(Key, Values)>) -> Result<(), String> {
     for ((key, value), &by) in expected.into_iter().zip(members.iter().cycle()) {
-        let (found, _) = read(cluster, by, &key)?;
+        let found = read(cx, by, &key)?;
         if found != value {
             return Err(format!("a read of {key} through n{by} finds {found:?} instead of {value:?}"));
         }
@@ -117,18 +134,14 @@ fn check_values(cluster: &mut Cluster, members: &[usize], expected: Expected) ->
 }
 
 /// Writes a key at ALL with its name as the value.
-fn put(cluster: &mut Cluster, by: usize, name: &str) -> Result<(Key, Option<Bytes>), String> {
-    let body = cluster.put_request(name, name, Consistency::All).body;
-    repeat(cluster, by, &body, PAUSE, is_written).map_err(|why| format!("a put of {name} {why}"))?;
-    Ok((Key { space: 0, name: name.to_owned() }, Some(name.to_owned().into())))
+fn put(cx: &mut Context<'_>, by: usize, name: &str) -> Result<(Key, Values), String> {
+    let body = cx.cluster.put_request(name, name, Consistency::All).body;
+    repeat(&mut cx.cluster, by, &body, PAUSE, is_written).map_err(|why| format!("a put of {name} {why}"))?;
+    Ok((Key { space: 0, name: name.to_owned() }, vec![(name.to_owned().into(), None)]))
 }
 
-/// The value of `key` at ALL, and whether it expires.
-fn read(cluster: &mut Cluster, by: usize, key: &Key) -> Result<(Option<Bytes>, bool), String> {
-    let keyspace = cluster.spec().keyspaces[key.space].id();
-    let get = RequestBody::Get { keyspace, key: key.name.clone().into(), level: Some(Consistency::All) };
-    Ok(match repeat(cluster, by, &get, PAUSE, is_read).map_err(|why| format!("a read of {key} {why}"))? {
-        ResponseBody::Read(ReadOutcome::Found { record }) => (record.value, record.expiry.at_ms.is_some()),
-        _ => (None, false),
-    })
+/// The values of `key` at ALL.
+fn read(cx: &mut Context<'_>, by: usize, key: &Key) -> Result<Values, String> {
+    let values = read_by(cx, by, key, PAUSE).map_err(|why| format!("a read of {key} {why}"))?;
+    Ok(values.into_iter().map(|one| (one.value, one.expires_at_ms)).collect())
 }

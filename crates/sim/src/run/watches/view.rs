@@ -10,6 +10,7 @@ use quorate_wire::{ResetReason, WatchEvent, WatchFilter};
 use crate::cluster::{REPAIR_INTERVAL_MS, WATCH_BYTES_MAX, node_id};
 use crate::history::{NodeEventKind, Outcome};
 use crate::observe::RunEvent;
+use crate::pairs::Feature;
 use crate::plan::{Action, Change, Fault, WatchSpec};
 use crate::run::context::Context;
 use crate::run::datacenters::has_hidden_faults;
@@ -258,6 +259,7 @@ impl View {
             live(stored),
         );
         cx.count("key of a watcher checked");
+        cx.judges(key, &[Feature::Watches]);
         if watched != stored {
             let [watched, stored] =
                 [watched, stored].map(|all| all.iter().map(describe_value).collect::<Vec<_>>());
