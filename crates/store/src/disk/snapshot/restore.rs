@@ -18,7 +18,7 @@ use crate::disk::{Identity, Manifest, ensure_dir, lock, names, publish_topology,
 use crate::error::DiskError;
 
 const RESTORING: &str = "restoring";
-/// What a restore replaces beside identity and manifest. The node's snapshots stay where they are.
+/// What a restore replaces beside identity, manifest and starts. The node's snapshots stay where they are.
 pub const NODE_FILES: [&str; 5] = ["topology", "wal", "runs", "checkpoints", "hints"];
 /// The first segment of the new log stays empty.
 const SEGMENT_BYTES: u64 = 64 << 10;
@@ -131,7 +131,7 @@ impl Restore {
         let (io, dir) = (&*self.io, &self.dir);
         let found = names(io, dir)?;
         let has = |name: &&str| found.iter().any(|found| found == name);
-        let old: Vec<&str> = ["identity"].into_iter().chain(NODE_FILES).filter(has).collect();
+        let old: Vec<&str> = ["identity", "starts"].into_iter().chain(NODE_FILES).filter(has).collect();
         if old.is_empty() {
             return Ok(None);
         }
