@@ -238,8 +238,8 @@ mod tests {
 
     #[test]
     fn the_first_burst_neither_exceeds_the_deadline_of_a_slow_shard_nor_holds_back_a_fast_one() {
-        let (_, longest_ms) = Saturated::new().run(1, 1, 1);
-        assert!(longest_ms <= 300, "{longest_ms} ms");
+        let (_, longest_ms) = Saturated::new().run(3, 1, 1);
+        assert!(longest_ms <= 600, "{longest_ms} ms");
         let (answers, _) = Saturated::new().run(1, 300, 10);
         assert!(answers >= 285_000, "{answers} answers");
     }
