@@ -55,6 +55,7 @@ impl Run<'_> {
         self.cx.recorder.record_final_copies(&self.cx.cluster);
         self.check_watchers();
         self.expiries.read_all(&mut self.cx);
+        self.redis.read_all(&mut self.cx);
         for key in self.read_all() {
             self.cx.fail_key(&key, "reads at ALL fail after the faults".to_owned());
         }

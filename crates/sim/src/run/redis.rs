@@ -20,6 +20,7 @@ use self::connection::RedisConnection;
 use super::context::Context;
 use super::datacenters::{has_hidden_faults, time_of_first};
 use super::recorder::Key;
+use super::watches::read_by;
 use crate::cluster::{ClientResponse, ReadRepairPolicy, Tuning};
 use crate::cuts::Cut;
 use crate::history::NodeEventKind;
@@ -97,6 +98,18 @@ impl Redis {
             next_tick: Some(cx.now()),
             until: cx.after(clients.for_ms),
         });
+    }
+
+    /// Reads each key at ALL, so that read repair makes its copies equal.
+    pub fn read_all(&self, cx: &mut Context<'_>) {
+        const PAUSE: Duration = Duration::from_millis(100);
+        for key in self.names() {
+            let by = cx.running().next().expect("nodes run after the faults");
+            if let Err(why) = read_by(cx, by, key, PAUSE) {
+                cx.fail_key(key, format!("a read at ALL after the faults {why}"));
+            }
+            cx.cluster.run_for(PAUSE);
+        }
     }
 
     pub fn next_timer(&self) -> Option<Mono> {
