@@ -36,7 +36,9 @@ pub(super) fn count(cx: &mut Context<'_>) {
         };
         names.extend(pairs::all().filter(|(pair, _)| is_judged(pair)).map(|(_, name)| name));
     }
-    names.into_iter().for_each(|name| cx.count(name));
+    for name in names {
+        cx.count(name);
+    }
 }
 
 fn features_of_requests(cx: &Context<'_>) -> BTreeMap<Key, BTreeSet<Feature>> {
