@@ -97,7 +97,7 @@ impl Quorum {
         quorum
     }
 
-    /// What `member` is told to do if it is incomplete, in a read that tells the others `usual`.
+    /// What `member` must do if it is incomplete, in a read whose rule for the others is `usual`.
     #[inline]
     pub(crate) fn if_behind(&self, member: u8, usual: IfBehind) -> IfBehind {
         let is_local = self.spread.is_some_and(|spread| spread.is_local) && self.sets[0].contains(member);

@@ -63,7 +63,7 @@ impl Answers {
     }
 }
 
-/// What the replicas are told in the second phase.
+/// What the replicas receive in the second phase.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Order {
     pub(crate) id: u64,

@@ -1,7 +1,7 @@
 //! Pauses the promises of a keyspace between the two phases of a truncation, so that no round carries old data over its mark.
 //!
 //! For example, a round with ballot 12 reads a counter of 5, the mark 10 arrives, and the round writes 6. That is above the mark,
-//! and would stay. So a replica that has told a truncation its newest timestamp, ballots included, promises nothing until it has
+//! and would stay. So a replica that has sent a truncation its newest timestamp, ballots included, promises nothing until it has
 //! the mark. A round with a lower ballot may still end, because the mark hides its result.
 //!
 //! A pause also ends by itself, since its coordinator may have failed. Safety does not depend on that time: each replica reports
