@@ -174,11 +174,19 @@ fn a_client_that_reads_slowly_gets_all_its_replies() {
 
 #[test]
 fn a_client_that_shuts_its_sending_side_gets_all_its_replies_and_then_the_end() {
-    let cluster = Cluster::start(1, &format!("{ONE}[server]\nshards = 2\n[resp]\nconnections_max = 2\n"));
+    let cluster = Cluster::start(1, &format!("{ONE}[server]\nshards = 2\n[resp]\nconnections_max = 1\n"));
     let addr = cluster.resp_addr("n1");
+    // The only place is freed a moment after the end of the stream.
+    let connect = || {
+        let mut client = None;
+        poll("the place of the last client is free", || {
+            let (next, mut reply) = (client.insert(Client::new(addr)), [0; 7]);
+            next.0.write_all(b"PING\r\n").and_then(|()| next.0.read_exact(&mut reply)).is_ok()
+                && &reply == b"+PONG\r\n"
+        });
+        client.unwrap()
+    };
     let (mut sent, mut expected) = (String::new(), String::new());
-    // Two permits: a probing client may release its own a moment after its reply. Two leaked permits
-    // would block all clients.
     // More than may be under way at one time, and all behind each other's keys.
     for k in 0..3_000 {
         let key = k % 3;
@@ -188,16 +196,12 @@ fn a_client_that_shuts_its_sending_side_gets_all_its_replies_and_then_the_end() 
     for (sent, expected) in
         [(&*sent, &*expected), ("SET a 1\r\nGET", "+OK\r\n"), ("PING\r\n", "+PONG\r\n"), ("", "")]
     {
-        let mut client = Client::new(addr);
+        let mut client = connect();
         client.send(sent.as_bytes());
         client.0.shutdown(Shutdown::Write).unwrap();
         assert_eq!(client.rest(), expected);
-        poll("its place is free", || {
-            let mut next = Client::new(addr);
-            let _ = next.0.write_all(b"PING\r\nQUIT\r\n");
-            next.rest() == "+PONG\r\n+OK\r\n"
-        });
     }
+    connect();
 }
 
 #[test]
