@@ -1,6 +1,7 @@
 //! `cargo run --release -p quorate-sim --features mutants -- mutants [NAME…] [--ranges N] [--seeds N]`: searches for
 //! each planted bug in several ranges of seeds, and prints how many seeds it took, and the violation that showed it.
-//! With `--plan FILE` it runs only that plan, which helps to write a scenario for a bug.
+//! With `--plan FILE` it runs only that plan, which helps to write a scenario for a bug. Most searches use the basic plans of the
+//! seeds, and `--print-basic SEED` prints such a plan for `kvctl sim replay`.
 //!
 //! Exit code 0: all were found in every range; 1: not all; 2: invalid arguments.
 
@@ -11,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use quorate_sim::mutants::{Mutant, SEEDS_MAX, Search, search};
-use quorate_sim::plan::Plan;
+use quorate_sim::plan::{Plan, Shape};
 use quorate_sim::run::{run, silence_panics};
 
 /// The default number of ranges.
@@ -26,10 +27,12 @@ struct Args {
     ranges: u64,
     seeds_max: u64,
     plan: Option<Plan>,
+    seed_to_print: Option<u64>,
 }
 
 fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
-    let mut args = Args { mutants: Vec::new(), ranges: RANGES, seeds_max: SEEDS_MAX, plan: None };
+    let mut args =
+        Args { mutants: Vec::new(), ranges: RANGES, seeds_max: SEEDS_MAX, plan: None, seed_to_print: None };
     if words.next().as_deref() != Some("mutants") {
         return Err("the first argument must be `mutants`".to_owned());
     }
@@ -38,6 +41,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
         match word.as_str() {
             "--ranges" => args.ranges = number().ok_or("--ranges must be a number above 0")?,
             "--seeds" => args.seeds_max = number().ok_or("--seeds must be a number above 0")?,
+            "--print-basic" => args.seed_to_print = Some(number().ok_or("--print-basic needs a seed")?),
             "--plan" => args.plan = Some(read_plan(&words.next().ok_or("--plan needs a file")?)?),
             name => {
                 let known = Mutant::all().into_iter().find(|mutant| mutant.to_string() == name);
@@ -102,10 +106,16 @@ fn main() -> ExitCode {
     let args = match parse(std::env::args().skip(1)) {
         Ok(args) => args,
         Err(why) => {
-            eprintln!("{why}\nusage: mutants [NAME…] [--ranges N] [--seeds N] [--plan FILE]");
+            eprintln!(
+                "{why}\nusage: mutants [NAME…] [--ranges N] [--seeds N] [--plan FILE] [--print-basic SEED]"
+            );
             return ExitCode::from(2);
         }
     };
+    if let Some(seed) = args.seed_to_print {
+        print!("{}", Plan::draw_basic(seed, Shape::default()).to_toml());
+        return ExitCode::SUCCESS;
+    }
     silence_panics();
     if let Some(plan) = &args.plan {
         return if finds_all(plan, &args.mutants) { ExitCode::SUCCESS } else { ExitCode::FAILURE };

@@ -263,10 +263,15 @@ impl Process {
         self.shards.iter_mut().for_each(|shard| shard.set_memory_limits(limits));
     }
 
+    /// Whether no record waits for the log.
+    pub(crate) fn is_log_idle(&self) -> bool {
+        self.shards.iter().all(Shard::has_applied_log)
+    }
+
     /// Whether the stores have exactly what the log says.
     pub fn has_applied_log(&self) -> bool {
-        let is_applied = |shard: &Shard| shard.has_applied_log() && shard.counters().values_given_up == 0;
-        !self.log.has_failed() && self.shards.iter().all(is_applied)
+        let has_all_values = self.shards.iter().all(|shard| shard.counters().values_given_up == 0);
+        !self.log.has_failed() && self.is_log_idle() && has_all_values
     }
 
     /// The store to inspect for a partition, whether it is loaded or not.

@@ -152,7 +152,7 @@ impl Plan {
 
     /// The plan of a seed without data centres, watchers and Redis clients.
     #[cfg(feature = "mutants")]
-    pub(crate) fn draw_basic(seed: u64, shape: Shape) -> Plan {
+    pub fn draw_basic(seed: u64, shape: Shape) -> Plan {
         Plan::draw_stages(seed, shape, STAGES)
     }
 

@@ -289,7 +289,7 @@ impl Run<'_> {
             }
             // A purge that waits for its sync would be replayed, and its records would seem to be lost.
             let synced_by = self.cx.now() + SYNC_MAX;
-            while !self.cx.cluster.replica(k).running().has_applied_log() && self.cx.now() < synced_by {
+            while !self.cx.cluster.replica(k).running().is_log_idle() && self.cx.now() < synced_by {
                 self.run_for(Duration::from_millis(10));
             }
             self.cx.recorder.record_state(&self.cx.cluster, k, StateTime::BeforeStop);
