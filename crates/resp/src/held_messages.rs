@@ -17,6 +17,7 @@ use quorate_wire::Broadcast;
 
 /// The messages of one shard's connections that wait for the writes to one other data centre.
 #[derive(Debug, Default)]
+#[non_exhaustive]
 pub struct HeldMessages {
     /// By the time of their connection's last write, and then in the order of their arrival.
     waiting: BTreeMap<(Option<Mono>, u64), Broadcast>,

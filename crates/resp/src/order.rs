@@ -128,8 +128,13 @@ impl KeyOrder {
         unsent.push(next);
     }
 
-    /// Removes and returns the number of the next read that shares the request `number`.
+    /// Whether any read shares the request of another.
     #[inline]
+    pub(crate) fn has_sharing(&self) -> bool {
+        !self.shared.is_empty()
+    }
+
+    /// Removes and returns the number of the next read that shares the request `number`.
     pub(crate) fn next_sharing(&mut self, number: u64) -> Option<u64> {
         let at = self.shared.iter().position(|(sent, _)| *sent == number)?;
         self.shared.remove(at).map(|(_, read)| read)

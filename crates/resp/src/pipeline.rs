@@ -193,7 +193,15 @@ impl Pipeline {
 
     /// Continues the command that sent the request, and then those that share it.
     #[inline]
-    pub(crate) fn on_response(&mut self, mut response: Response, context: &Context, effects: &mut Effects) {
+    pub(crate) fn on_response(&mut self, response: Response, context: &Context, effects: &mut Effects) {
+        if self.order.has_sharing() {
+            return self.answer_all(response, context, effects);
+        }
+        self.answer(response, context, effects);
+    }
+
+    #[inline(never)]
+    fn answer_all(&mut self, mut response: Response, context: &Context, effects: &mut Effects) {
         let sent = response.number;
         while let Some(number) = self.order.next_sharing(sent) {
             self.answer(response.clone(), context, effects);
@@ -202,7 +210,8 @@ impl Pipeline {
         self.answer(response, context, effects);
     }
 
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "a call copies the response once more")]
     fn answer(&mut self, response: Response, context: &Context, effects: &mut Effects) {
         if self.reply_at_once(&response, context, effects).is_none() {
             self.keep_response(response, context, effects);
@@ -212,7 +221,8 @@ impl Pipeline {
     }
 
     /// Finishes the oldest command if it is a `GET` or `SET` that has succeeded, so that the response need not be kept.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "it has two callers, of which only one is hot")]
     fn reply_at_once(&mut self, response: &Response, context: &Context, effects: &mut Effects) -> Option<()> {
         let (position, limits) = (self.pending.oldest()?.0, &context.settings.limits);
         let PendingCommand { proto, muted: false, work: Work::One(one) } = self.pending.at(position)? else {

@@ -14,6 +14,7 @@ const KEPT_MIN: Duration = Duration::from_secs(1);
 
 /// The time up to which deletions may have been purged anywhere in the cluster. All connections of a node share it.
 #[derive(Debug, Default)]
+#[non_exhaustive]
 pub struct PurgeHorizon(AtomicU64);
 
 impl PurgeHorizon {

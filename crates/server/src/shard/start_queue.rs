@@ -172,11 +172,17 @@ impl StartQueue {
         self.budget.start(weight);
         self.reads += usize::from(is_read(origin));
         if weight > 1 {
-            // A duplicate has the number of its original. The first of them to end releases the bytes of both.
-            *self.large.entry((origin.connection, origin.number)).or_default() += weight - 1;
+            self.note_large(origin, weight);
         }
     }
 
+    #[inline(never)]
+    fn note_large(&mut self, origin: &Origin, weight: u32) {
+        // A duplicate has the number of its original. The first of them to end releases the bytes of both.
+        *self.large.entry((origin.connection, origin.number)).or_default() += weight - 1;
+    }
+
+    #[inline(never)]
     fn try_start_extra(&mut self, origin: &Origin) -> bool {
         let may_start = !self.queues.contains_key(&origin.connection)
             && !self.extra.contains_key(&origin.connection)
@@ -193,14 +199,20 @@ impl StartQueue {
         if !takes_budget(origin) {
             return;
         }
-        if !self.extra.is_empty() && self.extra.get(&origin.connection) == Some(&origin.number) {
-            self.extra.remove(&origin.connection);
-            return;
-        }
-        let more =
-            if self.large.is_empty() { None } else { self.large.remove(&(origin.connection, origin.number)) };
+        let are_all_small = self.extra.is_empty() && self.large.is_empty();
+        let Some(weight) = (if are_all_small { Some(1) } else { self.take_weight(origin) }) else { return };
         self.reads -= usize::from(is_read(origin));
-        self.budget.finish(1 + more.unwrap_or(0), origin.tag.elapsed_ns(self.now));
+        self.budget.finish(weight, origin.tag.elapsed_ns(self.now));
+    }
+
+    /// Forgets a started request, and returns its weight. `None`: it was started beside the budget.
+    #[inline(never)]
+    fn take_weight(&mut self, origin: &Origin) -> Option<u32> {
+        if self.extra.get(&origin.connection) == Some(&origin.number) {
+            self.extra.remove(&origin.connection);
+            return None;
+        }
+        Some(1 + self.large.remove(&(origin.connection, origin.number)).unwrap_or(0))
     }
 
     /// Lets a request wait, or refuses it.

@@ -311,7 +311,8 @@ impl ShardLoop {
     }
 
     /// Only HTTP requests have a trace. They go to the shard of their key at once and never cross.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "a call copies the request once more")]
     fn start(&mut self, now: Now, origin: Origin, request: Request, trace: Option<Trace>) {
         match owner(&request.body, &self.state) {
             Some(shard) if shard == self.index => {
