@@ -23,8 +23,9 @@ use quorate_wire::{Command, RequestBody};
 
 /// The smallest limit, and the weight of the largest request.
 const LIMIT_MIN: u32 = 64;
-/// The limit is at least this while no request has to wait. Even a slow shard finishes that much within a deadline.
-const LIMIT_INITIAL: u32 = 256;
+/// The limits of a node's shards add up to at least this while no request has to wait. The shards share the disk and the links, and
+/// even slow ones finish that much within a deadline.
+const NODE_LIMIT_INITIAL: usize = 256;
 /// The limit is at most this many times the work that was last seen in progress.
 const GROWTH_MAX: u32 = 4;
 /// How long requests may wait in queues, unless the base latency is longer.
@@ -36,12 +37,16 @@ const BYTES_PER_REQUEST: usize = 4 << 10;
 
 /// The work that a shard has started for clients, and its limit. Work is measured in small requests ([`Budget::weight`]).
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Budget {
     started: u32,
     limit: u32,
+    limit_initial: u32,
     limit_max: u32,
     target_max: Duration,
     base_latency: Duration,
+    /// Half of [`Budget::target`], kept because each answer is compared with it.
+    quick_ns: u64,
     interval: Interval,
 }
 
@@ -59,18 +64,23 @@ struct Interval {
 }
 
 impl Budget {
-    /// The budget of a shard that refuses more than `requests_max` requests, and gives each at most `deadline`.
-    pub fn new(requests_max: usize, deadline: Duration) -> Budget {
+    /// The budget of one of a node's `shards`, which refuses more than `requests_max` requests, and gives each at most `deadline`.
+    pub fn new(requests_max: usize, deadline: Duration, shards: usize) -> Budget {
         // The other half is for requests from other shards, which don't spread evenly.
         let limit_max = u32::try_from(requests_max.div_ceil(2)).unwrap_or(u32::MAX);
-        Budget {
+        let limit_initial = (NODE_LIMIT_INITIAL.div_ceil(shards.max(1)) as u32).max(LIMIT_MIN);
+        let mut budget = Budget {
             started: 0,
-            limit: LIMIT_INITIAL.min(limit_max),
+            limit: limit_initial.min(limit_max),
+            limit_initial,
             limit_max,
             target_max: deadline / 2,
             base_latency: Duration::ZERO,
+            quick_ns: 0,
             interval: Interval::default(),
-        }
+        };
+        budget.set_base_latency(Duration::ZERO);
+        budget
     }
 
     /// The work of a request with values of `bytes`.
@@ -85,6 +95,15 @@ impl Budget {
         match body {
             RequestBody::Put { value, .. } => value.len(),
             RequestBody::CausalWrite { value: Some(value), .. } => value.len(),
+            RequestBody::Change { .. } | RequestBody::Program { .. } => Budget::bytes_of_commands(body),
+            _ => 0,
+        }
+    }
+
+    /// Kept apart, so that [`Budget::bytes_of`] is small enough to be inlined.
+    #[inline(never)]
+    fn bytes_of_commands(body: &RequestBody) -> usize {
+        match body {
             RequestBody::Change { commands, .. } => commands.iter().map(Command::bytes).sum(),
             RequestBody::Program { program, .. } => program.bytes(),
             _ => 0,
@@ -115,7 +134,7 @@ impl Budget {
     pub fn finish(&mut self, weight: u32, latency_ns: u64) {
         assert!(self.started >= weight, "work of {weight} has ended, but only {} had started", self.started);
         // A limit that is not used says nothing about the capacity.
-        if 2 * self.interval.peak > self.limit && u128::from(latency_ns) <= self.target().as_nanos() / 2 {
+        if 2 * self.interval.peak > self.limit && latency_ns <= self.quick_ns {
             self.limit = self.limit.saturating_add(weight).min(self.limit_max);
         }
         self.started -= weight;
@@ -157,18 +176,22 @@ impl Budget {
         }
         // Later requests may be much slower than those that were measured.
         wanted = wanted.min(peak.saturating_mul(GROWTH_MAX));
-        let least = if has_made_wait { LIMIT_MIN } else { LIMIT_INITIAL };
+        let least = if has_made_wait { LIMIT_MIN } else { self.limit_initial };
         self.limit = wanted.max(least).min(self.limit_max);
     }
 
     /// The latency that the limit aims at.
-    #[inline]
     fn target(&self) -> Duration {
         (self.base_latency + self.base_latency.max(QUEUEING_TARGET)).min(self.target_max)
     }
 
+    fn set_base_latency(&mut self, latency: Duration) {
+        self.base_latency = latency;
+        self.quick_ns = u64::try_from(self.target().as_nanos() / 2).unwrap_or(u64::MAX);
+    }
+
     fn learn_base_latency(&mut self, latency: Duration, peak: u32) {
-        self.base_latency = if peak < 2 * LIMIT_MIN {
+        let base_latency = if peak < 2 * LIMIT_MIN {
             // So little forms no queue. If the base latency has grown, the limit falls until it gets here, and then recovers.
             latency
         } else if latency < self.base_latency / 2 {
@@ -177,6 +200,7 @@ impl Budget {
         } else {
             self.base_latency.min(latency)
         };
+        self.set_base_latency(base_latency);
     }
 }
 
@@ -196,7 +220,7 @@ mod tests {
 
     impl Saturated {
         fn new() -> Saturated {
-            let budget = Budget::new(16_384, Duration::from_secs(2));
+            let budget = Budget::new(16_384, Duration::from_secs(2), 1);
             Saturated { budget, now_ms: 0, started: VecDeque::new() }
         }
 
@@ -245,6 +269,12 @@ mod tests {
     }
 
     #[test]
+    fn the_shards_of_a_node_share_its_initial_limit() {
+        let limit = |shards| Budget::new(16_384, Duration::from_secs(2), shards).limit();
+        assert_eq!([1, 2, 4, 16].map(limit), [256, 128, 64, 64]);
+    }
+
+    #[test]
     fn the_queue_is_short_again_after_a_time_with_a_slow_disk() {
         let mut shard = Saturated::new();
         shard.run(10, 100, 400);
@@ -259,12 +289,12 @@ mod tests {
         for per_ms in [1, 200] {
             let mut shard = Saturated::new();
             shard.run(3, per_ms, 1);
-            assert_ne!(shard.budget.limit(), LIMIT_INITIAL);
+            assert_ne!(shard.budget.limit(), NODE_LIMIT_INITIAL as u32);
             shard.budget.finish(shard.started.len() as u32, 0);
             for second in [4, 5] {
                 shard.budget.on_time(Mono(second * 1_000_000_000));
             }
-            assert_eq!(shard.budget.limit(), LIMIT_INITIAL);
+            assert_eq!(shard.budget.limit(), NODE_LIMIT_INITIAL as u32);
         }
     }
 

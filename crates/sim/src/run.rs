@@ -171,7 +171,10 @@ impl<'a> Run<'a> {
                     self.relays.enqueue(request);
                     self.advance_relays();
                 }
-                Action::Change { by, what } => self.operator.change(&mut self.cx, *by, what),
+                Action::Change { by, what } => {
+                    self.bursts.on_change(what);
+                    self.operator.change(&mut self.cx, *by, what);
+                }
                 Action::Session(request) => self.sessions.request(&mut self.cx, request),
                 Action::Watch { watcher, what } => self.watchers.act(&mut self.cx, *watcher, what),
                 Action::Redis(clients) => self.redis.begin(&mut self.cx, clients),

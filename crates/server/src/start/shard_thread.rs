@@ -71,7 +71,7 @@ impl ShardThread {
         let listeners = config.nodes.iter().flat_map(|node| &node.resp_addr.0);
         let levels: Vec<_> = listeners.map(|listener| (listener.read, listener.write)).collect();
         let (limits, shards) = (&config.limits, state.inboxes.len());
-        let budget = Budget::new(limits.requests_max.div_ceil(shards), limits.request_deadline);
+        let budget = Budget::new(limits.requests_max.div_ceil(shards), limits.request_deadline, shards);
         ShardLoop {
             index,
             log: ShardLog::new(&state, index),

@@ -24,7 +24,7 @@ use super::context::Context;
 use super::programs::push_script;
 use crate::cluster::{ClientResponse, node_id, put_body};
 use crate::observe::RunEvent;
-use crate::plan::{Burst, BurstKind, Fault};
+use crate::plan::{Burst, BurstKind, Change, Fault};
 
 /// The beginning of the keys of bursts, which are not in the history.
 pub(super) const BURST_KEYS: &str = "burst:";
@@ -39,8 +39,9 @@ const MEASURING: Duration = Duration::from_millis(500);
 /// The time over which successes are counted.
 const WINDOW: Duration = Duration::from_secs(1);
 const REST: Duration = Duration::from_secs(5);
-/// The cluster counts as healthy this long after the end of a fault.
-const RECOVERY: Duration = Duration::from_secs(5);
+/// The cluster counts as healthy this long after the end of a fault. Hints that were sent into a cut are sent again after five
+/// seconds, and their delivery takes a part of the capacity.
+const RECOVERY: Duration = Duration::from_secs(10);
 
 /// The bursts of a run, one after the other.
 #[derive(Default)]
@@ -49,6 +50,8 @@ pub(super) struct Bursts {
     running: Option<Running>,
     /// B1 to B3 hold only from this time on.
     healthy_from: Mono,
+    /// Whether a change may have lowered the capacity itself, by fewer members or more copies.
+    is_resized: bool,
     last_key: u64,
 }
 
@@ -69,6 +72,8 @@ struct Running {
     in_window: Replies,
     /// Successes in a second.
     capacity: u64,
+    /// The rate below which B1 is violated.
+    rate_min: u64,
     /// How often nodes had declared a peer down when it began.
     peers_down: u64,
     shards: Vec<ShardClients>,
@@ -125,6 +130,10 @@ impl Bursts {
         self.healthy_from = self.healthy_from.max(healthy_from);
     }
 
+    pub fn on_change(&mut self, change: &Change) {
+        self.is_resized |= matches!(change, Change::Remove { .. } | Change::Alter { n: Some(_), .. });
+    }
+
     pub fn next_timer(&self) -> Option<Mono> {
         self.running.as_ref().map(|running| running.in_window.since + WINDOW)
     }
@@ -145,6 +154,8 @@ impl Bursts {
         }
         let Some(running) = &mut self.running else { return };
         running.give_up_unanswered(cx);
+        // Three copies instead of one are three times the writes, and they turn each increment into a round of two phases.
+        running.rate_min = running.capacity.div_ceil(if self.is_resized { 2 * 6 } else { 2 });
         if running.advance(cx, self.healthy_from) {
             running.start_requests(cx, &mut self.last_key);
         } else {
@@ -167,7 +178,8 @@ impl Replies {
 impl Running {
     fn new(cx: &Context<'_>, burst: Burst) -> Running {
         let nodes = cx.nodes().filter(|node| burst.by.is_empty() || burst.by.contains(node));
-        let of_node = |node| (0..cx.cluster.shards(node)).map(move |shard| ShardClients::new(node, shard));
+        let of_node =
+            |node| (0..cx.cluster.shards(node)).map(move |shard| ShardClients::new(cx, node, shard));
         Running {
             shards: nodes.flat_map(of_node).collect(),
             burst,
@@ -176,6 +188,7 @@ impl Running {
             in_phase: Replies::since(cx.now()),
             in_window: Replies::since(cx.now()),
             capacity: 0,
+            rate_min: 0,
             peers_down: peers_down(cx),
             started: BTreeMap::new(),
         }
@@ -228,7 +241,7 @@ impl Running {
     }
 
     fn check_rate(&self, cx: &mut Context<'_>, rate: u64, when: &str) {
-        if 2 * rate < self.capacity {
+        if rate < self.rate_min {
             let capacity = self.capacity;
             cx.fail(format!(
                 "{when} a burst, {rate} requests a second succeed, of {capacity} before it (B1)"
@@ -333,8 +346,9 @@ impl Running {
 }
 
 impl ShardClients {
-    fn new(node: usize, shard: usize) -> ShardClients {
-        let budget = Budget::new(CoordinatorConfig::new(node_id(node)).requests_max, TIME_LEFT);
+    fn new(cx: &Context<'_>, node: usize, shard: usize) -> ShardClients {
+        let requests_max = CoordinatorConfig::new(node_id(node)).requests_max;
+        let budget = Budget::new(requests_max, TIME_LEFT, cx.cluster.shards(node));
         ShardClients { node, shard, waiting: 0, started: 0, budget }
     }
 

@@ -7,7 +7,7 @@ use super::*;
 
 /// A queue whose budget is `limit` small requests.
 fn queue(limit: usize) -> StartQueue {
-    StartQueue::new(Budget::new(2 * limit, Duration::from_secs(2)), usize::MAX, 1 << 20)
+    StartQueue::new(Budget::new(2 * limit, Duration::from_secs(2), 1), usize::MAX, 1 << 20)
 }
 
 fn at(ms: u64) -> Mono {
@@ -135,7 +135,7 @@ fn the_time_that_a_request_has_waited_counts_for_its_deadline_unless_it_is_from_
 
 #[test]
 fn no_more_reads_start_than_the_memory_has_room_for() {
-    let mut queue = StartQueue::new(Budget::new(2_000, Duration::from_secs(2)), 2, 1 << 20);
+    let mut queue = StartQueue::new(Budget::new(2_000, Duration::from_secs(2), 1), 2, 1 << 20);
     let mut started = Vec::new();
     for (connection, number) in (1..=10).flat_map(|connection| [(connection, 0), (connection, 1)]) {
         let mut get = put(redis(connection), number, 0, at(0));
