@@ -97,6 +97,8 @@ pub(crate) struct StartQueue {
     waiting_bytes: usize,
     waiting_bytes_max: usize,
     overdue_check: Option<Mono>,
+    /// Whether the last tick left requests waiting although there was room for them.
+    is_room_unused: bool,
 }
 
 impl StartQueue {
@@ -114,6 +116,7 @@ impl StartQueue {
             waiting_bytes: 0,
             waiting_bytes_max,
             overdue_check: None,
+            is_room_unused: false,
         }
     }
 
@@ -140,6 +143,19 @@ impl StartQueue {
     #[inline]
     fn has_room(&self) -> bool {
         self.budget.has_room() && self.reads < self.reads_max
+    }
+
+    /// The tick has started as many waiting requests as it will.
+    pub(crate) fn end_tick(&mut self) {
+        self.is_room_unused = self.is_due();
+    }
+
+    /// What a request that has to wait counts for the limit of a tick.
+    ///
+    /// While the budget is full it counts nothing, so the tick goes on to the messages of peers behind it. Otherwise a tick adds
+    /// half as many as it starts. The queue then empties, and later requests avoid the copies that it costs.
+    pub(crate) fn cost_of_waiting(&self) -> usize {
+        if self.is_room_unused { 2 } else { 0 }
     }
 
     /// When [`StartQueue::take_overdue`] must be called.

@@ -80,6 +80,7 @@ impl ShardLoop {
             };
             self.start(now, origin, request, trace.map(|trace| *trace));
         }
+        self.start_queue.end_tick();
         self.redis.set_share(self.start_queue.share());
     }
 
@@ -279,8 +280,7 @@ impl ShardLoop {
         taken
     }
 
-    /// Starts a request, or lets it wait. Returns what it counts for the limit of a tick: one that waits costs almost nothing,
-    /// so the tick goes on to the messages of peers behind it.
+    /// Starts a request, or lets it wait. Returns what it counts for the limit of a tick.
     fn on_request(
         &mut self,
         now: Now,
@@ -296,7 +296,7 @@ impl ShardLoop {
             self.start(now, origin, request, trace);
         } else {
             self.wait_for_turn(now, Waiting { origin, request, trace: trace.map(Box::new) });
-            return 0;
+            return self.start_queue.cost_of_waiting();
         }
         1
     }

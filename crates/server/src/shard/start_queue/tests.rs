@@ -167,3 +167,17 @@ fn the_requests_of_a_closed_connection_never_start() {
     started.iter().flatten().for_each(|origin| queue.finish(origin));
     assert_eq!(serve(&mut queue, |connection| connection != redis(1)), [(redis(2), 1)]);
 }
+
+#[test]
+fn waiting_requests_end_a_tick_only_while_the_budget_has_room() {
+    let mut queue = queue(4);
+    let started = offer(&mut queue, redis(1), 10, at(0));
+    queue.end_tick();
+    assert_eq!(queue.cost_of_waiting(), 0, "the messages of peers must be reached");
+    queue.finish(&started[0]);
+    queue.end_tick();
+    assert_eq!(queue.cost_of_waiting(), 2, "the queue must get shorter");
+    assert_eq!(serve(&mut queue, |_| true).len(), 10 - started.len());
+    queue.end_tick();
+    assert_eq!(queue.cost_of_waiting(), 0);
+}
