@@ -24,6 +24,10 @@ const DOWN: u64 = UP * 99;
 
 /// Answers after which all estimates are reset.
 const MEMORY: u32 = 16_384;
+/// With few reads they are reset after this time, so that what was measured in a burst does not send all reads to one replica.
+const MEMORY_TIME: Duration = Duration::from_secs(4);
+/// That waits for so many answers, so that few reads try a slow replica again.
+const MEMORY_MIN: u32 = 256;
 
 /// The shortest time without an answer after which a replica is silent. A read and its repair may each wait this long,
 /// and stay below 100 ms together.
@@ -37,7 +41,9 @@ const LONG_ROUND_TRIP_MIN: Duration = Duration::from_millis(5);
 #[derive(Debug, Default)]
 pub(crate) struct Latencies {
     replicas: BTreeMap<NodeId, Estimate>,
+    /// The answers since the last reset, and its time.
     answers: u32,
+    reset_at: Mono,
     /// The silent replicas, each with the time of the request that it has not answered.
     silent: BTreeMap<NodeId, Mono>,
     /// The round trips of pings to distant nodes.
@@ -91,8 +97,8 @@ impl Latencies {
 
     fn update(&mut self, now: Mono, node: NodeId, elapsed: Duration) -> &mut Estimate {
         self.answers += 1;
-        if self.answers >= MEMORY {
-            self.answers = 0;
+        if self.answers >= MEMORY || (self.answers >= MEMORY_MIN && now >= self.reset_at + MEMORY_TIME) {
+            (self.answers, self.reset_at) = (0, now);
             self.replicas.clear();
         }
         self.silent.remove(&node);
@@ -197,5 +203,18 @@ mod tests {
         (1..MEMORY).for_each(|_| latencies.record(Mono(0), NodeId(2), Duration::from_micros(50)));
         assert_eq!(latencies.p99(NodeId(1)), None);
         assert!(latencies.p99(NodeId(2)) < Some(Duration::from_micros(101)));
+    }
+
+    #[test]
+    fn the_estimates_of_a_burst_are_forgotten_after_a_few_later_reads() {
+        let (mut latencies, later) = (Latencies::default(), Mono(0) + MEMORY_TIME);
+        for node in [NodeId(1), NodeId(2)] {
+            latencies.record(Mono(0), node, Duration::from_millis(60));
+        }
+        latencies.record(later, NodeId(2), Duration::from_millis(1));
+        assert!(latencies.p99(NodeId(1)).is_some(), "a single read does not try a slow replica again");
+        (0..MEMORY_MIN).for_each(|_| latencies.record(later, NodeId(2), Duration::from_millis(1)));
+        assert_eq!(latencies.p99(NodeId(1)), None);
+        assert!(latencies.p99(NodeId(2)) <= Some(Duration::from_millis(2)));
     }
 }
