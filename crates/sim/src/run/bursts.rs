@@ -39,9 +39,10 @@ const MEASURING: Duration = Duration::from_millis(500);
 /// The time over which successes are counted.
 const WINDOW: Duration = Duration::from_secs(1);
 const REST: Duration = Duration::from_secs(5);
-/// The cluster counts as healthy this long after the end of a fault. Hints that were sent into a cut are sent again after five
-/// seconds, and their delivery takes a part of the capacity.
-const RECOVERY: Duration = Duration::from_secs(10);
+/// The cluster counts as healthy this long after the end of a fault.
+const RECOVERY: Duration = Duration::from_secs(5);
+/// For so much longer, hints and anti-entropy may take a part of the capacity, to deliver what replicas have missed.
+const CATCHING_UP: Duration = Duration::from_secs(15);
 
 /// The bursts of a run, one after the other.
 #[derive(Default)]
@@ -229,10 +230,14 @@ impl Running {
             Phase::Resting if healthy_from == Mono(u64::MAX) => return false,
             Phase::Resting if lasted >= REST && now >= healthy_from => Phase::MeasuringAgain,
             Phase::MeasuringAgain if lasted >= MEASURING => {
-                if healthy_from <= self.in_phase.since {
+                let may_catch_up = healthy_from > Mono(0) && now < healthy_from + CATCHING_UP;
+                if healthy_from > self.in_phase.since {
+                    return false;
+                } else if !may_catch_up || self.in_phase.failures > 0 || self.has_its_capacity(cx) {
                     self.check_recovery(cx);
+                    return false;
                 }
-                return false;
+                Phase::Resting
             }
             _ => return true,
         };
@@ -261,13 +266,18 @@ impl Running {
         }
     }
 
-    /// B2. A change of members changes the capacity too.
+    /// A change of members changes the capacity too.
+    fn has_its_capacity(&self, cx: &Context<'_>) -> bool {
+        5 * self.in_phase.per_second(cx.now()) >= 4 * self.capacity || cx.plan.has_changes()
+    }
+
+    /// B2.
     fn check_recovery(&self, cx: &mut Context<'_>) {
         cx.count("recovery from a burst checked");
         let (rate, capacity) = (self.in_phase.per_second(cx.now()), self.capacity);
         if let Some(failure) = &self.in_phase.last_failure {
             cx.fail(format!("after a burst, requests still fail: {failure:?} (B2)"));
-        } else if 5 * rate < 4 * capacity && !cx.plan.has_changes() {
+        } else if !self.has_its_capacity(cx) {
             cx.fail(format!("after a burst, {rate} requests a second succeed, of {capacity} before it (B2)"));
         }
     }
