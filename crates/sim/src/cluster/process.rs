@@ -263,6 +263,11 @@ impl Process {
         self.shards.iter_mut().for_each(|shard| shard.set_memory_limits(limits));
     }
 
+    /// Whether it has yet to pull some partition onto a new or outdated disk.
+    pub(crate) fn is_refilling(&self) -> bool {
+        self.shards.iter().any(|shard| shard.incomplete_partitions().next().is_some())
+    }
+
     /// Whether no record waits for the log.
     pub(crate) fn is_log_idle(&self) -> bool {
         self.shards.iter().all(Shard::has_applied_log)

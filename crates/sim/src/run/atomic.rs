@@ -15,7 +15,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_checker::atomic::{Action, Answer, OPERATIONS_MAX, Operation, is_linearizable};
-use quorate_types::{Consistency, Mono, ReadOutcome, ReadRepairPolicy, Receipt, Version, WriteOutcome};
+use quorate_types::{
+    Consistency, Mono, ReadOutcome, ReadRepairPolicy, Receipt, TruncationMark, Version, WriteOutcome,
+};
 use quorate_wire::{
     Changed, Command, CommandResult, Condition, ExpiryRequest, RequestBody, Response, ResponseBody, SENT_ONCE,
 };
@@ -262,10 +264,10 @@ impl AtomicKey {
         None
     }
 
-    /// A key without a record may have had a tombstone that is purged.
+    /// A key without a record may have had a tombstone that is purged. So may one that has only the tombstone of a truncation.
     fn interleaved(&self) -> Option<String> {
         self.links.iter().find_map(|&(base, version)| {
-            let base = base?;
+            let base = base.filter(|base| *base != TruncationMark(base.timestamp).version())?;
             let (_, other) = self.links.iter().find(|(_, other)| base < *other && *other < version)?;
             Some(format!("the change {version} was computed from {base}, though {other} came between"))
         })

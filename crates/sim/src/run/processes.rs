@@ -12,6 +12,9 @@ use crate::history::NodeEventKind;
 use crate::observe::RunEvent;
 use crate::plan::{Fault, Restart};
 
+/// The name under which a run counts the nodes that stop while the disk of another one is incomplete.
+pub(super) const FAILURE_DURING_REFILL: &str = "failure during a refill";
+
 /// How long after a failed start a replica is started again.
 const RETRY_START_AFTER: Duration = Duration::from_millis(100);
 
@@ -83,6 +86,9 @@ impl Processes {
 
     /// Stops node `k` with a power cut, or else by killing its process.
     fn stop(&mut self, cx: &mut Context<'_>, k: usize, how: NodeEventKind) {
+        if cx.running().any(|other| other != k && cx.cluster.replica(other).running().is_refilling()) {
+            cx.count(FAILURE_DURING_REFILL);
+        }
         self.disks.before_stop(cx, k);
         if how == NodeEventKind::PowerCut {
             cx.cluster.cut_power(k);

@@ -14,6 +14,7 @@ use crate::pairs::Feature;
 use crate::plan::{Action, Change, Fault, WatchSpec};
 use crate::run::context::Context;
 use crate::run::datacenters::has_hidden_faults;
+use crate::run::processes::FAILURE_DURING_REFILL;
 use crate::run::recorder::Key;
 use crate::run::sessions::circumstances;
 
@@ -197,7 +198,7 @@ impl View {
         let (plan, any_key) = (&cx.plan, Key { space: self.space, name: "any".to_owned() });
         let is_near = |k: &usize| plan.datacenters.of(*k) == plan.datacenters.of(by);
         // Some replica must keep its history while the others restart, catch up or move.
-        let disturbed = if plan.may_disturb_two_replicas() { 2 } else { 1 };
+        let disturbed = 1 + failures_during_refills(cx).max(plan.may_disturb_two_replicas().into());
         let mut groups = cx.groups_ever_counted(&any_key, Consistency::LocalQuorum, by);
         self.keeps_up
             && plan.fails_one_replica_at_a_time()
@@ -298,11 +299,17 @@ fn is_on_majority(cx: &Context<'_>, by: usize, key: &Key, version: Version) -> b
 /// How many disks of the replicas of a key were lost. One that is refilled before the next fault does not count.
 fn lost_disks(cx: &Context<'_>, key: &Key) -> usize {
     let loses_member = cx.findings().tally.contains_key("member declared lost");
-    if cx.plan.fails_one_replica_at_a_time() && !loses_member && circumstances(cx, key).replicas > 1 {
+    let is_one_at_a_time = cx.plan.fails_one_replica_at_a_time() && failures_during_refills(cx) == 0;
+    if is_one_at_a_time && !loses_member && circumstances(cx, key).replicas > 1 {
         return 0;
     }
     let replicas: Vec<_> = cx.groups_ever_counted(key, Consistency::All, 1).flatten().map(node_id).collect();
     nodes_of_lost_disks(cx).filter(|node| replicas.contains(node)).count()
+}
+
+/// On a slow node, a refill takes longer than the plan leaves between its faults.
+fn failures_during_refills(cx: &Context<'_>) -> usize {
+    cx.findings().tally.get(FAILURE_DURING_REFILL).map_or(0, |count| *count as usize)
 }
 
 pub(super) fn nodes_of_lost_disks(cx: &Context<'_>) -> impl Iterator<Item = NodeId> {
