@@ -43,6 +43,9 @@ const FRESH_RUNS_MAX: usize = 24;
 const WAITS_BELOW_RUNS: usize = 40;
 /// Runs wait only while the free space is so many times their size.
 const WAITS_WITH_ROOM_FACTOR: u64 = 8;
+/// So many merges may be unfinished. No other merge can take runs that are older than those of the last one. Without this limit, a
+/// slow disk would keep beginning merges of the newest runs, and would never free the space of the others.
+const UNFINISHED_MAX: usize = 5;
 /// How long the node counts as busy after a checkpoint.
 const BUSY_FOR: Duration = Duration::from_secs(1);
 
@@ -186,6 +189,9 @@ impl Merger {
     /// Begins a merge that is due and has room, of runs that are newer than those being merged. It prefers one that writes
     /// nothing, then the one that takes the most runs of checkpoints, and then the cheapest.
     fn begin(&mut self, checkpoints: &Checkpoints) -> Result<Option<Merge>, DiskError> {
+        if self.merges.len() >= UNFINISHED_MAX {
+            return Ok(None);
+        }
         let Checkpoints { io, dir, runs, catalog, truncations, options, .. } = checkpoints;
         let busy = self.merges.last().map_or(0, |merge| merge.runs.all[merge.inputs.end - 1].file.last);
         let first = catalog.runs.partition_point(|run| run.last <= busy);

@@ -1,6 +1,6 @@
-//! A merge that is paused for that of a newer run brings nothing back.
+//! A merge that is paused for that of a newer run brings nothing back, and only a few are paused.
 
-use quorate_store::disk::MergeStep;
+use quorate_store::disk::{MergeStep, Merger};
 use quorate_store::log::PartitionMark;
 use quorate_types::Record;
 
@@ -49,4 +49,21 @@ fn a_bucket_that_was_dropped_twice_stays_empty() {
     remove_twice_and_merge(|key, ms| {
         vec![Write::Record(KEYSPACE, key.to_vec(), value_of(key, ms, 100)), Write::Drop(bucket(key))]
     });
+}
+
+#[test]
+fn paused_merges_do_not_pile_up_while_checkpoints_come_faster_than_merges_end() {
+    let (mut node, mut oracle) = Node::new(1);
+    node.merger = Merger::eager();
+    let mut unfinished_max = 0;
+    for ms in 1..=40 {
+        node.put(&mut oracle, &KEYS, ms, 100);
+        node.checkpoint();
+        node.merger.step(&node.checkpoints, 1).unwrap();
+        node.set_runs();
+        unfinished_max = unfinished_max.max(run_files(&node.sim).len() - node.catalog().runs.len());
+    }
+    assert_eq!(unfinished_max, 5);
+    node.merge().unwrap();
+    node.check(&mut oracle);
 }
