@@ -167,8 +167,10 @@ impl Budget {
         if let Some(latency) = latencies_ns.checked_div(finished).map(Duration::from_nanos) {
             self.learn_base_latency(latency, peak);
             let target = self.target();
-            // What finishes within the target. The rate never exceeds the capacity, so this can't overshoot.
+            // What finishes within the target.
             wanted = (finished_work as f64 * target.div_duration_f64(now.since(began))) as u32;
+            // A slow disk answers in waves, so the rate of one interval may be far above the capacity. The latency is not misleading.
+            wanted = wanted.min((f64::from(peak) * target.div_duration_f64(latency)) as u32);
             if latency <= target {
                 // A low rate may only mean that the load began late in the interval.
                 wanted = wanted.max(self.limit);
@@ -266,6 +268,16 @@ mod tests {
         assert!(longest_ms <= 600, "{longest_ms} ms");
         let (answers, _) = Saturated::new().run(1, 300, 10);
         assert!(answers >= 285_000, "{answers} answers");
+    }
+
+    #[test]
+    fn a_wave_of_late_answers_does_not_count_as_a_high_rate() {
+        let mut budget = Budget::new(16_384, Duration::from_secs(2), 4);
+        (0..64).for_each(|_| budget.start(1));
+        (0..64).for_each(|_| budget.finish(1, 800_000_000));
+        budget.on_waiting();
+        budget.on_time(Mono(100_000_000));
+        assert_eq!(budget.limit(), 80, "64 requests take 0.8 s, and the target is 1 s");
     }
 
     #[test]
