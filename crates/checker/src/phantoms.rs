@@ -6,7 +6,8 @@
 //! - if replicas have something newer, a coordinator assigns a larger version before it answers. Such a write is also
 //!   seen under its earlier version;
 //! - a round gives the version of its ballot to the value that it makes or keeps, and a tombstone to a key without one.
-//!   A put that has expired before its round becomes a tombstone.
+//!   A put that has expired before its round becomes a tombstone;
+//! - a value on an older copy of a disk becomes a tombstone with the same version, if its deletion was purged meanwhile.
 //!
 //! Source: Jepsen's "garbage reads"; a retry that got a new version, and so was one write under two versions.
 
@@ -93,6 +94,10 @@ fn check_one(findings: &mut Findings, register: &Register<'_>, writes: &mut Writ
             return;
         }
         if write.expires && seen.is_tombstone && register.may_be_ballot(seen.version) {
+            return;
+        }
+        let is_outdated = || register.purged_by(seen.at) > Some(seen.version);
+        if seen.is_tombstone && register.losses.count_before(seen.at) > 0 && is_outdated() {
             return;
         }
         if let Some(wrong) = contradiction(write, seen) {

@@ -80,6 +80,7 @@ impl Disks {
         | Fault::OldDisk { node, .. }
         | Fault::Rot { node, .. }
         | Fault::RotAlive { node, .. }
+        | Fault::RotRuns { node, .. }
         | Fault::MisdirectWrite { node, .. }) = fault
         else {
             return false;
