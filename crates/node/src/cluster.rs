@@ -21,6 +21,7 @@ mod gossip;
 mod moves;
 mod progress;
 pub(crate) mod start;
+mod whole_topology;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,6 +36,7 @@ use self::automatic::Automatic;
 use self::gossip::GossipState;
 use self::moves::{OwnMoves, is_reachable};
 use self::start::AgreementStart;
+use self::whole_topology::SentTopology;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::cross_shard::{ActiveTopology, Progress};
@@ -67,6 +69,7 @@ struct LinkedPeer {
     has_reported: bool,
     /// The hash of the topology in its last report.
     topology_hash: u64,
+    sent: SentTopology,
 }
 
 /// Whether a starting node still waits for links to the members.
@@ -258,16 +261,26 @@ impl AgreementDriver {
         self.reported = self.durable;
     }
 
-    fn apply_effects(&mut self, out: &mut Effects) {
+    fn send(&mut self, now: Mono, to: NodeId, message: PeerMessage, out: &mut Effects) {
+        if let PeerMessage::Topology(update) = &message
+            && let TopologyMessage::Whole(view) = &**update
+            && let Some(linked) = self.linked.get_mut(&to)
+            && let Err(lost_at) = linked.sent.send(now, view.epoch)
+        {
+            // If the peer is still behind then, it answers the report, and gets the topology.
+            return self.repeat_at = self.repeat_at.min(lost_at);
+        }
+        out.sends.extend(self.link_to(to).map(|link| (link, message)));
+    }
+
+    fn apply_effects(&mut self, now: Mono, out: &mut Effects) {
         for effect in std::mem::take(&mut self.effects) {
             match effect {
                 Effect::Persist { number, state } => {
                     let payload = state.encode().expect("memory suffices for a topology");
                     out.topology = Some(TopologyState { number, payload });
                 }
-                Effect::Send { to, message } => {
-                    out.sends.extend(self.link_to(to).map(|link| (link, message)));
-                }
+                Effect::Send { to, message } => self.send(now, to, message, out),
                 Effect::Decided(topology) => {
                     self.gossip.has_news |= topology.last_change() != self.active.last_change();
                     // The next report shows peers that missed the decision that they did.
@@ -426,6 +439,9 @@ impl Cluster {
                 backoff.quiet_until = cx.now.mono + ballot_time(cx.peers) + delay(node, backoff.attempts + 1);
             }
             PeerMessage::Topology(ref update) => {
+                if let Some(linked) = agreement.linked.get_mut(&peer) {
+                    linked.sent.on_message(update);
+                }
                 if let TopologyMessage::Disks(report) = &**update {
                     agreement.on_report(peer, report);
                     let link = agreement.link_to(peer).filter(|_| report.asks);
@@ -449,7 +465,7 @@ impl Cluster {
         let agreement = self.agreement.as_deref_mut().filter(|agreement| agreement.is_due(cx.now.mono))?;
         let is_alive = |node: &NodeId| cx.peers.is_alive(*node);
         agreement.verify_disk(cx.now.mono, is_alive);
-        agreement.apply_effects(cx.out);
+        agreement.apply_effects(cx.now.mono, cx.out);
         agreement.gossip(cx);
         let step = agreement.requested_step(cx, replica).or_else(|| agreement.automatic_step(cx, replica));
         let step = step.or_else(|| agreement.moving_step(cx, replica, cx.now.mono));
@@ -460,7 +476,7 @@ impl Cluster {
         let due = agreement.machine.due().filter(|_| !is_joining || is_reachable(cx, topology));
         agreement.propose_if_due(cx.now.mono, cx.peers, due);
         agreement.report_to_all(cx.now.mono, cx.out);
-        agreement.apply_effects(cx.out);
+        agreement.apply_effects(cx.now.mono, cx.out);
         agreement.has_changed = false;
         let update = agreement.update(&cx.topology.active().behind);
         (*cx.topology.active() != update).then_some(update)
