@@ -82,7 +82,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "ours-removed-node-starts-empty", "ours-request-outwaits-a-slow-start", "ours-rotten-runs-erase-an-epoch",
     "ours-shards-share-a-slow-disk",
     "ours-stand-in-below-a-seal", "ours-tombstone-repaired-below-a-seal", "ours-truncation-after-a-faster-clock",
-    "ours-write-overtaken-while-loading", "overload-and-retries", "pause-of-30-s",
+    "ours-whole-topologies-fill-a-link", "ours-write-overtaken-while-loading", "overload-and-retries", "pause-of-30-s",
     "proposer-dies-after-its-prepare", "redis-raft-21", "removed-node-comes-back", "removed-while-cut-off",
     "riak-amnesia-then-repair", "riak-bad-crc-blocks-writes", "riak-claim-same-node-twice",
     "riak-doomstone-crashed-primary", "riak-doomstone-fallback", "riak-dots-counted-anew",
