@@ -29,6 +29,8 @@ use crate::event::HintBacklog;
 /// One more page may be in flight for each of these in the round trip to the target.
 const DISTANCE_PER_PAGE: Duration = Duration::from_millis(15);
 const PAGES_IN_FLIGHT_MAX: usize = 12;
+/// A shard applies a page in one piece while its clients wait, so small hints don't fill a page.
+const PAGE_HINTS_MAX: usize = 1_024;
 /// Credit grows by this much per delivered page, up to the maximum.
 const CREDIT_STEP: u32 = 64 << 10;
 
@@ -82,6 +84,8 @@ struct Target {
     failures: usize,
     /// The page size limit, adapted to earlier successes.
     window: u32,
+    /// The bytes of [`PAGE_HINTS_MAX`] hints like those of the last page.
+    full_page_bytes: u32,
     /// The bytes in flight that the target last granted.
     granted: u32,
     backoff: Duration,
@@ -133,6 +137,7 @@ impl Handoff {
             position: HintNumber(0),
             page: 0,
             window: self.config.page_bytes_max.min(CREDIT_STEP * 4),
+            full_page_bytes: u32::MAX,
             granted: u32::MAX,
             backoff: self.config.backoff_min,
             not_before: now + self.stagger,
@@ -175,7 +180,8 @@ impl Handoff {
         for (&target, known) in self.targets.iter_mut().filter(|&(&target, _)| owned(target)) {
             if known.is_due(now) && ready(target) {
                 known.is_reading = true;
-                let bytes_max = known.window.min(known.granted).max(config.page_bytes_min);
+                let bytes_max =
+                    known.window.min(known.granted).min(known.full_page_bytes).max(config.page_bytes_min);
                 let bytes_max = if rarely!("handoff.small_page") { 1 } else { bytes_max };
                 let last_sent = known.pages.back().and_then(|page| page.hints.last());
                 let after = last_sent.map_or(known.position, |hint| hint.number);
@@ -189,7 +195,7 @@ impl Handoff {
         &mut self,
         now: Now,
         target: NodeId,
-        hints: Vec<(HintNumber, Hint)>,
+        mut hints: Vec<(HintNumber, Hint)>,
     ) -> Vec<(HintSlot, Hint)> {
         let window_ms = u64::try_from(self.config.window.as_millis()).unwrap_or(u64::MAX);
         let mut opened = Vec::new();
@@ -204,6 +210,8 @@ impl Handoff {
             }
             return opened;
         }
+        // The rest is read again for the next page.
+        hints.truncate(PAGE_HINTS_MAX);
         known.page += 1;
         let mut page = Page {
             number: known.page,
@@ -221,6 +229,8 @@ impl Handoff {
                 opened.push((HintSlot { target, page: known.page, index }, hint));
             }
         }
+        let full_page_bytes = page.bytes * PAGE_HINTS_MAX as u64 / page.hints.len() as u64;
+        known.full_page_bytes = u32::try_from(full_page_bytes).unwrap_or(u32::MAX);
         known.not_before =
             now.mono + Duration::from_nanos(page.bytes.saturating_mul(1_000_000_000) / self.rate);
         known.pages.push_back(page);

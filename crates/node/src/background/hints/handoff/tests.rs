@@ -268,3 +268,19 @@ fn a_failed_page_is_not_skipped_by_a_later_one_that_was_being_read() {
     handoff.on_page(now(1_001), TARGET, vec![hint(1)]);
     assert_eq!(poll(&mut handoff, 1_100), [], "one page at a time after a failure");
 }
+
+#[test]
+fn small_hints_do_not_fill_a_page() {
+    let mut handoff = handoff();
+    handoff.on_backlog(at(0), TARGET, backlog(5_000));
+    let slots = open(&mut handoff, 40, &(1..=5_000).collect::<Vec<_>>());
+    assert_eq!(slots.len(), PAGE_HINTS_MAX);
+    for slot in slots {
+        handoff.on_result(slot, &WriteResult::Acked);
+    }
+    assert_eq!(finish(&mut handoff, 41), (Some(complete(1_024)), delivered(1_024)));
+    let bytes: usize = (1..=1_024).map(|number| hint(number).1.encoded_len()).sum();
+    let bytes_max = (bytes as u32).max(HandoffConfig::default().page_bytes_min);
+    let next = HintCommand::ReadPage { target: TARGET, after: HintNumber(1_024), bytes_max };
+    assert_eq!(poll(&mut handoff, 100), [next]);
+}
