@@ -316,6 +316,9 @@ impl Running {
         let limit = if is_change { 2 * TIME_LEFT } else { TIME_LEFT }
             + INBOX_WAIT_MAX
             + Duration::from_micros(others_us);
+        // A quorum goes on without its slowest replica, whose inbox then fills with writes until these reach their deadline.
+        let has_weaker_node = cx.running().any(|k| cx.cluster.shards(k) < cx.plan.cluster.shards);
+        let limit = if has_weaker_node { limit + 2 * TIME_LEFT } else { limit };
         while let Some(oldest) = self.started.first_entry().filter(|it| it.get().at + limit < cx.now()) {
             let started @ Started { shard, incarnation, .. } = oldest.remove();
             self.shards[shard].finish(cx.now(), &started);
