@@ -26,7 +26,7 @@ const DOWN: u64 = UP * 99;
 const MEMORY: u32 = 16_384;
 /// With few reads they are reset after this time, so that what was measured in a burst does not send all reads to one replica.
 const MEMORY_TIME: Duration = Duration::from_secs(4);
-/// That waits for so many answers, so that few reads try a slow replica again.
+/// Such a reset needs at least so many answers, so that only a small share of the reads tries a slow replica again.
 const MEMORY_MIN: u32 = 256;
 
 /// The shortest time without an answer after which a replica is silent. A read and its repair may each wait this long,

@@ -169,7 +169,8 @@ impl Budget {
             let target = self.target();
             // What finishes within the target.
             wanted = (finished_work as f64 * target.div_duration_f64(now.since(began))) as u32;
-            // A slow disk answers in waves, so the rate of one interval may be far above the capacity. The latency is not misleading.
+            // A slow disk answers in waves, so the rate of one interval may be far above the capacity. A queue's latency grows in
+            // proportion to the work in it, which gives a second bound.
             wanted = wanted.min((f64::from(peak) * target.div_duration_f64(latency)) as u32);
             if latency <= target {
                 // A low rate may only mean that the load began late in the interval.
