@@ -21,8 +21,13 @@ fn backlog(durable: u64) -> HintBacklog {
     HintBacklog { durable, bytes: durable * 100, oldest_wall_ms: Some(20_000_000) }
 }
 
+/// A hint so large that its page is limited by bytes.
 fn hint(number: u64) -> (HintNumber, Hint) {
-    let record = Record::put(Version::new(Timestamp(number), NodeId(1)), "v", None);
+    hint_of(number, 1_000)
+}
+
+fn hint_of(number: u64, value_bytes: usize) -> (HintNumber, Hint) {
+    let record = Record::put(Version::new(Timestamp(number), NodeId(1)), vec![b'v'; value_bytes], None);
     let created_wall_ms = 20_000_000;
     (HintNumber(number), Hint { keyspace: KeyspaceId(1), key: "k".into(), record, created_wall_ms })
 }
@@ -273,14 +278,17 @@ fn a_failed_page_is_not_skipped_by_a_later_one_that_was_being_read() {
 fn small_hints_do_not_fill_a_page() {
     let mut handoff = handoff();
     handoff.on_backlog(at(0), TARGET, backlog(5_000));
-    let slots = open(&mut handoff, 40, &(1..=5_000).collect::<Vec<_>>());
-    assert_eq!(slots.len(), PAGE_HINTS_MAX);
-    for slot in slots {
+    assert_eq!(poll(&mut handoff, 40).len(), 1);
+    let opened = handoff.on_page(now(40), TARGET, (1..=5_000).map(|number| hint_of(number, 1)).collect());
+    assert_eq!(opened.len(), PAGE_HINTS_MAX);
+    handoff.on_sent(TARGET);
+    for (slot, _) in opened {
+        handoff.on_copy(slot);
         handoff.on_result(slot, &WriteResult::Acked);
     }
     assert_eq!(finish(&mut handoff, 41), (Some(complete(1_024)), delivered(1_024)));
-    let bytes: usize = (1..=1_024).map(|number| hint(number).1.encoded_len()).sum();
-    let bytes_max = (bytes as u32).max(HandoffConfig::default().page_bytes_min);
+    let bytes: usize = (1..=1_024).map(|number| hint_of(number, 1).1.encoded_len()).sum();
+    let bytes_max = bytes as u32;
     let next = HintCommand::ReadPage { target: TARGET, after: HintNumber(1_024), bytes_max };
     assert_eq!(poll(&mut handoff, 100), [next]);
 }
