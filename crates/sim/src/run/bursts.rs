@@ -41,7 +41,7 @@ const WINDOW: Duration = Duration::from_secs(1);
 const REST: Duration = Duration::from_secs(5);
 /// The cluster counts as healthy this long after the end of a fault.
 const RECOVERY: Duration = Duration::from_secs(5);
-/// For so much longer, hints and anti-entropy may take a part of the capacity, to deliver what replicas have missed.
+/// For so much longer, hints and anti-entropy may take up to three quarters of the capacity, to deliver what replicas have missed.
 const CATCHING_UP: Duration = Duration::from_secs(15);
 
 /// The bursts of a run, one after the other.
@@ -230,7 +230,9 @@ impl Running {
             Phase::Resting if healthy_from == Mono(u64::MAX) => return false,
             Phase::Resting if lasted >= REST && now >= healthy_from => Phase::MeasuringAgain,
             Phase::MeasuringAgain if lasted >= MEASURING => {
-                let may_catch_up = healthy_from > Mono(0) && now < healthy_from + CATCHING_UP;
+                let may_catch_up = healthy_from > Mono(0)
+                    && now < healthy_from + CATCHING_UP
+                    && 4 * self.in_phase.per_second(now) >= self.capacity;
                 if healthy_from > self.in_phase.since {
                     return false;
                 } else if !may_catch_up || self.in_phase.failures > 0 || self.has_its_capacity(cx) {
