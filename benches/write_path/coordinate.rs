@@ -5,7 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use criterion::{Criterion, Throughput};
 use quorate_coordinator::machine::{ClientWrite, Coordinator, Effect};
-use quorate_coordinator::{Attempt, CoordinatorConfig, KeyspacePolicy, Liveness, Origin, RecordPart, Tag};
+use quorate_coordinator::{
+    CoordinatorConfig, Head, KeyspacePolicy, Liveness, Origin, Owner, RecordPart, Tag, WriteVersion,
+};
 use quorate_types::{Mono, NodeId, Now, SessionId, Token};
 
 use super::samples::{HASH_SEED, MEASURED_FOR, keys, keyspace, ring, value, version};
@@ -66,7 +68,13 @@ impl Writing {
     fn round(&mut self) -> usize {
         for at in 0..self.keys.len() {
             let write = self.write(at);
-            self.coordinator.start_write(self.now, &AllUp, write, &mut self.sent);
+            self.coordinator.start_write(
+                self.now,
+                &AllUp,
+                write,
+                WriteVersion::New(version(self.number)),
+                &mut self.sent,
+            );
         }
         for effect in self.sent.drain(..) {
             if let Effect::Write { to, handle, .. } = effect {
@@ -81,19 +89,17 @@ impl Writing {
     fn write(&mut self, at: usize) -> ClientWrite {
         self.number += 1;
         let (token, key) = &self.keys[at];
-        ClientWrite {
-            origin: Origin { connection: 1, session: SessionId(1), number: self.number, tag: Tag::default() },
+        let origin =
+            Origin { connection: 1, session: SessionId(1), number: self.number, tag: Tag::default() };
+        let head = Head {
+            owner: Owner::Client(origin),
             keyspace: keyspace(),
             key: key.clone(),
             token: *token,
-            value: Some(self.value.clone()),
-            version: version(self.number),
-            part: RecordPart::Both,
-            attempt: Attempt::First,
-            expires_at_ms: None,
             level: None,
             deadline: self.now.mono + Duration::from_secs(2),
             want_receipt: false,
-        }
+        };
+        ClientWrite { head, value: Some(self.value.clone()), part: RecordPart::Both, expires_at_ms: None }
     }
 }

@@ -48,13 +48,14 @@ use quorate_wire::Promise;
 
 use self::direct::{DirectChanges, has_only_copy};
 use self::round::{Phases, Rounds, Step};
-pub(crate) use self::waiter::FromAfar;
 use self::waiter::Waiter;
 use crate::answer::NotServed;
+use crate::client_change::{ChangeKind, ClientChange};
 use crate::context::{Context, Shared};
+use crate::head::Head;
 use crate::plan::{admit, plan_round};
 use crate::quorum::Quorum;
-use crate::request::{ChangeKind, ClientChange, Liveness};
+use crate::request::Liveness;
 use crate::slab::{Kind, Slab, Slot};
 use crate::tracker::Tracker;
 
@@ -78,47 +79,41 @@ impl Changes {
         }
     }
 
-    /// The rounds of the key of `change`, if it has any.
-    fn find(&self, change: &ClientChange) -> Option<Slot> {
+    /// The rounds of the key of `head`, if it has any.
+    fn find(&self, head: &Head) -> Option<Slot> {
         let is_of_key =
-            |rounds: &Rounds| rounds.plan.bucket.keyspace == change.keyspace && rounds.key == change.key;
-        let found = self.slots.find(change.token.0, |&(token, slot)| {
-            token == change.token && self.rounds.get(slot).is_some_and(is_of_key)
+            |rounds: &Rounds| rounds.plan.bucket.keyspace == head.keyspace && rounds.key == head.key;
+        let found = self.slots.find(head.token.0, |&(token, slot)| {
+            token == head.token && self.rounds.get(slot).is_some_and(is_of_key)
         });
         found.map(|&(_, slot)| slot)
     }
 
     pub(crate) fn may_start_direct(&self, now: Now, shared: &mut Shared, change: &ClientChange) -> bool {
-        has_only_copy(shared, BucketId { keyspace: change.keyspace, partition: change.token.partition() })
+        has_only_copy(shared, change.head.bucket())
             && change.is_new()
-            && self.find(change).is_none()
-            && change.program.as_ref().is_none_or(|program| {
+            && self.find(&change.head).is_none()
+            && change.program().is_none_or(|program| {
                 shared.programs.advance(now.mono);
                 shared.programs.delay(now.mono, program).is_none()
             })
     }
 
-    pub(crate) fn start(
-        &mut self,
-        context: &mut Context,
-        live: &dyn Liveness,
-        change: ClientChange,
-        from_afar: Option<Box<FromAfar>>,
-    ) {
-        let ClientChange { origin, keyspace, token, level, deadline, kind, .. } = change;
+    pub(crate) fn start(&mut self, context: &mut Context, live: &dyn Liveness, change: ClientChange) {
+        let Head { owner, token, deadline, .. } = change.head;
+        let (bucket, level) = (change.head.bucket(), change.level());
         if let (ChangeKind::Change(_) | ChangeKind::SentOnce, Err(why)) =
-            (kind, admit(context, deadline, change.bytes()))
+            (change.kind, admit(context, deadline, change.bytes()))
         {
-            return context.refuse(origin, why);
+            return context.refuse(owner, why);
         }
-        let found = self.find(&change);
+        let found = self.find(&change.head);
         let mut waiter = Waiter::new(context, change);
-        waiter.from_afar = from_afar;
         if let Some(slot) = found {
             context.wake(deadline, slot);
             return self.step(context, live, slot, |rounds, _| rounds.push(waiter));
         }
-        match plan_round(context, live, BucketId { keyspace, partition: token.partition() }, level) {
+        match plan_round(context, live, bucket, level) {
             Ok(plan) => {
                 let slot = self.rounds.insert(Rounds::new(context, waiter, &plan));
                 self.slots.insert_unique(token.0, (token, slot), |(token, _)| token.0);
@@ -127,7 +122,7 @@ impl Changes {
             }
             Err(why) => {
                 let nobody = Quorum::new(quorate_membership::ReplicaSets::Settled(&[]), level);
-                waiter.fail(context, &Tracker::new(context, origin, nobody), &NotServed::Rejected(why));
+                waiter.fail(context, &Tracker::new(context, nobody), &NotServed::Rejected(why));
             }
         }
     }
@@ -190,7 +185,7 @@ impl Changes {
     ) {
         let Some(rounds) = self.rounds.get_mut(slot) else { return };
         act(rounds, &mut Step { context, live, phases: &mut self.phases, slot });
-        rounds.count_value(&mut context.shared.load);
+        rounds.count_value(context.load());
         if rounds.is_over() {
             if let Ok(entry) = self.slots.find_entry(rounds.token.0, |entry| entry.1 == slot) {
                 entry.remove();

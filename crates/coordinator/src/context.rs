@@ -7,17 +7,19 @@ use std::time::Duration;
 use quorate_commands::Environment;
 use quorate_membership::Topology;
 use quorate_types::{KeyspaceId, Mono, NodeId, Now, Receipt, Record, Refusal, TruncationMark};
-use quorate_wire::{Response, ResponseBody};
+use quorate_wire::{Decision, Response, ResponseBody};
 
-use crate::answer::{Caveats, NotServed, PlanError};
+use crate::answer::{Findings, NotServed, PlanError, ReadEnd, WatchReadResult};
 use crate::config::CoordinatorConfig;
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
 use crate::effect::{ChangeEffect, Effect};
+use crate::head::Owner;
 use crate::latency::Latencies;
-use crate::limits::{DiskTakes, HedgeBudget, Load, REQUEST_BYTES_MAX, REQUESTS_MAX};
+use crate::limits::{DiskTakes, HedgeBudget};
+use crate::load::{Load, REQUEST_BYTES_MAX, REQUESTS_MAX};
 use crate::replicas::{ReplicaMask, Replicas};
-use crate::request::{Liveness, Origin};
+use crate::request::Liveness;
 use crate::slab::Slot;
 
 /// How long a replica is asked last after it refused a read because it is incomplete.
@@ -42,10 +44,6 @@ pub(crate) struct Shared {
     pub(crate) change_effects: VecDeque<ChangeEffect>,
     pub(crate) programs: Environment,
     pub(crate) disk_takes: DiskTakes,
-    /// For the reads of watches, by the number of their origin.
-    pub(crate) caveats: BTreeMap<u64, Caveats>,
-    /// The records on which the answers to delegated changes rest, by the number of their origin.
-    pub(crate) decided: BTreeMap<u64, Record>,
 }
 
 impl Shared {
@@ -97,43 +95,99 @@ impl Context<'_> {
         &mut self.shared.counters
     }
 
+    #[inline]
+    pub(crate) fn load(&mut self) -> &mut Load {
+        &mut self.shared.load
+    }
+
     /// Wakes `slot` when `at` has passed.
     pub(crate) fn wake(&mut self, at: Mono, slot: Slot) {
         self.shared.deadlines.file(self.now.mono, at, slot);
     }
 
-    pub(crate) fn answer(&mut self, origin: Origin, body: ResponseBody, receipt: Option<Box<Receipt>>) {
-        let response = Response { number: origin.number, body, receipt };
-        self.out.push(Effect::Answer { origin, response });
+    /// Answers a request other than a read.
+    #[inline]
+    pub(crate) fn answer(&mut self, owner: Owner, body: ResponseBody, receipt: Option<Box<Receipt>>) {
+        self.answer_with_record(owner, body, receipt, None);
     }
 
-    /// Answers a request that was not started; `to_body` converts the reason to the answer type of the request.
-    pub(crate) fn refuse_unserved(
+    /// The same for a change, whose answer rests on `record`.
+    #[inline]
+    pub(crate) fn answer_with_record(
         &mut self,
-        origin: Origin,
-        why: PlanError,
-        to_body: fn(NotServed) -> ResponseBody,
+        owner: Owner,
+        body: ResponseBody,
+        receipt: Option<Box<Receipt>>,
+        record: Option<&Record>,
     ) {
+        match owner {
+            Owner::Client(origin) => {
+                let response = Response { number: origin.number, body, receipt };
+                self.out.push(Effect::Answer { origin, response });
+            }
+            Owner::Peer(to) => {
+                let decision = Decision::new(body, receipt, record.filter(|_| to.wants_record).cloned());
+                self.out.push(Effect::Decided { to, decision: Box::new(decision) });
+            }
+            Owner::Nobody => {}
+            Owner::Write { .. } | Owner::Watch(_) => unreachable!("writes and watches own only reads"),
+        }
+    }
+
+    /// Answers a read. Only that of a watch has `findings`.
+    #[inline]
+    pub(crate) fn end_read(
+        &mut self,
+        owner: Owner,
+        end: ReadEnd,
+        receipt: Option<Box<Receipt>>,
+        findings: Option<Findings>,
+    ) {
+        match owner {
+            Owner::Write { number, .. } => self.out.push(Effect::ReadFirst { number, end }),
+            Owner::Watch(number) => {
+                let result = Box::new(WatchReadResult::new(end, findings.unwrap_or_default()));
+                self.out.push(Effect::WatchRead { number, result });
+            }
+            _ => self.answer(owner, end.into(), receipt),
+        }
+    }
+
+    /// Counts a request that its plan does not allow. Returns why, for the answer, unless it was refused and has its answer.
+    pub(crate) fn decline(
+        &mut self,
+        owner: Owner,
+        why: PlanError,
+    ) -> Option<(NotServed, Option<Box<Receipt>>)> {
         let (declined, receipt) = match why {
-            PlanError::Refused(reason) => return self.refuse(origin, reason),
+            PlanError::Refused(reason) => {
+                self.refuse(owner, reason);
+                return None;
+            }
             PlanError::NotServed(declined, receipt) => (declined, receipt),
         };
         match &declined {
             NotServed::Rejected(_) => self.counters().requests_rejected += 1,
             NotServed::Unavailable { .. } => self.counters().unavailable += 1,
         }
-        self.answer(origin, to_body(declined), receipt);
+        Some((declined, receipt))
     }
 
-    /// Refuses a request that can't be accepted now.
-    pub(crate) fn refuse(&mut self, origin: Origin, reason: Refusal) {
+    /// Refuses a request of any kind that can't be accepted now.
+    pub(crate) fn refuse(&mut self, owner: Owner, reason: Refusal) {
         let counters = self.counters();
         counters.refused_at_once += 1;
         if let Refusal::Overloaded { limit: text } | Refusal::Unsupported { what: text } = &reason {
             counters.limit_requests += u64::from(text == REQUESTS_MAX);
             counters.limit_request_bytes += u64::from(text.ends_with(REQUEST_BYTES_MAX));
         }
-        self.answer(origin, ResponseBody::Refused(reason), None);
+        self.end_read(owner, ReadEnd::Refused(reason), None, None);
+    }
+
+    /// Whether the request of `owner` is reported as slow if it is answered now.
+    #[inline]
+    pub(crate) fn is_slow(&self, owner: &Owner) -> bool {
+        owner.tag().is_some_and(|tag| self.shared.config.is_slow(self.now.mono, tag))
     }
 
     /// Microseconds since `start`, for a receipt.

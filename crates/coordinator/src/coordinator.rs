@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate_commands::Environment;
 use quorate_membership::Topology;
 use quorate_ring::Ring;
@@ -16,7 +15,7 @@ use quorate_types::{
 };
 use quorate_wire::{ChainedRecord, PageOutcome, Promise, ReadResult, ResponseBody};
 
-use crate::answer::{NotServed, PlanError};
+use crate::answer::{NotServed, PlanError, ReadEnd};
 use crate::change::Changes;
 use crate::config::CoordinatorConfig;
 use crate::context::{Context, Shared, lost_members};
@@ -25,18 +24,20 @@ use crate::deadlines::Deadlines;
 use crate::delegation::Delegations;
 use crate::effect::Effect;
 use crate::explain::Explains;
+use crate::head::{Head, Owner};
 use crate::keyless::KeylessPrograms;
 use crate::latency::Latencies;
-use crate::limits::{DiskTakes, HedgeBudget, Load};
+use crate::limits::{DiskTakes, HedgeBudget};
+use crate::load::Load;
 use crate::page::Pages;
 use crate::plan::{Operation, PlanRequest, choose_replicas, plan};
 use crate::query::Queries;
 use crate::read::Reads;
 use crate::read::direct::{DirectReader, KnownRoute};
-use crate::read::watched::{WatchRead, WatchReadResult};
+use crate::read::watched::WatchRead;
 use crate::request::{
-    ClientExplain, ClientPage, ClientRead, ClientWrite, Liveness, Origin, PageReply, ReadReply, StampHandle,
-    UnstampedWrite, WriteHandle, WriteResult,
+    ClientPage, ClientWrite, Liveness, PageReply, ReadReply, StampHandle, WriteHandle, WriteResult,
+    WriteVersion,
 };
 use crate::slab::{Kind, Slot};
 use crate::tracker::Tracker;
@@ -110,8 +111,6 @@ impl Coordinator {
             change_effects: VecDeque::new(),
             programs: Environment::default(),
             disk_takes: DiskTakes::AllValues,
-            caveats: BTreeMap::new(),
-            decided: BTreeMap::new(),
         };
         Coordinator {
             shared,
@@ -147,7 +146,6 @@ impl Coordinator {
         let pages = self.pages.withdraw(&mut context, has_changed);
         let queries = self.queries.withdraw(&mut context, has_changed);
         let withdrawn = reads.len() + pages.len() + queries.len();
-        self.shared.load.unanswered -= withdrawn;
         self.shared.counters.requests_replanned += withdrawn as u64;
         for (read, seen) in reads {
             self.start_causal_read(now, live, read, seen, out);
@@ -165,24 +163,23 @@ impl Coordinator {
     /// Answered at once, with nothing sent: `Unavailable`; `Rejected` (unknown keyspace, a level above `n`);
     /// [`ResponseBody::Refused`] (a limit is reached, the deadline has passed). For a retry this only means that
     /// nothing was sent this time; the first attempt may still have been applied.
-    pub fn start_write(&mut self, now: Now, live: &impl Liveness, write: ClientWrite, out: &mut Vec<Effect>) {
-        let request = PlanRequest {
-            keyspace: write.keyspace,
-            partition: write.token.partition(),
-            level: write.level,
-            operation: Operation::Write,
-            deadline: write.deadline,
-            bytes: (write.key.len() + write.value.as_ref().map_or(0, Bytes::len)) as u64,
-        };
+    pub fn start_write(
+        &mut self,
+        now: Now,
+        live: &impl Liveness,
+        write: ClientWrite,
+        version: WriteVersion,
+        out: &mut Vec<Effect>,
+    ) {
+        let request = PlanRequest::of_write(&write);
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.evict_stragglers(&mut context, request.bytes);
         match plan(&context, live, &request) {
             Ok(ref plan) => {
-                let origin = write.origin;
                 self.writes
-                    .start(&mut context, write, plan, |context| Tracker::planned(context, origin, plan));
+                    .start(&mut context, write, version, plan, |context| Tracker::planned(context, plan));
             }
-            Err(why) => context.refuse_unserved(write.origin, why, declined_write),
+            Err(why) => decline_write(&mut context, &write, why),
         }
     }
 
@@ -200,15 +197,16 @@ impl Coordinator {
         &mut self,
         now: Now,
         live: &impl Liveness,
-        write: &UnstampedWrite,
+        write: &ClientWrite,
         predicate: impl Fn(NodeId) -> bool,
     ) -> bool {
         let context = Context { now, shared: &mut self.shared, out: &mut Vec::new() };
-        let bucket = BucketId { keyspace: write.keyspace, partition: write.token.partition() };
-        choose_replicas(&context, live, bucket, write.level, Operation::Write).is_ok_and(|plan| {
-            let others = plan.alive.without(plan.quorum.replicas.members_where(predicate));
-            plan.quorum.is_met_by(plan.alive) && !plan.quorum.is_met_by(others)
-        })
+        choose_replicas(&context, live, write.head.bucket(), write.head.level, Operation::Write).is_ok_and(
+            |plan| {
+                let others = plan.alive.without(plan.quorum.replicas.members_where(predicate));
+                plan.quorum.is_met_by(plan.alive) && !plan.quorum.is_met_by(others)
+            },
+        )
     }
 
     /// Starts a LINEARIZABLE write: asks all live replicas for their newest version. Once a majority has answered,
@@ -219,7 +217,7 @@ impl Coordinator {
         &mut self,
         now: Now,
         live: &impl Liveness,
-        write: UnstampedWrite,
+        write: ClientWrite,
         out: &mut Vec<Effect>,
     ) {
         let request = PlanRequest::of_write(&write);
@@ -227,13 +225,13 @@ impl Coordinator {
         self.writes.evict_stragglers(&mut context, request.bytes);
         match plan(&context, live, &request) {
             Ok(plan) => {
-                let mut tracker = Tracker::planned(&context, write.origin, &plan);
-                if write.want_receipt {
+                let mut tracker = Tracker::planned(&context, &plan);
+                if write.head.want_receipt {
                     tracker.keep_receipt(&context);
                 }
                 self.queries.start(&mut context, write, &plan, tracker);
             }
-            Err(why) => context.refuse_unserved(write.origin, why, declined_write),
+            Err(why) => decline_write(&mut context, &write, why),
         }
     }
 
@@ -242,13 +240,13 @@ impl Coordinator {
         &mut self,
         now: Now,
         live: &impl Liveness,
-        write: &UnstampedWrite,
+        write: &ClientWrite,
         out: &mut Vec<Effect>,
     ) -> bool {
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.evict_stragglers(&mut context, write.bytes());
         let planned = plan(&context, live, &PlanRequest::of_write(write));
-        planned.map_err(|why| context.refuse_unserved(write.origin, why, declined_write)).is_ok()
+        planned.map_err(|why| decline_write(&mut context, write, why)).is_ok()
     }
 
     /// The result of an [`Effect::Stamp`]: a version larger than `above` and than all that the clock issued before,
@@ -257,7 +255,8 @@ impl Coordinator {
         &mut self,
         now: Now,
         live: &impl Liveness,
-        (handle, stamp): (StampHandle, Result<Version, Refusal>),
+        handle: StampHandle,
+        stamp: Result<Version, Refusal>,
         out: &mut Vec<Effect>,
     ) {
         let (mut context, slot) = (Context { now, shared: &mut self.shared, out }, handle.slot());
@@ -272,7 +271,7 @@ impl Coordinator {
     ///
     /// Answered at once, with nothing sent: as [`Self::start_write`].
     #[inline]
-    pub fn start_read(&mut self, now: Now, live: &impl Liveness, read: ClientRead, out: &mut Vec<Effect>) {
+    pub fn start_read(&mut self, now: Now, live: &impl Liveness, read: Head, out: &mut Vec<Effect>) {
         self.start_causal_read(now, live, read, None, out);
     }
 
@@ -294,49 +293,38 @@ impl Coordinator {
         &mut self,
         now: Now,
         live: &impl Liveness,
-        read: ClientRead,
+        read: Head,
         seen: Option<Box<CausalContext>>,
         out: &mut Vec<Effect>,
     ) {
-        let request = PlanRequest {
-            keyspace: read.keyspace,
-            partition: read.token.partition(),
-            level: read.level,
-            operation: Operation::Read,
-            deadline: read.deadline,
-            bytes: read.key.len() as u64,
-        };
+        let request = PlanRequest::of(&read, Operation::Read);
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.evict_stragglers(&mut context, request.bytes);
         match plan(&context, live, &request) {
             Ok(plan) => self.reads.start(&mut context, live, read, seen, &plan),
-            Err(why) => context.refuse_unserved(read.origin, why, |declined| {
-                ResponseBody::Read(match declined {
+            Err(why) => {
+                let Some((declined, receipt)) = context.decline(read.owner, why) else { return };
+                let outcome = match declined {
                     NotServed::Rejected(reason) => ReadOutcome::Rejected { reason },
                     NotServed::Unavailable { required, alive } => {
                         ReadOutcome::Unavailable { required, alive }
                     }
-                })
-            }),
+                };
+                context.end_read(read.owner, ReadEnd::Outcome(outcome), receipt, None);
+            }
         }
     }
 
-    /// Starts the read of a watch, with an origin whose number no other such read has, and a deadline. Its answer must be
-    /// passed to [`Self::end_watch_read`].
+    /// Starts the read of a watch. It ends with an [`Effect::WatchRead`] that has `number`.
     pub fn start_watch_read(
         &mut self,
         now: Now,
         live: &impl Liveness,
-        request: (Origin, Mono),
+        number: u64,
         read: WatchRead,
         out: &mut Vec<Effect>,
     ) {
-        self.reads.start_for_watch(&mut Context { now, shared: &mut self.shared, out }, live, request, read);
-    }
-
-    /// The result of the read of a watch that was answered with `body`.
-    pub fn end_watch_read(&mut self, origin: Origin, body: ResponseBody) -> WatchReadResult {
-        WatchReadResult::new(body, self.shared.caveats.remove(&origin.number).unwrap_or_default())
+        self.reads.start_for_watch(&mut Context { now, shared: &mut self.shared, out }, live, number, read);
     }
 
     /// Starts a page read: asks as many replicas as the level needs and merges their answers.
@@ -345,8 +333,7 @@ impl Coordinator {
     /// can't provide because it repairs nothing.
     pub fn start_page(&mut self, now: Now, live: &impl Liveness, page: ClientPage, out: &mut Vec<Effect>) {
         let request = PlanRequest {
-            keyspace: page.keyspace,
-            partition: page.partition,
+            bucket: BucketId { keyspace: page.keyspace, partition: page.partition },
             level: page.level,
             operation: Operation::Page,
             deadline: page.deadline,
@@ -362,44 +349,41 @@ impl Coordinator {
         };
         match planned {
             Ok(plan) => self.pages.start(&mut context, live, page, &plan),
-            Err(why) => context.refuse_unserved(page.origin, why, |declined| {
-                ResponseBody::Page(match declined {
+            Err(why) => {
+                let owner = Owner::Client(page.origin);
+                let Some((declined, receipt)) = context.decline(owner, why) else { return };
+                let outcome = match declined {
                     NotServed::Rejected(reason) => PageOutcome::Rejected { reason },
                     NotServed::Unavailable { required, alive } => {
                         PageOutcome::Unavailable { required, alive }
                     }
-                })
-            }),
+                };
+                context.answer(owner, ResponseBody::Page(outcome), receipt);
+            }
         }
     }
 
     /// Starts an explain: asks every replica separately. Answered at the latest after `explain_timeout`.
     ///
     /// `hints_here` of the views is left at 0 for the node to fill in.
-    pub fn start_explain(
-        &mut self,
-        now: Now,
-        live: &impl Liveness,
-        explain: ClientExplain,
-        out: &mut Vec<Effect>,
-    ) {
+    pub fn start_explain(&mut self, now: Now, live: &impl Liveness, explain: Head, out: &mut Vec<Effect>) {
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.evict_stragglers(&mut context, explain.key.len() as u64);
         self.explains.start(&mut context, live, explain);
     }
 
-    /// The origin of the request with this raw [`WriteHandle`], `ReadHandle` or `PageHandle`, answered or not.
+    /// The owner of the request with this raw [`WriteHandle`], `ReadHandle` or `PageHandle`, answered or not.
     ///
     /// `None` once the request has ended.
-    pub fn origin_of(&self, handle: u64) -> Option<Origin> {
+    pub fn owner_of(&self, handle: u64) -> Option<Owner> {
         let slot = Slot(handle);
         match slot.kind()? {
-            Kind::Write => self.writes.tasks.get(slot).map(|task| task.tracker.origin),
-            Kind::Read => self.reads.get(slot).map(|task| task.tracker.origin),
-            Kind::Explain => self.explains.get(slot).map(|task| task.tracker.origin),
-            Kind::Page => self.pages.get(slot).map(|task| task.tracker.origin),
+            Kind::Write => self.writes.tasks.get(slot).map(|task| task.head.owner),
+            Kind::Read => self.reads.get(slot).map(|task| task.head.owner),
+            Kind::Explain => self.explains.get(slot).map(|task| task.head.owner),
+            Kind::Page => self.pages.get(slot).map(|task| Owner::Client(task.origin)),
             Kind::Change | Kind::DirectChange | Kind::ChangePhase | Kind::Delegation | Kind::Program => None,
-            Kind::Query => self.queries.get(slot).map(|task| task.tracker.origin),
+            Kind::Query => self.queries.get(slot).map(|task| task.write.head.owner),
         }
     }
 
@@ -548,9 +532,11 @@ impl Coordinator {
     }
 }
 
-fn declined_write(declined: NotServed) -> ResponseBody {
-    ResponseBody::Write(match declined {
+fn decline_write(context: &mut Context, write: &ClientWrite, why: PlanError) {
+    let Some((declined, receipt)) = context.decline(write.head.owner, why) else { return };
+    let outcome = match declined {
         NotServed::Rejected(reason) => WriteOutcome::Rejected { reason },
         NotServed::Unavailable { required, alive } => WriteOutcome::Unavailable { required, alive },
-    })
+    };
+    context.answer(write.head.owner, ResponseBody::Write(outcome), receipt);
 }

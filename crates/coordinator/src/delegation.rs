@@ -20,20 +20,20 @@
 use std::time::Duration;
 
 use quorate_membership::Placement;
-use quorate_types::{
-    BucketId, Consistency, KeyedRecord, Mono, NodeId, Record, Refusal, WriteOutcome, mutant,
-};
+use quorate_types::{Consistency, Mono, NodeId, Record, Refusal, WriteOutcome, mutant};
 use quorate_wire::{
     ChainedRecord, Decision, Delegation, FullIf, Purpose, ReadResult, ResponseBody, SENT_ONCE,
 };
 
+use crate::client_change::{ChangeKind, ClientChange};
 use crate::context::Context;
 use crate::effect::{ChangeEffect, Effect, IfBehind};
+use crate::head::Head;
+use crate::load::Charge;
 use crate::plan::{Operation, Plan, admit, choose_replicas, plan_round};
 use crate::replicas::ReplicaMask;
-use crate::request::{ChangeKind, ClientChange, Liveness, WriteResult};
+use crate::request::{Liveness, WriteResult};
 use crate::slab::{Slab, Slot};
-use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
 
 /// How long a local phase waits for its majority at most.
@@ -55,6 +55,7 @@ enum Phase {
 #[derive(Debug)]
 pub(crate) struct Task {
     change: ClientChange,
+    charge: Charge,
     phase: Phase,
     /// When the phase stops waiting.
     until: Mono,
@@ -71,12 +72,12 @@ impl Delegations {
         change: ClientChange,
         plan: &Plan,
     ) {
-        if let Err(why) = admit(context, change.deadline, change.bytes()) {
-            return context.refuse(change.origin, why);
+        if let Err(why) = admit(context, change.head.deadline, change.bytes()) {
+            return context.refuse(change.head.owner, why);
         }
-        context.shared.load.enter(change.bytes());
-        let tracker = Tracker::new(context, change.origin, plan.quorum);
-        let slot = self.insert(Task { change, phase: Phase::Over, until: context.now.mono, tracker });
+        let charge = context.load().enter(change.bytes());
+        let tracker = Tracker::new(context, plan.quorum);
+        let slot = self.insert(Task { change, charge, phase: Phase::Over, until: context.now.mono, tracker });
         self.step(context, live, slot, |task, context| {
             task.begin_locally(context, live, slot, Phase::Reading(None));
         });
@@ -191,7 +192,7 @@ impl Delegations {
 impl Task {
     fn begin_locally(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot, phase: Phase) {
         let wait = match phase {
-            Phase::Reading(_) => LOCAL_WAIT_MAX.min(self.change.deadline.since(context.now.mono) / 2),
+            Phase::Reading(_) => LOCAL_WAIT_MAX.min(self.change.head.deadline.since(context.now.mono) / 2),
             _ => LOCAL_WAIT_MAX,
         };
         (self.phase, self.until) = (phase, context.now.mono + wait);
@@ -201,30 +202,19 @@ impl Task {
 
     /// Sends the request of a local phase to all live replicas in this data centre.
     fn ask_locally(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
-        let ClientChange { origin, keyspace, ref key, token, .. } = self.change;
+        let head = Head { deadline: self.until, ..self.change.head.clone() };
         let plan = local_plan(context, live, &self.change);
-        self.tracker = Tracker::new(context, origin, plan.map_or(self.tracker.quorum, |plan| plan.quorum));
+        self.tracker = Tracker::new(context, plan.map_or(self.tracker.quorum, |plan| plan.quorum));
         for member in plan.map_or(ReplicaMask::NONE, |plan| plan.alive).iter() {
-            let (to, key) = (self.tracker.node(member), key.clone());
+            let to = self.tracker.node(member);
             let effect = if let Phase::Storing(decision) = &self.phase {
                 mutant!(datacenters::DecisionNotStored => return);
                 let Some(record) = decision.record.clone() else { return };
-                let (write, time_left_ms) =
-                    (KeyedRecord { keyspace, token, key, record }, context.time_left_ms(self.until));
+                let (write, time_left_ms) = (head.keyed(record), context.time_left_ms(self.until));
                 Effect::Write { to, handle: slot.into(), write, purpose: Purpose::Hint, time_left_ms }
             } else {
-                let (full, if_behind) =
-                    (FullIf::Always, self.tracker.quorum.if_behind(member, IfBehind::Refuse));
-                Effect::Read {
-                    to,
-                    handle: slot.into(),
-                    keyspace,
-                    key,
-                    token,
-                    full,
-                    if_behind,
-                    deadline: self.until,
-                }
+                let if_behind = self.tracker.quorum.if_behind(member, IfBehind::Refuse);
+                Effect::read(to, slot.into(), &head, FullIf::Always, if_behind)
             };
             context.out.push(effect);
             self.tracker.ask(ReplicaMask::one(member));
@@ -265,30 +255,34 @@ impl Task {
             &context.shared.topology,
             context.shared.latencies.long_round_trip(&plan.quorum.replicas, ReplicaMask::one(member)),
         );
-        let mut delegation = Box::new(Delegation::new(change.keyspace, change.key.clone()));
+        let mut delegation = Box::new(Delegation::new(change.head.keyspace, change.head.key.clone()));
         // What a node in the home has stamped has come from there.
         delegation.local = newest
             .filter(|record| topology.datacenter_of(record.newest().node) != topology.datacenter_of(to));
         mutant!(datacenters::LocalWriteNotSent => delegation.local = None);
-        (delegation.commands, delegation.program) = (change.commands.clone(), change.program.clone());
+        (delegation.commands, delegation.program) =
+            (change.commands().to_vec(), change.program().cloned().map(Box::new));
         delegation.id = if change.kind == ChangeKind::SentOnce { Some(SENT_ONCE) } else { change.kind.id() };
         (delegation.wants_record, delegation.want_receipt) =
-            (!self.tracker.asked.is_empty(), change.want_receipt);
+            (!self.tracker.asked.is_empty(), change.head.want_receipt);
         // The home ends early enough for its answer to arrive in time, so that a failure there is reported as such.
-        let left = change.deadline.since(now);
+        let left = change.head.deadline.since(now);
         delegation.time_left_ms =
             context.time_left_ms(now + left.saturating_sub(2 * round_trip).max(left / 2));
         // As in a round, a client that can't ask again gets its time once more.
-        self.until =
-            if change.kind == ChangeKind::SentOnce { change.deadline + left } else { change.deadline };
-        (self.phase, self.tracker) = (Phase::Waiting(to), Tracker::new(context, change.origin, plan.quorum));
+        self.until = if change.kind == ChangeKind::SentOnce {
+            change.head.deadline + left
+        } else {
+            change.head.deadline
+        };
+        (self.phase, self.tracker) = (Phase::Waiting(to), Tracker::new(context, plan.quorum));
         self.tracker.ask(ReplicaMask::one(member));
         context.wake(self.until, slot);
         context.counters().changes_delegated += 1;
         let effect = ChangeEffect::Delegate {
             to,
             handle: slot.into(),
-            token: change.token,
+            token: change.head.token,
             delegation,
             deadline: self.until,
         };
@@ -303,16 +297,14 @@ impl Task {
         live: &dyn Liveness,
         failure: Option<Box<Decision>>,
     ) {
-        if let Err(why) = admit(context, self.change.deadline, 0) {
+        if let Err(why) = admit(context, self.change.head.deadline, 0) {
             return self.answer(
                 context,
                 failure.map_or_else(|| Decision::new(ResponseBody::Refused(why), None, None), |it| *it),
             );
         }
-        context.shared.load.unanswered -= 1;
-        context.shared.load.bytes -= self.change.bytes();
-        let change =
-            ClientChange { level: level_of_round(context, live, &self.change), ..self.change.clone() };
+        context.load().withdraw(&mut self.charge);
+        let change = for_round_here(context, live, self.change.clone());
         context.shared.change_effects.push_back(ChangeEffect::Start(Box::new(change)));
         self.phase = Phase::Over;
     }
@@ -340,10 +332,10 @@ impl Task {
     }
 
     fn answer(&mut self, context: &mut Context, decision: Decision) {
-        context.shared.load.bytes -= self.change.bytes();
-        let ClientChange { origin, keyspace, ref key, .. } = self.change;
-        let own_receipt = self.tracker.finish(context, keyspace, || RequestTarget::Key(key.clone()));
-        context.answer(origin, decision.body, decision.receipt.or(own_receipt));
+        context.load().on_answer(&mut self.charge);
+        context.load().end(&mut self.charge);
+        let own_receipt = self.tracker.finish(context, &self.change.head);
+        context.answer(self.change.head.owner, decision.body, decision.receipt.or(own_receipt));
         self.phase = Phase::Over;
     }
 }
@@ -357,37 +349,40 @@ pub(crate) fn delegate_of(
     change: &ClientChange,
 ) -> Option<(Plan, u8)> {
     mutant!(datacenters::FarRounds => return None);
-    let plan = plan_round(context, live, bucket_of(change), change.level).ok()?;
+    let plan = plan_round(context, live, change.head.bucket(), change.level()).ok()?;
     let node = |member| plan.quorum.replicas.node(member);
     let should_delegate = plan.quorum.counted().iter().all(|member| context.shared.is_remote(node(member)))
         && plan.quorum.is_met_by(plan.alive)
         && change.bytes() <= Delegation::BYTES_MAX as u64;
     let takes_it =
-        |member: &u8| should_delegate && live.takes_delegations(node(*member), change.token.partition());
+        |member: &u8| should_delegate && live.takes_delegations(node(*member), change.head.token.partition());
     Some((plan, plan.alive.iter().find(takes_it)?))
 }
 
-/// The level of a round that this node coordinates for a client. It includes a local majority if the keyspace uses local levels,
-/// so that the change has its place among the local reads and writes.
-pub(crate) fn level_of_round(context: &Context, live: &dyn Liveness, change: &ClientChange) -> Consistency {
-    mutant!(datacenters::FarRounds => return change.level);
-    let spec = context.shared.topology.keyspace(change.keyspace).map(Placement::spec);
+/// A client's change with the level of a round that this node coordinates. It includes a local majority if the keyspace uses
+/// local levels, so that the change has its place among the local reads and writes.
+pub(crate) fn for_round_here(
+    context: &Context,
+    live: &dyn Liveness,
+    mut change: ClientChange,
+) -> ClientChange {
+    mutant!(datacenters::FarRounds => return change);
+    let spec = context.shared.topology.keyspace(change.head.keyspace).map(Placement::spec);
     let is_local = spec.is_some_and(|spec| spec.read_level().is_local() || spec.write_level().is_local())
-        && local_plan(context, live, change).is_some_and(|plan| plan.quorum.is_met_by(plan.alive));
-    if is_local { Consistency::LocalQuorum } else { change.level }
+        && local_plan(context, live, &change).is_some_and(|plan| plan.quorum.is_met_by(plan.alive));
+    if is_local {
+        change.head.level = Some(Consistency::LocalQuorum);
+    }
+    change
 }
 
 /// The plan of `LOCAL_QUORUM`, in which only the replicas in this data centre are alive. Stand-ins take no part.
 fn local_plan(context: &Context, live: &dyn Liveness, change: &ClientChange) -> Option<Plan> {
     let plan =
-        choose_replicas(context, live, bucket_of(change), Some(Consistency::LocalQuorum), Operation::Page)
+        choose_replicas(context, live, change.head.bucket(), Some(Consistency::LocalQuorum), Operation::Page)
             .ok()?;
     let local = plan.quorum.replicas.members_where(|node| !context.shared.is_remote(node));
     Some(Plan { alive: plan.alive.and(local), ..plan })
-}
-
-fn bucket_of(change: &ClientChange) -> BucketId {
-    BucketId { keyspace: change.keyspace, partition: change.token.partition() }
 }
 
 fn is_not_applied(body: &ResponseBody) -> bool {

@@ -2,9 +2,12 @@
 
 use bytes::Bytes;
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Token, Version};
-use quorate_wire::{FullIf, Purpose, Response, ScanScope};
+use quorate_wire::{Decision, FullIf, Purpose, Response, ScanScope};
 
-use crate::request::{ClientChange, Origin, PageHandle, ReadHandle, StampHandle, WriteHandle};
+use crate::answer::{ReadEnd, WatchReadResult};
+use crate::client_change::ClientChange;
+use crate::head::{Delegator, Head, Origin};
+use crate::request::{PageHandle, ReadHandle, StampHandle, WriteHandle};
 use crate::slow::SlowRequest;
 
 /// What a replica does if its partition is *behind*: incomplete, because its disk replaced a lost one.
@@ -72,12 +75,33 @@ pub enum Effect {
         /// The newest version that replicas reported; `None`: none of them has the key.
         above: Option<Version>,
     },
-    /// Answer a client. Exactly one per request that was started.
+    /// Answer a client. Each request that has an owner ends with exactly one of this effect and the next three.
     Answer {
         /// The client.
         origin: Origin,
         /// The answer.
         response: Response,
+    },
+    /// The read that a write has waited for has ended.
+    ReadFirst {
+        /// The number of the write.
+        number: u64,
+        /// The result.
+        end: ReadEnd,
+    },
+    /// The read of a watch has ended.
+    WatchRead {
+        /// The number of the read.
+        number: u64,
+        /// The result.
+        result: Box<WatchReadResult>,
+    },
+    /// Answer the node that has delegated a change.
+    Decided {
+        /// That node.
+        to: Delegator,
+        /// The answer.
+        decision: Box<Decision>,
     },
     /// A request is slow; its answer is the next effect.
     Slow(Box<SlowRequest>),
@@ -88,6 +112,21 @@ pub enum Effect {
         /// The write.
         hint: KeyedRecord,
     },
+}
+
+impl Effect {
+    /// A read of the key of `head`, until its deadline.
+    #[inline]
+    pub(crate) fn read(
+        to: NodeId,
+        handle: ReadHandle,
+        head: &Head,
+        full: FullIf,
+        if_behind: IfBehind,
+    ) -> Effect {
+        let Head { keyspace, token, deadline, .. } = *head;
+        Effect::Read { to, handle, keyspace, key: head.key.clone(), token, full, if_behind, deadline }
+    }
 }
 
 /// An action for the node that only changes cause: see [`Coordinator::next_change_effect`](crate::machine::Coordinator::next_change_effect).

@@ -5,23 +5,24 @@
 //! - replicas that are down are not asked; they are shown as not alive and silent;
 //! - nothing is repaired, no value is fetched (except empty ones and siblings), and expiry is not judged.
 
-use quorate_types::{Mono, NodeId, Siblings, Version};
+use quorate_types::{NodeId, Siblings, Version};
 use quorate_wire::{CopyView, Explanation, FullIf, ReadDigest, ReadResult, ReplicaView, ResponseBody};
 
 use crate::context::Context;
 use crate::effect::{Effect, IfBehind};
+use crate::head::Head;
+use crate::load::Charge;
 use crate::plan::plan_explain;
 use crate::quorum::Quorum;
-use crate::request::{ClientExplain, Liveness, ReadHandle, ReadReply};
+use crate::request::{Liveness, ReadHandle, ReadReply};
 use crate::slab::{Slab, Slot};
-use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
 
 #[derive(Debug)]
 pub(crate) struct ExplainTask {
-    pub(crate) tracker: Tracker,
-    request: ClientExplain,
-    deadline: Mono,
+    pub(crate) head: Head,
+    charge: Charge,
+    tracker: Tracker,
     views: Vec<ReplicaView>,
 }
 
@@ -29,34 +30,25 @@ pub(crate) struct ExplainTask {
 pub(crate) type Explains = Slab<ExplainTask>;
 
 impl Explains {
-    pub(crate) fn start(&mut self, context: &mut Context, live: &dyn Liveness, explain: ClientExplain) {
+    pub(crate) fn start(&mut self, context: &mut Context, live: &dyn Liveness, explain: Head) {
         let task = match plan_explain(context, &explain) {
             Ok(quorum) => ExplainTask::new(context, live, explain, quorum),
-            Err(reason) => return context.refuse(explain.origin, reason),
+            Err(reason) => return context.refuse(explain.owner, reason),
         };
-        context.shared.load.enter(task.bytes());
-        let deadline = task.deadline;
+        let deadline = task.head.deadline;
         let slot = self.insert(task);
         let Some(task) = self.get_mut(slot) else { return };
         context.wake(deadline, slot);
-        let keyspace = context.shared.topology.keyspace(task.request.keyspace);
+        let keyspace = context.shared.topology.keyspace(task.head.keyspace);
         let full = if keyspace.is_some_and(|it| it.policy().has_siblings()) {
             FullIf::Always
         } else {
             FullIf::UpTo(0)
         };
         for member in task.tracker.waiting.iter() {
-            context.out.push(Effect::Read {
-                to: task.tracker.node(member),
-                handle: ReadHandle::from(slot),
-                keyspace: task.request.keyspace,
-                key: task.request.key.clone(),
-                token: task.request.token,
-                full,
-                // Explain shows each replica as it is.
-                if_behind: IfBehind::Answer,
-                deadline,
-            });
+            // Explain shows each replica as it is, also an incomplete one.
+            let (to, handle) = (task.tracker.node(member), ReadHandle::from(slot));
+            context.out.push(Effect::read(to, handle, &task.head, full, IfBehind::Answer));
         }
         self.end_if_complete(context, slot);
     }
@@ -84,7 +76,9 @@ impl Explains {
     }
 
     pub(crate) fn on_timer(&mut self, context: &mut Context, slot: Slot) {
-        let Some(task) = self.get_mut(slot).filter(|task| task.deadline <= context.now.mono) else { return };
+        let Some(task) = self.get_mut(slot).filter(|task| task.head.deadline <= context.now.mono) else {
+            return;
+        };
         for member in std::mem::take(&mut task.tracker.waiting).iter() {
             task.view(context, member, CopyView::Silent);
         }
@@ -96,19 +90,20 @@ impl Explains {
             return;
         }
         let Some(mut task) = self.remove(slot) else { return };
-        context.shared.load.bytes -= task.bytes();
+        context.load().on_answer(&mut task.charge);
+        context.load().end(&mut task.charge);
         context.counters().explains_answered += 1;
-        let ClientExplain { origin, keyspace, key, token, .. } = task.request;
-        task.tracker.finish(context, keyspace, || RequestTarget::Key(key));
+        let Head { owner, token, .. } = task.head;
+        task.tracker.finish(context, &task.head);
         let (n, replicas) = (task.tracker.quorum.required, task.views);
         let winner = replicas.iter().filter_map(|view| version_of(&view.copy)).max();
         let explanation = Explanation { token, partition: token.partition(), n, replicas, winner };
-        context.answer(origin, ResponseBody::Explain(Box::new(explanation)), None);
+        context.answer(owner, ResponseBody::Explain(Box::new(explanation)), None);
     }
 }
 
 impl ExplainTask {
-    fn new(context: &Context, live: &dyn Liveness, request: ClientExplain, quorum: Quorum) -> ExplainTask {
+    fn new(context: &mut Context, live: &dyn Liveness, mut head: Head, quorum: Quorum) -> ExplainTask {
         let replicas = quorum.replicas;
         let alive = replicas.members_where(|node| context.shared.is_alive(live, node));
         let view = |member| ReplicaView {
@@ -118,15 +113,12 @@ impl ExplainTask {
             copy: CopyView::Silent,
             hints_here: 0,
         };
-        let mut tracker = Tracker::new(context, request.origin, quorum);
+        let mut tracker = Tracker::new(context, quorum);
         tracker.keep_receipt(context);
         tracker.ask(alive);
-        let deadline = request.deadline.min(context.now.mono + context.shared.config.explain_timeout);
-        ExplainTask { tracker, request, deadline, views: replicas.all().iter().map(view).collect() }
-    }
-
-    fn bytes(&self) -> u64 {
-        self.request.key.len() as u64
+        head.deadline = head.deadline.min(context.now.mono + context.shared.config.explain_timeout);
+        let charge = context.load().enter(head.key.len() as u64);
+        ExplainTask { head, charge, tracker, views: replicas.all().iter().map(view).collect() }
     }
 
     fn view(&mut self, context: &Context, member: u8, copy: CopyView) {

@@ -5,16 +5,17 @@ use quorate_types::Mono;
 use quorate_wire::{Executed, Program, ResponseBody};
 
 use crate::context::Context;
+use crate::head::Owner;
 use crate::limits::no_time_for_programs;
+use crate::load::Charge;
 use crate::plan::admit;
-use crate::request::Origin;
 use crate::slab::{Kind, Slab, Slot};
 
 /// A request to run a program that has no key.
 #[derive(Debug)]
 pub struct KeylessProgram {
-    /// Where the answer goes.
-    pub origin: Origin,
+    /// Who gets the answer.
+    pub owner: Owner,
     /// The program.
     pub program: Box<Program>,
     /// The seed of its random numbers.
@@ -25,7 +26,7 @@ pub struct KeylessProgram {
 
 /// The programs that wait.
 #[derive(Debug)]
-pub(crate) struct KeylessPrograms(Slab<KeylessProgram>);
+pub(crate) struct KeylessPrograms(Slab<(KeylessProgram, Charge)>);
 
 impl KeylessPrograms {
     pub(crate) fn new() -> KeylessPrograms {
@@ -35,20 +36,20 @@ impl KeylessPrograms {
     pub(crate) fn start(&mut self, context: &mut Context, request: KeylessProgram) {
         let bytes = request.program.bytes() as u64;
         if let Err(why) = admit(context, request.deadline, bytes) {
-            return context.refuse(request.origin, why);
+            return context.refuse(request.owner, why);
         }
-        context.shared.load.enter(bytes);
-        let slot = self.0.insert(request);
+        let slot = self.0.insert((request, context.load().enter(bytes)));
         self.proceed(context, slot);
     }
 
     /// Runs the program in `slot` if there is time for it.
     pub(crate) fn proceed(&mut self, context: &mut Context, slot: Slot) {
-        let Some(&KeylessProgram { origin, ref program, seed, deadline }) = self.0.get(slot) else { return };
+        let Some((request, charge)) = self.0.get_mut(slot) else { return };
+        let KeylessProgram { owner, ref program, seed, deadline } = *request;
         let (now, environment) = (context.now, &mut context.shared.programs);
         environment.advance(now.mono);
         if now.mono >= deadline {
-            context.refuse(origin, no_time_for_programs());
+            context.refuse(owner, no_time_for_programs());
         } else if let Some(delay) = environment.delay(now.mono, program) {
             return context.wake(deadline.min(now.mono + delay), slot);
         } else {
@@ -56,10 +57,10 @@ impl KeylessPrograms {
             let mut state = KeyState { wall_ms: now.wall_ms, value_bytes_max, seed, ..KeyState::default() };
             let output = run_program(program, None, &mut state, environment);
             let executed = Executed { output, is_written: false, version: None };
-            context.answer(origin, ResponseBody::Executed(Box::new(executed)), None);
+            context.answer(owner, ResponseBody::Executed(Box::new(executed)), None);
         }
-        context.shared.load.unanswered -= 1;
-        context.shared.load.bytes -= program.bytes() as u64;
+        context.load().on_answer(charge);
+        context.load().end(charge);
         self.0.end(slot);
     }
 }

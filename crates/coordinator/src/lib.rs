@@ -11,7 +11,7 @@
 //! stores no sessions, and gets the liveness of nodes from [`Liveness`].
 //!
 //! The coordinator that a node uses is in the module `machine`. At the root of this crate, `Coordinator`, `Effect`, `ClientRead`,
-//! `ClientWrite` and `UnstampedWrite` wrap its plain reads and writes in the shapes that the examples of releases use.
+//! `ClientWrite`, `UnstampedWrite` and `Attempt` wrap its plain reads and writes in the shapes that the examples of releases use.
 //!
 //! A [`Watch`] is a machine of the same kind. It turns the changed keys that replicas report into events for one watcher.
 //!
@@ -104,6 +104,7 @@
 
 mod answer;
 mod change;
+mod client_change;
 mod config;
 mod context;
 mod coordinator;
@@ -112,9 +113,11 @@ mod deadlines;
 mod delegation;
 mod effect;
 mod explain;
+mod head;
 mod keyless;
 mod latency;
 mod limits;
+mod load;
 pub mod machine;
 mod page;
 mod plan;
@@ -133,23 +136,27 @@ mod truncation;
 mod watch;
 mod write;
 
+pub use answer::{ReadEnd, WatchReadResult};
 pub use change::direct::{BUSY_VALUE_BYTES_MAX, OnlyCopy};
+pub use client_change::ClientChange;
 pub use config::{CoordinatorConfig, HedgePolicy};
 pub use coordinator::InFlight;
 pub use counters::Counters;
 pub use effect::{ChangeEffect, IfBehind, PageAsk, RoundEnd};
+pub use head::{Delegator, Head, Origin, Owner};
 pub use keyless::KeylessProgram;
-pub use limits::{DiskTakes, Load};
+pub use limits::DiskTakes;
+pub use load::{Charge, Load};
 pub use quorate_commands::Interpreter;
 pub use quorate_types::{KeyspacePolicy, ReadRepairPolicy};
 pub use read::direct::{DirectReader, ReadRoute};
-pub use read::watched::{WatchRead, WatchReadResult};
+pub use read::watched::WatchRead;
 #[expect(deprecated, reason = "an alias for programs written against release 0.1.0")]
 pub use released::Part;
-pub use released::{ClientRead, ClientWrite, Coordinator, Effect, UnstampedWrite};
+pub use released::{Attempt, ClientRead, ClientWrite, Coordinator, Effect, UnstampedWrite};
 pub use request::{
-    Attempt, ChangeKind, ClientChange, ClientExplain, ClientPage, Liveness, Origin, PageHandle, PageReply,
-    ReadHandle, ReadReply, RecordPart, SentPut, StampHandle, WriteHandle, WriteResult,
+    ClientPage, Liveness, PageHandle, PageReply, ReadHandle, ReadReply, RecordPart, StampHandle, WriteHandle,
+    WriteResult, WriteVersion,
 };
 pub use slow::{Replies, RequestTarget, SlowRequest};
 pub use tag::Tag;

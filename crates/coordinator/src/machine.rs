@@ -2,4 +2,4 @@
 
 pub use crate::coordinator::Coordinator;
 pub use crate::effect::Effect;
-pub use crate::request::{ClientRead, ClientWrite, UnstampedWrite};
+pub use crate::request::ClientWrite;

@@ -18,7 +18,9 @@ use quorate_wire::{Entries, PageOutcome, PageResult, ResponseBody};
 use self::merge::{Bounds, ReplicaPage, entry_bytes, merge};
 use crate::context::Context;
 use crate::effect::{Effect, IfBehind, PageAsk};
+use crate::head::{Origin, Owner};
 use crate::latency::SILENT_AFTER_MIN;
+use crate::load::Charge;
 use crate::plan::Plan;
 use crate::replicas::{PerReplica, ReplicaMask};
 use crate::request::{ClientPage, Liveness, PageHandle, PageReply};
@@ -30,13 +32,14 @@ mod merge;
 
 #[derive(Debug)]
 pub(crate) struct PageTask {
-    pub(crate) tracker: Tracker,
+    pub(crate) origin: Origin,
+    tracker: Tracker,
     ask: PageAsk,
     level: Consistency,
     pages: Vec<ReplicaPage>,
     /// The further partitions that came with each of `pages`.
     further: Vec<Box<[Entries]>>,
-    held_bytes: u64,
+    charge: Charge,
     asked_at: PerReplica<Mono>,
     /// When to look for silent replicas next.
     check_at: Mono,
@@ -54,7 +57,6 @@ impl Pages {
         plan: &Plan,
     ) {
         let task = PageTask::new(context, page, plan);
-        context.shared.load.enter(task.held_bytes);
         let (deadline, check_at) = (task.ask.deadline, task.check_at);
         let slot = self.insert(task);
         context.wake(deadline, slot);
@@ -90,7 +92,7 @@ impl Pages {
         self.answer(context, slot, timed_out);
     }
 
-    /// Ends and returns the pages of changed buckets, which still count as unanswered.
+    /// Ends and returns the pages of changed buckets.
     pub(crate) fn withdraw(
         &mut self,
         context: &mut Context,
@@ -100,15 +102,12 @@ impl Pages {
             let mut partitions = further_of(&task.ask).iter().chain([&task.ask.partition]);
             partitions.any(|&partition| has_changed(BucketId { keyspace: task.ask.keyspace, partition }))
         });
-        let request = |task: PageTask| {
-            context.shared.load.bytes -= task.held_bytes;
+        let request = |mut task: PageTask| {
+            context.load().withdraw(&mut task.charge);
+            report_if_slow(context, &task.tracker, task.origin, &task.ask);
             let PageAsk { keyspace, partition, start, scope, limit, deadline, .. } = task.ask;
-            task.tracker.report_if_slow(context, keyspace, || RequestTarget::Page {
-                partition,
-                start: start.clone(),
-            });
             ClientPage {
-                origin: task.tracker.origin,
+                origin: task.origin,
                 keyspace,
                 partition,
                 start,
@@ -135,7 +134,8 @@ impl Pages {
 
     fn answer(&mut self, context: &mut Context, slot: Slot, outcome: PageOutcome) {
         let Some(mut task) = self.remove(slot) else { return };
-        context.shared.load.bytes -= task.held_bytes;
+        context.load().on_answer(&mut task.charge);
+        context.load().end(&mut task.charge);
         match outcome {
             PageOutcome::Page { .. } | PageOutcome::WithFurther { .. } => {
                 context.counters().pages_answered += 1;
@@ -144,12 +144,19 @@ impl Pages {
             PageOutcome::Unavailable { .. } => context.counters().unavailable += 1,
             PageOutcome::TimedOut { .. } => context.counters().reads_timed_out += 1,
         }
-        let PageAsk { keyspace, partition, start, .. } = task.ask;
         if !task.tracker.is_met() {
             task.tracker.on_failure(context);
         }
-        let receipt = task.tracker.finish(context, keyspace, || RequestTarget::Page { partition, start });
-        context.answer(task.tracker.origin, ResponseBody::Page(outcome), receipt);
+        let receipt =
+            task.tracker.finish_with(|tracker| report_if_slow(context, tracker, task.origin, &task.ask));
+        context.answer(Owner::Client(task.origin), ResponseBody::Page(outcome), receipt);
+    }
+}
+
+fn report_if_slow(context: &mut Context, tracker: &Tracker, origin: Origin, ask: &PageAsk) {
+    if context.is_slow(&Owner::Client(origin)) {
+        let target = RequestTarget::Page { partition: ask.partition, start: ask.start.clone() };
+        tracker.report(context, Owner::Client(origin), ask.keyspace, target);
     }
 }
 
@@ -164,7 +171,7 @@ fn are_same_replicas(a: ReplicaSets, b: ReplicaSets) -> bool {
 }
 
 impl PageTask {
-    fn new(context: &Context, mut page: ClientPage, plan: &Plan) -> PageTask {
+    fn new(context: &mut Context, mut page: ClientPage, plan: &Plan) -> PageTask {
         if let Some((scope, keyspace)) =
             page.scope.as_mut().zip(context.shared.topology.keyspace(page.keyspace))
         {
@@ -186,7 +193,7 @@ impl PageTask {
             if_behind: IfBehind::Refuse,
             deadline: page.deadline,
         };
-        let mut tracker = Tracker::new(context, page.origin, plan.quorum);
+        let mut tracker = Tracker::new(context, plan.quorum);
         let now = context.now.mono;
         let is_silent = |node| context.shared.latencies.silent_since(now, node).is_some();
         let round_trip = |node| context.shared.latencies.long_round_trip_to(node).unwrap_or_default();
@@ -194,12 +201,13 @@ impl PageTask {
         tracker.quorum.sort_by(|node| if is_silent(node) { u32::MAX } else { distance(node) });
         let (asked_at, check_at) = (PerReplica::default(), now + SILENT_AFTER_MIN);
         PageTask {
+            origin: page.origin,
             tracker,
             ask,
             level: plan.level,
             pages: Vec::new(),
             further: Vec::new(),
-            held_bytes,
+            charge: context.load().enter(held_bytes),
             asked_at,
             check_at,
         }
@@ -274,8 +282,7 @@ impl PageTask {
         }
         let bytes: u64 = entries.iter().chain(further.iter().flatten()).map(entry_bytes).sum();
         self.tracker.on_answer(context, member, None);
-        self.held_bytes += bytes;
-        context.shared.load.bytes += bytes;
+        context.load().add_bytes(&mut self.charge, bytes);
         self.pages.push(ReplicaPage { entries, done });
         self.further.push(further);
     }

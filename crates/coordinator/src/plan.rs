@@ -1,16 +1,15 @@
 //! Plans a request before anything is sent: its replicas, how many must answer, and whether enough are alive.
 
 use quorate_types::limits::REPLICAS_MAX;
-use quorate_types::{
-    BucketId, Consistency, KeyspaceId, KeyspacePolicy, Mono, NodeId, PartitionId, Refusal, mutant,
-};
+use quorate_types::{BucketId, Consistency, KeyspacePolicy, Mono, NodeId, Refusal, mutant};
 use quorate_wire::KeyspaceSpec;
 
 use crate::answer::{NotServed, PlanError};
 use crate::context::Context;
+use crate::head::Head;
 use crate::quorum::Quorum;
 use crate::replicas::ReplicaMask;
-use crate::request::{ClientExplain, Liveness, UnstampedWrite};
+use crate::request::{ClientWrite, Liveness};
 use crate::shortage::shortage;
 
 #[derive(Clone, Copy, Debug)]
@@ -26,8 +25,7 @@ pub(crate) enum Operation {
 
 /// The properties of a request that planning needs.
 pub(crate) struct PlanRequest {
-    pub(crate) keyspace: KeyspaceId,
-    pub(crate) partition: PartitionId,
+    pub(crate) bucket: BucketId,
     pub(crate) level: Option<Consistency>,
     pub(crate) operation: Operation,
     pub(crate) deadline: Mono,
@@ -36,10 +34,15 @@ pub(crate) struct PlanRequest {
 }
 
 impl PlanRequest {
-    pub(crate) fn of_write(write: &UnstampedWrite) -> PlanRequest {
-        let UnstampedWrite { keyspace, token, level, deadline, .. } = *write;
-        let (partition, bytes) = (token.partition(), write.bytes());
-        PlanRequest { keyspace, partition, level, operation: Operation::Write, deadline, bytes }
+    #[inline]
+    pub(crate) fn of_write(write: &ClientWrite) -> PlanRequest {
+        PlanRequest { bytes: write.bytes(), ..PlanRequest::of(&write.head, Operation::Write) }
+    }
+
+    #[inline]
+    pub(crate) fn of(head: &Head, operation: Operation) -> PlanRequest {
+        let (bucket, bytes) = (head.bucket(), head.key.len() as u64);
+        PlanRequest { bucket, level: head.level, operation, deadline: head.deadline, bytes }
     }
 }
 
@@ -56,8 +59,7 @@ pub(crate) struct Plan {
 
 #[inline]
 pub(crate) fn plan(context: &Context, live: &dyn Liveness, request: &PlanRequest) -> Result<Plan, PlanError> {
-    let bucket = BucketId { keyspace: request.keyspace, partition: request.partition };
-    let plan = choose_replicas(context, live, bucket, request.level, request.operation)
+    let plan = choose_replicas(context, live, request.bucket, request.level, request.operation)
         .map_err(PlanError::rejected)?;
     admit(context, request.deadline, request.bytes).map_err(PlanError::Refused)?;
     if plan.quorum.is_met_by(plan.alive) {
@@ -169,7 +171,7 @@ fn add_stand_ins(context: &Context, live: &dyn Liveness, plan: &mut Plan, operat
 }
 
 /// All replicas of an explained key. Refuses only for overload, a passed deadline or an unknown keyspace.
-pub(crate) fn plan_explain(context: &Context, explain: &ClientExplain) -> Result<Quorum, Refusal> {
+pub(crate) fn plan_explain(context: &Context, explain: &Head) -> Result<Quorum, Refusal> {
     let keyspace = context.shared.topology.keyspace(explain.keyspace).ok_or(Refusal::UnknownKeyspace)?;
     admit(context, explain.deadline, explain.key.len() as u64)?;
     Ok(Quorum::new(keyspace.replica_sets(explain.token.partition()), Consistency::All))

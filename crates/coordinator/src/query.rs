@@ -28,11 +28,11 @@ use quorate_wire::{FullIf, ReadResult, ResponseBody};
 
 use crate::context::Context;
 use crate::effect::{Effect, IfBehind};
+use crate::load::Charge;
 use crate::plan::{Operation, Plan, choose_replicas};
 use crate::replicas::ReplicaMask;
-use crate::request::{Attempt, Liveness, ReadHandle, ReadReply, StampHandle, UnstampedWrite};
+use crate::request::{ClientWrite, Liveness, ReadHandle, ReadReply, StampHandle, WriteVersion};
 use crate::slab::{Slab, Slot};
-use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
 use crate::write::Writes;
 
@@ -47,8 +47,9 @@ enum Phase {
 
 #[derive(Debug)]
 pub(crate) struct QueryTask {
-    pub(crate) tracker: Tracker,
-    write: UnstampedWrite,
+    pub(crate) write: ClientWrite,
+    charge: Charge,
+    tracker: Tracker,
     plan: Plan,
     phase: Phase,
     newest: Option<Version>,
@@ -58,17 +59,17 @@ pub(crate) struct QueryTask {
 pub(crate) type Queries = Slab<QueryTask>;
 
 impl Queries {
-    pub(crate) fn start(
-        &mut self,
-        context: &mut Context,
-        write: UnstampedWrite,
-        plan: &Plan,
-        tracker: Tracker,
-    ) {
+    pub(crate) fn start(&mut self, context: &mut Context, write: ClientWrite, plan: &Plan, tracker: Tracker) {
         context.counters().queries += 1;
-        context.shared.load.enter(write.bytes());
-        let deadline = write.deadline;
-        let slot = self.insert(QueryTask { tracker, write, plan: *plan, phase: Phase::Asking, newest: None });
+        let (charge, deadline) = (context.load().enter(write.bytes()), write.head.deadline);
+        let slot = self.insert(QueryTask {
+            write,
+            charge,
+            tracker,
+            plan: *plan,
+            phase: Phase::Asking,
+            newest: None,
+        });
         // All live replicas are asked at once, so that the fastest majority decides how long it takes.
         self.get_mut(slot).expect("it was just inserted").ask(context, slot, plan.alive);
         crash_point!("linearizable.asked");
@@ -105,13 +106,15 @@ impl Queries {
             context.counters().answers_stale += 1;
             return;
         };
-        let late = task.write.deadline <= context.now.mono || rarely!("linearizable.late");
+        let late = task.write.head.deadline <= context.now.mono || rarely!("linearizable.late");
         // The replicas may have changed since they answered.
         let plan = choose_replicas(context, live, task.plan.bucket, Some(task.plan.level), Operation::Write);
         match stamp.and_then(|version| Ok((version, plan?))) {
             Ok(_) if late => self.fail(context, slot, Refusal::DeadlinePassed),
             Ok((version, mut plan)) => {
-                let Some(QueryTask { mut tracker, write, .. }) = self.release(context, slot) else { return };
+                let Some(QueryTask { mut tracker, write, .. }) = self.withdraw_one(context, slot) else {
+                    return;
+                };
                 // Those that just answered count as alive: they are a majority in any case.
                 let answered = tracker.answered.iter().map(|member| tracker.node(member));
                 let answered = answered.filter(|node| !context.shared.lost.contains(node));
@@ -119,9 +122,8 @@ impl Queries {
                     plan.alive.or(answered.filter_map(|node| plan.quorum.replicas.member(node)).collect());
                 tracker.restart(context, &plan);
                 (tracker.started, tracker.refusals) = (context.now.mono, Vec::new());
-                context.shared.load.unanswered -= 1;
                 crash_point!("linearizable.second");
-                writes.start(context, write.stamped(version, Attempt::First), &plan, |_| tracker);
+                writes.start(context, write, WriteVersion::New(version), &plan, |_| tracker);
             }
             Err(reason) => self.fail(context, slot, reason),
         }
@@ -130,7 +132,7 @@ impl Queries {
     /// Handles the deadline; before it, asks outdated replicas again.
     pub(crate) fn on_timer(&mut self, context: &mut Context, slot: Slot) {
         let Some(task) = self.get_mut(slot) else { return };
-        if task.write.deadline > context.now.mono {
+        if task.write.head.deadline > context.now.mono {
             let again = task.tracker.take_outdated();
             return task.ask(context, slot, again);
         }
@@ -141,17 +143,18 @@ impl Queries {
         self.fail(context, slot, reason);
     }
 
-    /// Ends and returns the writes of changed buckets that wait for answers; they still count as unanswered.
+    /// Ends and returns the writes of changed buckets that wait for answers.
     pub(crate) fn withdraw(
         &mut self,
         context: &mut Context,
         has_changed: impl Fn(BucketId) -> bool,
-    ) -> Vec<UnstampedWrite> {
+    ) -> Vec<ClientWrite> {
         let slots = self.slots_where(|task| task.phase == Phase::Asking && has_changed(task.plan.bucket));
         let withdraw = |slot| {
-            let QueryTask { tracker, write, plan, .. } = self.release(context, slot)?;
-            tracker.report_if_slow(context, write.keyspace, || RequestTarget::Key(write.key.clone()));
-            Some(UnstampedWrite { level: Some(plan.level), ..write })
+            let QueryTask { tracker, mut write, plan, .. } = self.withdraw_one(context, slot)?;
+            tracker.report_if_slow(context, &write.head);
+            write.head.level = Some(plan.level);
+            Some(write)
         };
         slots.into_iter().filter_map(withdraw).collect()
     }
@@ -176,20 +179,23 @@ impl Queries {
 
     /// Rejects the write: nothing was written, and nothing will be.
     fn fail(&mut self, context: &mut Context, slot: Slot, reason: Refusal) {
-        let Some(mut task) = self.release(context, slot) else { return };
+        let Some(mut task) = self.withdraw_one(context, slot) else { return };
         context.counters().queries_failed += 1;
         task.tracker.on_failure(context);
         context.counters().writes_rejected += 1;
-        let receipt =
-            task.tracker.finish(context, task.write.keyspace, || RequestTarget::Key(task.write.key));
-        context.answer(task.write.origin, ResponseBody::Write(WriteOutcome::Rejected { reason }), receipt);
+        let receipt = task.tracker.finish(context, &task.write.head);
+        context.answer(
+            task.write.head.owner,
+            ResponseBody::Write(WriteOutcome::Rejected { reason }),
+            receipt,
+        );
     }
 
-    /// Removes the task and releases its resources: the second phase is accounted for as a write.
-    fn release(&mut self, context: &mut Context, slot: Slot) -> Option<QueryTask> {
+    /// Removes the task and its charge. The caller answers the write, or starts it as another task.
+    fn withdraw_one(&mut self, context: &mut Context, slot: Slot) -> Option<QueryTask> {
         let mut task = self.remove(slot)?;
         task.tracker.end_query();
-        context.shared.load.bytes -= task.write.bytes();
+        context.load().withdraw(&mut task.charge);
         Some(task)
     }
 }
@@ -199,16 +205,8 @@ impl QueryTask {
     fn ask(&mut self, context: &mut Context, slot: Slot, members: ReplicaMask) {
         self.tracker.ask(members);
         for member in members.iter() {
-            context.out.push(Effect::Read {
-                to: self.tracker.node(member),
-                handle: ReadHandle::from(slot),
-                keyspace: self.write.keyspace,
-                key: self.write.key.clone(),
-                token: self.write.token,
-                full: FullIf::UpTo(0),
-                if_behind: IfBehind::Refuse,
-                deadline: self.write.deadline,
-            });
+            let (to, handle) = (self.tracker.node(member), ReadHandle::from(slot));
+            context.out.push(Effect::read(to, handle, &self.write.head, FullIf::UpTo(0), IfBehind::Refuse));
         }
     }
 

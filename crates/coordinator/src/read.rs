@@ -20,8 +20,9 @@ use quorate_types::{BucketId, CausalContext, NodeId};
 use self::progress::Session;
 use self::task::ReadTask;
 use crate::context::Context;
+use crate::head::Head;
 use crate::plan::Plan;
-use crate::request::{ClientRead, Liveness, ReadReply, WriteResult};
+use crate::request::{Liveness, ReadReply, WriteResult};
 use crate::slab::{Slab, Slot};
 
 pub(crate) mod direct;
@@ -41,11 +42,10 @@ impl Reads {
         &mut self,
         context: &mut Context,
         live: &dyn Liveness,
-        read: ClientRead,
+        read: Head,
         seen: Option<Box<CausalContext>>,
         plan: &Plan,
     ) {
-        context.shared.load.enter(read.key.len() as u64);
         let hedge = context.shared.config.hedge;
         context.shared.hedges.earn(&hedge);
         let slot = self.insert(ReadTask::new(context, live, read, plan));
@@ -100,15 +100,13 @@ impl Reads {
         self.proceed(context, slot);
     }
 
-    /// Ends the reads of changed buckets. Returns those without an answer, which still count as unanswered.
+    /// Ends the reads of changed buckets. Returns those without an answer.
     pub(crate) fn withdraw(
         &mut self,
         context: &mut Context,
         has_changed: impl Fn(BucketId) -> bool,
-    ) -> Vec<(ClientRead, Option<Box<CausalContext>>)> {
-        let slots = self.slots_where(|task| {
-            has_changed(BucketId { keyspace: task.keyspace, partition: task.token.partition() })
-        });
+    ) -> Vec<(Head, Option<Box<CausalContext>>)> {
+        let slots = self.slots_where(|task| has_changed(task.head.bucket()));
         let tasks = slots.into_iter().filter_map(|slot| self.remove(slot));
         tasks.filter_map(|task| task.withdraw(context)).collect()
     }
@@ -117,7 +115,7 @@ impl Reads {
         let Some(task) = self.get_mut(slot) else { return };
         task.proceed(context, slot);
         if task.is_over() {
-            task.release(context);
+            context.load().end(&mut task.charge);
             self.end(slot);
         }
     }

@@ -14,9 +14,10 @@ use quorate_wire::{FullIf, Purpose, Response};
 
 use crate::config::CoordinatorConfig;
 use crate::effect::{IfBehind, PageAsk};
+use crate::head::{Head, Origin, Owner};
 use crate::machine;
 use crate::request::{
-    Attempt, Liveness, Origin, PageHandle, ReadHandle, ReadReply, RecordPart, StampHandle, WriteHandle,
+    Liveness, PageHandle, ReadHandle, ReadReply, RecordPart, StampHandle, WriteHandle, WriteVersion,
 };
 use crate::slow::SlowRequest;
 
@@ -24,21 +25,27 @@ use crate::slow::SlowRequest;
 #[deprecated = "renamed to `RecordPart`"]
 pub type Part = RecordPart;
 
-/// Makes a `$to` from the listed fields of `$from`, the fields that all requests have, and the others that are given.
-macro_rules! convert {
-    ($from:ident => $($to:ident)::+ { $($field:ident),* } $(, $given:ident)*) => {
-        $($to)::+ {
-            origin: $from.origin,
-            keyspace: $from.keyspace,
-            key: $from.key,
-            token: $from.token,
-            level: $from.level.map(Into::into),
-            deadline: $from.deadline,
-            want_receipt: $from.want_receipt,
-            $($field: $from.$field,)*
-            $($given,)*
+/// The [`Head`] of a released request.
+macro_rules! head {
+    ($request:ident) => {
+        Head {
+            owner: Owner::Client($request.origin),
+            keyspace: $request.keyspace,
+            key: $request.key,
+            token: $request.token,
+            level: $request.level.map(Into::into),
+            deadline: $request.deadline,
+            want_receipt: $request.want_receipt,
         }
     };
+}
+
+/// The released shape of [`WriteVersion`], without the version.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Attempt {
+    #[default]
+    First,
+    Retry,
 }
 
 /// The released shape of [`machine::ClientWrite`].
@@ -58,7 +65,7 @@ pub struct ClientWrite {
     pub want_receipt: bool,
 }
 
-/// The released shape of [`machine::UnstampedWrite`].
+/// The released shape of a [`machine::ClientWrite`] without a version.
 #[derive(Clone, Debug)]
 pub struct UnstampedWrite {
     pub origin: Origin,
@@ -75,12 +82,26 @@ pub struct UnstampedWrite {
 
 impl UnstampedWrite {
     pub fn stamped(self, version: Version, attempt: Attempt) -> ClientWrite {
-        let write = self;
-        convert!(write => ClientWrite { value, part, expires_at_ms }, version, attempt)
+        let UnstampedWrite { origin, keyspace, key, token, value, part, expires_at_ms, .. } = self;
+        let (level, deadline, want_receipt) = (self.level.map(Into::into), self.deadline, self.want_receipt);
+        ClientWrite {
+            origin,
+            keyspace,
+            key,
+            token,
+            value,
+            version,
+            part,
+            attempt,
+            expires_at_ms,
+            level,
+            deadline,
+            want_receipt,
+        }
     }
 }
 
-/// The released shape of [`machine::ClientRead`].
+/// The released shape of the [`Head`] of a read.
 #[derive(Clone, Debug)]
 pub struct ClientRead {
     pub origin: Origin,
@@ -133,8 +154,9 @@ pub enum Effect {
 }
 
 impl Effect {
-    fn of(effect: machine::Effect) -> Effect {
-        match effect {
+    /// `None` for an effect that only the requests of a node cause.
+    fn of(effect: machine::Effect) -> Option<Effect> {
+        Some(match effect {
             machine::Effect::Write { to, handle, write, purpose, time_left_ms } => {
                 Effect::Write { to, handle, write, purpose, time_left_ms }
             }
@@ -146,7 +168,8 @@ impl Effect {
             machine::Effect::Answer { origin, response } => Effect::Answer { origin, response },
             machine::Effect::Slow(request) => Effect::Slow(request),
             machine::Effect::Hint { target, hint } => Effect::Hint { target, hint },
-        }
+            _ => return None,
+        })
     }
 }
 
@@ -164,8 +187,14 @@ impl Coordinator {
     }
 
     pub fn start_write(&mut self, now: Now, live: &impl Liveness, write: ClientWrite, out: &mut Vec<Effect>) {
-        let write = convert!(write => machine::ClientWrite { value, version, part, attempt, expires_at_ms });
-        self.machine.start_write(now, live, write, &mut self.effects);
+        let ClientWrite { value, version, part, attempt, expires_at_ms, .. } = write;
+        let write = machine::ClientWrite { head: head!(write), value, part, expires_at_ms };
+        let version = if attempt == Attempt::First {
+            WriteVersion::New(version)
+        } else {
+            WriteVersion::Repeated(version)
+        };
+        self.machine.start_write(now, live, write, version, &mut self.effects);
         self.emit(out);
     }
 
@@ -176,13 +205,14 @@ impl Coordinator {
         write: UnstampedWrite,
         out: &mut Vec<Effect>,
     ) {
-        let write = convert!(write => machine::UnstampedWrite { value, part, expires_at_ms });
+        let UnstampedWrite { value, part, expires_at_ms, .. } = write;
+        let write = machine::ClientWrite { head: head!(write), value, part, expires_at_ms };
         self.machine.start_unstamped_write(now, live, write, &mut self.effects);
         self.emit(out);
     }
 
     pub fn start_read(&mut self, now: Now, live: &impl Liveness, read: ClientRead, out: &mut Vec<Effect>) {
-        self.machine.start_read(now, live, convert!(read => machine::ClientRead {}), &mut self.effects);
+        self.machine.start_read(now, live, head!(read), &mut self.effects);
         self.emit(out);
     }
 
@@ -193,7 +223,7 @@ impl Coordinator {
         stamp: (StampHandle, Result<Version, Refusal>),
         out: &mut Vec<Effect>,
     ) {
-        self.machine.on_stamp(now, live, stamp, &mut self.effects);
+        self.machine.on_stamp(now, live, stamp.0, stamp.1, &mut self.effects);
         self.emit(out);
     }
 
@@ -228,7 +258,7 @@ impl Coordinator {
     }
 
     fn emit(&mut self, out: &mut Vec<Effect>) {
-        out.extend(self.effects.drain(..).map(Effect::of));
+        out.extend(self.effects.drain(..).filter_map(Effect::of));
     }
 }
 

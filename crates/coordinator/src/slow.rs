@@ -5,13 +5,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_types::{KeyspaceId, NodeId, PageStart, PartitionId, Receipt};
 
-use crate::request::Origin;
+use crate::head::Owner;
 
 /// A request that was answered [`slow_after`](crate::CoordinatorConfig::slow_after) or more after its arrival.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlowRequest {
-    /// The request.
-    pub origin: Origin,
+    /// Who waits for it: a client, or the write that reads first.
+    pub owner: Owner,
     /// The keyspace.
     pub keyspace: KeyspaceId,
     /// The key, page or keyspace.

@@ -12,10 +12,11 @@ use quorate_wire::Purpose;
 
 use crate::context::Context;
 use crate::effect::Effect;
+use crate::head::{Head, Owner};
 use crate::plan::Plan;
 use crate::quorum::Quorum;
 use crate::replicas::{PerReplica, ReplicaMask, Replicas};
-use crate::request::{Origin, WriteHandle};
+use crate::request::WriteHandle;
 use crate::shortage::shortage;
 use crate::slab::Slot;
 use crate::slow::{Replies, RequestTarget, SlowRequest};
@@ -25,7 +26,6 @@ const TOPOLOGY_SPREADS_WITHIN: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Tracker {
-    pub(crate) origin: Origin,
     pub(crate) started: Mono,
     pub(crate) quorum: Quorum,
     pub(crate) asked: ReplicaMask,
@@ -50,19 +50,13 @@ pub(crate) struct Tracker {
 
 impl Tracker {
     #[inline]
-    pub(crate) fn new(context: &Context, origin: Origin, quorum: Quorum) -> Tracker {
-        Tracker::with_owners(context, origin, &quorum, None)
+    pub(crate) fn new(context: &Context, quorum: Quorum) -> Tracker {
+        Tracker::with_owners(context, &quorum, None)
     }
 
     #[inline]
-    fn with_owners(
-        context: &Context,
-        origin: Origin,
-        quorum: &Quorum,
-        owners: Option<Box<Replicas>>,
-    ) -> Tracker {
+    fn with_owners(context: &Context, quorum: &Quorum, owners: Option<Box<Replicas>>) -> Tracker {
         Tracker {
-            origin,
             started: context.now.mono,
             quorum: *quorum,
             asked: ReplicaMask::NONE,
@@ -81,8 +75,8 @@ impl Tracker {
     }
 
     #[inline]
-    pub(crate) fn planned(context: &Context, origin: Origin, plan: &Plan) -> Tracker {
-        Tracker::with_owners(context, origin, &plan.quorum, owners(context, plan))
+    pub(crate) fn planned(context: &Context, plan: &Plan) -> Tracker {
+        Tracker::with_owners(context, &plan.quorum, owners(context, plan))
     }
 
     /// The replica at a position of a write, even if another node stands in for it.
@@ -338,36 +332,47 @@ impl Tracker {
 
     /// The request is answered now: reports it if it is slow, and returns its receipt if it has one.
     #[inline]
-    pub(crate) fn finish(
-        &mut self,
-        context: &mut Context,
-        keyspace: KeyspaceId,
-        target: impl FnOnce() -> RequestTarget,
-    ) -> Option<Box<Receipt>> {
-        context.shared.load.unanswered -= 1;
+    pub(crate) fn finish(&mut self, context: &mut Context, head: &Head) -> Option<Box<Receipt>> {
+        self.finish_with(|tracker| tracker.report_if_slow(context, head))
+    }
+
+    /// The same for a request without a head. `report` sees the complete receipt.
+    #[inline]
+    pub(crate) fn finish_with(&mut self, report: impl FnOnce(&Tracker)) -> Option<Box<Receipt>> {
         if let Some(receipt) = &mut self.receipt {
             receipt.refused.extend_from_slice(&self.refusals);
         }
-        self.report_if_slow(context, keyspace, target);
+        report(self);
         self.receipt.take()
     }
 
     /// Reports the wait for these replicas if the request is slow by now.
     #[inline]
-    pub(crate) fn report_if_slow(
+    pub(crate) fn report_if_slow(&self, context: &mut Context, head: &Head) {
+        if context.is_slow(&head.owner) {
+            self.report(context, head.owner, head.keyspace, RequestTarget::Key(head.key.clone()));
+        }
+    }
+
+    #[cold]
+    pub(crate) fn report(
         &self,
         context: &mut Context,
+        owner: Owner,
         keyspace: KeyspaceId,
-        target: impl FnOnce() -> RequestTarget,
+        target: RequestTarget,
     ) {
-        if context.shared.config.is_slow(context.now.mono, self.origin.tag) {
-            let receipt = self.receipt.as_deref().cloned().unwrap_or_else(|| self.receipt_so_far(context));
-            let replies =
-                Replies { receipt, silent: self.quorum.replicas.nodes_of(self.waiting.or(self.silent)) };
-            let sent_after = self.origin.tag.elapsed(self.started);
-            let slow = SlowRequest { origin: self.origin, keyspace, target: target(), sent_after, replies };
-            context.out.push(Effect::Slow(Box::new(slow)));
-        }
+        let receipt = self.receipt.as_deref().cloned().unwrap_or_else(|| self.receipt_so_far(context));
+        let replies =
+            Replies { receipt, silent: self.quorum.replicas.nodes_of(self.waiting.or(self.silent)) };
+        let sent_after = owner.tag().map_or(Duration::ZERO, |tag| tag.elapsed(self.started));
+        context.out.push(Effect::Slow(Box::new(SlowRequest {
+            owner,
+            keyspace,
+            target,
+            sent_after,
+            replies,
+        })));
     }
 
     fn receipt_so_far(&self, context: &Context) -> Receipt {

@@ -38,7 +38,8 @@ use self::events::{Events, RESPONSE_BYTES_MAX, event_of};
 use self::keys::{Keys, Report};
 use self::partitions::Scope;
 use self::sources::{Opening, Room, Sources};
-use crate::read::watched::{WatchRead, WatchReadResult};
+use crate::answer::WatchReadResult;
+use crate::read::watched::WatchRead;
 
 /// How long a key waits for the reports of a majority. An earlier read would repair replicas that are about to get the write.
 const REPORTS_SPREAD_WITHIN: Duration = Duration::from_millis(25);

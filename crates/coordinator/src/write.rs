@@ -27,11 +27,12 @@ use quorate_types::{BucketId, NodeId, Refusal, Version, crash_point, mutant};
 
 use self::conflict::Next;
 use self::task::WriteTask;
+use crate::client_change::ClientChange;
 use crate::context::Context;
 use crate::effect::{ChangeEffect, Effect, RoundEnd};
 use crate::plan::Plan;
 use crate::replicas::ReplicaMask;
-use crate::request::{ClientChange, ClientWrite, Liveness, StampHandle, WriteHandle, WriteResult};
+use crate::request::{ClientWrite, Liveness, StampHandle, WriteHandle, WriteResult, WriteVersion};
 use crate::slab::{Kind, Slab, Slot};
 use crate::tracker::Tracker;
 
@@ -58,11 +59,13 @@ impl Writes {
         &mut self,
         context: &mut Context,
         write: ClientWrite,
+        version: WriteVersion,
         plan: &Plan,
         tracker: impl FnOnce(&Context) -> Tracker,
     ) {
-        let want_receipt = write.want_receipt;
-        let task = self.begin(context, plan.alive, |context| WriteTask::new(write, plan, tracker(context)));
+        let want_receipt = write.head.want_receipt;
+        let task =
+            self.begin(context, plan.alive, |context| WriteTask::new(write, version, plan, tracker(context)));
         if want_receipt && !task.tracker.has_receipt() {
             task.tracker.keep_receipt(context);
         }
@@ -77,11 +80,11 @@ impl Writes {
         make: impl FnOnce(&Context) -> WriteTask,
     ) -> &mut WriteTask {
         let (slot, task) = self.tasks.insert_with(|| make(context));
-        context.shared.load.enter(task.bytes());
+        task.charge = context.load().enter(task.bytes());
         task.send(context, slot, alive);
         crash_point!("write.sent");
         mutant!(order::EarlyHint => task.hint(context));
-        context.wake(task.deadline, slot);
+        context.wake(task.head.deadline, slot);
         task
     }
 
@@ -124,27 +127,30 @@ impl Writes {
 
     /// The write as a change. It stays here only if it can continue after a round that does not decide it.
     pub(crate) fn take_change(&mut self, context: &mut Context, slot: Slot) -> Option<ClientChange> {
-        let task = self.tasks.get(slot).filter(|task| task.is_in_round())?;
+        let task = self.tasks.get_mut(slot).filter(|task| task.is_in_round())?;
         context.counters().writes_as_changes += 1;
         if !task.may_be_unused() {
             return Some(self.withdraw(context, slot)?.to_change(None));
         }
         // The change counts as unanswered in its place.
-        context.shared.load.unanswered -= 1;
+        context.load().on_answer(&mut task.charge);
         Some(task.to_change(Some(WriteHandle::from(slot))))
     }
 
     pub(crate) fn on_round_end(&mut self, context: &mut Context, slot: Slot, end: RoundEnd) {
         let Some(task) = self.tasks.get_mut(slot).filter(|task| task.is_in_round()) else { return };
         task.end_round();
+        if end == RoundEnd::Undecided {
+            context.load().add_request(&mut task.charge, 0);
+        }
         match end {
             RoundEnd::Answered => {
-                context.shared.load.bytes -= task.bytes();
+                context.load().end(&mut task.charge);
                 self.tasks.end(slot);
             }
             RoundEnd::Impossible if task.without_round() == Next::Restamp => restamp(context, task, slot),
             RoundEnd::Undecided | RoundEnd::Impossible => {
-                context.wake(task.deadline, slot);
+                context.wake(task.head.deadline, slot);
                 self.conclude(context, slot);
             }
         }
@@ -158,7 +164,7 @@ impl Writes {
         has_changed: impl Fn(BucketId) -> bool,
     ) {
         let is_open = |task: &WriteTask| !task.is_answered() && !task.is_in_round();
-        for slot in self.tasks.slots_where(|task| is_open(task) && has_changed(task.bucket())) {
+        for slot in self.tasks.slots_where(|task| is_open(task) && has_changed(task.head.bucket())) {
             match self.tasks.get_mut(slot).filter(|task| task.is_stamping()) {
                 Some(task) => _ = task.stop_waiting(),
                 None => self.send_again(context, live, slot),
@@ -177,16 +183,15 @@ impl Writes {
 
     /// Removes a write that will be sent again from a new slot: late answers to the old one find nothing.
     fn withdraw(&mut self, context: &mut Context, slot: Slot) -> Option<WriteTask> {
-        let task = self.tasks.remove(slot)?;
-        context.shared.load.unanswered -= 1;
-        context.shared.load.bytes -= task.bytes();
+        let mut task = self.tasks.remove(slot)?;
+        context.load().withdraw(&mut task.charge);
         Some(task)
     }
 
     /// Handles the deadline. Before it, sends a paused write again, or ends a brief wait.
     pub(crate) fn on_timer(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
         let Some(task) = self.tasks.get_mut(slot).filter(|task| !task.is_in_round()) else { return };
-        if task.deadline <= context.now.mono {
+        if task.head.deadline <= context.now.mono {
             self.give_up(context, slot);
         } else if task.is_paused() {
             self.send_again(context, live, slot);
@@ -249,8 +254,8 @@ impl Writes {
             self.straggle(slot);
         }
         let Some(task) = self.tasks.get_mut(slot).filter(|task| task.is_over()) else { return };
-        mutant!(PendingLeaks if task.deadline <= context.now.mono => return);
-        context.shared.load.bytes -= task.bytes();
+        mutant!(PendingLeaks if task.head.deadline <= context.now.mono => return);
+        context.load().end(&mut task.charge);
         self.straggling -= usize::from(task.straggles());
         self.tasks.end(slot);
     }

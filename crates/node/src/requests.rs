@@ -22,21 +22,22 @@ mod writes;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_coordinator::machine::{ClientRead, ClientWrite, Coordinator, Effect, UnstampedWrite};
+use bytes::Bytes;
+use quorate_coordinator::machine::{ClientWrite, Coordinator, Effect};
 use quorate_coordinator::{
-    ClientChange, ClientExplain, ClientPage, Interpreter, Origin, RecordPart, RequestTarget, Tag, WatchRead,
+    ClientChange, ClientPage, Head, Interpreter, Origin, Owner, RecordPart, RequestTarget, WatchRead,
 };
 use quorate_membership::Topology;
 use quorate_store::Store;
 use quorate_types::{
-    CausalContext, Dot, KeyspaceId, Mono, NodeId, Now, Refusal, SessionId, Sibling, Siblings, Version,
+    CausalContext, Consistency, Dot, KeyspaceId, Mono, NodeId, Now, Refusal, Sibling, Siblings, Version,
 };
 use quorate_wire::{ExpiryRequest, Request, RequestBody, Response, Target};
 
 use self::causal::check_context;
-use self::delegated::Delegated;
+use self::changes::check_program;
 use self::direct_reads::DirectReads;
-use self::read_first::InternalRequests;
+use self::read_first::ReadingFirst;
 use self::sessions::Sessions;
 use self::siblings::SiblingWrites;
 use self::stamping::Stamps;
@@ -51,15 +52,39 @@ use crate::replica::outline::outline_of;
 use crate::slow::WaitedFor;
 use crate::timers::earliest;
 
-/// Marks the reads of watches among the requests that the shard makes itself.
-const WATCH_SESSION: SessionId = SessionId(1);
-/// A watch repeats a read that has taken this long.
-const WATCH_READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// What a request has of its head before its body is taken apart.
+#[derive(Clone, Copy)]
+struct Arrival {
+    owner: Owner,
+    deadline: Mono,
+    want_receipt: bool,
+}
+
+impl Arrival {
+    #[inline]
+    fn new(now: Now, owner: Owner, request: &Request) -> Arrival {
+        let deadline = now.mono + Duration::from_millis(u64::from(request.time_left_ms));
+        Arrival { owner, deadline, want_receipt: request.want_receipt }
+    }
+
+    /// The head of the request, if its key is valid and belongs to this shard.
+    #[inline]
+    fn head(
+        self,
+        cx: &Context,
+        keyspace: KeyspaceId,
+        key: Bytes,
+        level: Option<Consistency>,
+    ) -> Result<Head, Refusal> {
+        let (Arrival { owner, deadline, want_receipt }, token) = (self, cx.topology.checked_key(&key)?);
+        Ok(Head { owner, keyspace, key, token, level, deadline, want_receipt })
+    }
+}
 
 /// A write, and what decides its version and its expiry.
 #[derive(Debug)]
 struct PendingWrite {
-    write: UnstampedWrite,
+    write: ClientWrite,
     expiry: ExpiryRequest,
     /// The version of the first attempt, if this is a retry.
     version: Option<Version>,
@@ -79,19 +104,23 @@ impl PendingWrite {
             && !self.is_looked_up
     }
 
+    fn origin(&self) -> Origin {
+        self.write.head.origin()
+    }
+
     fn record_if_slow(&self, cx: &mut Context, since: Option<Mono>, what: WaitedFor) {
-        let UnstampedWrite { origin, keyspace, ref key, .. } = self.write;
-        cx.record_if_slow(origin, since, || Some((keyspace, RequestTarget::Key(key.clone()), what)));
+        let Head { keyspace, ref key, .. } = self.write.head;
+        cx.record_if_slow(self.origin(), since, || Some((keyspace, RequestTarget::Key(key.clone()), what)));
     }
 
     /// The write as it starts now, from when a time to live counts.
-    fn started(self, now: Now) -> UnstampedWrite {
+    fn started(self, now: Now) -> ClientWrite {
         let expires_at_ms = match self.expiry {
             ExpiryRequest::Never | ExpiryRequest::Keep => None,
             ExpiryRequest::TtlMs(ttl) => Some(now.wall_ms.saturating_add(ttl)),
             ExpiryRequest::AtMs(at) => Some(at),
         };
-        UnstampedWrite { expires_at_ms, ..self.write }
+        ClientWrite { expires_at_ms, ..self.write }
     }
 }
 
@@ -105,8 +134,7 @@ pub(crate) struct Requests {
     sessions: Sessions,
     stamps: Stamps,
     direct: DirectReads,
-    delegated: Delegated,
-    internal: InternalRequests,
+    reading_first: ReadingFirst,
     siblings: SiblingWrites,
     truncations: Truncations,
 }
@@ -121,9 +149,9 @@ struct Causal {
 
 impl Causal {
     /// Turns a write with a dot into one of siblings. Sessions allow for a dot that is `lag_max` older than its version.
-    fn encode(self, write: &mut ClientWrite, lag_max: Duration) {
+    fn encode(self, write: &mut ClientWrite, version: Version, lag_max: Duration) {
         let Causal { mut context, wants_context, dot: Some(dot) } = self else { return };
-        let (version, expires_at_ms) = (write.version, write.expires_at_ms);
+        let expires_at_ms = write.expires_at_ms;
         if Duration::from_millis(version.timestamp.wall_ms().saturating_sub(dot.at.wall_ms())) > lag_max {
             context.add_dot_of(version);
         }
@@ -146,8 +174,7 @@ impl Requests {
             sessions: Sessions::new(limits.session_numbers, limits.session_slots_max, limits.session_grace),
             stamps: Stamps::default(),
             direct: DirectReads::default(),
-            delegated: Delegated::default(),
-            internal: InternalRequests::default(),
+            reading_first: ReadingFirst::default(),
             siblings: SiblingWrites::default(),
             truncations: Truncations::new(config.shard),
         }
@@ -215,31 +242,32 @@ impl Requests {
         origin: Origin,
         request: Request,
     ) -> Result<(), Refusal> {
-        let Request { body, want_receipt, time_left_ms, .. } = request;
-        let deadline = cx.now.mono + Duration::from_millis(u64::from(time_left_ms));
-        match body {
+        let arrival @ Arrival { deadline, .. } = Arrival::new(cx.now, Owner::Client(origin), &request);
+        match request.body {
             RequestBody::Get { keyspace, key, level } => {
-                let token = cx.topology.checked_key(&key)?;
-                let read = ClientRead { origin, keyspace, key, token, level, deadline, want_receipt };
-                self.begin_read(cx, read);
+                self.begin_read(cx, arrival.head(cx, keyspace, key, level)?);
             }
             RequestBody::CausalGet { keyspace, key, level, context } => {
-                let token = cx.topology.checked_key(&key)?;
-                check_context(&context, keyspace, &key)?;
-                let read = ClientRead { origin, keyspace, key, token, level, deadline, want_receipt };
+                let read = arrival.head(cx, keyspace, key, level)?;
+                check_context(&context, keyspace, &read.key)?;
                 self.coordinator.start_causal_read(cx.now, cx.peers, read, Some(context), &mut self.effects);
             }
-            RequestBody::Put { .. }
+            body @ (RequestBody::Put { .. }
             | RequestBody::Delete { .. }
             | RequestBody::CausalWrite { .. }
-            | RequestBody::Expire { .. } => {
-                self.begin_write(cx, replica, origin, Request { body, ..request }, deadline)?;
+            | RequestBody::Expire { .. }) => self.begin_write(cx, replica, arrival, body)?,
+            RequestBody::Program { keyspace, key: Some(key), program } => {
+                check_program(cx, &program)?;
+                let change =
+                    self.admit_program(cx, replica, arrival.head(cx, keyspace, key, None)?, program)?;
+                self.queue_change(cx, replica, change);
             }
-            RequestBody::Program { .. } => {
-                self.begin_program(cx, replica, origin, Request { body, ..request }, deadline)?;
-            }
-            RequestBody::Change { .. } => {
-                self.begin_change(cx, replica, origin, Request { body, ..request }, deadline)?;
+            RequestBody::Program { key: None, program, .. } => self.begin_keyless(cx, arrival, program)?,
+            RequestBody::Change { keyspace, key, commands, id } => {
+                let head = arrival.head(cx, keyspace, key, None)?;
+                if let Some(change) = self.admit_commands(cx, replica, head, commands, id)? {
+                    self.queue_change(cx, replica, change);
+                }
             }
             RequestBody::Page { keyspace, partition, start, limit, level } => {
                 let page =
@@ -252,8 +280,7 @@ impl Requests {
                 self.begin_page(cx, page)?;
             }
             RequestBody::Explain { keyspace, key } => {
-                let token = cx.topology.checked_key(&key)?;
-                let explain = ClientExplain { origin, keyspace, key, token, deadline };
+                let explain = arrival.head(cx, keyspace, key, None)?;
                 self.coordinator.start_explain(cx.now, cx.peers, explain, &mut self.effects);
             }
             RequestBody::Truncate { keyspace, level, version, force } => {
@@ -281,12 +308,9 @@ impl Requests {
         Ok(())
     }
 
-    /// Starts a read for watches. Returns the number that its [`Outcome::WatchRead`] will have.
-    pub(crate) fn start_watch_read(&mut self, cx: &Context, read: WatchRead) -> u64 {
-        let origin = Origin { session: WATCH_SESSION, ..self.internal.next_origin(Tag::new(cx.now.mono, 0)) };
-        let deadline = cx.now.mono + WATCH_READ_TIMEOUT;
-        self.coordinator.start_watch_read(cx.now, cx.peers, (origin, deadline), read, &mut self.effects);
-        origin.number
+    /// Starts a read for watches, whose [`Outcome::WatchRead`] will have `number`.
+    pub(crate) fn start_watch_read(&mut self, cx: &Context, number: u64, read: WatchRead) {
+        self.coordinator.start_watch_read(cx.now, cx.peers, number, read, &mut self.effects);
     }
 
     /// Ends the requests whose deadlines have passed.

@@ -15,10 +15,12 @@ use quorate_wire::{ChainedRecord, Promise, Proposal};
 use super::proposal::Draft;
 use super::waiter::Waiter;
 use crate::answer::NotServed;
+use crate::client_change::{ChangeKind, ClientChange, Work};
 use crate::context::{Context, Shared};
+use crate::head::Head;
 use crate::plan::admit;
 use crate::quorum::Quorum;
-use crate::request::{ChangeKind, ClientChange, ReadHandle};
+use crate::request::ReadHandle;
 use crate::slab::{Kind, Slab, Slot};
 use crate::tracker::Tracker;
 
@@ -65,9 +67,9 @@ impl DirectChanges {
         change: ClientChange,
         copy: &OnlyCopy,
     ) -> Option<(ReadHandle, Proposal)> {
-        let ClientChange { origin, keyspace, token, deadline, .. } = change;
+        let Head { owner, keyspace, token, deadline, .. } = change.head;
         if let Err(why) = admit(context, deadline, change.bytes()) {
-            context.refuse(origin, why);
+            context.refuse(owner, why);
             return None;
         }
         context.counters().changes_direct += 1;
@@ -86,16 +88,14 @@ impl DirectChanges {
         };
         if waiter.change.kind == ChangeKind::SentOnce {
             // The next request reuses their memory while it is still in the processor's cache.
-            (waiter.change.commands, waiter.change.program) = (Vec::new(), None);
+            waiter.change.work = Work::Nothing;
         }
-        waiter.hold(
-            context,
-            accept.record.as_ref().and_then(|record| record.value.as_ref()).map_or(0, Bytes::len),
-        );
+        let value = accept.record.as_ref().and_then(|record| record.value.as_ref());
+        context.load().add_bytes(&mut waiter.charge, value.map_or(0, Bytes::len) as u64);
         context.wake(deadline, slot);
         Some((
             slot.into(),
-            Proposal { keyspace, key: waiter.change.key.clone(), ballot, accept: Some(accept) },
+            Proposal { keyspace, key: waiter.change.head.key.clone(), ballot, accept: Some(accept) },
         ))
     }
 
@@ -104,10 +104,10 @@ impl DirectChanges {
         let Some(waiter) = self.waiting.get_mut(slot) else { return };
         if let Err(why) = result {
             waiter.forget_proposal();
-            waiter.fail(context, &new_tracker(context, waiter), &NotServed::Rejected(why));
+            waiter.fail(context, &new_tracker(context), &NotServed::Rejected(why));
         } else {
             crash_point!("change.decided");
-            let tracker = self.tracker.get_or_insert_with(|| new_tracker(context, waiter));
+            let tracker = self.tracker.get_or_insert_with(|| new_tracker(context));
             tracker.started = waiter.started;
             tracker.on_answer(context, 0, None);
             waiter.succeed(context, tracker, None);
@@ -121,9 +121,9 @@ impl DirectChanges {
 
     pub(crate) fn on_timer(&mut self, context: &mut Context, slot: Slot) {
         if self.waiting.get_mut(slot).is_some_and(|waiter| waiter.is_overdue(context, slot))
-            && let Some(waiter) = self.waiting.remove(slot)
+            && let Some(mut waiter) = self.waiting.remove(slot)
         {
-            let mut tracker = new_tracker(context, &waiter);
+            let mut tracker = new_tracker(context);
             tracker.ask(tracker.quorum.replicas.all());
             waiter.fail(
                 context,
@@ -134,7 +134,7 @@ impl DirectChanges {
     }
 }
 
-fn new_tracker(context: &Context, waiter: &Waiter) -> Tracker {
+fn new_tracker(context: &Context) -> Tracker {
     let quorum = Quorum::new(ReplicaSets::Settled(&[context.shared.config.node]), Consistency::Linearizable);
-    Tracker::new(context, waiter.change.origin, quorum)
+    Tracker::new(context, quorum)
 }

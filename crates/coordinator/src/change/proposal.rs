@@ -9,9 +9,9 @@ use quorate_wire::{
 };
 
 use super::waiter::{DISK_FULL, Waiter};
+use crate::client_change::{ChangeKind, SentPut};
 use crate::context::Context;
 use crate::limits::DiskTakes;
-use crate::request::{ChangeKind, SentPut};
 
 /// The changes that a chain lists.
 const CHANGES_MAX: usize = 32;
@@ -205,13 +205,13 @@ impl Draft {
     }
 
     fn run(&mut self, index: usize, waiter: &mut Waiter, environment: &mut Environment) -> Changed {
-        if let Some(program) = &waiter.change.program {
-            let run = || Arc::new(self.run_program(program, &waiter.change.key, environment));
+        if let Some(program) = waiter.change.program() {
+            let run = || Arc::new(self.run_program(program, &waiter.change.head.key, environment));
             waiter.output = Some(waiter.aborted.take().unwrap_or_else(run));
             waiter.aborted = waiter.output.clone().filter(|output| matches!(**output, Output::Aborted(_)));
         }
         let state = &mut self.state;
-        let results = state.run_all(&waiter.change.commands);
+        let results = state.run_all(waiter.change.commands());
         let is_written = std::mem::take(&mut state.is_written);
         self.writers |= u32::from(is_written) << index;
         // Corrected by `propose` if the round writes.

@@ -16,12 +16,14 @@ use super::direct::{BUSY_VALUE_BYTES_MAX, has_only_copy};
 use super::proposal::{Draft, merge};
 use super::waiter::Waiter;
 use crate::answer::NotServed;
+use crate::client_change::ChangeKind;
 use crate::context::Context;
 use crate::effect::{ChangeEffect, Effect, IfBehind};
-use crate::limits::{Load, no_time_for_programs};
+use crate::limits::no_time_for_programs;
+use crate::load::{Charge, Load};
 use crate::plan::{Plan, plan_round};
 use crate::replicas::ReplicaMask;
-use crate::request::{ChangeKind, Liveness, ReadHandle, StampHandle};
+use crate::request::{Liveness, ReadHandle, StampHandle};
 use crate::slab::{Slab, Slot};
 use crate::tracker::Tracker;
 
@@ -91,18 +93,18 @@ pub(super) struct Rounds {
     failures: (u32, Option<Refusal>),
     /// Whether any round has failed, which suggests that other nodes change the key too.
     is_contended: bool,
-    /// The bytes of the value that are included in the load of the coordinator.
-    counted_bytes: u64,
+    /// For the bytes of the value.
+    charge: Charge,
 }
 
 impl Rounds {
     #[inline]
     pub(super) fn new(context: &Context, first: Waiter, plan: &Plan) -> Rounds {
         Rounds {
-            key: first.change.key.clone(),
-            token: first.change.token,
+            key: first.change.head.key.clone(),
+            token: first.change.head.token,
             plan: *plan,
-            tracker: Tracker::new(context, first.change.origin, plan.quorum),
+            tracker: Tracker::new(context, plan.quorum),
             batch: vec![first],
             queue: VecDeque::new(),
             checked: Mono(0),
@@ -116,7 +118,7 @@ impl Rounds {
             above: None,
             failures: (0, None),
             is_contended: false,
-            counted_bytes: 0,
+            charge: Charge::default(),
         }
     }
 
@@ -135,7 +137,7 @@ impl Rounds {
     /// Keeps the fetched or proposed value counted in `load`: a small request may hold a large one.
     pub(super) fn count_value(&mut self, load: &mut Load) {
         let bytes = if self.is_over() { 0 } else { self.value_bytes() as u64 };
-        load.bytes = load.bytes + bytes - std::mem::replace(&mut self.counted_bytes, bytes);
+        load.set_bytes(&mut self.charge, bytes);
     }
 
     /// Begins a round, in place of the one that is under way.
@@ -165,7 +167,7 @@ impl Rounds {
     /// Plans the next phase for the first request, and adds the requests that the same replicas can decide.
     fn choose_replicas(&mut self, step: &Step) -> Result<(), NotServed> {
         self.batch.extend(self.queue.pop_front_if(|_| self.batch.is_empty()));
-        let level = self.batch[0].change.level;
+        let level = self.batch[0].change.level();
         self.plan =
             plan_round(step.context, step.live, self.plan.bucket, level).map_err(NotServed::Rejected)?;
         self.fill_batch();
@@ -173,7 +175,7 @@ impl Rounds {
         if alive >= required {
             return Ok(());
         }
-        self.tracker = Tracker::new(step.context, self.batch[0].change.origin, self.plan.quorum);
+        self.tracker = Tracker::new(step.context, self.plan.quorum);
         self.tracker.name_datacenter(step.context, self.plan.alive);
         Err(NotServed::Unavailable { required, alive })
     }
@@ -181,7 +183,7 @@ impl Rounds {
     fn fill_batch(&mut self) {
         let fits = |batch: &[Waiter], next: &Waiter| {
             let needs = |waiter: &Waiter| {
-                Some(waiter.change.level).filter(|level| {
+                Some(waiter.change.level()).filter(|level| {
                     !matches!(level, Consistency::One | Consistency::Quorum | Consistency::Linearizable)
                 })
             };
@@ -211,7 +213,7 @@ impl Rounds {
     fn ask(&mut self, step: &mut Step, phase: Phase, members: ReplicaMask, time: Duration) -> ReadHandle {
         let handle = ReadHandle::from(self.begin_phase(step, phase));
         self.wait(step, time);
-        self.tracker = Tracker::new(step.context, self.batch[0].change.origin, self.plan.quorum);
+        self.tracker = Tracker::new(step.context, self.plan.quorum);
         self.tracker.ask(members);
         self.asked = step.context.now.mono;
         (self.newest, self.holders) = (Promise::default(), ReplicaMask::NONE);
@@ -343,7 +345,7 @@ impl Rounds {
     /// Fails the requests whose deadline has passed, and ends a wait that is over.
     pub(super) fn on_timer(&mut self, step: &mut Step) {
         let now = step.context.now.mono;
-        let is_late = |waiter: &mut Waiter| waiter.change.deadline <= now;
+        let is_late = |waiter: &mut Waiter| waiter.change.head.deadline <= now;
         let mut late: Vec<Waiter> =
             self.batch.extract_if(.., |waiter| waiter.is_overdue(step.context, step.slot)).collect();
         if std::mem::replace(&mut self.checked, now) != now && self.queue.iter_mut().any(is_late) {
@@ -351,7 +353,7 @@ impl Rounds {
             late.extend(queue.extract_if(.., is_late));
             self.queue = queue.into();
         }
-        for waiter in late {
+        for mut waiter in late {
             let why = match (&self.failures.1, waiter.round_trips) {
                 // A ballot waits only for a clock ceiling to reach the disk.
                 _ if self.phase == Phase::Stamping => Refusal::disk_stalled(),
@@ -422,7 +424,7 @@ impl Rounds {
 
     /// A majority holds one record: answers if no request would write.
     fn judge(&mut self, step: &mut Step) {
-        let seed = step.context.now.mono.0 ^ self.batch[0].change.origin.number.rotate_left(32);
+        let seed = step.context.now.mono.0 ^ self.batch[0].change.head.owner.number().rotate_left(32);
         let Some(draft) = self.draft(step, seed) else { return };
         if draft.writes() {
             return self.stamp(step);
@@ -453,7 +455,7 @@ impl Rounds {
             // No replica has or will get an unfinished round above this record, so it keeps its version.
             std::mem::take(&mut self.newest.held)
         } else {
-            let has_programs = self.batch.iter().any(|waiter| waiter.change.program.is_some());
+            let has_programs = self.batch.iter().any(|waiter| waiter.change.program().is_some());
             self.waiting_draft = has_programs.then(|| Box::new(draft));
             return self.wait(step, self.round_max(step) / 2);
         };
@@ -516,7 +518,7 @@ impl Rounds {
     }
 
     fn fail(&mut self, context: &mut Context, why: &NotServed) {
-        self.batch.drain(..).for_each(|waiter| waiter.fail(context, &self.tracker, why));
+        self.batch.drain(..).for_each(|mut waiter| waiter.fail(context, &self.tracker, why));
     }
 
     /// The wait after the ballot `winner` came first: long enough for its round to end, and different on each node.
@@ -531,7 +533,7 @@ impl Rounds {
         // Over long links only a few rounds fit before the deadline, so the wait must leave time for them.
         let round_trip = self.round_trip(step);
         if let Some(first) = self.batch.first().filter(|_| !round_trip.is_zero()) {
-            let spare = first.change.deadline.since(now).saturating_sub(2 * round_trip);
+            let spare = first.change.head.deadline.since(now).saturating_sub(2 * round_trip);
             longest = longest.min(round_trip.max(spare / 2));
         }
         longest * sixteenths(random) / sixteenths(63)

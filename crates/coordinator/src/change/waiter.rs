@@ -4,15 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_commands::{Environment, is_unconditional};
-use quorate_types::{Mono, ReadOutcome, Record, Refusal, Version, WriteOutcome, mutant};
-use quorate_wire::{Changed, Command, CommandResult, Executed, Output, Program, ResponseBody, Writes};
+use quorate_types::{Mono, ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome, mutant};
+use quorate_wire::{Changed, Command, CommandResult, Executed, Output, ResponseBody, Writes};
 
-use crate::answer::{NotServed, read_outcome};
+use crate::answer::{NotServed, ReadEnd, read_outcome};
+use crate::client_change::{ChangeKind, ClientChange, Work};
 use crate::context::Context;
 use crate::effect::{ChangeEffect, RoundEnd};
-use crate::request::{ChangeKind, ClientChange, WriteHandle};
+use crate::load::Charge;
+use crate::request::WriteHandle;
 use crate::slab::Slot;
-use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
 
 /// The error of a program that was aborted for lack of disk space. Its client gets [`Refusal::disk_full`].
@@ -26,20 +27,11 @@ pub(super) struct Attempt {
     pub(super) output: Option<Arc<Output>>,
 }
 
-/// What a change has if another data centre has [delegated](crate::delegation) it.
-#[derive(Debug)]
-pub(crate) struct FromAfar {
-    /// A write that the replicas there have, and the voters may still lack.
-    pub(crate) local: Option<Record>,
-}
-
 #[derive(Debug)]
 pub(super) struct Waiter {
-    pub(super) from_afar: Option<Box<FromAfar>>,
     pub(super) change: ClientChange,
     pub(super) started: Mono,
-    /// What it adds to the load of the coordinator.
-    bytes: u64,
+    pub(super) charge: Charge,
     /// Whether it gets more time if its outcome is open at its deadline.
     may_extend: bool,
     /// The version with which it was first sent to a replica: from then on it may have been made.
@@ -58,34 +50,18 @@ pub(super) struct Waiter {
     pub(super) round_trips: u32,
 }
 
-impl ClientChange {
-    /// Whether it is a client's change or program that no replica has seen.
-    pub(super) fn is_new(&self) -> bool {
-        matches!(self.kind, ChangeKind::Change(None) | ChangeKind::SentOnce)
-            && (self.program.is_some() || !self.commands.is_empty())
-    }
-
-    pub(crate) fn bytes(&self) -> u64 {
-        (self.key.len()
-            + Command::memory_of(&self.commands)
-            + self.program.as_deref().map_or(0, Program::bytes)) as u64
-    }
-}
-
 impl Waiter {
     #[inline]
     pub(super) fn new(context: &mut Context, change: ClientChange) -> Waiter {
-        let bytes = change.bytes();
-        context.shared.load.enter(bytes);
+        let charge = context.load().enter(change.bytes());
         let id = change.kind.id();
         let (started, attempts) = (context.now.mono, Vec::new());
         let mut may_extend = change.kind == ChangeKind::SentOnce;
-        mutant!(load::ProgramsNotProlonged => may_extend &= change.program.is_none());
+        mutant!(load::ProgramsNotProlonged => may_extend &= change.program().is_none());
         Waiter {
-            from_afar: None,
             may_extend,
             change,
-            bytes,
+            charge,
             proposed: None,
             started,
             id,
@@ -98,19 +74,13 @@ impl Waiter {
         }
     }
 
-    /// Counts `bytes` in the load of the coordinator until it is answered.
-    pub(super) fn hold(&mut self, context: &mut Context, bytes: usize) {
-        self.bytes += bytes as u64;
-        context.shared.load.bytes += bytes as u64;
-    }
-
     pub(super) fn was_proposed(&self) -> bool {
         self.proposed.is_some() || !self.attempts.is_empty()
     }
 
     /// The write that it has brought along, which only a full round takes into account.
     pub(super) fn far_write(&self) -> Option<&Record> {
-        self.from_afar.as_ref()?.local.as_ref()
+        self.change.far_write.as_deref()
     }
 
     /// Whether it is a new change that no round has proposed, and that builds on what the voters have.
@@ -135,7 +105,7 @@ impl Waiter {
     /// Whether it must fail for its deadline. A change that may have been applied, and whose sender can't ask again, first gets
     /// its time once more; `slot` is woken after that.
     pub(super) fn is_overdue(&mut self, context: &mut Context, slot: Slot) -> bool {
-        let (deadline, now) = (&mut self.change.deadline, context.now.mono);
+        let (deadline, now) = (&mut self.change.head.deadline, context.now.mono);
         if *deadline <= now && self.id.is_some() && std::mem::take(&mut self.may_extend) {
             *deadline = now + deadline.since(self.started);
             context.wake(*deadline, slot);
@@ -145,32 +115,29 @@ impl Waiter {
 
     /// Its deadline, with the time that it may still get in addition.
     pub(super) fn final_deadline(&self) -> Mono {
-        let deadline = self.change.deadline;
+        let deadline = self.change.head.deadline;
         if self.may_extend { deadline + deadline.since(self.started) } else { deadline }
     }
 
     /// Takes the request out of the coordinator without an answer.
-    pub(super) fn withdraw(self, context: &mut Context) -> ClientChange {
-        context.shared.load.unanswered -= 1;
-        context.shared.load.bytes -= self.bytes;
+    pub(super) fn withdraw(mut self, context: &mut Context) -> ClientChange {
+        context.load().withdraw(&mut self.charge);
         self.change
     }
 
     /// Whether a read may answer it. A change without commands closes a promise, which no read does.
     pub(super) fn may_only_read(&self) -> bool {
-        let ClientChange { commands, program, kind, .. } = &self.change;
-        let may_write_nothing = match program {
-            Some(program) => program.writes < Writes::Usually,
-            None => {
-                (*kind == ChangeKind::Read || !commands.is_empty()) && !commands.iter().any(is_unconditional)
-            }
+        let may_write_nothing = match &self.change.work {
+            Work::Program(program) => program.writes < Writes::Usually,
+            Work::Commands(commands) => !commands.iter().any(is_unconditional),
+            Work::Nothing | Work::Confirm(_) => self.change.kind == ChangeKind::Read,
         };
         self.id.is_none() && !self.was_proposed() && may_write_nothing && self.far_write().is_none()
     }
 
     /// How long its program must wait for time to run.
     pub(super) fn delay(&self, now: Mono, environment: &Environment) -> Option<Duration> {
-        environment.delay(now, self.change.program.as_ref().filter(|_| self.aborted.is_none())?)
+        environment.delay(now, self.change.program().filter(|_| self.aborted.is_none())?)
     }
 
     /// Its round is decided, and the key has `record`.
@@ -179,7 +146,7 @@ impl Waiter {
             let mut write = self.write().filter(|_| !self.was_proposed());
             mutant!(order::LateRefusalIgnored => write = None);
             if let Some(write) = write {
-                context.shared.load.bytes -= self.bytes;
+                context.load().withdraw(&mut self.charge);
                 return context
                     .shared
                     .change_effects
@@ -188,9 +155,6 @@ impl Waiter {
             context.counters().changes_forgotten += 1;
             return self.fail(context, tracker, &NotServed::Rejected(Refusal::too_late()));
         };
-        if let Some(record) = record.filter(|_| self.from_afar.is_some()) {
-            context.shared.decided.insert(self.change.origin.number, record.clone());
-        }
         context.counters().changes_written += u64::from(changed.is_written);
         let body =
             match (self.change.kind, changed.version.filter(|_| changed.is_written), self.take_output()) {
@@ -208,7 +172,11 @@ impl Waiter {
                     ResponseBody::Changed(Box::new(Changed { round_trips: self.round_trips, ..changed }))
                 }
                 (ChangeKind::Read, ..) => {
-                    ResponseBody::Read(read_outcome(record.cloned(), context.now.wall_ms))
+                    return self.end_read(
+                        context,
+                        tracker,
+                        read_outcome(record.cloned(), context.now.wall_ms),
+                    );
                 }
                 (_, None, _) => ResponseBody::Read(ReadOutcome::NotFound { expired: None }),
                 (_, Some(version), _) => {
@@ -221,7 +189,7 @@ impl Waiter {
                     })
                 }
             };
-        self.answer(context, tracker, body);
+        self.answer(context, tracker, body, record);
     }
 
     /// The output of the attempt that was committed, if the request has a program.
@@ -241,14 +209,16 @@ impl Waiter {
         Some(Arc::unwrap_or_clone(output))
     }
 
-    pub(super) fn fail(&self, context: &mut Context, tracker: &Tracker, why: &NotServed) {
+    pub(super) fn fail(&mut self, context: &mut Context, tracker: &Tracker, why: &NotServed) {
         let required = self.required(tracker);
         context.counters().changes_failed += 1;
         let body = match (self.change.kind, self.id, why) {
             (ChangeKind::Read, _, &NotServed::Unavailable { required, alive }) => {
-                ResponseBody::Read(ReadOutcome::Unavailable { required, alive })
+                return self.end_read(context, tracker, ReadOutcome::Unavailable { required, alive });
             }
-            (ChangeKind::Read, ..) => ResponseBody::Read(ReadOutcome::TimedOut { answered: 0, required }),
+            (ChangeKind::Read, ..) => {
+                return self.end_read(context, tracker, ReadOutcome::TimedOut { answered: 0, required });
+            }
             (kind, id @ Some(_), _) => {
                 // No chain lists the id of such a change, so a retry with it would be applied again.
                 let version = id.filter(|_| kind != ChangeKind::SentOnce);
@@ -267,7 +237,7 @@ impl Waiter {
                 ResponseBody::Write(WriteOutcome::Unavailable { required, alive })
             }
         };
-        self.answer(context, tracker, body);
+        self.answer(context, tracker, body, None);
     }
 
     /// The write that waits for the end of the round.
@@ -278,41 +248,65 @@ impl Waiter {
     /// The expiry of a write that became a change.
     fn expires_at_ms(&self) -> Option<u64> {
         use quorate_wire::ExpiryRequest::AtMs;
-        match self.change.commands[..] {
+        match *self.change.commands() {
             [Command::Set { expiry: AtMs(at), .. } | Command::Expire(AtMs(at))] => Some(at),
             _ => None,
         }
     }
 
     fn required(&self, tracker: &Tracker) -> u8 {
-        tracker.quorum.required_at(self.change.level)
+        tracker.quorum.required_at(self.change.level())
     }
 
-    fn answer(&self, context: &mut Context, round: &Tracker, body: ResponseBody) {
-        context.shared.load.bytes -= self.bytes;
-        context
-            .shared
-            .change_effects
-            .extend(self.write().map(|write| ChangeEffect::End(write, RoundEnd::Answered)));
-        let ClientChange { origin, keyspace, ref key, want_receipt, .. } = self.change;
-        if !(want_receipt
-            || self.is_superseded
-            || context.shared.config.is_slow(context.now.mono, origin.tag))
-            && matches!(body, ResponseBody::Changed(_) | ResponseBody::Executed(_))
+    fn answer(
+        &mut self,
+        context: &mut Context,
+        round: &Tracker,
+        body: ResponseBody,
+        record: Option<&Record>,
+    ) {
+        let ended = self.write().map(|write| ChangeEffect::End(write, RoundEnd::Answered));
+        context.shared.change_effects.extend(ended);
+        let receipt = self.finish(context, round, Some(&body));
+        context.answer_with_record(self.change.head.owner, body, receipt, record);
+    }
+
+    fn end_read(&mut self, context: &mut Context, round: &Tracker, outcome: ReadOutcome) {
+        let receipt = self.finish(context, round, None);
+        let findings = if let Work::Confirm(findings) = &mut self.change.work {
+            Some(std::mem::take(&mut **findings))
+        } else {
+            None
+        };
+        context.end_read(self.change.head.owner, ReadEnd::Outcome(outcome), receipt, findings);
+    }
+
+    /// Releases the request, and reports it if it is slow. Returns the receipt for its answer, which is `body` unless it is a read.
+    #[inline]
+    fn finish(
+        &mut self,
+        context: &mut Context,
+        round: &Tracker,
+        body: Option<&ResponseBody>,
+    ) -> Option<Box<Receipt>> {
+        context.load().on_answer(&mut self.charge);
+        context.load().end(&mut self.charge);
+        let head = &self.change.head;
+        // Most changes have nothing to report, and so need no copy of the tracker, which the whole batch shares.
+        if matches!(body, Some(ResponseBody::Changed(_) | ResponseBody::Executed(_)))
+            && !(head.want_receipt || self.is_superseded || context.is_slow(&head.owner))
         {
-            context.shared.load.unanswered -= 1;
-            return context.answer(origin, body, None);
+            return None;
         }
         let mut tracker = round.clone();
-        (tracker.origin, tracker.started) = (origin, self.started);
-        if want_receipt {
+        tracker.started = self.started;
+        if head.want_receipt {
             tracker.keep_receipt(context);
             tracker.refusals.clear();
         }
-        if self.is_superseded && matches!(body, ResponseBody::Write(WriteOutcome::Written { .. })) {
+        if self.is_superseded && matches!(body, Some(ResponseBody::Write(WriteOutcome::Written { .. }))) {
             tracker.mark_superseded(context);
         }
-        let receipt = tracker.finish(context, keyspace, || RequestTarget::Key(key.clone()));
-        context.answer(origin, body, receipt);
+        tracker.finish(context, head)
     }
 }

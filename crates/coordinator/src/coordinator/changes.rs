@@ -1,18 +1,18 @@
 //! The entry points for changes and programs.
 
 use quorate_commands::Interpreter;
-use quorate_types::{NodeId, Now, Record, Refusal};
+use quorate_types::{NodeId, Now, Refusal};
 use quorate_wire::{Decision, Promise, Proposal};
 
 use super::Coordinator;
-use crate::change::FromAfar;
 use crate::change::direct::OnlyCopy;
+use crate::client_change::ClientChange;
 use crate::context::Context;
-use crate::delegation::{delegate_of, level_of_round};
+use crate::delegation::{delegate_of, for_round_here};
 use crate::effect::{ChangeEffect, Effect, RoundEnd};
 use crate::keyless::KeylessProgram;
 use crate::limits::DiskTakes;
-use crate::request::{ClientChange, Liveness, Origin, ReadHandle, WriteHandle};
+use crate::request::{Liveness, ReadHandle, WriteHandle};
 
 impl Coordinator {
     /// Starts a change, or queues it behind the others of its key.
@@ -23,7 +23,7 @@ impl Coordinator {
         change: ClientChange,
         out: &mut Vec<Effect>,
     ) {
-        self.changes.start(&mut Context { now, shared: &mut self.shared, out }, live, change, None);
+        self.changes.start(&mut Context { now, shared: &mut self.shared, out }, live, change);
     }
 
     /// Starts the change of a client of a node outside the home, or in a keyspace without one. It is delegated if possible.
@@ -38,8 +38,8 @@ impl Coordinator {
         if let Some((plan, _)) = delegate_of(context, live, &change) {
             return self.delegations.start(context, live, change, &plan);
         }
-        let level = level_of_round(context, live, &change);
-        self.changes.start(context, live, ClientChange { level, ..change }, None);
+        let change = for_round_here(context, live, change);
+        self.changes.start(context, live, change);
     }
 
     /// The answer to [`ChangeEffect::Delegate`], or `None` if it can't come any more.
@@ -47,7 +47,8 @@ impl Coordinator {
         &mut self,
         now: Now,
         live: &impl Liveness,
-        (handle, decision): (ReadHandle, Option<Box<Decision>>),
+        handle: ReadHandle,
+        decision: Option<Box<Decision>>,
         out: &mut Vec<Effect>,
     ) {
         self.delegations.on_decision(
@@ -56,24 +57,6 @@ impl Coordinator {
             handle.slot(),
             decision,
         );
-    }
-
-    /// Starts a change that another node has delegated together with its `local` record. No other such change may have the
-    /// number of its origin. Its answer must be followed by [`Self::end_delegated`].
-    pub fn start_delegated(
-        &mut self,
-        now: Now,
-        live: &impl Liveness,
-        (change, local): (ClientChange, Option<Record>),
-        out: &mut Vec<Effect>,
-    ) {
-        let context = &mut Context { now, shared: &mut self.shared, out };
-        self.changes.start(context, live, change, Some(Box::new(FromAfar { local })));
-    }
-
-    /// The record on which the answer to a delegated change rests.
-    pub fn end_delegated(&mut self, origin: Origin) -> Option<Record> {
-        self.shared.decided.remove(&origin.number)
     }
 
     /// Whether `change` needs no round: this node has the only copy of its key, and no other request is ahead of it.
@@ -124,7 +107,7 @@ impl Coordinator {
     ) {
         let mut context = Context { now, shared: &mut self.shared, out };
         if let Some(change) = self.writes.take_change(&mut context, handle.slot()) {
-            self.changes.start(&mut context, live, change, None);
+            self.changes.start(&mut context, live, change);
         }
     }
 

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use quorate_membership::ReplicaSets;
-use quorate_types::{BucketId, Consistency, KeyspaceId, Mono, NodeId, ReadRepairPolicy, Record, mutant};
+use quorate_types::{Consistency, KeyspaceId, Mono, NodeId, ReadRepairPolicy, Record, mutant};
 use quorate_wire::{FullIf, ReadResult, Response, ResponseBody};
 
 use super::Reads;
@@ -15,10 +15,12 @@ use super::progress::distance;
 use super::task::ReadTask;
 use crate::answer::read_outcome;
 use crate::context::Context;
+use crate::head::{Head, Origin};
 use crate::latency::SILENT_AFTER_MIN;
+use crate::load::Charge;
 use crate::plan::{Operation, Plan, admit, choose_replicas};
 use crate::replicas::{ReplicaMask, Replicas};
-use crate::request::{ClientRead, Liveness, ReadHandle};
+use crate::request::{Liveness, ReadHandle};
 
 /// The routes of this many replica sets are remembered within a tick.
 const ROUTES_MAX: usize = 16;
@@ -50,7 +52,7 @@ pub struct DirectReader<'a> {
 impl DirectReader<'_> {
     /// The route of a read, or `None` if it needs a task from the start.
     #[inline]
-    pub fn route(&mut self, read: &ClientRead) -> Option<ReadRoute> {
+    pub fn route(&mut self, read: &Head) -> Option<ReadRoute> {
         if self.is_slow(read) || admit(&self.context, read.deadline, read.key.len() as u64).is_err() {
             return None;
         }
@@ -81,14 +83,13 @@ impl DirectReader<'_> {
         route
     }
 
-    fn plan(&self, read: &ClientRead) -> Option<Plan> {
-        let bucket = BucketId { keyspace: read.keyspace, partition: read.token.partition() };
-        let plan = choose_replicas(&self.context, self.live, bucket, read.level, Operation::Read).ok();
+    fn plan(&self, read: &Head) -> Option<Plan> {
+        let plan = choose_replicas(&self.context, self.live, read.bucket(), read.level, Operation::Read).ok();
         plan.filter(|plan| plan.quorum.stand_ins.is_empty())
     }
 
     #[inline(never)]
-    fn find_route(&self, read: &ClientRead) -> Option<ReadRoute> {
+    fn find_route(&self, read: &Head) -> Option<ReadRoute> {
         let Plan { policy, level, quorum, alive, .. } = &self.plan(read)?;
         let this = self.context.shared.config.node;
         let own = ReplicaMask::one(quorum.replicas.member(this).filter(|own| alive.contains(*own))?);
@@ -110,30 +111,30 @@ impl DirectReader<'_> {
 
     /// Whether a read must be reported as slow, which only a task does.
     #[inline]
-    pub fn is_slow(&self, read: &ClientRead) -> bool {
-        self.context.shared.config.is_slow(self.context.now.mono, read.origin.tag)
+    pub fn is_slow(&self, read: &Head) -> bool {
+        self.context.is_slow(&read.owner)
     }
 
-    /// The response to a read whose replicas all have `record`.
+    /// The answer to a read whose replicas all have `record`.
     #[inline]
-    pub fn answer(&mut self, read: &ClientRead, record: Option<Record>) -> Response {
+    pub fn answer(&mut self, read: &Head, record: Option<Record>) -> (Origin, Response) {
         let shared = &mut *self.context.shared;
         shared.counters.reads_answered += 1;
         shared.hedges.earn(&shared.config.hedge);
         let body = ResponseBody::Read(read_outcome(record, self.context.now.wall_ms));
-        Response { number: read.origin.number, body, receipt: None }
+        let origin = read.origin();
+        (origin, Response { number: origin.number, body, receipt: None })
     }
 
-    /// Counts a read that waits for its confirmation against the limits.
+    /// Counts a read that waits for its confirmation against the limits, in the charge of its batch.
     #[inline]
-    pub fn hold(&mut self, bytes: u64) {
-        self.context.shared.load.enter(bytes);
+    pub fn hold(&mut self, batch: &mut Charge, bytes: u64) {
+        self.context.load().add_request(batch, bytes);
     }
 
-    /// Undoes [`DirectReader::hold`] for several reads.
-    pub fn release(&mut self, reads: usize, bytes: u64) {
-        self.context.shared.load.unanswered -= reads;
-        self.context.shared.load.bytes -= bytes;
+    /// Undoes [`DirectReader::hold`] for a batch, whose reads are answered now or become tasks.
+    pub fn release(&mut self, batch: &mut Charge) {
+        self.context.load().withdraw(batch);
     }
 
     /// How long a task would wait for `peer` before it considers another replica.
@@ -156,17 +157,17 @@ impl DirectReader<'_> {
     /// Makes the task of a read that has this node's result and waits for `peer`. Returns `None` if it must start again.
     pub fn continue_as_task(
         &mut self,
-        read: &ClientRead,
+        read: &Head,
         own: ReadResult,
-        (peer, sent_at): (NodeId, Mono),
+        peer: NodeId,
+        sent_at: Mono,
     ) -> Option<ReadHandle> {
         let plan = self.plan(read)?;
         let Context { now, shared, out } = &mut self.context;
-        shared.load.enter(read.key.len() as u64);
         shared.hedges.earn(&shared.config.hedge);
         let mut then = Context { now: *now, shared, out };
         then.now.mono = sent_at;
-        let slot = self.tasks.insert(ReadTask::new(&then, self.live, read.clone(), &plan));
+        let slot = self.tasks.insert(ReadTask::new(&mut then, self.live, read.clone(), &plan));
         self.tasks.get_mut(slot)?.resume(&mut then, slot, own, peer);
         Some(slot.into())
     }

@@ -25,7 +25,7 @@ impl ReadTask {
     /// One timer serves both hedging and the check for silence.
     fn check_later(&mut self, context: &mut Context, slot: Slot, latest: Mono) {
         let at = self.timing.hedge_at.map_or(latest, |at| at.min(latest));
-        if at < self.timing.deadline {
+        if at < self.head.deadline {
             self.timing.check_at = Some(at);
             context.wake(at, slot);
         }

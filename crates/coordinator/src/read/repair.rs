@@ -5,7 +5,7 @@
 //! - if a stale replica can't be repaired, another one is written to instead, so that enough replicas hold the record
 //!   (as in Cassandra's BlockingPartitionRepair).
 
-use quorate_types::{KeyedRecord, NodeId, Refusal, Timestamp, crash_point, mutant};
+use quorate_types::{NodeId, Refusal, Timestamp, crash_point, mutant};
 use quorate_wire::Purpose;
 
 use super::progress::Repairs;
@@ -62,11 +62,10 @@ impl ReadTask {
     /// Writes the newest record to the replicas in `behind`.
     pub(super) fn repair(&mut self, context: &mut Context, slot: Slot, behind: ReplicaMask) {
         let Some(winner) = self.merged.winner() else { return };
-        let time_left_ms = context.time_left_ms(self.timing.deadline);
+        let time_left_ms = context.time_left_ms(self.head.deadline);
         for member in behind.iter() {
             let (to, handle) = (self.tracker.node(member), WriteHandle::from(slot));
-            let (keyspace, token, key) = (self.keyspace, self.token, self.key.clone());
-            let mut write = KeyedRecord { keyspace, token, key, record: winner.clone() };
+            let mut write = self.head.keyed(winner.clone());
             mutant!(RepairRestamps => write.record.version.timestamp = Timestamp::from_parts(context.now.wall_ms, 0));
             context.out.push(Effect::Write { to, handle, write, purpose: Purpose::Repair, time_left_ms });
             context.counters().repair_writes += 1;

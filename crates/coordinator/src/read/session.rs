@@ -7,11 +7,11 @@
 use std::time::Duration;
 
 use quorate_types::{Record, Refusal, Siblings, Timestamp, mutant};
-use quorate_wire::{FullIf, ResponseBody};
+use quorate_wire::FullIf;
 
 use super::progress::Session;
 use super::task::{Phase, ReadTask};
-use crate::answer::read_outcome;
+use crate::answer::{ReadEnd, read_outcome};
 use crate::context::Context;
 use crate::replicas::ReplicaMask;
 use crate::slab::Slot;
@@ -50,13 +50,14 @@ impl ReadTask {
                 || record.expiry.version == version
                 || (is_complete && record.newest() > version);
         }
-        let truncated = context.shared.truncated.get(&self.keyspace).map_or(Timestamp(0), |mark| mark.0);
+        let truncated = context.shared.truncated.get(&self.head.keyspace).map_or(Timestamp(0), |mark| mark.0);
         let held = Siblings::of(record.view()).context;
         // A write is dropped by its version. Its dot may be from another clock: so near that time, only all replicas
         // together can tell that it is gone, and only without stand-ins.
         let dropped = truncated.max(*purged);
         let near = Timestamp::from_parts(3 * context.shared.config.repeat_within.as_millis() as u64, 0).0;
-        let was_sloppy = context.shared.topology.keyspace(self.keyspace).is_none_or(|it| it.entry.was_sloppy);
+        let was_sloppy =
+            context.shared.topology.keyspace(self.head.keyspace).is_none_or(|it| it.entry.was_sloppy);
         let forgotten = match (is_complete, was_sloppy) {
             (false, _) => Timestamp(dropped.0.saturating_sub(near)),
             (true, true) => dropped.max(held.pruned()),
@@ -71,22 +72,23 @@ impl ReadTask {
 
     pub(super) fn fail_session(&mut self, context: &mut Context) {
         context.counters().session_reads_failed += 1;
-        self.respond_with(context, ResponseBody::Refused(Refusal::behind_session()));
+        self.respond_with(context, ReadEnd::Refused(Refusal::behind_session()));
         self.phase = Phase::Over;
     }
 
     /// The answer if the read has a context, or the record has siblings.
-    pub(super) fn causal_answer(&self, context: &mut Context, newest: Option<Record>) -> ResponseBody {
-        let (wall_ms, mark) = (context.now.wall_ms, context.shared.truncated.get(&self.keyspace).copied());
-        let keyspace = context.shared.topology.keyspace(self.keyspace);
+    pub(super) fn causal_answer(&self, context: &mut Context, newest: Option<Record>) -> ReadEnd {
+        let (wall_ms, mark) =
+            (context.now.wall_ms, context.shared.truncated.get(&self.head.keyspace).copied());
+        let keyspace = context.shared.topology.keyspace(self.head.keyspace);
         if self.session.is_none() || keyspace.is_none_or(|keyspace| !keyspace.policy().has_siblings()) {
             let plain = newest.map(|record| record.into_plain(wall_ms, mark));
-            return ResponseBody::Read(read_outcome(plain, wall_ms));
+            return ReadEnd::Outcome(read_outcome(plain, wall_ms));
         }
         let mut siblings =
             newest.map(|record| Siblings::of(record.view()).visible(wall_ms, mark)).unwrap_or_default();
-        siblings.context.set_key(self.keyspace, &self.key);
+        siblings.context.set_key(self.head.keyspace, &self.head.key);
         context.counters().sibling_reads += u64::from(siblings.values.len() > 1);
-        ResponseBody::Siblings(Box::new(siblings))
+        ReadEnd::Siblings(Box::new(siblings))
     }
 }

@@ -2,23 +2,24 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate_types::{
-    CausalContext, Consistency, KeyspaceId, Mono, NodeId, ReadOutcome, ReadRepairPolicy, Record, RecordKind,
-    Refusal, Token, crash_point, mutant, rarely,
+    CausalContext, Mono, NodeId, ReadOutcome, ReadRepairPolicy, Record, RecordKind, Refusal, Version,
+    crash_point, mutant, rarely,
 };
-use quorate_wire::{ChainedRecord, FullIf, ReadResult, ResponseBody};
+use quorate_wire::{ChainedRecord, FullIf, ReadResult};
 
 use super::merged::MergedRecord;
 use super::progress::{Progress, Reason, Repairs, Session, distance, hedge_delay};
-use crate::answer::{Caveats, read_outcome};
+use crate::answer::{Findings, ReadEnd, read_outcome};
+use crate::client_change::ClientChange;
 use crate::context::Context;
 use crate::effect::{ChangeEffect, Effect, IfBehind};
+use crate::head::Head;
+use crate::load::Charge;
 use crate::plan::Plan;
 use crate::replicas::ReplicaMask;
-use crate::request::{ChangeKind, ClientChange, ClientRead, Liveness, ReadHandle};
+use crate::request::{Liveness, ReadHandle};
 use crate::slab::Slot;
-use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
 
 /// A younger record of a change is not repaired in the background: such rounds would delay the changes of a busy key.
@@ -41,7 +42,6 @@ pub(super) enum Phase {
 
 #[derive(Debug)]
 pub(super) struct Timing {
-    pub(super) deadline: Mono,
     pub(super) hedge_at: Option<Mono>,
     /// When to hedge or look for silent replicas next.
     pub(super) check_at: Option<Mono>,
@@ -50,11 +50,10 @@ pub(super) struct Timing {
 
 #[derive(Debug)]
 pub(crate) struct ReadTask {
-    pub(crate) tracker: Tracker,
-    pub(super) keyspace: KeyspaceId,
-    pub(super) key: Bytes,
-    pub(super) token: Token,
-    level: Consistency,
+    /// With the level of its plan. After the answer, its deadline is that of the work in the background.
+    pub(crate) head: Head,
+    pub(super) charge: Charge,
+    pub(super) tracker: Tracker,
     policy: ReadRepairPolicy,
     pub(super) phase: Phase,
     pub(super) timing: Timing,
@@ -62,19 +61,16 @@ pub(crate) struct ReadTask {
     pub(super) if_behind: IfBehind,
     pub(super) merged: MergedRecord,
     pub(super) repairs: Repairs,
-    /// Bytes accounted for it besides the key.
-    held_bytes: u64,
-    in_background: bool,
     /// The newest record that a recent change made.
-    changed: Option<quorate_types::Version>,
+    changed: Option<Version>,
     pub(super) session: Option<Box<Session>>,
     /// If it is the read of a watch: the replicas that must be asked.
     reporters: Option<ReplicaMask>,
 }
 
 impl ReadTask {
-    pub(super) fn new(context: &Context, live: &dyn Liveness, read: ClientRead, plan: &Plan) -> ReadTask {
-        let mut tracker = Tracker::planned(context, read.origin, plan);
+    pub(super) fn new(context: &mut Context, live: &dyn Liveness, read: Head, plan: &Plan) -> ReadTask {
+        let mut tracker = Tracker::planned(context, plan);
         if read.want_receipt {
             tracker.keep_receipt(context);
         }
@@ -82,11 +78,9 @@ impl ReadTask {
         let alive = context.shared.alive(live, &tracker.quorum.replicas);
         let hedge_delay = hedge_delay(context, live, &tracker.quorum);
         ReadTask {
+            charge: context.load().enter(read.key.len() as u64),
+            head: Head { level: Some(plan.level), ..read },
             tracker,
-            keyspace: read.keyspace,
-            key: read.key,
-            token: read.token,
-            level: plan.level,
             // Stand-ins keep new writes only.
             policy: if plan.quorum.stand_ins.is_empty() {
                 plan.policy.read_repair_at(plan.level.level())
@@ -94,13 +88,11 @@ impl ReadTask {
                 ReadRepairPolicy::Off
             },
             phase: Phase::Asking,
-            timing: Timing { deadline: read.deadline, hedge_at: None, check_at: None, hedge_delay },
+            timing: Timing { hedge_at: None, check_at: None, hedge_delay },
             progress: Progress { alive, ..Progress::default() },
             if_behind: IfBehind::Refuse,
             merged: MergedRecord::default(),
             repairs: Repairs::default(),
-            held_bytes: 0,
-            in_background: false,
             changed: None,
             session: None,
             reporters: None,
@@ -109,7 +101,7 @@ impl ReadTask {
 
     pub(super) fn begin(&mut self, context: &mut Context, slot: Slot) {
         while !self.tracker.can_be_met() && self.ask_next(context, slot, Reason::Needed) {}
-        context.wake(self.timing.deadline, slot);
+        context.wake(self.head.deadline, slot);
         self.hedge_later(context, slot);
     }
 
@@ -125,13 +117,11 @@ impl ReadTask {
         self.begin(context, slot);
     }
 
-    /// Tells the watch which reporters have not answered, and the version that a round must at least find.
-    fn record_caveats(&self, context: &mut Context, version_min: Option<quorate_types::Version>) {
-        let Some(reporters) = self.reporters.filter(|_| self.tracker.is_met()) else { return };
+    /// For a watch: which reporters have not answered, and the version that a round must at least find.
+    fn findings(&self, version_min: Option<Version>) -> Option<Findings> {
+        let reporters = self.reporters.filter(|_| self.tracker.is_met())?;
         let missed = self.tracker.quorum.replicas.nodes_of(reporters.without(self.tracker.answered));
-        if !missed.is_empty() || version_min.is_some() {
-            context.shared.caveats.insert(self.tracker.origin.number, Caveats { missed, version_min });
-        }
+        Some(Findings { missed, version_min })
     }
 
     /// Begins as a direct read that has this node's result and has asked `peer`.
@@ -152,31 +142,19 @@ impl ReadTask {
     }
 
     /// Ends it. Returns the request, unless it is answered.
-    pub(super) fn withdraw(
-        mut self,
-        context: &mut Context,
-    ) -> Option<(ClientRead, Option<Box<CausalContext>>)> {
-        self.release(context);
-        if !matches!(self.phase, Phase::Asking | Phase::Repairing) {
-            return None;
+    pub(super) fn withdraw(mut self, context: &mut Context) -> Option<(Head, Option<Box<CausalContext>>)> {
+        if matches!(self.phase, Phase::Asking | Phase::Repairing) {
+            if self.reporters.take().is_none() {
+                context.load().withdraw(&mut self.charge);
+                self.tracker.silent = self.repairs.waiting;
+                self.tracker.report_if_slow(context, &self.head);
+                return Some((self.head, self.session.map(|session| Box::new(session.seen))));
+            }
+            // A watch repeats its read itself.
+            self.respond_with(context, ReadEnd::Refused(Refusal::Unreachable));
         }
-        // A watch repeats its read itself.
-        if self.reporters.take().is_some() {
-            self.respond_with(context, ResponseBody::Refused(Refusal::Unreachable));
-            return None;
-        }
-        self.tracker.silent = self.repairs.waiting;
-        self.tracker.report_if_slow(context, self.keyspace, || RequestTarget::Key(self.key.clone()));
-        let read = ClientRead {
-            origin: self.tracker.origin,
-            keyspace: self.keyspace,
-            key: self.key,
-            token: self.token,
-            level: Some(self.level),
-            deadline: self.timing.deadline,
-            want_receipt: self.tracker.has_receipt(),
-        };
-        Some((read, self.session.map(|session| Box::new(session.seen))))
+        context.load().end(&mut self.charge);
+        None
     }
 
     pub(super) fn ask_next(&mut self, context: &mut Context, slot: Slot, reason: Reason) -> bool {
@@ -190,18 +168,21 @@ impl ReadTask {
 
     pub(super) fn ask(&mut self, context: &mut Context, slot: Slot, member: u8, full: FullIf) {
         let is_stand_in = self.tracker.quorum.stand_ins.contains(member);
-        let (keyspace, full) =
-            if is_stand_in { (self.keyspace.for_stand_ins(), FullIf::Always) } else { (self.keyspace, full) };
+        let (keyspace, full) = if is_stand_in {
+            (self.head.keyspace.for_stand_ins(), FullIf::Always)
+        } else {
+            (self.head.keyspace, full)
+        };
         self.progress.ask(&mut self.tracker, context.now.mono, member, full);
         context.out.push(Effect::Read {
             to: self.tracker.node(member),
             handle: ReadHandle::from(slot),
             keyspace,
-            key: self.key.clone(),
-            token: self.token,
+            key: self.head.key.clone(),
+            token: self.head.token,
             full,
             if_behind: self.tracker.quorum.if_behind(member, self.if_behind),
-            deadline: self.timing.deadline,
+            deadline: self.head.deadline,
         });
     }
 
@@ -218,7 +199,7 @@ impl ReadTask {
             ReadResult::Record(mut record) => {
                 // Truncations don't apply to the copies of stand-ins until these are handed over.
                 if self.tracker.quorum.stand_ins.contains(member)
-                    && let Some(mark) = context.shared.truncated.get(&self.keyspace)
+                    && let Some(mark) = context.shared.truncated.get(&self.head.keyspace)
                 {
                     record = record.and_then(|record| Some(mark.over(record.view())?.to_record()));
                 }
@@ -251,19 +232,13 @@ impl ReadTask {
                 self.tracker.on_refusal(member, reason);
             }
         }
-        self.account(context);
+        context.load().set_bytes(&mut self.charge, self.head.key.len() as u64 + self.merged.bytes());
     }
 
     fn take_chained(&mut self, context: &Context, member: u8, held: ChainedRecord) {
         self.changed = self.changed.max(held.chain.map(|chain| chain.ballot));
         self.tracker.on_answer(context, member, held.record.as_ref().map(Record::newest));
         self.merged.record(member, held.record);
-    }
-
-    fn account(&mut self, context: &mut Context) {
-        let held = self.merged.bytes();
-        context.shared.load.bytes = context.shared.load.bytes + held - self.held_bytes;
-        self.held_bytes = held;
     }
 
     /// Continues as far as possible.
@@ -335,25 +310,15 @@ impl ReadTask {
 
     /// Only a round can bring the newest record to enough replicas.
     pub(super) fn continue_as_change(&mut self, context: &mut Context) {
-        self.record_caveats(context, self.merged.newest().map(Record::newest));
+        let findings = self.findings(self.merged.newest().map(Record::newest));
         // A round that only reads is content with a majority, and would leave the record of a reporter unfinished.
         if self.reporters.is_some() && self.is_of_change() {
             self.repair_change(context);
         }
-        context.shared.load.unanswered -= 1;
+        context.load().on_answer(&mut self.charge);
         context.counters().reads_as_changes += 1;
-        context.shared.change_effects.push_back(ChangeEffect::Start(Box::new(ClientChange {
-            program: None,
-            origin: self.tracker.origin,
-            keyspace: self.keyspace,
-            key: self.key.clone(),
-            token: self.token,
-            commands: Vec::new(),
-            kind: ChangeKind::Read,
-            level: self.level,
-            deadline: self.timing.deadline,
-            want_receipt: self.tracker.has_receipt(),
-        })));
+        let change = ClientChange::of_read(self.head.clone(), findings);
+        context.shared.change_effects.push_back(ChangeEffect::Start(Box::new(change)));
         self.phase = Phase::Over;
     }
 
@@ -374,9 +339,8 @@ impl ReadTask {
             return;
         }
         let full = FullIf::UpTo(config.digest_above_bytes);
-        self.timing.deadline = context.now.mono + config.background_timeout;
-        self.in_background = true;
-        context.shared.load.background += 1;
+        self.head.deadline = context.now.mono + config.background_timeout;
+        context.load().begin_background(&mut self.charge);
         self.phase = Phase::Comparing;
         // Incomplete replicas are compared as well, and get what they lack.
         self.if_behind = IfBehind::Answer;
@@ -385,7 +349,7 @@ impl ReadTask {
         for member in unasked.or(behind).and(self.tracker.quorum.counted()).iter() {
             self.ask(context, slot, member, full);
         }
-        context.wake(self.timing.deadline, slot);
+        context.wake(self.head.deadline, slot);
         self.proceed(context, slot);
     }
 
@@ -402,8 +366,8 @@ impl ReadTask {
             return self.repair_change(context);
         }
         context.counters().repairs_background += 1;
-        self.timing.deadline = context.now.mono + context.shared.config.background_timeout;
-        context.wake(self.timing.deadline, slot);
+        self.head.deadline = context.now.mono + context.shared.config.background_timeout;
+        context.wake(self.head.deadline, slot);
         self.phase = Phase::Finishing;
         self.repair(context, slot, behind);
     }
@@ -414,7 +378,7 @@ impl ReadTask {
         let made_ms = self.changed.map_or(0, |ballot| ballot.timestamp.wall_ms());
         if made_ms.abs_diff(context.now.wall_ms) >= CHANGE_SPREADS_WITHIN_MS {
             context.counters().repairs_background += 1;
-            let (keyspace, token, key) = (self.keyspace, self.token, self.key.clone());
+            let (keyspace, token, key) = (self.head.keyspace, self.head.token, self.head.key.clone());
             context.shared.change_effects.push_back(ChangeEffect::Repair { keyspace, token, key });
         }
     }
@@ -430,7 +394,7 @@ impl ReadTask {
 
     /// Handles the deadline and the hedging timer.
     pub(super) fn on_time(&mut self, context: &mut Context, slot: Slot) {
-        if self.timing.deadline <= context.now.mono {
+        if self.head.deadline <= context.now.mono {
             match self.phase {
                 Phase::Asking if self.has_waited_for_session() => self.fail_session(context),
                 Phase::Asking => self.time_out(context, self.tracker.answered),
@@ -484,8 +448,8 @@ impl ReadTask {
         }
         if self.session.is_some() || newest.as_ref().is_some_and(|record| record.kind() != RecordKind::Plain)
         {
-            let body = self.causal_answer(context, newest);
-            return self.respond_with(context, body);
+            let end = self.causal_answer(context, newest);
+            return self.respond_with(context, end);
         }
         self.respond(context, read_outcome(newest, context.now.wall_ms));
     }
@@ -497,24 +461,18 @@ impl ReadTask {
     }
 
     fn respond(&mut self, context: &mut Context, outcome: ReadOutcome) {
-        self.respond_with(context, ResponseBody::Read(outcome));
+        self.respond_with(context, ReadEnd::Outcome(outcome));
     }
 
     #[inline]
-    pub(super) fn respond_with(&mut self, context: &mut Context, body: ResponseBody) {
-        self.record_caveats(context, None);
+    pub(super) fn respond_with(&mut self, context: &mut Context, end: ReadEnd) {
+        context.load().on_answer(&mut self.charge);
         self.tracker.silent = self.repairs.waiting;
-        let receipt = self.tracker.finish(context, self.keyspace, || RequestTarget::Key(self.key.clone()));
-        context.answer(self.tracker.origin, body, receipt);
+        let receipt = self.tracker.finish(context, &self.head);
+        context.end_read(self.head.owner, end, receipt, self.findings(None));
     }
 
     pub(super) fn is_over(&self) -> bool {
         self.phase == Phase::Over
-    }
-
-    /// Releases the resources accounted for it.
-    pub(super) fn release(&self, context: &mut Context) {
-        context.shared.load.bytes -= self.key.len() as u64 + self.held_bytes;
-        context.shared.load.background -= usize::from(self.in_background);
     }
 }

@@ -1,21 +1,21 @@
 //! One write, from its version to the last replica's result.
 
 use quorate_types::{
-    BucketId, Consistency, KeyedRecord, Mono, NodeId, RecordKind, Refusal, Siblings, Version, WriteOutcome,
+    Consistency, KeyedRecord, Mono, NodeId, Record, RecordKind, Refusal, Siblings, Version, WriteOutcome,
     mutant,
 };
-use quorate_wire::{Command, Condition, ExpiryRequest, Purpose, ResponseBody};
+use quorate_wire::{Purpose, ResponseBody};
 
 use super::conflict::{Attempted, Conflict, Next, Stamp, reported};
+use crate::client_change::{ClientChange, SentPut};
 use crate::context::Context;
 use crate::effect::Effect;
+use crate::head::Head;
+use crate::load::Charge;
 use crate::plan::{Operation, Plan, choose_replicas};
 use crate::replicas::ReplicaMask;
-use crate::request::{
-    Attempt, ChangeKind, ClientChange, ClientWrite, Liveness, RecordPart, SentPut, WriteHandle, WriteResult,
-};
+use crate::request::{ClientWrite, Liveness, RecordPart, WriteHandle, WriteResult, WriteVersion};
 use crate::slab::Slot;
-use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
 
 /// The phase of the write.
@@ -39,12 +39,13 @@ enum Phase {
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct WriteTask {
-    pub(crate) tracker: Tracker,
+    /// With the level of its first plan.
+    pub(crate) head: Head,
+    pub(super) charge: Charge,
+    pub(super) tracker: Tracker,
     /// The version of the write; the record may carry an older one for the part that it does not change.
     stamp: Version,
-    write: KeyedRecord,
-    pub(super) deadline: Mono,
-    level: Consistency,
+    record: Record,
     hinted_handoff: bool,
     phase: Phase,
     chosen: Stamp,
@@ -62,26 +63,30 @@ pub(crate) struct WriteTask {
 
 impl WriteTask {
     #[inline]
-    pub(super) fn new(mut write: ClientWrite, plan: &Plan, tracker: Tracker) -> WriteTask {
-        let (keyspace, token, record) = (write.keyspace, write.token, write.take_record());
-        let chosen = match (plan.level, write.attempt) {
-            (Consistency::Linearizable, Attempt::First) => Stamp::Queried,
-            (Consistency::Linearizable, Attempt::Retry) => Stamp::RepeatedQueried,
-            (_, Attempt::First) => Stamp::Clock,
-            (_, Attempt::Retry) => Stamp::Repeated,
+    pub(super) fn new(
+        mut write: ClientWrite,
+        version: WriteVersion,
+        plan: &Plan,
+        tracker: Tracker,
+    ) -> WriteTask {
+        let chosen = match (plan.level, version) {
+            (Consistency::Linearizable, WriteVersion::New(_)) => Stamp::Queried,
+            (Consistency::Linearizable, WriteVersion::Repeated(_)) => Stamp::RepeatedQueried,
+            (_, WriteVersion::New(_)) => Stamp::Clock,
+            (_, WriteVersion::Repeated(_)) => Stamp::Repeated,
         };
         WriteTask {
+            record: write.take_record(version.get()),
+            head: Head { level: Some(plan.level), ..write.head },
+            charge: Charge::default(),
             tracker,
-            stamp: write.version,
-            write: KeyedRecord { keyspace, token, key: write.key, record },
-            deadline: write.deadline,
-            level: plan.level,
+            stamp: version.get(),
             hinted_handoff: plan.policy.hinted_handoff,
             phase: Phase::Open,
             chosen,
             conflict: None,
             missed: ReplicaMask::NONE,
-            doubtful: write.attempt == Attempt::Retry,
+            doubtful: matches!(version, WriteVersion::Repeated(_)),
             is_resent: false,
             is_forwarded: false,
             wants_context: matches!(write.part, RecordPart::Siblings { wants_context: true, .. }),
@@ -107,7 +112,7 @@ impl WriteTask {
 
     /// Bytes of key and value.
     pub(super) fn bytes(&self) -> u64 {
-        self.write.bytes() as u64
+        (self.head.key.len() + self.record.value.as_ref().map_or(0, bytes::Bytes::len)) as u64
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -119,7 +124,7 @@ impl WriteTask {
     pub(super) fn next(&mut self, now: Mono) -> Option<Next> {
         if self.conflict.is_none()
             || self.phase != Phase::Open
-            || now >= self.deadline
+            || now >= self.head.deadline
             || self.tracker.is_met()
         {
             return None;
@@ -133,12 +138,12 @@ impl WriteTask {
             stamp: self.chosen,
             may_exist,
             is_resent: self.is_resent,
-            deadline: self.deadline,
+            deadline: self.head.deadline,
         };
         let next = self.conflict.as_mut()?.next(now, &write);
         mutant!(RefusedPutRestamped if next == Next::Round => return Some(Next::Restamp));
         // Siblings have no rounds. They are never made twice, because a new version keeps their identity.
-        Some(if next == Next::Round && !self.write.record.kind().merges_by_version() {
+        Some(if next == Next::Round && !self.record.kind().merges_by_version() {
             self.without_round()
         } else {
             next
@@ -187,12 +192,11 @@ impl WriteTask {
 
     /// Whether it can still get a new version, because the answers that are missing may be refusals too.
     pub(super) fn may_be_unused(&self) -> bool {
-        self.chosen.may_restamp() && !self.may_exist_on_a_replica() && self.write.record.version == self.stamp
+        self.chosen.may_restamp() && !self.may_exist_on_a_replica() && self.record.version == self.stamp
     }
 
     /// The same write as a change. If the round can't decide it, `write` continues.
     pub(super) fn to_change(&self, write: Option<WriteHandle>) -> ClientChange {
-        let KeyedRecord { keyspace, token, key, record } = self.write.clone();
         let earlier_max = match self.chosen {
             Stamp::Clock => Some(self.newest_reported()),
             Stamp::Repeated => None,
@@ -200,31 +204,7 @@ impl WriteTask {
         };
         let (is_retry, exceeds_majority) = (self.chosen.is_retry(), self.tracker.quorum.exceeds_majority());
         let put = SentPut { version: self.stamp, earlier_max, is_retry, exceeds_majority, write };
-        let expiry = record.expiry.at_ms.map_or(ExpiryRequest::Never, ExpiryRequest::AtMs);
-        let (condition, put) = (Condition::Always, ChangeKind::Put(put));
-        let (command, kind) = match record.value {
-            None => (Command::Delete(condition), put),
-            Some(_) if record.version != self.stamp => {
-                (Command::Expire(expiry), ChangeKind::Part(Some(self.stamp)))
-            }
-            Some(value) if record.expiry.version == self.stamp => {
-                (Command::Set { value, expiry, condition }, put)
-            }
-            Some(value) => (Command::Set { value, expiry: ExpiryRequest::Keep, condition }, put),
-        };
-        let (origin, want_receipt) = (self.tracker.origin, self.tracker.has_receipt());
-        ClientChange {
-            program: None,
-            origin,
-            keyspace,
-            key,
-            token,
-            commands: vec![command],
-            kind,
-            level: self.level,
-            deadline: self.deadline,
-            want_receipt,
-        }
+        ClientChange::of_sent_write(self.head.clone(), self.record.clone(), put)
     }
 
     pub(super) fn is_stamping(&self) -> bool {
@@ -233,7 +213,7 @@ impl WriteTask {
 
     /// Ends the write's time: the answers so far decide.
     pub(super) fn expire(&mut self, now: Mono) {
-        self.deadline = self.deadline.min(now);
+        self.head.deadline = self.head.deadline.min(now);
         if matches!(self.phase, Phase::Stamping | Phase::Paused) {
             self.phase = Phase::Open;
         }
@@ -242,7 +222,7 @@ impl WriteTask {
     /// Whether too few replicas are left because some refused the write for its topology. True once.
     pub(super) fn becomes_outdated(&mut self, now: Mono) -> bool {
         let is_short = !self.tracker.outdated.is_empty() && !self.tracker.can_be_met();
-        let begins = self.phase == Phase::Open && is_short && now < self.deadline;
+        let begins = self.phase == Phase::Open && is_short && now < self.head.deadline;
         if begins {
             self.phase = Phase::Paused;
         }
@@ -264,7 +244,7 @@ impl WriteTask {
 
     /// The same write with a new timestamp. The old one may still be read from a replica.
     pub(super) fn restamped(mut self, stamp: Version) -> WriteTask {
-        let record = &mut self.write.record;
+        let record = &mut self.record;
         if let Some(mut siblings) = record.view().siblings() {
             siblings.values.iter_mut().for_each(|sibling| sibling.version = stamp);
             siblings.context.add_dot_of(stamp);
@@ -281,12 +261,13 @@ impl WriteTask {
 
     /// Its plan by the active topology; none after its deadline, or if its keyspace or level is gone.
     pub(super) fn plan(&self, context: &Context, live: &dyn Liveness) -> Option<Plan> {
-        let plan = choose_replicas(context, live, self.bucket(), Some(self.level), Operation::Write);
-        plan.ok().filter(|_| context.now.mono < self.deadline)
+        let plan = choose_replicas(context, live, self.head.bucket(), self.head.level, Operation::Write);
+        plan.ok().filter(|_| context.now.mono < self.head.deadline)
     }
 
-    pub(super) fn bucket(&self) -> BucketId {
-        self.write.bucket()
+    #[inline]
+    fn keyed(&self) -> KeyedRecord {
+        self.head.keyed(self.record.clone())
     }
 
     pub(super) fn is_answered(&self) -> bool {
@@ -314,17 +295,12 @@ impl WriteTask {
         let alive = alive.without(stand_ins);
         self.missed = self.tracker.quorum.counted().without(alive);
         mutant!(NoHintForDown => self.missed = ReplicaMask::NONE);
-        let (handle, time_left_ms) = (WriteHandle::from(slot), context.time_left_ms(self.deadline));
-        let write_to = |to| Effect::Write {
-            to,
-            handle,
-            write: self.write.clone(),
-            purpose: Purpose::Write,
-            time_left_ms,
-        };
+        let (handle, time_left_ms) = (WriteHandle::from(slot), context.time_left_ms(self.head.deadline));
+        let write_to =
+            |to| Effect::Write { to, handle, write: self.keyed(), purpose: Purpose::Write, time_left_ms };
         context.out.extend(alive.iter().map(|member| write_to(replicas.node(member))));
         for member in stand_ins.iter() {
-            let write = KeyedRecord { keyspace: self.write.keyspace.for_stand_ins(), ..self.write.clone() };
+            let write = KeyedRecord { keyspace: self.head.keyspace.for_stand_ins(), ..self.keyed() };
             let (to, purpose) = (replicas.node(member), Purpose::StandIn);
             context.out.push(Effect::Write { to, handle, write, purpose, time_left_ms });
         }
@@ -416,18 +392,18 @@ impl WriteTask {
 
     fn forward(&mut self, context: &mut Context) {
         if !std::mem::replace(&mut self.is_forwarded, true) {
-            self.tracker.forward(context, || self.write.clone());
+            self.tracker.forward(context, || self.keyed());
         }
     }
 
     pub(super) fn hint(&mut self, context: &mut Context) {
-        mutant!(NoHintForDelete if self.write.record.value.is_none() => return);
+        mutant!(NoHintForDelete if self.record.value.is_none() => return);
         for member in self.missed.without(self.tracker.hinted).iter() {
             let target = self.tracker.owner(member);
             if !self.hinted_handoff && !context.shared.is_remote(target) {
                 continue;
             }
-            context.out.push(Effect::Hint { target, hint: self.write.clone() });
+            context.out.push(Effect::Hint { target, hint: self.keyed() });
             context.counters().hints_taken += 1;
             self.tracker.on_hint(member);
         }
@@ -456,18 +432,18 @@ impl WriteTask {
                 self.tracker.on_failure(context);
             }
         }
-        let receipt =
-            self.tracker.finish(context, self.write.keyspace, || RequestTarget::Key(self.write.key.clone()));
-        let body = match self.write.record.kind() {
+        context.load().on_answer(&mut self.charge);
+        let receipt = self.tracker.finish(context, &self.head);
+        let body = match self.record.kind() {
             RecordKind::Siblings => self.sibling_answer(outcome),
             _ => ResponseBody::Write(outcome),
         };
-        context.answer(self.tracker.origin, body, receipt);
+        context.answer(self.head.owner, body, receipt);
     }
 
     #[cold]
     fn sibling_answer(&self, mut outcome: WriteOutcome) -> ResponseBody {
-        let mut written = Siblings::of(self.write.record.view());
+        let mut written = Siblings::of(self.record.view());
         written.prune();
         let Siblings { values, mut context } = written;
         if let WriteOutcome::Written { expires_at_ms, .. }
@@ -478,7 +454,7 @@ impl WriteTask {
         if !(self.wants_context && self.tracker.is_met()) {
             return ResponseBody::Write(outcome);
         }
-        context.set_key(self.write.keyspace, &self.write.key);
+        context.set_key(self.head.keyspace, &self.head.key);
         ResponseBody::SiblingWritten { outcome, context: Box::new(context) }
     }
 
@@ -495,7 +471,7 @@ impl WriteTask {
 
     fn outcome(&self) -> WriteOutcome {
         let (acked, required, version) = (self.tracker.count(), self.tracker.quorum.required, self.stamp);
-        let expires_at_ms = self.write.record.expiry.at_ms;
+        let expires_at_ms = self.record.expiry.at_ms;
         if self.tracker.is_met() {
             return WriteOutcome::Written { version, expires_at_ms, acked, required };
         }

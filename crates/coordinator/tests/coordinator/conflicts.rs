@@ -1,7 +1,6 @@
 //! Writes that replicas refuse because they have something newer.
 
-use quorate_coordinator::machine::ClientWrite;
-use quorate_coordinator::{Attempt, ChangeEffect, KeyspacePolicy, RoundEnd};
+use quorate_coordinator::{ChangeEffect, KeyspacePolicy, RoundEnd};
 use quorate_types::{Level, Refusal};
 
 use crate::harness::{Harness, at};
@@ -127,8 +126,8 @@ fn a_write_that_gets_no_new_version_in_time_is_never_acknowledged() {
 #[test]
 fn a_retry_keeps_its_version_and_is_marked_as_superseded_even_without_a_requested_receipt() {
     let mut harness = Harness::new(KeyspacePolicy::default());
-    let first = harness.client_write(5, Level::Quorum);
-    harness.start_write(ClientWrite { attempt: Attempt::Retry, want_receipt: false, ..first });
+    harness.want_receipt = false;
+    harness.retry(5, Level::Quorum);
     harness.has_newer(0, 900);
     assert_eq!(harness.has_newer(1, 900), NOTHING);
     assert_eq!(harness.ack(2), ["written 3 of 2 as 5"]);

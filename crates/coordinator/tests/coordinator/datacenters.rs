@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_coordinator::machine::{ClientRead, Coordinator};
-use quorate_coordinator::{ChangeEffect, ChangeKind, ClientChange, CoordinatorConfig, Truncation};
+use quorate_coordinator::machine::Coordinator;
+use quorate_coordinator::{ChangeEffect, ClientChange, CoordinatorConfig, Truncation};
 use quorate_membership::{Founder, Step, Topology};
 use quorate_ring::Member;
 use quorate_types::Consistency::{
@@ -73,20 +73,8 @@ fn shortage(harness: &Harness) -> String {
 }
 
 fn start_round(harness: &mut Harness, level: Consistency) -> Vec<String> {
-    let ClientRead { origin, keyspace, key, token, deadline, .. } = harness.client_read(level);
-    let (commands, program, kind) = (Vec::new(), None, ChangeKind::Change(None));
-    let change = ClientChange {
-        origin,
-        keyspace,
-        key,
-        token,
-        commands,
-        program,
-        kind,
-        level,
-        deadline,
-        want_receipt: false,
-    };
+    harness.want_receipt = false;
+    let change = ClientChange::of_commands(harness.head(level), Vec::new(), None);
     let mut out = Vec::new();
     harness.coordinator.start_change(harness.now, &harness.live, change, &mut out);
     harness.describe(out)

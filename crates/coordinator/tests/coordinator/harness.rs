@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_coordinator::machine::{ClientRead, ClientWrite, Coordinator, Effect, UnstampedWrite};
+use quorate_coordinator::machine::{ClientWrite, Coordinator, Effect};
 use quorate_coordinator::{
-    Attempt, ClientExplain, ClientPage, CoordinatorConfig, IfBehind, KeyspacePolicy, Liveness, Origin,
-    PageHandle, PageReply, ReadHandle, ReadReply, RecordPart, RequestTarget, SlowRequest, StampHandle, Tag,
-    WriteHandle, WriteResult,
+    ClientPage, CoordinatorConfig, Head, IfBehind, KeyspacePolicy, Liveness, Origin, Owner, PageHandle,
+    PageReply, ReadHandle, ReadReply, RecordPart, RequestTarget, SlowRequest, StampHandle, Tag, WriteHandle,
+    WriteResult, WriteVersion,
 };
 use quorate_ring::{Member, Ring};
 use quorate_types::{
@@ -56,6 +56,8 @@ pub struct Harness {
     pub live: Beliefs,
     pub now: Now,
     pub replicas: Vec<NodeId>,
+    /// Whether the next requests ask for a receipt.
+    pub want_receipt: bool,
     pub receipt: Option<Box<Receipt>>,
     pub last_answer: Option<ResponseBody>,
     pub last_write: Option<Record>,
@@ -98,6 +100,7 @@ impl Harness {
             live: Beliefs::default(),
             now: Now { mono: Mono(0), wall_ms: 1_000_000 },
             replicas,
+            want_receipt: true,
             receipt: None,
             last_answer: None,
             last_write: None,
@@ -134,58 +137,44 @@ impl Harness {
         self.now.mono + Duration::from_secs(2)
     }
 
-    pub fn client_write(&mut self, version: u64, level: impl Into<Consistency>) -> ClientWrite {
-        ClientWrite {
-            origin: self.origin(),
+    pub fn head(&mut self, level: impl Into<Consistency>) -> Head {
+        Head {
+            owner: Owner::Client(self.origin()),
             keyspace: KEYSPACE,
             key: Bytes::from_static(KEY),
             token: self.token(),
-            value: Some(format!("v{version}").into()),
-            version: at(version),
-            part: RecordPart::Both,
-            attempt: Attempt::First,
-            expires_at_ms: None,
             level: Some(level.into()),
             deadline: self.deadline(),
-            want_receipt: true,
+            want_receipt: self.want_receipt,
         }
+    }
+
+    pub fn client_write(&mut self, value: &str, level: impl Into<Consistency>) -> ClientWrite {
+        let value = Some(value.to_owned().into());
+        ClientWrite { head: self.head(level), value, part: RecordPart::Both, expires_at_ms: None }
     }
 
     /// A put of version 5.
     pub fn put(&mut self, level: impl Into<Consistency>) -> Vec<String> {
-        let write = self.client_write(5, level);
-        self.start_write(write)
+        let write = self.client_write("v5", level);
+        self.start_write(write, WriteVersion::New(at(5)))
     }
 
-    pub fn start_write(&mut self, write: ClientWrite) -> Vec<String> {
+    /// A put that its client repeats with `version`.
+    pub fn retry(&mut self, version: u64, level: impl Into<Consistency>) -> Vec<String> {
+        let write = self.client_write(&format!("v{version}"), level);
+        self.start_write(write, WriteVersion::Repeated(at(version)))
+    }
+
+    pub fn start_write(&mut self, write: ClientWrite, version: WriteVersion) -> Vec<String> {
         let mut out = Vec::new();
-        self.coordinator.start_write(self.now, &self.live, write, &mut out);
+        self.coordinator.start_write(self.now, &self.live, write, version, &mut out);
         self.describe(out)
     }
 
     /// A put of `value` at LINEARIZABLE, which has no version yet.
     pub fn put_unstamped(&mut self, value: &str) -> Vec<String> {
-        let write = self.unstamped_write(value);
-        self.start_unstamped(write)
-    }
-
-    pub fn unstamped_write(&mut self, value: &str) -> UnstampedWrite {
-        UnstampedWrite {
-            origin: self.origin(),
-            keyspace: KEYSPACE,
-            key: Bytes::from_static(KEY),
-            token: self.token(),
-            value: Some(value.to_owned().into()),
-            part: RecordPart::Both,
-            expires_at_ms: None,
-            level: Some(Consistency::Linearizable),
-            deadline: self.deadline(),
-            want_receipt: true,
-        }
-    }
-
-    pub fn start_unstamped(&mut self, write: UnstampedWrite) -> Vec<String> {
-        let mut out = Vec::new();
+        let (write, mut out) = (self.client_write(value, Consistency::Linearizable), Vec::new());
         self.coordinator.start_unstamped_write(self.now, &self.live, write, &mut out);
         self.describe(out)
     }
@@ -194,28 +183,16 @@ impl Harness {
     pub fn stamp(&mut self, stamp: Result<u64, Refusal>) -> Vec<String> {
         let handle = self.stamp.expect("a stamp was asked for");
         let mut out = Vec::new();
-        self.coordinator.on_stamp(self.now, &self.live, (handle, stamp.map(at)), &mut out);
+        self.coordinator.on_stamp(self.now, &self.live, handle, stamp.map(at), &mut out);
         self.describe(out)
     }
 
-    pub fn client_read(&mut self, level: impl Into<Consistency>) -> ClientRead {
-        ClientRead {
-            origin: self.origin(),
-            keyspace: KEYSPACE,
-            key: Bytes::from_static(KEY),
-            token: self.token(),
-            level: Some(level.into()),
-            deadline: self.deadline(),
-            want_receipt: true,
-        }
-    }
-
     pub fn get(&mut self, level: impl Into<Consistency>) -> Vec<String> {
-        let read = self.client_read(level);
+        let read = self.head(level);
         self.start_read(read)
     }
 
-    pub fn start_read(&mut self, read: ClientRead) -> Vec<String> {
+    pub fn start_read(&mut self, read: Head) -> Vec<String> {
         let mut out = Vec::new();
         self.coordinator.start_read(self.now, &self.live, read, &mut out);
         self.describe(out)
@@ -238,13 +215,7 @@ impl Harness {
     }
 
     pub fn explain(&mut self) -> Vec<String> {
-        let explain = ClientExplain {
-            origin: self.origin(),
-            keyspace: KEYSPACE,
-            key: Bytes::from_static(KEY),
-            token: self.token(),
-            deadline: self.deadline(),
-        };
+        let explain = self.head(Consistency::All);
         let mut out = Vec::new();
         self.coordinator.start_explain(self.now, &self.live, explain, &mut out);
         self.describe(out)
@@ -415,6 +386,7 @@ impl Harness {
                 assert_eq!((origin.number, origin.connection), (response.number, 3));
                 self.answered(response)
             }
+            other => panic!("no request of a client causes {other:?}"),
         }
     }
 

@@ -1,6 +1,6 @@
 //! LINEARIZABLE: writes in two phases, reads that repair before they answer.
 
-use quorate_coordinator::{Attempt, KeyspacePolicy, ReadRepairPolicy};
+use quorate_coordinator::{KeyspacePolicy, ReadRepairPolicy};
 use quorate_types::{Expiry, KeyspaceId, Level, ReadRepair, Record, Refusal, WriteOutcome};
 use quorate_wire::ResponseBody;
 
@@ -283,9 +283,10 @@ mod what_fails_in_the_second_phase {
     #[test]
     fn a_retry_that_carries_its_version_has_no_first_phase_and_needs_a_majority() {
         let mut harness = harness();
-        let mut retry = harness.client_write(8, Level::Linearizable);
-        retry.attempt = Attempt::Retry;
-        assert_eq!(harness.start_write(retry), ["write r0 v8@8", "write r1 v8@8", "write r2 v8@8"]);
+        assert_eq!(
+            harness.retry(8, Level::Linearizable),
+            ["write r0 v8@8", "write r1 v8@8", "write r2 v8@8"]
+        );
         assert_eq!(harness.ack(0), [""; 0]);
         assert_eq!(harness.ack(1), ["written 2 of 2 as 8"]);
     }

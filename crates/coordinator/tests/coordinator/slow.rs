@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_coordinator::machine::{ClientRead, ClientWrite, UnstampedWrite};
-use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy, Origin, Tag};
+use quorate_coordinator::{CoordinatorConfig, Head, KeyspacePolicy, Origin, Owner, Tag};
 use quorate_types::{Level, Mono};
 use quorate_wire::PageResult;
 
@@ -15,14 +14,15 @@ fn slow_after_100_ms(config: &mut CoordinatorConfig) {
 }
 
 fn harness() -> Harness {
-    Harness::with(KeyspacePolicy::default(), Seat::Outside, slow_after_100_ms).measured()
+    let mut harness = Harness::with(KeyspacePolicy::default(), Seat::Outside, slow_after_100_ms).measured();
+    harness.want_receipt = false;
+    harness
 }
 
 #[test]
 fn a_write_that_took_long_is_reported_with_a_receipt_that_it_did_not_ask_for() {
     let mut harness = harness();
-    let write = ClientWrite { want_receipt: false, ..harness.client_write(5, Level::Quorum) };
-    harness.start_write(write);
+    harness.put(Level::Quorum);
     harness.wait_ms(1);
     harness.ack(2);
     harness.wait_ms(99);
@@ -36,8 +36,7 @@ fn a_write_that_took_long_is_reported_with_a_receipt_that_it_did_not_ask_for() {
 fn a_read_that_took_long_is_reported_too_and_a_quick_one_is_not() {
     for (waited_ms, lines) in [(0, None), (150, Some("slow key, asked after 0 ms; answered r0 150000us"))] {
         let mut harness = harness();
-        let read = ClientRead { want_receipt: false, ..harness.client_read(Level::One) };
-        harness.start_read(read);
+        harness.get(Level::One);
         harness.wait_ms(waited_ms);
         let done = harness.holds(0, &put(5, "v"));
         assert_eq!(done[..done.len() - 1], Vec::from_iter(lines), "{waited_ms} ms");
@@ -51,9 +50,9 @@ fn what_a_request_waited_before_it_was_begun_counts_and_is_told_apart() {
     let mut harness = harness();
     harness.wait_ms(1_000);
     let came = Mono(harness.now.mono.0 - 95_000_000);
-    let read = harness.client_read(Level::One);
-    let origin = Origin { tag: Tag::new(came, 0xff), ..read.origin };
-    harness.start_read(ClientRead { origin, want_receipt: false, ..read });
+    let read = harness.head(Level::One);
+    let origin = Origin { tag: Tag::new(came, 0xff), ..read.origin() };
+    harness.start_read(Head { owner: Owner::Client(origin), ..read });
     harness.wait_ms(5);
     let done = harness.holds(0, &put(5, "v"));
     assert_eq!(done[0], "slow key, asked after 95 ms; answered r0 5000us");
@@ -86,8 +85,7 @@ fn an_explain_that_waited_for_a_silent_replica_is_reported_with_its_key_and_who_
 #[test]
 fn a_linearizable_write_is_reported_with_both_of_its_phases_though_neither_was_slow_by_itself() {
     let mut harness = harness();
-    let write = UnstampedWrite { want_receipt: false, ..harness.unstamped_write("v") };
-    harness.start_unstamped(write);
+    harness.put_unstamped("v");
     harness.holds_nothing(0);
     harness.wait_ms(60);
     harness.holds_nothing(2);
@@ -105,8 +103,7 @@ fn a_linearizable_write_is_reported_with_both_of_its_phases_though_neither_was_s
 #[test]
 fn a_linearizable_write_that_found_no_majority_is_reported_with_who_was_queried() {
     let mut harness = harness();
-    let write = UnstampedWrite { want_receipt: false, ..harness.unstamped_write("v") };
-    harness.start_unstamped(write);
+    harness.put_unstamped("v");
     harness.wait_ms(3);
     harness.holds_nothing(1);
     let done = harness.wait_ms(2_000);
@@ -121,8 +118,7 @@ fn one_that_timed_out_names_those_that_were_asked_and_silent_and_not_those_that_
     let done = harness.wait_ms(2_010);
     let slow = done.iter().find(|lines| lines.starts_with("slow")).expect("it is slow");
     assert_eq!(slow, "slow key, asked after 0 ms; silent r0");
-    let write = ClientWrite { want_receipt: false, ..harness.client_write(5, Level::Quorum) };
-    harness.start_write(write);
+    harness.put(Level::Quorum);
     harness.ack(1);
     let done = harness.wait_ms(2_010);
     let slow = done.iter().find(|lines| lines.starts_with("slow")).expect("it is slow");

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_coordinator::machine::{ClientRead, ClientWrite, Coordinator, Effect};
+use quorate_coordinator::machine::{ClientWrite, Coordinator, Effect};
 use quorate_coordinator::{
-    Attempt, CoordinatorConfig, InFlight, KeyspacePolicy, Liveness, Origin, ReadHandle, ReadReply,
-    RecordPart, Tag, WriteHandle, WriteResult,
+    Attempt, CoordinatorConfig, Head, InFlight, KeyspacePolicy, Liveness, Origin, Owner, ReadHandle,
+    ReadReply, RecordPart, Tag, WriteHandle, WriteResult, WriteVersion,
 };
 use quorate_ring::{Member, Ring};
 use quorate_types::{
@@ -226,22 +226,35 @@ impl World {
         let number = self.requests.len() as u64 + 1;
         let written = self.writes.get_mut(&version).expect("it was put");
         written.attempts += 1;
-        let write = ClientWrite {
-            origin: Origin { connection: 1, session: SessionId(1), number, tag: Tag::default() },
+        let head = Head {
+            owner: Owner::Client(Origin {
+                connection: 1,
+                session: SessionId(1),
+                number,
+                tag: Tag::default(),
+            }),
             keyspace: KEYSPACE,
             key: written.key.clone(),
             token: self.ring.token(&written.key),
-            value: written.record.value.clone(),
-            version,
-            part: RecordPart::Both,
-            attempt,
-            expires_at_ms: None,
             level: Some(Level::Exactly(written.required as u8).into()),
             deadline: self.now.mono + Duration::from_millis(700),
             want_receipt: false,
         };
+        let write = ClientWrite {
+            head,
+            value: written.record.value.clone(),
+            part: RecordPart::Both,
+            expires_at_ms: None,
+        };
+        let stamp = if attempt == Attempt::First {
+            WriteVersion::New(version)
+        } else {
+            WriteVersion::Repeated(version)
+        };
         self.requests.insert(number, Request::Write(version));
-        self.on(version.node, |coordinator, now, live, out| coordinator.start_write(now, live, write, out));
+        self.on(version.node, |coordinator, now, live, out| {
+            coordinator.start_write(now, live, write, stamp, out);
+        });
     }
 
     fn retry(&mut self, pick: u8) {
@@ -256,8 +269,13 @@ impl World {
         let (number, node, key) = (self.requests.len() as u64 + 1, node_of(node), key_of(key));
         let level = LEVELS[usize::from(level) % LEVELS.len()];
         let required = level.required(N).expect("a level within n");
-        let read = ClientRead {
-            origin: Origin { connection: 1, session: SessionId(1), number, tag: Tag::default() },
+        let read = Head {
+            owner: Owner::Client(Origin {
+                connection: 1,
+                session: SessionId(1),
+                number,
+                tag: Tag::default(),
+            }),
             keyspace: KEYSPACE,
             key: key.clone(),
             token: self.ring.token(&key),
@@ -437,6 +455,9 @@ impl World {
             }
             Effect::ReadPage { .. } | Effect::Stamp { .. } | Effect::Slow(_) => {
                 panic!("nobody asked for that")
+            }
+            Effect::ReadFirst { .. } | Effect::WatchRead { .. } | Effect::Decided { .. } => {
+                panic!("no such owner")
             }
             Effect::Hint { target, hint } => self.hinted(target, hint),
             Effect::Answer { origin, response } => {

@@ -1,7 +1,7 @@
 //! Writes: outcomes, hints, receipts.
 
 use quorate_coordinator::machine::ClientWrite;
-use quorate_coordinator::{Attempt, KeyspacePolicy, RecordPart};
+use quorate_coordinator::{KeyspacePolicy, RecordPart, WriteVersion};
 use quorate_types::{Expiry, Level, NodeId, Record, Refusal, WriteOutcome};
 use quorate_wire::ResponseBody;
 
@@ -135,11 +135,7 @@ fn a_write_that_all_live_replicas_refuse_is_rejected_and_leaves_no_hint_for_one_
 #[test]
 fn a_retry_is_never_rejected_because_the_first_attempt_may_have_been_applied() {
     let mut harness = no_handoff();
-    let retry = quorate_coordinator::machine::ClientWrite {
-        attempt: Attempt::Retry,
-        ..harness.client_write(5, Level::One)
-    };
-    harness.start_write(retry);
+    harness.retry(5, Level::One);
     assert_eq!((harness.refuse(0), harness.refuse(1)), (vec![], vec![]));
     assert_eq!(harness.refuse(2), ["indeterminate 0 of 1 as Some(5)"]);
 }
@@ -212,19 +208,15 @@ fn a_receipt_names_who_acked_when_who_was_hinted_and_who_refused() {
 #[test]
 fn deletes_and_expiries_are_carried_whole_and_answered_absolutely() {
     let mut harness = harness();
-    let expiring = quorate_coordinator::machine::ClientWrite {
-        expires_at_ms: Some(77),
-        ..harness.client_write(5, Level::One)
-    };
-    assert_eq!(harness.start_write(expiring)[0], "write r0 v5@5 until 77");
+    let expiring = ClientWrite { expires_at_ms: Some(77), ..harness.client_write("v5", Level::One) };
+    assert_eq!(harness.start_write(expiring, WriteVersion::New(at(5)))[0], "write r0 v5@5 until 77");
     harness.ack(0);
     let Some(ResponseBody::Write(WriteOutcome::Written { expires_at_ms, .. })) = harness.last_answer else {
         panic!("{:?}", harness.last_answer)
     };
     assert_eq!(expires_at_ms, Some(77));
-    let delete =
-        quorate_coordinator::machine::ClientWrite { value: None, ..harness.client_write(6, Level::One) };
-    assert_eq!(harness.start_write(delete)[0], "write r0 -@6");
+    let delete = ClientWrite { value: None, ..harness.client_write("v6", Level::One) };
+    assert_eq!(harness.start_write(delete, WriteVersion::New(at(6)))[0], "write r0 -@6");
 }
 
 #[test]
@@ -242,9 +234,9 @@ fn a_write_of_one_part_carries_the_other_under_its_own_stamp_and_is_answered_by_
         ),
     ];
     for (part, sent) in parts {
-        let write = ClientWrite { part, expires_at_ms: at_ms, ..harness.client_write(5, Level::One) };
+        let write = ClientWrite { part, expires_at_ms: at_ms, ..harness.client_write("v5", Level::One) };
         let sent = Record { value: write.value.clone(), ..sent };
-        harness.start_write(write);
+        harness.start_write(write, WriteVersion::New(at(5)));
         assert_eq!(harness.last_write, Some(sent), "{part:?}");
         harness.ack(0);
         let Some(ResponseBody::Write(WriteOutcome::Written { version, expires_at_ms, .. })) =
@@ -263,16 +255,18 @@ fn an_impossible_level_and_an_unknown_keyspace_are_rejected_with_nothing_sent() 
         harness.put(Level::Exactly(4)),
         ["rejected: the level needs 4 replicas, but the keyspace has n = 3"]
     );
-    let stray = quorate_coordinator::machine::ClientWrite {
-        keyspace: quorate_types::KeyspaceId(1),
-        ..harness.client_write(5, Level::One)
-    };
-    assert_eq!(harness.start_write(stray), [format!("rejected: {}", Refusal::UnknownKeyspace)]);
-    let late = quorate_coordinator::machine::ClientWrite {
-        deadline: harness.now.mono,
-        ..harness.client_write(5, Level::One)
-    };
-    assert_eq!(harness.start_write(late), ["refused: the deadline had passed before the work began"]);
+    let mut stray = harness.client_write("v5", Level::One);
+    stray.head.keyspace = quorate_types::KeyspaceId(1);
+    assert_eq!(
+        harness.start_write(stray, WriteVersion::New(at(5))),
+        [format!("rejected: {}", Refusal::UnknownKeyspace)]
+    );
+    let mut late = harness.client_write("v5", Level::One);
+    late.head.deadline = harness.now.mono;
+    assert_eq!(
+        harness.start_write(late, WriteVersion::New(at(5))),
+        ["refused: the deadline had passed before the work began"]
+    );
     assert!(harness.is_idle());
 }
 

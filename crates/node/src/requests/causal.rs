@@ -42,9 +42,9 @@ impl Requests {
         let is_ahead = pending.seen().is_some_and(|seen| {
             seen.timestamp > cx.clock.latest() && cx.clock.observe(cx.now, seen.timestamp).is_err()
         });
-        if is_ahead || (pending.deletes_all() && cx.topology.has_siblings(pending.write.keyspace)) {
+        if is_ahead || (pending.deletes_all() && cx.topology.has_siblings(pending.write.head.keyspace)) {
             pending.causal.get_or_insert_default();
-            let level = pending.write.level;
+            let level = pending.write.head.level;
             self.read_first(cx, pending, level);
             return Ok(());
         }
@@ -57,7 +57,7 @@ impl Requests {
         replica: &mut LocalReplica,
         mut pending: PendingWrite,
     ) -> Result<(), Refusal> {
-        if cx.topology.has_siblings(pending.write.keyspace) {
+        if cx.topology.has_siblings(pending.write.head.keyspace) {
             return self.write_sibling(cx, replica, pending);
         }
         pending.above = pending.seen();

@@ -2,16 +2,14 @@
 
 use bytes::Bytes;
 use quorate_coordinator::{
-    BUSY_VALUE_BYTES_MAX, ChangeKind, ClientChange, DiskTakes, KeylessProgram, OnlyCopy, Origin, SentPut, Tag,
+    BUSY_VALUE_BYTES_MAX, ClientChange, DiskTakes, Head, KeylessProgram, OnlyCopy, Owner,
 };
 use quorate_store::disk::SpaceLevel;
-use quorate_types::{Consistency, KeyspaceId, Mono, Refusal, Token};
-use quorate_wire::{
-    Command, Condition, ExpiryRequest, PROTOCOL_PROGRAMS, Request, RequestBody, SENT_ONCE, Writes,
-};
+use quorate_types::{Consistency, KeyspaceId, Refusal, Token, Version};
+use quorate_wire::{Command, PROTOCOL_PROGRAMS, Program, SENT_ONCE, Writes};
 
 use super::writes::{check_new_value, write_level};
-use super::{PendingWrite, Requests};
+use super::{Arrival, PendingWrite, Requests};
 use crate::checks::overloaded;
 use crate::context::Context;
 use crate::replica::log_queue::value_bytes;
@@ -19,20 +17,16 @@ use crate::replica::voting::RECOVER_AFTER;
 use crate::replica::{LocalReplica, READ_AHEAD};
 
 impl Requests {
-    pub(super) fn begin_change(
+    /// Checks the commands of a client or a peer. `None`: they are a duplicate, which its session has dealt with.
+    #[inline]
+    pub(super) fn admit_commands(
         &mut self,
         cx: &mut Context,
-        replica: &mut LocalReplica,
-        origin: Origin,
-        request: Request,
-        deadline: Mono,
-    ) -> Result<(), Refusal> {
-        let RequestBody::Change { keyspace, key, commands, id } = request.body else {
-            unreachable!("called for changes only")
-        };
-        let (kind, id) =
-            if id == Some(SENT_ONCE) { (ChangeKind::SentOnce, None) } else { (ChangeKind::Change(id), id) };
-        let token = cx.topology.checked_key(&key)?;
+        replica: &LocalReplica,
+        head: Head,
+        commands: Vec<Command>,
+        id: Option<Version>,
+    ) -> Result<Option<ClientChange>, Refusal> {
         if commands.len() > Command::PER_CHANGE_MAX {
             let what =
                 format!("a change of more than {} commands (change_commands_max)", Command::PER_CHANGE_MAX);
@@ -40,11 +34,14 @@ impl Requests {
         }
         for command in &commands {
             if let Command::Set { value, .. } = command {
-                check_new_value(cx, keyspace, value)?;
+                check_new_value(cx, head.keyspace, value)?;
             }
         }
-        if !self.sessions.deduplicate(cx, origin, id) {
-            return Ok(());
+        let retry = id.filter(|id| *id != SENT_ONCE);
+        if let Owner::Client(origin) = head.owner
+            && !self.sessions.deduplicate(cx, origin, retry)
+        {
+            return Ok(None);
         }
         cx.peers.check_protocol(cx.topology, "compare-and-set")?;
         if may_write_value(&commands) {
@@ -53,52 +50,34 @@ impl Requests {
         check_hints(cx, replica)?;
         // The ballot must be above the id, so an invented one could put the key far into the future.
         if let Some(id) =
-            id.filter(|id| id.timestamp > replica.store().newest().max(cx.clock.newest_issued()))
+            retry.filter(|id| id.timestamp > replica.store().newest().max(cx.clock.newest_issued()))
         {
             cx.clock.advance_clock(cx.now, cx.counters, id)?;
         }
-        let (level, want_receipt) = (Consistency::Linearizable, request.want_receipt);
-        let change = ClientChange {
-            origin,
-            keyspace,
-            key,
-            token,
-            commands,
-            program: None,
-            kind,
-            level,
-            deadline,
-            want_receipt,
-        };
-        self.queue_change(cx, replica, change);
+        Ok(Some(ClientChange::of_commands(head, commands, id)))
+    }
+
+    pub(super) fn begin_keyless(
+        &mut self,
+        cx: &Context,
+        arrival: Arrival,
+        program: Box<Program>,
+    ) -> Result<(), Refusal> {
+        check_program(cx, &program)?;
+        let seed = cx.now.mono.0 ^ cx.counters.requests.rotate_left(32);
+        let request = KeylessProgram { owner: arrival.owner, program, seed, deadline: arrival.deadline };
+        self.coordinator.start_keyless(cx.now, request, &mut self.effects);
         Ok(())
     }
 
-    /// Starts a program. It comes from a Redis connection, so it is never a duplicate.
-    pub(super) fn begin_program(
+    /// Checks that there is room for a program. It comes from a Redis connection, so it is never a duplicate.
+    pub(super) fn admit_program(
         &mut self,
         cx: &mut Context,
-        replica: &mut LocalReplica,
-        origin: Origin,
-        request: Request,
-        deadline: Mono,
-    ) -> Result<(), Refusal> {
-        let RequestBody::Program { keyspace, key, mut program } = request.body else {
-            unreachable!("called for programs only")
-        };
-        if program.needs_upgrade {
-            cx.peers.check_members_speak(PROTOCOL_PROGRAMS, cx.topology, "collections, scripts and WATCH")?;
-        }
-        let Some(key) = key else {
-            let seed = cx.now.mono.0 ^ cx.counters.requests.rotate_left(32);
-            self.coordinator.start_keyless(
-                cx.now,
-                KeylessProgram { origin, program, seed, deadline },
-                &mut self.effects,
-            );
-            return Ok(());
-        };
-        let token = cx.topology.checked_key(&key)?;
+        replica: &LocalReplica,
+        head: Head,
+        mut program: Box<Program>,
+    ) -> Result<ClientChange, Refusal> {
         cx.peers.check_protocol(cx.topology, "compare-and-set")?;
         let room = replica.store().disk_room();
         let is_disk_full = room.level >= SpaceLevel::Full;
@@ -115,28 +94,17 @@ impl Requests {
             program.writes = program.writes.min(Writes::Sometimes);
         }
         check_hints(cx, replica)?;
-        let change = ClientChange {
-            origin,
-            keyspace,
-            key,
-            token,
-            commands: Vec::new(),
-            program: Some(program),
-            kind: ChangeKind::SentOnce,
-            level: Consistency::Linearizable,
-            deadline,
-            want_receipt: request.want_receipt,
-        };
-        self.queue_change(cx, replica, change);
-        Ok(())
+        Ok(ClientChange::of_program(head, program))
     }
 
-    fn queue_change(&mut self, cx: &mut Context, replica: &mut LocalReplica, change: ClientChange) {
-        if self.delegated.contains(change.origin) {
-            let local = self.delegated.take_local(change.origin);
-            return self.coordinator.start_delegated(cx.now, cx.peers, (change, local), &mut self.effects);
-        }
-        if is_outside_home(cx, &change) && !self.coordinator.may_start_direct(cx.now, &change) {
+    #[inline]
+    pub(super) fn queue_change(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        change: ClientChange,
+    ) {
+        if is_outside_home(cx, change.head()) && !self.coordinator.may_start_direct(cx.now, &change) {
             return self.coordinator.start_or_delegate(cx.now, cx.peers, change, &mut self.effects);
         }
         self.arrived_changes.push(change);
@@ -149,7 +117,9 @@ impl Requests {
     pub(crate) fn start_arrived_changes(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
         let mut arrived = std::mem::take(&mut self.arrived_changes);
         if arrived.len() > 1 {
-            replica.prefetch_with_votes(arrived.iter().map(|change| (change.keyspace, change.token)));
+            replica.prefetch_with_votes(
+                arrived.iter().map(|change| (change.head().keyspace, change.head().token)),
+            );
         }
         for change in arrived.drain(..) {
             self.start_change(cx, replica, change);
@@ -167,7 +137,7 @@ impl Requests {
         let Some(copy) = self.only_copy(cx, replica, &change) else {
             return self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects);
         };
-        let token = change.token;
+        let token = change.head().token;
         if let Some((handle, proposal)) =
             self.coordinator.start_direct(cx.now, change, &copy, &mut self.effects)
         {
@@ -182,10 +152,12 @@ impl Requests {
         replica: &mut LocalReplica,
         change: &ClientChange,
     ) -> Option<OnlyCopy> {
-        if !self.coordinator.may_start_direct(cx.now, change) || replica.marks.is_missed(change.keyspace) {
+        if !self.coordinator.may_start_direct(cx.now, change)
+            || replica.marks.is_missed(change.head().keyspace)
+        {
             return None;
         }
-        let latest = replica.acceptor().latest(cx, change)?;
+        let latest = replica.acceptor().latest(cx, change.head())?;
         // Direct changes never wait, so on a busy key they would keep the rounds of other nodes from ever succeeding.
         if (latest.is_promised || !latest.is_applied)
             && (cx.topology.current().members().len() > 1
@@ -199,61 +171,42 @@ impl Requests {
 
     /// Makes a write of the value or the expiry alone as a change: the other part was made by one, and needs its chain.
     pub(super) fn write_as_change(&mut self, cx: &Context, pending: PendingWrite) {
-        let PendingWrite { write, expiry, version, .. } = pending;
-        let (command, kind) = match write.value {
-            Some(value) => (
-                Command::Set { value, expiry: ExpiryRequest::Keep, condition: Condition::Always },
-                version.map(|version| ChangeKind::Put(SentPut::repeated(version))),
-            ),
-            None => (Command::Expire(expiry), None),
-        };
-        let change = ClientChange {
-            origin: write.origin,
-            keyspace: write.keyspace,
-            key: write.key,
-            token: write.token,
-            commands: vec![command],
-            program: None,
-            kind: kind.unwrap_or(ChangeKind::Part(version)),
-            level: write_level(cx, write.keyspace, write.level),
-            deadline: write.deadline,
-            want_receipt: write.want_receipt,
-        };
+        let PendingWrite { mut write, expiry, version, .. } = pending;
+        write.head.level = Some(write_level(cx, &write.head));
+        let change = ClientChange::of_part(write, expiry, version);
         self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects);
     }
 
     /// Starts a round without commands, which ends open promises and gives all replicas the newest record with its chain.
     pub(crate) fn start_empty_round(&mut self, cx: &Context, keyspace: KeyspaceId, token: Token, key: Bytes) {
-        let change = ClientChange {
-            origin: self.internal.next_origin(Tag::new(cx.now.mono, 0)),
-            keyspace,
-            key,
-            token,
-            commands: Vec::new(),
-            program: None,
-            kind: ChangeKind::Change(None),
-            // A local level adds the replicas of this data centre to the round, if it is not the home.
-            level: if cx.topology.current().has_datacenters() {
-                Consistency::LocalOne
-            } else {
-                Consistency::Linearizable
-            },
-            // A round takes up to three round trips.
-            deadline: cx.now.mono + RECOVER_AFTER + 3 * cx.peers.detector().distance_max(),
-            want_receipt: false,
+        // A local level adds the replicas of this data centre to the round, if it is not the home.
+        let level = if cx.topology.current().has_datacenters() {
+            Consistency::LocalOne
+        } else {
+            Consistency::Linearizable
         };
+        // A round takes up to three round trips.
+        let deadline = cx.now.mono + RECOVER_AFTER + 3 * cx.peers.detector().distance_max();
+        let change = ClientChange::empty_round(keyspace, token, key, level, deadline);
         self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects);
     }
 }
 
 /// Whether the cluster has several data centres, and this node's is not the only one with voters for the key.
 #[inline]
-fn is_outside_home(cx: &Context, change: &ClientChange) -> bool {
+fn is_outside_home(cx: &Context, head: &Head) -> bool {
     let topology = cx.topology.current();
-    let homes =
-        || topology.keyspace(change.keyspace).map(|keyspace| keyspace.homes(change.token.partition()));
+    let homes = || topology.keyspace(head.keyspace).map(|keyspace| keyspace.homes(head.token.partition()));
     topology.has_datacenters()
         && homes().is_some_and(|homes| homes != [topology.datacenter_of(cx.config.node); 2])
+}
+
+/// Refuses a program that a member of an older release could not take part in.
+pub(super) fn check_program(cx: &Context, program: &Program) -> Result<(), Refusal> {
+    if program.needs_upgrade {
+        cx.peers.check_members_speak(PROTOCOL_PROGRAMS, cx.topology, "collections, scripts and WATCH")?;
+    }
+    Ok(())
 }
 
 fn check_hints(cx: &mut Context, replica: &LocalReplica) -> Result<(), Refusal> {

@@ -2,49 +2,26 @@
 //!
 //! Such a change passes the same checks as that of a client of this node, and is never delegated again.
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
-use quorate_coordinator::{Origin, ReadHandle, Tag};
-use quorate_types::{Record, Refusal};
-use quorate_wire::{Decision, Delegation, PeerMessage, Request, RequestBody, Response, ResponseBody};
+use quorate_coordinator::{ClientChange, Delegator, Owner, ReadHandle};
+use quorate_types::Refusal;
+use quorate_wire::{Decision, Delegation, PeerMessage, ResponseBody};
 
-use super::Requests;
-use super::read_first::is_internal;
+use super::changes::check_program;
+use super::{Arrival, Requests};
 use crate::checks::wrong_shard;
 use crate::context::Context;
 use crate::event::LinkId;
 use crate::replica::LocalReplica;
 
-/// The delegated changes that are not answered, by the number of their origin.
-#[derive(Debug, Default)]
-pub(super) struct Delegated(BTreeMap<u64, Sender>);
-
-#[derive(Debug)]
-struct Sender {
-    link: LinkId,
-    id: u64,
-    wants_record: bool,
-    /// Its local write, until the change starts.
-    local: Option<Record>,
-}
-
-impl Delegated {
-    #[inline]
-    pub(super) fn contains(&self, origin: Origin) -> bool {
-        is_internal(origin) && self.0.contains_key(&origin.number)
-    }
-
-    pub(super) fn take_local(&mut self, origin: Origin) -> Option<Record> {
-        self.0.get_mut(&origin.number)?.local.take()
-    }
-}
-
 impl Requests {
     pub(crate) fn on_delegation(
         &mut self,
         cx: &mut Context,
-        replica: &mut LocalReplica,
-        (link, id): (LinkId, u64),
+        replica: &LocalReplica,
+        link: LinkId,
+        id: u64,
         delegation: Delegation,
     ) {
         // A message that arrives twice must not be applied twice. One that another has overtaken counts as lost.
@@ -52,58 +29,54 @@ impl Requests {
             return;
         };
         inbound.last_delegated = id;
-        let Delegation {
-            keyspace,
-            key,
-            commands,
-            program,
-            local,
-            wants_record,
-            want_receipt,
-            time_left_ms,
-            ..
-        } = delegation;
-        let (origin, partition) =
-            (self.internal.next_origin(Tag::new(cx.now.mono, 0)), cx.topology.partition_of(&key));
-        // All replicas had what is below a seal, and its deletion may be purged by now.
-        let local =
-            local.filter(|record| record.newest().timestamp > replica.store().sealed(keyspace, partition));
-        self.delegated.0.insert(origin.number, Sender { link, id, wants_record, local });
-        let body = match program {
-            Some(program) => RequestBody::Program { keyspace, key: Some(key), program },
-            None => RequestBody::Change { keyspace, key, commands, id: delegation.id },
-        };
-        let started = if replica.draining().is_some() {
-            Err(Refusal::ShuttingDown)
-        } else if !cx.topology.owns(partition) {
-            Err(wrong_shard())
-        } else {
-            self.begin(
-                cx,
-                replica,
-                origin,
-                Request { number: origin.number, time_left_ms, want_receipt, body },
-            )
-        };
-        if let Err(why) = started {
-            let response =
-                Response { number: origin.number, body: ResponseBody::Refused(why), receipt: None };
-            self.answer_delegated(cx, origin, response);
+        let sender = Delegator { link: link.0, id, wants_record: delegation.wants_record };
+        match self.admit_delegation(cx, replica, sender, delegation) {
+            Ok(change) => self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects),
+            Err(why) => {
+                send_decision(cx, sender, Box::new(Decision::new(ResponseBody::Refused(why), None, None)));
+            }
         }
     }
 
-    pub(super) fn answer_delegated(&mut self, cx: &mut Context, origin: Origin, response: Response) {
-        let Sender { link, id, wants_record, .. } =
-            self.delegated.0.remove(&origin.number).expect("it is answered once");
-        let record = self.coordinator.end_delegated(origin).filter(|_| wants_record);
-        if cx.peers.links().inbound_peer(link).is_some() {
-            let decision = Box::new(Decision::new(response.body, response.receipt, record));
-            cx.out.sends.push((link, PeerMessage::Decided { id, decision }));
+    fn admit_delegation(
+        &mut self,
+        cx: &mut Context,
+        replica: &LocalReplica,
+        sender: Delegator,
+        delegation: Delegation,
+    ) -> Result<ClientChange, Refusal> {
+        let Delegation { keyspace, key, commands, program, id, local, want_receipt, time_left_ms, .. } =
+            delegation;
+        let partition = cx.topology.partition_of(&key);
+        if replica.draining().is_some() {
+            return Err(Refusal::ShuttingDown);
         }
+        if !cx.topology.owns(partition) {
+            return Err(wrong_shard());
+        }
+        let deadline = cx.now.mono + Duration::from_millis(time_left_ms.into());
+        let head =
+            Arrival { owner: Owner::Peer(sender), deadline, want_receipt }.head(cx, keyspace, key, None)?;
+        let change = if let Some(program) = program {
+            check_program(cx, &program)?;
+            self.admit_program(cx, replica, head, program)?
+        } else {
+            self.admit_commands(cx, replica, head, commands, id)?.expect("only clients have sessions")
+        };
+        // All replicas had what is below a seal, and its deletion may be purged by now.
+        let sealed = replica.store().sealed(keyspace, partition);
+        Ok(change.with_far_write(local.filter(|record| record.newest().timestamp > sealed)))
     }
 
     /// The outcome of a change that this node has delegated, or `None` if it can't come any more.
     pub(crate) fn on_decision(&mut self, cx: &Context, handle: ReadHandle, decision: Option<Box<Decision>>) {
-        self.coordinator.on_decision(cx.now, cx.peers, (handle, decision), &mut self.effects);
+        self.coordinator.on_decision(cx.now, cx.peers, handle, decision, &mut self.effects);
+    }
+}
+
+/// Answers a delegated change, unless its link has ended.
+pub(super) fn send_decision(cx: &mut Context, to: Delegator, decision: Box<Decision>) {
+    if cx.peers.links().inbound_peer(LinkId(to.link)).is_some() {
+        cx.out.sends.push((LinkId(to.link), PeerMessage::Decided { id: to.id, decision }));
     }
 }

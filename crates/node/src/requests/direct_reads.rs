@@ -9,8 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_coordinator::machine::ClientRead;
-use quorate_coordinator::{DirectReader, IfBehind, ReadHandle, ReadReply};
+use quorate_coordinator::{Charge, DirectReader, Head, IfBehind, ReadHandle, ReadReply};
 use quorate_store::record_digest;
 use quorate_types::{KeyspaceId, Mono, NodeId, Record, RecordKind, Refusal, rarely};
 use quorate_wire::{ConfirmReads, PROTOCOL_CONFIRM, PeerMessage, ReadResult, UnconfirmedRead};
@@ -31,7 +30,7 @@ const BATCH_BYTES: usize = 64 << 10;
 #[derive(Debug, Default)]
 pub(super) struct DirectReads {
     /// The reads of this tick.
-    queued: Vec<ClientRead>,
+    queued: Vec<Head>,
     /// The batches that wait for their confirmation, by number.
     sent: BTreeMap<u64, Batch>,
     /// The reads of batches that have become tasks, by position.
@@ -48,10 +47,10 @@ struct Batch {
     sent_at: Mono,
     /// When its reads become tasks.
     due: Mono,
-    /// The bytes of its keys and values.
-    bytes: u64,
+    /// For its reads, and the bytes of their keys and values.
+    charge: Charge,
     /// Each read with the result of this node.
-    reads: Vec<(ClientRead, ReadResult)>,
+    reads: Vec<(Head, ReadResult)>,
 }
 
 /// A batch of this tick.
@@ -73,8 +72,13 @@ impl DirectReads {
 
 impl OpenBatch {
     fn new(target: (LinkId, KeyspaceId), peer: NodeId, now: Mono, expected: usize) -> OpenBatch {
-        let batch =
-            Batch { peer, sent_at: now, due: Mono(u64::MAX), bytes: 0, reads: Vec::with_capacity(expected) };
+        let batch = Batch {
+            peer,
+            sent_at: now,
+            due: Mono(u64::MAX),
+            charge: Charge::default(),
+            reads: Vec::with_capacity(expected),
+        };
         OpenBatch { target, entries: Vec::with_capacity(32 * expected), batch }
     }
 
@@ -83,14 +87,13 @@ impl OpenBatch {
     }
 
     #[inline]
-    fn add(&mut self, coordinator: &mut DirectReader, read: ClientRead, own: ReadResult) {
+    fn add(&mut self, coordinator: &mut DirectReader, read: Head, own: ReadResult) {
         let record = own.record();
         let bytes =
             (read.key.len() + record.and_then(|it| it.value.as_ref()).map_or(0, bytes::Bytes::len)) as u64;
-        coordinator.hold(bytes);
+        coordinator.hold(&mut self.batch.charge, bytes);
         let digest = record.map_or(0, |record| record_digest(&read.key, record.view()) as u64);
         ConfirmReads::append(&mut self.entries, &read.key, digest);
-        self.batch.bytes += bytes;
         self.batch.due = self.batch.due.min(read.deadline);
         self.batch.reads.push((read, own));
     }
@@ -99,8 +102,8 @@ impl OpenBatch {
 impl Requests {
     /// Queues a read until the end of the tick, unless only a task can report on it.
     #[inline]
-    pub(super) fn begin_read(&mut self, cx: &Context, read: ClientRead) {
-        if read.want_receipt || cx.report.trace(|| Some(read.origin)).is_some() || rarely!("read.as_task") {
+    pub(super) fn begin_read(&mut self, cx: &Context, read: Head) {
+        if read.want_receipt || cx.report.trace(|| Some(read.origin())).is_some() || rarely!("read.as_task") {
             self.coordinator.start_read(cx.now, cx.peers, read, &mut self.effects);
         } else {
             self.direct.queued.push(read);
@@ -127,7 +130,7 @@ impl Requests {
                     && record.as_ref().is_none_or(|record| record.kind() == RecordKind::Plain)
                 {
                     let Some(peer) = route.confirmed_by else {
-                        cx.out.answers.push((read.origin, coordinator.answer(&read, record)));
+                        cx.out.answers.push(coordinator.answer(&read, record));
                         continue;
                     };
                     if let Some(link) = link_to(peer) {
@@ -186,7 +189,7 @@ impl Requests {
         let mut except = except.into_iter().peekable();
         let mut difference =
             |at: u8| except.next_if(|(position, _)| *position == at).map(|(_, result)| result);
-        let Some(batch) = self.direct.sent.remove(&number) else {
+        let Some(mut batch) = self.direct.sent.remove(&number) else {
             for (task, at) in self.direct.late.remove(&number).into_iter().flatten().zip(0..) {
                 if let (theirs, Some((handle, own))) = (difference(at), task) {
                     self.pass_to_task(cx, from, handle, theirs.unwrap_or(Some(ReadResult::Record(own))));
@@ -195,18 +198,18 @@ impl Requests {
             return;
         };
         let mut coordinator = self.coordinator.direct_reader(cx.now, &*cx.peers, &mut self.effects);
-        coordinator.release(batch.reads.len(), batch.bytes);
+        coordinator.release(&mut batch.charge);
         coordinator.record_latency(from, batch.sent_at, batch.reads.len());
         let mut others = Vec::new();
         for ((read, own), at) in batch.reads.into_iter().zip(0..) {
             match difference(at) {
                 Some(theirs) => others.push((read, own, theirs)),
                 None if coordinator.is_slow(&read) => others.push((read, own.clone(), Some(own))),
-                None => cx.out.answers.push((read.origin, coordinator.answer(&read, own.into_record()))),
+                None => cx.out.answers.push(coordinator.answer(&read, own.into_record())),
             }
         }
         for (read, own, theirs) in others {
-            if let Some(handle) = self.make_task(cx, read, own, (from, batch.sent_at)) {
+            if let Some(handle) = self.make_task(cx, read, own, from, batch.sent_at) {
                 self.pass_to_task(cx, from, handle, theirs);
             }
         }
@@ -231,13 +234,11 @@ impl Requests {
         }
     }
 
-    fn make_tasks(&mut self, cx: &Context, number: u64, batch: Batch) {
-        self.coordinator
-            .direct_reader(cx.now, &*cx.peers, &mut self.effects)
-            .release(batch.reads.len(), batch.bytes);
+    fn make_tasks(&mut self, cx: &Context, number: u64, mut batch: Batch) {
+        self.coordinator.direct_reader(cx.now, &*cx.peers, &mut self.effects).release(&mut batch.charge);
         let tasks = batch.reads.into_iter().map(|(read, own)| {
             let record = own.record().cloned();
-            Some((self.make_task(cx, read, own, (batch.peer, batch.sent_at))?, record))
+            Some((self.make_task(cx, read, own, batch.peer, batch.sent_at)?, record))
         });
         let tasks = tasks.collect();
         self.direct.late.insert(number, tasks);
@@ -247,14 +248,15 @@ impl Requests {
     fn make_task(
         &mut self,
         cx: &Context,
-        read: ClientRead,
+        read: Head,
         own: ReadResult,
-        asked: (NodeId, Mono),
+        peer: NodeId,
+        sent_at: Mono,
     ) -> Option<ReadHandle> {
         let handle = self
             .coordinator
             .direct_reader(cx.now, &*cx.peers, &mut self.effects)
-            .continue_as_task(&read, own, asked);
+            .continue_as_task(&read, own, peer, sent_at);
         if handle.is_none() {
             self.coordinator.start_read(cx.now, cx.peers, read, &mut self.effects);
         }

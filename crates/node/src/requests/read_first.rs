@@ -16,9 +16,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_coordinator::machine::ClientRead;
-use quorate_coordinator::{Origin, ReadReply, RecordPart, SlowRequest, Tag};
-use quorate_types::{Consistency, ReadOutcome, Record, Refusal, SessionId, Trace, WriteOutcome};
+use quorate_coordinator::{Head, Origin, Owner, ReadEnd, ReadReply, RecordPart, SlowRequest};
+use quorate_types::{Consistency, ReadOutcome, Record, Refusal, Trace, WriteOutcome};
 use quorate_wire::{ExpiryRequest, ReadResult, ResponseBody};
 
 use super::causal::deleted_by;
@@ -28,33 +27,33 @@ use crate::replica::LocalReplica;
 use crate::report::Report;
 use crate::slow::WaitedFor;
 
-/// The connection number of internal reads: no driver uses it.
-const INTERNAL_CONNECTION: u64 = u64::MAX;
-
-/// The requests that the shard makes itself.
+/// The writes that wait for their read.
 #[derive(Debug, Default)]
-pub(super) struct InternalRequests {
-    /// Writes that read their key first, by the number of that read.
-    reading_first: BTreeMap<u64, PendingWrite>,
+pub(super) struct ReadingFirst {
+    /// By the number in their [`Owner::Write`].
+    writes: BTreeMap<u64, PendingWrite>,
     last_number: u64,
 }
 
-impl InternalRequests {
-    /// The origin of a request that no client gets the answer to.
-    pub(super) fn next_origin(&mut self, tag: Tag) -> Origin {
-        self.last_number += 1;
-        Origin { connection: INTERNAL_CONNECTION, session: SessionId::NONE, number: self.last_number, tag }
+impl ReadingFirst {
+    /// The client that waits for the request of `owner`, by itself or through its write.
+    fn client_of(&self, owner: Owner) -> Option<Origin> {
+        match owner {
+            Owner::Client(origin) => Some(origin),
+            Owner::Write { number, .. } => self.writes.get(&number).map(PendingWrite::origin),
+            _ => None,
+        }
     }
 
     /// The coordinator is about to answer a slow request, or the read that precedes a write.
     #[cold]
     pub(super) fn record_slow(&self, cx: &mut Context, slow: SlowRequest) {
-        let SlowRequest { origin, keyspace, target, sent_after, replies } = slow;
-        let (origin, what) = if is_internal(origin) {
-            let Some(pending) = self.reading_first.get(&origin.number) else { return };
-            (pending.write.origin, WaitedFor::ReadFirst(replies))
+        let SlowRequest { owner, keyspace, target, sent_after, replies } = slow;
+        let Some(origin) = self.client_of(owner) else { return };
+        let what = if owner == Owner::Client(origin) {
+            WaitedFor::Replicas(replies)
         } else {
-            (origin, WaitedFor::Replicas(replies))
+            WaitedFor::ReadFirst(replies)
         };
         let (from, to) = (sent_after, origin.tag.elapsed(cx.now.mono));
         cx.report.slow_answer(origin, keyspace, target).waited(what, from, to);
@@ -64,20 +63,13 @@ impl InternalRequests {
 impl Requests {
     /// Reads the key of a write, which continues when the read is answered.
     pub(super) fn read_first(&mut self, cx: &mut Context, pending: PendingWrite, level: Option<Consistency>) {
-        let write = &pending.write;
         cx.counters.reads_first += 1;
-        let origin = self.internal.next_origin(write.origin.tag);
-        let read = ClientRead {
-            origin,
-            keyspace: write.keyspace,
-            key: write.key.clone(),
-            token: write.token,
-            level,
-            deadline: write.deadline,
-            want_receipt: false,
-        };
+        self.reading_first.last_number += 1;
+        let number = self.reading_first.last_number;
+        let owner = Owner::Write { number, tag: pending.origin().tag };
+        let read = Head { owner, level, want_receipt: false, ..pending.write.head.clone() };
         let seen = pending.causal.as_ref().map(|causal| Box::new(causal.context.clone()));
-        self.internal.reading_first.insert(origin.number, pending);
+        self.reading_first.writes.insert(number, pending);
         self.coordinator.start_causal_read(cx.now, cx.peers, read, seen, &mut self.effects);
     }
 
@@ -90,10 +82,9 @@ impl Requests {
             _ => false,
         };
         if is_of_change
-            && let Some(origin) =
-                self.coordinator.origin_of(reply.handle.raw()).filter(|origin| is_internal(*origin))
-            && self.internal.reading_first.get(&origin.number).is_some_and(PendingWrite::keeps_a_part)
-            && let Some(pending) = self.internal.reading_first.remove(&origin.number)
+            && let Some(Owner::Write { number, .. }) = self.coordinator.owner_of(reply.handle.raw())
+            && self.reading_first.writes.get(&number).is_some_and(PendingWrite::keeps_a_part)
+            && let Some(pending) = self.reading_first.writes.remove(&number)
         {
             self.write_as_change(cx, pending);
         }
@@ -106,19 +97,20 @@ impl Requests {
         cx: &mut Context,
         replica: &mut LocalReplica,
         number: u64,
-        body: ResponseBody,
+        end: ReadEnd,
     ) {
-        let Some(mut pending) = self.internal.reading_first.remove(&number) else { return };
-        let (origin, keeps_a_part) = (pending.write.origin, pending.keeps_a_part());
+        // A write that has become a change does not wait for its read.
+        let Some(mut pending) = self.reading_first.writes.remove(&number) else { return };
+        let (origin, keeps_a_part) = (pending.origin(), pending.keeps_a_part());
         let is_expire = keeps_a_part && pending.expiry != ExpiryRequest::Keep;
-        let (record, siblings) = match body {
-            ResponseBody::Read(ReadOutcome::Found { record }) => (Some(record), None),
-            ResponseBody::Siblings(found) if !keeps_a_part => (None, Some(*found)),
-            ResponseBody::Read(outcome) if !is_expire => match outcome {
+        let (record, siblings) = match end {
+            ReadEnd::Outcome(ReadOutcome::Found { record }) => (Some(record), None),
+            ReadEnd::Siblings(found) if !keeps_a_part => (None, Some(*found)),
+            ReadEnd::Outcome(outcome) if !is_expire => match outcome {
                 ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. } => (None, None),
                 _ => return self.sessions.respond(cx, origin, failed_put(outcome)),
             },
-            other => return self.sessions.respond(cx, origin, other),
+            other => return self.sessions.respond(cx, origin, other.into()),
         };
         let started = if pending.is_looked_up {
             // Memory is full, so a put continues only if its key has a value.
@@ -150,12 +142,7 @@ impl Requests {
     /// The trace of the request that `handle` (its raw number) belongs to, until that is answered.
     #[inline]
     pub(super) fn trace_of(&self, report: &Report, handle: u64) -> Option<Trace> {
-        report.trace(|| match self.coordinator.origin_of(handle)? {
-            origin if is_internal(origin) => {
-                Some(self.internal.reading_first.get(&origin.number)?.write.origin)
-            }
-            origin => Some(origin),
-        })
+        report.trace(|| self.reading_first.client_of(self.coordinator.owner_of(handle)?))
     }
 }
 
@@ -168,9 +155,4 @@ fn failed_put(outcome: ReadOutcome) -> ResponseBody {
         ReadOutcome::Rejected { reason } => ResponseBody::Write(WriteOutcome::Rejected { reason }),
         _ => ResponseBody::Refused(Refusal::DeadlinePassed),
     }
-}
-
-/// Whether `origin` is that of a request which the shard has made itself.
-pub(super) fn is_internal(origin: Origin) -> bool {
-    origin.connection == INTERNAL_CONNECTION
 }

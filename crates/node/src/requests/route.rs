@@ -10,8 +10,8 @@ use quorate_wire::{
     ResponseBody,
 };
 
-use super::read_first::is_internal;
-use super::{Requests, WATCH_SESSION};
+use super::Requests;
+use super::delegated::send_decision;
 use crate::background::hints::Hints;
 use crate::context::Context;
 use crate::outcome::{JobResult, Outcome};
@@ -91,12 +91,12 @@ impl Requests {
                 cx.report.begin_span(cx.now, SpanKey::Page(reply), span);
                 replica.reader().read_page(cx, LocalPage { ask, reply });
             }
-            Effect::Answer { origin, response } if is_internal(origin) => {
-                self.on_internal_answer(cx, replica, origin, response);
-            }
             Effect::Stamp { handle, above } => self.stamp(cx, replica, handle, above),
             Effect::Answer { origin, response } => self.answer(cx, hints, origin, response),
-            Effect::Slow(slow) => self.internal.record_slow(cx, *slow),
+            Effect::ReadFirst { number, end } => self.on_read_first(cx, replica, number, end),
+            Effect::WatchRead { number, result } => cx.emit(Outcome::WatchRead(number, result)),
+            Effect::Decided { to, decision } => send_decision(cx, to, decision),
+            Effect::Slow(slow) => self.reading_first.record_slow(cx, *slow),
             Effect::Hint { target, hint } => hints.keep(cx, replica, target, hint),
         }
     }
@@ -173,23 +173,6 @@ impl Requests {
             ReadKind::Confirm(batch) => self.on_unconfirmed(cx, from, batch),
             ReadKind::Dot(number) => self.siblings.on_unanswered(number),
             _ => cx.notify_jobs(JobResult::Unanswered(read.kind)),
-        }
-    }
-
-    fn on_internal_answer(
-        &mut self,
-        cx: &mut Context,
-        replica: &mut LocalReplica,
-        origin: Origin,
-        response: Response,
-    ) {
-        if origin.session == WATCH_SESSION {
-            let result = self.coordinator.end_watch_read(origin, response.body);
-            cx.emit(Outcome::WatchRead(origin.number, Box::new(result)));
-        } else if self.delegated.contains(origin) {
-            self.answer_delegated(cx, origin, response);
-        } else {
-            self.on_read_first(cx, replica, origin.number, response.body);
         }
     }
 

@@ -68,7 +68,7 @@ impl Requests {
         if !self.coordinator.admits_write(cx.now, cx.peers, &pending.write, &mut self.effects) {
             return Ok(());
         }
-        let (request, partition) = (dot_request(&pending), pending.write.token.partition());
+        let (request, partition) = (dot_request(&pending), pending.write.head.token.partition());
         let Some(to) = remote_issuer(cx, BucketId { keyspace: request.keyspace, partition }) else {
             let issued = replica.dots.issue_dot(cx, &replica.storage, request)?;
             return self.write_with_dot(cx, replica, pending, issued);
@@ -83,7 +83,7 @@ impl Requests {
         writes.last_number += 1;
         writes.waiting_bytes += pending.write.bytes();
         let wait = DOT_WAIT + cx.peers.round_trip(to).unwrap_or_default();
-        let deadline = cx.now.mono + wait.min(pending.write.deadline.since(cx.now.mono) / 4);
+        let deadline = cx.now.mono + wait.min(pending.write.head.deadline.since(cx.now.mono) / 4);
         let sent = PendingRead { deadline, kind: ReadKind::Dot(writes.last_number) };
         writes.waiting.insert(writes.last_number, pending);
         let read = RemoteRead { to, partition, if_behind: IfBehind::Refuse, sent, trace: None };
@@ -102,7 +102,7 @@ impl Requests {
         let Some(pending) = self.siblings.waiting.remove(&number) else { return };
         self.siblings.waiting_bytes -= pending.write.bytes();
         pending.record_if_slow(cx, None, WaitedFor::Earlier);
-        let origin = pending.write.origin;
+        let origin = pending.origin();
         let issued = match result {
             Err(why) if !why.is_too_many_siblings() => {
                 replica.dots.issue_dot(cx, &replica.storage, dot_request(&pending))
@@ -137,8 +137,8 @@ impl Requests {
 
 fn dot_request(PendingWrite { write, version, causal, .. }: &PendingWrite) -> DotRequest {
     DotRequest {
-        keyspace: write.keyspace,
-        key: write.key.clone(),
+        keyspace: write.head.keyspace,
+        key: write.head.key.clone(),
         context: causal.as_ref().map(|causal| causal.context.clone()).unwrap_or_default(),
         value_bytes: write.value.as_ref().map(|value| value.len() as u32),
         version: *version,

@@ -2,8 +2,7 @@
 
 use std::collections::VecDeque;
 
-use quorate_coordinator::machine::UnstampedWrite;
-use quorate_coordinator::{Attempt, RequestTarget, StampHandle};
+use quorate_coordinator::{Head, RequestTarget, StampHandle, WriteVersion};
 use quorate_store::Held;
 use quorate_types::{Mono, Now, Refusal, Timestamp, Version};
 
@@ -39,7 +38,7 @@ impl ParkedWrite {
     /// `None`: the coordinator has the request, and answers it at its deadline.
     fn deadline(&self) -> Option<Mono> {
         match self {
-            ParkedWrite::Write(pending) => Some(pending.write.deadline),
+            ParkedWrite::Write(pending) => Some(pending.write.head.deadline),
             ParkedWrite::Stamp(_) => None,
             ParkedWrite::Truncation(unstamped) => Some(unstamped.deadline),
         }
@@ -116,7 +115,7 @@ impl Requests {
     }
 
     fn on_stamp(&mut self, cx: &Context, handle: StampHandle, stamp: Result<Version, Refusal>) {
-        self.coordinator.on_stamp(cx.now, cx.peers, (handle, stamp), &mut self.effects);
+        self.coordinator.on_stamp(cx.now, cx.peers, handle, stamp, &mut self.effects);
     }
 
     /// A clock ceiling is durable: starts the writes that waited for it. The coordinator rejects those whose deadline
@@ -131,7 +130,7 @@ impl Requests {
             match parked.what {
                 ParkedWrite::Write(pending) => {
                     pending.record_if_slow(cx, Some(parked.since.mono), WaitedFor::ClockCeiling);
-                    self.start_write(cx, *pending, version, Attempt::First);
+                    self.start_write(cx, *pending, WriteVersion::New(version));
                 }
                 ParkedWrite::Stamp(handle) => self.on_stamp(cx, handle, Ok(version)),
                 ParkedWrite::Truncation(unstamped) => {
@@ -169,7 +168,7 @@ impl Requests {
         match parked.what {
             ParkedWrite::Write(pending) => {
                 pending.record_if_slow(cx, Some(parked.since.mono), WaitedFor::ClockCeiling);
-                self.sessions.refuse(cx, pending.write.origin, why);
+                self.sessions.refuse(cx, pending.origin(), why);
             }
             ParkedWrite::Stamp(handle) => self.on_stamp(cx, handle, Err(why)),
             ParkedWrite::Truncation(unstamped) => {
@@ -200,11 +199,7 @@ impl Requests {
 }
 
 /// The newest version of the key in the local store, if the store has versions ahead of the clock: it saves a retry.
-pub(super) fn stored_future_version(
-    cx: &Context,
-    replica: &LocalReplica,
-    write: &UnstampedWrite,
-) -> Option<Version> {
+pub(super) fn stored_future_version(cx: &Context, replica: &LocalReplica, write: &Head) -> Option<Version> {
     let newest = replica.store().newest();
     if newest.wall_ms() <= cx.now.wall_ms || newest <= cx.clock.latest() {
         return None;
@@ -212,7 +207,7 @@ pub(super) fn stored_future_version(
     newest_held(replica, write)
 }
 
-fn newest_held(replica: &LocalReplica, write: &UnstampedWrite) -> Option<Version> {
+fn newest_held(replica: &LocalReplica, write: &Head) -> Option<Version> {
     replica.store().held(write.keyspace, write.token, &write.key).map(Held::newest)
 }
 
@@ -221,7 +216,7 @@ fn newest_held(replica: &LocalReplica, write: &UnstampedWrite) -> Option<Version
 pub(super) fn check_retry(
     cx: &mut Context,
     replica: &LocalReplica,
-    write: &UnstampedWrite,
+    write: &Head,
     version: Version,
 ) -> Result<(), Refusal> {
     let known =

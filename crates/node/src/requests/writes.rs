@@ -1,15 +1,13 @@
 //! Puts, deletes and changes of an expiry: checks them, and passes them to the coordinator with their version.
 
-use quorate_coordinator::machine::UnstampedWrite;
-use quorate_coordinator::{Attempt, Origin, RecordPart};
-use quorate_types::{
-    BucketId, Consistency, KeyspaceId, Mono, Refusal, Version, collection, crash_point, mutant, rarely,
-};
-use quorate_wire::{ExpiryRequest, PROTOCOL_ORDER, PROTOCOL_PROGRAMS, Request, RequestBody};
+use quorate_coordinator::machine::ClientWrite;
+use quorate_coordinator::{Head, RecordPart, WriteVersion};
+use quorate_types::{Consistency, KeyspaceId, Refusal, collection, crash_point, mutant, rarely};
+use quorate_wire::{ExpiryRequest, PROTOCOL_ORDER, PROTOCOL_PROGRAMS, RequestBody};
 
 use super::causal::check_context;
 use super::stamping::{ParkedWrite, check_retry, stored_future_version};
-use super::{Causal, PendingWrite, Requests};
+use super::{Arrival, Causal, PendingWrite, Requests};
 use crate::checks::{check_value, overloaded};
 use crate::context::Context;
 use crate::replica::LocalReplica;
@@ -20,12 +18,11 @@ impl Requests {
         &mut self,
         cx: &mut Context,
         replica: &mut LocalReplica,
-        origin: Origin,
-        request: Request,
-        deadline: Mono,
+        arrival: Arrival,
+        body: RequestBody,
     ) -> Result<(), Refusal> {
         // Whether the key is read first, and at which level.
-        let read_level = match request.body {
+        let read_level = match body {
             RequestBody::Expire { expiry: ExpiryRequest::Keep, .. } => {
                 return Err(Refusal::Unsupported { what: "an expire that keeps the expiry".to_owned() });
             }
@@ -37,7 +34,7 @@ impl Requests {
             _ => None,
         };
         let mut causal = None;
-        let (keyspace, key, value, level, expiry, version) = match request.body {
+        let (keyspace, key, value, level, expiry, version) = match body {
             RequestBody::CausalWrite { keyspace, key, value, level, expiry, version, context } => {
                 check_context(&context, keyspace, &key)?;
                 causal = Some(Box::new(Causal { context: *context, wants_context: true, dot: None }));
@@ -55,23 +52,12 @@ impl Requests {
             }
             _ => unreachable!("called for writes only"),
         };
-        let token = cx.topology.checked_key(&key)?;
+        let head = arrival.head(cx, keyspace, key, level)?;
         check_new_value(cx, keyspace, value.as_deref().unwrap_or_default())?;
-        if !self.sessions.deduplicate(cx, origin, version) {
+        if !self.sessions.deduplicate(cx, head.origin(), version) {
             return Ok(());
         }
-        let write = UnstampedWrite {
-            origin,
-            keyspace,
-            key,
-            token,
-            value,
-            part: RecordPart::Both,
-            expires_at_ms: None,
-            level,
-            deadline,
-            want_receipt: request.want_receipt,
-        };
+        let write = ClientWrite { head, value, part: RecordPart::Both, expires_at_ms: None };
         let pending = PendingWrite { write, expiry, version, above: None, causal, is_looked_up: false };
         match (read_level, cx.topology.has_siblings(keyspace)) {
             (None, false) if pending.causal.is_none() => self.try_write(cx, replica, pending),
@@ -103,34 +89,33 @@ impl Requests {
             && pending.may_add_key()
             && self.needs_full_replica(cx, replica, &pending.write)
         {
-            let UnstampedWrite { keyspace, token, ref key, .. } = pending.write;
-            let bucket = BucketId { keyspace, partition: token.partition() };
+            let (head, bucket) = (&pending.write.head, pending.write.head.bucket());
             if !cx.topology.current().replicas(bucket).contains(&cx.config.node)
                 || !cx.topology.is_complete(bucket.partition)
             {
-                let is_local = write_level(cx, keyspace, pending.write.level).is_local();
+                let is_local = write_level(cx, head).is_local();
                 let level = if is_local { Consistency::LocalOne } else { Consistency::One };
                 self.read_first(cx, PendingWrite { is_looked_up: true, ..pending }, Some(level));
                 return Ok(());
             }
-            check_has_value(replica.store(), cx.counters, keyspace, token, key)?;
+            check_has_value(replica.store(), cx.counters, head.keyspace, head.token, &head.key)?;
         }
         mutant!(RetryRestamped => pending.version = None);
         match pending.version {
             Some(version) => {
-                check_retry(cx, replica, &pending.write, version)?;
-                self.start_write(cx, pending, version, Attempt::Retry);
+                check_retry(cx, replica, &pending.write.head, version)?;
+                self.start_write(cx, pending, WriteVersion::Repeated(version));
             }
-            None if self.coordinator.stamps_later(pending.write.keyspace, pending.write.level) => {
+            None if self.coordinator.stamps_later(pending.write.head.keyspace, pending.write.head.level) => {
                 let (write, effects) = (pending.started(cx.now), &mut self.effects);
                 self.coordinator.start_unstamped_write(cx.now, cx.peers, write, effects);
             }
             None => {
                 match self
                     .stamps
-                    .issue(cx, pending.above.max(stored_future_version(cx, replica, &pending.write)))?
+                    .issue(cx, pending.above.max(stored_future_version(cx, replica, &pending.write.head)))?
                 {
-                    Some(version) => self.start_write(cx, pending, version, Attempt::First),
+                    Some(version) => self.start_write(cx, pending, WriteVersion::New(version)),
                     None => self.stamps.park(cx, ParkedWrite::Write(Box::new(pending)))?,
                 }
             }
@@ -138,27 +123,21 @@ impl Requests {
         Ok(())
     }
 
-    pub(super) fn start_write(
-        &mut self,
-        cx: &Context,
-        mut pending: PendingWrite,
-        version: Version,
-        attempt: Attempt,
-    ) {
+    pub(super) fn start_write(&mut self, cx: &Context, mut pending: PendingWrite, version: WriteVersion) {
         let causal = pending.causal.take();
-        let mut write = pending.started(cx.now).stamped(version, attempt);
+        let mut write = pending.started(cx.now);
         if let Some(causal) = causal {
-            causal.encode(&mut write, self.coordinator.config().repeat_within);
+            causal.encode(&mut write, version.get(), self.coordinator.config().repeat_within);
         }
         crash_point!("write.stamped");
-        self.coordinator.start_write(cx.now, cx.peers, write, &mut self.effects);
+        self.coordinator.start_write(cx.now, cx.peers, write, version, &mut self.effects);
     }
 
     /// Whether a client's write can reach its level only with a replica whose memory is full.
     #[cold]
-    fn needs_full_replica(&mut self, cx: &Context, replica: &LocalReplica, write: &UnstampedWrite) -> bool {
+    fn needs_full_replica(&mut self, cx: &Context, replica: &LocalReplica, write: &ClientWrite) -> bool {
         self.coordinator.depends_on(cx.now, cx.peers, write, |node| {
-            let link = cx.peers.links().speaking_to(node, write.token.partition(), PROTOCOL_ORDER);
+            let link = cx.peers.links().speaking_to(node, write.head.token.partition(), PROTOCOL_ORDER);
             if node == cx.config.node {
                 replica.memory.headroom().is_memory_full()
             } else {
@@ -169,9 +148,9 @@ impl Requests {
 }
 
 /// The level that a write names, or else the default of its keyspace.
-pub(super) fn write_level(cx: &Context, keyspace: KeyspaceId, named: Option<Consistency>) -> Consistency {
-    let default = || Some(cx.topology.current().keyspace(keyspace)?.spec().write_level());
-    named.or_else(default).unwrap_or(Consistency::Quorum)
+pub(super) fn write_level(cx: &Context, head: &Head) -> Consistency {
+    let default = || Some(cx.topology.current().keyspace(head.keyspace)?.spec().write_level());
+    head.level.or_else(default).unwrap_or(Consistency::Quorum)
 }
 
 /// Checks a value that a client writes. With the mark of a collection, as in an import, it must be a valid one.

@@ -426,7 +426,7 @@ impl Shard {
             PeerMessage::Propose { .. } => replica.on_propose(cx, link, peer, message),
             PeerMessage::ProposeCombined { tag, proposals } => replica.on_combined(cx, link, tag, proposals),
             PeerMessage::Delegate { id, delegation } => {
-                self.requests.on_delegation(cx, replica, (link, id), *delegation);
+                self.requests.on_delegation(cx, replica, link, id, *delegation);
             }
             PeerMessage::IssueDot { id, request } => {
                 let result = Box::new(replica.dots.issue_dot(cx, &replica.storage, *request));

@@ -27,6 +27,7 @@ pub(super) struct Reads {
     /// The keys of `queued`, oldest first.
     order: VecDeque<(Token, KeyspaceId, Bytes)>,
     in_flight: BTreeMap<u64, ((Token, Bytes), Readers)>,
+    last_number: u64,
     is_saturated: bool,
 }
 
@@ -66,7 +67,9 @@ impl Reads {
             let key = (read.token, read.key.clone());
             if replica.draining().is_none() && replica.storage.load_partition(read.token.partition()) {
                 cx.counters.watch_reads += 1;
-                self.in_flight.insert(requests.start_watch_read(cx, read), (key, readers));
+                self.last_number += 1;
+                self.in_flight.insert(self.last_number, (key, readers));
+                requests.start_watch_read(cx, self.last_number, read);
             } else {
                 distribute(&key, readers, &WatchReadResult::default(), &mut send);
             }

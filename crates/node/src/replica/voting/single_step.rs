@@ -3,7 +3,7 @@
 //! A promise is answered once all earlier records of the log are applied. These votes don't wait for that, so they look at the
 //! store and at the records that wait for the log. Source: docs/adr/0023-changes-take-fewer-steps.md.
 
-use quorate_coordinator::{ClientChange, ReadHandle};
+use quorate_coordinator::{Head, ReadHandle};
 use quorate_types::{BucketId, KeyVote, KeyedRecord, Record, Refusal, Token, Version, mutant};
 use quorate_wire::{Base, ChainedRecord, CombinedProposal, Promise, Proposal};
 
@@ -25,9 +25,9 @@ pub(crate) struct Latest {
 }
 
 impl Acceptor<'_> {
-    /// The state of the key of `change`, or `None` if only a round can find it out or judge whether there is room.
-    pub(crate) fn latest(&mut self, cx: &Context, change: &ClientChange) -> Option<Latest> {
-        let ClientChange { keyspace, token, ref key, .. } = *change;
+    /// The state of the key of `head`, or `None` if only a round can find it out or judge whether there is room.
+    pub(crate) fn latest(&mut self, cx: &Context, head: &Head) -> Option<Latest> {
+        let Head { keyspace, token, ref key, .. } = *head;
         let (store, bucket) = (&self.storage.store, BucketId { keyspace, partition: token.partition() });
         let may_promise =
             check_complete(cx.topology, token).and(self.votes.pauses.check(cx.now.mono, keyspace));

@@ -1,0 +1,184 @@
+//! A request that needs a round, and all the ways in which one comes about.
+
+use bytes::Bytes;
+use quorate_types::{Consistency, KeyspaceId, Mono, Record, Token, Version};
+use quorate_wire::{Command, Condition, ExpiryRequest, Program, SENT_ONCE};
+
+use crate::answer::Findings;
+use crate::head::{Head, Owner};
+use crate::request::{ClientWrite, WriteHandle};
+
+/// A change, or another request that needs a round. The round needs the level of the head, and a majority at least.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientChange {
+    pub(crate) head: Head,
+    pub(crate) work: Work,
+    pub(crate) kind: ChangeKind,
+    /// If it is [delegated](crate::delegation): a write that the sender's replicas have, and the voters may still lack.
+    pub(crate) far_write: Option<Box<Record>>,
+}
+
+/// What a round does with the newest record of its key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Work {
+    /// It runs these commands. There is at least one.
+    Commands(Vec<Command>),
+    Program(Box<Program>),
+    /// It only brings the record to a majority.
+    Nothing,
+    /// The same for the read of a watch, with what that read has found out.
+    Confirm(Box<Findings>),
+}
+
+/// The request behind a [`ClientChange`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ChangeKind {
+    /// A change; with its id if it is sent again.
+    Change(Option<Version>),
+    /// A change or program that is never sent again, so that the chain need not list it.
+    SentOnce,
+    /// A put or delete that was sent to the replicas, of which some may have taken it.
+    Put(SentPut),
+    /// A write of only the value or only the expiry; with its version if it was sent as a write.
+    Part(Option<Version>),
+    /// A read whose copies differ.
+    Read,
+}
+
+/// What a round must know to tell whether a put was made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SentPut {
+    pub(crate) version: Version,
+    /// No write that was acknowledged before the request began is newer. `None`: unknown.
+    pub(crate) earlier_max: Option<Version>,
+    pub(crate) is_retry: bool,
+    /// Whether its level needs more replicas than a majority.
+    pub(crate) exceeds_majority: bool,
+    /// The write that continues if the round can't decide, because all replicas may yet refuse it.
+    pub(crate) write: Option<WriteHandle>,
+}
+
+impl ClientChange {
+    /// A client's commands. `id` is that of an earlier attempt, or [`SENT_ONCE`].
+    #[inline]
+    pub fn of_commands(head: Head, commands: Vec<Command>, id: Option<Version>) -> ClientChange {
+        let kind = if id == Some(SENT_ONCE) { ChangeKind::SentOnce } else { ChangeKind::Change(id) };
+        let work = if commands.is_empty() { Work::Nothing } else { Work::Commands(commands) };
+        ClientChange::new(head, work, kind)
+    }
+
+    /// A client's program. It comes from a Redis connection, so it is never sent again.
+    #[inline]
+    pub fn of_program(head: Head, program: Box<Program>) -> ClientChange {
+        ClientChange::new(head, Work::Program(program), ChangeKind::SentOnce)
+    }
+
+    /// A write of the value or of the `expiry` alone that has read the record of a change. The part that it keeps needs its
+    /// chain. `version` is that of an earlier attempt.
+    pub fn of_part(write: ClientWrite, expiry: ExpiryRequest, version: Option<Version>) -> ClientChange {
+        let repeated = |version| SentPut {
+            version,
+            earlier_max: None,
+            is_retry: true,
+            exceeds_majority: false,
+            write: None,
+        };
+        let (command, kind) = match write.value {
+            Some(value) => (
+                Command::Set { value, expiry: ExpiryRequest::Keep, condition: Condition::Always },
+                version.map_or(ChangeKind::Part(None), |version| ChangeKind::Put(repeated(version))),
+            ),
+            None => (Command::Expire(expiry), ChangeKind::Part(version)),
+        };
+        ClientChange::new(write.head, Work::Commands(vec![command]), kind)
+    }
+
+    /// A write that was sent as `record`, and that the answers of its replicas can't decide.
+    pub(crate) fn of_sent_write(head: Head, record: Record, put: SentPut) -> ClientChange {
+        let expiry = record.expiry.at_ms.map_or(ExpiryRequest::Never, ExpiryRequest::AtMs);
+        let (condition, stamp, kind) = (Condition::Always, put.version, ChangeKind::Put(put));
+        let (command, kind) = match record.value {
+            None => (Command::Delete(condition), kind),
+            Some(_) if record.version != stamp => (Command::Expire(expiry), ChangeKind::Part(Some(stamp))),
+            Some(value) if record.expiry.version == stamp => {
+                (Command::Set { value, expiry, condition }, kind)
+            }
+            Some(value) => (Command::Set { value, expiry: ExpiryRequest::Keep, condition }, kind),
+        };
+        ClientChange::new(head, Work::Commands(vec![command]), kind)
+    }
+
+    /// A read whose newest record only a round can bring to enough replicas. That of a watch has `findings`.
+    pub(crate) fn of_read(head: Head, findings: Option<Findings>) -> ClientChange {
+        let work = findings.map_or(Work::Nothing, |findings| Work::Confirm(Box::new(findings)));
+        ClientChange::new(head, work, ChangeKind::Read)
+    }
+
+    /// A round without commands, which ends open promises and gives all replicas the newest record with its chain.
+    pub fn empty_round(
+        keyspace: KeyspaceId,
+        token: Token,
+        key: Bytes,
+        level: Consistency,
+        deadline: Mono,
+    ) -> ClientChange {
+        let (owner, level) = (Owner::Nobody, Some(level));
+        let head = Head { owner, keyspace, key, token, level, deadline, want_receipt: false };
+        ClientChange::new(head, Work::Nothing, ChangeKind::Change(None))
+    }
+
+    /// The delegated change, together with the newest write that its sender has found in its own data centre.
+    #[must_use]
+    pub fn with_far_write(self, record: Option<Record>) -> ClientChange {
+        assert!(matches!(self.head.owner, Owner::Peer(_)), "only a delegated change takes a write along");
+        ClientChange { far_write: record.map(Box::new), ..self }
+    }
+
+    #[inline]
+    fn new(head: Head, work: Work, kind: ChangeKind) -> ClientChange {
+        ClientChange { head, work, kind, far_write: None }
+    }
+
+    /// Its head.
+    #[inline]
+    pub fn head(&self) -> &Head {
+        &self.head
+    }
+
+    #[inline]
+    pub(crate) fn level(&self) -> Consistency {
+        self.head.level.unwrap_or(Consistency::Linearizable)
+    }
+
+    #[inline]
+    pub(crate) fn commands(&self) -> &[Command] {
+        if let Work::Commands(commands) = &self.work { commands } else { &[] }
+    }
+
+    #[inline]
+    pub(crate) fn program(&self) -> Option<&Program> {
+        if let Work::Program(program) = &self.work { Some(program) } else { None }
+    }
+
+    /// Whether it is a client's change or program that no replica has seen.
+    pub(crate) fn is_new(&self) -> bool {
+        matches!(self.kind, ChangeKind::Change(None) | ChangeKind::SentOnce)
+            && !matches!(self.work, Work::Nothing)
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        let work = self.program().map_or_else(|| Command::memory_of(self.commands()), Program::bytes);
+        (self.head.key.len() + work) as u64
+    }
+}
+
+impl ChangeKind {
+    /// The version with which the request was sent to replicas before.
+    pub(crate) fn id(self) -> Option<Version> {
+        match self {
+            ChangeKind::Change(id) | ChangeKind::Part(id) => id,
+            ChangeKind::Put(put) => Some(put.version),
+            ChangeKind::SentOnce | ChangeKind::Read => None,
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! What every request for one key has from its arrival to its answer: its head, which names its owner.
+
+use bytes::Bytes;
+use quorate_types::{BucketId, Consistency, KeyedRecord, KeyspaceId, Mono, Record, SessionId, Token};
+
+use crate::tag::Tag;
+
+/// Where the answer to a client goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Origin {
+    /// The driver's number of the connection.
+    pub connection: u64,
+    /// The session of the client.
+    pub session: SessionId,
+    /// The request's number in it; the response carries it.
+    pub number: u64,
+    /// Its arrival time and a byte for the driver; returned unchanged with the answer.
+    pub tag: Tag,
+}
+
+/// Who waits for the end of a request. It decides which [effect](crate::machine::Effect) reports that end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Owner {
+    /// A client of this node.
+    Client(Origin),
+    /// A write that reads its key first.
+    Write {
+        /// The node's number for that write.
+        number: u64,
+        /// When the write arrived.
+        tag: Tag,
+    },
+    /// The watches that wait for the read with this number.
+    Watch(u64),
+    /// A node outside the home that has delegated a change.
+    Peer(Delegator),
+    /// Nobody waits for a round that only repairs.
+    Nobody,
+}
+
+/// The sender of a delegated change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Delegator {
+    /// The driver's number of the link.
+    pub link: u64,
+    /// The id of the request on that link.
+    pub id: u64,
+    /// Whether the answer includes the record on which it rests.
+    pub wants_record: bool,
+}
+
+impl Owner {
+    /// The arrival of the request, if a client of this node waits for it. Only such a request is reported as slow.
+    #[inline]
+    pub fn tag(&self) -> Option<Tag> {
+        match *self {
+            Owner::Client(Origin { tag, .. }) | Owner::Write { tag, .. } => Some(tag),
+            Owner::Watch(_) | Owner::Peer(_) | Owner::Nobody => None,
+        }
+    }
+
+    /// A number that differs between the requests of one owner.
+    pub(crate) fn number(&self) -> u64 {
+        match *self {
+            Owner::Client(Origin { number, .. })
+            | Owner::Write { number, .. }
+            | Owner::Watch(number)
+            | Owner::Peer(Delegator { id: number, .. }) => number,
+            Owner::Nobody => 0,
+        }
+    }
+}
+
+/// The head of a request for one key. It moves with the request from phase to phase. A read and an explain are only a head.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Head {
+    /// Who gets the answer.
+    pub owner: Owner,
+    /// The keyspace.
+    pub keyspace: KeyspaceId,
+    /// The key, of a legal length.
+    pub key: Bytes,
+    /// The key's token.
+    pub token: Token,
+    /// How many replicas must answer. `None` means the keyspace's default, or LINEARIZABLE for a change.
+    pub level: Option<Consistency>,
+    /// When to stop waiting, for all phases together.
+    pub deadline: Mono,
+    /// Whether the answer includes a receipt.
+    pub want_receipt: bool,
+}
+
+impl Head {
+    /// The origin of a request that only clients make, such as a put or a direct read.
+    #[inline]
+    pub fn origin(&self) -> Origin {
+        let Owner::Client(origin) = self.owner else { unreachable!("the request has no client") };
+        origin
+    }
+
+    /// The bucket of the key.
+    #[inline]
+    pub fn bucket(&self) -> BucketId {
+        BucketId { keyspace: self.keyspace, partition: self.token.partition() }
+    }
+
+    /// A write of `record` to the key.
+    #[inline]
+    pub(crate) fn keyed(&self, record: Record) -> KeyedRecord {
+        KeyedRecord { keyspace: self.keyspace, token: self.token, key: self.key.clone(), record }
+    }
+}
