@@ -32,7 +32,7 @@ const INNER_PARTS: &[(&str, &str)] = &[
     ("replica/truncation", "Marks"),
     ("replica/voting", "Votes"),
     ("requests/direct_reads", "DirectReads"),
-    ("requests/read_first", "InternalRequests"),
+    ("requests/read_first", "ReadingFirst"),
     ("requests/sessions", "Sessions"),
     ("requests/siblings", "SiblingWrites"),
     ("requests/stamping", "Stamps"),
@@ -107,4 +107,11 @@ fn only_repair_operators_requests_and_the_interpreter_use_trait_objects() {
     let mut places = places_of("dyn ");
     places.dedup();
     assert_eq!(places, ["background/repair", "cluster/admin/capacity", "requests", "shard"]);
+}
+
+#[test]
+fn one_module_knows_the_numbers_of_protocols() {
+    let mut places = places_of("PROTOCOL_");
+    places.dedup();
+    assert_eq!(places, ["peers/protocol"], "ask for a `Feature`");
 }

@@ -8,7 +8,7 @@
 //!
 //! Invariants:
 //! - the first message on each link between two shards 0 is a [`DiskReport`];
-//! - peers with a protocol before [`PROTOCOL_TOPOLOGY`] get no message; while one is a member, the cluster is not founded.
+//! - peers without [`Feature::Topology`] get no message; while one is a member, the cluster is not founded.
 //!
 //! **A restored older copy of a disk** is detected by its log, which ends before a record that a peer knew to be durable. Each
 //! node reports to its peers up to where its log is durable, for the writes of all its shards, as they share one log. That
@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use quorate_membership::{Agreement, Due, Effect, PartitionSet, Topology, TopologyInvalid};
 use quorate_types::{DiskId, Generation, Mono, NodeId, PartitionId};
-use quorate_wire::{DiskMark, DiskReport, PROTOCOL_ORDER, PROTOCOL_TOPOLOGY, PeerMessage, TopologyMessage};
+use quorate_wire::{DiskMark, DiskReport, PeerMessage, TopologyMessage};
 
 use self::admin::AdminRequests;
 use self::automatic::Automatic;
@@ -43,6 +43,7 @@ use crate::cross_shard::{ActiveTopology, Progress};
 use crate::effects::{Effects, TopologyState};
 use crate::event::{LinkId, LinkPeer};
 use crate::peers::Peers;
+use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::timers::earliest;
 
@@ -378,18 +379,12 @@ impl Cluster {
     }
 
     /// A link came up: if it connects two shards 0, sends a disk report first.
-    pub(crate) fn send_disk_report(
-        &mut self,
-        cx: &mut Context,
-        link: LinkId,
-        protocol: u16,
-        peer: &LinkPeer,
-    ) {
+    pub(crate) fn send_disk_report(&mut self, cx: &mut Context, link: LinkId, peer: &LinkPeer) {
         let Some(agreement) = self.agreement.as_mut().filter(|_| peer.shard == 0) else { return };
-        if protocol < PROTOCOL_TOPOLOGY {
+        if !cx.peers.links().has(link, Feature::Topology) {
             return;
         }
-        if protocol < PROTOCOL_ORDER {
+        if !cx.peers.links().has(link, Feature::Order) {
             agreement.machine.on_older_release(peer.node);
         }
         if agreement.wait == LinkWait::First {

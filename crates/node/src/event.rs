@@ -14,7 +14,7 @@ use quorate_coordinator::Origin;
 use quorate_store::disk::Runs;
 use quorate_store::{Fetched, Hint, HintNumber};
 use quorate_types::{Generation, NodeId, SessionId, Trace};
-use quorate_wire::{LinkEpoch, PROTOCOL_MIN, PeerMessage, Request};
+use quorate_wire::{LinkEpoch, PeerMessage, Request};
 
 use crate::cross_shard::TopologyUpdate;
 
@@ -39,16 +39,6 @@ pub enum Direction {
         /// The protocol that both sides speak.
         protocol: u16,
     },
-}
-
-impl Direction {
-    /// The protocol that both sides speak, as far as is known.
-    pub(crate) fn protocol(&self) -> u16 {
-        match self {
-            Direction::Inbound => PROTOCOL_MIN,
-            Direction::Outbound { protocol, .. } | Direction::InboundSpeaking { protocol } => *protocol,
-        }
-    }
 }
 
 /// How a link ended.

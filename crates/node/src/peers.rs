@@ -12,6 +12,7 @@ pub(crate) mod links;
 pub(crate) mod liveness;
 pub(crate) mod outbound;
 mod progress;
+pub(crate) mod protocol;
 mod rooms;
 
 use std::time::Duration;
@@ -19,15 +20,13 @@ use std::time::Duration;
 use quorate_coordinator::{IfBehind, Liveness};
 use quorate_membership::Topology;
 use quorate_types::{Mono, NodeId, Now, PartitionId, Refusal, Trace, crash_point};
-use quorate_wire::{
-    LOCAL_READ_MARK, PROTOCOL_CHANGES, PROTOCOL_COMBINED, PROTOCOL_DELEGATE, PROTOCOL_LOCAL_READS,
-    PROTOCOL_REPAIR, PROTOCOL_TOPOLOGY, PeerMessage, Room, Traced,
-};
+use quorate_wire::{LOCAL_READ_MARK, PeerMessage, Room, Traced};
 
 use self::inbound::Inbound;
 use self::links::Links;
 use self::liveness::FailureDetector;
 use self::outbound::{Outbound, Settled};
+use self::protocol::{Feature, Protocol};
 use self::rooms::PeerRooms;
 use crate::config::ShardConfig;
 use crate::effects::Effects;
@@ -66,11 +65,11 @@ type ByPeer<T> = Vec<(NodeId, T)>;
 
 impl Liveness for Peers {
     fn takes_combined_proposals(&self) -> bool {
-        self.links.all_older_than(PROTOCOL_COMBINED).all(|older| !self.is_alive(older))
+        self.links.peers_without(Feature::CombinedProposals).all(|older| !self.is_alive(older))
     }
 
     fn takes_delegations(&self, node: NodeId, partition: PartitionId) -> bool {
-        self.links.speaking_to(node, partition, PROTOCOL_DELEGATE).is_some()
+        self.links.link_with(Feature::Delegations, node, partition).is_some()
     }
 
     fn is_alive(&self, node: NodeId) -> bool {
@@ -113,7 +112,7 @@ impl Peers {
         &self.links
     }
 
-    pub(crate) fn restore_protocol(&mut self, peer: NodeId, protocol: u16) {
+    pub(crate) fn restore_protocol(&mut self, peer: NodeId, protocol: Protocol) {
         self.links.restore_protocol(peer, protocol);
     }
 
@@ -138,25 +137,20 @@ impl Peers {
         self.links.outbound(link)
     }
 
-    /// Refuses a `feature` that a member may not know. If all run this release, the founding is a matter of milliseconds.
-    pub(crate) fn check_protocol(&self, topology: &ShardTopology, feature: &str) -> Result<(), Refusal> {
-        self.check_members_speak(PROTOCOL_CHANGES, topology, feature)
-    }
-
-    /// Refuses `feature` while a member is known to speak less than `protocol`.
-    pub(crate) fn check_members_speak(
+    /// Refuses `what` a client asks for while a member may lack `feature`. If all run this release, that is only until the
+    /// founding, which is a matter of milliseconds.
+    pub(crate) fn check_members_have(
         &self,
-        protocol: u16,
-        topology: &ShardTopology,
-        feature: &str,
+        feature: Feature,
+        topology: &Topology,
+        what: &str,
     ) -> Result<(), Refusal> {
-        let topology = topology.current();
-        let older = self.links.older_than(protocol, topology).and_then(|node| topology.member(node));
+        let older = self.links.member_without(feature, topology).and_then(|node| topology.member(node));
         let unseen = || topology.members().iter().find(|member| !self.detector.is_alive(member.node));
         let Some(member) = older.or_else(|| (!topology.is_founded()).then(unseen)?) else { return Ok(()) };
         Err(Refusal::Unsupported {
             what: format!(
-                "{feature} until all nodes have run this release together; start or upgrade {}",
+                "{what} until all nodes have run this release together; start or upgrade {}",
                 member.name
             ),
         })
@@ -164,9 +158,7 @@ impl Peers {
 
     /// `refusal`, translated for peers that speak an older protocol.
     pub(crate) fn refusal_for(&self, link: LinkId, refusal: Refusal) -> Refusal {
-        let since =
-            if matches!(refusal, Refusal::Promised { .. }) { PROTOCOL_CHANGES } else { PROTOCOL_REPAIR };
-        if self.links.inbound_speaks(link, since) { refusal } else { refusal.for_older() }
+        self.links.protocol_of(link).unwrap_or(Protocol::OLDEST).adapt_refusal(refusal)
     }
 
     /// When [`Peers::flush`] has something to send if nothing else happens.
@@ -193,13 +185,7 @@ impl Peers {
         self.detector.pings(self.detector.clocks().by_own_clock(now), &mut out.sends);
     }
 
-    pub(crate) fn on_ping(
-        &mut self,
-        now: Now,
-        link: LinkId,
-        (number, wall_ms): (u64, u64),
-        out: &mut Effects,
-    ) {
+    pub(crate) fn on_ping(&mut self, now: Now, link: LinkId, number: u64, wall_ms: u64, out: &mut Effects) {
         if let Some(inbound) = self.links.inbound(link) {
             inbound.last_ping = Some((now.mono, wall_ms));
             self.detector.on_ping(now.mono, inbound.peer, wall_ms);
@@ -232,15 +218,21 @@ impl Peers {
         peer: LinkPeer,
         direction: Direction,
     ) -> Option<Vec<LinkId>> {
+        let protocol = match direction {
+            Direction::Inbound => Protocol::OLDEST,
+            Direction::Outbound { protocol, .. } | Direction::InboundSpeaking { protocol } => {
+                Protocol(protocol)
+            }
+        };
         // A caller that is no member may bring a newer topology, or need ours.
         let may_be_other =
-            matches!(direction, Direction::InboundSpeaking { protocol } if protocol >= PROTOCOL_TOPOLOGY);
+            !matches!(direction, Direction::Outbound { .. }) && protocol.has(Feature::Topology);
         if !(self.detector.knows(peer.node) || may_be_other) || peer.shard >= peer.shards {
             return None;
         }
         crash_point!("link.up");
-        let Direction::Outbound { epoch, protocol } = direction else {
-            self.links.up_inbound(link, peer.node, direction.protocol());
+        let Direction::Outbound { epoch, .. } = direction else {
+            self.links.up_inbound(link, peer.node, protocol);
             return Some(Vec::new());
         };
         self.detector.on_outbound_up(now.mono, link, peer);
@@ -277,7 +269,7 @@ impl Peers {
     pub(crate) fn take_mark_repeat(&mut self, link: LinkId) -> bool {
         let Some(link) = self.links.outbound(link).filter(|link| link.mark_repeats > 0) else { return false };
         link.mark_repeats -= 1;
-        link.speaks(PROTOCOL_REPAIR)
+        true
     }
 
     /// Tags further requests with a new topology.
@@ -295,7 +287,7 @@ impl Peers {
         (reads, writes)
     }
 
-    /// Sends the request that `message` makes of an id and a topology tag. Returns whether there was a link for it.
+    /// Sends the request that `message` makes of an id and a topology tag. Returns whether a link could take it.
     #[must_use]
     pub(crate) fn ask(
         &mut self,
@@ -305,17 +297,16 @@ impl Peers {
     ) -> bool {
         let RemoteRead { to, partition, if_behind, sent, trace } = read;
         let Some((link, outbound)) = self.links.to(to, partition) else { return false };
-        let trace = trace.filter(|_| outbound.takes_traces());
-        let id = outbound.on_read_sent(self.detector.now(), sent);
+        let protocol = outbound.protocol;
         // The tag also says when an incomplete replica answers. Older peers are never incomplete, or refuse.
         let tag = match if_behind {
-            IfBehind::Answer if outbound.speaks(PROTOCOL_REPAIR) => !outbound.tag(),
-            IfBehind::AnswerLocally if outbound.speaks(PROTOCOL_LOCAL_READS) => {
-                outbound.tag() ^ LOCAL_READ_MARK
-            }
+            IfBehind::Answer if protocol.has(Feature::Repair) => !outbound.tag(),
+            IfBehind::AnswerLocally if protocol.has(Feature::LocalReads) => outbound.tag() ^ LOCAL_READ_MARK,
             _ => outbound.tag(),
         };
-        let request = message(id, tag);
+        let Some(request) = protocol.adapt(message(outbound.next_read_id(), tag)) else { return false };
+        outbound.on_read_sent(self.detector.now(), sent);
+        let trace = trace.filter(|_| protocol.has(Feature::Traces));
         let traces = trace.map_or_else(Vec::new, |trace| vec![(0, trace)]);
         out.sends.push((link, Traced::message(traces, request)));
         true

@@ -16,8 +16,7 @@ use std::time::Duration;
 use quorate_coordinator::{HoldersCache, Origin, Watch, WatchContext, WatchEffect, WatchReadResult};
 use quorate_types::{KeyspaceId, Mono, NodeId, PartitionId, Refusal, SessionId};
 use quorate_wire::{
-    ChangesAsk, ChangesReply, PROTOCOL_WATCH, PeerMessage, ResponseBody, WatchFilter, WatchRequest,
-    WatchStart,
+    ChangesAsk, ChangesReply, PeerMessage, ResponseBody, WatchFilter, WatchRequest, WatchStart,
 };
 
 use self::reads::Reads;
@@ -25,6 +24,7 @@ use self::served::{Served, respond};
 use crate::checks::{check_key, overloaded};
 use crate::context::Context;
 use crate::cross_shard::{ReadTicket, Update, WatchMessage};
+use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::replica::streams::Requester;
 use crate::requests::Requests;
@@ -118,7 +118,7 @@ impl Shared {
     fn ask(&mut self, cx: &mut Context, to: NodeId, partition: PartitionId, stream: u64, ask: ChangesAsk) {
         if to == cx.config.node {
             self.send(partition.shard(cx.config.shards), WatchMessage::Changes(stream, ask));
-        } else if let Some(link) = cx.peers.links().speaking_to(to, partition, PROTOCOL_WATCH) {
+        } else if let Some(link) = cx.peers.links().link_with(Feature::Watches, to, partition) {
             cx.out.sends.push((link, PeerMessage::Changes { stream, ask }));
         } else if let ChangesAsk::Next(request) = ask {
             let reply =
@@ -195,7 +195,7 @@ impl Watches {
         let may_be_outdated =
             !cx.topology.current().is_founded() && matches!(start, WatchStart::Cursor(_) | WatchStart::Reset);
         cx.peers
-            .check_members_speak(PROTOCOL_WATCH, cx.topology, "watches")
+            .check_members_have(Feature::Watches, cx.topology.current(), "watches")
             .map_err(|why| if may_be_outdated { Refusal::CatchingUp } else { why })?;
         // Until then this node may not know its cluster's lineage, and would take a valid cursor for that of another cluster.
         if !(cx.topology.active().is_disk_verified && cx.topology.active().is_disk_registered) {

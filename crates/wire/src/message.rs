@@ -9,6 +9,7 @@ use std::fmt;
 
 use crate::{
     Hello, HelloReply, Login, PeerMessage, Request, Response, StorageReply, StorageRequest, WireError,
+    handshake,
 };
 
 /// Defines [`Kind`] and the mappings to it from one table: variants of [`Message`], then those of [`PeerMessage`], then
@@ -110,6 +111,38 @@ kinds! {
 
     Resume = 80 like Truncate, Resumed = 81 like Truncated,
     Delegate = 82 like Propose, Decided = 83 like ProposeReply,
+}
+
+impl PeerMessage {
+    /// The first protocol in which a node can decode it.
+    #[inline]
+    pub fn protocol_min(&self) -> u16 {
+        #![expect(clippy::match_same_arms, reason = "a line for each group of messages")]
+        use PeerMessage as M;
+        match self {
+            M::Ping { .. } | M::Pong { .. } | M::Writes(_) | M::Acks(_) => handshake::PROTOCOL_MIN,
+            M::Read { .. } | M::ReadReply { .. } | M::ReadPage { .. } | M::PageReply { .. } => {
+                handshake::PROTOCOL_MIN
+            }
+            M::Traced(_) => handshake::PROTOCOL_TRACED,
+            M::Compare(_) | M::Compared { .. } | M::Outline(_) | M::Outlined { .. } => {
+                handshake::PROTOCOL_REPAIR
+            }
+            M::Truncate { .. } | M::Truncated { .. } => handshake::PROTOCOL_REPAIR,
+            M::Gossip(_) | M::Topology(_) | M::Vote(_) => handshake::PROTOCOL_TOPOLOGY,
+            M::Propose { .. } | M::ProposeReply { .. } => handshake::PROTOCOL_CHANGES,
+            M::IssueDot { .. } | M::DotIssued { .. } => handshake::PROTOCOL_CHANGES,
+            M::AskNewest { .. } | M::Newest { .. } | M::LatestSeal { .. } => handshake::PROTOCOL_ORDER,
+            M::Inventory(_) | M::CompareSum(_) | M::Room(_) | M::Reasons(_) => handshake::PROTOCOL_ORDER,
+            M::Broadcast { .. } | M::BroadcastReply { .. } => handshake::PROTOCOL_PROGRAMS,
+            M::Identical { .. } => handshake::PROTOCOL_DATACENTERS,
+            M::ProposeCombined { .. } | M::Accepted(_) => handshake::PROTOCOL_COMBINED,
+            M::ConfirmReads(_) | M::ReadsConfirmed { .. } => handshake::PROTOCOL_CONFIRM,
+            M::Changes { .. } | M::Changed(_) => handshake::PROTOCOL_WATCH,
+            M::Resume { .. } | M::Resumed { .. } => handshake::PROTOCOL_PAUSE,
+            M::Delegate { .. } | M::Decided { .. } => handshake::PROTOCOL_DELEGATE,
+        }
+    }
 }
 
 impl Kind {

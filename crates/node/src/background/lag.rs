@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use quorate_membership::Topology;
 use quorate_types::{Mono, NodeId, Now, mutant};
-use quorate_wire::{PROTOCOL_DATACENTERS, PeerMessage};
+use quorate_wire::PeerMessage;
 
 use super::Job;
 use crate::config::ShardConfig;
@@ -91,8 +91,7 @@ impl Job for Lag {
             && let Some(&as_of_ms) = self.identical_by_node.get(&cx.config.node)
         {
             self.report_due = cx.now.mono + cx.config.repair.interval * 2;
-            let links = cx.peers.links().asking(PROTOCOL_DATACENTERS);
-            cx.out.sends.extend(links.map(|link| (link, PeerMessage::Identical { as_of_ms })));
+            cx.peers.links().send_outbound(&PeerMessage::Identical { as_of_ms }, cx.out);
         }
     }
 

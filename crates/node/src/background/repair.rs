@@ -19,8 +19,7 @@ use quorate_coordinator::{IfBehind, WriteResult};
 use quorate_store::log::PartitionMark;
 use quorate_types::{BucketId, KeyedRecord, Mono, Now, PageStart, Refusal, Timestamp};
 use quorate_wire::{
-    Compare, CompareSum, Difference, DifferenceKind, Inventory, OutlineRequest, Outlined, PROTOCOL_CHANGES,
-    PROTOCOL_REPAIR, PeerMessage, Stage,
+    Compare, CompareSum, Difference, DifferenceKind, Inventory, OutlineRequest, Outlined, PeerMessage, Stage,
 };
 
 use self::shard_replica::ShardReplica;
@@ -31,6 +30,7 @@ use crate::context::Context;
 use crate::counters::NodeCounters;
 use crate::event::LinkId;
 use crate::outcome::JobResult;
+use crate::peers::protocol::Feature;
 use crate::peers::{Peers, RemoteRead};
 use crate::replica::LocalReplica;
 use crate::replica::outline::{PAGE_BYTES_MAX, outlined};
@@ -298,7 +298,7 @@ impl Repair {
         let result = match result {
             Outlined::Ranges { digests, sealed }
                 if replica.votes.has_votes(replica.store(), bucket)
-                    && cx.peers.links().inbound_speaks(link, PROTOCOL_CHANGES) =>
+                    && cx.peers.links().has(link, Feature::Changes) =>
             {
                 Outlined::RangesWithVotes { digests, sealed }
             }
@@ -340,7 +340,7 @@ impl Repair {
                 let if_behind = if source == Source::Any { IfBehind::Answer } else { IfBehind::Refuse };
                 let partition = request.bucket().partition;
                 if matches!(request, Request::Compare { stage: Stage::Written(_), .. })
-                    && let Some(link) = cx.peers.links().speaking_to(to, partition, PROTOCOL_REPAIR)
+                    && let Some(link) = cx.peers.links().link_with(Feature::Repair, to, partition)
                 {
                     send_held_marks(cx, replica.store(), link);
                 }

@@ -13,7 +13,7 @@ use quorate_types::{ConflictPolicy, KeyspaceId, Mono, NodeId, Refusal, Timestamp
 use quorate_wire::ChangeRefusedKind::{Conflict, Unavailable};
 use quorate_wire::{
     Admin, AdminReply, Change, ChangeRefused, ChangeReport, ClusterChange, ClusterReport, GoalChange,
-    MemberState, Moves, PROTOCOL_DATACENTERS, Response, ResponseBody, Step,
+    MemberState, Moves, Response, ResponseBody, Step,
 };
 
 use self::capacity::Resource;
@@ -22,6 +22,7 @@ use crate::checks::{overloaded, wrong_shard};
 use crate::context::Context;
 use crate::counters::NodeCounters;
 use crate::peers::Peers;
+use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 
 /// Most requests that wait for their answer.
@@ -230,7 +231,7 @@ pub(super) fn plan(
     if matches!(change, ClusterChange::CreateKeyspace { edit, .. } if edit.settings.conflict == Some(ConflictPolicy::Siblings))
     {
         cx.peers
-            .check_protocol(cx.topology, "siblings")
+            .check_members_have(Feature::Changes, cx.topology.current(), "siblings")
             .map_err(|why| Unavailable.because(why.to_string(), "then try again"))?;
     }
     let newest = match change {
@@ -249,9 +250,8 @@ pub(super) fn plan(
 fn check_all_upgraded(cx: &Context, topology: &Topology) -> Result<(), ChangeRefused> {
     let started =
         topology.members().iter().filter(|member| member.disk.is_some() && member.state != MemberState::Lost);
-    let is_upgraded = |node| {
-        node == cx.config.node || cx.peers.links().last_protocol_of(node) >= Some(PROTOCOL_DATACENTERS)
-    };
+    let is_upgraded =
+        |node| node == cx.config.node || cx.peers.links().had(node, Feature::Datacenters) == Some(true);
     let mut names: Vec<&str> =
         started.filter(|member| !is_upgraded(member.node)).map(|member| member.name.as_str()).collect();
     if names.is_empty() {

@@ -1,9 +1,10 @@
 //! Sends the combined proposals of a tick, and the answers to them, with many in each message.
 
 use quorate_types::{NodeId, PartitionId};
-use quorate_wire::{CombinedProposal, PROTOCOL_COMBINED, PeerMessage};
+use quorate_wire::{CombinedProposal, PeerMessage};
 
 use super::Peers;
+use super::protocol::Feature;
 use crate::effects::Effects;
 use crate::event::LinkId;
 use crate::waiter::PendingRead;
@@ -20,13 +21,16 @@ impl Peers {
     #[must_use]
     pub(crate) fn send_combined(
         &mut self,
-        (to, partition): (NodeId, PartitionId),
+        to: NodeId,
+        partition: PartitionId,
         sent: PendingRead,
         proposal: CombinedProposal,
         out: &mut Effects,
     ) -> bool {
-        let Some((link, outbound)) =
-            self.links.to(to, partition).filter(|(_, outbound)| outbound.speaks(PROTOCOL_COMBINED))
+        let Some((link, outbound)) = self
+            .links
+            .to(to, partition)
+            .filter(|(_, outbound)| outbound.protocol.has(Feature::CombinedProposals))
         else {
             return false;
         };

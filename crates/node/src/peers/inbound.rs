@@ -11,6 +11,8 @@ use std::collections::VecDeque;
 use quorate_types::{Mono, NodeId, Refusal, mutant};
 use quorate_wire::{Acks, BatchRange, LinkEpoch, PartialBatch};
 
+use super::protocol::Protocol;
+
 /// Batches remembered per link: twice what a sender may have outstanding by default.
 pub(crate) const WINDOW: usize = 4_096;
 
@@ -45,7 +47,7 @@ struct Waiting {
 pub(crate) struct Inbound {
     pub(crate) peer: NodeId,
     /// The protocol that both sides speak.
-    pub(crate) protocol: u16,
+    pub(crate) protocol: Protocol,
     /// When its last ping arrived, and the wall clock that it showed, milliseconds. Nothing else is known of the clock of a
     /// peer that is no member.
     pub(crate) last_ping: Option<(Mono, u64)>,
@@ -62,7 +64,7 @@ pub(crate) struct Inbound {
 }
 
 impl Inbound {
-    pub(crate) fn new(peer: NodeId, protocol: u16) -> Inbound {
+    pub(crate) fn new(peer: NodeId, protocol: Protocol) -> Inbound {
         Inbound {
             peer,
             protocol,
@@ -197,7 +199,7 @@ mod tests {
     const EPOCH: LinkEpoch = LinkEpoch { generation: Generation(3), connection: 5 };
 
     fn link() -> Inbound {
-        Inbound::new(NodeId(2), 2)
+        Inbound::new(NodeId(2), Protocol(2))
     }
 
     fn ranges(link: &mut Inbound) -> Vec<(u64, u64)> {

@@ -9,10 +9,12 @@ use std::collections::BTreeMap;
 
 use quorate_membership::Topology;
 use quorate_types::{Mono, NodeId, PartitionId};
-use quorate_wire::LinkEpoch;
+use quorate_wire::{LinkEpoch, PeerMessage};
 
 use super::inbound::Inbound;
 use super::outbound::Outbound;
+use super::protocol::{Feature, Protocol};
+use crate::effects::Effects;
 use crate::event::{LinkId, LinkPeer};
 use crate::waiter::Waiter;
 
@@ -38,7 +40,7 @@ pub(crate) struct Links {
     routes: Vec<Route>,
     inbound: BTreeMap<LinkId, Inbound>,
     /// The protocol of each peer on its last link.
-    protocols: BTreeMap<NodeId, u16>,
+    protocols: BTreeMap<NodeId, Protocol>,
 }
 
 impl Links {
@@ -48,7 +50,7 @@ impl Links {
         link: LinkId,
         peer: LinkPeer,
         epoch: LinkEpoch,
-        protocol: u16,
+        protocol: Protocol,
         tag: u64,
     ) -> Vec<LinkId> {
         self.protocols.insert(peer.node, protocol);
@@ -96,49 +98,72 @@ impl Links {
     }
 
     /// An inbound link is up.
-    pub(crate) fn up_inbound(&mut self, link: LinkId, peer: NodeId, protocol: u16) {
+    pub(crate) fn up_inbound(&mut self, link: LinkId, peer: NodeId, protocol: Protocol) {
         self.inbound.insert(link, Inbound::new(peer, protocol));
     }
 
     /// `peer` spoke `protocol` on its last link before this process started.
-    pub(crate) fn restore_protocol(&mut self, peer: NodeId, protocol: u16) {
+    pub(crate) fn restore_protocol(&mut self, peer: NodeId, protocol: Protocol) {
         self.protocols.entry(peer).or_insert(protocol);
     }
 
-    /// The protocol that `peer` spoke on its last link, if it has had one.
-    pub(crate) fn last_protocol_of(&self, peer: NodeId) -> Option<u16> {
-        self.protocols.get(&peer).copied()
+    /// Whether `peer` had `feature` on its last link. `None` if it has had no link.
+    pub(crate) fn had(&self, peer: NodeId, feature: Feature) -> Option<bool> {
+        self.protocols.get(&peer).map(|protocol| protocol.has(feature))
     }
 
-    /// Whether `peer` did not speak `protocol` on its last link.
-    pub(crate) fn is_older_than(&self, peer: NodeId, protocol: u16) -> bool {
-        self.last_protocol_of(peer).is_some_and(|spoken| spoken < protocol)
+    /// A member that lacked `feature` on its last link.
+    pub(crate) fn member_without(&self, feature: Feature, topology: &Topology) -> Option<NodeId> {
+        self.peers_without(feature).find(|peer| topology.member(*peer).is_some())
     }
 
-    /// A member that did not speak `protocol` on its last link.
-    pub(crate) fn older_than(&self, protocol: u16, topology: &Topology) -> Option<NodeId> {
-        self.all_older_than(protocol).find(|peer| topology.member(*peer).is_some())
+    /// The peers that lacked `feature` on their last link.
+    pub(crate) fn peers_without(&self, feature: Feature) -> impl Iterator<Item = NodeId> {
+        self.protocols.iter().filter(move |(_, protocol)| !protocol.has(feature)).map(|(peer, _)| *peer)
     }
 
-    /// The peers that did not speak `protocol` on their last link.
-    pub(crate) fn all_older_than(&self, protocol: u16) -> impl Iterator<Item = NodeId> {
-        self.protocols.iter().filter(move |(_, spoken)| **spoken < protocol).map(|(peer, _)| *peer)
+    fn outbound_protocols(&self) -> impl Iterator<Item = (LinkId, Protocol)> {
+        self.outbound.iter().flatten().map(|(link, outbound)| (*link, outbound.protocol))
     }
 
-    /// The outbound links to peers that speak `protocol`.
-    pub(crate) fn asking(&self, protocol: u16) -> impl Iterator<Item = LinkId> {
-        let asking = self.outbound.iter().flatten().filter(move |(_, link)| link.speaks(protocol));
-        asking.map(|(link, _)| *link)
+    fn inbound_protocols(&self) -> impl Iterator<Item = (LinkId, Protocol)> {
+        self.inbound.iter().map(|(link, inbound)| (*link, inbound.protocol))
     }
 
-    /// All links to peers that speak `protocol`.
-    pub(crate) fn speaking(&self, protocol: u16) -> impl Iterator<Item = LinkId> {
-        self.asking(protocol).chain(self.answering(protocol))
+    /// The protocol of a link in either direction, if it is up.
+    pub(crate) fn protocol_of(&self, link: LinkId) -> Option<Protocol> {
+        let outbound = || Some(self.outbound[*self.slots.get(&link)?].as_ref()?.1.protocol);
+        self.inbound.get(&link).map(|inbound| inbound.protocol).or_else(outbound)
     }
 
-    /// The inbound links of peers that speak `protocol`.
-    pub(crate) fn answering(&self, protocol: u16) -> impl Iterator<Item = LinkId> {
-        self.inbound.iter().filter(move |(_, link)| link.protocol >= protocol).map(|(link, _)| *link)
+    /// Whether `link` is up, and its peer has `feature`.
+    pub(crate) fn has(&self, link: LinkId, feature: Feature) -> bool {
+        self.protocol_of(link).is_some_and(|protocol| protocol.has(feature))
+    }
+
+    /// Whether the peer of any link has `feature`.
+    pub(crate) fn any_has(&self, feature: Feature) -> bool {
+        self.outbound_protocols().chain(self.inbound_protocols()).any(|(_, protocol)| protocol.has(feature))
+    }
+
+    /// Sends `message` on `link`, if that is up and its peer can decode it.
+    pub(crate) fn send(&self, link: LinkId, message: PeerMessage, out: &mut Effects) {
+        out.sends.extend(self.protocol_of(link).and_then(|protocol| Some((link, protocol.adapt(message)?))));
+    }
+
+    /// Sends `message` on the outbound links whose peers can decode it.
+    pub(crate) fn send_outbound(&self, message: &PeerMessage, out: &mut Effects) {
+        send_on(self.outbound_protocols(), message, out);
+    }
+
+    /// The same for the inbound links.
+    pub(crate) fn send_inbound(&self, message: &PeerMessage, out: &mut Effects) {
+        send_on(self.inbound_protocols(), message, out);
+    }
+
+    /// The same for all links.
+    pub(crate) fn send_all(&self, message: &PeerMessage, out: &mut Effects) {
+        send_on(self.outbound_protocols().chain(self.inbound_protocols()), message, out);
     }
 
     /// The link to the shard of `peer` that holds `partition`, if it is up. Two table lookups.
@@ -162,10 +187,10 @@ impl Links {
         self.outbound[entry.slot].as_ref()
     }
 
-    /// The same, if the peer speaks `protocol`.
-    pub(crate) fn speaking_to(&self, peer: NodeId, partition: PartitionId, protocol: u16) -> Option<LinkId> {
+    /// The same, if the peer has `feature`.
+    pub(crate) fn link_with(&self, feature: Feature, peer: NodeId, partition: PartitionId) -> Option<LinkId> {
         let (link, outbound) = self.find(peer, partition)?;
-        outbound.speaks(protocol).then_some(*link)
+        outbound.protocol.has(feature).then_some(*link)
     }
 
     /// The number of shards that `peer` had on its last link, or 1 if it has had none.
@@ -221,15 +246,14 @@ impl Links {
         self.inbound.get(&link).map(|inbound| inbound.peer)
     }
 
-    /// Whether the peer of an inbound link speaks `protocol`.
-    pub(crate) fn inbound_speaks(&self, link: LinkId, protocol: u16) -> bool {
-        self.inbound.get(&link).is_some_and(|inbound| inbound.protocol >= protocol)
-    }
-
     /// All inbound links.
     pub(crate) fn all_inbound(&mut self) -> impl Iterator<Item = (LinkId, &mut Inbound)> {
         self.inbound.iter_mut().map(|(&link, inbound)| (link, inbound))
     }
+}
+
+fn send_on(links: impl Iterator<Item = (LinkId, Protocol)>, message: &PeerMessage, out: &mut Effects) {
+    out.sends.extend(links.filter_map(|(link, protocol)| Some((link, protocol.adapt(message.clone())?))));
 }
 
 #[cfg(test)]
@@ -245,7 +269,7 @@ mod tests {
 
     fn up(links: &mut Links, link: u64, peer: LinkPeer) -> Vec<LinkId> {
         let epoch = LinkEpoch { generation: Generation(1), connection: link };
-        let replaced = links.up(LinkId(link), peer, epoch, 1, 7);
+        let replaced = links.up(LinkId(link), peer, epoch, Protocol::OLDEST, 7);
         for &link in &replaced {
             drop(links.down(link));
         }
@@ -272,7 +296,7 @@ mod tests {
         let mut links = Links::default();
         up(&mut links, 1, peer(1, 0, 1));
         let epoch = LinkEpoch { generation: Generation(1), connection: 2 };
-        assert_eq!(links.up(LinkId(2), peer(1, 0, 1), epoch, 1, 7), [LinkId(1)]);
+        assert_eq!(links.up(LinkId(2), peer(1, 0, 1), epoch, Protocol::OLDEST, 7), [LinkId(1)]);
         assert!(links.down(LinkId(1)).is_some());
         assert!(links.down(LinkId(1)).is_none());
         assert_eq!(entry(&mut links, 9), Some(2));

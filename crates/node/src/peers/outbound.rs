@@ -13,12 +13,12 @@ use std::time::Duration;
 use quorate_coordinator::WriteResult;
 use quorate_types::{KeyedRecord, Mono, NodeId, Refusal, Trace, mutant, prefetch_after, rarely};
 use quorate_wire::{
-    Acks, BatchRange, LinkEpoch, PROTOCOL_TRACED, PartialBatch, PeerMessage, Purpose, ReplicaWrite, Traced,
-    WriteBatch,
+    Acks, BatchRange, LinkEpoch, PartialBatch, PeerMessage, Purpose, ReplicaWrite, Traced, WriteBatch,
 };
 
 use super::inbound;
 use super::progress::Progress;
+use super::protocol::{Feature, Protocol};
 use crate::config::ShardLimits;
 use crate::event::{LinkId, LinkPeer};
 use crate::waiter::{PendingRead, ReadKind};
@@ -56,7 +56,7 @@ pub(crate) struct Outbound<W> {
     /// With how many more pongs the marks of truncations are sent again.
     pub(crate) mark_repeats: u8,
     epoch: LinkEpoch,
-    protocol: u16,
+    pub(crate) protocol: Protocol,
     /// The topology tag of requests.
     tag: u64,
     open: WriteBatch,
@@ -86,7 +86,7 @@ pub(crate) struct Outbound<W> {
 }
 
 impl<W: Copy> Outbound<W> {
-    pub(crate) fn new(peer: LinkPeer, epoch: LinkEpoch, protocol: u16, tag: u64) -> Outbound<W> {
+    pub(crate) fn new(peer: LinkPeer, epoch: LinkEpoch, protocol: Protocol, tag: u64) -> Outbound<W> {
         Outbound {
             peer,
             epoch,
@@ -132,16 +132,6 @@ impl<W: Copy> Outbound<W> {
         (self.tag, self.open.ring_hash) = (tag, tag);
     }
 
-    /// Whether the peer accepts traces.
-    pub(crate) fn takes_traces(&self) -> bool {
-        self.speaks(PROTOCOL_TRACED)
-    }
-
-    /// Whether the peer speaks at least `protocol`.
-    pub(crate) fn speaks(&self, protocol: u16) -> bool {
-        self.protocol >= protocol
-    }
-
     /// Adds a write to this tick's batch, with its trace if the peer accepts traces.
     #[inline]
     pub(crate) fn push(&mut self, now: Mono, write: ReplicaWrite, waiter: W, trace: Option<&Trace>) {
@@ -153,7 +143,7 @@ impl<W: Copy> Outbound<W> {
         }
         self.open_bytes += bytes;
         self.open_wait_ms = self.open_wait_ms.max(write.time_left_ms);
-        if let Some(trace) = trace.filter(|_| self.takes_traces()) {
+        if let Some(trace) = trace.filter(|_| self.protocol.has(Feature::Traces)) {
             self.open_traces.push((self.open.writes.len() as u32, *trace));
         }
         if self.open.writes.is_empty() {
@@ -310,6 +300,11 @@ impl<W: Copy> Outbound<W> {
         let waiters = self.sent.into_iter().flatten().flat_map(|batch| batch.waiters);
         settled.extend(waiters.map(|waiter| (waiter, WriteResult::Lost)));
         self.reads.into_values().map(|(read, _)| read).collect()
+    }
+
+    /// The id that the next read gets.
+    pub(crate) fn next_read_id(&self) -> u64 {
+        self.next_read
     }
 
     /// Registers a read. Returns the id to send it with.

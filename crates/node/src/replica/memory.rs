@@ -2,7 +2,7 @@
 
 use quorate_store::{Changes, Store};
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, RecordKind, Refusal, Timestamp, Token};
-use quorate_wire::{PROTOCOL_ORDER, PeerMessage};
+use quorate_wire::PeerMessage;
 
 use super::compression::MemoryCompression;
 use super::headroom::Headroom;
@@ -11,7 +11,6 @@ use crate::checks::overloaded;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::counters::NodeCounters;
-use crate::effects::Effects;
 use crate::event::LinkId;
 
 /// Cached records that eviction looks at in a tick, well under a millisecond.
@@ -44,11 +43,11 @@ impl Memory {
         }
     }
 
-    /// Tells the peers on inbound `links` how much room this shard has.
-    fn report(&mut self, links: impl Iterator<Item = LinkId>, out: &mut Effects) {
+    /// The message that tells peers how much room this shard has. None is needed before the room was first limited.
+    fn room_message(&mut self) -> Option<PeerMessage> {
         let room = self.headroom.room();
         self.is_limited |= room.memory_bytes.or(room.disk_bytes).is_some();
-        out.sends.extend(links.filter(|_| self.is_limited).map(|link| (link, PeerMessage::Room(room))));
+        self.is_limited.then_some(PeerMessage::Room(room))
     }
 
     pub(super) fn on_new_epoch(&mut self) {
@@ -62,8 +61,10 @@ impl Memory {
         self.has_work |= store.evict(EVICTION_RECORDS);
         let index_bytes = store.memory().index_bytes;
         self.is_index_full = index_bytes >= store.limits().index_bytes_max;
-        if self.headroom.measure_keys(store, index_bytes) {
-            self.report(cx.peers.links().answering(PROTOCOL_ORDER), cx.out);
+        if self.headroom.measure_keys(store, index_bytes)
+            && let Some(message) = self.room_message()
+        {
+            cx.peers.links().send_inbound(&message, cx.out);
         }
         store.take_fetches(&mut cx.out.fetches);
     }
@@ -144,8 +145,8 @@ impl Memory {
 
     /// Tells the peer on an inbound link how much room this shard has.
     pub(crate) fn report_room(&mut self, cx: &mut Context, link: LinkId) {
-        if cx.peers.links().inbound_speaks(link, PROTOCOL_ORDER) {
-            self.report([link].into_iter(), cx.out);
+        if let Some(message) = self.room_message() {
+            cx.peers.links().send(link, message, cx.out);
         }
     }
 

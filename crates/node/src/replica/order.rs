@@ -23,7 +23,7 @@ use crate::context::Context;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sender {
     Current,
-    /// Before [`PROTOCOL_ORDER`](quorate_wire::PROTOCOL_ORDER): it leaves the order to the clocks, unless a version is
+    /// Without [`Feature::Order`](crate::peers::protocol::Feature::Order): it leaves the order to the clocks, unless a version is
     /// from the future.
     Older,
 }

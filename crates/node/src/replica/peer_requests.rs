@@ -13,8 +13,8 @@ use quorate_types::{
     TruncationMark, Version, crash_point, mutant,
 };
 use quorate_wire::{
-    CombinedProposal, ConfirmReads, FullIf, MarkArrival, PROTOCOL_ORDER, PROTOCOL_PAUSE, PageResult,
-    PeerMessage, Purpose, ReadResult, WriteBatch,
+    CombinedProposal, ConfirmReads, FullIf, MarkArrival, PageResult, PeerMessage, Purpose, ReadResult,
+    WriteBatch,
 };
 
 use super::log_queue::value_bytes;
@@ -32,6 +32,7 @@ use crate::outcome::Outcome;
 use crate::peers::Peers;
 use crate::peers::inbound::Arrival;
 use crate::peers::outbound::write_bytes;
+use crate::peers::protocol::Feature;
 use crate::report::traces::SpanKey;
 use crate::span::SpanKind;
 use crate::topology::ShardTopology;
@@ -90,7 +91,7 @@ impl LocalReplica {
         let WriteBatch { epoch, batch, ring_hash, writes } = batch;
         let Some(inbound) = cx.peers.inbound(link) else { return false };
         let peer = inbound.peer;
-        let sender = if inbound.protocol >= PROTOCOL_ORDER { Sender::Current } else { Sender::Older };
+        let sender = if inbound.protocol.has(Feature::Order) { Sender::Current } else { Sender::Older };
         let arrival = inbound.on_batch(epoch, batch, writes.len());
         if arrival != Arrival::Execute {
             cx.counters.peer_batches_duplicate += u64::from(arrival == Arrival::Duplicate);
@@ -340,7 +341,7 @@ impl LocalReplica {
         } else {
             cx.clock.check_stamp(cx.now, cx.peers, cx.counters, peer, Version::new(mark.0, peer))
         };
-        let has_asked = cx.peers.links().inbound_speaks(link, PROTOCOL_ORDER);
+        let has_asked = cx.peers.links().has(link, Feature::Order);
         let checked = checked
             .and_then(|()| if has_asked { Ok(()) } else { check_mark(cx, self.store(), keyspace, mark) });
         let reply = self.marks.accept(cx, &mut self.storage, keyspace, mark, checked);
@@ -356,7 +357,7 @@ impl LocalReplica {
     ) -> Timestamp {
         let ballot = self.votes.newest_ballot(&mut self.storage, cx.clock, keyspace);
         // An older coordinator would never end the pause.
-        if !cx.peers.links().is_older_than(truncation.0, PROTOCOL_PAUSE) {
+        if cx.peers.links().had(truncation.0, Feature::Pauses) != Some(false) {
             self.votes.pauses().begin(cx.now.mono, truncation, keyspace, ballot);
         }
         newest_of(self.store(), cx.clock, keyspace).max(ballot)

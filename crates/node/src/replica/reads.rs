@@ -9,10 +9,7 @@ use bytes::Bytes;
 use quorate_coordinator::{IfBehind, PageAsk, PageHandle, PageReply, ReadHandle, ReadReply};
 use quorate_store::{Access, Store, Ticket};
 use quorate_types::{BucketId, KeyVote, KeyspaceId, Record, Refusal, Token, crash_point, mutant};
-use quorate_wire::{
-    ChainedRecord, FullIf, PROTOCOL_CHANGES, PROTOCOL_TOPOLOGY, PageResult, PeerMessage, ReadDigest,
-    ReadResult,
-};
+use quorate_wire::{ChainedRecord, FullIf, PageResult, PeerMessage, ReadDigest, ReadResult};
 
 use super::READ_AHEAD;
 use super::further::with_further;
@@ -24,6 +21,7 @@ use crate::checks::overloaded;
 use crate::context::Context;
 use crate::counters::NodeCounters;
 use crate::outcome::Outcome;
+use crate::peers::protocol::Feature;
 use crate::report::traces::SpanKey;
 use crate::topology::ShardTopology;
 use crate::waiter::ReplyTo;
@@ -278,7 +276,7 @@ impl Reader<'_> {
                 send_mark(cx, self.store, link, read.ask.keyspace);
                 let result = match result {
                     PageResult::Refused(why) => PageResult::Refused(cx.peers.refusal_for(link, why)),
-                    page if cx.peers.links().inbound_speaks(link, PROTOCOL_CHANGES) => {
+                    page if cx.peers.links().has(link, Feature::Changes) => {
                         self.with_changes(cx.topology, read.ask.keyspace, page)
                     }
                     page => page,
@@ -391,7 +389,7 @@ fn reply_read(cx: &mut Context, read: &LocalRead, result: ReadResult) -> Option<
             crash_point!("peer.read");
             let result = match result {
                 ReadResult::Refused(why) => ReadResult::Refused(cx.peers.refusal_for(link, why)),
-                ReadResult::Chained(held) if !cx.peers.links().inbound_speaks(link, PROTOCOL_CHANGES) => {
+                ReadResult::Chained(held) if !cx.peers.links().has(link, Feature::Changes) => {
                     ReadResult::Record(held.record)
                 }
                 answered => answered,
@@ -405,5 +403,5 @@ fn reply_read(cx: &mut Context, read: &LocalRead, result: ReadResult) -> Option<
 
 /// Whether reads must wait until this node's disk is verified.
 fn must_hold_reads(cx: &Context) -> bool {
-    !cx.topology.active().is_disk_verified && cx.peers.links().speaking(PROTOCOL_TOPOLOGY).next().is_some()
+    !cx.topology.active().is_disk_verified && cx.peers.links().any_has(Feature::Topology)
 }

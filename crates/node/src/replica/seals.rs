@@ -14,7 +14,7 @@ use quorate_store::Store;
 use quorate_store::log::PartitionMark;
 use quorate_types::limits::REPLICAS_MAX;
 use quorate_types::{KeyedRecord, KeyspaceId, Now, RecordKind, Refusal, Timestamp, mutant};
-use quorate_wire::{PROTOCOL_ORDER, PeerMessage, Purpose};
+use quorate_wire::{PeerMessage, Purpose};
 
 use super::incoming::Incoming;
 use super::siblings::are_siblings_late;
@@ -164,15 +164,16 @@ impl Seals {
     }
 
     /// Sends the latest seal on a new link.
-    pub(crate) fn send_latest(&self, link: LinkId, protocol: u16, out: &mut Effects) {
-        let message = self.message().filter(|_| protocol >= PROTOCOL_ORDER);
-        out.sends.extend(message.map(|message| (link, message)));
+    pub(crate) fn send_latest(&self, cx: &mut Context, link: LinkId) {
+        if let Some(message) = self.message() {
+            cx.peers.links().send(link, message, cx.out);
+        }
     }
 
     /// Sends the latest seal on all links if it has risen.
     pub(crate) fn flush_latest(&mut self, cx: &mut Context) {
         if let Some(update) = self.take_update() {
-            cx.out.sends.extend(cx.peers.links().speaking(PROTOCOL_ORDER).map(|link| (link, update.clone())));
+            cx.peers.links().send_all(&update, cx.out);
         }
     }
 

@@ -21,8 +21,8 @@ use std::time::Duration;
 use quorate_store::Store;
 use quorate_types::{KeyspaceId, Mono, Refusal, Timestamp, mutant};
 use quorate_wire::{
-    ChangedKeys, ChangesAsk, ChangesReply, ChangesRequest, NextPage, PROTOCOL_STARTS, PeerMessage, Position,
-    Since, WatchFilter,
+    ChangedKeys, ChangesAsk, ChangesReply, ChangesRequest, NextPage, PeerMessage, Position, Since,
+    WatchFilter,
 };
 
 use self::holdings::Holdings;
@@ -33,6 +33,7 @@ use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::event::LinkId;
 use crate::outcome::Outcome;
+use crate::peers::protocol::Feature;
 
 /// A stream without a request is forgotten after this time, and no request waits longer.
 const IDLE_MAX: Duration = Duration::from_secs(10);
@@ -55,9 +56,9 @@ pub(crate) enum Requester {
 }
 
 impl Requester {
-    fn speaks(self, cx: &Context, protocol: u16) -> bool {
+    fn has(self, cx: &Context, feature: Feature) -> bool {
         match self {
-            Requester::Link(link) => cx.peers.links().inbound_speaks(link, protocol),
+            Requester::Link(link) => cx.peers.links().has(link, feature),
             Requester::Shard(_) => true,
         }
     }
@@ -302,7 +303,7 @@ impl Streams {
         let is_own = is_own(store, position, request.since);
         let pass = Pass { store, holdings, request, position, horizon: self.horizon, is_own };
         // A disk that goes back alone gets a new id. So the others have gone back too, and none of them may vouch instead.
-        if pass.has_gone_back() && id.0.speaks(cx, PROTOCOL_STARTS) {
+        if pass.has_gone_back() && id.0.has(cx, Feature::Starts) {
             return Err(Refusal::CursorForeign);
         }
         stream.may_use_set &=

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use quorate_membership::EPOCH_FIRST;
 use quorate_store::Store;
 use quorate_types::{KeyspaceId, Merge, Mono, Now, Refusal, Timestamp, TruncationMark, crash_point, mutant};
-use quorate_wire::{PROTOCOL_REPAIR, PeerMessage};
+use quorate_wire::PeerMessage;
 
 use super::storage::Storage;
 use crate::clock::Clock;
@@ -78,7 +78,7 @@ impl Marks {
         self.sweep_due.get_or_insert(cx.now.mono);
         cx.emit(Outcome::Truncated(keyspace, mark));
         let message = confirmation(cx.topology, keyspace, mark);
-        cx.out.sends.extend(cx.peers.links().speaking(PROTOCOL_REPAIR).map(|link| (link, message.clone())));
+        cx.peers.links().send_all(&message, cx.out);
         cx.out.cross_shard.push(message);
         cx.peers.repeat_marks();
         Merge::Changed
@@ -157,18 +157,16 @@ pub(super) fn newest_of(store: &Store, clock: &Clock, keyspace: KeyspaceId) -> T
 
 pub(crate) fn send_held_marks(cx: &mut Context, store: &Store, link: LinkId) {
     mutant!(TruncationNotSent => return);
-    let held = store.truncations();
-    let held = held.map(|(keyspace, mark)| confirmation(cx.topology, keyspace, mark));
-    cx.out.sends.extend(held.map(|message| (link, message)));
+    for (keyspace, mark) in store.truncations() {
+        cx.peers.links().send(link, confirmation(cx.topology, keyspace, mark), cx.out);
+    }
 }
 
 /// Sends the mark of a keyspace, if it has one, before a page: that omits the records which the mark hides.
 pub(crate) fn send_mark(cx: &mut Context, store: &Store, link: LinkId, keyspace: KeyspaceId) {
     mutant!(TruncationNotSent => return);
-    if let Some(mark) = store.truncation(keyspace)
-        && cx.peers.links().inbound_speaks(link, PROTOCOL_REPAIR)
-    {
-        cx.out.sends.push((link, confirmation(cx.topology, keyspace, mark)));
+    if let Some(mark) = store.truncation(keyspace) {
+        cx.peers.links().send(link, confirmation(cx.topology, keyspace, mark), cx.out);
     }
 }
 

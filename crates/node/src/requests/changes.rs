@@ -6,12 +6,13 @@ use quorate_coordinator::{
 };
 use quorate_store::disk::SpaceLevel;
 use quorate_types::{Consistency, KeyspaceId, Refusal, Token, Version};
-use quorate_wire::{Command, PROTOCOL_PROGRAMS, Program, SENT_ONCE, Writes};
+use quorate_wire::{Command, Program, SENT_ONCE, Writes};
 
 use super::writes::{check_new_value, write_level};
 use super::{Arrival, PendingWrite, Requests};
 use crate::checks::overloaded;
 use crate::context::Context;
+use crate::peers::protocol::Feature;
 use crate::replica::log_queue::value_bytes;
 use crate::replica::voting::RECOVER_AFTER;
 use crate::replica::{LocalReplica, READ_AHEAD};
@@ -43,7 +44,7 @@ impl Requests {
         {
             return Ok(None);
         }
-        cx.peers.check_protocol(cx.topology, "compare-and-set")?;
+        cx.peers.check_members_have(Feature::Changes, cx.topology.current(), "compare-and-set")?;
         if may_write_value(&commands) {
             replica.storage.check_disk(cx.counters, || true)?;
         }
@@ -78,7 +79,7 @@ impl Requests {
         head: Head,
         mut program: Box<Program>,
     ) -> Result<ClientChange, Refusal> {
-        cx.peers.check_protocol(cx.topology, "compare-and-set")?;
+        cx.peers.check_members_have(Feature::Changes, cx.topology.current(), "compare-and-set")?;
         let room = replica.store().disk_room();
         let is_disk_full = room.level >= SpaceLevel::Full;
         self.coordinator.set_disk_takes(match room.level {
@@ -204,7 +205,11 @@ fn is_outside_home(cx: &Context, head: &Head) -> bool {
 /// Refuses a program that a member of an older release could not take part in.
 pub(super) fn check_program(cx: &Context, program: &Program) -> Result<(), Refusal> {
     if program.needs_upgrade {
-        cx.peers.check_members_speak(PROTOCOL_PROGRAMS, cx.topology, "collections, scripts and WATCH")?;
+        cx.peers.check_members_have(
+            Feature::Programs,
+            cx.topology.current(),
+            "collections, scripts and WATCH",
+        )?;
     }
     Ok(())
 }

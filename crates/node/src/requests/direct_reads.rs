@@ -12,12 +12,13 @@ use std::collections::BTreeMap;
 use quorate_coordinator::{Charge, DirectReader, Head, IfBehind, ReadHandle, ReadReply};
 use quorate_store::record_digest;
 use quorate_types::{KeyspaceId, Mono, NodeId, Record, RecordKind, Refusal, rarely};
-use quorate_wire::{ConfirmReads, PROTOCOL_CONFIRM, PeerMessage, ReadResult, UnconfirmedRead};
+use quorate_wire::{ConfirmReads, PeerMessage, ReadResult, UnconfirmedRead};
 
 use super::Requests;
 use crate::context::Context;
 use crate::event::LinkId;
 use crate::peers::RemoteRead;
+use crate::peers::protocol::Feature;
 use crate::replica::{LocalReplica, READ_AHEAD};
 use crate::waiter::{PendingRead, ReadKind};
 
@@ -124,7 +125,8 @@ impl Requests {
                 .prefetch(queued.as_slice().iter().take(READ_AHEAD).map(|read| (read.keyspace, read.token)));
             for read in queued.by_ref().take(READ_AHEAD) {
                 let (keyspace, token) = (read.keyspace, read.token);
-                let link_to = |peer| cx.peers.links().speaking_to(peer, token.partition(), PROTOCOL_CONFIRM);
+                let link_to =
+                    |peer| cx.peers.links().link_with(Feature::ConfirmedReads, peer, token.partition());
                 if let Some(route) = coordinator.route(&read)
                     && let Some(record) = reader.read_cached(cx, keyspace, token, &read.key)
                     && record.as_ref().is_none_or(|record| record.kind() == RecordKind::Plain)

@@ -2,12 +2,13 @@
 
 use quorate_coordinator::{ClientPage, PageAsk, PageHandle};
 use quorate_types::{NodeId, Refusal, Trace};
-use quorate_wire::{PROTOCOL_ORDER, PeerMessage};
+use quorate_wire::PeerMessage;
 
 use super::Requests;
 use crate::checks::wrong_shard;
 use crate::context::Context;
 use crate::peers::RemoteRead;
+use crate::peers::protocol::Feature;
 use crate::timers::time_left_ms;
 use crate::waiter::{PendingRead, ReadKind};
 
@@ -21,7 +22,7 @@ impl Requests {
         {
             scope.further.retain(|other| cx.topology.owns(*other));
             for replica in keyspace.replica_sets(page.partition).replicas() {
-                let link_of = |partition| cx.peers.links().speaking_to(replica, partition, PROTOCOL_ORDER);
+                let link_of = |partition| cx.peers.links().link_with(Feature::Order, replica, partition);
                 let first = link_of(page.partition);
                 scope.further.retain(|other| link_of(*other) == first);
             }
@@ -30,7 +31,7 @@ impl Requests {
         Ok(())
     }
 
-    /// Asks another node for its page. A node of an older release gets no scope.
+    /// Asks another node for its page.
     pub(super) fn ask_for_page(
         &mut self,
         cx: &mut Context,
@@ -40,7 +41,6 @@ impl Requests {
         trace: Option<Trace>,
     ) {
         let PageAsk { keyspace, partition, start, scope, limit, bytes_max, if_behind, deadline } = ask;
-        let scope = scope.filter(|_| cx.peers.links().speaking_to(to, partition, PROTOCOL_ORDER).is_some());
         let sent = PendingRead { deadline, kind: ReadKind::Page(handle) };
         let time_left_ms = time_left_ms(cx.now.mono, deadline);
         let message = |id, ring_hash| PeerMessage::ReadPage {

@@ -6,8 +6,7 @@ use quorate_coordinator::{
 };
 use quorate_types::{NodeId, Now, ReadOutcome, Refusal};
 use quorate_wire::{
-    FullIf, PROTOCOL_CHANGES, PageOutcome, PageResult, PeerMessage, Promise, Purpose, ReadResult, Response,
-    ResponseBody,
+    PageOutcome, PageResult, PeerMessage, Promise, Purpose, ReadResult, Response, ResponseBody,
 };
 
 use super::Requests;
@@ -16,6 +15,7 @@ use crate::background::hints::Hints;
 use crate::context::Context;
 use crate::outcome::{JobResult, Outcome};
 use crate::peers::RemoteRead;
+use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::replica::reads::{LocalPage, LocalRead};
 use crate::report::traces::SpanKey;
@@ -61,9 +61,6 @@ impl Requests {
                 let trace = self.trace_of(cx.report, handle.raw());
                 if to != cx.config.node {
                     let sent = PendingRead { deadline, kind: ReadKind::Key(handle) };
-                    let is_older =
-                        || cx.peers.links().speaking_to(to, token.partition(), PROTOCOL_CHANGES).is_none();
-                    let full = if full == FullIf::Session && is_older() { FullIf::Always } else { full };
                     let time_left_ms = time_left_ms(cx.now.mono, deadline);
                     let message = |id, ring_hash| PeerMessage::Read {
                         id,
@@ -114,9 +111,6 @@ impl Requests {
             }
             ChangeEffect::Propose { to, handle, token, proposal, deadline } => {
                 let sent = PendingRead { deadline, kind: ReadKind::Proposal(handle) };
-                if cx.peers.links().speaking_to(to, token.partition(), PROTOCOL_CHANGES).is_none() {
-                    return self.fail_read(cx, to, sent);
-                }
                 let (partition, time_left_ms) = (token.partition(), time_left_ms(cx.now.mono, deadline));
                 let read = RemoteRead { to, partition, if_behind: IfBehind::Refuse, sent, trace: None };
                 let message = |id, tag| PeerMessage::Propose { id, tag, proposal, time_left_ms };
@@ -124,7 +118,7 @@ impl Requests {
             }
             ChangeEffect::ProposeCombined { to, handle, token, proposal, deadline } => {
                 let sent = PendingRead { deadline, kind: ReadKind::Proposal(handle) };
-                if !cx.peers.send_combined((to, token.partition()), sent, *proposal, cx.out) {
+                if !cx.peers.send_combined(to, token.partition(), sent, *proposal, cx.out) {
                     self.fail_read(cx, to, sent);
                 }
             }
@@ -146,7 +140,12 @@ impl Requests {
             ChangeEffect::Repair { keyspace, token, key } => {
                 self.start_empty_round(cx, keyspace, token, key);
             }
-            ChangeEffect::Continue(handle) if cx.peers.check_protocol(cx.topology, "a change").is_ok() => {
+            ChangeEffect::Continue(handle)
+                if cx
+                    .peers
+                    .check_members_have(Feature::Changes, cx.topology.current(), "a change")
+                    .is_ok() =>
+            {
                 self.coordinator.continue_as_change(cx.now, cx.peers, handle, &mut self.effects);
             }
             ChangeEffect::Continue(handle) => {

@@ -12,12 +12,13 @@ use std::time::Duration;
 
 use quorate_coordinator::IfBehind;
 use quorate_types::{BucketId, Mono, NodeId, Refusal};
-use quorate_wire::{DotRequest, IssuedDot, PROTOCOL_CHANGES, PeerMessage};
+use quorate_wire::{DotRequest, IssuedDot, PeerMessage};
 
 use super::{PendingWrite, Requests};
 use crate::checks::overloaded;
 use crate::context::Context;
 use crate::peers::RemoteRead;
+use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::slow::WaitedFor;
 use crate::waiter::{PendingRead, ReadKind};
@@ -57,7 +58,7 @@ impl Requests {
         replica: &mut LocalReplica,
         pending: PendingWrite,
     ) -> Result<(), Refusal> {
-        cx.peers.check_protocol(cx.topology, "siblings")?;
+        cx.peers.check_members_have(Feature::Changes, cx.topology.current(), "siblings")?;
         replica.storage.check_disk(cx.counters, || pending.write.value.is_some())?;
         if pending.version.is_some_and(|version| version.node == NodeId(0)) {
             return Err(Refusal::Unsupported {
@@ -149,7 +150,7 @@ fn dot_request(PendingWrite { write, version, causal, .. }: &PendingWrite) -> Do
 fn remote_issuer(cx: &Context, bucket: BucketId) -> Option<NodeId> {
     let replicas =
         Some(cx.topology.current().replicas(bucket)).filter(|all| !all.contains(&cx.config.node))?;
-    let is_linked = |node| cx.peers.links().speaking_to(node, bucket.partition, PROTOCOL_CHANGES).is_some();
+    let is_linked = |node| cx.peers.links().link_with(Feature::Changes, node, bucket.partition).is_some();
     let topology = cx.topology.current();
     let local = topology
         .datacenter_of(cx.config.node)

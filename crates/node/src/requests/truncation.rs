@@ -22,9 +22,7 @@ use quorate_membership::EPOCH_FIRST;
 use quorate_types::{
     Consistency, KeyspaceId, Mono, NodeId, Receipt, Refusal, Timestamp, TruncationMark, Version, WriteOutcome,
 };
-use quorate_wire::{
-    MarkArrival, PROTOCOL_ORDER, PROTOCOL_PAUSE, PROTOCOL_REPAIR, PeerMessage, Response, ResponseBody,
-};
+use quorate_wire::{MarkArrival, PeerMessage, Response, ResponseBody};
 
 use super::sessions::Sessions;
 use super::stamping::{ParkedWrite, Stamps};
@@ -34,6 +32,7 @@ use crate::checks::overloaded;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::event::{LinkId, LinkPeer};
+use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::replica::truncation::{Missed, send_held_marks};
 use crate::slow::WaitedFor;
@@ -108,9 +107,9 @@ impl Truncator<'_> {
             return Ok(());
         }
         cx.clock.check_not_ahead(cx.now, cx.peers, cx.counters).map_err(refused)?;
-        let older = cx.peers.links().all_older_than(PROTOCOL_ORDER).collect();
+        let older = cx.peers.links().peers_without(Feature::Order).collect();
         let request = self.truncations.queries.begin(cx.now.mono, unstamped, older);
-        cx.out.sends.extend(cx.peers.links().asking(PROTOCOL_ORDER).map(|link| (link, request.clone())));
+        cx.peers.links().send_outbound(&request, cx.out);
         cx.out.cross_shard.push(request);
         let newest = replica.on_ask_newest(cx, (cx.config.node, id), keyspace);
         self.on_newest(own_shard(cx.config, cx.config.shard), id, newest);
@@ -145,8 +144,8 @@ impl Truncator<'_> {
         }
         self.truncations.count(cx.topology.current());
         for order @ Order { id, keyspace, mark, .. } in self.truncations.take_unsent() {
-            for (protocol, message) in messages(cx.now.mono, order) {
-                cx.out.sends.extend(cx.peers.links().asking(protocol).map(|link| (link, message.clone())));
+            for message in messages(cx.now.mono, order) {
+                cx.peers.links().send_outbound(&message, cx.out);
                 cx.out.cross_shard.push(message);
             }
             match replica.log().check_running() {
@@ -194,15 +193,12 @@ impl Truncator<'_> {
     }
 
     /// Sends all truncation marks and open truncations on a new link, before anything else.
-    pub(crate) fn send_marks(&self, cx: &mut Context, replica: &LocalReplica, link: LinkId, protocol: u16) {
-        if protocol < PROTOCOL_REPAIR {
-            return;
-        }
+    pub(crate) fn send_marks(&self, cx: &mut Context, replica: &LocalReplica, link: LinkId) {
         send_held_marks(cx, replica.store(), link);
-        let queries = self.truncations.queries.requests().filter(|_| protocol >= PROTOCOL_ORDER);
-        cx.out.sends.extend(queries.map(|request| (link, request)));
         let open = self.truncations.sent().flat_map(|order| messages(cx.now.mono, order));
-        cx.out.sends.extend(open.filter(|(since, _)| protocol >= *since).map(|(_, message)| (link, message)));
+        for message in self.truncations.queries.requests().chain(open) {
+            cx.peers.links().send(link, message, cx.out);
+        }
     }
 
     /// Another shard of this node coordinates a truncation, or has confirmed one.
@@ -249,7 +245,7 @@ impl Truncator<'_> {
             replica.marks.append(&mut replica.storage, keyspace, mark, Missed::Yes, cx.out);
             if let Some(from) = from {
                 self.truncations.on_held(from, epoch.unwrap_or(EPOCH_FIRST), keyspace, mark);
-                if cx.peers.links().is_older_than(from.node, PROTOCOL_PAUSE) {
+                if cx.peers.links().had(from.node, Feature::Pauses) == Some(false) {
                     self.truncations.assume_in_time(from);
                 }
             }
@@ -288,15 +284,10 @@ impl Truncator<'_> {
     }
 }
 
-/// The second phase of a truncation, each message with the protocol that it needs. The pause ends only behind the mark.
-fn messages(now: Mono, Order { id, keyspace, mark, deadline }: Order) -> [(u16, PeerMessage); 2] {
-    [
-        (
-            PROTOCOL_REPAIR,
-            PeerMessage::Truncate { keyspace, mark, time_left_ms: time_left_ms(now, deadline) },
-        ),
-        (PROTOCOL_PAUSE, PeerMessage::Resume { id, keyspace, mark }),
-    ]
+/// The second phase of a truncation. The pause ends only behind the mark.
+fn messages(now: Mono, Order { id, keyspace, mark, deadline }: Order) -> [PeerMessage; 2] {
+    let time_left_ms = time_left_ms(now, deadline);
+    [PeerMessage::Truncate { keyspace, mark, time_left_ms }, PeerMessage::Resume { id, keyspace, mark }]
 }
 
 /// The replicas that must confirm the truncation, or why it is refused.
@@ -305,7 +296,7 @@ fn plan_truncation(cx: &Context, request: &TruncateRequest) -> Result<Truncation
     if keyspace.policy().protect && !request.is_forced {
         return Err(Refusal::Protected);
     }
-    if let Some(node) = cx.peers.links().older_than(PROTOCOL_REPAIR, cx.topology.current()) {
+    if let Some(node) = cx.peers.links().member_without(Feature::Repair, cx.topology.current()) {
         return Err(Refusal::PeerTooOld { node: node.to_string() });
     }
     let level = request.level.unwrap_or(keyspace.spec().write_level());

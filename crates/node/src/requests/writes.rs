@@ -3,13 +3,14 @@
 use quorate_coordinator::machine::ClientWrite;
 use quorate_coordinator::{Head, RecordPart, WriteVersion};
 use quorate_types::{Consistency, KeyspaceId, Refusal, collection, crash_point, mutant, rarely};
-use quorate_wire::{ExpiryRequest, PROTOCOL_ORDER, PROTOCOL_PROGRAMS, RequestBody};
+use quorate_wire::{ExpiryRequest, RequestBody};
 
 use super::causal::check_context;
 use super::stamping::{ParkedWrite, check_retry, stored_future_version};
 use super::{Arrival, Causal, PendingWrite, Requests};
 use crate::checks::{check_value, overloaded};
 use crate::context::Context;
+use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::replica::memory::check_has_value;
 
@@ -137,7 +138,7 @@ impl Requests {
     #[cold]
     fn needs_full_replica(&mut self, cx: &Context, replica: &LocalReplica, write: &ClientWrite) -> bool {
         self.coordinator.depends_on(cx.now, cx.peers, write, |node| {
-            let link = cx.peers.links().speaking_to(node, write.head.token.partition(), PROTOCOL_ORDER);
+            let link = cx.peers.links().link_with(Feature::Order, node, write.head.token.partition());
             if node == cx.config.node {
                 replica.memory.headroom().is_memory_full()
             } else {
@@ -165,5 +166,5 @@ pub(super) fn check_new_value(cx: &Context, keyspace: KeyspaceId, value: &[u8]) 
     if cx.topology.has_siblings(keyspace) {
         return Err(Refusal::Unsupported { what: "collections in a keyspace with siblings".to_owned() });
     }
-    cx.peers.check_members_speak(PROTOCOL_PROGRAMS, cx.topology, "collections")
+    cx.peers.check_members_have(Feature::Programs, cx.topology.current(), "collections")
 }

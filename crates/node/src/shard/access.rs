@@ -5,13 +5,14 @@ use std::time::Duration;
 use quorate_store::disk::DiskRoom;
 use quorate_store::{Changes, LostValue, MemoryLimits, Store};
 use quorate_types::{KeyspaceId, Mono, NodeId, Now, PartitionId, Timestamp};
-use quorate_wire::{GossipRow, RepairView};
+use quorate_wire::{GossipRow, PeerMessage, RepairView};
 
 use super::{Shard, Shared};
 use crate::counters::NodeCounters;
 use crate::cross_shard::{ActiveTopology, TopologyUpdate};
 use crate::effects::Effects;
-use crate::event::{Drain, LinkId};
+use crate::event::Drain;
+use crate::peers::protocol::Protocol;
 use crate::replica::headroom::Fullness;
 use crate::replica::log_waits::LogWait;
 use crate::status::{LimitsReached, Queue, ShardStatus};
@@ -55,7 +56,7 @@ impl Shard {
 
     /// Sets the protocol that `peer` spoke before this process started. It counts until a link to that peer is up.
     pub fn restore_protocol(&mut self, peer: NodeId, protocol: u16) {
-        self.shared.peers.restore_protocol(peer, protocol);
+        self.shared.peers.restore_protocol(peer, Protocol(protocol));
     }
 
     /// The nodes of other data centres that have not acknowledged writes which this shard has answered, each with a time that
@@ -160,9 +161,9 @@ impl Shard {
         ]
     }
 
-    /// The links that this shard has dialled to peers that speak `protocol`.
-    pub fn outbound_links(&self, protocol: u16) -> impl Iterator<Item = LinkId> {
-        self.shared.peers.links().asking(protocol)
+    /// Sends a message of the driver on the links that this shard has dialled, except to peers that can't decode it.
+    pub fn send_to_peers(&self, message: &PeerMessage, out: &mut Effects) {
+        self.shared.peers.links().send_outbound(message, out);
     }
 
     /// How full it was at the end of the last tick.

@@ -244,10 +244,9 @@ impl Shard {
         let Some(replaced) = cx.peers.add_link(now, cx.topology, link, peer, direction) else {
             return out.close.push(link);
         };
-        let protocol = direction.protocol();
-        self.replica.seals.send_latest(link, protocol, cx.out);
-        self.cluster.send_disk_report(cx, link, protocol, &peer);
-        self.requests.truncator().send_marks(cx, &self.replica, link, protocol);
+        self.replica.seals.send_latest(cx, link);
+        self.cluster.send_disk_report(cx, link, &peer);
+        self.requests.truncator().send_marks(cx, &self.replica, link);
         cx.peers.on_inbound(now, link, cx.out);
         self.watches.on_cluster_changed();
         for old in replaced {
@@ -407,7 +406,7 @@ impl Shard {
         let (cx, replica) = (&mut self.shared.context(now, out), &mut self.replica);
         match message {
             PeerMessage::Ping { number, wall_ms } => {
-                cx.peers.on_ping(now, link, (number, wall_ms), cx.out);
+                cx.peers.on_ping(now, link, number, wall_ms, cx.out);
                 replica.memory.report_room(cx, link);
             }
             PeerMessage::Writes(batch) => {

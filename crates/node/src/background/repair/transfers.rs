@@ -26,10 +26,10 @@ use quorate_antientropy::{AntiEntropy, PullScope, Pulled, Source};
 use quorate_membership::{Placement, Topology};
 use quorate_store::log::PartitionMark;
 use quorate_types::{BucketId, Mono, NodeId, PartitionId, Timestamp, crash_point, mutant};
-use quorate_wire::PROTOCOL_ORDER;
 
 use crate::context::Context;
 use crate::outcome::Outcome;
+use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::topology::ShardTopology;
 use crate::topology::inventories::{self, is_inventory, placed};
@@ -201,7 +201,7 @@ impl Transfers {
         }
         self.due = cx.now.mono + RETRY;
         let topology = cx.topology.current();
-        let older: Vec<NodeId> = cx.peers.links().all_older_than(PROTOCOL_ORDER).collect();
+        let older: Vec<NodeId> = cx.peers.links().peers_without(Feature::Order).collect();
         let (mut pulled, mut unlisted) = (Vec::new(), Vec::new());
         for (&bucket, transfer) in &mut self.buckets {
             // An older release has no inventories, so all keyspaces are pulled.

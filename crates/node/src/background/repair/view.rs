@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use quorate_antientropy::{BucketReport, RepairStatus};
 use quorate_membership::Placement;
 use quorate_types::{BucketId, KeyspaceId, NodeId, Now};
-use quorate_wire::{DifferingPartition, DifferingReplica, KeyspaceRepair, PROTOCOL_REPAIR, RepairView};
+use quorate_wire::{DifferingPartition, DifferingReplica, KeyspaceRepair, RepairView};
 
 use super::Repair;
 use crate::config::ShardConfig;
 use crate::peers::Peers;
+use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::replica::seals::dead_records;
 use crate::topology::ShardTopology;
@@ -59,8 +60,7 @@ fn leads(config: &ShardConfig, topology: &ShardTopology, peers: &Peers, bucket: 
     let (node, links) = (config.node, peers.links());
     let (topology, partition) = (topology.current(), bucket.partition);
     let replicas = topology.replicas(placed(topology, bucket));
-    let is_up =
-        |other: NodeId| other == node || links.speaking_to(other, partition, PROTOCOL_REPAIR).is_some();
+    let is_up = |other: NodeId| other == node || links.link_with(Feature::Repair, other, partition).is_some();
     replicas.iter().copied().find(|replica| is_up(*replica)) == Some(node)
 }
 

@@ -10,7 +10,7 @@ const EPOCH: LinkEpoch = LinkEpoch { generation: Generation(7), connection: 3 };
 
 fn link() -> Outbound<u32> {
     let peer = LinkPeer { node: NodeId(2), generation: Generation(1), shard: 0, shards: 1 };
-    Outbound::new(peer, EPOCH, PROTOCOL_MAX, 99)
+    Outbound::new(peer, EPOCH, Protocol(PROTOCOL_MAX), 99)
 }
 
 fn write(bytes: usize) -> ReplicaWrite {

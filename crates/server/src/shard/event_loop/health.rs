@@ -2,7 +2,7 @@
 
 use quorate_status::Reason;
 use quorate_types::Now;
-use quorate_wire::{LostKey, PROTOCOL_ORDER, PeerMessage};
+use quorate_wire::{LostKey, PeerMessage};
 
 use crate::connection_id::ConnectionId;
 use crate::disk::lost_values;
@@ -19,8 +19,7 @@ impl ShardLoop {
         let found = Reason::all().filter(|reason| reason.applies_to(&own));
         let names: Vec<String> = found.map(|reason| reason.name.to_owned()).collect();
         if !names.is_empty() {
-            let links = self.shard.outbound_links(PROTOCOL_ORDER);
-            self.effects.sends.extend(links.map(|link| (link, PeerMessage::Reasons(names.clone()))));
+            self.shard.send_to_peers(&PeerMessage::Reasons(names), &mut self.effects);
         }
     }
 
