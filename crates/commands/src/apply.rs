@@ -1,11 +1,13 @@
 //! Applies the commands of the native protocol to a key. Those of Redis clients arrive in this form too.
 
+mod bit_fields;
+pub(crate) mod decimals;
+
 use quorate_types::collection::{MARK, has_mark};
 use quorate_types::limits::VALUE_BYTES_MAX;
-use quorate_wire::{Command, CommandError, CommandResult, Condition, ExpiryRequest};
+use quorate_wire::{Command, CommandError, CommandResult, Condition, ExpiryCondition, ExpiryRequest};
 
 use crate::state::KeyState;
-use crate::{bits, expiry, numbers, strings};
 
 impl KeyState {
     fn run(&mut self, command: &Command) -> CommandResult {
@@ -68,22 +70,41 @@ impl KeyState {
                 Ok(self.write(None, ExpiryRequest::Never))
             }
             Command::Expire(expiry) if exists => Ok(self.write(self.value.clone(), expiry)),
-            Command::ExpireIf(expiry, condition) if exists && expiry::meets(self, expiry, condition) => {
+            Command::ExpireIf(expiry, condition) if exists && may_replace_expiry(self, expiry, condition) => {
                 Ok(self.write(self.value.clone(), expiry))
             }
             Command::Set { .. } | Command::Delete(_) | Command::Expire(_) | Command::ExpireIf(..) => {
                 Ok(CommandResult::Unmet)
             }
-            Command::Increment(by) => numbers::increment(self, by),
-            Command::IncrementFloat(ref by) => numbers::increment_float(self, by),
-            Command::Append(ref part) => strings::overwrite(self, self.bytes().len(), part).map(count),
+            Command::Increment(by) => decimals::increment(self, by),
+            Command::IncrementFloat(ref by) => decimals::increment_float(self, by),
+            Command::Append(ref part) => overwrite(self, self.bytes().len(), part).map(count),
             Command::SetRange(_, ref part) if part.is_empty() => Ok(count(self.bytes().len() as u64)),
-            Command::SetRange(offset, ref part) => strings::overwrite(self, offset as usize, part).map(count),
-            Command::GetBits(field) => bits::read(self.bytes(), field).map(CommandResult::Integer),
-            Command::SetBits(field, number, overflow) => bits::set(self, field, number, overflow),
-            Command::IncrementBits(field, by, overflow) => bits::increment(self, field, by, overflow),
+            Command::SetRange(offset, ref part) => overwrite(self, offset as usize, part).map(count),
+            Command::GetBits(field) => bit_fields::read(self.bytes(), field).map(CommandResult::Integer),
+            Command::SetBits(field, number, overflow) => bit_fields::set(self, field, number, overflow),
+            Command::IncrementBits(field, by, overflow) => bit_fields::increment(self, field, by, overflow),
         }
     }
+}
+
+/// Whether `expiry` may replace that of the key.
+fn may_replace_expiry(key: &KeyState, expiry: ExpiryRequest, condition: ExpiryCondition) -> bool {
+    let (old, new) = (key.expires_at_ms.unwrap_or(u64::MAX), key.at_ms(expiry).unwrap_or(u64::MAX));
+    match condition {
+        ExpiryCondition::Absent => key.expires_at_ms.is_none(),
+        ExpiryCondition::Exists => key.expires_at_ms.is_some(),
+        ExpiryCondition::Later => new > old,
+        ExpiryCondition::Earlier => new < old,
+        ExpiryCondition::ExistsAndEarlier => key.expires_at_ms.is_some() && new < old,
+    }
+}
+
+/// Writes `part` at `offset`, and returns the new length of the value.
+fn overwrite(key: &mut KeyState, offset: usize, part: &[u8]) -> Result<u64, CommandError> {
+    let end = offset.saturating_add(part.len());
+    key.edit(end, |value| value[offset..end].copy_from_slice(part))?;
+    Ok(key.bytes().len() as u64)
 }
 
 fn needs_string(command: &Command) -> bool {

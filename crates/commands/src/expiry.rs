@@ -4,7 +4,6 @@ use quorate_wire::{Command, ExpiryCondition, ExpiryRequest, Reply};
 
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::spec::Spec;
-use crate::state::KeyState;
 use crate::statement::{Context, Parse, Parsed, Part, Statement, count};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
@@ -82,18 +81,6 @@ fn expire_condition(args: &Args<'_>) -> Result<Option<ExpiryCondition>, String> 
         [_, true, _, true] => Ok(Some(ExpiryCondition::ExistsAndEarlier)),
         [_, _, _, true] => Ok(Some(ExpiryCondition::Earlier)),
         [_, exists, ..] => Ok(exists.then_some(ExpiryCondition::Exists)),
-    }
-}
-
-/// Whether `expiry` may replace that of the key.
-pub(crate) fn meets(key: &KeyState, expiry: ExpiryRequest, condition: ExpiryCondition) -> bool {
-    let (old, new) = (key.expires_at_ms.unwrap_or(u64::MAX), key.at_ms(expiry).unwrap_or(u64::MAX));
-    match condition {
-        ExpiryCondition::Absent => key.expires_at_ms.is_none(),
-        ExpiryCondition::Exists => key.expires_at_ms.is_some(),
-        ExpiryCondition::Later => new > old,
-        ExpiryCondition::Earlier => new < old,
-        ExpiryCondition::ExistsAndEarlier => key.expires_at_ms.is_some() && new < old,
     }
 }
 

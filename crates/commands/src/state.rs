@@ -7,7 +7,8 @@ use quorate_types::Version;
 use quorate_types::collection::{Builder, Collection, Kind, has_mark};
 use quorate_wire::{CommandError, CommandResult, Condition, ExpiryRequest};
 
-use crate::strings::WRONG_TYPE;
+/// The reply to a command on a key of another type.
+pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
 /// A key while commands run on it.
 #[derive(Clone, Debug, Default)]

@@ -10,8 +10,7 @@ use quorate_wire::{
 
 use crate::apply::is_unconditional;
 use crate::args::Args;
-use crate::state::KeyState;
-use crate::strings::WRONG_TYPE;
+use crate::state::{KeyState, WRONG_TYPE};
 
 /// Parses arguments whose number the command's row allows. An error is the text of the reply.
 pub type Parse = fn(&Args<'_>, Context) -> Result<Statement, String>;

@@ -7,7 +7,6 @@ use quorate_wire::{Command, CommandError, Condition, ExpiryRequest, Reply};
 use crate::args::{Args, SYNTAX_ERROR, wrong_arity};
 use crate::expiry::{EXPIRIES, MILLISECONDS, SECONDS, expiry_option, ttl};
 use crate::spec::Spec;
-use crate::state::KeyState;
 use crate::statement::{Context, Parse, Parsed, Part, Statement, count, error_text, first};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
@@ -60,9 +59,6 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "SUBSTR key start end"
         "Returns a part of the value of a key: the old name of GETRANGE.";
 };
-
-/// The reply to a command on a key of another type.
-pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
 /// Argument `at` as a string to write, which must not look like a collection.
 #[inline]
@@ -188,11 +184,4 @@ fn append(args: &Args<'_>, _: Context) -> Parsed {
 fn set_range(args: &Args<'_>, _: Context) -> Parsed {
     let offset @ 0.. = args.number(2)? else { return Err("ERR offset is out of range".into()) };
     Ok(Statement::atomic([Command::SetRange(offset.try_into().unwrap_or(u32::MAX), args.bytes(3))], first))
-}
-
-/// Writes `part` at `offset`, and returns the new length of the value.
-pub(crate) fn overwrite(key: &mut KeyState, offset: usize, part: &[u8]) -> Result<u64, CommandError> {
-    let end = offset.saturating_add(part.len());
-    key.edit(end, |value| value[offset..end].copy_from_slice(part))?;
-    Ok(key.bytes().len() as u64)
 }

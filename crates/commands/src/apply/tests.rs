@@ -109,7 +109,7 @@ fn fractions_are_added_exactly_to_17_places() {
         ("9223372036854775807", "1.", "9223372036854775808"),
         ("1e22", "1", "10000000000000000000000"),
     ] {
-        assert_eq!(numbers::sum(a.as_bytes(), b.as_bytes()).as_deref(), Ok(sum));
+        assert_eq!(decimals::sum(a.as_bytes(), b.as_bytes()).as_deref(), Ok(sum));
     }
 }
 

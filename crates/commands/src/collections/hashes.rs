@@ -8,8 +8,8 @@ use super::{
     Members, Outcome, find, length, may_fit, member, presence, random, read, removal, remove_members,
     reply_for_each, scan, value, with_value, write,
 };
+use crate::apply::decimals;
 use crate::args::{Args, integer, wrong_arity};
-use crate::numbers;
 use crate::spec::Spec;
 use crate::state::KeyState;
 use crate::statement::{Parse, error_text};
@@ -134,12 +134,12 @@ fn increment(args: &Args<'_>, key: &mut KeyState) -> Outcome {
 }
 
 fn increment_float(args: &Args<'_>, key: &mut KeyState) -> Outcome {
-    let (by, _) = numbers::parse(args.at(3)).ok_or_else(|| error_text(CommandError::NotAFloat))?;
+    let (by, _) = decimals::parse(args.at(3)).ok_or_else(|| error_text(CommandError::NotAFloat))?;
     if by.is_infinite() {
         return Err("ERR value is NaN or Infinity".into());
     }
     let old = field(args, key)?.map_or(&b"0"[..], |field| field.value);
-    let sum = numbers::sum(old, args.at(3)).map_err(|error| match error {
+    let sum = decimals::sum(old, args.at(3)).map_err(|error| match error {
         CommandError::NotAFloat => "ERR hash value is not a float".into(),
         other => error_text(other),
     })?;
