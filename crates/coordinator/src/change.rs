@@ -187,9 +187,11 @@ impl Changes {
         act(rounds, &mut Step { context, live, phases: &mut self.phases, slot });
         rounds.count_value(context.load());
         if rounds.is_over() {
-            if let Ok(entry) = self.slots.find_entry(rounds.token.0, |entry| entry.1 == slot) {
-                entry.remove();
-            }
+            assert!(!rounds.has_phase(), "a phase outlives the requests of its key");
+            self.slots
+                .find_entry(rounds.token.0, |entry| entry.1 == slot)
+                .expect("all rounds are indexed")
+                .remove();
             self.rounds.end(slot);
         }
     }

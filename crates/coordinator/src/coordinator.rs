@@ -412,7 +412,7 @@ impl Coordinator {
         match slot.kind() {
             Some(Kind::Write) => self.writes.on_write_result(&mut context, from, slot, result),
             Some(Kind::Read) => self.reads.on_repair_result(&mut context, from, slot, &result),
-            Some(Kind::Delegation) => self.delegations.on_stored(&mut context, (from, slot), result),
+            Some(Kind::Delegation) => self.delegations.on_stored(&mut context, from, slot, result),
             _ => context.counters().answers_stale += 1,
         }
     }
@@ -444,7 +444,7 @@ impl Coordinator {
                 );
             }
             Some(Kind::Delegation) => {
-                self.delegations.on_read_reply(&mut context, live, (reply.from, slot), reply.result);
+                self.delegations.on_read_reply(&mut context, live, reply.from, slot, reply.result);
             }
             Some(Kind::Query) => self.queries.on_reply(&mut context, reply),
             _ => context.counters().answers_stale += 1,

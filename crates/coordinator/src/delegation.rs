@@ -28,7 +28,7 @@ use quorate_wire::{
 use crate::client_change::{ChangeKind, ClientChange};
 use crate::context::Context;
 use crate::effect::{ChangeEffect, Effect, IfBehind};
-use crate::head::Head;
+use crate::head::{Head, Owner};
 use crate::load::Charge;
 use crate::plan::{Operation, Plan, admit, choose_replicas, plan_round};
 use crate::replicas::ReplicaMask;
@@ -72,6 +72,7 @@ impl Delegations {
         change: ClientChange,
         plan: &Plan,
     ) {
+        assert!(matches!(change.head.owner, Owner::Client(_)), "a change is delegated twice");
         if let Err(why) = admit(context, change.head.deadline, change.bytes()) {
             return context.refuse(change.head.owner, why);
         }
@@ -87,7 +88,8 @@ impl Delegations {
         &mut self,
         context: &mut Context,
         live: &dyn Liveness,
-        (from, slot): (NodeId, Slot),
+        from: NodeId,
+        slot: Slot,
         result: ReadResult,
     ) {
         self.step(context, live, slot, |task, context| {
@@ -103,16 +105,11 @@ impl Delegations {
             {
                 *newest = Some(newest.take().map_or_else(|| record.clone(), |older| older.merged(record)));
             }
-            task.on_local_result(context, (from, slot), held.map(drop));
+            task.on_local_result(context, from, slot, held.map(drop));
         });
     }
 
-    pub(crate) fn on_stored(
-        &mut self,
-        context: &mut Context,
-        (from, slot): (NodeId, Slot),
-        result: WriteResult,
-    ) {
+    pub(crate) fn on_stored(&mut self, context: &mut Context, from: NodeId, slot: Slot, result: WriteResult) {
         let result = match result {
             WriteResult::Acked => Ok(()),
             WriteResult::Refused(why) => Err(why),
@@ -121,7 +118,7 @@ impl Delegations {
         let Some(task) = self.get_mut(slot).filter(|task| matches!(task.phase, Phase::Storing(_))) else {
             return;
         };
-        task.on_local_result(context, (from, slot), result);
+        task.on_local_result(context, from, slot, result);
         if task.is_done_locally(context) {
             task.answer_decision(context);
             self.end(slot);
@@ -224,7 +221,8 @@ impl Task {
     fn on_local_result(
         &mut self,
         context: &mut Context,
-        (from, slot): (NodeId, Slot),
+        from: NodeId,
+        slot: Slot,
         result: Result<(), Refusal>,
     ) {
         let Some(member) = self.tracker.receive(context, from) else { return };

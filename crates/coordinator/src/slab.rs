@@ -110,6 +110,7 @@ impl<T> Slab<T> {
             prefetch(&self.entries[next as usize]);
         }
         let entry = &mut self.entries[index];
+        assert!(entry.value.is_none(), "a slot is handed out while it is in use");
         (Slot::new(entry.generation, self.kind, index), entry.value.get_or_insert_with(make))
     }
 

@@ -223,6 +223,7 @@ impl Tracker {
 
     /// `member` has answered, with `version` as its newest. A second answer replaces the first.
     pub(crate) fn on_answer(&mut self, context: &Context, member: u8, version: Option<Version>) {
+        assert!(!self.waiting.contains(member), "an answer counts without having been received");
         let elapsed_us = context.elapsed_us(self.started);
         self.answered.insert(member);
         self.timings.record(member, elapsed_us);
@@ -243,6 +244,12 @@ impl Tracker {
     }
 
     pub(crate) fn on_hint(&mut self, member: u8) {
+        assert!(!self.hinted.contains(member), "a replica gets two hints for one write");
+        // What a stand-in has acknowledged, the replica still lacks.
+        assert!(
+            !self.answered.without(self.quorum.stand_ins).contains(member),
+            "a replica that has the write gets a hint"
+        );
         self.hinted.insert(member);
         let owner = self.owner(member);
         if let Some(receipt) = &mut self.receipt {
@@ -298,6 +305,7 @@ impl Tracker {
         if !has_ended {
             return Some(ReplicaMask::NONE);
         }
+        // Each replica that is asked again answers whether it is complete or not, so only all of them together count.
         self.quorum.require_all();
         self.refusals.retain(|(_, reason)| *reason != Refusal::CatchingUp);
         self.behind = ReplicaMask::NONE;

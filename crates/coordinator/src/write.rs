@@ -141,6 +141,7 @@ impl Writes {
         let Some(task) = self.tasks.get_mut(slot).filter(|task| task.is_in_round()) else { return };
         task.end_round();
         if end == RoundEnd::Undecided {
+            // The round has given the request back without an answer.
             context.load().add_request(&mut task.charge, 0);
         }
         match end {
@@ -246,6 +247,7 @@ impl Writes {
         if task.becomes_outdated(context.now.mono) {
             context.wake(context.now.mono + task.tracker.topology_delay(context), slot);
         }
+        // A write that will be sent again has no outcome yet, and must leave no hints for the version that it may give up.
         if task.is_stamping() || task.is_paused() || task.is_in_round() {
             return;
         }
@@ -255,8 +257,10 @@ impl Writes {
         }
         let Some(task) = self.tasks.get_mut(slot).filter(|task| task.is_over()) else { return };
         mutant!(PendingLeaks if task.head.deadline <= context.now.mono => return);
+        task.assert_no_replica_is_forgotten();
         context.load().end(&mut task.charge);
-        self.straggling -= usize::from(task.straggles());
+        self.straggling =
+            self.straggling.checked_sub(task.straggles().into()).expect("each straggler is counted");
         self.tasks.end(slot);
     }
 

@@ -68,6 +68,11 @@ impl Clock {
     pub(crate) fn issue(&mut self, now: Now) -> Result<Timestamp, HlcExhausted> {
         self.used = Some(now.mono);
         let issued = self.hlc.issue(now.wall_ms);
+        // A restart begins at the durable ceiling, and would issue a timestamp above it again.
+        assert!(
+            issued.iter().all(|stamp| *stamp < self.durable),
+            "a timestamp is issued above the durable ceiling"
+        );
         self.wanted |= issued.is_err();
         issued
     }

@@ -60,6 +60,7 @@ impl Forwards {
         let Some((&first_number, passed_on)) = latest.filter(|(_, it)| number <= it.last_number) else {
             return;
         };
+        assert!(passed_on.unanswered.min(passed_on.missing) > 0, "a forward waits after its acknowledgement");
         passed_on.unanswered -= 1;
         passed_on.missing -= usize::from(matches!(result, WriteResult::Acked));
         if passed_on.missing.min(passed_on.unanswered) == 0 {
@@ -137,6 +138,10 @@ impl Forwarder<'_> {
 
     fn send(&mut self, cx: &mut Context, to: NodeId, write: KeyedRecord, purpose: Purpose) {
         let Forwards { in_flight, last_number, bytes, .. } = &mut *self.forwards;
+        assert!(
+            purpose != Purpose::Forward || cx.topology.is_remote(to),
+            "a write is forwarded within its data centre"
+        );
         if !cx.peers.is_alive(to) {
             return self.keep_hint(cx, to, write);
         }

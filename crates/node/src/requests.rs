@@ -327,6 +327,11 @@ impl Requests {
     }
 
     pub(crate) fn on_new_epoch(&mut self, cx: &Context) {
+        // They would be sent with the tag of the new topology, to the replicas of the old one.
+        assert!(
+            !self.has_effects() && self.direct.is_idle(),
+            "requests of the old topology are not sent yet"
+        );
         self.make_direct_reads_tasks(cx, None);
         self.coordinator.on_topology(cx.now, cx.peers, cx.topology.current(), &mut self.effects);
         self.truncations.count(cx.topology.current());
@@ -340,6 +345,15 @@ impl Requests {
             self.siblings.next_timer(),
             self.stamps.next_timer(),
         ])
+    }
+
+    /// Checks that nothing waits for the end of a tick. No timer would continue it.
+    pub(crate) fn assert_tick_is_done(&self) {
+        assert!(!self.has_effects(), "effects of the coordinator are left after a tick");
+        assert!(
+            self.direct.is_idle() && self.arrived_changes.is_empty(),
+            "requests are not started after a tick"
+        );
     }
 
     /// Whether no request is in flight.

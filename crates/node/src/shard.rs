@@ -217,10 +217,22 @@ impl Shard {
     /// Ends a tick: runs timers that are due and sends everything batched.
     pub fn end_tick(&mut self, now: Now, out: &mut Effects) {
         let now = self.shared.observe_time(now);
+        self.catch_up(now, out);
+        self.advance_requests(now, out);
+        self.advance_topology(now, out);
+        self.read_and_watch(now, out);
+        self.flush(now, out);
+        self.requests.assert_tick_is_done();
+        assert!(!self.replica.reads.has_queued(), "local reads are left after a tick");
+    }
+
+    /// Handles what has become due without an event. This comes first, because it may start and end requests.
+    fn catch_up(&mut self, now: Now, out: &mut Effects) {
         if now.mono >= self.housekeeping_due {
             self.housekeeping_due = now.mono + self.shared.config.liveness.ping_every / 2;
             self.run_periodic(now, out);
         }
+        // The driver takes a checkpoint between two ticks, and no event reports that.
         if self.replica.awaits_checkpoint() {
             self.apply_durable(now, out);
         }
@@ -229,21 +241,38 @@ impl Shard {
                 self.handle(now, event, out);
             }
         }
+        // After the housekeeping, which finds the silent peers. Requests then stop waiting for those in this tick.
         self.on_liveness_changes(now, out);
+    }
+
+    fn advance_requests(&mut self, now: Now, out: &mut Effects) {
+        // The changes of a tick start together, so that their records are prefetched together.
         self.requests.start_arrived_changes(&mut self.shared.context(now, out), &mut self.replica);
+        // Deadlines come after all events, so that an answer which has arrived in this tick still counts.
         self.requests.on_tick(&self.shared.context(now, out));
         self.dispatch_effects(now, out);
+        // The answers of this tick are counted by the topology under which they came, so this precedes the next one.
         self.requests.truncator().poll(&mut self.shared.context(now, out), &mut self.replica);
         self.replica.marks.sweep(&mut self.replica.storage, now);
+    }
+
+    /// Applies the topology that the agreement has decided. The jobs come later, so that they plan by the new one.
+    fn advance_topology(&mut self, now: Now, out: &mut Effects) {
         let decided = self.cluster.poll(&mut self.shared.context(now, out), &self.replica);
         self.dispatch_outcomes(now, out);
         if let Some(active) = decided {
             out.topology_updates.push(TopologyUpdate::Active(active.clone()));
             self.apply_topology(now, &active, out);
         }
+    }
+
+    /// Answers the reads of the tick. They come after its writes were applied, so that they return the newest records.
+    fn read_and_watch(&mut self, now: Now, out: &mut Effects) {
         self.poll_jobs(now, Schedule::BeforeReads, out);
+        // Before the watches are served, so that a key which changed in this tick becomes an event in it too.
         self.replica.report_changes(&mut self.shared.context(now, out));
         self.dispatch_effects(now, out);
+        // These writes start here, and `answer_reads` carries out their effects.
         self.requests.issue_unanswered_dots(&mut self.shared.context(now, out), &mut self.replica);
         self.answer_reads(now, out);
         self.serve_watches(now, out);
@@ -251,14 +280,25 @@ impl Shard {
         if !self.replica.store().is_loading() {
             self.poll_jobs(now, Schedule::WhenLoaded, out);
         }
-        let cx = &mut self.shared.context(now, out);
-        self.cluster.report_progress(cx, &self.replica, &self.jobs.surplus_buckets);
-        self.requests.reserve_stamps(cx, &mut self.replica);
+        // After all jobs, whose progress it reports.
+        self.cluster.report_progress(
+            &mut self.shared.context(now, out),
+            &self.replica,
+            &self.jobs.surplus_buckets,
+        );
+    }
+
+    /// Hands over what the steps before have gathered.
+    fn flush(&mut self, now: Now, out: &mut Effects) {
+        // After all that may park a write, so that its ceiling is logged in this tick.
+        self.requests.reserve_stamps(&mut self.shared.context(now, out), &mut self.replica);
         // That may have refused writes which the coordinator answers.
         self.answer_reads(now, out);
         let cx = &mut self.shared.context(now, out);
         self.replica.seals.flush_latest(cx);
+        // After all that may send or apply a write, so that each link gets one batch and one acknowledgement per tick.
         cx.peers.flush(now, self.replica.backlog.credit_bytes(cx.config), cx.out);
+        // After the reads, because it starts the reads from disk that they have asked for.
         self.replica.memory.maintain_store(cx, &mut self.replica.storage);
         self.replica.storage.measure_log_wait(now.mono);
         cx.report.flush_spans(cx.out);

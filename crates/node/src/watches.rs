@@ -80,7 +80,8 @@ impl Shared {
         &mut self,
         cx: &mut Context,
         replica: &LocalReplica,
-        (watch, keyspace): (u32, KeyspaceId),
+        watch: u32,
+        keyspace: KeyspaceId,
         call: impl FnOnce(&mut WatchContext) -> T,
     ) -> T {
         let (config, mut effects) = (cx.config, std::mem::take(&mut self.effects));
@@ -225,7 +226,7 @@ impl Watches {
         };
         let watch = self
             .shared
-            .call(cx, replica, (number, query.keyspace), |cx| Watch::new(cx, query.clone(), start))?;
+            .call(cx, replica, number, query.keyspace, |cx| Watch::new(cx, query.clone(), start))?;
         *self.shared.load.count_of(&query.filter) += 1;
         self.shared.filter_bytes += query.filter.bytes().len();
         self.served.insert(number, Box::new(Served::new(*id, watch)));
@@ -242,7 +243,9 @@ impl Watches {
         self.timers.remove(&(served.timer, number));
         *self.shared.load.count_of(&served.watch.query().filter) -= 1;
         self.shared.filter_bytes -= served.watch.query().filter.bytes().len();
-        self.shared.load.bytes -= served.bytes;
+        self.shared.load.bytes =
+            self.shared.load.bytes.checked_sub(served.bytes).expect("each watch is counted");
+        assert!(self.by_id.len() == self.served.len(), "a watch has no id, or two");
         served.refuse(cx, why);
     }
 
@@ -365,11 +368,11 @@ impl Watches {
             cx.counters.watches_expired += 1;
             return Err(Refusal::DeadlinePassed);
         }
-        let name = (number, served.watch.query().keyspace);
+        let keyspace = served.watch.query().keyspace;
         // A response makes room for further reads.
         loop {
             let demand = served.demand();
-            self.shared.call(cx, replica, name, |cx| served.watch.poll(cx, demand))?;
+            self.shared.call(cx, replica, number, keyspace, |cx| served.watch.poll(cx, demand))?;
             if !served.is_answer_due(cx.now.mono) {
                 break;
             }
@@ -400,7 +403,7 @@ impl Watches {
     ) -> Option<T> {
         let watch = &mut self.served.get_mut(&number)?.watch;
         self.to_poll.insert(number);
-        Some(self.shared.call(cx, replica, (number, watch.query().keyspace), |cx| call(watch, cx)))
+        Some(self.shared.call(cx, replica, number, watch.query().keyspace, |cx| call(watch, cx)))
     }
 
     fn numbers(&self) -> Vec<u32> {

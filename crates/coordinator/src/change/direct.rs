@@ -67,6 +67,8 @@ impl DirectChanges {
         change: ClientChange,
         copy: &OnlyCopy,
     ) -> Option<(ReadHandle, Proposal)> {
+        // Only a round can find out what became of an earlier attempt.
+        assert!(change.is_new(), "a change that was sent before skips its round");
         let Head { owner, keyspace, token, deadline, .. } = change.head;
         if let Err(why) = admit(context, deadline, change.bytes()) {
             context.refuse(owner, why);

@@ -61,6 +61,7 @@ impl Draft {
     pub(super) fn new(context: &mut Context, newest: &Promise, batch: &mut [Waiter], seed: u64) -> Draft {
         let (record, wall_ms, config) =
             (newest.held.record.as_ref(), context.now.wall_ms, &context.shared.config);
+        assert!(batch.len() <= u32::BITS as usize, "a round has more requests than its masks have bits");
         let chain = current_chain(newest);
         let repeatable =
             Timestamp::from_parts(wall_ms.saturating_sub(config.repeat_within.as_millis() as u64), 0);
@@ -236,6 +237,7 @@ impl Draft {
         before: Option<Record>,
         batch: &mut [Waiter],
     ) -> ChainedRecord {
+        assert!(batch.len() == self.requests, "a round proposes for other requests than it has run");
         let mut current = self.base;
         for (index, waiter) in batch.iter_mut().enumerate() {
             let Some(changed) = &mut waiter.result else { continue };

@@ -89,6 +89,8 @@ pub(super) struct Rounds {
     holders: ReplicaMask,
     /// The highest version that a replica reported.
     above: Option<Version>,
+    /// The last ballot with which a record was proposed.
+    proposed: Option<Version>,
     /// Rounds that failed in a row, and the last refusal.
     failures: (u32, Option<Refusal>),
     /// Whether any round has failed, which suggests that other nodes change the key too.
@@ -116,6 +118,7 @@ impl Rounds {
             waiting_draft: None,
             holders: ReplicaMask::NONE,
             above: None,
+            proposed: None,
             failures: (0, None),
             is_contended: false,
             charge: Charge::default(),
@@ -128,6 +131,10 @@ impl Rounds {
 
     pub(super) fn is_over(&self) -> bool {
         self.batch.is_empty() && self.queue.is_empty()
+    }
+
+    pub(super) fn has_phase(&self) -> bool {
+        self.handle.is_some()
     }
 
     fn value_bytes(&self) -> usize {
@@ -246,8 +253,10 @@ impl Rounds {
     }
 
     pub(super) fn on_stamp(&mut self, step: &mut Step, stamp: Result<Version, Refusal>) {
+        assert!(self.phase == Phase::Stamping, "a ballot arrives in the phase {:?}", self.phase);
         match stamp {
             Ok(ballot) => {
+                assert!(Some(ballot) > self.above, "a ballot is not above what the replicas have reported");
                 step.context.counters().change_rounds += 1;
                 self.above = self.above.max(Some(ballot));
                 match self.combining_replica(step) {
@@ -263,10 +272,18 @@ impl Rounds {
     }
 
     fn propose(&mut self, step: &mut Step, ballot: Version, accept: Option<ChainedRecord>) {
+        if accept.is_some() {
+            self.use_ballot(ballot);
+        }
         let phase = if accept.is_some() { Phase::Accepting } else { Phase::Preparing(ballot) };
         let handle = self.ask(step, phase, self.plan.alive, self.silence_max(step));
         self.send(step, self.plan.alive, handle, ballot, accept.as_ref());
         self.newest.held = accept.unwrap_or_default();
+    }
+
+    /// A record is about to be proposed with `ballot`. A second one could give two replicas different values of one version.
+    fn use_ballot(&mut self, ballot: Version) {
+        assert!(self.proposed.replace(ballot) < Some(ballot), "a ballot has two proposals");
     }
 
     fn send(
@@ -381,6 +398,7 @@ impl Rounds {
             Phase::PreparingLocally(ballot) => self.proceed_locally(step, ballot),
             Phase::Combined(ballot) => self.proceed_combined(step, ballot),
             Phase::Reading if self.plan.quorum.is_met_by(self.holders) => self.judge(step),
+            // The copies differ, so only a round can make sure that a majority holds what the answer rests on.
             Phase::Reading if self.tracker.is_met() && self.tracker.waiting.is_empty() => self.stamp(step),
             Phase::Preparing(ballot) if self.tracker.is_met() => self.accept(step, ballot),
             Phase::Confirming(ballot) if self.tracker.is_met() => {
@@ -424,6 +442,10 @@ impl Rounds {
 
     /// A majority holds one record: answers if no request would write.
     fn judge(&mut self, step: &mut Step) {
+        assert!(
+            self.plan.quorum.is_met_by(self.holders),
+            "a condition is judged on the record of a minority"
+        );
         let seed = step.context.now.mono.0 ^ self.batch[0].change.head.owner.number().rotate_left(32);
         let Some(draft) = self.draft(step, seed) else { return };
         if draft.writes() {
@@ -433,6 +455,7 @@ impl Rounds {
     }
 
     fn accept(&mut self, step: &mut Step, ballot: Version) {
+        assert!(self.tracker.is_met(), "a round runs its commands without the promises of a majority");
         // Its forward could have reached a voter just before the promise, so the round treats it as a put that a minority has.
         for record in self.batch.iter().filter_map(Waiter::far_write).cloned().collect::<Vec<_>>() {
             let held = ChainedRecord { record: Some(record), chain: None };
@@ -459,6 +482,7 @@ impl Rounds {
             self.waiting_draft = has_programs.then(|| Box::new(draft));
             return self.wait(step, self.round_max(step) / 2);
         };
+        // A put that only a minority sent may be older than one that a replica acknowledged after its promise.
         if is_confirmed {
             return self.propose(step, ballot, Some(proposed));
         }
@@ -492,6 +516,11 @@ impl Rounds {
     }
 
     fn succeed(&mut self, step: &mut Step) {
+        assert!(
+            matches!(self.phase, Phase::Reading | Phase::Accepting) && self.tracker.is_met(),
+            "a change succeeds in the phase {:?}, with a record that no majority holds",
+            self.phase
+        );
         for waiter in &mut self.batch {
             waiter.succeed(step.context, &self.tracker, self.newest.held.record.as_ref());
         }

@@ -99,6 +99,7 @@ impl Waiter {
 
     /// Its only proposal was refused by every replica that got it, so it is certainly not applied.
     pub(super) fn forget_proposal(&mut self) {
+        assert!(self.attempts.is_empty(), "a change counts as not applied although it had earlier proposals");
         (self.id, self.proposed) = (None, None);
     }
 

@@ -62,6 +62,10 @@ impl ReadTask {
     /// Writes the newest record to the replicas in `behind`.
     pub(super) fn repair(&mut self, context: &mut Context, slot: Slot, behind: ReplicaMask) {
         let Some(winner) = self.merged.winner() else { return };
+        assert!(
+            behind.and(self.repairs.holders).is_empty(),
+            "a replica counts as a holder before its repair"
+        );
         let time_left_ms = context.time_left_ms(self.head.deadline);
         for member in behind.iter() {
             let (to, handle) = (self.tracker.node(member), WriteHandle::from(slot));

@@ -282,6 +282,7 @@ impl ReadTask {
         }
         mutant!(ChangedReadAsIs if self.is_of_change() => self.policy = ReadRepairPolicy::Off);
         match self.policy {
+            // A plain repair would copy the record without its chain, and a later round could then apply its change again.
             ReadRepairPolicy::Blocking if !behind.is_empty() && self.is_of_change() => {
                 self.continue_as_change(context);
             }
@@ -440,6 +441,11 @@ impl ReadTask {
 
     /// Answers with the newest record, whose expiry is judged now. A watch gets it as it is stored.
     pub(super) fn answer(&mut self, context: &mut Context, newest: Option<Record>) {
+        assert!(self.tracker.is_met(), "a read is answered below its level");
+        assert!(
+            self.phase != Phase::Repairing || self.tracker.quorum.is_met_by(self.repairs.holders),
+            "a read is answered before enough replicas hold its record"
+        );
         context.counters().reads_answered += 1;
         if self.reporters.is_some()
             && let Some(record) = newest

@@ -119,6 +119,20 @@ impl WriteTask {
         self.is_answered() && self.tracker.waiting.is_empty()
     }
 
+    /// Checks, at its end, that no replica which lacks a write that may exist was forgotten.
+    #[inline]
+    pub(super) fn assert_no_replica_is_forgotten(&self) {
+        let Tracker { quorum, answered, hinted, refusals, .. } = &self.tracker;
+        let has_refused = |member| {
+            refusals.iter().any(|(node, why)| *node == self.tracker.node(member) && is_unhinted(why))
+        };
+        let others = quorum.counted().without(answered.or(*hinted));
+        assert!(
+            others.is_empty() || !self.hinted_handoff || !self.may_exist() || others.iter().all(has_refused),
+            "a replica has neither a write that may exist nor a hint for it"
+        );
+    }
+
     /// How the write continues, if replicas refused its version and the client still waits for them.
     #[inline]
     pub(super) fn next(&mut self, now: Mono) -> Option<Next> {
@@ -157,7 +171,7 @@ impl WriteTask {
 
     /// Waits for a timestamp. Returns the version that it must exceed.
     pub(super) fn begin_stamping(&mut self) -> Version {
-        self.phase = Phase::Stamping;
+        self.wait_in(Phase::Stamping);
         self.newest_reported()
     }
 
@@ -167,17 +181,23 @@ impl WriteTask {
 
     /// Acknowledges a retry: with the replicas that have something newer, it has reached its level.
     pub(super) fn supersede(&mut self, context: &mut Context) {
+        assert!(self.chosen.is_retry(), "a first attempt is acknowledged as superseded");
         let witnesses = self.conflict.take().map_or(ReplicaMask::NONE, |conflict| conflict.witnesses());
         self.tracker.answered = self.tracker.answered.or(witnesses);
         self.tracker.mark_superseded(context);
     }
 
     pub(super) fn pause(&mut self) {
-        self.phase = Phase::Paused;
+        self.wait_in(Phase::Paused);
     }
 
     pub(super) fn begin_round(&mut self) {
-        self.phase = Phase::InRound;
+        self.wait_in(Phase::InRound);
+    }
+
+    fn wait_in(&mut self, phase: Phase) {
+        assert!(self.phase == Phase::Open, "a write goes from {:?} to {phase:?}", self.phase);
+        self.phase = phase;
     }
 
     pub(super) fn is_in_round(&self) -> bool {
@@ -244,6 +264,9 @@ impl WriteTask {
 
     /// The same write with a new timestamp. The old one may still be read from a replica.
     pub(super) fn restamped(mut self, stamp: Version) -> WriteTask {
+        // Its first attempt may have been read and overwritten. With a new version it would take effect twice.
+        assert!(!self.chosen.is_retry(), "a retry gets a new version");
+        assert!(stamp > self.stamp, "the new version of a write is not above its old one");
         let record = &mut self.record;
         if let Some(mut siblings) = record.view().siblings() {
             siblings.values.iter_mut().for_each(|sibling| sibling.version = stamp);
@@ -398,6 +421,7 @@ impl WriteTask {
 
     pub(super) fn hint(&mut self, context: &mut Context) {
         mutant!(NoHintForDelete if self.record.value.is_none() => return);
+        assert!(self.may_exist(), "a write that exists nowhere leaves hints");
         for member in self.missed.without(self.tracker.hinted).iter() {
             let target = self.tracker.owner(member);
             if !self.hinted_handoff && !context.shared.is_remote(target) {
@@ -426,7 +450,13 @@ impl WriteTask {
         let outcome = self.outcome();
         match outcome {
             WriteOutcome::Written { .. } => context.counters().writes_written += 1,
-            WriteOutcome::Rejected { .. } => context.counters().writes_rejected += 1,
+            WriteOutcome::Rejected { .. } => {
+                assert!(
+                    self.tracker.answered.or(self.tracker.hinted).is_empty(),
+                    "a rejected write was acknowledged or hinted"
+                );
+                context.counters().writes_rejected += 1;
+            }
             _ => {
                 context.counters().writes_indeterminate += 1;
                 self.tracker.on_failure(context);
@@ -485,6 +515,11 @@ impl WriteTask {
             None => WriteOutcome::Indeterminate { acked, required, version: Some(version), expires_at_ms },
         }
     }
+}
+
+/// Whether a replica gets no hint after this refusal.
+fn is_unhinted(refusal: &Refusal) -> bool {
+    is_final(refusal) || matches!(refusal, Refusal::Superseded { .. } | Refusal::ClockBehind { .. })
 }
 
 /// Whether a hint would be refused too, and would hold up those behind it. A replica that has room again gets the key by repair.

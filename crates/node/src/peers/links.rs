@@ -60,7 +60,7 @@ impl Links {
             self.outbound.push(None);
         }
         self.outbound[slot] = Some((link, Outbound::new(peer, epoch, protocol, tag)));
-        self.slots.insert(link, slot);
+        assert!(self.slots.insert(link, slot).is_none(), "{link:?} comes up twice");
         let route = self.route_of(peer.node);
         route.links.resize_with(usize::from(peer.shards), || None);
         route.links[usize::from(peer.shard)] = Some(Link { link, slot });
@@ -99,7 +99,8 @@ impl Links {
 
     /// An inbound link is up.
     pub(crate) fn up_inbound(&mut self, link: LinkId, peer: NodeId, protocol: Protocol) {
-        self.inbound.insert(link, Inbound::new(peer, protocol));
+        // A second state would forget which batches were executed.
+        assert!(self.inbound.insert(link, Inbound::new(peer, protocol)).is_none(), "{link:?} comes up twice");
     }
 
     /// `peer` spoke `protocol` on its last link before this process started.

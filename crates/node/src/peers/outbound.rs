@@ -186,6 +186,8 @@ impl<W: Copy> Outbound<W> {
             &mut self.open_waiters,
             Vec::with_capacity(batch.writes.len().next_power_of_two()),
         );
+        // A refusal names a write by its position in the batch.
+        assert!(waiters.len() == batch.writes.len(), "a write of a batch has no waiter");
         self.bytes += bytes;
         self.writes += waiters.len() as u64;
         self.batches += 1;
@@ -248,6 +250,7 @@ impl<W: Copy> Outbound<W> {
     fn take(&mut self, batch: u64) -> Option<Batch<W>> {
         let at = usize::try_from(batch.checked_sub(self.first)?).ok()?;
         let taken = self.sent.get_mut(at)?.take()?;
+        assert!(self.batches > 0 && self.bytes >= taken.bytes, "a batch of writes ends twice");
         self.batches -= 1;
         self.bytes -= taken.bytes;
         self.writes -= taken.waiters.len() as u64;

@@ -57,6 +57,7 @@ impl Backlog {
     }
 
     pub(super) fn remove_peer_write(&mut self, bytes: usize) {
+        assert!(self.peer_writes > 0 && self.peer_bytes >= bytes, "the write of a peer ends twice");
         self.peer_writes -= 1;
         self.peer_bytes -= bytes;
     }

@@ -99,7 +99,7 @@ impl LogQueue {
 
     /// The number of a record that is appended now. The log must not have failed.
     fn new_sequence(&self) -> u64 {
-        debug_assert!(!self.has_failed(), "checked by the caller");
+        assert!(!self.has_failed(), "a record is appended to a log that has failed");
         self.next_sequence()
     }
 
@@ -222,7 +222,7 @@ impl LogQueue {
         }
         self.first += 1;
         let entry = self.entries.pop_front().expect("durable records were appended");
-        self.bytes -= entry.bytes();
+        self.bytes = self.bytes.checked_sub(entry.bytes()).expect("the bytes of each entry are counted");
         Some(entry)
     }
 

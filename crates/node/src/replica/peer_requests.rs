@@ -41,6 +41,14 @@ use crate::waiter::{Mutation, PeerWrite, ReplyTo, Waiter};
 /// A larger value that differs from a peer's is answered with its digest, which bounds the size of the reply.
 const DIFFERING_BYTES_MAX: u32 = 4 << 10;
 
+/// Who has sent a batch of writes, and by which topology.
+#[derive(Clone, Copy)]
+struct BatchSource {
+    peer: NodeId,
+    sender: Sender,
+    tag: u64,
+}
+
 impl LocalReplica {
     /// A peer's [`PeerMessage::ReadPage`].
     pub(crate) fn on_read_page(
@@ -92,6 +100,7 @@ impl LocalReplica {
         let Some(inbound) = cx.peers.inbound(link) else { return false };
         let peer = inbound.peer;
         let sender = if inbound.protocol.has(Feature::Order) { Sender::Current } else { Sender::Older };
+        let source = BatchSource { peer, sender, tag: ring_hash };
         let arrival = inbound.on_batch(epoch, batch, writes.len());
         if arrival != Arrival::Execute {
             cx.counters.peer_batches_duplicate += u64::from(arrival == Arrival::Duplicate);
@@ -115,7 +124,7 @@ impl LocalReplica {
             let mutation =
                 Mutation { write, purpose: if is_forward { Purpose::Hint } else { purpose }, waiter };
             let span = cx.report.peer_span(peer, index, purpose.into(), mutation.write.keyspace, token);
-            let mut checked = self.check_write(cx, (peer, sender), ring_hash, &mutation, time_left_ms);
+            let mut checked = self.check_write(cx, source, &mutation, time_left_ms);
             if is_forward && checked == Ok(true) {
                 checked = self.accept_forward(cx, &mutation.write, from).and(checked);
             }
@@ -163,8 +172,7 @@ impl LocalReplica {
     fn check_write(
         &mut self,
         cx: &mut Context,
-        (peer, sender): (NodeId, Sender),
-        tag: u64,
+        BatchSource { peer, sender, tag }: BatchSource,
         mutation: &Mutation,
         time_left_ms: u32,
     ) -> Result<bool, Refusal> {
@@ -317,7 +325,7 @@ impl LocalReplica {
                 .check_peer_request(cx.topology, tag, keyspace, token.partition(), u32::MAX)
                 .and_then(|()| self.backlog.check_peer_limits(cx, proposal.bytes()))
                 .and_then(|()| cx.clock.check_stamp(cx.now, cx.peers, cx.counters, peer, proposal.ballot))
-                .and_then(|()| self.acceptor().accept_combined(cx, token, proposal, (link, id)));
+                .and_then(|()| self.acceptor().accept_combined(cx, token, proposal, link, id));
             if let Err(why) = accepted {
                 reply_vote(cx, ReplyTo::Link(link, id), Err(why));
             }

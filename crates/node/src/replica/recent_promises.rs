@@ -85,6 +85,7 @@ impl RecentPromises {
         match self.table.entry(vote.token.0, is_same, |promise| promise.token.0) {
             Entry::Occupied(entry) => {
                 let promise = entry.into_mut();
+                assert!(ballot >= promise.ballot, "a promise falls");
                 (promise.since, promise.ballot) = (now, ballot);
             }
             Entry::Vacant(entry) => drop(entry.insert(OpenPromise::of(vote, now))),

@@ -159,7 +159,7 @@ impl Seals {
         if cx.topology.keyspace_of_votes(mark.keyspace).is_none() {
             cx.counters.purged += dropped as u64;
         }
-        self.purges -= 1;
+        self.purges = self.purges.checked_sub(1).expect("each purge in the log is counted");
         cx.notify_jobs(JobResult::Purged(dropped));
     }
 

@@ -71,6 +71,14 @@ pub(crate) struct Votes {
     pauses: Pauses,
 }
 
+/// One key of one keyspace.
+#[derive(Clone, Copy)]
+struct KeyRef<'a> {
+    keyspace: KeyspaceId,
+    token: Token,
+    key: &'a [u8],
+}
+
 /// What a vote needs of the replica, borrowed for one step.
 pub(crate) struct Acceptor<'a> {
     pub(super) votes: &'a mut Votes,
@@ -140,7 +148,12 @@ impl Acceptor<'_> {
         let (store, &KeyedRecord { keyspace, token, ref key, ref record }) = (&self.storage.store, vote);
         check_complete(cx.topology, token)?;
         let ballot = KeyVote(record.view()).promise();
-        self.votes.check_ballot(store, (keyspace, token, key), || store.vote(keyspace, token, key), ballot)
+        self.votes.check_ballot(
+            store,
+            KeyRef { keyspace, token, key },
+            || store.vote(keyspace, token, key),
+            ballot,
+        )
     }
 
     /// Refuses a proposal for which the log or the disk has no room. A full disk takes a value that replaces a larger or
@@ -176,6 +189,10 @@ impl Acceptor<'_> {
         waiter: VoteWaiter,
         out: &mut Effects,
     ) {
+        assert!(
+            record.is_none() || !KeyVote(vote.record.view()).is_open(),
+            "a promise is logged with a record"
+        );
         let pending = Box::new(PendingVote { vote, record, waiter });
         if waiter.is_peer() {
             self.backlog.add_peer_write(pending.bytes());
@@ -280,7 +297,7 @@ impl Votes {
     fn check_ballot<'a>(
         &self,
         store: &Store,
-        (keyspace, token, key): (KeyspaceId, Token, &[u8]),
+        KeyRef { keyspace, token, key }: KeyRef<'_>,
         stored: impl FnOnce() -> Option<KeyVote<'a>>,
         ballot: Version,
     ) -> Result<Merge, Refusal> {

@@ -169,6 +169,11 @@ impl Requests {
         cx: &mut Context,
         OpenBatch { target: (_, keyspace), entries, batch }: OpenBatch,
     ) {
+        // The answer names the reads that differ by their position, in one byte.
+        assert!(
+            (1..=ConfirmReads::KEYS_MAX).contains(&batch.reads.len()),
+            "a batch of direct reads is empty or too long"
+        );
         let deadline = batch.reads.iter().fold(batch.due, |latest, (read, _)| latest.max(read.deadline));
         let sent = PendingRead { deadline, kind: ReadKind::Confirm(self.direct.next_batch) };
         let partition = batch.reads[0].0.token.partition();

@@ -127,7 +127,7 @@ impl Sessions {
             ResponseBody::SiblingWritten { .. } => Slot::Answered(Box::new(response.clone())),
             _ => Slot::Vacant,
         };
-        session.in_flight -= 1;
+        session.in_flight = session.in_flight.checked_sub(1).expect("each write in flight is counted");
     }
 
     /// The session's connection was closed.

@@ -101,6 +101,10 @@ impl Requests {
         result: Result<IssuedDot, Refusal>,
     ) {
         let Some(pending) = self.siblings.waiting.remove(&number) else { return };
+        assert!(
+            self.siblings.waiting_bytes >= pending.write.bytes(),
+            "a write has grown while it waited for its dot"
+        );
         self.siblings.waiting_bytes -= pending.write.bytes();
         pending.record_if_slow(cx, None, WaitedFor::Earlier);
         let origin = pending.origin();

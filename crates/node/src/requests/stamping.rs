@@ -104,6 +104,9 @@ impl Requests {
         above: Option<Version>,
     ) {
         let issued = replica.storage.check_log().and_then(|()| self.stamps.issue(cx, above));
+        if let Ok(Some(version)) = issued {
+            assert!(Some(version) > above, "a version is not above those that the replicas reported");
+        }
         match issued.transpose() {
             Some(stamp) => self.on_stamp(cx, handle, stamp),
             None => {

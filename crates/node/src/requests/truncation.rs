@@ -119,8 +119,7 @@ impl Truncator<'_> {
     /// Gives a truncation its mark, above all that the shards have reported.
     fn end_query(&mut self, cx: &mut Context, replica: &LocalReplica, query: Query) {
         let (origin, above) = (query.unstamped.origin, Version::new(query.newest, NodeId(u32::MAX)));
-        let request = (origin, query.unstamped.keyspace);
-        self.record_if_slow(cx, request, query.started, || (query.answered(), &[]));
+        self.record_if_slow(cx, origin, query.unstamped.keyspace, query.started, || (query.answered(), &[]));
         if let Err(why) = query.result() {
             return self.sessions.respond(cx, origin, rejected(why));
         }
@@ -159,7 +158,7 @@ impl Truncator<'_> {
             }
         }
         for (task, outcome) in self.truncations.take_ended(cx.now.mono, cx.config.node) {
-            self.record_if_slow(cx, (task.origin, task.keyspace), task.started, || task.replies());
+            self.record_if_slow(cx, task.origin, task.keyspace, task.started, || task.replies());
             cx.counters.truncations += u64::from(matches!(outcome, WriteOutcome::Written { .. }));
             self.sessions.respond(cx, task.origin, ResponseBody::Write(outcome));
         }
@@ -169,7 +168,8 @@ impl Truncator<'_> {
     fn record_if_slow<'a>(
         &self,
         cx: &mut Context,
-        (origin, keyspace): (Origin, KeyspaceId),
+        origin: Origin,
+        keyspace: KeyspaceId,
         started: Mono,
         replies: impl FnOnce() -> (Vec<NodeId>, &'a [(NodeId, Refusal)]),
     ) {

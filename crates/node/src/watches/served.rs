@@ -74,6 +74,7 @@ impl Served {
     }
 
     pub(super) fn on_request(&mut self, now: Mono, origin: Origin, request: &WatchRequest) {
+        assert!(self.waiting.is_none(), "a request of a watcher replaces one that has no answer");
         (self.sequence, self.session, self.waiting) = (request.sequence, origin.session, Some((origin, now)));
         self.deadline = now + Duration::from_millis(request.wait_ms.into()).min(WAIT_MAX);
     }

@@ -44,8 +44,11 @@ impl Drop for PanicGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let thread = &self.thread;
-            self.state
-                .fail(&format!("thread {thread} panicked: this is a bug; acknowledged writes are on disk"));
+            self.state.fail(&format!(
+                "thread {thread} panicked: this is a bug; acknowledged writes are on disk. Start the node again, and report the \
+                 line `panicked at` of this log with the lines before it, the output of `replica --version`, and the \
+                 configuration without its secrets"
+            ));
             self.state.kill();
         }
     }

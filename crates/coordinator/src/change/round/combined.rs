@@ -91,6 +91,7 @@ impl Rounds {
             return self.prepare_others(step, ballot);
         }
         step.context.counters().change_rounds_combined += 1;
+        self.use_ballot(ballot);
         let (base, others) = (base_of(&self.newest), self.plan.alive.without(self.tracker.asked));
         let handle = self.ask(step, Phase::Combined(ballot), others, self.silence_max(step));
         self.newest.held = draft.propose(ballot, None, &mut self.batch);
@@ -136,6 +137,8 @@ impl Rounds {
 
     fn accept_locally(&mut self, step: &mut Step, ballot: Version) {
         let Some(handle) = self.handle else { return };
+        // The local record may be outdated. Only the acceptance by another replica shows that the base was the newest.
+        assert!(!self.tracker.answered.is_empty(), "the local replica accepts a combined proposal first");
         self.phase = Phase::Accepting;
         self.tracker.ask(self.local_replica(step));
         let proposal = self.proposal(ballot, Some(&self.newest.held));

@@ -7,7 +7,7 @@ use quorate_coordinator::{Head, ReadHandle};
 use quorate_types::{BucketId, KeyVote, KeyedRecord, Record, Refusal, Token, Version, mutant};
 use quorate_wire::{Base, ChainedRecord, CombinedProposal, Promise, Proposal};
 
-use super::{Acceptor, check_complete, last_of, reply_vote, votes_purged};
+use super::{Acceptor, KeyRef, check_complete, last_of, reply_vote, votes_purged};
 use crate::context::Context;
 use crate::event::LinkId;
 use crate::replica::log_queue::VoteWaiter;
@@ -74,6 +74,7 @@ impl Acceptor<'_> {
         proposal: Proposal,
         handle: ReadHandle,
     ) {
+        assert!(proposal.ballot.node == cx.config.node, "the ballot of another node skips its first phase");
         match self.check_fits(cx, token, &proposal) {
             Ok(()) => self.promise_and_accept(cx, token, proposal, VoteWaiter::Direct(handle)),
             Err(why) => reply_vote(cx, ReplyTo::Coordinator(handle), Err(why)),
@@ -86,7 +87,8 @@ impl Acceptor<'_> {
         cx: &mut Context,
         token: Token,
         proposal: CombinedProposal,
-        (link, id): (LinkId, u64),
+        link: LinkId,
+        id: u64,
     ) -> Result<(), Refusal> {
         let (base, proposal) = (proposal.base, proposal.into_accept());
         self.check_fits(cx, token, &proposal)?;
@@ -102,7 +104,7 @@ impl Acceptor<'_> {
     fn check_base(&mut self, token: Token, proposal: &Proposal, base: Base) -> Result<(), Refusal> {
         let (store, &Proposal { keyspace, ref key, ballot, .. }) = (&self.storage.store, proposal);
         let vote = store.vote(keyspace, token, key);
-        self.votes.check_ballot(store, (keyspace, token, key), || vote, ballot)?;
+        self.votes.check_ballot(store, KeyRef { keyspace, token, key }, || vote, ballot)?;
         let mut versions =
             store.held(keyspace, token, key).map(|held| (held.version(), held.expiry().version));
         let mut chain = vote.and_then(KeyVote::ballot);
