@@ -6,7 +6,8 @@ use bytes::Bytes;
 use criterion::{Criterion, Throughput};
 use quorate_coordinator::machine::{ClientWrite, Coordinator, Effect};
 use quorate_coordinator::{
-    CoordinatorConfig, Head, KeyspacePolicy, Liveness, Origin, Owner, RecordPart, Tag, WriteVersion,
+    CoordinatorConfig, Head, KeyspacePolicy, Liveness, Origin, Owner, RecordPart, Tag, WriteReply,
+    WriteResult, WriteVersion,
 };
 use quorate_types::{Mono, NodeId, Now, SessionId, Token};
 
@@ -78,7 +79,8 @@ impl Writing {
         }
         for effect in self.sent.drain(..) {
             if let Effect::Write { to, handle, .. } = effect {
-                self.coordinator.on_write_acked(self.now, to, handle, &mut self.out);
+                let reply = WriteReply { from: to, handle, result: WriteResult::Acked };
+                self.coordinator.on_write_result(self.now, &AllUp, reply, &mut self.out);
             }
         }
         self.now.mono = self.now.mono + Duration::from_millis(3);

@@ -1,11 +1,10 @@
 //! A request that needs a round, and all the ways in which one comes about.
 
-use bytes::Bytes;
-use quorate_types::{Consistency, KeyspaceId, Mono, Record, Token, Version};
+use quorate_types::{Consistency, Mono, Record, Version};
 use quorate_wire::{Command, Condition, ExpiryRequest, Program, SENT_ONCE};
 
 use crate::answer::Findings;
-use crate::head::{Head, Owner};
+use crate::head::{Head, KeyId, Owner};
 use crate::request::{ClientWrite, WriteHandle};
 
 /// A change, or another request that needs a round. The round needs the level of the head, and a majority at least.
@@ -115,10 +114,8 @@ impl ClientChange {
     }
 
     /// A round without commands, which ends open promises and gives all replicas the newest record with its chain.
-    pub fn empty_round(
-        keyspace: KeyspaceId,
-        token: Token,
-        key: Bytes,
+    pub(crate) fn empty_round(
+        KeyId { keyspace, token, key }: KeyId,
         level: Consistency,
         deadline: Mono,
     ) -> ClientChange {

@@ -13,7 +13,8 @@ use crate::answer::{Findings, NotServed, PlanError, ReadEnd, WatchReadResult};
 use crate::config::CoordinatorConfig;
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
-use crate::effect::{ChangeEffect, Effect};
+use crate::effect::Effect;
+use crate::handover::Handover;
 use crate::head::Owner;
 use crate::latency::Latencies;
 use crate::limits::{DiskTakes, HedgeBudget};
@@ -41,7 +42,8 @@ pub(crate) struct Shared {
     pub(crate) behind: BTreeMap<NodeId, Mono>,
     /// The truncation mark of each keyspace, as far as known.
     pub(crate) truncated: BTreeMap<KeyspaceId, TruncationMark>,
-    pub(crate) change_effects: VecDeque<ChangeEffect>,
+    /// Empty between the calls of the coordinator.
+    pub(crate) handovers: VecDeque<Handover>,
     pub(crate) programs: Environment,
     pub(crate) disk_takes: DiskTakes,
 }
@@ -98,6 +100,10 @@ impl Context<'_> {
     #[inline]
     pub(crate) fn load(&mut self) -> &mut Load {
         &mut self.shared.load
+    }
+
+    pub(crate) fn hand_over(&mut self, handover: Handover) {
+        self.shared.handovers.push_back(handover);
     }
 
     /// Wakes `slot` when `at` has passed.

@@ -36,7 +36,7 @@ use crate::read::Reads;
 use crate::read::direct::{DirectReader, KnownRoute};
 use crate::read::watched::WatchRead;
 use crate::request::{
-    ClientPage, ClientWrite, Liveness, PageReply, ReadReply, StampHandle, WriteHandle, WriteResult,
+    ClientPage, ClientWrite, Liveness, PageReply, ReadReply, StampHandle, WriteHandle, WriteReply,
     WriteVersion,
 };
 use crate::slab::{Kind, Slot};
@@ -71,8 +71,8 @@ impl InFlight {
 
 /// Reads and writes in flight on one shard of one node.
 ///
-/// Each `start_*` leads to exactly one [`Effect::Answer`], some at once. Effects are pushed in the order in which
-/// they should be carried out; none depends on the one before.
+/// Each `start_*` leads to exactly one answer for its owner, some at once. Effects are pushed in the order in which
+/// they must be carried out.
 #[derive(Debug)]
 pub struct Coordinator {
     shared: Shared,
@@ -108,7 +108,7 @@ impl Coordinator {
             latencies: Latencies::default(),
             behind: BTreeMap::new(),
             truncated: BTreeMap::new(),
-            change_effects: VecDeque::new(),
+            handovers: VecDeque::new(),
             programs: Environment::default(),
             disk_takes: DiskTakes::AllValues,
         };
@@ -156,6 +156,7 @@ impl Coordinator {
         for write in queries {
             self.start_unstamped_write(now, live, write, out);
         }
+        self.hand_over(now, live, out);
     }
 
     /// Starts a write: sends it to all live replicas. The others get hints with the answer.
@@ -265,6 +266,7 @@ impl Coordinator {
             Some(Kind::ChangePhase) => self.changes.on_stamp(&mut context, live, slot, stamp),
             _ => self.queries.on_stamp(&mut context, live, slot, stamp, &mut self.writes),
         }
+        self.hand_over(now, live, out);
     }
 
     /// Starts a read: asks as many replicas as the level needs, the nearest one for the value itself.
@@ -393,18 +395,12 @@ impl Coordinator {
         self.writes.tasks.prefetch(handle.slot());
     }
 
-    /// `from` has the write on disk and applied.
-    pub fn on_write_acked(&mut self, now: Now, from: NodeId, handle: WriteHandle, out: &mut Vec<Effect>) {
-        self.on_write_result(now, from, handle, WriteResult::Acked, out);
-    }
-
     /// The result of a write or a repair at `from`.
     pub fn on_write_result(
         &mut self,
         now: Now,
-        from: NodeId,
-        handle: WriteHandle,
-        result: WriteResult,
+        live: &impl Liveness,
+        WriteReply { from, handle, result }: WriteReply,
         out: &mut Vec<Effect>,
     ) {
         let slot = handle.slot();
@@ -412,9 +408,10 @@ impl Coordinator {
         match slot.kind() {
             Some(Kind::Write) => self.writes.on_write_result(&mut context, from, slot, result),
             Some(Kind::Read) => self.reads.on_repair_result(&mut context, from, slot, &result),
-            Some(Kind::Delegation) => self.delegations.on_stored(&mut context, from, slot, result),
+            Some(Kind::Delegation) => self.delegations.on_stored(&mut context, live, from, slot, result),
             _ => context.counters().answers_stale += 1,
         }
+        self.hand_over(now, live, out);
     }
 
     /// A replica answered a read, an explain or the first phase of a LINEARIZABLE write.
@@ -449,6 +446,7 @@ impl Coordinator {
             Some(Kind::Query) => self.queries.on_reply(&mut context, reply),
             _ => context.counters().answers_stale += 1,
         }
+        self.hand_over(now, live, out);
     }
 
     /// A replica answered with its part of a page.
@@ -479,10 +477,12 @@ impl Coordinator {
         self.reads.on_peer_down(&mut context, live, node);
         self.pages.on_peer_down(&mut context, live, node);
         self.explains.on_peer_down(&mut context, node);
+        self.hand_over(now, live, out);
     }
 
     /// Handles every deadline that has passed. Late or extra calls are harmless.
     pub fn on_tick(&mut self, now: Now, live: &impl Liveness, out: &mut Vec<Effect>) {
+        assert!(self.shared.handovers.is_empty(), "a request is left between two tasks");
         let mut due = std::mem::take(&mut self.due);
         self.shared.deadlines.take_due(now.mono, &mut due);
         let mut context = Context { now, shared: &mut self.shared, out };
@@ -501,6 +501,7 @@ impl Coordinator {
             }
         }
         self.due = due;
+        self.hand_over(now, live, out);
     }
 
     /// When [`Self::on_tick`] is due: possibly before the next deadline, never later than 2.1 ms after it.

@@ -27,7 +27,8 @@ use quorate_wire::{
 
 use crate::client_change::{ChangeKind, ClientChange};
 use crate::context::Context;
-use crate::effect::{ChangeEffect, Effect, IfBehind};
+use crate::effect::{Effect, IfBehind, RoundAsk};
+use crate::handover::Handover;
 use crate::head::{Head, Owner};
 use crate::load::Charge;
 use crate::plan::{Operation, Plan, admit, choose_replicas, plan_round};
@@ -109,20 +110,24 @@ impl Delegations {
         });
     }
 
-    pub(crate) fn on_stored(&mut self, context: &mut Context, from: NodeId, slot: Slot, result: WriteResult) {
+    pub(crate) fn on_stored(
+        &mut self,
+        context: &mut Context,
+        live: &dyn Liveness,
+        from: NodeId,
+        slot: Slot,
+        result: WriteResult,
+    ) {
         let result = match result {
             WriteResult::Acked => Ok(()),
             WriteResult::Refused(why) => Err(why),
             WriteResult::Lost => Err(Refusal::Unreachable),
         };
-        let Some(task) = self.get_mut(slot).filter(|task| matches!(task.phase, Phase::Storing(_))) else {
-            return;
-        };
-        task.on_local_result(context, from, slot, result);
-        if task.is_done_locally(context) {
-            task.answer_decision(context);
-            self.end(slot);
-        }
+        self.step(context, live, slot, |task, context| {
+            if matches!(task.phase, Phase::Storing(_)) {
+                task.on_local_result(context, from, slot, result);
+            }
+        });
     }
 
     /// The outcome from the home, or `None` if it can't come any more.
@@ -277,14 +282,8 @@ impl Task {
         self.tracker.ask(ReplicaMask::one(member));
         context.wake(self.until, slot);
         context.counters().changes_delegated += 1;
-        let effect = ChangeEffect::Delegate {
-            to,
-            handle: slot.into(),
-            token: change.head.token,
-            delegation,
-            deadline: self.until,
-        };
-        context.shared.change_effects.push_back(effect);
+        let (token, ask) = (change.head.token, RoundAsk::Delegate(delegation));
+        context.out.push(Effect::Propose { to, handle: slot.into(), token, ask, deadline: self.until });
     }
 
     /// The change is certainly not applied, so it can start again as a round. If it is too late for that, the client gets
@@ -303,7 +302,7 @@ impl Task {
         }
         context.load().withdraw(&mut self.charge);
         let change = for_round_here(context, live, self.change.clone());
-        context.shared.change_effects.push_back(ChangeEffect::Start(Box::new(change)));
+        context.hand_over(Handover::Change(Box::new(change)));
         self.phase = Phase::Over;
     }
 

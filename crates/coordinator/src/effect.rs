@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Token, Version};
-use quorate_wire::{Decision, FullIf, Purpose, Response, ScanScope};
+use quorate_wire::{CombinedProposal, Decision, Delegation, FullIf, Proposal, Purpose, Response, ScanScope};
 
 use crate::answer::{ReadEnd, WatchReadResult};
 use crate::client_change::ClientChange;
@@ -25,9 +25,7 @@ pub enum IfBehind {
 /// An action for the node. `to` may be the node itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Send a write, then report the result with `on_write_acked` or `on_write_result`.
-    ///
-    /// With [`Purpose::Forward`], it is for all replicas in the data centre of `to`, and has no deadline and no result.
+    /// Send a write, then report the result with `on_write_result`.
     Write {
         /// The replica.
         to: NodeId,
@@ -39,6 +37,13 @@ pub enum Effect {
         purpose: Purpose,
         /// How long to wait for the replica, milliseconds.
         time_left_ms: u32,
+    },
+    /// Bring a write to all its replicas in the data centre of `to`. It has no deadline and no result.
+    Forward {
+        /// One of those replicas.
+        to: NodeId,
+        /// The write.
+        write: KeyedRecord,
     },
     /// Read a record, then call `on_read_reply`.
     Read {
@@ -68,6 +73,21 @@ pub enum Effect {
         /// The page.
         ask: PageAsk,
     },
+    /// Ask a replica to take part in a change, then call `on_propose_reply`.
+    Propose {
+        /// The replica.
+        to: NodeId,
+        /// The handle for the answer.
+        handle: ReadHandle,
+        /// The key's token.
+        token: Token,
+        /// What it is asked for.
+        ask: RoundAsk,
+        /// Answers after this are ignored.
+        deadline: Mono,
+    },
+    /// A change that has waited behind a round may need none itself. Start it as if it had just arrived.
+    Direct(Box<ClientChange>),
     /// Issue a version larger than `above`, then call `on_stamp` with it, or with the reason why there is none.
     Stamp {
         /// The handle for the answer.
@@ -129,85 +149,17 @@ impl Effect {
     }
 }
 
-/// An action for the node that only changes cause: see [`Coordinator::next_change_effect`](crate::machine::Coordinator::next_change_effect).
+/// What [`Effect::Propose`] asks of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ChangeEffect {
-    /// Ask a replica to promise or accept, then call `on_propose_reply`.
-    Propose {
-        /// The replica.
-        to: NodeId,
-        /// The handle for the answer.
-        handle: ReadHandle,
-        /// The key's token.
-        token: Token,
-        /// The proposal.
-        proposal: Box<quorate_wire::Proposal>,
-        /// Answers after this are ignored.
-        deadline: Mono,
-    },
-    /// Ask another node to promise and accept in one step, then call `on_propose_reply`.
-    ProposeCombined {
-        /// The replica.
-        to: NodeId,
-        /// The handle for the answer.
-        handle: ReadHandle,
-        /// The key's token.
-        token: Token,
-        /// The proposal.
-        proposal: Box<quorate_wire::CombinedProposal>,
-        /// Answers after this are ignored.
-        deadline: Mono,
-    },
-    /// Another node has accepted a combined proposal: ask the local replica to accept it too, then call `on_propose_reply`.
-    AcceptLocally {
-        /// The handle for the answer.
-        handle: ReadHandle,
-        /// The key's token.
-        token: Token,
-        /// The proposal.
-        proposal: Box<quorate_wire::Proposal>,
-    },
-    /// Ask a replica in the home to coordinate a change, then call `on_decision`.
-    Delegate {
-        /// The replica.
-        to: NodeId,
-        /// The handle for the answer.
-        handle: ReadHandle,
-        /// The key's token.
-        token: Token,
-        /// The change.
-        delegation: Box<quorate_wire::Delegation>,
-        /// Answers after this are ignored.
-        deadline: Mono,
-    },
-    /// A read continues as a change, or a change starts again because it may be possible without a round or was not
-    /// delegated: call `start_change`.
-    Start(Box<ClientChange>),
-    /// A replica lacks the record of a change, and only a round can repair it: start one without commands.
-    Repair {
-        /// The keyspace.
-        keyspace: KeyspaceId,
-        /// The key's token.
-        token: Token,
-        /// The key.
-        key: Bytes,
-    },
-    /// Only a round can decide a write: call `continue_as_change`, or `on_round_end` if no round is possible.
-    Continue(WriteHandle),
-    /// The round of a write has ended: call `on_round_end`.
-    End(WriteHandle, RoundEnd),
-}
-
-/// What became of a write that had to continue as a change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum RoundEnd {
-    /// The client has its answer.
-    Answered,
-    /// No round has made it, and it is unknown whether one has built on its version.
-    Undecided,
-    /// Some nodes run a release without rounds.
-    Impossible,
+pub enum RoundAsk {
+    /// To promise or to accept.
+    Vote(Box<Proposal>),
+    /// To promise and accept in one step. The replica is on another node.
+    Combined(Box<CombinedProposal>),
+    /// To accept a combined proposal that another node has accepted. The replica is the local one.
+    AcceptLast(Box<Proposal>),
+    /// To coordinate the change, because the replica is in the home. Call `on_decision` with the answer.
+    Delegate(Box<Delegation>),
 }
 
 /// The page that a replica is asked for.

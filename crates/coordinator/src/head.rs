@@ -71,6 +71,17 @@ impl Owner {
     }
 }
 
+/// One key of one keyspace.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyId {
+    /// The keyspace.
+    pub keyspace: KeyspaceId,
+    /// The key's token.
+    pub token: Token,
+    /// The key.
+    pub key: Bytes,
+}
+
 /// The head of a request for one key. It moves with the request from phase to phase. A read and an explain are only a head.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Head {

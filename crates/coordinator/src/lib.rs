@@ -113,6 +113,7 @@ mod deadlines;
 mod delegation;
 mod effect;
 mod explain;
+mod handover;
 mod head;
 mod keyless;
 mod latency;
@@ -142,8 +143,8 @@ pub use client_change::ClientChange;
 pub use config::{CoordinatorConfig, HedgePolicy};
 pub use coordinator::InFlight;
 pub use counters::Counters;
-pub use effect::{ChangeEffect, IfBehind, PageAsk, RoundEnd};
-pub use head::{Delegator, Head, Origin, Owner};
+pub use effect::{IfBehind, PageAsk, RoundAsk};
+pub use head::{Delegator, Head, KeyId, Origin, Owner};
 pub use keyless::KeylessProgram;
 pub use limits::DiskTakes;
 pub use load::{Charge, Load};
@@ -155,8 +156,8 @@ pub use read::watched::WatchRead;
 pub use released::Part;
 pub use released::{Attempt, ClientRead, ClientWrite, Coordinator, Effect, UnstampedWrite};
 pub use request::{
-    ClientPage, Liveness, PageHandle, PageReply, ReadHandle, ReadReply, RecordPart, StampHandle, WriteHandle,
-    WriteResult, WriteVersion,
+    ClientPage, Liveness, PageHandle, PageReply, ProposeReply, ReadHandle, ReadReply, RecordPart,
+    StampHandle, WriteHandle, WriteReply, WriteResult, WriteVersion,
 };
 pub use slow::{Replies, RequestTarget, SlowRequest};
 pub use tag::Tag;

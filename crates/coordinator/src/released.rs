@@ -17,7 +17,8 @@ use crate::effect::{IfBehind, PageAsk};
 use crate::head::{Head, Origin, Owner};
 use crate::machine;
 use crate::request::{
-    Liveness, PageHandle, ReadHandle, ReadReply, RecordPart, StampHandle, WriteHandle, WriteVersion,
+    Liveness, PageHandle, ReadHandle, ReadReply, RecordPart, StampHandle, WriteHandle, WriteReply,
+    WriteResult, WriteVersion,
 };
 use crate::slow::SlowRequest;
 
@@ -163,6 +164,13 @@ impl Effect {
             machine::Effect::Read { to, handle, keyspace, key, token, full, if_behind, deadline } => {
                 Effect::Read { to, handle, keyspace, key, token, full, if_behind, deadline }
             }
+            machine::Effect::Forward { to, write } => Effect::Write {
+                to,
+                handle: WriteHandle::from_raw(0),
+                write,
+                purpose: Purpose::Forward,
+                time_left_ms: 0,
+            },
             machine::Effect::ReadPage { to, handle, ask } => Effect::ReadPage { to, handle, ask },
             machine::Effect::Stamp { handle, above } => Effect::Stamp { handle, above },
             machine::Effect::Answer { origin, response } => Effect::Answer { origin, response },
@@ -228,7 +236,8 @@ impl Coordinator {
     }
 
     pub fn on_write_acked(&mut self, now: Now, from: NodeId, handle: WriteHandle, out: &mut Vec<Effect>) {
-        self.machine.on_write_acked(now, from, handle, &mut self.effects);
+        let reply = WriteReply { from, handle, result: WriteResult::Acked };
+        self.machine.on_write_result(now, &AllUp, reply, &mut self.effects);
         self.emit(out);
     }
 
@@ -262,6 +271,19 @@ impl Coordinator {
     }
 }
 
+/// For the released call that has no liveness. Only rounds would ask for it, and these requests have none.
+struct AllUp;
+
+impl Liveness for AllUp {
+    fn is_alive(&self, _: NodeId) -> bool {
+        true
+    }
+
+    fn read_p99(&self, _: NodeId) -> Option<std::time::Duration> {
+        None
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use quorate_ring::Member;
@@ -270,18 +292,6 @@ mod tests {
 
     use super::*;
     use crate::tag::Tag;
-
-    struct AllUp;
-
-    impl Liveness for AllUp {
-        fn is_alive(&self, _: NodeId) -> bool {
-            true
-        }
-
-        fn read_p99(&self, _: NodeId) -> Option<std::time::Duration> {
-            None
-        }
-    }
 
     #[test]
     fn a_linearizable_write_in_the_released_shape_is_queried_stamped_sent_and_answered() {

@@ -1,10 +1,13 @@
 //! The input of a coordinator: client requests and the answers of replicas.
 
+use std::time::Duration;
+
 use bytes::Bytes;
+use quorate_membership::Topology;
 use quorate_types::{
     Consistency, Expiry, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Record, Refusal, Version,
 };
-use quorate_wire::{PageResult, ReadResult, ScanScope};
+use quorate_wire::{PageResult, Promise, ReadResult, ScanScope};
 
 use crate::head::{Head, Origin};
 use crate::slab::Slot;
@@ -63,6 +66,16 @@ pub trait Liveness {
     /// Whether `node` is alive.
     fn is_alive(&self, node: NodeId) -> bool;
 
+    /// Whether all members of `topology` take part in rounds.
+    fn takes_rounds(&self, _topology: &Topology) -> bool {
+        false
+    }
+
+    /// The longest round trip to any node.
+    fn distance_max(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Whether all nodes understand [combined proposals](quorate_wire::CombinedProposal).
     fn takes_combined_proposals(&self) -> bool {
         false
@@ -80,7 +93,7 @@ pub trait Liveness {
     }
 
     /// The time within which `node` answers 99 of 100 reads; `None`: use what the coordinator measured itself.
-    fn read_p99(&self, node: NodeId) -> Option<std::time::Duration>;
+    fn read_p99(&self, node: NodeId) -> Option<Duration>;
 }
 
 /// The version with which a write starts.
@@ -206,6 +219,28 @@ pub struct PageReply {
     pub handle: PageHandle,
     /// Its answer.
     pub result: PageResult,
+}
+
+/// A replica's answer to [`Effect::Write`](crate::machine::Effect::Write).
+#[derive(Clone, Debug)]
+pub struct WriteReply {
+    /// The replica.
+    pub from: NodeId,
+    /// The handle of the request.
+    pub handle: WriteHandle,
+    /// Its answer.
+    pub result: WriteResult,
+}
+
+/// A replica's answer to [`Effect::Propose`](crate::machine::Effect::Propose).
+#[derive(Clone, Debug)]
+pub struct ProposeReply {
+    /// The replica.
+    pub from: NodeId,
+    /// The handle of the request.
+    pub handle: ReadHandle,
+    /// Its answer.
+    pub result: Result<Promise, Refusal>,
 }
 
 /// The result of a write at one replica.

@@ -8,7 +8,6 @@ use std::time::Duration;
 use quorate_types::{
     KeyedRecord, KeyspaceId, Mono, NodeId, NodeTiming, ReadRepair, Receipt, Refusal, Version, mutant,
 };
-use quorate_wire::Purpose;
 
 use crate::context::Context;
 use crate::effect::Effect;
@@ -16,7 +15,6 @@ use crate::head::{Head, Owner};
 use crate::plan::Plan;
 use crate::quorum::Quorum;
 use crate::replicas::{PerReplica, ReplicaMask, Replicas};
-use crate::request::WriteHandle;
 use crate::shortage::shortage;
 use crate::slab::Slot;
 use crate::slow::{Replies, RequestTarget, SlowRequest};
@@ -187,14 +185,7 @@ impl Tracker {
     #[inline]
     fn forward_to(&self, context: &mut Context, members: ReplicaMask, write: impl Fn() -> KeyedRecord) {
         for member in self.quorum.by_datacenter(members).filter_map(ReplicaMask::first) {
-            let (to, handle) = (self.node(member), WriteHandle::from_raw(0));
-            context.out.push(Effect::Write {
-                to,
-                handle,
-                write: write(),
-                purpose: Purpose::Forward,
-                time_left_ms: 0,
-            });
+            context.out.push(Effect::Forward { to: self.node(member), write: write() });
         }
     }
 

@@ -29,7 +29,8 @@ use self::conflict::Next;
 use self::task::WriteTask;
 use crate::client_change::ClientChange;
 use crate::context::Context;
-use crate::effect::{ChangeEffect, Effect, RoundEnd};
+use crate::effect::Effect;
+use crate::handover::{Handover, RoundEnd};
 use crate::plan::Plan;
 use crate::replicas::ReplicaMask;
 use crate::request::{ClientWrite, Liveness, StampHandle, WriteHandle, WriteResult, WriteVersion};
@@ -240,7 +241,7 @@ impl Writes {
             }
             Some(Next::Round) => {
                 task.begin_round();
-                context.shared.change_effects.push_back(ChangeEffect::Continue(WriteHandle::from(slot)));
+                context.hand_over(Handover::ToRound(WriteHandle::from(slot)));
             }
             Some(Next::Superseded) => task.supersede(context),
         }

@@ -1,11 +1,10 @@
 //! The results that a part reports to the parts above it, which it can't call.
 
-use bytes::Bytes;
-use quorate_coordinator::{Origin, PageReply, ReadHandle, ReadReply, WatchReadResult, WriteResult};
+use quorate_coordinator::{KeyId, Origin, PageReply, ReadHandle, ReadReply, WatchReadResult, WriteResult};
 use quorate_store::Ticket;
 use quorate_store::log::PartitionMark;
 use quorate_types::{
-    BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Refusal, Timestamp, Token, TruncationMark,
+    BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark,
 };
 use quorate_wire::{Admin, ChangesReply, Promise, WatchRequest};
 
@@ -30,7 +29,7 @@ pub(crate) enum Outcome {
     /// A truncation was applied to the store.
     Truncated(KeyspaceId, TruncationMark),
     /// The promise for this key has been open for so long that this shard must finish its round.
-    RoundAbandoned(KeyspaceId, Token, Bytes),
+    RoundAbandoned(KeyId),
     /// An operator's request arrived, with this deadline.
     Admin(Origin, Box<Admin>, Mono),
     /// A watcher asks for its next events.

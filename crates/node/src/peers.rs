@@ -61,9 +61,24 @@ pub(crate) struct RemoteRead {
     pub(crate) trace: Option<Trace>,
 }
 
+impl RemoteRead {
+    /// One that an incomplete replica refuses, and that is not traced.
+    pub(crate) fn new(to: NodeId, partition: PartitionId, sent: PendingRead) -> RemoteRead {
+        RemoteRead { to, partition, if_behind: IfBehind::Refuse, sent, trace: None }
+    }
+}
+
 type ByPeer<T> = Vec<(NodeId, T)>;
 
 impl Liveness for Peers {
+    fn takes_rounds(&self, topology: &Topology) -> bool {
+        self.check_members_have(Feature::Changes, topology, "a change").is_ok()
+    }
+
+    fn distance_max(&self) -> Duration {
+        self.detector.distance_max()
+    }
+
     fn takes_combined_proposals(&self) -> bool {
         self.links.peers_without(Feature::CombinedProposals).all(|older| !self.is_alive(older))
     }

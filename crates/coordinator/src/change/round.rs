@@ -18,7 +18,7 @@ use super::waiter::Waiter;
 use crate::answer::NotServed;
 use crate::client_change::ChangeKind;
 use crate::context::Context;
-use crate::effect::{ChangeEffect, Effect, IfBehind};
+use crate::effect::{Effect, IfBehind, RoundAsk};
 use crate::limits::no_time_for_programs;
 use crate::load::{Charge, Load};
 use crate::plan::{Plan, plan_round};
@@ -295,16 +295,18 @@ impl Rounds {
         accept: Option<&ChainedRecord>,
     ) {
         for member in members.iter() {
-            let (to, proposal) = (self.tracker.node(member), self.proposal(ballot, accept));
-            let effect = ChangeEffect::Propose {
-                to,
+            self.send_to(
+                step,
+                self.tracker.node(member),
                 handle,
-                token: self.token,
-                proposal,
-                deadline: self.answers_deadline(),
-            };
-            step.context.shared.change_effects.push_back(effect);
+                RoundAsk::Vote(self.proposal(ballot, accept)),
+            );
         }
+    }
+
+    fn send_to(&self, step: &mut Step, to: NodeId, handle: ReadHandle, ask: RoundAsk) {
+        let (token, deadline) = (self.token, self.answers_deadline());
+        step.context.out.push(Effect::Propose { to, handle, token, ask, deadline });
     }
 
     fn proposal(&self, ballot: Version, accept: Option<&ChainedRecord>) -> Box<Proposal> {
@@ -529,7 +531,7 @@ impl Rounds {
         if !self.queue.is_empty() && self.may_go_on_directly(step.context) {
             for waiter in self.queue.drain(..) {
                 let change = Box::new(waiter.withdraw(step.context));
-                step.context.shared.change_effects.push_back(ChangeEffect::Start(change));
+                step.context.out.push(Effect::Direct(change));
             }
         }
         self.begin(step);

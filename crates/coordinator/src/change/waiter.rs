@@ -10,7 +10,7 @@ use quorate_wire::{Changed, Command, CommandResult, Executed, Output, ResponseBo
 use crate::answer::{NotServed, ReadEnd, read_outcome};
 use crate::client_change::{ChangeKind, ClientChange, Work};
 use crate::context::Context;
-use crate::effect::{ChangeEffect, RoundEnd};
+use crate::handover::{Handover, RoundEnd};
 use crate::load::Charge;
 use crate::request::WriteHandle;
 use crate::slab::Slot;
@@ -148,10 +148,7 @@ impl Waiter {
             mutant!(order::LateRefusalIgnored => write = None);
             if let Some(write) = write {
                 context.load().withdraw(&mut self.charge);
-                return context
-                    .shared
-                    .change_effects
-                    .push_back(ChangeEffect::End(write, RoundEnd::Undecided));
+                return context.hand_over(Handover::FromRound(write, RoundEnd::Undecided));
             }
             context.counters().changes_forgotten += 1;
             return self.fail(context, tracker, &NotServed::Rejected(Refusal::too_late()));
@@ -266,8 +263,9 @@ impl Waiter {
         body: ResponseBody,
         record: Option<&Record>,
     ) {
-        let ended = self.write().map(|write| ChangeEffect::End(write, RoundEnd::Answered));
-        context.shared.change_effects.extend(ended);
+        if let Some(write) = self.write() {
+            context.hand_over(Handover::FromRound(write, RoundEnd::Answered));
+        }
         let receipt = self.finish(context, round, Some(&body));
         context.answer_with_record(self.change.head.owner, body, receipt, record);
     }

@@ -1,18 +1,25 @@
-//! The entry points for changes and programs.
+//! The entry points for changes and programs, and the handovers between them and other requests.
+
+use std::time::Duration;
 
 use quorate_commands::Interpreter;
-use quorate_types::{NodeId, Now, Refusal};
-use quorate_wire::{Decision, Promise, Proposal};
+use quorate_types::{Consistency, Now};
+use quorate_wire::{Decision, Proposal};
 
 use super::Coordinator;
 use crate::change::direct::OnlyCopy;
 use crate::client_change::ClientChange;
 use crate::context::Context;
 use crate::delegation::{delegate_of, for_round_here};
-use crate::effect::{ChangeEffect, Effect, RoundEnd};
+use crate::effect::Effect;
+use crate::handover::{Handover, RoundEnd};
+use crate::head::KeyId;
 use crate::keyless::KeylessProgram;
 use crate::limits::DiskTakes;
-use crate::request::{Liveness, ReadHandle, WriteHandle};
+use crate::request::{Liveness, ProposeReply, ReadHandle};
+
+/// How long a round that nobody waits for may take, besides its round trips.
+const EMPTY_ROUND_TIME: Duration = Duration::from_secs(2);
 
 impl Coordinator {
     /// Starts a change, or queues it behind the others of its key.
@@ -36,13 +43,15 @@ impl Coordinator {
     ) {
         let context = &mut Context { now, shared: &mut self.shared, out };
         if let Some((plan, _)) = delegate_of(context, live, &change) {
-            return self.delegations.start(context, live, change, &plan);
+            self.delegations.start(context, live, change, &plan);
+        } else {
+            let change = for_round_here(context, live, change);
+            self.changes.start(context, live, change);
         }
-        let change = for_round_here(context, live, change);
-        self.changes.start(context, live, change);
+        self.hand_over(now, live, out);
     }
 
-    /// The answer to [`ChangeEffect::Delegate`], or `None` if it can't come any more.
+    /// The answer to [`RoundAsk::Delegate`](crate::RoundAsk::Delegate), or `None` if it can't come any more.
     pub fn on_decision(
         &mut self,
         now: Now,
@@ -57,6 +66,7 @@ impl Coordinator {
             handle.slot(),
             decision,
         );
+        self.hand_over(now, live, out);
     }
 
     /// Whether `change` needs no round: this node has the only copy of its key, and no other request is ahead of it.
@@ -97,46 +107,54 @@ impl Coordinator {
         self.keyless.start(&mut Context { now, shared: &mut self.shared, out }, request);
     }
 
-    /// Carries out [`ChangeEffect::Continue`].
-    pub fn continue_as_change(
-        &mut self,
-        now: Now,
-        live: &impl Liveness,
-        handle: WriteHandle,
-        out: &mut Vec<Effect>,
-    ) {
-        let mut context = Context { now, shared: &mut self.shared, out };
-        if let Some(change) = self.writes.take_change(&mut context, handle.slot()) {
-            self.changes.start(&mut context, live, change);
-        }
+    /// Starts a round without commands, which ends open promises and gives all replicas the newest record with its chain.
+    pub fn start_empty_round(&mut self, now: Now, live: &impl Liveness, key: KeyId, out: &mut Vec<Effect>) {
+        self.shared.handovers.push_back(Handover::Repair(key));
+        self.hand_over(now, live, out);
     }
 
-    /// Carries out [`ChangeEffect::End`].
-    pub fn on_round_end(&mut self, now: Now, handle: WriteHandle, end: RoundEnd, out: &mut Vec<Effect>) {
-        self.writes.on_round_end(&mut Context { now, shared: &mut self.shared, out }, handle.slot(), end);
-    }
-
-    /// The next action for a change. Any call may add some; they are carried out after its [`Effect`]s.
-    #[inline]
-    pub fn next_change_effect(&mut self) -> Option<ChangeEffect> {
-        self.shared.change_effects.pop_front()
-    }
-
-    /// A replica's answer to [`ChangeEffect::Propose`].
+    /// A replica has answered a proposal.
     pub fn on_propose_reply(
         &mut self,
         now: Now,
         live: &impl Liveness,
-        (from, handle): (NodeId, ReadHandle),
-        result: Result<Promise, Refusal>,
+        reply: ProposeReply,
         out: &mut Vec<Effect>,
     ) {
-        self.changes.on_reply(
-            &mut Context { now, shared: &mut self.shared, out },
-            live,
-            handle.slot(),
-            from,
-            result,
-        );
+        let context = &mut Context { now, shared: &mut self.shared, out };
+        self.changes.on_reply(context, live, reply.handle.slot(), reply.from, reply.result);
+        self.hand_over(now, live, out);
+    }
+
+    /// Carries out the handovers that the tasks have left in this call.
+    #[inline]
+    pub(super) fn hand_over(&mut self, now: Now, live: &dyn Liveness, out: &mut Vec<Effect>) {
+        while !self.shared.handovers.is_empty() {
+            self.hand_over_next(now, live, out);
+        }
+    }
+
+    #[cold]
+    fn hand_over_next(&mut self, now: Now, live: &dyn Liveness, out: &mut Vec<Effect>) {
+        let Some(handover) = self.shared.handovers.pop_front() else { return };
+        let context = &mut Context { now, shared: &mut self.shared, out };
+        match handover {
+            Handover::Change(change) => self.changes.start(context, live, *change),
+            Handover::Repair(key) => {
+                // A local level adds the replicas of this data centre to the round, if it is not the home.
+                let has_datacenters = context.shared.topology.has_datacenters();
+                let level = if has_datacenters { Consistency::LocalOne } else { Consistency::Linearizable };
+                // A round takes up to three round trips.
+                let deadline = now.mono + EMPTY_ROUND_TIME + 3 * live.distance_max();
+                self.changes.start(context, live, ClientChange::empty_round(key, level, deadline));
+            }
+            Handover::ToRound(write) if live.takes_rounds(&context.shared.topology) => {
+                if let Some(change) = self.writes.take_change(context, write.slot()) {
+                    self.changes.start(context, live, change);
+                }
+            }
+            Handover::ToRound(write) => self.writes.on_round_end(context, write.slot(), RoundEnd::Impossible),
+            Handover::FromRound(write, end) => self.writes.on_round_end(context, write.slot(), end),
+        }
     }
 }

@@ -13,8 +13,9 @@ use super::progress::{Progress, Reason, Repairs, Session, distance, hedge_delay}
 use crate::answer::{Findings, ReadEnd, read_outcome};
 use crate::client_change::ClientChange;
 use crate::context::Context;
-use crate::effect::{ChangeEffect, Effect, IfBehind};
-use crate::head::Head;
+use crate::effect::{Effect, IfBehind};
+use crate::handover::Handover;
+use crate::head::{Head, KeyId};
 use crate::load::Charge;
 use crate::plan::Plan;
 use crate::replicas::ReplicaMask;
@@ -319,7 +320,7 @@ impl ReadTask {
         context.load().on_answer(&mut self.charge);
         context.counters().reads_as_changes += 1;
         let change = ClientChange::of_read(self.head.clone(), findings);
-        context.shared.change_effects.push_back(ChangeEffect::Start(Box::new(change)));
+        context.hand_over(Handover::Change(Box::new(change)));
         self.phase = Phase::Over;
     }
 
@@ -380,7 +381,7 @@ impl ReadTask {
         if made_ms.abs_diff(context.now.wall_ms) >= CHANGE_SPREADS_WITHIN_MS {
             context.counters().repairs_background += 1;
             let (keyspace, token, key) = (self.head.keyspace, self.head.token, self.head.key.clone());
-            context.shared.change_effects.push_back(ChangeEffect::Repair { keyspace, token, key });
+            context.hand_over(Handover::Repair(KeyId { keyspace, token, key }));
         }
     }
 

@@ -1,11 +1,13 @@
 //! Writes that replicas refuse because they have something newer.
 
-use quorate_coordinator::{ChangeEffect, KeyspacePolicy, RoundEnd};
+use quorate_coordinator::KeyspacePolicy;
 use quorate_types::{Level, Refusal};
 
 use crate::harness::{Harness, at};
 
 const NOTHING: [&str; 0] = [];
+/// A round begins by asking for its ballot.
+const BALLOT: [&str; 1] = ["stamp above Some(5)"];
 const SENT_AGAIN: [&str; 3] = ["write r0 v5@901", "write r1 v5@901", "write r2 v5@901"];
 
 fn sent(level: Level) -> Harness {
@@ -14,8 +16,8 @@ fn sent(level: Level) -> Harness {
     harness
 }
 
-fn needs_round(harness: &mut Harness) -> bool {
-    matches!(harness.coordinator.next_change_effect(), Some(ChangeEffect::Continue(_)))
+fn needs_round(harness: &Harness) -> bool {
+    harness.coordinator.counters().writes_as_changes == 1
 }
 
 #[test]
@@ -55,9 +57,9 @@ fn a_write_that_one_took_and_one_refused_waits_briefly_for_the_third_and_then_ne
     harness.ack(0);
     harness.refuse_as(1, Refusal::Promised { version: at(900) });
     assert_eq!(harness.wait_ms(20), NOTHING);
-    assert!(!needs_round(&mut harness));
-    assert_eq!(harness.wait_ms(10), NOTHING);
-    assert!(needs_round(&mut harness));
+    assert!(!needs_round(&harness));
+    assert_eq!(harness.wait_ms(10), BALLOT);
+    assert!(needs_round(&harness));
 }
 
 #[test]
@@ -72,22 +74,19 @@ fn with_too_few_witnesses_a_write_is_sent_once_more_before_it_needs_a_round() {
         if is_concurrent {
             assert_eq!(harness.has_newer(0, 900), ["stamp above Some(900)"]);
         } else {
-            assert_eq!(harness.ack(0), NOTHING);
+            assert_eq!(harness.ack(0), BALLOT);
         }
-        assert_eq!(needs_round(&mut harness), !is_concurrent);
+        assert_eq!(needs_round(&harness), !is_concurrent);
     }
 }
 
 #[test]
 fn with_a_replica_of_a_release_without_rounds_the_write_gets_a_new_version_instead() {
     let mut harness = Harness::new(KeyspacePolicy::default()).down(2);
+    harness.live.lacks_rounds = true;
     harness.put(Level::Quorum);
     harness.is_ahead(0, 900);
-    assert_eq!(harness.is_ahead(1, 900), NOTHING, "they have logged it, and are no witnesses");
-    assert!(needs_round(&mut harness));
-    let mut out = Vec::new();
-    harness.coordinator.on_round_end(harness.now, harness.write.unwrap(), RoundEnd::Impossible, &mut out);
-    assert_eq!(harness.describe(out), ["stamp above Some(900)"]);
+    assert_eq!(harness.is_ahead(1, 900), ["stamp above Some(900)"]);
     assert_eq!(harness.stamp(Ok(901)), SENT_AGAIN[..2]);
     harness.ack(0);
     assert_eq!(harness.ack(1), ["hint for r2 v5@901", "written 2 of 2 as 901"]);

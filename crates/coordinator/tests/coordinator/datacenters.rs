@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_coordinator::machine::Coordinator;
-use quorate_coordinator::{ChangeEffect, ClientChange, CoordinatorConfig, Truncation};
+use quorate_coordinator::{ClientChange, CoordinatorConfig, Truncation};
 use quorate_membership::{Founder, Step, Topology};
 use quorate_ring::Member;
 use quorate_types::Consistency::{
@@ -180,16 +180,10 @@ fn if_all_local_copies_are_incomplete_a_read_needs_all_data_centres() {
 
 #[test]
 fn a_round_asks_the_home_and_also_the_replicas_of_the_request_that_it_continues() {
-    for (level, asked) in [(Linearizable, 0..3), (LocalQuorum, 0..6)] {
+    for (level, asked) in [(Linearizable, "r0 r1 r2"), (LocalQuorum, "r0 r1 r2 r3 r4 r5")] {
         let mut harness = harness(Some("eu"));
         start_round(&mut harness, level);
-        harness.stamp(Ok(5));
-        let effects = std::iter::from_fn(|| harness.coordinator.next_change_effect());
-        let mut nodes: Vec<_> = effects
-            .filter_map(|effect| if let ChangeEffect::Propose { to, .. } = effect { Some(to) } else { None })
-            .collect();
-        nodes.sort_by_key(|node| node.0 > 4);
-        assert_eq!(nodes, harness.replicas[asked]);
+        assert_eq!(targets(&harness.stamp(Ok(5))), asked);
     }
 }
 

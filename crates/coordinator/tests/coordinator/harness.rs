@@ -12,8 +12,9 @@ use quorate_coordinator::machine::{ClientWrite, Coordinator, Effect};
 use quorate_coordinator::{
     ClientPage, CoordinatorConfig, Head, IfBehind, KeyspacePolicy, Liveness, Origin, Owner, PageHandle,
     PageReply, ReadHandle, ReadReply, RecordPart, RequestTarget, SlowRequest, StampHandle, Tag, WriteHandle,
-    WriteResult, WriteVersion,
+    WriteReply, WriteResult, WriteVersion,
 };
+use quorate_membership::Topology;
 use quorate_ring::{Member, Ring};
 use quorate_types::{
     Consistency, Expiry, KeyspaceId, Mono, NodeId, Now, PageStart, ReadOutcome, Receipt, Record, Refusal,
@@ -29,10 +30,16 @@ pub const KEY: &[u8] = b"key";
 #[derive(Default)]
 pub struct Beliefs {
     pub down: BTreeSet<NodeId>,
+    /// Whether some member runs a release without rounds.
+    pub lacks_rounds: bool,
     pub p99: BTreeMap<NodeId, Duration>,
 }
 
 impl Liveness for Beliefs {
+    fn takes_rounds(&self, _: &Topology) -> bool {
+        !self.lacks_rounds
+    }
+
     fn is_alive(&self, node: NodeId) -> bool {
         !self.down.contains(&node)
     }
@@ -227,9 +234,12 @@ impl Harness {
     }
 
     pub fn ack_from(&mut self, node: NodeId) -> Vec<String> {
-        let handle = self.write.expect("a write was sent");
-        let mut out = Vec::new();
-        self.coordinator.on_write_acked(self.now, node, handle, &mut out);
+        self.settle(node, WriteResult::Acked)
+    }
+
+    fn settle(&mut self, from: NodeId, result: WriteResult) -> Vec<String> {
+        let (handle, mut out) = (self.write.expect("a write was sent"), Vec::new());
+        self.coordinator.on_write_result(self.now, &self.live, WriteReply { from, handle, result }, &mut out);
         self.describe(out)
     }
 
@@ -258,17 +268,11 @@ impl Harness {
     }
 
     pub fn refuse_as(&mut self, replica: usize, reason: Refusal) -> Vec<String> {
-        let (node, handle) = (self.replicas[replica], self.write.expect("a write was sent"));
-        let mut out = Vec::new();
-        self.coordinator.on_write_result(self.now, node, handle, WriteResult::Refused(reason), &mut out);
-        self.describe(out)
+        self.settle(self.replicas[replica], WriteResult::Refused(reason))
     }
 
     pub fn lose(&mut self, replica: usize) -> Vec<String> {
-        let (node, handle) = (self.replicas[replica], self.write.expect("a write was sent"));
-        let mut out = Vec::new();
-        self.coordinator.on_write_result(self.now, node, handle, WriteResult::Lost, &mut out);
-        self.describe(out)
+        self.settle(self.replicas[replica], WriteResult::Lost)
     }
 
     /// A replica answers the last read or explain.
@@ -351,16 +355,18 @@ impl Harness {
             Effect::Write { to, handle, write, purpose, .. } => {
                 assert_eq!(write.keyspace == KEYSPACE.for_stand_ins(), purpose == Purpose::StandIn);
                 self.last_write = Some(write.record.clone());
-                self.write = if purpose == Purpose::Forward { self.write } else { Some(handle) };
+                self.write = Some(handle);
                 let verb = match purpose {
                     Purpose::Write => "write",
                     Purpose::Repair => "repair",
                     Purpose::Hint => "hint to",
-                    Purpose::Forward => "forward",
+                    Purpose::Forward => unreachable!("a forward has an effect of its own"),
                     Purpose::StandIn => "stand-in",
                 };
                 format!("{verb} {} {}", self.name(to), text(&write.record))
             }
+            Effect::Forward { to, write } => format!("forward {} {}", self.name(to), text(&write.record)),
+            Effect::Propose { to, .. } => format!("propose {}", self.name(to)),
             Effect::Read { to, handle, keyspace, full, if_behind, .. } => {
                 self.read = Some(handle);
                 let behind = if if_behind == IfBehind::Answer { ", though behind" } else { "" };

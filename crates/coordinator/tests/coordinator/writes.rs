@@ -1,7 +1,7 @@
 //! Writes: outcomes, hints, receipts.
 
 use quorate_coordinator::machine::ClientWrite;
-use quorate_coordinator::{KeyspacePolicy, RecordPart, WriteVersion};
+use quorate_coordinator::{KeyspacePolicy, RecordPart, WriteReply, WriteResult, WriteVersion};
 use quorate_types::{Expiry, Level, NodeId, Record, Refusal, WriteOutcome};
 use quorate_wire::ResponseBody;
 
@@ -180,7 +180,8 @@ fn an_ack_for_an_old_write_does_not_count_for_the_one_that_took_its_place() {
     assert!(harness.is_idle());
     harness.put(Level::All);
     for &node in &harness.replicas {
-        harness.coordinator.on_write_acked(harness.now, node, old, &mut out);
+        let reply = WriteReply { from: node, handle: old, result: WriteResult::Acked };
+        harness.coordinator.on_write_result(harness.now, &harness.live, reply, &mut out);
     }
     assert_eq!((out, harness.coordinator.counters().answers_stale), (vec![], 3));
 }

@@ -12,6 +12,7 @@ mod recoveries;
 
 use std::time::Duration;
 
+use quorate_coordinator::KeyId;
 use quorate_store::log::PartitionMark;
 use quorate_types::{KeyVote, KeyedRecord, Mono, PartitionId};
 
@@ -109,5 +110,5 @@ fn close_promise(cx: &mut Context, replica: &mut LocalReplica, watched: OpenProm
         return replica.acceptor().append_vote(closed, None, VoteWaiter::Nobody, cx.out);
     }
     cx.counters.promises_recovered += 1;
-    cx.emit(Outcome::RoundAbandoned(keyspace, token, closed.key));
+    cx.emit(Outcome::RoundAbandoned(KeyId { keyspace, token, key: closed.key }));
 }

@@ -1,11 +1,10 @@
 //! Checks the changes of clients, such as a compare-and-set, and passes them to the coordinator.
 
-use bytes::Bytes;
 use quorate_coordinator::{
-    BUSY_VALUE_BYTES_MAX, ClientChange, DiskTakes, Head, KeylessProgram, OnlyCopy, Owner,
+    BUSY_VALUE_BYTES_MAX, ClientChange, DiskTakes, Head, KeyId, KeylessProgram, OnlyCopy, Owner,
 };
 use quorate_store::disk::SpaceLevel;
-use quorate_types::{Consistency, KeyspaceId, Refusal, Token, Version};
+use quorate_types::{Refusal, Version};
 use quorate_wire::{Command, Program, SENT_ONCE, Writes};
 
 use super::writes::{check_new_value, write_level};
@@ -14,7 +13,6 @@ use crate::checks::overloaded;
 use crate::context::Context;
 use crate::peers::protocol::Feature;
 use crate::replica::log_queue::value_bytes;
-use crate::replica::voting::RECOVER_AFTER;
 use crate::replica::{LocalReplica, READ_AHEAD};
 
 impl Requests {
@@ -179,17 +177,8 @@ impl Requests {
     }
 
     /// Starts a round without commands, which ends open promises and gives all replicas the newest record with its chain.
-    pub(crate) fn start_empty_round(&mut self, cx: &Context, keyspace: KeyspaceId, token: Token, key: Bytes) {
-        // A local level adds the replicas of this data centre to the round, if it is not the home.
-        let level = if cx.topology.current().has_datacenters() {
-            Consistency::LocalOne
-        } else {
-            Consistency::Linearizable
-        };
-        // A round takes up to three round trips.
-        let deadline = cx.now.mono + RECOVER_AFTER + 3 * cx.peers.detector().distance_max();
-        let change = ClientChange::empty_round(keyspace, token, key, level, deadline);
-        self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects);
+    pub(crate) fn start_empty_round(&mut self, cx: &Context, key: KeyId) {
+        self.coordinator.start_empty_round(cx.now, cx.peers, key, &mut self.effects);
     }
 }
 

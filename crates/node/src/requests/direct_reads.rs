@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_coordinator::{Charge, DirectReader, Head, IfBehind, ReadHandle, ReadReply};
+use quorate_coordinator::{Charge, DirectReader, Head, ReadHandle, ReadReply};
 use quorate_store::record_digest;
 use quorate_types::{KeyspaceId, Mono, NodeId, Record, RecordKind, Refusal, rarely};
 use quorate_wire::{ConfirmReads, PeerMessage, ReadResult, UnconfirmedRead};
@@ -177,7 +177,7 @@ impl Requests {
         let deadline = batch.reads.iter().fold(batch.due, |latest, (read, _)| latest.max(read.deadline));
         let sent = PendingRead { deadline, kind: ReadKind::Confirm(self.direct.next_batch) };
         let partition = batch.reads[0].0.token.partition();
-        let read = RemoteRead { to: batch.peer, partition, if_behind: IfBehind::Refuse, sent, trace: None };
+        let read = RemoteRead::new(batch.peer, partition, sent);
         self.direct.sent.insert(self.direct.next_batch, batch);
         self.direct.next_batch += 1;
         self.ask_replica(cx, read, |id, tag| {

@@ -1,7 +1,7 @@
 //! Starts the read of a page, with those further partitions of a scan that are in the same shard on every node.
 
 use quorate_coordinator::{ClientPage, PageAsk, PageHandle};
-use quorate_types::{NodeId, Refusal, Trace};
+use quorate_types::{NodeId, Refusal};
 use quorate_wire::PeerMessage;
 
 use super::Requests;
@@ -9,8 +9,12 @@ use crate::checks::wrong_shard;
 use crate::context::Context;
 use crate::peers::RemoteRead;
 use crate::peers::protocol::Feature;
+use crate::replica::LocalReplica;
+use crate::replica::reads::LocalPage;
+use crate::report::traces::SpanKey;
+use crate::span::{Span, SpanKind};
 use crate::timers::time_left_ms;
-use crate::waiter::{PendingRead, ReadKind};
+use crate::waiter::{PendingRead, ReadKind, ReplyTo};
 
 impl Requests {
     pub(super) fn begin_page(&mut self, cx: &Context, mut page: ClientPage) -> Result<(), Refusal> {
@@ -31,15 +35,24 @@ impl Requests {
         Ok(())
     }
 
-    /// Asks another node for its page.
+    /// Asks a replica for its page.
     pub(super) fn ask_for_page(
         &mut self,
         cx: &mut Context,
+        replica: &mut LocalReplica,
         to: NodeId,
         handle: PageHandle,
         ask: PageAsk,
-        trace: Option<Trace>,
     ) {
+        let trace = self.trace_of(cx.report, handle.raw());
+        if to == cx.config.node {
+            let (reply, keyspace, token) =
+                (ReplyTo::Coordinator(handle), ask.keyspace, ask.partition.first_token());
+            let span =
+                trace.map(|trace| Span { trace, coordinator: to, kind: SpanKind::Page, keyspace, token });
+            cx.report.begin_span(cx.now, SpanKey::Page(reply), span);
+            return replica.reader().read_page(cx, LocalPage { ask, reply });
+        }
         let PageAsk { keyspace, partition, start, scope, limit, bytes_max, if_behind, deadline } = ask;
         let sent = PendingRead { deadline, kind: ReadKind::Page(handle) };
         let time_left_ms = time_left_ms(cx.now.mono, deadline);

@@ -2,22 +2,19 @@
 
 use quorate_coordinator::machine::Effect;
 use quorate_coordinator::{
-    ChangeEffect, IfBehind, Origin, PageReply, ReadHandle, ReadReply, RoundEnd, WriteHandle, WriteResult,
+    Origin, PageReply, ProposeReply, ReadHandle, ReadReply, RoundAsk, WriteReply, WriteResult,
 };
-use quorate_types::{NodeId, Now, ReadOutcome, Refusal};
-use quorate_wire::{
-    PageOutcome, PageResult, PeerMessage, Promise, Purpose, ReadResult, Response, ResponseBody,
-};
+use quorate_types::{NodeId, Now, ReadOutcome, Refusal, Token};
+use quorate_wire::{PageOutcome, PageResult, PeerMessage, Promise, ReadResult, Response, ResponseBody};
 
 use super::Requests;
 use super::delegated::send_decision;
 use crate::background::hints::Hints;
 use crate::context::Context;
 use crate::outcome::{JobResult, Outcome};
-use crate::peers::RemoteRead;
-use crate::peers::protocol::Feature;
+use crate::peers::{Peers, RemoteRead};
 use crate::replica::LocalReplica;
-use crate::replica::reads::{LocalPage, LocalRead};
+use crate::replica::reads::LocalRead;
 use crate::report::traces::SpanKey;
 use crate::span::{Span, SpanKind};
 use crate::timers::time_left_ms;
@@ -37,9 +34,7 @@ impl Requests {
             Some(Span { trace: trace?, coordinator, kind, keyspace, token })
         };
         match effect {
-            Effect::Write { to, write, purpose: Purpose::Forward, .. } => {
-                cx.emit(Outcome::Forward(to, write));
-            }
+            Effect::Forward { to, write } => cx.emit(Outcome::Forward(to, write)),
             Effect::Write { to, handle, write, purpose, time_left_ms } => {
                 let waiter = Waiter::Coordinator(handle);
                 let trace = self.trace_of(cx.report, handle.raw());
@@ -54,40 +49,41 @@ impl Requests {
                     sent.err().map(WriteResult::Refused)
                 };
                 if let Some(result) = result {
-                    self.on_write_result(cx.now, to, handle, result);
+                    self.on_write_result(cx.now, cx.peers, WriteReply { from: to, handle, result });
                 }
             }
-            Effect::Read { to, handle, keyspace, key, token, full, if_behind, deadline } => {
+            Effect::Read { to, handle, keyspace, key, token, full, if_behind, deadline }
+                if to != coordinator =>
+            {
+                let (trace, time_left_ms) =
+                    (self.trace_of(cx.report, handle.raw()), time_left_ms(cx.now.mono, deadline));
+                let sent = PendingRead { deadline, kind: ReadKind::Key(handle) };
+                let read = RemoteRead { to, partition: token.partition(), if_behind, sent, trace };
+                self.ask_replica(cx, read, |id, ring_hash| PeerMessage::Read {
+                    id,
+                    ring_hash,
+                    keyspace,
+                    key,
+                    full,
+                    time_left_ms,
+                });
+            }
+            Effect::Read { handle, keyspace, key, token, full, if_behind, .. } => {
                 let trace = self.trace_of(cx.report, handle.raw());
-                if to != cx.config.node {
-                    let sent = PendingRead { deadline, kind: ReadKind::Key(handle) };
-                    let time_left_ms = time_left_ms(cx.now.mono, deadline);
-                    let message = |id, ring_hash| PeerMessage::Read {
-                        id,
-                        ring_hash,
-                        keyspace,
-                        key,
-                        full,
-                        time_left_ms,
-                    };
-                    let read = RemoteRead { to, partition: token.partition(), if_behind, sent, trace };
-                    return self.ask_replica(cx, read, message);
-                }
                 let reply = ReplyTo::Coordinator(handle);
                 let span = span(trace, SpanKind::Read, keyspace, token);
                 cx.report.begin_span(cx.now, SpanKey::Read(reply), span);
                 replica.reads.queue(LocalRead { keyspace, token, key, full, if_behind, reply });
             }
-            Effect::ReadPage { to, handle, ask } => {
-                let trace = self.trace_of(cx.report, handle.raw());
-                if to != cx.config.node {
-                    return self.ask_for_page(cx, to, handle, ask, trace);
-                }
-                let reply = ReplyTo::Coordinator(handle);
-                let span = span(trace, SpanKind::Page, ask.keyspace, ask.partition.first_token());
-                cx.report.begin_span(cx.now, SpanKey::Page(reply), span);
-                replica.reader().read_page(cx, LocalPage { ask, reply });
+            Effect::ReadPage { to, handle, ask } => self.ask_for_page(cx, replica, to, handle, ask),
+            Effect::Propose { to, handle, token, ask, .. } if to == coordinator => {
+                Requests::propose_locally(cx, replica, handle, token, ask);
             }
+            Effect::Propose { to, handle, token, ask, deadline } => {
+                let sent = PendingRead { deadline, kind: ReadKind::Proposal(handle) };
+                self.propose_remotely(cx, RemoteRead::new(to, token.partition(), sent), handle, ask);
+            }
+            Effect::Direct(change) => self.start_change(cx, replica, *change),
             Effect::Stamp { handle, above } => self.stamp(cx, replica, handle, above),
             Effect::Answer { origin, response } => self.answer(cx, hints, origin, response),
             Effect::ReadFirst { number, end } => self.on_read_first(cx, replica, number, end),
@@ -98,62 +94,49 @@ impl Requests {
         }
     }
 
-    #[inline(never)]
-    pub(crate) fn apply_change_effect(
-        &mut self,
+    fn propose_locally(
         cx: &mut Context,
         replica: &mut LocalReplica,
-        effect: ChangeEffect,
+        handle: ReadHandle,
+        token: Token,
+        ask: RoundAsk,
     ) {
-        match effect {
-            ChangeEffect::Propose { to, handle, token, proposal, .. } if to == cx.config.node => {
+        match ask {
+            RoundAsk::Vote(proposal) => {
                 replica.acceptor().vote(cx, token, *proposal, ReplyTo::Coordinator(handle));
             }
-            ChangeEffect::Propose { to, handle, token, proposal, deadline } => {
-                let sent = PendingRead { deadline, kind: ReadKind::Proposal(handle) };
-                let (partition, time_left_ms) = (token.partition(), time_left_ms(cx.now.mono, deadline));
-                let read = RemoteRead { to, partition, if_behind: IfBehind::Refuse, sent, trace: None };
-                let message = |id, tag| PeerMessage::Propose { id, tag, proposal, time_left_ms };
-                self.ask_replica(cx, read, message);
+            RoundAsk::AcceptLast(proposal) => replica.acceptor().accept_last(cx, token, *proposal, handle),
+            RoundAsk::Combined(_) | RoundAsk::Delegate(_) => unreachable!("these go to other nodes"),
+        }
+    }
+
+    fn propose_remotely(
+        &mut self,
+        cx: &mut Context,
+        mut read: RemoteRead,
+        handle: ReadHandle,
+        ask: RoundAsk,
+    ) {
+        match ask {
+            RoundAsk::Vote(proposal) => {
+                let time_left_ms = time_left_ms(cx.now.mono, read.sent.deadline);
+                self.ask_replica(cx, read, |id, tag| PeerMessage::Propose {
+                    id,
+                    tag,
+                    proposal,
+                    time_left_ms,
+                });
             }
-            ChangeEffect::ProposeCombined { to, handle, token, proposal, deadline } => {
-                let sent = PendingRead { deadline, kind: ReadKind::Proposal(handle) };
-                if !cx.peers.send_combined(to, token.partition(), sent, *proposal, cx.out) {
-                    self.fail_read(cx, to, sent);
+            RoundAsk::Combined(proposal) => {
+                if !cx.peers.send_combined(read.to, read.partition, read.sent, *proposal, cx.out) {
+                    self.fail_read(cx, read.to, read.sent);
                 }
             }
-            ChangeEffect::Delegate { to, handle, token, delegation, deadline } => {
-                let sent = PendingRead { deadline, kind: ReadKind::Delegation(handle) };
-                let read = RemoteRead {
-                    to,
-                    partition: token.partition(),
-                    if_behind: IfBehind::Refuse,
-                    sent,
-                    trace: None,
-                };
+            RoundAsk::Delegate(delegation) => {
+                read.sent.kind = ReadKind::Delegation(handle);
                 self.ask_replica(cx, read, |id, _| PeerMessage::Delegate { id, delegation });
             }
-            ChangeEffect::AcceptLocally { handle, token, proposal } => {
-                replica.acceptor().accept_last(cx, token, *proposal, handle);
-            }
-            ChangeEffect::Start(change) => self.start_change(cx, replica, *change),
-            ChangeEffect::Repair { keyspace, token, key } => {
-                self.start_empty_round(cx, keyspace, token, key);
-            }
-            ChangeEffect::Continue(handle)
-                if cx
-                    .peers
-                    .check_members_have(Feature::Changes, cx.topology.current(), "a change")
-                    .is_ok() =>
-            {
-                self.coordinator.continue_as_change(cx.now, cx.peers, handle, &mut self.effects);
-            }
-            ChangeEffect::Continue(handle) => {
-                self.coordinator.on_round_end(cx.now, handle, RoundEnd::Impossible, &mut self.effects);
-            }
-            ChangeEffect::End(handle, end) => {
-                self.coordinator.on_round_end(cx.now, handle, end, &mut self.effects);
-            }
+            RoundAsk::AcceptLast(_) => unreachable!("that goes to the local replica"),
         }
     }
 
@@ -210,11 +193,6 @@ impl Requests {
         !self.effects.is_empty()
     }
 
-    #[inline]
-    pub(crate) fn next_change_effect(&mut self) -> Option<ChangeEffect> {
-        self.coordinator.next_change_effect()
-    }
-
     pub(super) fn ask_replica(
         &mut self,
         cx: &mut Context,
@@ -235,14 +213,8 @@ impl Requests {
     }
 
     #[inline]
-    pub(crate) fn on_write_result(
-        &mut self,
-        now: Now,
-        from: NodeId,
-        handle: WriteHandle,
-        result: WriteResult,
-    ) {
-        self.coordinator.on_write_result(now, from, handle, result, &mut self.effects);
+    pub(crate) fn on_write_result(&mut self, now: Now, peers: &Peers, reply: WriteReply) {
+        self.coordinator.on_write_result(now, peers, reply, &mut self.effects);
     }
 
     pub(crate) fn on_page_reply(&mut self, cx: &Context, reply: PageReply) {
@@ -252,10 +224,16 @@ impl Requests {
     pub(crate) fn on_vote(
         &mut self,
         cx: &Context,
-        from: (NodeId, ReadHandle),
+        from: NodeId,
+        handle: ReadHandle,
         result: Result<Promise, Refusal>,
     ) {
-        self.coordinator.on_propose_reply(cx.now, cx.peers, from, result, &mut self.effects);
+        self.coordinator.on_propose_reply(
+            cx.now,
+            cx.peers,
+            ProposeReply { from, handle, result },
+            &mut self.effects,
+        );
     }
 }
 

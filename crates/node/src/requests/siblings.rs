@@ -10,7 +10,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_coordinator::IfBehind;
 use quorate_types::{BucketId, Mono, NodeId, Refusal};
 use quorate_wire::{DotRequest, IssuedDot, PeerMessage};
 
@@ -87,7 +86,7 @@ impl Requests {
         let deadline = cx.now.mono + wait.min(pending.write.head.deadline.since(cx.now.mono) / 4);
         let sent = PendingRead { deadline, kind: ReadKind::Dot(writes.last_number) };
         writes.waiting.insert(writes.last_number, pending);
-        let read = RemoteRead { to, partition, if_behind: IfBehind::Refuse, sent, trace: None };
+        let read = RemoteRead::new(to, partition, sent);
         self.ask_replica(cx, read, |id, _| PeerMessage::IssueDot { id, request: Box::new(request) });
         Ok(())
     }

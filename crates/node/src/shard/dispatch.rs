@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_antientropy::Answer;
-use quorate_coordinator::{PageReply, ReadReply, WriteResult};
+use quorate_coordinator::{PageReply, ReadReply, WriteReply, WriteResult};
 use quorate_store::Fetched;
 use quorate_types::{NodeId, Now, Refusal, crash_point, mutant, rarely};
 use quorate_wire::{PeerMessage, Promise};
@@ -25,16 +25,10 @@ impl Shard {
     /// Dispatches outcomes and the coordinator's effects, and those that follow from them, until there are none.
     #[inline]
     pub(super) fn dispatch_effects(&mut self, now: Now, out: &mut Effects) {
-        loop {
-            self.dispatch_outcomes(now, out);
-            if self.requests.has_effects() {
-                self.apply_effects(now, out);
-            } else if let Some(effect) = self.requests.next_change_effect() {
-                let cx = &mut self.shared.context(now, out);
-                self.requests.apply_change_effect(cx, &mut self.replica, effect);
-            } else {
-                return;
-            }
+        self.dispatch_outcomes(now, out);
+        // `apply_effects` leaves no outcome, but each result that it passes on may cause further effects.
+        while self.requests.has_effects() {
+            self.apply_effects(now, out);
         }
     }
 
@@ -78,7 +72,7 @@ impl Shard {
         match outcome {
             Outcome::Read(reply) => self.requests.on_read_reply(cx, reply),
             Outcome::Page(reply) => self.requests.on_page_reply(cx, reply),
-            Outcome::Voted(handle, result) => self.requests.on_vote(cx, (cx.config.node, handle), result),
+            Outcome::Voted(handle, result) => self.requests.on_vote(cx, cx.config.node, handle, result),
             Outcome::Changed(shard, reply) => self.watches.on_local_reply(shard, reply),
             Outcome::Forward(to, write) => {
                 self.forwards.with(&mut self.replica, &mut self.jobs.hints).forward(cx, to, write);
@@ -89,9 +83,7 @@ impl Shard {
             Outcome::Truncated(keyspace, mark) => {
                 self.requests.truncator().on_mark_applied(cx, keyspace, mark);
             }
-            Outcome::RoundAbandoned(keyspace, token, key) => {
-                self.requests.start_empty_round(cx, keyspace, token, key);
-            }
+            Outcome::RoundAbandoned(key) => self.requests.start_empty_round(cx, key),
             Outcome::Admin(origin, admin, deadline) => {
                 if let Err(why) = self.cluster.on_admin(cx.counters, origin, *admin, deadline) {
                     self.requests.sessions_mut().refuse(cx, origin, why);
@@ -133,7 +125,9 @@ impl Shard {
             self.shared.report.end_write_span(now, waiter, &result);
         }
         match waiter {
-            Waiter::Coordinator(handle) => self.requests.on_write_result(now, from, handle, result),
+            Waiter::Coordinator(handle) => {
+                self.requests.on_write_result(now, &self.shared.peers, WriteReply { from, handle, result });
+            }
             Waiter::Peer(write) => {
                 self.replica.backlog.on_peer_write_settled(&mut self.shared.peers, write, result);
             }
@@ -166,7 +160,8 @@ impl Shard {
                 match self.replica.apply_next(&mut cx) {
                     Applied::Write(waiter @ Waiter::Coordinator(handle)) => {
                         cx.report.end_write_span(now, waiter, &WriteResult::Acked);
-                        self.requests.on_write_result(now, node, handle, WriteResult::Acked);
+                        let reply = WriteReply { from: node, handle, result: WriteResult::Acked };
+                        self.requests.on_write_result(now, cx.peers, reply);
                         continue;
                     }
                     Applied::Write(waiter @ Waiter::Peer(write)) => {
@@ -340,13 +335,13 @@ impl Shard {
             }
             PeerMessage::ProposeReply { id, result } => {
                 if let Some((from, ReadKind::Proposal(handle))) = cx.peers.take_read(link, id) {
-                    self.requests.on_vote(cx, (from, handle), *result);
+                    self.requests.on_vote(cx, from, handle, *result);
                 }
             }
             PeerMessage::Accepted(ids) => {
                 for id in ids {
                     if let Some((from, ReadKind::Proposal(handle))) = cx.peers.take_read(link, id) {
-                        self.requests.on_vote(cx, (from, handle), Ok(Promise::default()));
+                        self.requests.on_vote(cx, from, handle, Ok(Promise::default()));
                     }
                 }
             }

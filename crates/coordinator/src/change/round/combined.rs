@@ -24,7 +24,7 @@ use quorate_wire::{Base, ChainedRecord, CombinedProposal, Promise};
 
 use super::{Phase, Rounds, Step};
 use crate::change::waiter::Waiter;
-use crate::effect::ChangeEffect;
+use crate::effect::RoundAsk;
 use crate::replicas::ReplicaMask;
 
 /// The shortest wait for the local promise. It is all that a local disk which hangs costs.
@@ -108,14 +108,7 @@ impl Rounds {
                 expires_at_ms: record.expiry.at_ms,
                 chain: chain.bytes.clone(),
             });
-            let (to, token, deadline) = (self.tracker.node(member), self.token, self.answers_deadline());
-            step.context.shared.change_effects.push_back(ChangeEffect::ProposeCombined {
-                to,
-                handle,
-                token,
-                proposal,
-                deadline,
-            });
+            self.send_to(step, self.tracker.node(member), handle, RoundAsk::Combined(proposal));
         }
         mutant!(changes::OwnCopyAcceptsFirst => self.accept_locally(step, ballot));
     }
@@ -142,8 +135,7 @@ impl Rounds {
         self.phase = Phase::Accepting;
         self.tracker.ask(self.local_replica(step));
         let proposal = self.proposal(ballot, Some(&self.newest.held));
-        let effect = ChangeEffect::AcceptLocally { handle: handle.into(), token: self.token, proposal };
-        step.context.shared.change_effects.push_back(effect);
+        self.send_to(step, step.context.shared.config.node, handle.into(), RoundAsk::AcceptLast(proposal));
     }
 }
 
