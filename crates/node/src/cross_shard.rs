@@ -1,4 +1,4 @@
-//! The messages that the shards of one node send each other about the topology, hints and watches.
+//! The messages that the shards of one node send each other.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_coordinator::{WatchRead, WatchReadResult, WriteResult};
 use quorate_membership::{Contacts, PartitionSet, Topology};
 use quorate_types::{KeyedRecord, NodeId, PartitionId, Timestamp, Token};
-use quorate_wire::{ChangesAsk, ChangesReply, ClusterReport, PlaceId};
+use quorate_wire::{ChangesAsk, ChangesReply, PeerMessage, PlaceId};
 
 /// The active topology, as shard 0 sends it to the other shards and to the driver.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,61 +39,53 @@ impl ActiveTopology {
     }
 }
 
-/// A message about the topology within a node.
-#[derive(Clone, Debug, PartialEq)]
-pub enum TopologyUpdate {
-    /// From shard 0 to all others.
-    Active(ActiveTopology),
-    /// To shard 0: this partition was pulled from all its other replicas.
-    Pulled(PartitionId),
-    /// From the driver to shard 0: the answer of a seed, for a node that reaches none of the members that it knows.
-    Seed(Box<ClusterReport>),
-    /// Of no concern to the driver, which only passes it on.
-    Shard(ShardUpdate),
+/// The shards that get a message. They never include its sender.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recipient {
+    /// All other shards of the node.
+    Others,
+    /// The shard with this number.
+    Shard(usize),
 }
 
-impl TopologyUpdate {
-    /// The only shard that needs it, if there is one. The others ignore it.
-    pub fn recipient(&self) -> Option<usize> {
-        let TopologyUpdate::Shard(ShardUpdate(update)) = self else { return None };
-        if let Update::Watches { to, .. } = **update { Some(to) } else { None }
+impl Recipient {
+    /// The shard that takes part in the agreement on the topology.
+    pub(crate) const FIRST: Recipient = Recipient::Shard(0);
+
+    /// Their numbers, if `sender` is one of `shards`.
+    pub fn among(self, shards: usize, sender: usize) -> impl Iterator<Item = usize> {
+        let range = if let Recipient::Shard(shard) = self { shard..shard + 1 } else { 0..shards };
+        assert!(self != Recipient::Shard(sender), "a shard sends a message to itself");
+        range.filter(move |shard| *shard != sender)
     }
 }
 
-impl From<Update> for TopologyUpdate {
-    fn from(update: Update) -> TopologyUpdate {
-        TopologyUpdate::Shard(ShardUpdate(Box::new(update)))
-    }
-}
-
-/// A message between the shards of a node.
+/// A message from one shard of a node to others.
 #[derive(Clone, Debug, PartialEq)]
-pub struct ShardUpdate(pub(crate) Box<Update>);
-
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Update {
-    /// To shard 0.
-    Progress(Box<Progress>),
+pub enum CrossShardMessage {
+    /// From shard 0: the topology that is active from now on. The driver follows it too.
+    Topology(ActiveTopology),
     /// From shard 0: no member holds an older write as a stand-in.
     HandedOver(Timestamp),
+    /// To shard 0: this partition was pulled from all its other replicas.
+    Pulled(PartitionId),
+    /// To shard 0: the state of the sender's copies.
+    Progress(Box<Progress>),
     /// To the shard of its key: a hint whose partition has moved to this node.
     Hint(HintSlot, KeyedRecord),
+    /// To the shard that has sent that hint: its result.
     HintResult(HintSlot, WriteResult),
-    /// To all shards: the buckets that this one compares were identical as of this wall time.
-    Identical {
-        shard: usize,
-        as_of_ms: u64,
-    },
-    Watches {
-        from: usize,
-        to: usize,
-        messages: Vec<WatchMessage>,
-    },
+    /// The buckets that the sender compares were identical as of this wall time, milliseconds.
+    Identical(u64),
+    /// Between a watch and the shard of some of its keys.
+    Watches(Vec<WatchMessage>),
+    /// A step of a truncation, which the other shards take like those of other nodes.
+    Truncation(PeerMessage),
 }
 
 /// A message between the shard that serves a watch and a shard that owns some of its keys.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum WatchMessage {
+pub enum WatchMessage {
     /// To the replica, in the stream with this number.
     Changes(u64, ChangesAsk),
     Changed(Box<ChangesReply>),
@@ -109,14 +101,14 @@ pub(crate) enum WatchMessage {
 
 /// One read of one watch.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct ReadTicket {
+pub struct ReadTicket {
     pub(crate) watch: u32,
     pub(crate) number: u64,
 }
 
 /// The state of one shard's copies in one epoch.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Progress {
+pub struct Progress {
     pub(crate) shard: usize,
     pub(crate) epoch: u64,
     /// The moving places that it has pulled, in all their keyspaces.
@@ -132,7 +124,7 @@ pub(crate) struct Progress {
 
 /// One hint of one page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct HintSlot {
+pub struct HintSlot {
     pub(crate) target: NodeId,
     pub(crate) page: u64,
     pub(crate) index: u32,

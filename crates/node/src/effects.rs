@@ -13,7 +13,7 @@ use quorate_store::{Fetch, Hint, HintNumber};
 use quorate_types::{NodeId, prefetch_after};
 use quorate_wire::{ChangeRefused, PeerMessage, Response};
 
-use crate::cross_shard::TopologyUpdate;
+use crate::cross_shard::{CrossShardMessage, Recipient};
 use crate::event::{DialFailure, LinkId, LinkLoss};
 use crate::slow::SlowAnswer;
 use crate::span::FinishedSpan;
@@ -41,13 +41,11 @@ pub struct Effects {
     pub redial: Vec<NodeId>,
     /// Links to close. No `LinkDown` is needed for them.
     pub close: Vec<LinkId>,
-    /// Messages for all other shards of this node, in order, as [`Event::CrossShard`](crate::Event::CrossShard).
-    pub cross_shard: Vec<PeerMessage>,
+    /// Messages for other shards of this node, in order, as [`Event::CrossShard`](crate::Event::CrossShard).
+    pub cross_shard: Vec<(Recipient, CrossShardMessage)>,
     /// The state of the agreement to save, replacing the last one; answered by
     /// [`Event::TopologySaved`](crate::Event::TopologySaved). Retry if it fails: the agreement waits for it.
     pub topology: Option<TopologyState>,
-    /// Topology updates for all other shards of this node: [`Event::TopologyUpdate`](crate::Event::TopologyUpdate).
-    pub topology_updates: Vec<TopologyUpdate>,
     /// Peers whose topology was refused, and why: to be logged, each once.
     pub topologies_refused: Vec<(NodeId, TopologyInvalid)>,
     /// Changes that this node tried by itself, for `replace_after` or an edited `[[keyspace]]`, and that were refused: to be
@@ -61,6 +59,11 @@ impl Effects {
     /// No effects.
     pub fn new() -> Effects {
         Effects::default()
+    }
+
+    /// Sends a step of a truncation to the other shards.
+    pub(crate) fn send_truncation(&mut self, message: PeerMessage) {
+        self.cross_shard.push((Recipient::Others, CrossShardMessage::Truncation(message)));
     }
 
     /// Removes all effects but keeps the memory.
@@ -77,7 +80,6 @@ impl Effects {
         self.close.clear();
         self.cross_shard.clear();
         self.topology = None;
-        self.topology_updates.clear();
         self.topologies_refused.clear();
         self.changes_refused.clear();
         self.peers.clear();
@@ -97,7 +99,6 @@ impl Effects {
             && self.close.is_empty()
             && self.cross_shard.is_empty()
             && self.topology.is_none()
-            && self.topology_updates.is_empty()
             && self.topologies_refused.is_empty()
             && self.changes_refused.is_empty()
             && self.peers.is_empty()

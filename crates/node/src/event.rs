@@ -14,9 +14,9 @@ use quorate_coordinator::Origin;
 use quorate_store::disk::Runs;
 use quorate_store::{Fetched, Hint, HintNumber};
 use quorate_types::{Generation, NodeId, SessionId, Trace};
-use quorate_wire::{LinkEpoch, PeerMessage, Request};
+use quorate_wire::{ClusterReport, LinkEpoch, PeerMessage, Request};
 
-use crate::cross_shard::TopologyUpdate;
+use crate::cross_shard::CrossShardMessage;
 
 /// One connection between this shard and a shard of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -158,15 +158,15 @@ pub enum Event {
         /// The message.
         message: PeerMessage,
     },
-    /// A message from another shard of this node to all others ([`Effects::cross_shard`](crate::Effects::cross_shard)).
+    /// A message from another shard of this node ([`Effects::cross_shard`](crate::Effects::cross_shard)).
     CrossShard {
         /// The sender.
         shard: usize,
         /// The message.
-        message: Box<PeerMessage>,
+        message: Box<CrossShardMessage>,
     },
-    /// A topology update from another shard of this node ([`Effects::topology_updates`](crate::Effects::topology_updates)).
-    TopologyUpdate(TopologyUpdate),
+    /// For shard 0: the answer of a seed, if the node reaches none of the members that it knows.
+    Seed(Box<ClusterReport>),
     /// The agreement's state `number` is durable ([`Effects::topology`](crate::Effects::topology)).
     TopologySaved {
         /// Its number.

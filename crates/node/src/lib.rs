@@ -108,7 +108,7 @@ pub use config::{
     ClockConfig, HandoffConfig, LivenessConfig, MembershipConfig, ShardConfig, ShardLimits, WatchLimits,
 };
 pub use counters::NodeCounters;
-pub use cross_shard::{ActiveTopology, ShardUpdate, TopologyUpdate};
+pub use cross_shard::{ActiveTopology, CrossShardMessage, Recipient};
 pub use effects::{DownReason, Effects, HintCommand, LogBuffer, LogRecord, PeerChange, TopologyState};
 pub use event::{
     DialFailure, Direction, Drain, Event, HintBacklog, LinkId, LinkLoss, LinkPeer, TracedRequest,

@@ -29,7 +29,7 @@ use crate::cluster::start::AgreementStart;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::counters::NodeCounters;
-use crate::cross_shard::{ActiveTopology, ShardUpdate, TopologyUpdate, Update};
+use crate::cross_shard::{ActiveTopology, CrossShardMessage, Recipient};
 use crate::effects::Effects;
 use crate::event::Event;
 use crate::forwards::Forwards;
@@ -181,10 +181,8 @@ impl Shard {
             Event::DialFailed { peer, why } => cx.peers.detector_mut().on_dial_failed(now.mono, peer, why),
             Event::Peer { link, message } => self.on_peer(now, link, message, out),
             Event::Logged { through } => self.on_logged(now, through, out),
-            Event::CrossShard { shard, message } => {
-                self.requests.truncator().on_other_shard(cx, replica, shard, *message);
-            }
-            Event::TopologyUpdate(update) => self.on_topology_update(now, update, out),
+            Event::CrossShard { shard, message } => self.on_other_shard(now, shard, *message, out),
+            Event::Seed(report) => self.cluster.on_seed(*report),
             Event::TopologySaved { number } => self.cluster.on_topology_saved(number),
             Event::LogFailed => self.on_log_failed(now, out),
             Event::DiskFull(true) => replica.storage.set_disk_level(SpaceLevel::Exhausted),
@@ -261,7 +259,7 @@ impl Shard {
         let decided = self.cluster.poll(&mut self.shared.context(now, out), &self.replica);
         self.dispatch_outcomes(now, out);
         if let Some(active) = decided {
-            out.topology_updates.push(TopologyUpdate::Active(active.clone()));
+            out.cross_shard.push((Recipient::Others, CrossShardMessage::Topology(active.clone())));
             self.apply_topology(now, &active, out);
         }
     }
@@ -378,34 +376,23 @@ impl Shard {
         }
     }
 
-    fn on_topology_update(&mut self, now: Now, update: TopologyUpdate, out: &mut Effects) {
-        match update {
-            TopologyUpdate::Active(active) => self.apply_topology(now, &active, out),
-            TopologyUpdate::Pulled(partition) => self.cluster.on_pulled(partition),
-            TopologyUpdate::Seed(report) => self.cluster.on_seed(*report),
-            TopologyUpdate::Shard(ShardUpdate(update)) => match *update {
-                Update::Progress(progress) => self.cluster.on_progress(*progress),
-                Update::HandedOver(handed_over) => drop(self.shared.topology.set_handed_over(handed_over)),
-                Update::Hint(slot, write) if self.shared.topology.owns(write.token.partition()) => {
-                    let cx = &mut self.shared.context(now, out);
-                    self.jobs.hints.deliver(cx, &mut self.replica, slot, cx.config.node, write);
-                }
-                Update::HintResult(slot, result) if self.jobs.hints.handoff().serves(slot.target) => {
-                    self.jobs.hints.on_hint_result(slot, &result);
-                }
-                Update::Identical { shard, as_of_ms } => {
-                    self.jobs.lag.on_shard_identical(&self.shared.context(now, out), shard, as_of_ms);
-                }
-                Update::Watches { from, to, messages } if to == self.shared.config.shard => {
-                    self.watches.on_messages(
-                        &mut self.shared.context(now, out),
-                        &mut self.replica,
-                        from,
-                        messages,
-                    );
-                }
-                Update::Hint(..) | Update::HintResult(..) | Update::Watches { .. } => {}
-            },
+    fn on_other_shard(&mut self, now: Now, from: usize, message: CrossShardMessage, out: &mut Effects) {
+        let (cx, replica) = (&mut self.shared.context(now, out), &mut self.replica);
+        match message {
+            CrossShardMessage::Topology(active) => self.apply_topology(now, &active, out),
+            CrossShardMessage::HandedOver(through) => drop(self.shared.topology.set_handed_over(through)),
+            CrossShardMessage::Pulled(partition) => self.cluster.on_pulled(partition),
+            CrossShardMessage::Progress(progress) => self.cluster.on_progress(*progress),
+            CrossShardMessage::Hint(slot, write) => {
+                assert!(cx.topology.owns(write.token.partition()), "a hint is sent to the wrong shard");
+                self.jobs.hints.deliver(cx, replica, slot, cx.config.node, write);
+            }
+            CrossShardMessage::HintResult(slot, result) => self.jobs.hints.on_hint_result(slot, &result),
+            CrossShardMessage::Identical(as_of_ms) => self.jobs.lag.on_shard_identical(cx, from, as_of_ms),
+            CrossShardMessage::Watches(messages) => self.watches.on_messages(cx, replica, from, messages),
+            CrossShardMessage::Truncation(message) => {
+                self.requests.truncator().on_other_shard(cx, replica, from, message);
+            }
         }
     }
 

@@ -23,7 +23,7 @@ use self::reads::Reads;
 use self::served::{Served, respond};
 use crate::checks::{check_key, overloaded};
 use crate::context::Context;
-use crate::cross_shard::{ReadTicket, Update, WatchMessage};
+use crate::cross_shard::{CrossShardMessage, ReadTicket, Recipient, WatchMessage};
 use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::replica::streams::Requester;
@@ -352,7 +352,7 @@ impl Watches {
         self.reads.start(cx, replica, requests, |shard, message| self.shared.send(shard, message));
         let from = cx.config.shard;
         for (to, messages) in self.shared.outbox.extract_if(.., |to, _| *to != from) {
-            cx.out.topology_updates.push(Update::Watches { from, to, messages }.into());
+            cx.out.cross_shard.push((Recipient::Shard(to), CrossShardMessage::Watches(messages)));
         }
     }
 

@@ -22,7 +22,7 @@ use super::Job;
 use crate::checks::has_value;
 use crate::config::ShardConfig;
 use crate::context::Context;
-use crate::cross_shard::{HintSlot, Update};
+use crate::cross_shard::{CrossShardMessage, HintSlot, Recipient};
 use crate::outcome::JobResult;
 use crate::peers::Peers;
 use crate::replica::LocalReplica;
@@ -54,7 +54,8 @@ impl Job for Hints {
             return;
         }
         while let Some((slot, result)) = self.results.pop() {
-            cx.out.topology_updates.push(Update::HintResult(slot, result).into());
+            let sender = Recipient::Shard(self.handoff.shard_of(slot.target));
+            cx.out.cross_shard.push((sender, CrossShardMessage::HintResult(slot, result)));
         }
         for (target, end) in self.handoff.finish(cx.now.mono, &mut cx.out.hints) {
             cx.counters.hints_replayed += end.delivered;
@@ -204,7 +205,8 @@ impl Hints {
     ) {
         self.handoff.on_copy(slot);
         if owner == cx.config.node && !cx.topology.owns(write.token.partition()) {
-            return cx.out.topology_updates.push(Update::Hint(slot, write).into());
+            let shard = Recipient::Shard(write.token.partition().shard(cx.config.shards));
+            return cx.out.cross_shard.push((shard, CrossShardMessage::Hint(slot, write)));
         }
         self.deliver(cx, replica, slot, owner, write);
     }

@@ -17,7 +17,7 @@ use quorate_wire::PeerMessage;
 use super::Job;
 use crate::config::ShardConfig;
 use crate::context::Context;
-use crate::cross_shard::Update;
+use crate::cross_shard::{CrossShardMessage, Recipient};
 use crate::outcome::JobResult;
 use crate::peers::Peers;
 use crate::replica::LocalReplica;
@@ -122,7 +122,7 @@ impl Job for Lag {
             JobResult::Identical { as_of_ms }
                 if cx.topology.current().has_datacenters() && as_of_ms >= self.spreading_until_ms =>
             {
-                cx.out.topology_updates.push(Update::Identical { shard: cx.config.shard, as_of_ms }.into());
+                cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::Identical(as_of_ms)));
                 self.on_shard_identical(cx, cx.config.shard, as_of_ms);
             }
             JobResult::TopologyReplaced(ref old) if old.topology != *cx.topology.current() => {

@@ -5,7 +5,7 @@ use quorate_types::Timestamp;
 use super::Cluster;
 use crate::background::surplus_buckets::SurplusBuckets;
 use crate::context::Context;
-use crate::cross_shard::{Progress, Update};
+use crate::cross_shard::{CrossShardMessage, Progress, Recipient};
 use crate::replica::LocalReplica;
 use crate::replica::seals::oldest_for_stand_in;
 
@@ -28,7 +28,7 @@ impl Cluster {
         if cx.config.shard == 0 {
             self.on_progress(progress);
         } else {
-            cx.out.topology_updates.push(Update::Progress(Box::new(progress)).into());
+            cx.out.cross_shard.push((Recipient::FIRST, CrossShardMessage::Progress(Box::new(progress))));
         }
     }
 

@@ -79,7 +79,7 @@ impl Marks {
         cx.emit(Outcome::Truncated(keyspace, mark));
         let message = confirmation(cx.topology, keyspace, mark);
         cx.peers.links().send_all(&message, cx.out);
-        cx.out.cross_shard.push(message);
+        cx.out.send_truncation(message);
         cx.peers.repeat_marks();
         Merge::Changed
     }

@@ -110,7 +110,7 @@ impl Truncator<'_> {
         let older = cx.peers.links().peers_without(Feature::Order).collect();
         let request = self.truncations.queries.begin(cx.now.mono, unstamped, older);
         cx.peers.links().send_outbound(&request, cx.out);
-        cx.out.cross_shard.push(request);
+        cx.out.send_truncation(request);
         let newest = replica.on_ask_newest(cx, (cx.config.node, id), keyspace);
         self.on_newest(own_shard(cx.config, cx.config.shard), id, newest);
         Ok(())
@@ -145,7 +145,7 @@ impl Truncator<'_> {
         for order @ Order { id, keyspace, mark, .. } in self.truncations.take_unsent() {
             for message in messages(cx.now.mono, order) {
                 cx.peers.links().send_outbound(&message, cx.out);
-                cx.out.cross_shard.push(message);
+                cx.out.send_truncation(message);
             }
             match replica.log().check_running() {
                 Ok(()) => replica.marks.append(&mut replica.storage, keyspace, mark, Missed::No, cx.out),
@@ -211,19 +211,20 @@ impl Truncator<'_> {
     ) {
         match message {
             PeerMessage::Truncate { keyspace, mark, .. } => {
-                let reply = replica.marks.accept(cx, &mut replica.storage, keyspace, mark, Ok(()));
-                cx.out.cross_shard.extend(reply);
+                if let Some(reply) = replica.marks.accept(cx, &mut replica.storage, keyspace, mark, Ok(())) {
+                    cx.out.send_truncation(reply);
+                }
             }
             PeerMessage::Truncated { .. } => {
                 self.on_truncated(cx, replica, Some(own_shard(cx.config, shard)), message);
             }
             PeerMessage::AskNewest { id, keyspace } => {
                 let newest = replica.on_ask_newest(cx, (cx.config.node, id), keyspace);
-                cx.out.cross_shard.push(PeerMessage::Newest { id, newest });
+                cx.out.send_truncation(PeerMessage::Newest { id, newest });
             }
             PeerMessage::Resume { id, keyspace, mark } => {
                 let arrival = replica.on_resume(cx, (cx.config.node, id), keyspace, mark);
-                cx.out.cross_shard.push(PeerMessage::Resumed { id, arrival });
+                cx.out.send_truncation(PeerMessage::Resumed { id, arrival });
             }
             PeerMessage::Resumed { id, arrival } => self.on_resumed(own_shard(cx.config, shard), id, arrival),
             PeerMessage::Newest { id, newest } => self.on_newest(own_shard(cx.config, shard), id, newest),

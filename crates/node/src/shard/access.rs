@@ -9,7 +9,7 @@ use quorate_wire::{GossipRow, PeerMessage, RepairView};
 
 use super::{Shard, Shared};
 use crate::counters::NodeCounters;
-use crate::cross_shard::{ActiveTopology, TopologyUpdate};
+use crate::cross_shard::{ActiveTopology, CrossShardMessage, Recipient};
 use crate::effects::Effects;
 use crate::event::Drain;
 use crate::peers::protocol::Protocol;
@@ -176,7 +176,7 @@ impl Shard {
         if self.shared.config.shard == 0 {
             self.cluster.on_pulled(partition);
         } else {
-            out.topology_updates.push(TopologyUpdate::Pulled(partition));
+            out.cross_shard.push((Recipient::FIRST, CrossShardMessage::Pulled(partition)));
         }
     }
 

@@ -9,7 +9,7 @@ use quorate_types::{NodeId, Now, Refusal, crash_point, mutant, rarely};
 use quorate_wire::{PeerMessage, Promise};
 
 use super::Shard;
-use crate::cross_shard::Update;
+use crate::cross_shard::{CrossShardMessage, Recipient};
 use crate::effects::Effects;
 use crate::event::{Direction, LinkId, LinkLoss, LinkPeer};
 use crate::outcome::{JobResult, Outcome};
@@ -96,7 +96,7 @@ impl Shard {
             Outcome::Progressed => self.cluster.request_report(),
             Outcome::HandedOver(through) => {
                 if self.shared.topology.set_handed_over(through) {
-                    out.topology_updates.push(Update::HandedOver(through).into());
+                    out.cross_shard.push((Recipient::Others, CrossShardMessage::HandedOver(through)));
                 }
             }
             Outcome::Job(result) => self.jobs.on_result(cx, &mut self.replica, &result),

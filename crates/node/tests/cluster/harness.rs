@@ -472,8 +472,8 @@ impl Cluster {
             let peer = self.index(peer);
             self.dial_node(place, peer, Duration::from_micros(10));
         }
-        for message in effects.cross_shard.drain(..) {
-            for shard in (0..self.plan.shards).filter(|&shard| shard != place.shard) {
+        for (recipient, message) in effects.cross_shard.drain(..) {
+            for shard in recipient.among(self.plan.shards, place.shard) {
                 let event = Event::CrossShard { shard: place.shard, message: Box::new(message.clone()) };
                 self.push_to(Place { shard, ..place }, Duration::ZERO, What::Event(event));
             }

@@ -4,7 +4,7 @@ use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use quorate_coordinator::Origin;
-use quorate_node::{ActiveTopology, DialFailure, Drain, Event, LinkLoss};
+use quorate_node::{DialFailure, Drain, Event, LinkLoss};
 use quorate_store::Changes;
 use quorate_types::{NodeId, Timestamp, Trace};
 use quorate_wal::Lsn;
@@ -70,8 +70,6 @@ pub(crate) enum ShardMessage {
     Response(Origin, Box<Response>),
     /// An event for the state machine.
     Event(Box<Event>),
-    /// From shard 0: the topology or the addresses of members have changed.
-    Topology(Box<ActiveTopology>),
     /// Sent every second.
     Heartbeat,
     /// A checkpoint begins.

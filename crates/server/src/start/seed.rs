@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_node::{Event, TopologyUpdate};
+use quorate_node::Event;
 use quorate_transport::Transport;
 use quorate_wire::ClusterReport;
 use tracing::debug;
@@ -17,7 +17,7 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 
 /// Passes the topology and the addresses of a seed to shard 0.
 pub(super) fn deliver(state: &NodeState, report: Box<ClusterReport>) {
-    state.inboxes[0].push(ShardMessage::Event(Box::new(Event::TopologyUpdate(TopologyUpdate::Seed(report)))));
+    state.inboxes[0].push(ShardMessage::Event(Box::new(Event::Seed(report))));
 }
 
 /// Asks the seeds in turn while this node reaches no majority: the members may have other addresses now. Their old addresses

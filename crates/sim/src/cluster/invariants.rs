@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_node::{ActiveTopology, Effects, LinkId, Topology, TopologyUpdate};
+use quorate_node::{ActiveTopology, CrossShardMessage, Effects, LinkId, Topology};
 use quorate_ring::Ring;
 use quorate_store::Store;
 use quorate_store::log::{self, LogEntry};
@@ -210,8 +210,8 @@ impl Invariants {
         if self.have_ended {
             return;
         }
-        for update in &out.topology_updates {
-            if let TopologyUpdate::Active(active) = update {
+        for (_, message) in &out.cross_shard {
+            if let CrossShardMessage::Topology(active) = message {
                 self.check_topology(now, replicas, k, active);
             }
         }

@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate_node::{Event, Shard};
+use quorate_node::{CrossShardMessage, Event, Shard};
 use quorate_store::DiskError;
 use quorate_types::failpoints::{self, Crash, Failpoints, Point, Seeds};
 use quorate_types::{Mono, NodeId};
@@ -407,8 +407,11 @@ fn describe(event: &Event) -> (&'static str, [u64; 2]) {
         Event::HintPageFailed { target } => ("hint page failed", [u64::from(target.0), 0]),
         Event::Fetched(fetched) => ("fetched", [fetched.ticket().0, 0]),
         Event::Runs(runs) => ("runs", [runs.checkpoint(), 0]),
-        Event::CrossShard { shard, message } => ("sibling", [*shard as u64, message.kind() as u64]),
-        Event::TopologyUpdate(_) => ("standing", [0, 0]),
+        Event::CrossShard { shard, message } => match &**message {
+            CrossShardMessage::Truncation(message) => ("sibling", [*shard as u64, message.kind() as u64]),
+            _ => ("standing", [0, 0]),
+        },
+        Event::Seed(_) => ("standing", [0, 0]),
         Event::TopologySaved { number } => ("topology saved", [*number, 0]),
         Event::Tick => ("tick", [0, 0]),
         Event::Drain(drain) => ("drain", [*drain as u64, 0]),

@@ -193,11 +193,10 @@ impl Process {
 
     /// Carries out the effects of a tick on the other shards, the topology file and the runs.
     pub fn apply_effects(&mut self, host: &mut Host<'_>, shard: usize, out: &mut Effects) {
-        let others = (0..self.shards.len()).filter(|other| *other != shard);
-        let messages =
-            out.cross_shard.drain(..).map(|message| Event::CrossShard { shard, message: Box::new(message) });
-        for event in messages.chain(out.topology_updates.drain(..).map(Event::TopologyUpdate)) {
-            others.clone().for_each(|other| host.feed(other, event.clone()));
+        for (recipient, message) in out.cross_shard.drain(..) {
+            for other in recipient.among(self.shards.len(), shard) {
+                host.feed(other, Event::CrossShard { shard, message: Box::new(message.clone()) });
+            }
         }
         if let Some(state) = out.topology.take() {
             let takes = host.sync_time();

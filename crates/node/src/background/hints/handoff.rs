@@ -122,7 +122,12 @@ impl Handoff {
 
     /// Whether this shard delivers the hints of `target`.
     pub(crate) fn serves(&self, target: NodeId) -> bool {
-        target.0 as usize % self.shard.1 == self.shard.0
+        self.shard_of(target) == self.shard.0
+    }
+
+    /// The shard that delivers the hints of `target`.
+    pub(crate) fn shard_of(&self, target: NodeId) -> usize {
+        target.0 as usize % self.shard.1
     }
 
     /// The hints on disk for `target` have changed.

@@ -23,11 +23,5 @@ impl Cluster {
             self.nodes[place.node].disk.topology = Some(payload);
             self.push_to(place, self.plan.sync, What::Event(Event::TopologySaved { number }));
         }
-        for update in effects.topology_updates.drain(..) {
-            for shard in (0..self.plan.shards).filter(|&shard| shard != place.shard) {
-                let event = Event::TopologyUpdate(update.clone());
-                self.push_to(Place { shard, ..place }, Duration::ZERO, What::Event(event));
-            }
-        }
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
-use quorate_node::{Drain, Event, LinkId, LinkLoss, TopologyUpdate, TracedRequest};
+use quorate_node::{CrossShardMessage, Drain, Event, LinkId, LinkLoss, TracedRequest};
 use quorate_resp::DriverReply;
 use quorate_types::{Now, Refusal, SessionId, Token, Trace};
 use quorate_wire::{PeerMessage, Request, RequestBody, Response, ResponseBody, Target, WireError, decode};
@@ -130,11 +130,7 @@ impl ShardLoop {
                 self.on_cross_shard_responses(finished);
             }
             ShardMessage::Response(origin, response) => self.respond_here(origin, *response),
-            ShardMessage::Event(event) => self.event(now, *event),
-            ShardMessage::Topology(active) => {
-                self.follow_topology(&active);
-                self.event(now, Event::TopologyUpdate(TopologyUpdate::Active(*active)));
-            }
+            ShardMessage::Event(event) => self.on_event_of_thread(now, *event),
             ShardMessage::TakeChanges(request) => {
                 self.store_driver.send_changes(&self.state, &mut self.shard, &self.log, *request);
             }
@@ -184,6 +180,16 @@ impl ShardLoop {
         if let Some(release) = self.state.release_memory {
             release(pace);
         }
+    }
+
+    /// Passes on an event that another thread has sent. This thread follows a new topology too.
+    fn on_event_of_thread(&mut self, now: Now, event: Event) {
+        if let Event::CrossShard { message, .. } = &event
+            && let CrossShardMessage::Topology(active) = &**message
+        {
+            self.follow_topology(active);
+        }
+        self.event(now, event);
     }
 
     fn on_cross_shard_responses(&mut self, finished: CrossShardResponses) {

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use quorate_coordinator::Origin;
-use quorate_node::{ActiveTopology, Event, SlowAnswer, TopologyUpdate};
+use quorate_node::{ActiveTopology, CrossShardMessage, Event, Recipient, SlowAnswer};
 use quorate_types::{Refusal, WriteOutcome};
 use quorate_wire::{PeerMessage, Response, ResponseBody};
 use tracing::{Span, error, info, warn};
@@ -19,7 +19,7 @@ use crate::shard::trace_log;
 impl ShardLoop {
     /// Carries out all effects but those for the log.
     pub(super) fn carry_out(&mut self) {
-        // First: a client that sees a change may use it at once, through any shard.
+        // First: a client that sees a new topology may use it at once, through any shard.
         self.carry_out_topology();
         // Before the log is synced, so that the other shards know of a purge before it is applied.
         self.state.redis_clients.purges.raise(self.shard.sealed_through(self.now));
@@ -48,9 +48,6 @@ impl ShardLoop {
         for node in self.effects.redial.drain(..) {
             self.links.redial_now(node);
         }
-        for message in std::mem::take(&mut self.effects.cross_shard) {
-            self.send_to_other_shards(&message);
-        }
         for link in self.effects.close.drain(..) {
             self.connections.close(ConnectionId(link.0));
         }
@@ -78,18 +75,8 @@ impl ShardLoop {
             // Fails only if the node is ending.
             let _ = self.topology.send(state);
         }
-        for update in std::mem::take(&mut self.effects.topology_updates) {
-            if let TopologyUpdate::Active(active) = &update {
-                self.state.set_topology(active);
-                self.follow_topology(active);
-                self.push_to_other_shards(|| ShardMessage::Topology(Box::new(active.clone())));
-            } else if let Some(shard) = update.recipient() {
-                self.state.inboxes[shard].push(ShardMessage::Event(Box::new(Event::TopologyUpdate(update))));
-            } else {
-                self.push_to_other_shards(|| {
-                    ShardMessage::Event(Box::new(Event::TopologyUpdate(update.clone())))
-                });
-            }
+        for (recipient, message) in std::mem::take(&mut self.effects.cross_shard) {
+            self.send_to_other_shards(recipient, message);
         }
         while let Some(why) = self.effects.changes_refused.pop() {
             warn!(%why, "can't apply replace_after or an edited [[keyspace]] entry");
@@ -115,20 +102,23 @@ impl ShardLoop {
         self.slow_log.log(self.now.mono, slow, body, &self.state.info);
     }
 
-    /// Needs no limit: such messages are rare, and other shards do not answer them.
-    fn send_to_other_shards(&self, message: &PeerMessage) {
-        if let PeerMessage::Truncate { keyspace, mark, .. } = message {
-            let keyspace = self.state.info.keyspace_name(*keyspace);
-            info!(keyspace, up_to_ms = mark.0.wall_ms(), "truncating a keyspace on request of a client");
+    /// Needs no limit of its own: such messages are rare, or bounded by the limits on watches and on pages of hints.
+    fn send_to_other_shards(&mut self, recipient: Recipient, message: CrossShardMessage) {
+        match &message {
+            CrossShardMessage::Topology(active) => {
+                self.state.set_topology(active);
+                self.follow_topology(active);
+            }
+            CrossShardMessage::Truncation(PeerMessage::Truncate { keyspace, mark, .. }) => {
+                let keyspace = self.state.info.keyspace_name(*keyspace);
+                info!(keyspace, up_to_ms = mark.0.wall_ms(), "truncating a keyspace on request of a client");
+            }
+            _ => {}
         }
-        let event = Event::CrossShard { shard: self.index, message: Box::new(message.clone()) };
-        self.push_to_other_shards(|| ShardMessage::Event(Box::new(event.clone())));
-    }
-
-    fn push_to_other_shards(&self, message: impl Fn() -> ShardMessage) {
-        let others = self.state.inboxes.iter().enumerate().filter(|(shard, _)| *shard != self.index);
-        for (_, inbox) in others {
-            inbox.push(message());
+        let shards: Vec<usize> = recipient.among(self.state.inboxes.len(), self.index).collect();
+        for (shard, message) in shards.iter().zip(std::iter::repeat_n(message, shards.len())) {
+            let event = Event::CrossShard { shard: self.index, message: Box::new(message) };
+            self.state.inboxes[*shard].push(ShardMessage::Event(Box::new(event)));
         }
     }
 

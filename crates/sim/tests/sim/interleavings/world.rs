@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy, Origin, Tag};
 use quorate_node::{
-    ActiveTopology, DialFailure, Direction, Effects, Event, HintCommand, LinkId, LinkPeer, Shard,
-    ShardConfig, Topology, TopologyUpdate,
+    ActiveTopology, CrossShardMessage, DialFailure, Direction, Effects, Event, HintCommand, LinkId, LinkPeer,
+    Shard, ShardConfig, Topology,
 };
 use quorate_ring::{Member, Ring};
 use quorate_sim::random::Stream;
@@ -117,7 +117,10 @@ impl World {
         for node in 0..NODES {
             let active = self.nodes[node].shard.active_topology().clone();
             let active = ActiveTopology { topology: Arc::clone(&self.topology), ..active };
-            self.handle(node, Event::TopologyUpdate(TopologyUpdate::Active(active)));
+            self.handle(
+                node,
+                Event::CrossShard { shard: 0, message: Box::new(CrossShardMessage::Topology(active)) },
+            );
         }
         let peer = |node| LinkPeer { node: id(node), generation: Generation(1), shard: 0, shards: 1 };
         for from in 0..=COURIER {
