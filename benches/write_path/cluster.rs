@@ -2,26 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy, Origin, Tag};
-use quorate_node::{Direction, Effects, Event, LinkId, LinkPeer, Shard, ShardConfig, ShardStatus};
-use quorate_ring::Ring;
-use quorate_store::{Store, StoreConfig};
-use quorate_types::{
-    Generation, Mono, NodeId, Now, PartitionId, ReadOutcome, SessionId, Timestamp, WriteOutcome,
-};
+use quorate_coordinator::{Origin, Tag};
+use quorate_node::{Effects, Event, LinkId, ShardStatus};
+use quorate_sim::manual::{Driver, other_end};
+use quorate_types::{NodeId, PartitionId, ReadOutcome, SessionId, WriteOutcome};
 use quorate_wal::{Lead, Wal};
-use quorate_wire::{
-    FrameWriter, LinkEpoch, PROTOCOL_MAX, PeerMessage, Request, Response, ResponseBody, decode,
-};
+use quorate_wire::{FrameWriter, PROTOCOL_MAX, PeerMessage, Request, Response, ResponseBody, decode};
 
-use super::samples::{HASH_SEED, KEYS, keys, keyspace, put, ring, value};
+use super::samples::{KEYS, keys, keyspace, put, ring, value};
 
-const NODES: u64 = 3;
-const GENERATION: Generation = Generation(1);
+/// The replica that coordinates. The others have the next numbers.
+const FIRST: NodeId = NodeId(1);
 /// Simulated time per tick.
 const TICK: Duration = Duration::from_micros(50);
 
@@ -55,8 +49,6 @@ impl Log {
 }
 
 struct Replica {
-    shard: Shard,
-    effects: Effects,
     log: Log,
     /// Frames that wait for its next tick.
     inbox: Vec<(LinkId, Bytes)>,
@@ -65,7 +57,7 @@ struct Replica {
 
 pub(crate) struct Cluster {
     replicas: Vec<Replica>,
-    now: Now,
+    driver: Driver,
     prepared: Vec<Request>,
     next: usize,
     number: u64,
@@ -82,13 +74,19 @@ impl Cluster {
     /// A cluster with a replica of every key for each log, whose client sends `request` for one key after the other.
     pub(crate) fn sending(logs: Vec<Log>, request: impl Fn(Bytes) -> Request) -> Cluster {
         let ring = ring(logs.len() as u32);
+        let mut driver = Driver::default();
+        (FIRST.0..).take(logs.len()).for_each(|id| driver.start_fixed(NodeId(id), &ring, keyspace(), |_| ()));
+        for from in driver.running() {
+            for to in driver.running().into_iter().filter(|to| *to != from) {
+                driver.connect(from, to, PROTOCOL_MAX);
+            }
+        }
         let replicas =
-            logs.into_iter().zip(1..).map(|(log, id)| Replica::new(log, NodeId(id), &ring)).collect();
-        let prepared = keys().into_iter().map(request).collect();
-        let now = Now { mono: Mono(1_000_000), wall_ms: 1_700_000_000_000 };
-        let (requests, answers) = (FrameWriter::default(), FrameWriter::default());
-        let mut cluster = Cluster { replicas, now, prepared, next: 0, number: 0, requests, answers };
-        cluster.connect();
+            logs.into_iter().map(|log| Replica { log, inbox: Vec::new(), writers: BTreeMap::new() });
+        let (replicas, prepared) = (replicas.collect(), keys().into_iter().map(request).collect());
+        let (requests, answers) = Default::default();
+        let mut cluster = Cluster { replicas, driver, prepared, next: 0, number: 0, requests, answers };
+        while cluster.tick() {}
         assert_eq!(cluster.run(1), 1, "the links are up");
         cluster
     }
@@ -105,7 +103,7 @@ impl Cluster {
             let request = Request::try_from(message.expect("it is intact")).expect("it is a request");
             let origin =
                 Origin { connection: 1, session: SessionId(1), number: request.number, tag: Tag::default() };
-            self.event(0, Event::Request { origin, request });
+            self.driver.feed(FIRST, Event::Request { origin, request });
         }
         let mut succeeded = 0;
         while self.tick() {
@@ -116,15 +114,17 @@ impl Cluster {
 
     /// The status of the first replica.
     pub(crate) fn status(&self) -> ShardStatus {
-        self.replicas[0].shard.status(self.now)
+        let first = &self.driver.nodes[&FIRST];
+        first.shard.status(first.now(self.driver.now))
     }
 
     /// All replicas hold the same, bucket by bucket.
     pub(crate) fn assert_converged(&self) {
         for partition in PartitionId::all() {
-            let of = |replica: &Replica| replica.shard.store().digest(keyspace(), partition);
-            let first = of(&self.replicas[0]);
-            assert!(self.replicas.iter().all(|replica| of(replica) == first), "{partition} differs");
+            let mut digests =
+                self.driver.nodes.values().map(|node| node.shard.store().digest(keyspace(), partition));
+            let first = digests.next();
+            assert!(digests.all(|digest| Some(digest) == first), "{partition} differs");
         }
     }
 
@@ -139,86 +139,51 @@ impl Cluster {
         self.requests.finish()
     }
 
-    /// One tick of every replica that has something to do; whether any had.
+    /// One tick of every replica; whether any had something to do.
     fn tick(&mut self) -> bool {
-        self.now.mono = self.now.mono + TICK;
-        let mut busy = false;
+        self.driver.now = self.driver.now + TICK;
+        let mut is_busy = false;
         for at in 0..self.replicas.len() {
-            let inbox = std::mem::take(&mut self.replicas[at].inbox);
-            for (link, frame) in inbox {
+            let node = NodeId(FIRST.0 + at as u32);
+            for (link, frame) in self.replicas[at].inbox.drain(..) {
                 for message in decode(frame) {
                     let message = PeerMessage::try_from(message.expect("it is intact")).expect("a peer's");
-                    self.event(at, Event::Peer { link, message });
+                    self.driver.feed(node, Event::Peer { link, message });
                 }
             }
-            busy |= self.finish_tick(at);
-        }
-        busy
-    }
-
-    fn event(&mut self, at: usize, event: Event) {
-        let Replica { shard, effects, .. } = &mut self.replicas[at];
-        shard.on_event(self.now, event, effects);
-    }
-
-    /// The same order as the server: frames, then the log, then the effects of durability.
-    fn finish_tick(&mut self, at: usize) -> bool {
-        let mut busy = false;
-        let Replica { shard, effects, .. } = &mut self.replicas[at];
-        if shard.next_timer().is_some_and(|due| due <= self.now.mono) {
-            shard.on_event(self.now, Event::Tick, effects);
-        }
-        loop {
-            let replica = &mut self.replicas[at];
-            replica.shard.end_tick(self.now, &mut replica.effects);
-            busy |= replica.pack();
-            self.deliver(at);
-            let Replica { effects, log, .. } = &mut self.replicas[at];
-            assert!(effects.hints.is_empty(), "nobody is down");
-            let Some(through) = log.commit(effects) else { return busy };
-            self.event(at, Event::Logged { through });
-            busy = true;
-        }
-    }
-
-    fn deliver(&mut self, from: usize) {
-        let frames: Vec<(LinkId, Bytes)> =
-            self.replicas[from].writers.iter_mut().map(|(&link, writer)| (link, writer.finish())).collect();
-        for (link, frame) in frames {
-            if !frame.is_empty() {
-                let (dialler, dialled) = ends(link);
-                let to = if dialler == from { dialled } else { dialler };
-                self.replicas[to].inbox.push((link, frame));
+            // The same order as in a server: frames, then the log, then the effects of durability.
+            loop {
+                let (effects, Replica { log, writers, .. }) =
+                    (self.driver.tick(node), &mut self.replicas[at]);
+                assert!(effects.hints.is_empty(), "nobody is down");
+                for (link, message) in effects.sends.drain(..) {
+                    writers.entry(link).or_default().push(&message).expect("it fits");
+                }
+                let frames: Vec<_> =
+                    writers.iter_mut().map(|(&link, writer)| (link, writer.finish())).collect();
+                let logged = log.commit(effects);
+                for (link, frame) in frames.into_iter().filter(|(_, frame)| !frame.is_empty()) {
+                    self.replicas[(other_end(link, node).0 - FIRST.0) as usize].inbox.push((link, frame));
+                    is_busy = true;
+                }
+                let Some(through) = logged else { break };
+                self.driver.feed(node, Event::Logged { through });
+                is_busy = true;
             }
         }
+        is_busy
     }
 
     /// Writes that a quorum acknowledged since the last time; their answers' frame is encoded too.
     fn answered(&mut self) -> usize {
         let quorum = self.replicas.len() as u8 / 2 + 1;
         let mut succeeded = 0;
-        for (_, response) in self.replicas[0].effects.answers.drain(..) {
+        for (_, response) in self.driver.node(FIRST).effects.answers.drain(..) {
             self.answers.push(&response).expect("it fits");
             succeeded += usize::from(is_success(&response, quorum));
         }
         black_box(self.answers.finish());
         succeeded
-    }
-
-    /// Links every replica with every other, both ways.
-    fn connect(&mut self) {
-        for link in (0..NODES * NODES).map(LinkId) {
-            let (dialler, dialled) = ends(link);
-            if dialler == dialled || dialler.max(dialled) >= self.replicas.len() {
-                continue;
-            }
-            let epoch = LinkEpoch { generation: GENERATION, connection: link.0 };
-            let (outbound, inbound) =
-                (Direction::Outbound { epoch, protocol: PROTOCOL_MAX }, Direction::Inbound);
-            self.event(dialler, Event::LinkUp { link, peer: peer(dialled), direction: outbound });
-            self.event(dialled, Event::LinkUp { link, peer: peer(dialler), direction: inbound });
-        }
-        while self.tick() {}
     }
 }
 
@@ -226,36 +191,4 @@ fn is_success(response: &Response, quorum: u8) -> bool {
     matches!(response.body, ResponseBody::Write(WriteOutcome::Written { acked, .. }) if acked >= quorum)
         || matches!(response.body, ResponseBody::Read(ReadOutcome::Found { .. }))
         || matches!(&response.body, ResponseBody::Changed(changed) if changed.is_written)
-}
-
-/// The dialling and the listening node of a link.
-fn ends(link: LinkId) -> (usize, usize) {
-    ((link.0 / NODES) as usize, (link.0 % NODES) as usize)
-}
-
-fn peer(at: usize) -> LinkPeer {
-    LinkPeer { node: NodeId(at as u32 + 1), generation: GENERATION, shard: 0, shards: 1 }
-}
-
-impl Replica {
-    fn new(log: Log, node: NodeId, ring: &Arc<Ring>) -> Replica {
-        let keyspaces = BTreeMap::from([(
-            keyspace(),
-            KeyspacePolicy { n: ring.members().len(), ..KeyspacePolicy::default() },
-        )]);
-        let coordinator = CoordinatorConfig { keyspaces, ..CoordinatorConfig::new(node) };
-        let config = ShardConfig::new(coordinator, GENERATION, 0, 1);
-        let store = Store::new(StoreConfig { hash_seed: HASH_SEED, shard: 0, shards: 1 });
-        let shard = Shard::new(config, Arc::clone(ring), store, Timestamp(0));
-        Replica { shard, effects: Effects::new(), log, inbox: Vec::new(), writers: BTreeMap::new() }
-    }
-
-    /// Encodes the messages to peers; returns whether there were any.
-    fn pack(&mut self) -> bool {
-        let busy = !self.effects.sends.is_empty();
-        for (link, message) in self.effects.sends.drain(..) {
-            self.writers.entry(link).or_default().push(&message).expect("it fits");
-        }
-        busy
-    }
 }

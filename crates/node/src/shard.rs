@@ -427,6 +427,3 @@ impl Shard {
         self.dispatch_outcomes(now, out);
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -45,7 +45,7 @@ impl ClockError {
 }
 
 /// Wall time at the virtual time 0, milliseconds since 1970.
-const EPOCH_MS: u64 = 1_700_000_000_000;
+pub(crate) const EPOCH_MS: u64 = 1_700_000_000_000;
 
 /// A node's wall clock.
 #[derive(Clone, Copy, Debug, Default)]

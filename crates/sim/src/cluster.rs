@@ -27,6 +27,8 @@ mod links;
 mod log_writer;
 mod machine;
 mod members;
+#[doc(hidden)]
+pub mod probe;
 mod process;
 mod replica;
 mod run_files;
@@ -37,7 +39,7 @@ mod tasks;
 use std::fmt;
 use std::time::Duration;
 
-use quorate_node::Effects;
+use quorate_node::{Effects, Topology};
 use quorate_store::DiskError;
 use quorate_transport::memory::{LinkFaults, Network};
 use quorate_types::{Mono, NodeId};
@@ -67,6 +69,7 @@ pub use machine::Moment;
 use machine::{Exit, Host, Incidents, Machine};
 pub use members::Membership;
 pub(crate) use members::{Topologies, listed};
+use probe::Probe;
 pub(crate) use process::RESERVE_BYTES;
 use process::{Process, Start};
 use replica::Replicas;
@@ -96,6 +99,7 @@ pub struct Cluster {
     invariants: Invariants,
     /// The changes of copies and hints, if they are recorded.
     changes: Option<Box<Changes>>,
+    probe: Option<Box<Probe>>,
 }
 
 /// Something did not happen in time.
@@ -145,8 +149,20 @@ impl Cluster {
         faults: LinkFaults,
     ) -> Cluster {
         let listed = listed(seed, &spec, membership, &datacenters).expect("a specification that was checked");
-        let (founders, start_time) =
-            (spec.nodes - membership.spares, START_TIME + START_ROUND_TRIPS * datacenters.round_trip());
+        let mut cluster = Cluster::new(seed, spec, listed, membership, datacenters, faults);
+        cluster.start_all();
+        cluster
+    }
+
+    /// A cluster whose nodes are down and have empty disks.
+    fn new(
+        seed: u64,
+        spec: ClusterSpec,
+        listed: Topology,
+        membership: Membership,
+        datacenters: Datacenters,
+        faults: LinkFaults,
+    ) -> Cluster {
         let streams = Streams::new(seed);
         let mut cluster = Cluster {
             membership,
@@ -162,16 +178,22 @@ impl Cluster {
             incidents: Incidents::default(),
             invariants: Invariants::new(listed, Duration::from_millis(spec.tuning.purge_delay_ms)),
             changes: None,
+            probe: None,
             spec,
         };
         (0..cluster.spec.nodes).for_each(|_| cluster.replicas.add(streams, &cluster.spec));
-        for nodes in [1..=founders, founders + 1..=cluster.spec.nodes] {
+        cluster
+    }
+
+    /// Starts the founders and then the spares, and gives both the time to connect.
+    fn start_all(&mut self) {
+        let founders = self.spec.nodes - self.membership.spares;
+        for nodes in [1..=founders, founders + 1..=self.spec.nodes] {
             if !nodes.is_empty() {
-                nodes.for_each(|k| cluster.restart(k));
-                cluster.run_for(start_time);
+                nodes.for_each(|k| self.restart(k));
+                self.run_for(START_TIME + START_ROUND_TRIPS * self.links.datacenters.round_trip());
             }
         }
-        cluster
     }
 
     /// Runs until `done`.
@@ -267,7 +289,10 @@ impl Cluster {
             }
             Task::Process { k, incarnation, .. } if !self.is_up(k) || self.incarnation(k) != incarnation => {}
             Task::Process { k, work: Work::Tick { shard }, .. } => self.run_tick(k, shard),
-            Task::Process { k, work: Work::Synced, .. } => {
+            task @ Task::Process { k, work: Work::Synced, .. } => {
+                if let Some(held) = self.probe.as_mut().and_then(|probe| probe.held_logs.get_mut(&k)) {
+                    return *held = Some(task);
+                }
                 let durable = self.in_process(k, |process, host| process.log.end_batch(host));
                 for (shard, through) in durable.unwrap_or_default() {
                     self.invariants.on_durable((k, shard), through);
@@ -283,6 +308,7 @@ impl Cluster {
         let Some(mut out) = out.flatten() else { return };
         self.invariants.check_effects(now, &self.replicas, &self.links, ((k, shard), epoch), &out);
         self.find_changes(k);
+        self.probe.iter_mut().for_each(|probe| probe.note(k, &out));
         self.apply_effects(k, shard, &mut out);
         let machine = &mut self.replicas[k].machine;
         machine.crash_now();
@@ -303,7 +329,8 @@ impl Cluster {
         if !self.is_up(k) {
             return;
         }
-        self.invariants.check_slow_requests(self.kernel.now(), out);
+        let slow_after = self.probe.as_ref().map_or(spec::SLOW_AFTER, |probe| probe.setup.slow_after);
+        self.invariants.check_slow_requests(self.kernel.now(), slow_after, out);
         self.replicas[k].running_mut().counts.answered += (out.answers.len() + out.unanswered.len()) as u64;
         for (origin, response) in out.answers.drain(..) {
             self.clients.respond(&mut self.kernel, origin, Some(response));
@@ -360,6 +387,8 @@ impl Cluster {
         self.kernel.record(k, 0, "start", [machine.incarnation(), machine.disk().operations()]);
         let start = Start {
             spec: &self.spec,
+            setup: self.probe.as_ref().map(|probe| &probe.setup),
+            entries: self.probe.as_ref().and_then(|probe| probe.entries.get(&k)).map_or(&[], Vec::as_slice),
             membership: self.membership,
             initial: self.invariants.topologies().initial(k),
             limits: self.replicas[k].memory_limits(&self.storage),

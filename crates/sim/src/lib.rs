@@ -43,6 +43,7 @@ pub mod cuts;
 pub mod events;
 mod interpreter;
 pub mod kernel;
+pub mod manual;
 #[cfg(feature = "mutants")]
 pub mod mutants;
 pub mod observe;

@@ -53,3 +53,21 @@ impl Drop for PanicGuard {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::config::Config;
+    use crate::{Replica, StartOptions};
+
+    #[test]
+    fn a_failed_assertion_ends_the_node_with_a_message_that_says_what_to_report() {
+        let dir = tempfile::tempdir().unwrap();
+        let text = "[cluster]\nname = \"t\"\n[[node]]\nid = \"n1\"\naddr = \"127.0.0.1:7381\"\n[[keyspace]]\nn = 1\n";
+        let options = StartOptions { listen: Some("127.0.0.1:0".to_owned()), ..StartOptions::default() };
+        let replica = Replica::start(&Config::parse(text, dir.path()).unwrap(), "n1", &options).unwrap();
+        assert!(replica.state.spawn("shard", || panic!("an invariant")).unwrap().join().is_err());
+        let why = replica.failed().borrow().clone().unwrap();
+        assert!(why.starts_with("thread n1-shard panicked") && why.contains("report the line"), "{why}");
+        assert!(replica.state.is_killed());
+    }
+}

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
-use quorate_node::Event;
+use quorate_node::{Event, TracedRequest};
 use quorate_store::{DiskError, LostValue};
 use quorate_transport::memory::{Delay, LinkFaults};
 use quorate_types::failpoints::{Kind, Point};
-use quorate_types::{Consistency, Mono, ReadOutcome, SessionId};
+use quorate_types::{Consistency, Mono, ReadOutcome, SessionId, Trace};
 use quorate_wal::testkit::SplitMix;
 use quorate_wire::{Admin, AdminReply, Explanation, Request, RequestBody, Response, ResponseBody, Target};
 
@@ -124,6 +124,12 @@ impl Cluster {
 
     /// Sends a request to replica `k` in another session. [`Cluster::take_responses`] has the response.
     pub fn send_in(&mut self, session: u64, k: usize, request: Request) {
+        self.send_traced(session, k, request, None);
+    }
+
+    /// [`Cluster::send_in`], of a client that may name a trace.
+    #[doc(hidden)]
+    pub fn send_traced(&mut self, session: u64, k: usize, request: Request, trace: Option<Trace>) {
         let shard = self.shard_of(k, &request.body);
         let origin = Origin {
             connection: k as u64,
@@ -136,7 +142,11 @@ impl Cluster {
             running.and_then(|shard| shard.active_topology().topology.datacenter_of(super::node_id(k)));
         self.invariants.on_request(session, &request, datacenter);
         self.in_process(k, |process, _| process.counts.requests += 1);
-        self.replicas[k].machine.feed(&mut self.kernel, shard, Event::Request { origin, request });
+        let event = match trace {
+            Some(trace) => Event::TracedRequest(Box::new(TracedRequest { origin, request, trace })),
+            None => Event::Request { origin, request },
+        };
+        self.replicas[k].machine.feed(&mut self.kernel, shard, event);
     }
 
     /// Tells replica `k`, which runs, that the connection of a session was closed.

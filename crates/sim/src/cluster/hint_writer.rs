@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 
 use quorate_node::{Event, HintBacklog, HintCommand};
-use quorate_store::DiskError;
 use quorate_store::hints::HintLogs;
+use quorate_store::{DiskError, Hint};
 use quorate_types::NodeId;
 
 use super::machine::{DiskEvent, Host};
@@ -101,6 +101,14 @@ impl HintWriter {
             let (settled, refused) = (own().count() as u64, own().filter(|it| it.refused).count() as u64);
             host.feed(shard, Event::HintsStored { target, settled, refused, backlog });
         }
+    }
+
+    /// Stores a hint that no shard has asked for, as if it had been there at the start.
+    pub fn add(&mut self, host: &mut Host<'_>, target: NodeId, hint: &Hint) {
+        self.logs.append(target, hint).expect("the disk works");
+        self.logs.sync().into_iter().for_each(|(_, synced)| synced.map(drop).expect("the disk works"));
+        self.found += 1;
+        self.report_found(host);
     }
 
     /// Tells the shards about the hints that were found at the start.

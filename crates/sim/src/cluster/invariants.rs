@@ -154,8 +154,8 @@ impl Invariants {
         self.requests.note_request(session, request, datacenter);
     }
 
-    pub fn check_slow_requests(&self, now: Mono, out: &mut Effects) {
-        requests::check_slow_requests(now, &self.requests.watches, out);
+    pub fn check_slow_requests(&self, now: Mono, slow_after: Duration, out: &mut Effects) {
+        requests::check_slow_requests(now, slow_after, &self.requests.watches, out);
     }
 
     pub fn on_durable(&mut self, shard: ShardId, through: u64) {

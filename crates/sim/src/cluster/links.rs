@@ -184,6 +184,22 @@ impl Links {
         }
     }
 
+    /// Resets one link, while both its ends go on.
+    pub fn reset_link(
+        &mut self,
+        kernel: &mut Kernel<Task>,
+        replicas: &mut Replicas,
+        from: ShardId,
+        to: ShardId,
+    ) {
+        let (link, _) =
+            self.up.extract_if(.., |_, ends| *ends == (from, to)).next().expect("they are linked");
+        for (k, shard) in [from, to] {
+            replicas[k].machine.feed(kernel, shard, Event::LinkDown { link, why: LinkLoss::Reset });
+        }
+        redial(kernel, from, to);
+    }
+
     pub fn close_half_open(&mut self, kernel: &mut Kernel<Task>, replicas: &mut Replicas, link: LinkId) {
         let Some((gone, end)) = self.half_open.remove(&link) else { return };
         if !self.is_cut(gone, end.0) {

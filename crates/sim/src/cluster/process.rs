@@ -18,10 +18,12 @@ use quorate_types::{
 };
 use quorate_wal::testkit::SimIo;
 use quorate_wal::{Io, Maintenance, Options};
+use quorate_wire::KeyspaceSpec;
 
 use super::hint_writer::HintWriter;
 use super::log_writer::LogWriter;
 use super::machine::{DIR, DiskEvent, Host, Machine};
+use super::probe::Setup;
 use super::run_files::{RETRY_AFTER, RunFiles};
 use super::tasks::Work;
 use super::{ClusterSpec, Membership};
@@ -60,6 +62,9 @@ pub(crate) struct Counts {
 /// What a replica starts with.
 pub(crate) struct Start<'a> {
     pub spec: &'a ClusterSpec,
+    pub setup: Option<&'a Setup>,
+    /// The `[[keyspace]]` entries of its configuration.
+    pub entries: &'a [KeyspaceSpec],
     pub membership: Membership,
     pub initial: Arc<Topology>,
     pub limits: MemoryLimits,
@@ -70,7 +75,7 @@ pub(crate) struct Start<'a> {
 impl Process {
     /// Recovers from the disk of `machine`.
     pub fn open(machine: &Machine, start: &Start<'_>) -> Result<(Process, RecoveryReport), DiskError> {
-        let &Start { spec, membership, ref initial, limits, is_lazy, now } = start;
+        let &Start { spec, setup, entries, membership, ref initial, limits, is_lazy, now } = start;
         let (dir, node, shards) = (Path::new(DIR), machine.id(), machine.shards());
         let io: Arc<dyn Io> = Arc::new(machine.disk().clone());
         let identity = Identity {
@@ -90,7 +95,7 @@ impl Process {
             .record_bytes_max(spec.tuning.record_bytes_max())
             .maintenance(Maintenance::Inline);
         let (disk, spare) = (disk::new_disk_id(&*io)?, disk::new_disk_id(&*io)?);
-        let first = AgreementStart::first(node, disk, initial, &[]);
+        let first = AgreementStart::first(node, disk, initial, entries);
         let options = OpenOptions { identity, shards, hash_seed: initial.ring().seed(), wal };
         let open =
             || disk::open_lazily(Arc::clone(&io), dir, options.clone(), Some(first.clone()), now.wall_ms);
@@ -107,10 +112,11 @@ impl Process {
             space.retry_if_full(&opened.wal, || HintLogs::open(Arc::clone(&io), dir, spec.tuning.hints()))?;
         let topology = opened.topology.expect("the options have one for an empty disk");
         let agreement =
-            AgreementStart::new(&topology, opened.report.last_lsn.get(), spare, Some(initial), &[]);
+            AgreementStart::new(&topology, opened.report.last_lsn.get(), spare, Some(initial), entries);
         let agreement = agreement.expect("its checksum is right, so a node wrote it");
         let shard = |(shard, store)| {
             let config = spec.shard_config(node, opened.generation, shard, shards);
+            let config = setup.map(|setup| setup.shard_config(&config)).unwrap_or(config);
             let config = ShardConfig { membership: membership.config(), ..config };
             let mut shard = Shard::with_agreement(config, &agreement, store, opened.clock_start);
             shard.set_interpreter(Box::new(ListScripts));
@@ -132,6 +138,10 @@ impl Process {
 
     pub fn shards(&self) -> &[Shard] {
         &self.shards
+    }
+
+    pub fn shards_mut(&mut self) -> &mut [Shard] {
+        &mut self.shards
     }
 
     pub fn generation(&self) -> Generation {

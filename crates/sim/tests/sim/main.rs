@@ -16,6 +16,7 @@ mod keyspaces;
 mod large;
 mod linearizable;
 mod memory;
+mod nodes;
 mod points;
 mod programs;
 mod recordings;

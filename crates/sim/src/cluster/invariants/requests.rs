@@ -18,7 +18,6 @@ use quorate_wire::{
 
 use super::{Context, ReadId, counted_groups};
 use crate::cluster::node_id;
-use crate::cluster::spec::SLOW_AFTER;
 use crate::cluster::tasks::ShardId;
 
 /// With the data centre that its coordinator had when it arrived.
@@ -205,6 +204,7 @@ impl Requests {
     /// Notes the epoch in which a shard sends keys to node `to`.
     pub fn note_sent_writes(&mut self, cx: &Context<'_>, from: ShardId, to: usize, message: &PeerMessage) {
         let keys = match message {
+            PeerMessage::Traced(traced) => return self.note_sent_writes(cx, from, to, &traced.request),
             PeerMessage::Writes(batch) => batch.writes.iter().map(|write| &write.key).collect(),
             PeerMessage::ProposeCombined { proposals, .. } => {
                 proposals.iter().map(|(_, proposal)| &proposal.key).collect()
@@ -238,7 +238,12 @@ fn disks(topology: &Topology, bucket: BucketId) -> Vec<BTreeSet<DiskId>> {
 
 /// Checks that each slow response, and no other, has a record of what it waited for, in the same order. Requests of
 /// operators and `watches` are never slow.
-pub(super) fn check_slow_requests(now: Mono, watches: &BTreeSet<(u64, u64)>, out: &mut Effects) {
+pub(super) fn check_slow_requests(
+    now: Mono,
+    slow_after: Duration,
+    watches: &BTreeSet<(u64, u64)>,
+    out: &mut Effects,
+) {
     let mut records = out.slow.drain(..).peekable();
     for (origin, response) in
         out.answers.iter().filter(|(_, response)| !matches!(response.body, ResponseBody::Admin(_)))
@@ -247,7 +252,7 @@ pub(super) fn check_slow_requests(now: Mono, watches: &BTreeSet<(u64, u64)>, out
         let slow = records.next_if(|slow| slow.origin == *origin);
         assert_eq!(
             slow.is_some(),
-            elapsed >= SLOW_AFTER && !watches.contains(&(origin.session.0, origin.number)),
+            elapsed >= slow_after && !watches.contains(&(origin.session.0, origin.number)),
             "of {origin:?}, answered after {elapsed:?}: {slow:?}, {response:?}"
         );
         if let Some(slow) = slow {

@@ -5,20 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy, Origin, Tag};
-use quorate_node::{
-    ActiveTopology, CrossShardMessage, DialFailure, Direction, Effects, Event, HintCommand, LinkId, LinkPeer,
-    Shard, ShardConfig, Topology,
-};
+use quorate_coordinator::{KeyspacePolicy, Origin, Tag};
+use quorate_node::{ActiveTopology, CrossShardMessage, DialFailure, Event, HintCommand, LinkId, Topology};
 use quorate_ring::{Member, Ring};
+use quorate_sim::manual::{self, Driver};
 use quorate_sim::random::Stream;
-use quorate_store::{Store, StoreConfig};
-use quorate_types::{
-    DiskId, Generation, KeyVote, KeyspaceId, Mono, NodeId, Now, Record, SessionId, Timestamp,
-};
+use quorate_types::{DiskId, KeyVote, KeyspaceId, Mono, NodeId, Record, SessionId};
 use quorate_wire::{
-    LinkEpoch, PROTOCOL_MAX, PeerMessage, Purpose, ReplicaWrite, Request, RequestBody, Response, Step,
-    WriteBatch,
+    PROTOCOL_MAX, PeerMessage, Purpose, ReplicaWrite, Request, RequestBody, Response, Step, WriteBatch,
 };
 
 pub const KEYSPACE: KeyspaceId = KeyspaceId(7);
@@ -44,20 +38,16 @@ pub struct Faults {
 /// Selects messages.
 pub type Filter = fn(&PeerMessage) -> bool;
 
-struct Node {
-    shard: Shard,
-    clock_ms: u64,
-    synced_at: Mono,
-    timer: Option<Mono>,
-}
-
 pub struct World {
     pub now: Mono,
     pub draw: Stream,
     pub faults: Faults,
     pub key: Bytes,
     pub responses: Vec<Response>,
-    nodes: Vec<Node>,
+    driver: Driver,
+    /// When the last sync of each node ends.
+    synced_at: [Mono; NODES],
+    timers: [Option<Mono>; NODES],
     topology: Arc<Topology>,
     queue: BTreeMap<(Mono, u64), (usize, Event)>,
     numbers: u64,
@@ -71,39 +61,34 @@ fn id(node: usize) -> NodeId {
 
 /// The link that `from` has dialled, at both ends.
 fn link(from: usize, to: usize) -> LinkId {
-    LinkId((from * NODES + to) as u64)
-}
-
-fn epoch(link: LinkId) -> LinkEpoch {
-    LinkEpoch { generation: Generation(1), connection: link.0 }
+    manual::link(id(from), id(to))
 }
 
 impl World {
     pub fn new(seed: u64, purge_delay: Option<Duration>) -> World {
         let members: Vec<Member> = (0..REPLICAS).map(|node| Member::new(id(node), 1.0, None)).collect();
         let ring = Arc::new(Ring::build(7, &members, &[(KEYSPACE, REPLICAS)]).unwrap());
-        let keyspaces = BTreeMap::from([(KEYSPACE, KeyspacePolicy::default())]);
-        let listed = Topology::unnamed(Arc::clone(&ring), &keyspaces);
+        let listed = Topology::unnamed(Arc::clone(&ring), &[(KEYSPACE, KeyspacePolicy::default())].into());
         let mut goal = listed.goal();
         goal.members.iter_mut().for_each(|member| member.disk = Some(DiskId(1)));
-        let node = |node| {
-            let own = CoordinatorConfig { keyspaces: keyspaces.clone(), ..CoordinatorConfig::new(id(node)) };
-            let mut config = ShardConfig::new(own, Generation(1), 0, 1);
-            let liveness = &mut config.liveness;
-            (liveness.ping_every, liveness.silent_after, liveness.close_after) = (NEVER, NEVER, NEVER);
-            (config.clock.skew_max, config.clock.ahead) = (Duration::from_mins(1), NEVER);
-            (config.repair.interval, config.repair.purge_delay) = (NEVER, purge_delay.unwrap_or(NEVER));
-            let store = Store::new(StoreConfig { hash_seed: 7, shard: 0, shards: 1 });
-            let shard = Shard::new(config, Arc::clone(&ring), store, Timestamp(0));
-            Node { shard, clock_ms: 0, synced_at: Mono(0), timer: None }
-        };
+        let mut driver = Driver::default();
+        for node in 0..NODES {
+            driver.start_fixed(id(node), &ring, KEYSPACE, |config| {
+                let liveness = &mut config.liveness;
+                (liveness.ping_every, liveness.silent_after, liveness.close_after) = (NEVER, NEVER, NEVER);
+                (config.clock.skew_max, config.clock.ahead) = (Duration::from_mins(1), NEVER);
+                (config.repair.interval, config.repair.purge_delay) = (NEVER, purge_delay.unwrap_or(NEVER));
+            });
+        }
         let mut world = World {
             now: Mono(0),
             draw: Stream::new(seed),
             faults: Faults::default(),
             key: "key".into(),
             responses: Vec::new(),
-            nodes: (0..NODES).map(node).collect(),
+            driver,
+            synced_at: [Mono(0); NODES],
+            timers: [None; NODES],
             topology: Arc::new(listed.after(&Step::Found(Box::new(goal))).unwrap()),
             queue: BTreeMap::new(),
             numbers: 0,
@@ -115,30 +100,24 @@ impl World {
 
     fn connect(&mut self) {
         for node in 0..NODES {
-            let active = self.nodes[node].shard.active_topology().clone();
+            let active = self.driver.node(id(node)).shard.active_topology().clone();
             let active = ActiveTopology { topology: Arc::clone(&self.topology), ..active };
             self.handle(
                 node,
                 Event::CrossShard { shard: 0, message: Box::new(CrossShardMessage::Topology(active)) },
             );
         }
-        let peer = |node| LinkPeer { node: id(node), generation: Generation(1), shard: 0, shards: 1 };
         for from in 0..=COURIER {
             for to in (0..REPLICAS).filter(|to| *to != from) {
-                let (link, protocol) = (link(from, to), PROTOCOL_MAX);
-                let direction = Direction::InboundSpeaking { protocol };
-                self.handle(to, Event::LinkUp { link, peer: peer(from), direction });
-                if from != COURIER {
-                    let direction = Direction::Outbound { epoch: epoch(link), protocol };
-                    self.handle(from, Event::LinkUp { link, peer: peer(to), direction });
-                }
+                self.driver.connect(id(from), id(to), PROTOCOL_MAX);
             }
         }
+        (0..NODES).for_each(|node| self.handle(node, Event::Tick));
     }
 
     /// Sets how far the clock of `node` is ahead.
     pub fn set_clock(&mut self, node: usize, ahead_ms: u64) {
-        self.nodes[node].clock_ms = ahead_ms;
+        self.driver.node(id(node)).ahead_ms = ahead_ms;
     }
 
     /// `node` takes `replica` for down, until a message of it arrives.
@@ -180,7 +159,8 @@ impl World {
 
     /// Copies the record of a put from one replica to another, as anti-entropy does.
     pub fn copy(&mut self, from: usize, to: usize) {
-        let (store, token) = (self.nodes[from].shard.store(), self.topology.ring().token(&self.key));
+        let (store, token) =
+            (self.driver.nodes[&id(from)].shard.store(), self.topology.ring().token(&self.key));
         let ballot = store.vote(KEYSPACE, token, &self.key).and_then(KeyVote::ballot);
         let record = store.read(KEYSPACE, token, &self.key).ready().flatten();
         if let Some(record) = record.filter(|record| Some(record.version) != ballot) {
@@ -193,14 +173,18 @@ impl World {
         let write = ReplicaWrite::from_record(KEYSPACE, key, record);
         let writes = vec![ReplicaWrite { purpose: Purpose::Hint, time_left_ms: 1_000, ..write }];
         let link = link(COURIER, to);
-        let batch =
-            WriteBatch { epoch: epoch(link), batch: self.numbers, ring_hash: self.topology.tag(), writes };
+        let batch = WriteBatch {
+            epoch: self.driver.epoch(link),
+            batch: self.numbers,
+            ring_hash: self.topology.tag(),
+            writes,
+        };
         self.send(COURIER, link, PeerMessage::Writes(batch));
     }
 
     /// Handles the next event or timer, if one is due by `until`.
     pub fn step(&mut self, until: Mono) -> bool {
-        let timer = (0..NODES).filter_map(|node| Some((self.nodes[node].timer?, node))).min();
+        let timer = (0..NODES).filter_map(|node| Some((self.timers[node]?, node))).min();
         let queued = self.queue.first_key_value().map(|((at, _), _)| *at);
         let (at, (node, event)) = match (timer, queued) {
             (Some((at, node)), _) if at <= until && queued.is_none_or(|queued| at < queued) => {
@@ -218,15 +202,13 @@ impl World {
     }
 
     pub fn handle(&mut self, node: usize, event: Event) {
-        let Node { shard, clock_ms, timer, .. } = &mut self.nodes[node];
-        let now = Now { mono: self.now, wall_ms: 1_700_000_000_000 + self.now.0 / 1_000_000 + *clock_ms };
-        let mut effects = Effects::new();
-        shard.on_event(now, event, &mut effects);
-        shard.end_tick(now, &mut effects);
-        *timer = shard.next_timer();
+        self.driver.now = self.now;
+        self.driver.feed(id(node), event);
+        let effects = std::mem::take(self.driver.tick(id(node)));
+        self.timers[node] = self.driver.node(id(node)).shard.next_timer();
         if let Some(through) = effects.log.last_sequence() {
-            let at = (self.now + self.delay()).max(self.nodes[node].synced_at);
-            self.nodes[node].synced_at = at;
+            let at = (self.now + self.delay()).max(self.synced_at[node]);
+            self.synced_at[node] = at;
             self.push(at, node, Event::Logged { through });
         }
         for (link, message) in effects.sends {
@@ -241,8 +223,7 @@ impl World {
     }
 
     fn send(&mut self, from: usize, link: LinkId, message: PeerMessage) {
-        let (dialler, dialled) = (link.0 as usize / NODES, link.0 as usize % NODES);
-        let to = if from == dialler { dialled } else { dialler };
+        let to = manual::other_end(link, id(from)).0 as usize / 1_000 - 1;
         if to == COURIER
             || matches!(
                 message,

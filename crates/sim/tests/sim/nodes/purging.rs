@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use quorate_coordinator::KeyspacePolicy;
 use quorate_types::{Level, ReadOutcome, WriteOutcome};
-use quorate_wire::{ExpiryRequest, RequestBody};
+use quorate_wire::ExpiryRequest;
 
-use crate::harness::{Cluster, Plan, WALL_START_MS, is_written, keyspace, version_of};
-
-const SECOND: Duration = Duration::from_secs(1);
+use super::harness::{
+    Cluster, Plan, SECOND, WALL_START_MS, expiring_put_body, id, is_written, keyspace, put_body, version_of,
+};
 
 fn unreplicated_keyspaces(shards: usize) -> Cluster {
     let policy = KeyspacePolicy { n: 1, ..KeyspacePolicy::default() };
@@ -17,21 +17,9 @@ fn unreplicated_keyspaces(shards: usize) -> Cluster {
 }
 
 fn put_until(cluster: &mut Cluster, key: &str, at_ms: u64) {
-    let RequestBody::Put { keyspace, key: bytes, value, level, version, .. } =
-        Cluster::put_body(key, "v", Level::One, None)
-    else {
-        unreachable!("a put")
-    };
-    let body =
-        RequestBody::Put { keyspace, key: bytes, value, level, expiry: ExpiryRequest::AtMs(at_ms), version };
-    let asked = cluster.ask(0, key, body);
-    assert!(is_written(&cluster.write_answer(asked)));
-}
-
-/// Records of all nodes, tombstones and expired ones included.
-fn records(cluster: &Cluster) -> u64 {
-    let stats = (0..4).flat_map(|node| cluster.shards(node)).flat_map(|shard| shard.store().stats());
-    stats.map(|(_, totals)| totals.keys + totals.tombstones).sum()
+    assert!(is_written(
+        &cluster.write(0, expiring_put_body(key, "v", Level::One, ExpiryRequest::AtMs(at_ms)))
+    ));
 }
 
 #[test]
@@ -45,14 +33,14 @@ fn what_was_deleted_or_has_expired_leaves_memory_after_the_purge_delay_and_nothi
             cluster.delete(1, &format!("deleted-{i}"), Level::One);
         }
         cluster.run(15 * SECOND);
-        assert_eq!(records(&cluster), 900, "it is too early");
+        assert_eq!(cluster.records(), 900, "it is too early");
         cluster.run(20 * SECOND);
-        assert_eq!((records(&cluster), cluster.all_counters("purged")), (300, 600));
+        assert_eq!((cluster.records(), cluster.all_counters("purged")), (300, 600));
         for node in 0..4 {
             cluster.kill(node);
             cluster.start(node);
         }
-        assert_eq!(records(&cluster), 300, "the log says what was purged");
+        assert_eq!(cluster.records(), 300, "the log says what was purged");
         cluster.run(SECOND);
         assert!(matches!(cluster.get(3, "long-7", Level::One), ReadOutcome::Found { .. }));
         assert_eq!(cluster.get(3, "deleted-7", Level::One), ReadOutcome::NotFound { expired: None });
@@ -66,9 +54,9 @@ fn many_dead_records_are_purged_within_seconds() {
     for key in keys.take(5_000).collect::<Vec<_>>() {
         put_until(&mut cluster, &key, WALL_START_MS + 10_000);
     }
-    assert_eq!(records(&cluster), 5_000);
+    assert_eq!(cluster.records(), 5_000);
     cluster.run(Duration::from_millis(WALL_START_MS + 14_000 - cluster.now(0).wall_ms));
-    assert_eq!(records(&cluster), 0);
+    assert_eq!(cluster.records(), 0);
 }
 
 #[test]
@@ -78,11 +66,8 @@ fn a_write_that_is_repeated_after_its_deletion_was_purged_is_refused_and_a_new_o
     let kept = version_of(&cluster.put(0, "kept", "v", Level::One));
     cluster.delete(0, "k", Level::One);
     cluster.run(40 * SECOND);
-    assert_eq!(records(&cluster), 1);
-    let mut repeat = |key: &str, version| {
-        let asked = cluster.ask(1, key, Cluster::put_body(key, "v", Level::One, Some(version)));
-        cluster.write_answer(asked)
-    };
+    assert_eq!(cluster.records(), 1);
+    let mut repeat = |key: &str, version| cluster.write(1, put_body(key, "v", Level::One, Some(version)));
     let refused = repeat("k", written);
     assert_eq!(refused, WriteOutcome::Rejected { reason: quorate_types::Refusal::too_late() });
     assert!(is_written(&repeat("kept", kept)), "it is there still");
@@ -90,7 +75,7 @@ fn a_write_that_is_repeated_after_its_deletion_was_purged_is_refused_and_a_new_o
     assert_eq!(cluster.get(0, "k", Level::One), ReadOutcome::NotFound { expired: None }, "nor did its hint");
     assert!(is_written(&cluster.put(0, "k", "new", Level::One)));
     let replica = cluster.replicas("k")[0];
-    assert_eq!(cluster.copy_in(keyspace(), replica, "k").unwrap().value, Some("new".into()));
+    assert_eq!(cluster.copy(replica, "k").unwrap().value, Some("new".into()));
 }
 
 #[test]
@@ -108,9 +93,8 @@ fn a_hint_for_what_was_deleted_and_purged_since_is_dropped() {
         record: old,
         created_wall_ms: WALL_START_MS + 30_000,
     };
-    let target = cluster.nodes[replica].id;
+    cluster.sim.add_hint(coordinator + 1, id(replica), &hint);
     cluster.kill(coordinator);
-    cluster.nodes[coordinator].disk.hints.entry(target).or_default().append(hint);
     cluster.start(coordinator);
     cluster.run_until(30 * SECOND, |cluster| cluster.hints_for(coordinator, replica) == 0);
     assert_eq!(cluster.copy(replica, "k"), None);

@@ -6,7 +6,7 @@ use quorate_coordinator::KeyspacePolicy;
 use quorate_types::{KeyspaceId, Level, ReadOutcome, WriteOutcome};
 use quorate_wire::{KeyspaceSpec, RequestBody, ResponseBody};
 
-use crate::harness::{Cluster, Plan, is_written};
+use super::harness::{Cluster, Plan, get_body, is_written, put_body};
 
 const KEYS: usize = 40;
 
@@ -21,9 +21,9 @@ fn policy(n: usize) -> KeyspacePolicy {
 /// Restarts `node` with these keyspaces and their `n`, and waits until all see it.
 fn restart(cluster: &mut Cluster, node: usize, keyspaces: &[(&str, usize)]) {
     cluster.kill(node);
-    cluster.nodes[node].keyspaces =
-        keyspaces.iter().map(|&(name, n)| KeyspaceSpec::new(name, policy(n))).collect();
-    if cluster.plan.policy.n > 2 {
+    let entries = keyspaces.iter().map(|&(name, n)| KeyspaceSpec::new(name, policy(n)));
+    cluster.sim.set_keyspace_entries(node + 1, entries.collect());
+    if cluster.replicas("k").len() > 2 {
         serves_the_old_keyspace(cluster, &format!("n{node} is down"));
     }
     cluster.start(node);
@@ -34,7 +34,7 @@ fn restart(cluster: &mut Cluster, node: usize, keyspaces: &[(&str, usize)]) {
 
 /// Every node takes writes and reads of every key at QUORUM.
 fn serves_the_old_keyspace(cluster: &mut Cluster, when: &str) {
-    let up: Vec<usize> = (0..4).filter(|&node| cluster.nodes[node].up).collect();
+    let up: Vec<usize> = (0..4).filter(|&node| cluster.is_up(node)).collect();
     cluster.run(Duration::from_millis(5));
     for i in 0..KEYS {
         let (key, by) = (format!("k{i}"), up[i % up.len()]);
@@ -52,22 +52,18 @@ fn in_orders(mut body: RequestBody) -> RequestBody {
 }
 
 fn put_order(cluster: &mut Cluster, node: usize, key: &str) -> WriteOutcome {
-    let asked = cluster.ask(node, key, in_orders(Cluster::put_body(key, "an order", Level::Quorum, None)));
-    cluster.write_answer(asked)
+    cluster.write(node, in_orders(put_body(key, "an order", Level::Quorum, None)))
 }
 
 fn get_order(cluster: &mut Cluster, node: usize, key: &str) -> ReadOutcome {
-    let key_bytes = bytes::Bytes::copy_from_slice(key.as_bytes());
-    let body = RequestBody::Get { keyspace: orders(), key: key_bytes, level: Some(Level::Quorum.into()) };
-    let asked = cluster.ask(node, key, body);
-    match cluster.answer(asked).body {
+    match cluster.call(node, in_orders(get_body(key, Level::Quorum))) {
         ResponseBody::Read(outcome) => outcome,
         other => panic!("{other:?}"),
     }
 }
 
 fn founded(shards: usize, n: usize) -> Cluster {
-    Cluster::new(Plan { policy: policy(n), has_agreement: true, ..Plan::new(shards) })
+    Cluster::new(Plan { policy: policy(n), ..Plan::new(shards) })
 }
 
 fn serves_orders(cluster: &mut Cluster, when: usize) {
@@ -102,8 +98,8 @@ fn an_edited_n_makes_or_drops_the_copies_of_earlier_writes() {
         let keys: Vec<String> = (0..KEYS).map(|i| format!("earlier {i}")).collect();
         assert!(keys.iter().all(|key| is_written(&cluster.put(0, key, "v", Level::Quorum))));
         (0..4).for_each(|node| restart(&mut cluster, node, &[("default", new)]));
-        cluster.plan.policy.n = new;
         cluster.run(Duration::from_secs(30));
+        assert_eq!(cluster.replicas("k").len(), new);
         assert!((0..4).all(|a| (0..4).all(|b| cluster.hints_for(a, b) == 0)));
         assert_eq!(cluster.differing(), []);
         for key in &keys {

@@ -1,16 +1,16 @@
-//! Slow requests: each is reported with its target and everything that it waited for. The harness checks this for
+//! Slow requests: each is reported with its target and everything that it waited for. This is checked for
 //! every answer of all other tests as well.
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate_node::{Event, SlowAnswer, WaitedFor};
 use quorate_types::{Level, PageStart, ReadOutcome, Refusal, WriteOutcome};
 use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
-use crate::harness::{Cluster, Plan, ReadKind, is_written, keyspace, version_of};
-
-const MS: Duration = Duration::from_millis(1);
+use super::harness::{
+    Asked, Cluster, MS, Plan, expire_body, explain_body, get_body, is_written, keyspace, page_body, put_body,
+    version_of,
+};
 
 fn cluster() -> Cluster {
     let mut cluster = Cluster::new(Plan { slow_after: 100 * MS, ..Plan::new(2) });
@@ -25,7 +25,7 @@ fn own(cluster: &Cluster) -> usize {
 }
 
 /// Runs the request. Returns what it waited for, in milliseconds and with the replicas that answered.
-fn waits(cluster: &mut Cluster, asked: ReadKind) -> (ResponseBody, Vec<String>) {
+fn waits(cluster: &mut Cluster, asked: Asked) -> (ResponseBody, Vec<String>) {
     let body = cluster.answer(asked).body;
     let [SlowAnswer { waits, .. }] = &cluster.slow[..] else { panic!("one is slow: {:?}", cluster.slow) };
     let in_words = |what: &WaitedFor| match what {
@@ -40,29 +40,13 @@ fn waits(cluster: &mut Cluster, asked: ReadKind) -> (ResponseBody, Vec<String>) 
 }
 
 /// Sends a request to a shard that is blocked for this time.
-fn ask_late(cluster: &mut Cluster, body: RequestBody, after: Duration) -> ReadKind {
+fn ask_late(cluster: &mut Cluster, body: RequestBody, after: Duration) -> Asked {
     let own = own(cluster);
     cluster.pause(own);
-    let asked = cluster.ask(own, "k", body);
+    let asked = cluster.ask(own, body);
     cluster.run(after);
     cluster.resume(own);
     asked
-}
-
-fn get_body(level: Level) -> RequestBody {
-    RequestBody::Get { keyspace: keyspace(), key: "k".into(), level: Some(level.into()) }
-}
-
-fn expire_body() -> RequestBody {
-    let (level, expiry) = (Some(Level::Quorum.into()), ExpiryRequest::TtlMs(60_000));
-    RequestBody::Expire {
-        keyspace: keyspace(),
-        key: "k".into(),
-        expiry,
-        read: level,
-        write: level,
-        version: None,
-    }
 }
 
 fn pause_others(cluster: &mut Cluster) {
@@ -79,7 +63,7 @@ fn resume_others(cluster: &mut Cluster) {
 
 fn stall_others(cluster: &mut Cluster) {
     for replica in cluster.replicas("k").into_iter().skip(1) {
-        cluster.nodes[replica].log_stalled = true;
+        cluster.stall_log(replica);
     }
 }
 
@@ -92,24 +76,16 @@ fn unstall_others(cluster: &mut Cluster) {
 #[test]
 fn one_that_waited_in_its_shards_queue_is_told_so_and_what_it_asked_for_though_no_replica_was_asked() {
     let mut cluster = cluster();
-    let key = Bytes::from_static(b"k");
     let bodies = [
-        RequestBody::Get { keyspace: keyspace(), key: key.clone(), level: Some(Level::Exactly(5).into()) },
-        Cluster::put_body("k", &"v".repeat(2 << 20), Level::One, None),
+        get_body("k", Level::Exactly(5)),
+        put_body("k", &"v".repeat(2 << 20), Level::One, None),
         RequestBody::Delete {
             keyspace: keyspace(),
-            key,
+            key: "k".into(),
             level: Some(Level::Exactly(5).into()),
             version: None,
         },
-        RequestBody::Expire {
-            keyspace: keyspace(),
-            key: "k".into(),
-            expiry: ExpiryRequest::Keep,
-            read: None,
-            write: None,
-            version: None,
-        },
+        expire_body("k", ExpiryRequest::Keep),
     ];
     for body in bodies {
         cluster.slow.clear();
@@ -122,7 +98,7 @@ fn one_that_waited_in_its_shards_queue_is_told_so_and_what_it_asked_for_though_n
 #[test]
 fn one_that_waited_in_the_queue_and_then_for_replicas_is_told_both() {
     let mut cluster = cluster();
-    let asked = ask_late(&mut cluster, get_body(Level::One), 150 * MS);
+    let asked = ask_late(&mut cluster, get_body("k", Level::One), 150 * MS);
     let (body, waits) = waits(&mut cluster, asked);
     assert!(matches!(body, ResponseBody::Read(ReadOutcome::Found { .. })), "{body:?}");
     assert_eq!(waits, ["shard 150", "1 replicas 0"]);
@@ -132,7 +108,7 @@ fn one_that_waited_in_the_queue_and_then_for_replicas_is_told_both() {
 fn one_that_was_not_slow_when_the_queue_was_over_is_told_how_long_that_was_all_the_same() {
     let mut cluster = cluster();
     stall_others(&mut cluster);
-    let asked = ask_late(&mut cluster, Cluster::put_body("k", "w", Level::Quorum, None), 60 * MS);
+    let asked = ask_late(&mut cluster, put_body("k", "w", Level::Quorum, None), 60 * MS);
     cluster.run(60 * MS);
     unstall_others(&mut cluster);
     let (body, waits) = waits(&mut cluster, asked);
@@ -146,10 +122,9 @@ fn a_duplicate_that_waited_in_the_queue_is_told_with_its_key_though_it_was_only_
     let own = own(&cluster);
     let first = cluster.start_put(own, "k", "w", Level::One);
     let version = version_of(&cluster.write_answer(first));
-    let place = cluster.place(own, "k");
     cluster.answers.clear();
     cluster.pause(own);
-    cluster.ask_as(first, place, Cluster::put_body("k", "w", Level::One, None));
+    cluster.ask_again(first, put_body("k", "w", Level::One, None));
     cluster.run(150 * MS);
     cluster.resume(own);
     let (body, waits) = waits(&mut cluster, first);
@@ -168,7 +143,7 @@ fn a_write_that_reads_first_is_told_with_the_read_that_it_waited_for() {
     ] {
         let mut cluster = cluster();
         pause_others(&mut cluster);
-        let asked = ask_late(&mut cluster, expire_body(), in_queue);
+        let asked = ask_late(&mut cluster, expire_body("k", ExpiryRequest::TtlMs(60_000)), in_queue);
         cluster.run(read);
         resume_others(&mut cluster);
         let (body, waits) = waits(&mut cluster, asked);
@@ -183,7 +158,7 @@ fn a_write_whose_read_failed_is_told_with_the_read() {
     cluster.patience_ms = 500;
     let own = own(&cluster);
     pause_others(&mut cluster);
-    let asked = cluster.ask(own, "k", expire_body());
+    let asked = cluster.ask(own, expire_body("k", ExpiryRequest::TtlMs(60_000)));
     let (body, waits) = waits(&mut cluster, asked);
     assert!(matches!(body, ResponseBody::Read(ReadOutcome::TimedOut { .. })), "{body:?}");
     let [wait] = &waits[..] else { panic!("{waits:?}") };
@@ -191,11 +166,11 @@ fn a_write_whose_read_failed_is_told_with_the_read() {
 }
 
 /// A node that has just started: its clock ceiling is not durable.
-fn without_ceiling(cluster: &mut Cluster, in_queue: Duration) -> (usize, ReadKind) {
+fn without_ceiling(cluster: &mut Cluster, in_queue: Duration) -> (usize, Asked) {
     let own = own(cluster);
     cluster.kill(own);
     cluster.run(100 * MS);
-    cluster.nodes[own].log_stalled = true;
+    cluster.stall_log(own);
     cluster.start(own);
     cluster.run_until(Duration::from_secs(5), |cluster| {
         (0..4).all(|peer| cluster.sees_alive(peer, own) || peer == own)
@@ -203,7 +178,7 @@ fn without_ceiling(cluster: &mut Cluster, in_queue: Duration) -> (usize, ReadKin
     cluster.run_until(Duration::from_secs(5), |cluster| {
         (0..4).all(|peer| cluster.sees_alive(own, peer) || peer == own)
     });
-    let asked = ask_late(cluster, Cluster::put_body("k", "w", Level::Two, None), in_queue);
+    let asked = ask_late(cluster, put_body("k", "w", Level::Two, None), in_queue);
     cluster.run((150 * MS).saturating_sub(in_queue));
     (own, asked)
 }
@@ -228,7 +203,7 @@ fn a_write_that_waited_for_the_clocks_ceiling_is_told_so() {
 fn a_write_that_waited_for_the_ceiling_until_the_log_failed_is_told_with_its_key() {
     let mut cluster = cluster();
     let (own, asked) = without_ceiling(&mut cluster, Duration::ZERO);
-    cluster.tell(own, &Event::LogFailed);
+    cluster.feed(own, &Event::LogFailed);
     let (body, waits) = waits(&mut cluster, asked);
     assert_eq!(body, ResponseBody::Refused(Refusal::LogFailed));
     assert_eq!(waits, ["clock 150"]);
@@ -241,13 +216,12 @@ fn a_page_and_an_explain_that_waited_for_replicas_are_told_with_those_that_answe
         let own = own(&cluster);
         let partition = cluster.ring.token(b"k").partition();
         let body = if explains {
-            RequestBody::Explain { keyspace: keyspace(), key: "k".into() }
+            explain_body("k")
         } else {
-            let (start, level) = (PageStart::After("a".into()), Some(Level::All.into()));
-            RequestBody::Page { keyspace: keyspace(), partition, start, limit: 10, level }
+            page_body(partition, PageStart::After("a".into()), Level::All)
         };
         pause_others(&mut cluster);
-        let asked = cluster.ask(own, "k", body);
+        let asked = cluster.ask(own, body);
         cluster.run(150 * MS);
         resume_others(&mut cluster);
         let (_, waits) = waits(&mut cluster, asked);

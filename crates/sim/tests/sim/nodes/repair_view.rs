@@ -1,13 +1,9 @@
 //! The repair report for operators.
 
-use std::time::Duration;
-
 use quorate_types::{Level, PARTITIONS};
-use quorate_wire::{KeyspaceRepair, PROTOCOL_REPAIR, RepairView};
+use quorate_wire::{KeyspaceRepair, RepairView};
 
-use crate::harness::{Cluster, Plan, WALL_START_MS, is_written, keyspace};
-
-const SECOND: Duration = Duration::from_secs(1);
+use super::harness::{Cluster, Plan, SECOND, WALL_START_MS, id, is_written, keyspace};
 
 /// The combined report of the shards of these nodes.
 fn view(cluster: &Cluster, nodes: &[usize]) -> KeyspaceRepair {
@@ -21,7 +17,7 @@ fn view(cluster: &Cluster, nodes: &[usize]) -> KeyspaceRepair {
 #[test]
 fn partitions_are_identical_until_a_replica_can_t_be_asked_which_is_named_and_again_when_it_is_back() {
     for shards in [1, 2] {
-        let mut cluster = Cluster::new(Plan { protocol: PROTOCOL_REPAIR, ..Plan::new(shards) });
+        let mut cluster = Cluster::new(Plan::new(shards));
         cluster.run(15 * SECOND);
         assert!(is_written(&cluster.put(0, "k", "v", Level::All)));
         assert!(is_written(&cluster.delete(0, "k", Level::All)));
@@ -34,7 +30,7 @@ fn partitions_are_identical_until_a_replica_can_t_be_asked_which_is_named_and_ag
         cluster.run(12 * SECOND);
         let rest = view(&cluster, &[0, 2, 3]);
         let [missing] = rest.differing[..] else { panic!("{:?}", rest.differing) };
-        assert_eq!(missing.node, cluster.nodes[1].id);
+        assert_eq!(missing.node, id(1));
         assert_eq!(
             (rest.compared, rest.identical + missing.partitions),
             (PARTITIONS as u32, PARTITIONS as u32)

@@ -3,11 +3,16 @@
 use std::time::Duration;
 
 use quorate_types::{Level, Refusal, WriteOutcome};
-use quorate_wire::ResponseBody;
+use quorate_wire::{Purpose, ResponseBody};
 
-use crate::harness::{Cluster, Plan, WALL_START_MS, is_written, version_of};
+use super::harness::{Cluster, MS, Plan, WALL_START_MS, faults, is_written, put_body, version_of};
 
-const MS: Duration = Duration::from_millis(1);
+/// A cluster in which the sync of a coordinator ends before a refusal of a peer arrives.
+fn syncs_before_replies() -> Cluster {
+    let mut cluster = Cluster::new(Plan::new(1));
+    cluster.sim.set_all_links(faults(150..150, 0, 0));
+    cluster
+}
 
 #[test]
 fn a_quorum_write_through_any_node_ends_on_all_three_replicas_and_is_read_through_any() {
@@ -33,7 +38,7 @@ fn nothing_is_in_memory_or_acknowledged_before_the_log_is_durable() {
     let mut cluster = Cluster::new(Plan::new(2));
     let replicas = cluster.replicas("k");
     for &node in &replicas {
-        cluster.nodes[node].log_stalled = true;
+        cluster.stall_log(node);
     }
     let asked = cluster.start_put(replicas[0], "k", "v", Level::One);
     cluster.run(100 * MS);
@@ -53,10 +58,13 @@ fn with_too_few_replicas_alive_a_write_is_refused_before_anything_is_sent() {
         let replicas = cluster.replicas("k");
         cluster.kill(replicas[1]);
         cluster.run(10 * MS);
-        let sent = cluster.writes_sent.clone();
+        let sent = cluster.writes_sent(&[Purpose::Write]);
         let outcome = cluster.put(replicas[0], "k", "v", Level::All);
         assert_eq!(outcome, WriteOutcome::Unavailable { required: 3, alive: 2 });
-        assert_eq!((cluster.writes_sent.clone(), cluster.hints_for(replicas[0], replicas[1])), (sent, 0));
+        assert_eq!(
+            (cluster.writes_sent(&[Purpose::Write]), cluster.hints_for(replicas[0], replicas[1])),
+            (sent, 0)
+        );
         assert!(is_written(&cluster.put(replicas[0], "k", "v", Level::Quorum)));
     }
 }
@@ -64,14 +72,13 @@ fn with_too_few_replicas_alive_a_write_is_refused_before_anything_is_sent() {
 #[test]
 fn a_duplicate_in_flight_is_dropped_and_a_later_one_is_answered_alike_and_not_stamped_again() {
     let mut cluster = Cluster::new(Plan::new(1));
-    let body = Cluster::put_body("k", "v", Level::Quorum, None);
-    let asked = cluster.ask(0, "k", body.clone());
-    let place = cluster.place(0, "k");
-    cluster.ask_as(asked, place, body.clone());
+    let body = put_body("k", "v", Level::Quorum, None);
+    let asked = cluster.ask(0, body.clone());
+    cluster.ask_again(asked, body.clone());
     let first = cluster.write_answer(asked);
     cluster.run(50 * MS);
     assert_eq!(cluster.answers[&asked].len(), 1);
-    cluster.ask_as(asked, place, body);
+    cluster.ask_again(asked, body);
     cluster.run(50 * MS);
     let answers = &cluster.answers[&asked];
     assert_eq!((answers.len(), &answers[0]), (2, &answers[1]));
@@ -85,15 +92,13 @@ fn a_retry_keeps_the_version_of_its_first_attempt() {
     let mut cluster = Cluster::new(Plan::new(2));
     let replicas = cluster.replicas("k");
     // The two other replicas receive the frames and never sync: the result is unknown.
-    cluster.nodes[replicas[1]].log_stalled = true;
-    cluster.nodes[replicas[2]].log_stalled = true;
+    cluster.stall_log(replicas[1]);
+    cluster.stall_log(replicas[2]);
     let first = cluster.put(replicas[0], "k", "v", Level::Quorum);
     assert!(matches!(first, WriteOutcome::Indeterminate { acked: 1, required: 2, .. }), "{first:?}");
     cluster.unstall_log(replicas[1]);
     cluster.unstall_log(replicas[2]);
-    let asked =
-        cluster.ask(replicas[1], "k", Cluster::put_body("k", "v", Level::Quorum, Some(version_of(&first))));
-    let second = cluster.write_answer(asked);
+    let second = cluster.write(replicas[1], put_body("k", "v", Level::Quorum, Some(version_of(&first))));
     assert!(is_written(&second));
     assert_eq!(version_of(&second), version_of(&first));
 }
@@ -104,7 +109,7 @@ fn a_coordinator_whose_clock_is_ahead_of_most_sends_nothing_and_takes_writes_as_
     let replicas = cluster.replicas("k");
     assert!(is_written(&cluster.put(replicas[0], "k", "v", Level::All)));
     cluster.run(Duration::from_secs(2));
-    cluster.nodes[replicas[0]].wall_ahead_ms = 3_600_000;
+    cluster.set_clock(replicas[0], 3_600_000);
     for level in [Level::One, Level::Linearizable] {
         let asked = cluster.start_put(replicas[0], "k", "future", level);
         let said = format!("{:?}", cluster.answer(asked).body);
@@ -115,7 +120,7 @@ fn a_coordinator_whose_clock_is_ahead_of_most_sends_nothing_and_takes_writes_as_
     assert_eq!(cluster.counter(replicas[0], "clock_ahead_refused"), 2);
 
     cluster.kill(replicas[0]);
-    cluster.nodes[replicas[0]].wall_ahead_ms = 0;
+    cluster.set_clock(replicas[0], 0);
     cluster.start(replicas[0]);
     cluster.run(Duration::from_secs(1));
     let after = version_of(&cluster.put(replicas[0], "k", "now", Level::All));
@@ -124,23 +129,22 @@ fn a_coordinator_whose_clock_is_ahead_of_most_sends_nothing_and_takes_writes_as_
 
 #[test]
 fn a_coordinator_whose_clock_is_far_ahead_of_its_only_peer_is_refused_by_it_and_not_followed() {
-    let mut cluster = Cluster::new(Plan::new(1));
+    let mut cluster = syncs_before_replies();
     let replicas = cluster.replicas("k");
     let others: Vec<usize> = (0..4).filter(|node| !replicas[..2].contains(node)).collect();
     for &node in &others {
         cluster.kill(node);
     }
     cluster.run(Duration::from_secs(1));
-    cluster.nodes[replicas[0]].wall_ahead_ms = 60_000;
+    cluster.set_clock(replicas[0], 60_000);
     let outcome = cluster.put(replicas[0], "k", "future", Level::Quorum);
     assert!(matches!(outcome, WriteOutcome::Indeterminate { acked: 1, .. }), "{outcome:?}");
     assert_eq!(cluster.counter(replicas[1], "clock_skew_refused"), 1);
     let sane = cluster.put(replicas[1], "other", "v", Level::One);
     assert!(version_of(&sane).timestamp.wall_ms() < WALL_START_MS + 60_000);
     // A retry of it through another node is refused as well, and nothing is sent.
-    let retry = Cluster::put_body("k", "future", Level::One, Some(version_of(&outcome)));
-    let asked = cluster.ask(replicas[1], "k", retry);
-    let answer = cluster.answer(asked).body;
+    let retry = put_body("k", "future", Level::One, Some(version_of(&outcome)));
+    let answer = cluster.call(replicas[1], retry);
     assert!(
         matches!(answer, ResponseBody::Refused(Refusal::ClockSkew { skew_max_ms: 5_000, .. })),
         "{answer:?}"
@@ -170,11 +174,10 @@ fn writes_that_come_before_the_first_clock_ceiling_is_durable_wait_for_it_and_ar
 fn a_node_that_restarts_with_its_clock_set_back_stamps_above_what_it_stamped_before() {
     for shards in [1, 2] {
         let mut cluster = Cluster::new(Plan::new(shards));
-        cluster.nodes[0].wall_ahead_ms = 4_000;
+        cluster.set_clock(0, 4_000);
         let before = version_of(&cluster.put(0, "k", "old", Level::Quorum));
         cluster.kill(0);
-        cluster.nodes[0].wall_ahead_ms = 0;
-        cluster.plan.shards = shards;
+        cluster.set_clock(0, 0);
         cluster.start(0);
         cluster.run(10 * MS);
         let after = version_of(&cluster.put(0, "k", "new", Level::One));
@@ -184,13 +187,13 @@ fn a_node_that_restarts_with_its_clock_set_back_stamps_above_what_it_stamped_bef
 
 #[test]
 fn a_node_whose_log_failed_takes_no_writes_and_goes_on_answering_reads() {
-    let mut cluster = Cluster::new(Plan::new(1));
+    let mut cluster = syncs_before_replies();
     let replicas = cluster.replicas("k");
     assert!(is_written(&cluster.put(replicas[0], "k", "v", Level::All)));
-    cluster.nodes[replicas[0]].log_stalled = true;
+    cluster.stall_log(replicas[0]);
     let waiting = cluster.start_put(replicas[0], "k", "w", Level::All);
     cluster.run(10 * MS);
-    cluster.tell(replicas[0], &quorate_node::Event::LogFailed);
+    cluster.feed(replicas[0], &quorate_node::Event::LogFailed);
     let lost = cluster.write_answer(waiting);
     assert!(matches!(lost, WriteOutcome::Indeterminate { acked: 2, required: 3, .. }), "{lost:?}");
     let asked = cluster.start_put(replicas[0], "k", "x", Level::One);
@@ -208,7 +211,7 @@ fn a_replica_whose_disk_is_full_refuses_writes_by_name_and_gets_them_as_hints_wh
     let mut cluster = Cluster::new(Plan::new(1));
     let replicas = cluster.replicas("k");
     assert!(is_written(&cluster.put(replicas[0], "k", "v", Level::All)));
-    cluster.tell(replicas[0], &quorate_node::Event::DiskFull(true));
+    cluster.feed(replicas[0], &quorate_node::Event::DiskFull(true));
     let asked = cluster.start_put(replicas[0], "k", "w", Level::One);
     assert_eq!(cluster.answer(asked).body, ResponseBody::Refused(Refusal::disk_full()));
     assert!(is_written(&cluster.put(replicas[1], "k", "x", Level::Quorum)));
@@ -216,7 +219,7 @@ fn a_replica_whose_disk_is_full_refuses_writes_by_name_and_gets_them_as_hints_wh
     assert_eq!(cluster.copies("k"), ["v", "x", "x"].map(|v| Some(v.to_owned())));
     assert_eq!(cluster.value(replicas[0], "k", Level::Quorum), "x", "reads are answered");
     assert_eq!(cluster.hints_for(replicas[1], replicas[0]), 1);
-    cluster.tell(replicas[0], &quorate_node::Event::DiskFull(false));
+    cluster.feed(replicas[0], &quorate_node::Event::DiskFull(false));
     cluster.run(Duration::from_secs(3));
     assert_eq!(cluster.copies("k"), vec![Some("x".to_owned()); 3]);
     assert!(is_written(&cluster.put(replicas[0], "k", "y", Level::All)));
@@ -226,7 +229,7 @@ fn a_replica_whose_disk_is_full_refuses_writes_by_name_and_gets_them_as_hints_wh
 fn a_replica_whose_disk_hangs_refuses_writes_by_name_so_that_no_coordinator_waits_for_it() {
     let mut cluster = Cluster::new(Plan::new(1));
     let replicas = cluster.replicas("k");
-    cluster.nodes[replicas[0]].log_stalled = true;
+    cluster.stall_log(replicas[0]);
     assert!(is_written(&cluster.put(replicas[1], "k", "v", Level::Quorum)));
     cluster.run(Duration::from_secs(4));
     let own = cluster.start_put(replicas[0], "k", "w", Level::One);
@@ -249,7 +252,8 @@ fn a_replica_whose_disk_hangs_refuses_writes_by_name_so_that_no_coordinator_wait
 fn a_write_that_waits_for_a_clock_ceiling_is_refused_at_its_deadline_and_never_applied() {
     let mut cluster = Cluster::new(Plan::new(1));
     cluster.run(Duration::from_secs(15));
-    (cluster.nodes[0].log_stalled, cluster.patience_ms) = (true, 700);
+    cluster.stall_log(0);
+    cluster.patience_ms = 700;
     let asked = cluster.start_put(0, "k", "v", Level::Quorum);
     cluster.run(690 * MS);
     assert!(!cluster.answers.contains_key(&asked));
@@ -286,7 +290,7 @@ fn a_link_with_too_much_outstanding_counts_its_peer_as_overloaded_and_the_write_
     let tune = |config: &mut quorate_node::ShardConfig| config.limits.link_outstanding_bytes_max = 200;
     let mut cluster = Cluster::new(Plan { tune, ..Plan::new(1) });
     let replicas = cluster.replicas("k");
-    cluster.nodes[replicas[1]].log_stalled = true;
+    cluster.stall_log(replicas[1]);
     for i in 0..5 {
         assert!(is_written(&cluster.put(replicas[0], "k", &i.to_string(), Level::Two)));
     }
@@ -302,7 +306,7 @@ fn a_link_with_too_much_outstanding_counts_its_peer_as_overloaded_and_the_write_
 fn a_node_that_drains_its_clients_goes_on_as_a_replica() {
     let mut cluster = Cluster::new(Plan::new(2));
     let replicas = cluster.replicas("k");
-    cluster.tell(replicas[0], &quorate_node::Event::Drain(quorate_node::Drain::Clients));
+    cluster.feed(replicas[0], &quorate_node::Event::Drain(quorate_node::Drain::Clients));
     let refused = cluster.start_put(replicas[0], "k", "v", Level::One);
     assert_eq!(cluster.answer(refused).body, ResponseBody::Refused(Refusal::ShuttingDown));
     assert!(is_written(&cluster.put(replicas[1], "k", "w", Level::All)));
@@ -316,10 +320,10 @@ fn a_node_that_drains_its_clients_goes_on_as_a_replica() {
 fn a_draining_node_refuses_new_requests_finishes_what_is_in_flight_and_is_quiescent_then() {
     let mut cluster = Cluster::new(Plan::new(2));
     let replicas = cluster.replicas("k");
-    cluster.nodes[replicas[0]].log_stalled = true;
+    cluster.stall_log(replicas[0]);
     let asked = cluster.start_put(replicas[0], "k", "v", Level::All);
     cluster.run(5 * MS);
-    cluster.tell(replicas[0], &quorate_node::Event::Drain(quorate_node::Drain::All));
+    cluster.feed(replicas[0], &quorate_node::Event::Drain(quorate_node::Drain::All));
     let late = cluster.start_put(replicas[0], "k", "w", Level::One);
     assert_eq!(cluster.answer(late).body, ResponseBody::Refused(Refusal::ShuttingDown));
     assert!(!cluster.shards(replicas[0]).all(quorate_node::Shard::quiescent));

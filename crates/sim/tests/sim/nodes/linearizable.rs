@@ -5,16 +5,14 @@ use std::time::Duration;
 use quorate_types::{Level, Refusal, WriteOutcome};
 use quorate_wire::ResponseBody;
 
-use crate::harness::{Cluster, Plan, is_written, version_of};
-
-const MS: Duration = Duration::from_millis(1);
+use super::harness::{Cluster, MS, Plan, is_written, page_body, put_body, version_of};
 
 /// A cluster, the node that holds no copy of `k`, and the three replicas, of which the second's clock is 10 s ahead.
 fn one_behind(tune: fn(&mut quorate_node::ShardConfig)) -> (Cluster, usize, Vec<usize>) {
     let mut cluster = Cluster::new(Plan { tune, ..Plan::new(2) });
     let replicas = cluster.replicas("k");
-    let behind = (0..4).find(|node| !replicas.contains(node)).expect("four nodes, three replicas");
-    cluster.nodes[replicas[1]].wall_ahead_ms = 10_000;
+    let behind = cluster.outsider("k");
+    cluster.set_clock(replicas[1], 10_000);
     // Until they know it of each other.
     cluster.run(Duration::from_secs(2));
     (cluster, behind, replicas)
@@ -50,11 +48,10 @@ fn a_write_at_quorum_through_that_coordinator_is_seen_as_well() {
 fn a_clock_that_is_past_the_newest_version_has_nothing_to_follow_though_the_wall_clock_was_set_back() {
     let mut cluster = Cluster::new(Plan::new(1));
     let replicas = cluster.replicas("k");
-    for node in 0..4 {
-        cluster.nodes[node].wall_ahead_ms = 20_000;
-    }
+    (0..4).for_each(|node| cluster.set_clock(node, 20_000));
+    cluster.run(Duration::from_secs(1));
     let before = cluster.put(replicas[0], "k", "old", Level::Linearizable);
-    cluster.nodes[replicas[0]].wall_ahead_ms = 0;
+    cluster.set_clock(replicas[0], 0);
     let after = cluster.put(replicas[0], "k", "new", Level::Linearizable);
     assert!(is_written(&after) && version_of(&after) > version_of(&before), "{after:?}");
 }
@@ -64,7 +61,7 @@ fn a_clock_that_followed_far_waits_for_its_ceiling_between_the_phases() {
     let (mut cluster, behind, replicas) = one_behind(follow_far);
     assert!(is_written(&cluster.put(replicas[1], "k", "ahead", Level::Linearizable)));
     // Writes without a version wait too, behind it.
-    cluster.nodes[behind].log_stalled = true;
+    cluster.stall_log(behind);
     let asked = cluster.start_put(behind, "k", "behind", Level::Linearizable);
     cluster.run(20 * MS);
     let other = cluster.start_put(behind, "k", "later", Level::Quorum);
@@ -81,10 +78,10 @@ fn a_write_that_waits_for_its_ceiling_when_the_log_fails_is_rejected_and_written
     let (mut cluster, behind, replicas) = one_behind(follow_far);
     assert!(is_written(&cluster.put(replicas[1], "k", "ahead", Level::Linearizable)));
     cluster.run(10 * MS);
-    cluster.nodes[behind].log_stalled = true;
+    cluster.stall_log(behind);
     let asked = cluster.start_put(behind, "k", "behind", Level::Linearizable);
     cluster.run(20 * MS);
-    cluster.tell(behind, &quorate_node::Event::LogFailed);
+    cluster.feed(behind, &quorate_node::Event::LogFailed);
     assert_eq!(cluster.write_answer(asked), WriteOutcome::Rejected { reason: Refusal::LogFailed });
     cluster.run(Duration::from_secs(3));
     assert_eq!(cluster.copies("k"), vec![Some("ahead".to_owned()); 3]);
@@ -97,7 +94,7 @@ fn with_too_many_waiting_for_the_ceiling_it_is_rejected_as_overloaded() {
         config.limits.clock_parked_max = 1;
     });
     assert!(is_written(&cluster.put(replicas[1], "k", "ahead", Level::Linearizable)));
-    cluster.nodes[behind].log_stalled = true;
+    cluster.stall_log(behind);
     let first = cluster.start_put(behind, "k", "one", Level::Linearizable);
     cluster.run(20 * MS);
     let second = cluster.put(behind, "k", "two", Level::Linearizable);
@@ -110,12 +107,11 @@ fn with_too_many_waiting_for_the_ceiling_it_is_rejected_as_overloaded() {
 #[test]
 fn a_duplicate_is_not_stamped_again_in_either_phase() {
     let mut cluster = Cluster::new(Plan::new(1));
-    let body = Cluster::put_body("k", "v", Level::Linearizable, None);
-    let asked = cluster.ask(0, "k", body.clone());
-    let place = cluster.place(0, "k");
-    cluster.ask_as(asked, place, body.clone());
+    let body = put_body("k", "v", Level::Linearizable, None);
+    let asked = cluster.ask(0, body.clone());
+    cluster.ask_again(asked, body.clone());
     let first = cluster.write_answer(asked);
-    cluster.ask_as(asked, place, body);
+    cluster.ask_again(asked, body);
     cluster.run(50 * MS);
     assert!(is_written(&first));
     let answers = &cluster.answers[&asked];
@@ -129,15 +125,14 @@ fn a_duplicate_is_not_stamped_again_in_either_phase() {
 fn a_retry_brings_the_version_of_its_first_attempt_and_does_not_ask_again() {
     let mut cluster = Cluster::new(Plan::new(1));
     let replicas = cluster.replicas("k");
-    cluster.nodes[replicas[1]].log_stalled = true;
-    cluster.nodes[replicas[2]].log_stalled = true;
+    cluster.stall_log(replicas[1]);
+    cluster.stall_log(replicas[2]);
     let first = cluster.put(replicas[0], "k", "v", Level::Linearizable);
     assert!(matches!(first, WriteOutcome::Indeterminate { acked: 1, required: 2, .. }), "{first:?}");
     cluster.unstall_log(replicas[1]);
     cluster.unstall_log(replicas[2]);
-    let retry = Cluster::put_body("k", "v", Level::Linearizable, Some(version_of(&first)));
-    let asked = cluster.ask(replicas[1], "k", retry);
-    let second = cluster.write_answer(asked);
+    let retry = put_body("k", "v", Level::Linearizable, Some(version_of(&first)));
+    let second = cluster.write(replicas[1], retry);
     assert!(is_written(&second));
     assert_eq!(version_of(&second), version_of(&first));
     assert_eq!(cluster.all_counters("queries"), 1);
@@ -146,11 +141,11 @@ fn a_retry_brings_the_version_of_its_first_attempt_and_does_not_ask_again() {
 #[test]
 fn a_draining_node_is_not_quiescent_between_the_phases() {
     let mut cluster = Cluster::new(Plan::new(1));
-    let outsider = (0..4).find(|node| !cluster.replicas("k").contains(node)).unwrap();
+    let outsider = cluster.outsider("k");
     let asked = cluster.start_put(outsider, "k", "v", Level::Linearizable);
     cluster.run(Duration::from_micros(1));
     assert_eq!(cluster.counter(outsider, "queries"), 1);
-    cluster.tell(outsider, &quorate_node::Event::Drain(quorate_node::Drain::All));
+    cluster.feed(outsider, &quorate_node::Event::Drain(quorate_node::Drain::All));
     assert!(!cluster.shards(outsider).all(quorate_node::Shard::quiescent));
     assert!(is_written(&cluster.write_answer(asked)));
     cluster.run(50 * MS);
@@ -161,15 +156,7 @@ fn a_draining_node_is_not_quiescent_between_the_phases() {
 fn a_page_at_linearizable_is_rejected_by_name() {
     let mut cluster = Cluster::new(Plan::new(1));
     let partition = cluster.ring.token(b"k").partition();
-    let body = quorate_wire::RequestBody::Page {
-        keyspace: crate::harness::keyspace(),
-        partition,
-        start: quorate_types::PageStart::First,
-        limit: 10,
-        level: Some(Level::Linearizable.into()),
-    };
-    let asked = cluster.ask(0, "k", body);
-    let answer = cluster.answer(asked).body;
+    let answer = cluster.call(0, page_body(partition, quorate_types::PageStart::First, Level::Linearizable));
     let reported = matches!(
         answer,
         ResponseBody::Page(quorate_wire::PageOutcome::Rejected { reason: Refusal::Unsupported { .. } })

@@ -9,20 +9,16 @@ use quorate_types::{
 };
 use quorate_wire::{Command, ExpiryRequest, RequestBody, ResponseBody};
 
-use crate::expiring::{expire_body, keep_body};
-use crate::harness::{Cluster, Plan, WALL_START_MS, is_written, keyspace, version_of};
+use super::harness::{
+    Cluster, Plan, WALL_START_MS, expire_body, id, is_written, keep_body, keyspace, put_body, version_of,
+};
 
 fn cluster() -> Cluster {
     let policy = KeyspacePolicy { conflict: ConflictPolicy::Siblings, ..KeyspacePolicy::default() };
-    Cluster::new(Plan { policy, has_agreement: true, ..Plan::new(2) })
+    Cluster::new(Plan { policy, segment_bytes: 32 << 20, ..Plan::new(2) })
 }
 
-fn ask(cluster: &mut Cluster, node: usize, body: RequestBody) -> ResponseBody {
-    let asked = cluster.ask(node, "k", body);
-    cluster.answer(asked).body
-}
-
-pub fn put_body(value: &str, context: CausalContext, expiry: ExpiryRequest) -> RequestBody {
+pub fn causal_put_body(value: &str, context: CausalContext, expiry: ExpiryRequest) -> RequestBody {
     let (keyspace, value, context) = (keyspace(), Some(value.to_owned().into()), Box::new(context));
     RequestBody::CausalWrite {
         keyspace,
@@ -36,7 +32,7 @@ pub fn put_body(value: &str, context: CausalContext, expiry: ExpiryRequest) -> R
 }
 
 fn put(cluster: &mut Cluster, node: usize, value: &str, context: CausalContext) -> CausalContext {
-    match ask(cluster, node, put_body(value, context, ExpiryRequest::Never)) {
+    match cluster.call(node, causal_put_body(value, context, ExpiryRequest::Never)) {
         ResponseBody::SiblingWritten { context, .. } => *context,
         other => panic!("{other:?}"),
     }
@@ -49,7 +45,7 @@ fn get(cluster: &mut Cluster, node: usize) -> Siblings {
         level: None,
         context: Box::default(),
     };
-    match ask(cluster, node, body) {
+    match cluster.call(node, body) {
         ResponseBody::Siblings(siblings) => *siblings,
         other => panic!("{other:?}"),
     }
@@ -57,10 +53,6 @@ fn get(cluster: &mut Cluster, node: usize) -> Siblings {
 
 fn values(cluster: &mut Cluster, node: usize) -> Vec<bytes::Bytes> {
     get(cluster, node).values.into_iter().map(|sibling| sibling.value).collect()
-}
-
-fn no_replica(cluster: &Cluster) -> usize {
-    (0..4).sum::<usize>() - cluster.replicas("k").iter().sum::<usize>()
 }
 
 /// riak_kv#746.
@@ -80,7 +72,7 @@ fn two_interleaved_writers_leave_two_siblings_and_one_range_for_each_replica() {
 #[test]
 fn a_burst_of_puts_is_refused_beyond_siblings_max_and_the_key_can_still_be_resolved() {
     let mut cluster = cluster();
-    let node = no_replica(&cluster);
+    let node = cluster.outsider("k");
     let burst: Vec<_> = (0..70).map(|_| cluster.start_put(node, "k", "v", Level::All)).collect();
     let refused = ResponseBody::Refused(Refusal::too_many_siblings("siblings_max", SIBLINGS_MAX));
     assert_eq!(burst.into_iter().filter(|asked| cluster.answer(*asked).body == refused).count(), 6);
@@ -95,7 +87,7 @@ fn a_burst_of_puts_is_refused_beyond_siblings_max_and_the_key_can_still_be_resol
 fn two_of_the_largest_values_fit_beside_each_other_and_a_third_is_refused() {
     let (mut cluster, large) = (cluster(), "v".repeat(1 << 20));
     assert!((0..2).all(|node| is_written(&cluster.put(node, "k", &large, Level::All))));
-    let third = ask(&mut cluster, 2, Cluster::put_body("k", "v", Level::All, None));
+    let third = cluster.call(2, put_body("k", "v", Level::All, None));
     assert_eq!(third, ResponseBody::Refused(Refusal::too_many_siblings("sibling_bytes_max", 2 << 20)));
 }
 
@@ -104,7 +96,7 @@ fn without_a_context_a_put_adds_a_get_returns_the_newest_and_a_delete_removes_al
     let mut cluster = cluster();
     let first = version_of(&cluster.put(0, "k", "a", Level::All));
     cluster.put(1, "k", "b", Level::All);
-    ask(&mut cluster, 2, Cluster::put_body("k", "a", Level::All, Some(first)));
+    cluster.call(2, put_body("k", "a", Level::All, Some(first)));
     assert_eq!(values(&mut cluster, 3), ["b", "a"]);
     assert_eq!(cluster.value(2, "k", Level::One), "b");
     let version = version_of(&cluster.delete(3, "k", Level::All));
@@ -113,8 +105,7 @@ fn without_a_context_a_put_adds_a_get_returns_the_newest_and_a_delete_removes_al
     let totals = cluster.shards(cluster.replicas("k")[0]).flat_map(|shard| shard.store().stats());
     assert_eq!(totals.map(|(_, it)| (it.keys, it.tombstones)).max(), Some((0, 1)));
     cluster.put(1, "k", "c", Level::All);
-    ask(
-        &mut cluster,
+    cluster.call(
         0,
         RequestBody::Delete { keyspace: keyspace(), key: "k".into(), level: None, version: Some(version) },
     );
@@ -126,7 +117,7 @@ fn expired_siblings_are_hidden_and_do_not_count_for_the_limit() {
     let mut cluster = cluster();
     cluster.put(0, "k", "lasts", Level::All);
     for _ in 0..2 * SIBLINGS_MAX {
-        ask(&mut cluster, 0, put_body("v", CausalContext::default(), ExpiryRequest::TtlMs(1)));
+        cluster.call(0, causal_put_body("v", CausalContext::default(), ExpiryRequest::TtlMs(1)));
         cluster.run(Duration::from_millis(3));
     }
     assert_eq!(values(&mut cluster, 0), ["lasts"]);
@@ -136,9 +127,9 @@ fn expired_siblings_are_hidden_and_do_not_count_for_the_limit() {
 #[test]
 fn a_write_succeeds_though_the_replica_that_is_asked_for_its_dot_is_paused() {
     let mut cluster = cluster();
-    let node = no_replica(&cluster);
+    let node = cluster.outsider("k");
     cluster.pause(cluster.replicas("k")[0]);
-    assert_eq!(put(&mut cluster, node, "v", CausalContext::default()).clock(), [(cluster.nodes[node].id, 1)]);
+    assert_eq!(put(&mut cluster, node, "v", CausalContext::default()).clock(), [(id(node), 1)]);
 }
 
 #[test]
@@ -146,10 +137,10 @@ fn what_siblings_do_not_support_is_refused_and_writes_nothing() {
     let (mut cluster, mut foreign) = (cluster(), CausalContext::default());
     foreign.set_key(keyspace(), b"other");
     for body in [
-        put_body("v", foreign, ExpiryRequest::Never),
+        causal_put_body("v", foreign, ExpiryRequest::Never),
         keep_body("k", "v"),
         expire_body("k", ExpiryRequest::TtlMs(1)),
-        Cluster::put_body("k", "v", Level::Linearizable, None),
+        put_body("k", "v", Level::Linearizable, None),
         RequestBody::Change {
             keyspace: keyspace(),
             key: "k".into(),
@@ -157,7 +148,7 @@ fn what_siblings_do_not_support_is_refused_and_writes_nothing() {
             id: None,
         },
     ] {
-        match ask(&mut cluster, 0, body) {
+        match cluster.call(0, body) {
             ResponseBody::Refused(Refusal::Unsupported { .. })
             | ResponseBody::Write(WriteOutcome::Rejected { reason: Refusal::Unsupported { .. } }) => {}
             other => panic!("{other:?}"),
@@ -171,8 +162,7 @@ fn a_write_is_stamped_above_its_context_unless_that_is_far_ahead_and_no_replica_
     let mut cluster = Cluster::new(Plan::new(1));
     let [near, far] =
         [4_000, 3_600_000].map(|ms| Version::new(Timestamp::from_parts(WALL_START_MS + ms, 0), NodeId(1)));
-    let asked = cluster.ask(0, "k", put_body("v", near.into(), ExpiryRequest::Never));
-    assert!(version_of(&cluster.write_answer(asked)) > near);
-    let refused = ask(&mut cluster, 0, put_body("w", far.into(), ExpiryRequest::Never));
+    assert!(version_of(&cluster.write(0, causal_put_body("v", near.into(), ExpiryRequest::Never))) > near);
+    let refused = cluster.call(0, causal_put_body("w", far.into(), ExpiryRequest::Never));
     assert_eq!(refused, ResponseBody::Refused(Refusal::behind_session()));
 }

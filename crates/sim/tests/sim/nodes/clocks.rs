@@ -5,16 +5,15 @@ use std::time::Duration;
 use quorate_types::{Level, ReadOutcome, Refusal, WriteOutcome};
 use quorate_wire::{ExpiryRequest, ResponseBody};
 
-use crate::expiring::{expire_body, keep_body};
-use crate::harness::{Cluster, Plan, WALL_START_MS, is_written, version_of};
+use super::harness::{
+    Cluster, Plan, WALL_START_MS, expire_body, is_written, keep_body, put_body, version_of,
+};
 
 const HOUR_MS: u64 = 3_600_000;
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
 
 fn set_clocks(cluster: &mut Cluster, ahead_ms: u64) {
-    for node in &mut cluster.nodes {
-        node.wall_ahead_ms = ahead_ms;
-    }
+    (0..4).for_each(|node| cluster.set_clock(node, ahead_ms));
     cluster.run(Duration::from_secs(1));
 }
 
@@ -55,10 +54,8 @@ fn a_restart_with_a_ceiling_an_hour_ahead_and_one_with_an_empty_disk_change_noth
     for node in 0..4 {
         cluster.kill(node);
     }
-    cluster.nodes[3].disk = crate::disk::Disk::default();
-    for node in 0..4 {
-        cluster.start(node);
-    }
+    cluster.sim.wipe_disk(4);
+    cluster.start_all();
     cluster.run(Duration::from_secs(1));
     for key in KEYS {
         write_and_read(&mut cluster, key);
@@ -69,10 +66,10 @@ fn a_restart_with_a_ceiling_an_hour_ahead_and_one_with_an_empty_disk_change_noth
 fn deletes_and_times_to_live_win_over_what_was_written_ahead() {
     let mut cluster = set_right();
     for (node, key) in KEYS.into_iter().enumerate() {
-        let asked = cluster.ask(node, key, expire_body(key, ExpiryRequest::AtMs(WALL_START_MS + 900_000)));
-        assert!(is_written(&cluster.write_answer(asked)));
-        let asked = cluster.ask((node + 2) % 4, key, keep_body(key, "kept"));
-        let outcome = cluster.write_answer(asked);
+        assert!(is_written(
+            &cluster.write(node, expire_body(key, ExpiryRequest::AtMs(WALL_START_MS + 900_000)))
+        ));
+        let outcome = cluster.write((node + 2) % 4, keep_body(key, "kept"));
         let expires = matches!(outcome, WriteOutcome::Written { expires_at_ms: Some(at), .. } if at == WALL_START_MS + 900_000);
         assert!(expires, "{outcome:?}");
         assert_eq!(cluster.value(node, key, Level::All), "kept");
@@ -88,7 +85,7 @@ fn deletes_and_times_to_live_win_over_what_was_written_ahead() {
 fn a_coordinator_that_writes_above_a_future_version_stays_at_the_time_of_its_clock() {
     let mut cluster = Cluster::new(Plan::new(1));
     let replicas = cluster.replicas("k");
-    let outside = (0..4).find(|node| !replicas.contains(node)).expect("four nodes, three replicas");
+    let outside = cluster.outsider("k");
     cluster.kill(outside);
     set_clocks(&mut cluster, HOUR_MS);
     assert!(is_written(&cluster.put(replicas[0], "k", "ahead", Level::All)));
@@ -105,12 +102,10 @@ fn a_coordinator_that_writes_above_a_future_version_stays_at_the_time_of_its_clo
 
     // A retry keeps the version that is ahead, and is taken by any replica.
     for node in [outside, replicas[1]] {
-        let asked = cluster.ask(node, "k", Cluster::put_body("k", "now", Level::Quorum, Some(above)));
-        assert_eq!(version_of(&cluster.write_answer(asked)), above);
+        assert_eq!(version_of(&cluster.write(node, put_body("k", "now", Level::Quorum, Some(above)))), above);
     }
     let beyond = quorate_types::Version { timestamp: quorate_types::Timestamp(u64::MAX), ..above };
-    let asked = cluster.ask(outside, "k", Cluster::put_body("k", "typo", Level::Quorum, Some(beyond)));
-    let answer = cluster.answer(asked).body;
+    let answer = cluster.call(outside, put_body("k", "typo", Level::Quorum, Some(beyond)));
     assert!(matches!(answer, ResponseBody::Refused(Refusal::ClockSkew { .. })), "{answer:?}");
 }
 
@@ -119,13 +114,12 @@ fn a_coordinator_that_writes_above_a_future_version_stays_at_the_time_of_its_clo
 fn a_replica_that_was_restarted_takes_no_part_of_a_write_for_the_whole() {
     let mut cluster = Cluster::new(Plan::new(1));
     let replicas = cluster.replicas("k");
-    let outside = (0..4).find(|node| !replicas.contains(node)).expect("four nodes, three replicas");
+    let outside = cluster.outsider("k");
     assert!(is_written(&cluster.put(replicas[0], "k", "old", Level::All)));
     cluster.kill(outside);
     cluster.kill(replicas[2]);
     set_clocks(&mut cluster, HOUR_MS);
-    let asked = cluster.ask(replicas[0], "k", keep_body("k", "ahead"));
-    assert!(is_written(&cluster.write_answer(asked)));
+    assert!(is_written(&cluster.write(replicas[0], keep_body("k", "ahead"))));
     set_clocks(&mut cluster, 0);
     cluster.start(replicas[2]);
     cluster.run(Duration::from_secs(3));
@@ -149,7 +143,7 @@ fn a_node_whose_clock_is_wrong_goes_by_the_clocks_of_the_others() {
         let mut cluster = Cluster::new(Plan::new(1));
         let replicas = cluster.replicas("k");
         set_clocks(&mut cluster, others_ms);
-        cluster.nodes[replicas[0]].wall_ahead_ms = own_ms;
+        cluster.set_clock(replicas[0], own_ms);
         cluster.run(Duration::from_secs(10));
         // Its writes are read, those with a time to live too, unless it refuses them by name.
         for (node, value) in [(replicas[1], "right"), (replicas[0], "wrong"), (replicas[2], "again")] {
@@ -159,12 +153,11 @@ fn a_node_whose_clock_is_wrong_goes_by_the_clocks_of_the_others() {
                 assert_eq!(cluster.value(replicas[1], "k", Level::One), value);
             }
         }
-        let asked = cluster.ask(replicas[1], "k", expire_body("k", ttl));
-        assert!(is_written(&cluster.write_answer(asked)));
+        assert!(is_written(&cluster.write(replicas[1], expire_body("k", ttl))));
         for node in 0..4 {
             assert_eq!(cluster.value(node, "k", Level::Quorum), "again", "it has not expired for {node}");
         }
-        let asked = cluster.ask(replicas[0], "k", expire_body("k", ttl));
+        let asked = cluster.ask(replicas[0], expire_body("k", ttl));
         if own_ms < others_ms {
             assert!(is_written(&cluster.write_answer(asked)));
             assert_eq!(cluster.value(replicas[1], "k", Level::Quorum), "again", "a minute is left");
@@ -190,10 +183,10 @@ fn hints_outlive_a_clock_that_jumps_a_day_ahead_or_began_in_1970() {
         cluster.kill(replicas[2]);
         cluster.run(Duration::from_secs(1));
         // The coordinator's clock is wrong when it keeps the hint, or when it delivers it.
-        cluster.nodes[replicas[0]].wall_ahead_ms = writing_h * HOUR_MS;
+        cluster.set_clock(replicas[0], writing_h * HOUR_MS);
         cluster.run(Duration::from_secs(1));
         assert!(is_written(&cluster.put(replicas[0], "k", "v", Level::Quorum)));
-        cluster.nodes[replicas[0]].wall_ahead_ms = delivering_h * HOUR_MS;
+        cluster.set_clock(replicas[0], delivering_h * HOUR_MS);
         cluster.run(Duration::from_secs(1));
         cluster.start(replicas[2]);
         cluster.run(Duration::from_secs(3));

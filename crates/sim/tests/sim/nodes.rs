@@ -1,15 +1,13 @@
-//! A cluster of shards in one thread: four nodes of one or two shards, on virtual time, with links that delay, lose,
-//! duplicate and reorder messages. Every message is encoded and decoded.
+//! The rules of a node, one at a time, on clusters of four nodes with the settings of a real node.
 
+mod agreeing;
 mod answering;
 mod clocks;
-mod disk;
 mod expiring;
 mod faults;
 mod handoff;
 mod harness;
 mod linearizable;
-mod network;
 mod programs;
 mod purging;
 mod repair_view;

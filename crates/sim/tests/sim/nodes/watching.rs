@@ -5,13 +5,10 @@ use std::time::Duration;
 use quorate_node::{Drain, Event, Shard, ShardConfig};
 use quorate_types::{ConflictPolicy, KeyspaceId, KeyspacePolicy, Level, Refusal, SessionId};
 use quorate_wire::{
-    ExpiryRequest, PROTOCOL_WATCH, RequestBody, ResponseBody, WatchEvent, WatchFilter, WatchQuery,
-    WatchStart, Watcher,
+    ExpiryRequest, PROTOCOL_WATCH, ResponseBody, WatchEvent, WatchFilter, WatchQuery, WatchStart, Watcher,
 };
 
-use crate::harness::{Cluster, Plan, ReadKind, WALL_START_MS, is_written, keyspace, text};
-
-const SECOND: Duration = Duration::from_secs(1);
+use super::harness::{Asked, Cluster, Plan, SECOND, WALL_START_MS, expire_body, is_written, keyspace, text};
 
 /// A watcher and the node that it asks.
 struct Client {
@@ -36,11 +33,11 @@ impl Client {
         client
     }
 
-    fn ask(&mut self, cluster: &mut Cluster) -> ReadKind {
-        cluster.ask(self.node, "any", self.watcher.next_request(1_000))
+    fn ask(&mut self, cluster: &mut Cluster) -> Asked {
+        cluster.ask(self.node, self.watcher.next_request(1_000))
     }
 
-    fn receive(&mut self, cluster: &mut Cluster, asked: ReadKind) -> Result<Vec<String>, Refusal> {
+    fn receive(&mut self, cluster: &mut Cluster, asked: Asked) -> Result<Vec<String>, Refusal> {
         match cluster.answer(asked).body {
             ResponseBody::Watched(watched) => {
                 Ok(self.watcher.on_response(*watched).iter().map(describe).collect())
@@ -81,7 +78,7 @@ fn describe(event: &WatchEvent) -> String {
 }
 
 fn cluster(tune: fn(&mut ShardConfig)) -> Cluster {
-    Cluster::new(Plan { tune, has_agreement: true, ..Plan::new(2) })
+    Cluster::new(Plan { tune, ..Plan::new(2) })
 }
 
 fn put(cluster: &mut Cluster, key: &str, value: &str) {
@@ -132,12 +129,7 @@ fn a_watch_from_now_has_no_listing_and_a_change_of_the_expiry_alone_is_an_event(
     let mut client = Client::of_prefix(1, WatchStart::Now);
     assert_eq!(client.until(cluster, "synced"), ["synced"]);
     for (at_ms, event) in [(WALL_START_MS + 60_000, "k=v, expiring"), (WALL_START_MS, "delete k")] {
-        let (keyspace, key, expiry) = (keyspace(), "k".into(), ExpiryRequest::AtMs(at_ms));
-        cluster.ask(
-            1,
-            "k",
-            RequestBody::Expire { keyspace, key, expiry, read: None, write: None, version: None },
-        );
+        cluster.ask(1, expire_body("k", ExpiryRequest::AtMs(at_ms)));
         assert_eq!(client.until(cluster, event), [event]);
     }
 }
@@ -145,13 +137,16 @@ fn a_watch_from_now_has_no_listing_and_a_change_of_the_expiry_alone_is_an_event(
 #[test]
 fn an_event_has_all_siblings() {
     let policy = KeyspacePolicy { conflict: ConflictPolicy::Siblings, ..KeyspacePolicy::default() };
-    let cluster = &mut Cluster::new(Plan { policy, has_agreement: true, ..Plan::new(1) });
+    let cluster = &mut Cluster::new(Plan { policy, ..Plan::new(1) });
     let mut client = Client::synced(cluster, 1);
     for event in ["k=1 siblings", "k=2 siblings"] {
         cluster.ask(
             1,
-            "k",
-            crate::siblings::put_body(event, quorate_types::CausalContext::default(), ExpiryRequest::Never),
+            super::siblings::causal_put_body(
+                event,
+                quorate_types::CausalContext::default(),
+                ExpiryRequest::Never,
+            ),
         );
         assert_eq!(client.until(cluster, event), [event]);
     }
@@ -170,8 +165,8 @@ fn a_watch_stalls_without_a_majority_and_continues_at_a_node_with_another_number
     assert_eq!(client.until(cluster, "synced"), ["synced"]);
     cluster.delete(1, "k", Level::Quorum);
     (0..3).for_each(|node| cluster.kill(node));
-    cluster.plan.shards = 3;
-    (0..4).for_each(|node| cluster.start(node));
+    (1..=4).for_each(|k| cluster.sim.set_shards(k, 3));
+    cluster.start_all();
     client.node = 3;
     assert_eq!(client.next(cluster), Err(Refusal::CatchingUp));
     cluster.run(SECOND);
@@ -257,7 +252,7 @@ fn large_values_that_no_request_has_waited_for_are_not_kept_beyond_the_limit() {
     let new = |id| Client::new(id, WatchFilter::Key("k".into()), WatchStart::Listing);
     let mut clients: Vec<_> = (0..10).map(new).collect();
     for index in (0..10).chain(0..10) {
-        let asked = cluster.ask(0, "any", clients[index].watcher.next_request(0));
+        let asked = cluster.ask(0, clients[index].watcher.next_request(0));
         clients[index].receive(cluster, asked).unwrap();
         cluster.run(SECOND / 100);
         assert!(cluster.shards(0).all(|shard| shard.watch_load().bytes <= 64 << 10));
@@ -272,7 +267,9 @@ fn watchers_of_one_key_share_reads() {
         ..Plan::new(2)
     });
     let node = cluster.replicas("k")[0];
-    let new = |id| Client { node, ..Client::new(id, WatchFilter::Key("k".into()), WatchStart::Listing) };
+    // Even ids select the same shard.
+    let new =
+        |id: u64| Client { node, ..Client::new(2 * id, WatchFilter::Key("k".into()), WatchStart::Listing) };
     let mut clients: Vec<_> = (0..100).map(new).collect();
     assert!(clients.iter_mut().all(|client| client.next(cluster).unwrap() == ["synced"]));
     put(cluster, "k", "v");
@@ -285,16 +282,13 @@ fn a_watch_is_forgotten_everywhere_when_it_is_closed_or_idle_or_loses_its_sessio
     type End = fn(&mut Cluster, &Client);
     let cluster = &mut cluster(|config| config.watches.watch_idle = SECOND);
     let ends: [(End, _); 4] = [
-        (
-            |cluster, client| _ = cluster.ask(0, "any", client.watcher.close_request()),
-            Err(Refusal::DeadlinePassed),
-        ),
+        (|cluster, client| _ = cluster.ask(0, client.watcher.close_request()), Err(Refusal::DeadlinePassed)),
         (|cluster, _| cluster.run(2 * SECOND), Ok(vec![])),
         (
-            |cluster, _| cluster.tell(0, &Event::SessionClosed { session: SessionId(0) }),
+            |cluster, _| cluster.feed(0, &Event::SessionClosed { session: SessionId(0) }),
             Err(Refusal::DeadlinePassed),
         ),
-        (|cluster, _| cluster.tell(0, &Event::Drain(Drain::Clients)), Err(Refusal::ShuttingDown)),
+        (|cluster, _| cluster.feed(0, &Event::Drain(Drain::Clients)), Err(Refusal::ShuttingDown)),
     ];
     for (end, answer) in ends {
         let mut client = Client::synced(cluster, 1);
@@ -327,7 +321,7 @@ fn a_refusal_names_its_cause() {
         (WatchFilter::Key("k".into()), "watch_keys_max"),
     ] {
         assert_eq!(
-            Client::new(2, filter, WatchStart::Now).next(cluster),
+            Client::new(3, filter, WatchStart::Now).next(cluster),
             Err(Refusal::Overloaded { limit: limit.into() })
         );
     }

@@ -1,77 +1,84 @@
 //! One shard that answers peers: what it refuses, and what it never acknowledges.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy};
-use quorate_node::{Direction, Effects, Event, LinkId, LinkPeer, Shard, ShardConfig};
+use quorate_node::{Direction, Event, LinkId, LinkPeer, ShardConfig};
 use quorate_ring::{Member, Ring};
-use quorate_store::{Store, StoreConfig};
+use quorate_sim::manual::{Driver, EPOCH_MS, Node};
 use quorate_types::{
-    Expiry, Generation, KeyspaceId, Mono, NodeId, Now, PageStart, PartitionId, Record, Refusal, Timestamp,
-    Version,
+    Expiry, Generation, KeyspaceId, Mono, Now, PageStart, PartitionId, Record, Refusal, Timestamp, Version,
 };
 use quorate_wire::{
     Acks, BatchRange, FullIf, LinkEpoch, PROTOCOL_MAX, PageResult, PartialBatch, PeerMessage, Purpose,
     ReadResult, ReplicaWrite, WriteBatch,
 };
 
-use crate::harness::{HASH_SEED, WALL_START_MS, keyspace};
+use super::harness::{id, keyspace};
 
 const EPOCH: LinkEpoch = LinkEpoch { generation: Generation(4), connection: 2 };
 
-/// Shard 0 of 2 of n1, with one peer that dialled it.
+/// Shard 0 of 2 of node 0, with one peer that dialled it.
 struct Bench {
-    shard: Shard,
+    driver: Driver,
     ring: Arc<Ring>,
-    effects: Effects,
     link: LinkId,
     batch: u64,
     /// Records appended and not durable.
     logged: u64,
 }
 
-fn now() -> Now {
-    Now { mono: Mono(5_000_000), wall_ms: WALL_START_MS }
-}
-
 impl Bench {
     fn new(tune: fn(&mut ShardConfig)) -> Bench {
-        let ids = ["n1", "n2", "n3", "n4"].map(NodeId::of_name);
-        let members = ids.map(|id| Member::new(id, 1.0, None));
-        let ring = Arc::new(Ring::build(HASH_SEED, &members, &[(keyspace(), 3)]).expect("four nodes"));
-        let keyspaces = BTreeMap::from([(keyspace(), KeyspacePolicy::default())]);
-        let coordinator = CoordinatorConfig { keyspaces, ..CoordinatorConfig::new(ids[0]) };
-        let mut config = ShardConfig::new(coordinator, Generation(1), 0, 2);
-        tune(&mut config);
-        let store = Store::new(StoreConfig { hash_seed: HASH_SEED, shard: 0, shards: 2 });
-        let shard = Shard::new(config, Arc::clone(&ring), store, Timestamp(0));
-        let mut bench = Bench { shard, ring, effects: Effects::new(), link: LinkId(9), batch: 0, logged: 0 };
+        let members = [0, 1, 2, 3].map(|node| Member::new(id(node), 1.0, None));
+        let ring = Arc::new(Ring::build(7, &members, &[(keyspace(), 3)]).expect("four nodes"));
+        let mut driver = Driver::default();
+        driver.start_fixed(id(0), &ring, keyspace(), |config| {
+            config.shards = 2;
+            tune(config);
+        });
+        let mut bench = Bench { driver, ring, link: LinkId(9), batch: 0, logged: 0 };
         bench.dialled(LinkId(9));
         bench.tick();
         bench.sync();
         bench
     }
 
+    fn node(&mut self) -> &mut Node {
+        self.driver.node(id(0))
+    }
+
     fn dialled(&mut self, link: LinkId) {
         self.link = link;
-        let node = NodeId::of_name("n2");
-        let peer = LinkPeer { node, generation: Generation(4), shard: 0, shards: 2 };
+        let peer = LinkPeer { node: id(1), generation: Generation(4), shard: 0, shards: 2 };
         self.event(Event::LinkUp { link, peer, direction: Direction::Inbound });
     }
 
     fn event(&mut self, event: Event) {
-        self.shard.on_event(now(), event, &mut self.effects);
+        self.driver.feed(id(0), event);
     }
 
     /// Ends the tick: what is said to the peer.
     fn tick(&mut self) -> Vec<PeerMessage> {
-        self.shard.end_tick(now(), &mut self.effects);
-        self.logged = self.effects.log.last_sequence().unwrap_or(self.logged);
-        let sends = self.effects.sends.drain(..).map(|(_, message)| message).collect();
-        self.effects.clear();
-        sends
+        let effects = std::mem::take(self.driver.tick(id(0)));
+        self.logged = effects.log.last_sequence().unwrap_or(self.logged);
+        effects.sends.into_iter().map(|(_, message)| message).collect()
+    }
+
+    /// A peer reads a key.
+    fn read(&mut self, ring_hash: u64, key: Bytes, time_left_ms: u32) -> ReadResult {
+        let read = PeerMessage::Read {
+            id: 3,
+            ring_hash,
+            keyspace: keyspace(),
+            key,
+            full: FullIf::Always,
+            time_left_ms,
+        };
+        match &self.ask(read)[..] {
+            [PeerMessage::ReadReply { id: 3, result }] => result.clone(),
+            other => panic!("{other:?}"),
+        }
     }
 
     /// Everything appended is durable.
@@ -112,7 +119,7 @@ impl Bench {
     fn key(&self, wanted: (bool, bool)) -> Bytes {
         let fits = |key: &String| {
             let partition = self.ring.token(key.as_bytes()).partition();
-            let here = self.ring.is_replica(partition, 3, NodeId::of_name("n1"));
+            let here = self.ring.is_replica(partition, 3, id(0));
             (here, partition.shard(2) == 0) == wanted
         };
         (0..100_000).map(|i| format!("key{i}")).find(fits).expect("some key fits").into()
@@ -123,7 +130,7 @@ impl Bench {
     }
 
     fn write_of(key: Bytes) -> ReplicaWrite {
-        let version = Version::new(Timestamp::from_parts(WALL_START_MS, 0), NodeId::of_name("n2"));
+        let version = Version::new(Timestamp::from_parts(EPOCH_MS, 0), id(1));
         ReplicaWrite {
             keyspace: keyspace(),
             key,
@@ -136,7 +143,7 @@ impl Bench {
     }
 
     fn ahead(&self, ms: u64, purpose: Purpose) -> ReplicaWrite {
-        let version = Version::new(Timestamp::from_parts(WALL_START_MS + ms, 0), NodeId::of_name("n2"));
+        let version = Version::new(Timestamp::from_parts(EPOCH_MS + ms, 0), id(1));
         ReplicaWrite { version, purpose, ..self.write() }
     }
 }
@@ -155,10 +162,10 @@ fn a_batch_is_acknowledged_when_it_is_durable_and_applied_and_not_before() {
     let write = bench.write();
     assert_eq!(bench.batch(vec![write.clone(), write.clone()]), []);
     let token = bench.ring.token(&write.key);
-    assert_eq!(bench.shard.store().read(keyspace(), token, &write.key).ready(), Some(None));
+    assert_eq!(bench.node().shard.store().read(keyspace(), token, &write.key).ready(), Some(None));
     assert_eq!(ranges(&bench.sync()), [BatchRange { first: 1, last: 1 }]);
     assert_eq!(
-        bench.shard.store().read(keyspace(), token, &write.key).ready(),
+        bench.node().shard.store().read(keyspace(), token, &write.key).ready(),
         Some(Some(write.keyed(token).record))
     );
 }
@@ -168,29 +175,28 @@ fn what_the_log_has_not_reached_is_neither_applied_nor_acknowledged() {
     let mut bench = Bench::new(|_| ());
     let first = bench.logged + 1;
     let (write, later) = (bench.write(), bench.write());
-    let newer = Version::new(Timestamp::from_parts(WALL_START_MS, 7), later.version.node);
+    let newer = Version::new(Timestamp::from_parts(EPOCH_MS, 7), later.version.node);
     bench.batch(vec![write.clone()]);
     bench.batch(vec![ReplicaWrite { version: newer, ..later }]);
     bench.event(Event::Logged { through: first });
     assert_eq!(ranges(&bench.tick()), [BatchRange { first: 1, last: 1 }]);
     let token = bench.ring.token(&write.key);
-    let held = bench.shard.store().read(keyspace(), token, &write.key).ready().flatten();
+    let held = bench.node().shard.store().read(keyspace(), token, &write.key).ready().flatten();
     assert_eq!(held.map(|record| record.version), Some(write.version));
-    assert_eq!(bench.shard.applied_through(), first);
+    assert_eq!(bench.node().shard.applied_through(), first);
     assert_eq!(ranges(&bench.sync()), [BatchRange { first: 2, last: 2 }]);
 }
 
 #[test]
 fn a_peer_that_we_have_no_link_to_is_dialled_when_it_dials_us_and_when_it_says_anything() {
     let mut bench = Bench::new(|_| ());
-    let n3 = NodeId::of_name("n3");
+    let n3 = id(2);
     let peer = LinkPeer { node: n3, generation: Generation(1), shard: 0, shards: 1 };
     let ping = || Event::Peer { link: LinkId(20), message: PeerMessage::Ping { number: 1, wall_ms: 0 } };
-    let at = |ms: u64| Now { mono: Mono((5 + ms) * 1_000_000), ..now() };
     let mut urged = |ms: u64, event: Event| {
-        bench.effects.clear();
-        bench.shard.on_event(at(ms), event, &mut bench.effects);
-        bench.effects.redial.clone()
+        bench.driver.now = Mono(ms * 1_000_000);
+        bench.event(event);
+        std::mem::take(&mut bench.node().effects.redial)
     };
     let up = Event::LinkUp { link: LinkId(20), peer, direction: Direction::Inbound };
     assert_eq!(urged(0, up), [n3]);
@@ -242,17 +248,7 @@ fn a_sender_with_another_ring_is_refused_whatever_it_asks() {
     bench.batch = 1;
     let said = bench.ask(PeerMessage::Writes(batch));
     assert_eq!(bench.refused(&said), mismatch);
-    let key = bench.key((true, true));
-    let read = PeerMessage::Read {
-        id: 3,
-        ring_hash: theirs,
-        keyspace: keyspace(),
-        key,
-        full: FullIf::Always,
-        time_left_ms: 5,
-    };
-    let result = ReadResult::Refused(mismatch);
-    assert_eq!(bench.ask(read), [PeerMessage::ReadReply { id: 3, result }]);
+    assert_eq!(bench.read(theirs, bench.key((true, true)), 5), ReadResult::Refused(mismatch));
 }
 
 #[test]
@@ -310,20 +306,10 @@ fn reads_and_pages_are_answered_from_our_copy_on_the_link_that_asked() {
     bench.sync();
     let (ring_hash, key) = (bench.ring.hash(), write.key.clone());
     let partition = bench.ring.token(&key).partition();
-    let ask = |key: Bytes, time_left_ms| PeerMessage::Read {
-        id: 1,
-        ring_hash,
-        keyspace: keyspace(),
-        key,
-        full: FullIf::Always,
-        time_left_ms,
-    };
     let record: Record = write.keyed(bench.ring.token(&key)).record;
-    let reply = |result| vec![PeerMessage::ReadReply { id: 1, result }];
-    assert_eq!(bench.ask(ask(key.clone(), 9)), reply(ReadResult::Record(Some(record.clone()))));
-    assert_eq!(bench.ask(ask(key.clone(), 0)), reply(ReadResult::Refused(Refusal::DeadlinePassed)));
-    let strange = bench.key((false, true));
-    assert_eq!(bench.ask(ask(strange, 9)), reply(ReadResult::Refused(Refusal::NotReplica)));
+    assert_eq!(bench.read(ring_hash, key.clone(), 9), ReadResult::Record(Some(record.clone())));
+    assert_eq!(bench.read(ring_hash, key.clone(), 0), ReadResult::Refused(Refusal::DeadlinePassed));
+    assert_eq!(bench.read(ring_hash, bench.key((false, true)), 9), ReadResult::Refused(Refusal::NotReplica));
     let page = |partition| PeerMessage::ReadPage {
         scope: None,
         id: 2,
@@ -347,27 +333,18 @@ fn after_the_log_failed_writes_are_refused_those_that_waited_are_not_answered_an
     let mut bench = Bench::new(|_| ());
     bench.batch(vec![bench.write()]);
     bench.event(Event::LogFailed);
-    assert_eq!(bench.effects.close, [bench.link], "its sender need not wait for the deadline");
+    assert_eq!(bench.node().effects.close, [LinkId(9)], "its sender need not wait for the deadline");
     assert_eq!(bench.tick(), [], "it may come back at the restart: neither acknowledged nor refused");
     bench.dialled(LinkId(10));
     assert_eq!(bench.refusal(bench.write()), Refusal::LogFailed);
-    let (ring_hash, key) = (bench.ring.hash(), bench.key((true, true)));
-    let read = PeerMessage::Read {
-        id: 1,
-        ring_hash,
-        keyspace: keyspace(),
-        key,
-        full: FullIf::Always,
-        time_left_ms: 5,
-    };
-    assert_eq!(bench.ask(read), [PeerMessage::ReadReply { id: 1, result: ReadResult::Record(None) }]);
+    assert_eq!(bench.read(bench.ring.hash(), bench.key((true, true)), 5), ReadResult::Record(None));
 }
 
 #[test]
 fn no_counter_of_the_node_hides_one_of_the_coordinator() {
     let all = quorate_node::NodeCounters::default().entries().count()
         + quorate_coordinator::Counters::default().entries().count();
-    assert_eq!(Bench::new(|_| ()).shard.status(Now { mono: Mono(0), wall_ms: 0 }).counters.len(), all);
+    assert_eq!(Bench::new(|_| ()).node().shard.status(Now { mono: Mono(0), wall_ms: 0 }).counters.len(), all);
 }
 
 #[test]
@@ -377,5 +354,8 @@ fn messages_on_the_wrong_side_of_a_link_or_on_none_are_counted_and_change_nothin
     let message = PeerMessage::Ping { number: 1, wall_ms: 0 };
     bench.event(Event::Peer { link: LinkId(1_000), message });
     assert_eq!(bench.tick(), []);
-    assert_eq!(bench.shard.status(Now { mono: Mono(0), wall_ms: 0 }).counters["messages_unexpected"], 2);
+    assert_eq!(
+        bench.node().shard.status(Now { mono: Mono(0), wall_ms: 0 }).counters["messages_unexpected"],
+        2
+    );
 }

@@ -6,9 +6,7 @@ use quorate_coordinator::{KeyspacePolicy, ReadRepairPolicy};
 use quorate_types::{Level, ReadOutcome, Refusal, WriteOutcome};
 use quorate_wire::{PROTOCOL_REPAIR, PROTOCOL_TRACED, RequestBody, ResponseBody};
 
-use crate::harness::{Cluster, Plan, is_written, keyspace, version_of};
-
-const MS: Duration = Duration::from_millis(1);
+use super::harness::{Cluster, MS, Plan, id, is_written, keyspace, truncate_body, version_of};
 
 fn plan(shards: usize) -> Plan {
     Plan { protocol: PROTOCOL_REPAIR, ..Plan::new(shards) }
@@ -83,7 +81,7 @@ fn a_node_that_was_down_learns_it_before_it_is_read_and_hints_of_before_bring_no
         assert_eq!(cluster.scan(1, Level::One), Vec::<String>::new());
         // All nodes restart: nothing comes back, in whatever order the log is read.
         (0..4).for_each(|node| cluster.kill(node));
-        (0..4).for_each(|node| cluster.start(node));
+        cluster.start_all();
         cluster.run(Duration::from_secs(1));
         assert_eq!((0..4).map(|node| shown(&cluster, node)).sum::<usize>(), 0);
         assert!(is_written(&cluster.put(1, "k1", "after", Level::All)));
@@ -96,7 +94,7 @@ fn while_a_replica_has_missed_it_neither_reads_nor_pages_at_quorum_show_what_tha
     let mut cluster = filled(plan(1));
     // It is unreachable: its missed writes stay missed.
     for peer in [0, 2, 3] {
-        cluster.network.cut_both(peer, 1);
+        cluster.cut_both(peer, 1);
     }
     cluster.run(Duration::from_secs(3));
     assert!(is_written(&cluster.truncate(0, Level::Quorum)));
@@ -114,9 +112,9 @@ fn while_a_replica_has_missed_it_neither_reads_nor_pages_at_quorum_show_what_tha
 fn a_truncation_whose_coordinator_died_reaches_all_nodes_if_it_reached_one() {
     let mut cluster = filled(plan(2));
     for peer in [2, 3] {
-        cluster.network.cut_both(0, peer);
+        cluster.cut_both(0, peer);
     }
-    cluster.ask(0, "any", Cluster::truncate_body(Level::Quorum));
+    cluster.ask(0, truncate_body(Level::Quorum));
     cluster.run(5 * MS);
     cluster.kill(0);
     cluster.run(50 * MS);
@@ -126,15 +124,14 @@ fn a_truncation_whose_coordinator_died_reaches_all_nodes_if_it_reached_one() {
 #[test]
 fn values_of_a_time_to_come_are_deleted_too_and_writes_after_it_are_read() {
     let mut cluster = Cluster::new(plan(2));
-    cluster.nodes.iter_mut().for_each(|node| node.wall_ahead_ms = 3_600_000);
+    (0..4).for_each(|node| cluster.set_clock(node, 3_600_000));
     cluster.run(Duration::from_secs(1));
-    let holders = cluster.replicas("ahead");
-    let other = (0..4).find(|node| !holders.contains(node)).expect("three replicas on four nodes");
+    let other = cluster.outsider("ahead");
     assert!(is_written(&cluster.put(0, "ahead", "of its time", Level::All)));
-    cluster.nodes.iter_mut().for_each(|node| node.wall_ahead_ms = 0);
+    (0..4).for_each(|node| cluster.set_clock(node, 0));
     cluster.run(Duration::from_secs(1));
     cluster.kill(other);
-    cluster.nodes[other].disk = crate::disk::Disk::default();
+    cluster.sim.wipe_disk(other + 1);
     cluster.start(other);
     cluster.run(Duration::from_secs(1));
     // The coordinator does not know the version: the replicas report it.
@@ -177,12 +174,12 @@ fn replicas_that_do_not_report_their_newest_version_make_it_fail_before_anything
 fn a_put_whose_clock_was_slightly_ahead_is_deleted_by_a_later_truncation() {
     let mut cluster = Cluster::new(Plan::new(2));
     let holders = cluster.replicas("ahead");
-    let other = (0..4).find(|node| !holders.contains(node)).expect("three replicas on four nodes");
+    let other = cluster.outsider("ahead");
     // Too briefly for a ping to show it.
     cluster.run(30 * MS);
-    cluster.nodes[holders[0]].wall_ahead_ms = 90;
+    cluster.set_clock(holders[0], 90);
     assert!(is_written(&cluster.put(holders[0], "ahead", "v", Level::Quorum)));
-    cluster.nodes[holders[0]].wall_ahead_ms = 0;
+    cluster.set_clock(holders[0], 0);
     assert!(is_written(&cluster.truncate(other, Level::Quorum)));
     assert!(matches!(cluster.get(other, "ahead", Level::All), ReadOutcome::Deleted { .. }));
 }
@@ -190,7 +187,7 @@ fn a_put_whose_clock_was_slightly_ahead_is_deleted_by_a_later_truncation() {
 #[test]
 fn replicas_that_do_not_sync_make_it_indeterminate_and_its_version_tries_again() {
     let mut cluster = filled(plan(1));
-    (1..4).for_each(|node| cluster.nodes[node].log_stalled = true);
+    (1..4).for_each(|node| cluster.stall_log(node));
     let outcome = cluster.truncate(0, Level::Quorum);
     assert!(matches!(outcome, WriteOutcome::Indeterminate { acked: 0, required: 2, .. }), "{outcome:?}");
     (1..4).for_each(|node| cluster.unstall_log(node));
@@ -198,8 +195,7 @@ fn replicas_that_do_not_sync_make_it_indeterminate_and_its_version_tries_again()
     assert!(is_written(&cluster.put(1, "k1", "after", Level::Quorum)));
     let version = Some(version_of(&outcome));
     let again = RequestBody::Truncate { keyspace: keyspace(), level: None, version, force: false };
-    let asked = cluster.ask(0, "any", again);
-    assert_eq!(version_of(&cluster.write_answer(asked)), version_of(&outcome));
+    assert_eq!(version_of(&cluster.write(0, again)), version_of(&outcome));
     assert_eq!(cluster.scan(2, Level::Quorum), ["k1"], "what was written since is kept");
 }
 
@@ -211,8 +207,7 @@ fn a_protected_keyspace_is_truncated_by_force_alone() {
     assert_eq!(cluster.truncate(0, Level::Quorum), refused);
     assert!(shown(&cluster, 0) > 0);
     let forced = RequestBody::Truncate { keyspace: keyspace(), level: None, version: None, force: true };
-    let asked = cluster.ask(0, "any", forced);
-    assert!(matches!(cluster.answer(asked).body, ResponseBody::Write(outcome) if is_written(&outcome)));
+    assert!(matches!(cluster.call(0, forced), ResponseBody::Write(outcome) if is_written(&outcome)));
     assert_eq!(shown(&cluster, 0), 0);
 }
 
@@ -220,7 +215,7 @@ fn a_protected_keyspace_is_truncated_by_force_alone() {
 fn a_member_of_an_older_release_is_named_and_nothing_is_deleted() {
     let mut cluster = filled(Plan { protocol: PROTOCOL_TRACED, ..plan(1) });
     let outcome = cluster.truncate(0, Level::One);
-    let older = cluster.nodes[1..].iter().map(|node| node.id).min().expect("three others");
+    let older = (1..4).map(id).min().expect("three others");
     assert_eq!(outcome, WriteOutcome::Rejected { reason: Refusal::PeerTooOld { node: older.to_string() } });
     assert!(shown(&cluster, 0) > 0);
 }

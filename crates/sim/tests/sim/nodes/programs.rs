@@ -9,8 +9,7 @@ use quorate_wire::{
     ExpiryRequest, Output, PROTOCOL_CHANGES, Program, RequestBody, ResponseBody, Watch, Writes,
 };
 
-use crate::expiring::expire_body;
-use crate::harness::{Cluster, Plan, keyspace};
+use super::harness::{Cluster, Plan, expire_body, keyspace};
 
 fn program(line: &str) -> Program {
     let instructions = vec![line.split(' ').collect::<OwnedArgs>().args().to_instruction()];
@@ -18,8 +17,7 @@ fn program(line: &str) -> Program {
 }
 
 fn ask(cluster: &mut Cluster, body: RequestBody) -> ResponseBody {
-    let asked = cluster.ask(cluster.replicas("k")[0], "k", body);
-    cluster.answer(asked).body
+    cluster.call(cluster.replicas("k")[0], body)
 }
 
 fn run(cluster: &mut Cluster, program: Program) -> ResponseBody {
@@ -35,7 +33,7 @@ fn rejected(reason: Refusal) -> ResponseBody {
 
 #[test]
 fn beside_older_members_only_the_transactions_of_their_release_run() {
-    let mut cluster = Cluster::new(Plan { protocol: PROTOCOL_CHANGES, has_agreement: true, ..Plan::new(1) });
+    let mut cluster = Cluster::new(Plan { protocol: PROTOCOL_CHANGES, ..Plan::new(1) });
     let refused = run(&mut cluster, Program { needs_upgrade: true, ..program("HSET k f v") });
     assert!(
         matches!(&refused, ResponseBody::Refused(Refusal::Unsupported { what }) if what.contains("upgrade"))
@@ -50,7 +48,8 @@ fn a_program_whose_ballot_waits_for_the_disk_until_its_deadline_names_the_disk()
     let mut cluster = Cluster::new(Plan::new(1));
     cluster.run(Duration::from_secs(15));
     let node = cluster.replicas("k")[0];
-    (cluster.nodes[node].log_stalled, cluster.patience_ms) = (true, 700);
+    cluster.stall_log(node);
+    cluster.patience_ms = 700;
     assert_eq!(run(&mut cluster, program("INCR k")), rejected(Refusal::disk_stalled()));
 }
 
@@ -89,7 +88,7 @@ fn watch_notices_every_change_of_its_key_and_nothing_else() {
 
 #[test]
 fn a_change_of_a_large_value_leaves_no_hint() {
-    let mut cluster = Cluster::new(Plan { has_agreement: true, ..Plan::new(1) });
+    let mut cluster = Cluster::new(Plan::new(1));
     let replicas = cluster.replicas("k");
     cluster.run(Duration::from_secs(1));
     cluster.kill(replicas[1]);

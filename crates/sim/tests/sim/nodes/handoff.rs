@@ -2,14 +2,11 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate_coordinator::{KeyspacePolicy, ReadRepairPolicy};
 use quorate_types::{Level, ReadOutcome};
-use quorate_wire::{CopyView, RequestBody, ResponseBody};
+use quorate_wire::{CopyView, Purpose, ResponseBody};
 
-use crate::harness::{Cluster, Plan, is_written, keyspace};
-
-const MS: Duration = Duration::from_millis(1);
+use super::harness::{Cluster, MS, Plan, WALL_START_MS, explain_body, faults, is_written, keyspace};
 
 /// Only handoff: missed writes are restored by hints, not by reads.
 fn handoff_alone(shards: usize) -> Plan {
@@ -62,9 +59,9 @@ fn with_handoff_and_repair_off_it_stays_behind_and_explain_shows_it() {
     cluster.start(replicas[1]);
     cluster.run(Duration::from_secs(3));
     assert_eq!(cluster.value(replicas[0], "k", Level::Quorum), "new");
-    let explain = RequestBody::Explain { keyspace: keyspace(), key: Bytes::from_static(b"k") };
-    let asked = cluster.ask(replicas[0], "k", explain);
-    let ResponseBody::Explain(explained) = cluster.answer(asked).body else { panic!("an explanation") };
+    let ResponseBody::Explain(explained) = cluster.call(replicas[0], explain_body("k")) else {
+        panic!("an explanation")
+    };
     let versions: Vec<_> = explained
         .replicas
         .iter()
@@ -87,9 +84,9 @@ fn explain_says_how_many_hints_the_coordinator_holds_for_each_replica() {
         assert!(is_written(&cluster.put(replicas[0], "k", &i.to_string(), Level::Two)));
     }
     cluster.run(10 * MS);
-    let explain = RequestBody::Explain { keyspace: keyspace(), key: Bytes::from_static(b"k") };
-    let asked = cluster.ask(replicas[0], "k", explain);
-    let ResponseBody::Explain(explained) = cluster.answer(asked).body else { panic!("an explanation") };
+    let ResponseBody::Explain(explained) = cluster.call(replicas[0], explain_body("k")) else {
+        panic!("an explanation")
+    };
     let reported: Vec<_> = explained.replicas.iter().map(|view| (view.alive, view.hints_here)).collect();
     assert_eq!(reported, [(true, 0), (true, 0), (false, 3)]);
 }
@@ -119,10 +116,8 @@ fn a_node_that_comes_back_and_coordinates_a_request_reveals_itself_and_gets_its_
     cluster.kill(1);
     cluster.run(10 * MS);
     write_without(&mut cluster, 1, 60);
-    // The nodes with hints no longer dial; only messages of the node itself show that it is alive.
-    for holder in [0, 2, 3] {
-        cluster.nodes[holder].dials = false;
-    }
+    // The nodes with hints do not dial it; only messages of the node itself show that it is alive.
+    cluster.sim.hide(2);
     cluster.run(Duration::from_secs(1));
     cluster.start(1);
     cluster.run(5 * MS);
@@ -140,8 +135,8 @@ fn a_put_at_two_with_one_replica_down_makes_exactly_one_hint() {
     cluster.run(10 * MS);
     assert!(is_written(&cluster.put(replicas[0], "k", "v", Level::Two)));
     cluster.run(Duration::from_secs(3));
-    let held: Vec<u64> = (0..4).map(|holder| cluster.hints_for(holder, replicas[1])).collect();
-    assert_eq!(held.iter().sum::<u64>(), 1);
+    let holders = (0..4).filter(|holder| cluster.is_up(*holder));
+    assert_eq!(holders.map(|holder| cluster.hints_for(holder, replicas[1])).sum::<u64>(), 1);
 }
 
 #[test]
@@ -194,10 +189,9 @@ fn hints_go_page_by_page_and_the_lossy_way_repeats_some_and_skips_none() {
     cluster.run(10 * MS);
     write_without(&mut cluster, 1, 100);
     cluster.start(1);
-    cluster.network.faults =
-        crate::network::Faults { delay_us: (50, 4_000), loss_percent: 20, double_percent: 20 };
+    cluster.sim.set_all_links(faults(50..4_000, 20, 20));
     cluster.run_until(Duration::from_mins(5), |c| [0, 2, 3].iter().all(|&h| c.hints_for(h, 1) == 0));
-    cluster.network.faults = crate::network::Faults::NONE;
+    cluster.sim.set_all_links(faults(100..100, 0, 0));
     cluster.run(Duration::from_secs(1));
     assert_eq!(cluster.differing(), []);
     assert!(cluster.all_counters("hint_pages_failed") > 0, "the run met no loss");
@@ -216,12 +210,12 @@ fn a_target_that_comes_back_gets_its_hints_at_once_however_long_the_pause_was_to
     cluster.run(10 * MS);
     assert!(is_written(&cluster.put(holder, "k", "v", Level::Two)));
     // It recovers, receives the page and never acknowledges it.
-    cluster.nodes[target].log_stalled = true;
+    cluster.stall_log(target);
     cluster.start(target);
     cluster.run(Duration::from_secs(5));
     assert_eq!((cluster.counter(holder, "hint_pages_failed"), cluster.hints_for(holder, target)), (1, 1));
     cluster.kill(target);
-    cluster.nodes[target].log_stalled = false;
+    cluster.unstall_log(target);
     cluster.start(target);
     cluster.run(Duration::from_secs(1));
     assert_eq!((cluster.hints_for(holder, target), cluster.copies("k")), (0, vec![Some("v".to_owned()); 3]));
@@ -237,15 +231,12 @@ fn a_hint_whose_target_is_no_replica_any_more_goes_to_the_current_owners() {
         let stranger = quorate_types::NodeId::of_name("gone");
         let version = quorate_types::Version::new(quorate_types::Timestamp(5), stranger);
         let record = quorate_types::Record::put(version, "orphan", None);
-        let created_wall_ms = crate::harness::WALL_START_MS;
+        let created_wall_ms = WALL_START_MS;
         let hint = quorate_store::Hint { keyspace: keyspace(), key: key.into(), record, created_wall_ms };
-        let log = cluster.nodes[replicas[0]].disk.hints.entry(stranger).or_default();
-        log.append(hint);
-        let backlog = log.backlog();
-        cluster.tell(replicas[0], &quorate_node::Event::HintsFound { target: stranger, backlog });
+        cluster.sim.add_hint(replicas[0] + 1, stranger, &hint);
         cluster.run(Duration::from_secs(1));
         assert_eq!(cluster.copies(key), vec![Some("orphan".to_owned()); 3]);
         assert_eq!(cluster.counter(replicas[0], "hints_rerouted"), 1);
-        assert_eq!(cluster.writes_sent.get("hint"), Some(&2));
+        assert_eq!(cluster.writes_sent(&[Purpose::Hint, Purpose::Forward]), 2);
     }
 }

@@ -1,14 +1,11 @@
 //! Anti-entropy: replicas that differ, and purging of keys with several replicas.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_coordinator::KeyspacePolicy;
-use quorate_types::{Level, PARTITIONS, PartitionId, ReadOutcome};
+use quorate_types::{Level, ReadOutcome};
 
-use crate::harness::{Cluster, Plan, is_written, keyspace};
-
-const SECOND: Duration = Duration::from_secs(1);
+use super::harness::{Cluster, Plan, SECOND, is_written};
 
 /// Without hints, a replica gets missed writes only by anti-entropy.
 fn cluster(shards: usize) -> Cluster {
@@ -17,34 +14,6 @@ fn cluster(shards: usize) -> Cluster {
         config.repair.purge_delay = 20 * SECOND;
     };
     Cluster::new(Plan { tune, policy: KeyspacePolicy::default(), ..Plan::new(shards) })
-}
-
-/// The digest of each partition at each of its replicas: one, if they are equal.
-fn digests(cluster: &Cluster) -> BTreeMap<PartitionId, Vec<u128>> {
-    let mut digests: BTreeMap<PartitionId, Vec<u128>> = BTreeMap::new();
-    for partition in (0..PARTITIONS as u16).map(PartitionId) {
-        for &replica in cluster.ring.replicas(partition, 3) {
-            let node = cluster.index(replica);
-            let shards = cluster.shards(node).count();
-            let shard = cluster.shards(node).nth(partition.shard(shards)).expect("all shards are up");
-            let digest = shard.store().digest(keyspace(), partition).0;
-            let seen = digests.entry(partition).or_default();
-            if !seen.contains(&digest) {
-                seen.push(digest);
-            }
-        }
-    }
-    digests
-}
-
-fn differing(cluster: &Cluster) -> usize {
-    digests(cluster).values().filter(|seen| seen.len() > 1).count()
-}
-
-/// Records of all nodes, tombstones included.
-fn records(cluster: &Cluster) -> u64 {
-    let stats = (0..4).flat_map(|node| cluster.shards(node)).flat_map(|shard| shard.store().stats());
-    stats.map(|(_, totals)| totals.keys + totals.tombstones).sum()
 }
 
 #[test]
@@ -62,10 +31,10 @@ fn a_replica_that_missed_writes_and_got_no_hints_has_them_within_fifteen_seconds
         }
         cluster.start(2);
         cluster.run(SECOND);
-        let missed = differing(&cluster);
+        let missed = cluster.differing().len();
         assert!(missed > 100, "{missed}");
         cluster.run(14 * SECOND);
-        assert_eq!(differing(&cluster), 0);
+        assert_eq!(cluster.differing().len(), 0);
         let pulled = cluster.all_counters("pulled");
         assert!(pulled < 700, "{pulled}: what was there already was pulled again");
     }
@@ -81,15 +50,15 @@ fn what_was_deleted_leaves_memory_when_all_replicas_are_equal_and_stays_deleted(
             cluster.delete(0, &format!("deleted-{i}"), Level::All);
         }
         cluster.run(15 * SECOND);
-        assert_eq!(records(&cluster), 1_800, "it is too early");
+        assert_eq!(cluster.records(), 1_800, "it is too early");
         cluster.run(45 * SECOND);
-        assert_eq!(records(&cluster), 900);
+        assert_eq!(cluster.records(), 900);
         for node in 0..4 {
             cluster.kill(node);
             cluster.start(node);
         }
         cluster.run(15 * SECOND);
-        assert_eq!((records(&cluster), differing(&cluster)), (900, 0));
+        assert_eq!((cluster.records(), cluster.differing().len()), (900, 0));
         assert_eq!(cluster.get(3, "deleted-7", Level::Quorum), ReadOutcome::NotFound { expired: None });
     }
 }
@@ -116,7 +85,7 @@ fn a_replica_that_is_down_holds_back_the_purge_of_its_partitions_alone_and_bring
     assert!(purged.len() > 30 && purged.iter().all(|key| holders(&cluster, key) == 0));
     cluster.start(2);
     cluster.run(100 * SECOND);
-    assert_eq!((records(&cluster), differing(&cluster)), (0, 0));
+    assert_eq!((cluster.records(), cluster.differing().len()), (0, 0));
 }
 
 #[test]
@@ -137,7 +106,7 @@ fn of_two_hundred_keys_in_one_partition_only_the_one_that_differs_travels() {
     assert!(is_written(&cluster.put(coordinator, &of_it[7], "new", Level::Quorum)));
     cluster.start(missing);
     cluster.run(25 * SECOND);
-    assert_eq!((differing(&cluster), cluster.all_counters("pulled")), (0, 1));
+    assert_eq!((cluster.differing().len(), cluster.all_counters("pulled")), (0, 1));
     let pulled = (0..4)
         .flat_map(|node| cluster.shards(node))
         .map(|shard| shard.repair_view(cluster.now(0)).pulled_bytes);

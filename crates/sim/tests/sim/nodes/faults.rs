@@ -3,24 +3,26 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_transport::memory::{LinkFaults, Probability};
 use quorate_types::{Level, ReadOutcome, Version, WriteOutcome};
-use quorate_wire::ResponseBody;
+use quorate_wire::{Purpose, ResponseBody};
 
-use crate::harness::{Cluster, Plan, ReadKind, is_written};
-use crate::network::Faults;
+use super::harness::{Asked, Cluster, Plan, faults, get_body, is_written};
 
-const WORST: Faults = Faults { delay_us: (20, 30_000), loss_percent: 10, double_percent: 20 };
+fn worst() -> LinkFaults {
+    faults(20..30_000, 10, 20)
+}
 
 /// Some hundred puts on hot and cold keys through all nodes, while the network is as bad as `faults`.
-fn storm(cluster: &mut Cluster, faults: Faults) -> Vec<(String, ReadKind)> {
-    cluster.network.faults = faults;
+fn storm(cluster: &mut Cluster, faults: LinkFaults) -> Vec<(String, Asked)> {
+    cluster.sim.set_all_links(faults);
     let mut asked = Vec::new();
     for round in 0..40 {
         for _ in 0..5 {
             let number = asked.len();
-            let (node, hot) = (cluster.network.below(4) as usize, cluster.network.below(2));
+            let (node, hot) = (cluster.draw.below(4) as usize, cluster.draw.below(2));
             let key = if hot == 0 { "hot".to_owned() } else { format!("k{number}") };
-            if cluster.nodes[node].up {
+            if cluster.is_up(node) {
                 asked
                     .push((key.clone(), cluster.start_put(node, &key, &format!("v{number}"), Level::Quorum)));
             }
@@ -33,9 +35,9 @@ fn storm(cluster: &mut Cluster, faults: Faults) -> Vec<(String, ReadKind)> {
 
 /// Ends all faults and runs until hints are gone and the copies are equal.
 fn quiet(cluster: &mut Cluster) {
-    cluster.network.faults = Faults::NONE;
-    cluster.network.cuts.clear();
-    (0..4).for_each(|node| cluster.start_if_down(node));
+    cluster.sim.set_all_links(LinkFaults::default());
+    cluster.sim.heal_all();
+    cluster.start_all();
     cluster.run_until(Duration::from_mins(2), |c| {
         let held = (0..4).all(|holder| (0..4).all(|target| c.hints_for(holder, target) == 0));
         held && c.differing().is_empty()
@@ -43,7 +45,7 @@ fn quiet(cluster: &mut Cluster) {
 }
 
 /// The highest acknowledged version of each key, or a later one, is on all its replicas.
-fn check(cluster: &mut Cluster, asked: &[(String, ReadKind)]) -> usize {
+fn check(cluster: &mut Cluster, asked: &[(String, Asked)]) -> usize {
     let mut newest: BTreeMap<&str, Version> = BTreeMap::new();
     let mut written = 0;
     for (key, asked) in asked {
@@ -66,20 +68,20 @@ fn check(cluster: &mut Cluster, asked: &[(String, ReadKind)]) -> usize {
 
 #[test]
 fn delay_loss_doubling_and_reordering_alone_and_together_lose_no_acknowledged_write() {
-    let delay = Faults { delay_us: (20, 40_000), ..Faults::NONE };
-    let loss = Faults { loss_percent: 15, ..Faults::NONE };
-    let double = Faults { double_percent: 40, delay_us: (20, 2_000), ..Faults::NONE };
-    for (seed, faults) in (1..).zip([delay, loss, double, WORST, WORST]) {
+    let delay = faults(20..40_000, 0, 0);
+    let loss = faults(100..100, 15, 0);
+    let double = faults(20..2_000, 0, 40);
+    for (seed, faults) in (1..).zip([delay, loss, double, worst(), worst()]) {
         for shards in [1, 2] {
             let mut cluster = Cluster::new(Plan { seed, ..Plan::new(shards) });
             let asked = storm(&mut cluster, faults);
             quiet(&mut cluster);
             let written = check(&mut cluster, &asked);
             assert!(written > 50, "only {written} of {} written under {faults:?}", asked.len());
-            let statistics = cluster.network.statistics;
-            assert_eq!(statistics.dropped > 0, faults.loss_percent > 0);
-            assert_eq!(statistics.doubled > 0, faults.double_percent > 0);
-            if faults.loss_percent == 0 {
+            let statistics = cluster.sim.network_statistics();
+            assert_eq!(statistics.dropped > 0, faults.loss != Probability::NEVER);
+            assert_eq!(statistics.duplicated > 0, faults.duplication != Probability::NEVER);
+            if faults.loss == Probability::NEVER {
                 assert_eq!(written, asked.len(), "delay and doubling alone fail no write");
             }
         }
@@ -89,12 +91,12 @@ fn delay_loss_doubling_and_reordering_alone_and_together_lose_no_acknowledged_wr
 #[test]
 fn a_doubled_batch_is_executed_once_and_acknowledged_again() {
     let mut cluster = Cluster::new(Plan::new(1));
-    cluster.network.faults = Faults { double_percent: 100, ..Faults::NONE };
+    cluster.sim.set_all_links(faults(100..100, 0, 100));
     for i in 0..20 {
         assert!(is_written(&cluster.put(i % 4, &format!("k{i}"), "v", Level::All)));
     }
     cluster.run(Duration::from_millis(100));
-    let replica_writes = cluster.writes_sent["write"];
+    let replica_writes = cluster.writes_sent(&[Purpose::Write]);
     assert_eq!(cluster.all_counters("peer_writes"), replica_writes);
     assert!(cluster.all_counters("peer_batches_duplicate") > 0);
     assert_eq!(cluster.all_counters("applied"), 60);
@@ -105,7 +107,7 @@ fn both_sides_of_a_partition_take_writes_and_after_it_all_buckets_digests_are_eq
     for shards in [1, 2] {
         let mut cluster = Cluster::new(Plan::new(shards));
         for (a, b) in [(0, 2), (0, 3), (1, 2), (1, 3)] {
-            cluster.network.cut_both(a, b);
+            cluster.cut_both(a, b);
         }
         cluster.run(Duration::from_secs(3));
         let mut last: BTreeMap<String, (Version, String)> = BTreeMap::new();
@@ -131,18 +133,18 @@ fn nodes_that_are_killed_and_restarted_in_a_storm_lose_no_acknowledged_write() {
     for seed in 1..=6 {
         let mut cluster = Cluster::new(Plan { seed, ..Plan::new(1 + seed as usize % 2) });
         let mut asked = Vec::new();
-        cluster.network.faults = Faults { delay_us: (50, 5_000), ..Faults::NONE };
+        cluster.sim.set_all_links(faults(50..5_000, 0, 0));
         for round in 0..24 {
-            let victim = cluster.network.below(4) as usize;
-            if cluster.nodes[victim].up && (0..4).all(|node| cluster.nodes[node].up) {
+            let victim = cluster.draw.below(4) as usize;
+            if cluster.is_up(victim) && (0..4).all(|node| cluster.is_up(node)) {
                 cluster.kill(victim);
             } else if round % 3 == 0 {
-                (0..4).for_each(|node| cluster.start_if_down(node));
+                cluster.start_all();
             }
             for i in 0..10 {
                 let node = (round + i) % 4;
-                if cluster.nodes[node].up {
-                    let key = format!("k{}", cluster.network.below(80));
+                if cluster.is_up(node) {
+                    let key = format!("k{}", cluster.draw.below(80));
                     asked.push((
                         key.clone(),
                         cluster.start_put(node, &key, &format!("{round}.{i}"), Level::Quorum),
@@ -154,15 +156,15 @@ fn nodes_that_are_killed_and_restarted_in_a_storm_lose_no_acknowledged_write() {
         cluster.run(Duration::from_secs(4));
         // Requests in flight at the killed coordinators were never answered: their results are unknown.
         asked.retain(|(_, asked)| cluster.answers.contains_key(asked));
-        (0..4).for_each(|node| cluster.start_if_down(node));
-        cluster.network.faults = Faults::NONE;
+        cluster.start_all();
+        cluster.sim.set_all_links(LinkFaults::default());
         cluster.run(Duration::from_secs(20));
         check_at_quorum(&mut cluster, &asked);
     }
 }
 
 /// The highest acknowledged version of each key, or a later one, is what a quorum read finds.
-fn check_at_quorum(cluster: &mut Cluster, asked: &[(String, ReadKind)]) {
+fn check_at_quorum(cluster: &mut Cluster, asked: &[(String, Asked)]) {
     let mut newest: BTreeMap<String, Version> = BTreeMap::new();
     for (key, asked) in asked {
         if let ResponseBody::Write(WriteOutcome::Written { version, .. }) = cluster.answer(*asked).body {
@@ -182,7 +184,7 @@ fn check_at_quorum(cluster: &mut Cluster, asked: &[(String, ReadKind)]) {
 }
 
 /// The newest acknowledged version of `key` so far.
-fn floor(cluster: &Cluster, puts: &[(String, ReadKind)], key: &str) -> Option<Version> {
+fn floor(cluster: &Cluster, puts: &[(String, Asked)], key: &str) -> Option<Version> {
     let of_key = puts.iter().filter(|(put, _)| put == key);
     let answers = of_key.filter_map(|(_, asked)| cluster.answers.get(asked)?.first());
     let versions = answers.filter_map(|response| match response.body {
@@ -197,21 +199,21 @@ fn a_quorum_read_never_misses_a_quorum_write_that_was_acknowledged_before_it_beg
     let mut fresh = 0;
     for seed in 1..=8 {
         let mut cluster = Cluster::new(Plan { seed, ..Plan::new(1 + seed as usize % 2) });
-        cluster.network.faults = Faults { delay_us: (20, 8_000), loss_percent: 3, double_percent: 10 };
+        cluster.sim.set_all_links(faults(20..8_000, 3, 10));
         let (mut puts, mut gets) = (Vec::new(), Vec::new());
         for round in 0..120 {
-            let (node, key) = (cluster.network.below(4) as usize, format!("k{}", cluster.network.below(6)));
-            match cluster.network.below(40) {
-                0 if (0..4).all(|node| cluster.nodes[node].up) => cluster.kill(node),
-                1 | 2 => (0..4).for_each(|node| cluster.start_if_down(node)),
-                _ if !cluster.nodes[node].up => {}
+            let (node, key) = (cluster.draw.below(4) as usize, format!("k{}", cluster.draw.below(6)));
+            match cluster.draw.below(40) {
+                0 if (0..4).all(|node| cluster.is_up(node)) => cluster.kill(node),
+                1 | 2 => cluster.start_all(),
+                _ if !cluster.is_up(node) => {}
                 chance if chance % 2 == 0 => {
                     let put = cluster.start_put(node, &key, &format!("v{round}"), Level::Quorum);
                     puts.push((key, put));
                 }
                 _ => {
                     let floor = floor(&cluster, &puts, &key);
-                    gets.push((key.clone(), floor, cluster.start_get(node, &key, Level::Quorum)));
+                    gets.push((key.clone(), floor, cluster.ask(node, get_body(&key, Level::Quorum))));
                 }
             }
             cluster.run(Duration::from_millis(3));
@@ -237,9 +239,9 @@ fn a_quorum_read_never_misses_a_quorum_write_that_was_acknowledged_before_it_beg
 fn the_same_seed_gives_the_same_trace_and_another_seed_another() {
     let run = |seed| {
         let mut cluster = Cluster::new(Plan { seed, ..Plan::new(2) });
-        storm(&mut cluster, WORST);
+        storm(&mut cluster, worst());
         quiet(&mut cluster);
-        (cluster.trace(), cluster.network.statistics)
+        (cluster.sim.trace().hash(), cluster.sim.network_statistics())
     };
     let (first, second, other) = (run(11), run(11), run(12));
     assert_eq!(first, second);

@@ -4,10 +4,7 @@ use std::time::Duration;
 
 use quorate_types::{Level, ReadOutcome};
 
-use crate::harness::{Cluster, Plan, ReadKind, is_written};
-use crate::network::Place;
-
-const MS: Duration = Duration::from_millis(1);
+use super::harness::{Asked, Cluster, MS, Plan, get_body, is_written};
 
 #[test]
 fn a_killed_node_is_down_at_once_and_alive_again_soon_after_its_start() {
@@ -57,12 +54,12 @@ fn a_node_that_was_frozen_itself_convicts_nobody_of_the_others() {
 #[test]
 fn a_one_way_cut_is_seen_by_both_ends() {
     let mut cluster = Cluster::new(Plan::new(1));
-    cluster.network.cuts.insert((0, 1));
+    cluster.sim.cut(1, 2);
     cluster.run(Duration::from_millis(2_500));
     // n1's pings do not arrive; n2's do, but the answers don't.
     assert!(!cluster.sees_alive(0, 1) && !cluster.sees_alive(1, 0));
     assert!(cluster.sees_alive(0, 2) && cluster.sees_alive(1, 2));
-    cluster.network.cuts.clear();
+    cluster.sim.heal_all();
     cluster.run(Duration::from_secs(2));
     assert!(cluster.sees_alive(0, 1) && cluster.sees_alive(1, 0));
 }
@@ -70,15 +67,16 @@ fn a_one_way_cut_is_seen_by_both_ends() {
 #[test]
 fn a_cut_of_half_a_minute_heals_by_fresh_links() {
     let mut cluster = Cluster::new(Plan::new(2));
-    cluster.network.cut_both(0, 1);
+    let links = cluster.sim.links_at(1);
+    cluster.cut_both(0, 1);
     cluster.run(Duration::from_secs(30));
-    assert!(!cluster.network.connections.values().any(|c| (c.from.node, c.to.node) == (0, 1)), "closed");
-    cluster.network.cuts.clear();
+    assert_eq!(cluster.sim.links_at(1), links / 3 * 2, "those to and from one peer are closed");
+    cluster.sim.heal_all();
     cluster.run_until(Duration::from_secs(2), |c| c.sees_alive(0, 1) && c.sees_alive(1, 0));
 }
 
 /// How long `asked` takes to be answered.
-fn time_to(cluster: &mut Cluster, asked: ReadKind) -> Duration {
+fn time_to(cluster: &mut Cluster, asked: Asked) -> Duration {
     let began = cluster.now(0).mono;
     cluster.answer(asked);
     cluster.now(0).mono.since(began)
@@ -88,7 +86,7 @@ fn time_to(cluster: &mut Cluster, asked: ReadKind) -> Duration {
 fn what_waits_for_a_node_that_dies_fails_at_once_and_not_at_its_deadline() {
     let mut cluster = Cluster::new(Plan::new(2));
     let replicas = cluster.replicas("k");
-    cluster.nodes[replicas[1]].log_stalled = true;
+    cluster.stall_log(replicas[1]);
     let write = cluster.start_put(replicas[0], "k", "v", Level::All);
     cluster.run(10 * MS);
     cluster.kill(replicas[1]);
@@ -99,11 +97,11 @@ fn what_waits_for_a_node_that_dies_fails_at_once_and_not_at_its_deadline() {
 #[test]
 fn a_read_whose_link_ends_fails_at_once_though_its_peer_is_alive_by_other_links() {
     let mut cluster = Cluster::new(Plan::new(2));
-    let (replicas, place) = (cluster.replicas("k"), cluster.place(0, "k"));
+    let (replicas, shard) = (cluster.replicas("k"), cluster.ring.token(b"k").partition().shard(2));
     cluster.pause(replicas[1]);
-    let read = cluster.start_get(replicas[0], "k", Level::All);
+    let read = cluster.ask(replicas[0], get_body("k", Level::All));
     cluster.run(10 * MS);
-    cluster.cut_link(Place { node: replicas[0], ..place }, Place { node: replicas[1], ..place });
+    cluster.sim.reset_link(replicas[0] + 1, replicas[1] + 1, shard);
     assert!(time_to(&mut cluster, read) < 5 * MS);
     assert!(cluster.sees_alive(replicas[0], replicas[1]));
 }
@@ -114,7 +112,7 @@ fn a_read_that_waits_for_a_frozen_node_fails_when_it_is_convicted() {
     let replicas = cluster.replicas("k");
     cluster.patience_ms = 9_000;
     cluster.pause(replicas[1]);
-    let read = cluster.start_get(replicas[0], "k", Level::All);
+    let read = cluster.ask(replicas[0], get_body("k", Level::All));
     let took = time_to(&mut cluster, read);
     assert!(took > Duration::from_secs(1) && took < Duration::from_secs(3), "{took:?}");
 }
@@ -123,7 +121,7 @@ fn a_read_that_waits_for_a_frozen_node_fails_when_it_is_convicted() {
 fn a_failed_node_that_holds_no_copy_disturbs_nobody() {
     let mut cluster = Cluster::new(Plan::new(1));
     let replicas = cluster.replicas("k");
-    let stranger = (0..4).find(|node| !replicas.contains(node)).expect("four nodes, three replicas");
+    let stranger = cluster.outsider("k");
     assert!(is_written(&cluster.put(stranger, "k", "v", Level::All)));
     cluster.kill(stranger);
     for &node in &replicas {
@@ -154,7 +152,7 @@ fn after_the_kill_of_all_at_once_every_acknowledged_write_is_there_at_quorum() {
                 (format!("k{i}"), cluster.start_put(i % 4, &format!("k{i}"), &format!("v{i}"), Level::Quorum))
             })
             .collect();
-        cluster.run(Duration::from_micros(450));
+        cluster.answer(asked[0].1);
         let written: Vec<_> = asked
             .iter()
             .enumerate()
@@ -163,8 +161,8 @@ fn after_the_kill_of_all_at_once_every_acknowledged_write_is_there_at_quorum() {
             .collect();
         assert!(!written.is_empty(), "some were answered");
         (0..4).for_each(|node| cluster.kill(node));
-        cluster.plan.shards = after;
-        (0..4).for_each(|node| cluster.start(node));
+        (1..=4).for_each(|k| cluster.sim.set_shards(k, after));
+        cluster.start_all();
         cluster.run(Duration::from_secs(1));
         for (i, key, asked) in written {
             assert!(is_written(&cluster.write_answer(asked)));
