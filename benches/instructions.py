@@ -4,81 +4,40 @@
 The count does not depend on other load on the machine, but leaves out the kernel and the cost of cache misses.
 """
 
-import argparse
-import os
 import re
-import socket
-import subprocess
-import tempfile
-import time
 from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
-NETWORK = f"127.{1 + os.getpid() % 250}.23"
+from bursts import VALUE, Options, run
+from servers import Connection, Quorate, Server, encode, output_of
+
 KEYS = 4096
-START_SECONDS = 180
+# The nodes run about fifty times slower than usual, so their timers are slowed down too.
+SETTINGS = """[limits]
+request_deadline = "30s"
+[log]
+slow_request = "30s"
+[reads]
+hedge_percent_max = 0
+[liveness]
+ping_every = "5s"
+silent_after = "2m"
+gossip_every = "5s"
+"""
 
 
-class Client:
-    """One connection to the first node."""
-
-    def __init__(self) -> None:
-        self.socket = socket.create_connection((f"{NETWORK}.1", 7379))
-        self.replies = self.socket.makefile("rb")
-
-    def send(self, command: str, numbers: range) -> None:
-        prefix = "cnt" if command == "INCR" else "key"
-        values = ["v" * 100] if command == "SET" else []
-        requests = ([command, f"{prefix}:{number % KEYS:012}", *values] for number in numbers)
-        text = "".join(f"*{len(words)}\r\n" + "".join(f"${len(w)}\r\n{w}\r\n" for w in words) for words in requests)
-        self.socket.sendall(text.encode())
-
-    def receive(self, count: int) -> None:
-        for _ in range(count):
-            reply = self.replies.readline()
-            if not reply or reply.startswith(b"-"):
-                raise ConnectionError(f"the node replied {reply!r}")
-            if reply.startswith(b"$100"):
-                self.replies.readline()
-
-
-def send_requests(clients: list[Client], command: str, requests: int, pipeline: int) -> int:
+def send_requests(clients: list[Connection], command: str, requests: int, pipeline: int) -> int:
     """Sends at least this many requests, and returns their number."""
-    sent = 0
+    sent, prefix, values = 0, "cnt" if command == "INCR" else "key", [VALUE] if command == "SET" else []
     while sent < requests:
         for client in clients:
-            client.send(command, range(sent, sent + pipeline))
-            sent += pipeline
+            numbers = range(sent, sent := sent + pipeline)
+            client.socket.sendall(b"".join(encode([command, f"{prefix}:{at % KEYS:012}", *values]) for at in numbers))
         for client in clients:
-            client.receive(pipeline)
+            for _ in range(pipeline):
+                client.reply()
     return sent
-
-
-def configuration(nodes: int, shards: int) -> str:
-    """The nodes run about fifty times slower than usual, so their timers are slowed down too."""
-    text = (
-        f'[cluster]\nname = "instructions"\n[[keyspace]]\nn = {min(nodes, 3)}\n[server]\nshards = {shards}\n'
-        '[limits]\nrequest_deadline = "30s"\n[log]\nslow_request = "30s"\n[reads]\nhedge_percent_max = 0\n'
-        '[liveness]\nping_every = "5s"\nsilent_after = "2m"\ngossip_every = "5s"\n'
-    )
-    for node in range(1, nodes + 1):
-        host = f"{NETWORK}.{node}"
-        text += f'[[node]]\nid = "n{node}"\naddr = "{host}:7381"\nresp_addr = "{host}:7379"\n'
-    return text
-
-
-def load_keys() -> None:
-    """Writes all keys, as soon as the cluster accepts them."""
-    deadline = time.monotonic() + START_SECONDS
-    while True:
-        try:
-            send_requests([Client()], "SET", KEYS, 256)
-            return
-        except ConnectionError:
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(1)
 
 
 def by_function(profiles: list[Path]) -> Counter[str]:
@@ -95,51 +54,32 @@ def by_function(profiles: list[Path]) -> Counter[str]:
     return counts
 
 
-def measure(args: argparse.Namespace, folder: Path, pids: list[int]) -> None:
-    def control(*words: str) -> None:
-        for pid in pids:
-            subprocess.run(["vgdb", f"--pid={pid}", *words], check=True, capture_output=True)
+def count(options: Options, stack: ExitStack) -> None:
+    """each of --commands; --functions lists so many of the most expensive, and --keep names a folder for the profiles"""
+    folder = options.keep or Server(stack, "profiles").folder
+    folder.mkdir(exist_ok=True)
+    valgrind = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--compress-strings=no"]
+    settings, output = f"{SETTINGS}[server]\nshards = {options.shards}", f"--callgrind-out-file={folder}/callgrind.%p"
+    server = Quorate(stack, "Quorate", options.binaries, options.nodes, settings, [*valgrind, output])
 
-    load_keys()
-    clients = [Client() for _ in range(args.connections)]
-    for dump, command in enumerate(args.commands, start=1):
-        send_requests(clients, command, KEYS, args.pipeline)
+    def control(*words: str) -> None:
+        for process in server.processes:
+            output_of("vgdb", f"--pid={process.pid}", *words)
+
+    clients = [stack.enter_context(server.connect()) for _ in range(options.connections)]
+    send_requests(clients[:1], "SET", KEYS, 256)
+    for dump, command in enumerate(options.commands, start=1):
+        send_requests(clients, command, KEYS, options.pipeline)
         control("instrumentation", "on")
-        sent = send_requests(clients, command, args.requests, args.pipeline)
+        sent = send_requests(clients, command, options.requests, options.pipeline)
         control("dump")
         control("instrumentation", "off")
-        counts = by_function(list(folder.glob(f"callgrind.*.{dump}")))
+        counts = by_function([folder / f"callgrind.{process.pid}.{dump}" for process in server.processes])
         print(f"{command}: {counts.total() // sent:,} instructions per request", flush=True)
-        for function, count in counts.most_common(args.functions):
-            print(f"{count // sent:6} {function[:110]}")
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("binaries", type=Path, help="the folder with `replica`")
-    parser.add_argument("--commands", nargs="+", choices=["SET", "GET", "INCR"], default=["GET", "SET", "INCR"])
-    parser.add_argument("--nodes", type=int, default=1)
-    parser.add_argument("--shards", type=int, default=1)
-    parser.add_argument("--connections", type=int, default=50)
-    parser.add_argument("--pipeline", type=int, default=16)
-    parser.add_argument("--requests", type=int, default=24_000)
-    parser.add_argument("--functions", type=int, default=0, help="also list this many of the most expensive functions")
-    parser.add_argument("--keep", type=Path, help="a new folder in which the profiles and logs are kept")
-    args = parser.parse_args()
-    with ExitStack() as cleanup:
-        folder = args.keep or Path(cleanup.enter_context(tempfile.TemporaryDirectory())) / "run"
-        folder.mkdir()
-        (folder / "cluster.toml").write_text(configuration(args.nodes, args.shards))
-        replica, pids = args.binaries.resolve() / "replica", []
-        for node in range(1, args.nodes + 1):
-            valgrind = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--compress-strings=no"]
-            command = [*valgrind, f"--callgrind-out-file=callgrind.n{node}", replica, "--node", f"n{node}"]
-            log = cleanup.enter_context((folder / f"n{node}.log").open("w"))
-            process = cleanup.enter_context(subprocess.Popen(command, cwd=folder, stdout=log, stderr=log))
-            cleanup.callback(process.kill)
-            pids.append(process.pid)
-        measure(args, folder, pids)
+        for function, instructions in counts.most_common(options.functions):
+            print(f"{instructions // sent:6} {function[:110]}")
 
 
 if __name__ == "__main__":
-    main()
+    load = {"commands": ["GET", "SET", "INCR"], "connections": 50, "pipeline": 16, "requests": 24_000}
+    run(__doc__, [count], None, **load, nodes=1, shards=1, functions=0, keep=None)

@@ -6,26 +6,21 @@ command at a time. Each cell has the successful commands as a share of the best 
 in ms. The last column has its p99 before the highest load, and five seconds after it. redis-server is looked up in PATH.
 """
 
-import argparse
 import select
 import socket
-import sys
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass, field
-from pathlib import Path
 
-sys.dont_write_bytecode = True
-from servers import TIMEOUT_SECONDS, Failure, Peer, Quorate, Server, encode  # noqa: E402
+from bursts import CONNECTIONS, VALUE, Options, print_table, run
+from servers import TIMEOUT_SECONDS, Failure, Peer, Quorate, Server, encode
 
-CONNECTIONS = 50
 KEYS = 50_000
 BATCH = 20
 MULTIPLES = (0.5, 1, 2, 5, 10)
 RECOVERY_SECONDS = 5
 LIGHT_PAUSE_SECONDS = 0.005
-VALUE = "v" * 100
 SCRIPT = "return redis.call('INCRBY', KEYS[1], ARGV[1])"
 
 # The words of each command for the number of a key, and the lines of its reply.
@@ -122,7 +117,7 @@ def offer(server: Server, command: Command, rate: float | None, seconds: float) 
         return result
 
 
-def row(server: Server, name: str, seconds: float) -> str:
+def row(server: Server, name: str, seconds: float) -> list[str]:
     command = COMMANDS[name]
     capacity = offer(server, command, None, seconds).rate
     before = offer(server, command, 0, 1)
@@ -135,28 +130,20 @@ def row(server: Server, name: str, seconds: float) -> str:
     cells = [name, server.name, f"{best / 1000:.0f}"]
     cells += [f"{result.rate / best:.2f} ({result.p99_ms():.0f})" for result in results]
     cells += [str(sum(result.errors for result in results)), f"{before.p99_ms():.1f}, {after.p99_ms():.1f}"]
-    return f"| {' | '.join(cells)} |"
+    return cells
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("binaries", type=Path, help="the directory of replica and kvctl")
-    parser.add_argument("--seconds", type=float, default=4, help="the length of each load")
-    parser.add_argument("--commands", nargs="+", choices=COMMANDS, default=list(COMMANDS))
-    options = parser.parse_args()
-    heads = ["", "", "best, thousands/s", *(f"{multiple}×" for multiple in MULTIPLES), "errors", "p99 before, after"]
-    print(f"| {' | '.join(heads)} |\n{'|---' * len(heads)}|")
-    with ExitStack() as stack:
-        servers = [Quorate(stack, "three nodes", options.binaries.resolve(), nodes=3), Peer(stack, "Redis", "redis-server")]
-        for server in servers:
-            server.fill("key", [VALUE] * (KEYS + 1))
-        for name in options.commands:
-            for server in servers:
-                print(row(server, name, options.seconds), flush=True)
+def overload(options: Options, stack: ExitStack) -> None:
+    """each of --commands, for --seconds at each load"""
+    if unknown := set(options.commands) - set(COMMANDS):
+        raise Failure(f"{', '.join(unknown)} is none of {', '.join(COMMANDS)}")
+    servers = [Quorate(stack, "three nodes", options.binaries, nodes=3), Peer(stack, "Redis")]
+    for server in servers:
+        server.fill("key", [VALUE] * (KEYS + 1))
+    head = ["", "", "best, thousands/s", *(f"{multiple}×" for multiple in MULTIPLES), "errors", "p99 before, after"]
+    rows = (row(server, name, options.seconds) for name in options.commands for server in servers)
+    print_table("Share of the best rate (p99 of a light client in ms)", head, rows)
 
 
 if __name__ == "__main__":
-    try:
-        main()
-    except Failure as failure:
-        sys.exit(f"overload.py: {failure}")
+    run(__doc__, [overload], commands=list(COMMANDS), seconds=4.0)

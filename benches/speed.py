@@ -3,86 +3,29 @@
 
 All servers of a table run at once and get bursts in turn, so a change in the speed of the machine affects all alike.
 Rates and latencies are medians of the bursts. Processor time also includes the work between the bursts.
-redis-benchmark and the other servers are looked up in PATH. The data is below TMPDIR.
-
-parts:
-  table        GET, SET and INCR on one and on three nodes, and pipelined writes of one key (about four minutes)
-  scan         listing a small keyspace, and a prefix among 100,000 keys, on three nodes
-  compression  memory and rate of GET for values of 2 KB, with and without compression
-  memory       memory per key
-  shards       processor time per request with 1, 2, 4 and 8 shards
+redis-benchmark and the other servers are looked up in PATH. --earlier is the folder of another build to measure.
 """
 
-import argparse
 import base64
-import csv
 import functools
 import json
-import os
 import random
 import shutil
-import signal
-import subprocess
-import sys
 import time
 import uuid
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass, field
 from pathlib import Path
 from statistics import median
-from typing import TypeVar
 
-sys.dont_write_bytecode = True
-from servers import HOST, Failure, Peer, Quorate, Server, encode, output_of  # noqa: E402
+from bursts import VALUE, Bursts, Options, in_turn, measure, print_table, run, with_ratios
+from servers import Failure, Peer, Quorate, Server, encode, output_of
 
 PEERS = {"Redis": "redis-server", "Valkey": "valkey-server", "Kvrocks": "kvrocks"}
-CONNECTIONS = 50
-VALUE = "v" * 100
+LOADS = ["GET:1", "GET:16", "GET:64", "SET:1", "SET:16", "SET:64", "INCR:1", "INCR:16"]
 PIPELINED_WRITES = 3000
 # After a load, a server writes its checkpoints and returns its buffers within this time.
 SETTLE_SECONDS = 5
-
-Options = argparse.Namespace
-T = TypeVar("T")
-
-
-@dataclass
-class Bursts:
-    """The results of one load at one server."""
-
-    rates: list[float] = field(default_factory=list)
-    p99s_ms: list[float] = field(default_factory=list)
-    requests: int = 0
-    processor_seconds: float = 0
-
-    def rate(self) -> float:
-        return median(self.rates)
-
-    def p99_ms(self) -> float:
-        return median(self.p99s_ms)
-
-    def processor_us(self) -> float:
-        return self.processor_seconds / self.requests * 1e6
-
-
-def print_table(title: str, head: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
-    print(f"\n{title}\n")
-    for row in [head, ["---"] * len(head), *rows]:
-        print("|", " | ".join(row), "|", flush=True)
-
-
-def with_ratios(values: Sequence[float], digits: int) -> list[str]:
-    """Formats the values, each but the first with its ratio to the first."""
-    first, *others = values
-    ratios = ["", *(f" ({value / first:.2f})" if first else "" for value in others)]
-    return [f"{value:,.{digits}f}{ratio}" for value, ratio in zip(values, ratios)]
-
-
-def in_turn(options: Options, items: Sequence[T]) -> Iterator[T]:
-    """The order is random, so that no server always pays for the background work of the same other one."""
-    for _ in range(options.rounds):
-        yield from random.sample(items, len(items))
 
 
 def median_ms(options: Options, actions: Sequence[Callable[[], None]]) -> list[float]:
@@ -94,41 +37,14 @@ def median_ms(options: Options, actions: Sequence[Callable[[], None]]) -> list[f
     return [median(of_action) for of_action in times]
 
 
-def measure(options: Options, servers: Sequence[Server], load: str, keys: int) -> list[Bursts]:
-    """Runs a load such as "GET:16", which is a command and the depth of the pipeline."""
-    command, pipeline = load.split(":")
-    in_flight = CONNECTIONS * int(pipeline)
-
-    def burst(server: Server, results: Bursts, wanted: float) -> None:
-        # redis-benchmark always sends whole pipelines.
-        requests = max(2, round(wanted / in_flight)) * in_flight
-        arguments = f"-h {HOST} -p {server.port} -c {CONNECTIONS} -d {len(VALUE)} -r {keys} -P {pipeline} -n {requests}"
-        (row,) = csv.DictReader(output_of("redis-benchmark", "--csv", "-t", command, *arguments.split()).splitlines())
-        results.rates.append(min(float(row["rps"]), requests * 1000))
-        results.p99s_ms.append(float(row["p99_latency_ms"]))
-        results.requests += requests
-
-    # Two bursts warm each server up, and show how many requests take the wanted time.
-    trials = {server: Bursts() for server in servers}
-    for server, trial in trials.items():
-        burst(server, trial, 2000)
-        burst(server, trial, trial.rates[-1] * options.seconds / 2)
-    results = {server: Bursts(processor_seconds=-server.processor_seconds()) for server in servers}
-    for server in in_turn(options, servers):
-        burst(server, results[server], median([trials[server].rates[-1], *results[server].rates]) * options.seconds)
-    for server in servers:
-        results[server].processor_seconds += server.processor_seconds()
-    return list(results.values())
-
-
 def start_peers(options: Options, stack: ExitStack) -> list[Server]:
     peers: list[Server] = []
     for name in options.peers:
-        if program := shutil.which(PEERS[name]):
+        if program := shutil.which(PEERS.get(name, name)):
             print(f"- {output_of(program, '--version').strip()}")
             peers.append(Peer(stack, name, program))
         else:
-            print(f"- {name} was not run: there is no {PEERS[name]} in PATH")
+            print(f"- {name} was not run: it is not in PATH")
     return peers
 
 
@@ -163,6 +79,7 @@ def send_pipelined(server: Server, commands: bytes) -> None:
 
 
 def table(options: Options, stack: ExitStack) -> None:
+    """GET, SET and INCR on one and on three nodes, and pipelined writes of one key (about four minutes)"""
     servers = [*start_peers(options, stack), *start_builds(options, stack, 1), *start_builds(options, stack, 3)]
     compare(options, servers)
     rows = []
@@ -177,18 +94,20 @@ def table(options: Options, stack: ExitStack) -> None:
 
 
 def shards(options: Options, stack: ExitStack) -> None:
+    """processor time per request with 1, 2, 4 and 8 shards"""
     settings = [f"shards = {count}" for count in (1, 2, 4, 8)]
     compare(options, [Quorate(stack, line, options.binaries, settings=f"[server]\n{line}") for line in settings])
 
 
 def memory(options: Options, stack: ExitStack) -> None:
+    """memory per key"""
     keys, own_bytes = 1_000_000, 16 + len(VALUE)
     servers = [*start_peers(options, stack), *start_builds(options, stack, 1)]
     for server in servers:
         server.fill("key", [VALUE] * keys)
     time.sleep(SETTLE_SECONDS)
     title = f"Resident bytes of the process per key, for {keys:,} keys and values of {own_bytes} bytes together"
-    row = with_ratios([server.resident_bytes() / keys for server in servers], 1)
+    row = with_ratios([server.resident_bytes()[0] / keys for server in servers], 1)
     print_table(f"{title} (ratio to {servers[0].name})", [server.name for server in servers], [row])
 
 
@@ -220,10 +139,11 @@ def list_by_http(server: Quorate, prefix: str) -> int:
 
 def list_by_kvctl(server: Quorate, prefix: str) -> int:
     selection = ["--prefix", prefix] if prefix else []
-    return len(output_of(server.kvctl, "scan", "--config", server.config, "--all", *selection).splitlines())
+    return len(output_of(*server.kvctl, "scan", "--all", *selection).splitlines())
 
 
 def scan(options: Options, stack: ExitStack) -> None:
+    """listing a small keyspace, and a prefix among 100,000 keys, on three nodes"""
     ways = {"SCAN": list_by_scan, "KEYS": list_by_keys, "HTTP": list_by_http, "kvctl, with its start": list_by_kvctl}
     servers, rows = start_builds(options, stack, 3), []
 
@@ -280,6 +200,7 @@ def orders() -> Iterator[str]:
 
 
 def compression(options: Options, _: ExitStack) -> None:
+    """memory and rate of GET for values of 2 KB, with and without compression"""
     keys, rows = 100_000, []
     random_text = iter(lambda: base64.b64encode(random.randbytes(1500)).decode(), None)
     for kind, source in {"JSON": orders(), "random": random_text}.items():
@@ -291,7 +212,7 @@ def compression(options: Options, _: ExitStack) -> None:
             for server in servers:
                 server.fill("key", values)
             time.sleep(SETTLE_SECONDS)
-            rows.append([label, "resident MB", *with_ratios([server.resident_bytes() / 1e6 for server in servers], 0)])
+            rows.append([label, "resident MB", *with_ratios([server.resident_bytes()[0] / 1e6 for server in servers], 0)])
             for pipeline in (1, 16):
                 results = measure(options, servers, f"GET:{pipeline}", keys)
                 rates, costs = [it.rate() for it in results], [it.processor_us() for it in results]
@@ -300,39 +221,6 @@ def compression(options: Options, _: ExitStack) -> None:
     print_table(f"One node with {keys:,} values", ["values", "", "uncompressed", "compressed (ratio)"], rows)
 
 
-def run_parts(options: Options, parts: dict[str, Callable[[Options, ExitStack], None]]) -> None:
-    if min(options.keys, options.rounds, options.seconds) <= 0:
-        sys.exit("--keys, --rounds and --seconds must be above 0")
-    # The programs would read these variables as settings.
-    for name in [name for name in os.environ if name.startswith("KV_")]:
-        del os.environ[name]
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, lambda *_: sys.exit("interrupted"))
-    for part in options.parts:
-        print(f"\n## {part}\n", flush=True)
-        try:
-            with ExitStack() as stack:
-                parts[part](options, stack)
-        except (Failure, OSError, subprocess.TimeoutExpired) as error:
-            sys.exit(f"{part} was not measured completely: {error}")
-
-
-def main() -> None:
-    parts: dict[str, Callable[[Options, ExitStack], None]] = {
-        part.__name__: part for part in (table, scan, compression, memory, shards)
-    }
-    loads = ["GET:1", "GET:16", "GET:64", "SET:1", "SET:16", "SET:64", "INCR:1", "INCR:16"]
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("binaries", type=Path, help="the folder with replica and kvctl, such as target/release")
-    parser.add_argument("--earlier", type=Path, help="the same of an earlier build, which is measured too")
-    parser.add_argument("--parts", nargs="+", choices=parts, default=["table"], help="default: table")
-    parser.add_argument("--peers", nargs="*", choices=PEERS, default=list(PEERS), help="default: all")
-    parser.add_argument("--loads", nargs="+", choices=loads, default=loads, help="of table and shards; default: all")
-    parser.add_argument("--keys", type=int, default=300_000, help="of table and shards; default: %(default)s")
-    parser.add_argument("--rounds", type=int, default=7, help="bursts of each load; default: %(default)s")
-    parser.add_argument("--seconds", type=float, default=0.55, help="length of a burst; default: %(default)s")
-    run_parts(parser.parse_args(), parts)
-
-
 if __name__ == "__main__":
-    main()
+    parts = [table, scan, compression, memory, shards]
+    run(__doc__, parts, 1, earlier=None, peers=list(PEERS), loads=LOADS, keys=300_000, rounds=7, seconds=0.55)

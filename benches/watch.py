@@ -4,20 +4,10 @@
 Servers are measured in turn, as in speed.py, and sync every write. redis-benchmark and etcd are looked up in PATH.
 The part `latency` needs a client: run `go build` in benches/peers/load first. It writes to Quorate with SET and
 watches it with server-sent events, and uses gRPC for etcd. Each watcher has its own connection.
-
-parts:
-  unwatched  GET and SET without watchers, beside the build of --earlier
-  watched    SET beside 1,000 watches that don't match, and beside a watcher that has stopped reading
-  latency    the time from the start of a write to its event on three nodes, beside etcd
-  events     events for each write, and the time to resume beside the time to list
-  restarts   resets during a rolling restart and the replacement of a disk
 """
 
-import argparse
 import itertools
-import resource
 import shutil
-import sys
 import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
@@ -25,9 +15,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
 
-sys.dont_write_bytecode = True
-from servers import HOST, TIMEOUT_SECONDS, Etcd, Failure, Quorate, output_of  # noqa: E402
-from speed import VALUE, Bursts, Options, in_turn, measure, print_table, run_parts, with_ratios  # noqa: E402
+from bursts import VALUE, Bursts, Options, in_turn, measure, print_table, run, with_ratios
+from servers import HOST, TIMEOUT_SECONDS, Etcd, Failure, Quorate, output_of
 
 CLIENT = Path(__file__).parent / "peers/load/load"
 WATCHERS = 1000
@@ -82,18 +71,8 @@ def print_rates(names: Sequence[str], results: dict[str, list[Bursts]]) -> None:
     print_table(f"Requests per second on one node (ratio to {names[0]})", head, rows)
 
 
-def unwatched(options: Options, stack: ExitStack) -> None:
-    if not options.earlier:
-        print("- This part was not run: it needs --earlier")
-        return
-    builds = {"earlier build": options.earlier, "the same again (noise)": options.earlier, "Quorate": options.binaries}
-    servers = [Quorate(stack, name, binaries) for name, binaries in builds.items()]
-    fill(options, servers)
-    loads = ["GET:1", "GET:16", "SET:1", "SET:16"]
-    print_rates(list(builds), {load: measure(options, servers, load, options.keys) for load in loads})
-
-
 def watched(options: Options, stack: ExitStack) -> None:
+    """SET beside 1,000 watches that don't match, and beside a watcher that has stopped reading"""
     # The other keys and prefixes begin like the keys that are written, which makes them harder to rule out.
     queries = {
         "no watch": [],
@@ -121,7 +100,7 @@ def measure_watched(options: Options, watched_by: dict[Quorate, list[str]], load
         fill(options, list(watched_by))
         results = measure(options, list(watched_by), load, options.keys)
         for server, queries in watched_by.items():
-            if server.metric("quorate_watched_keys") + server.metric("quorate_watched_prefixes") != len(queries):
+            if server.metric("watched_keys") + server.metric("watched_prefixes") != len(queries):
                 raise Failure(f"{server.name} has dropped watches; pass fewer --rounds")
     return results
 
@@ -152,14 +131,15 @@ class Target:
 
 
 def latency(options: Options, stack: ExitStack) -> None:
-    """Writes and watchers use all nodes alike, so it does not matter which member of etcd is the leader."""
+    """the time from the start of a write to its event on three nodes, beside etcd"""
+    # Writes and watchers use all nodes alike, so it does not matter which member of etcd is the leader.
     if not CLIENT.exists():
         raise Failure(f"{CLIENT} is missing: run `go build` in its folder")
     quorate = Quorate(stack, "Quorate", options.binaries, 3)
     targets = [Target("Quorate", "redis", quorate.ports, quorate.http_ports)]
     if program := shutil.which("etcd"):
         print(f"- {output_of(program, '--version').splitlines()[0]}")
-        etcd = Etcd(stack, program, 3)
+        etcd = Etcd(stack, 3)
         targets.append(Target("etcd", "etcd", etcd.ports, etcd.ports))
     else:
         print("- etcd was not run: there is no etcd in PATH")
@@ -169,7 +149,7 @@ def latency(options: Options, stack: ExitStack) -> None:
     runs: list[list[tuple[float, float]]] = [[] for _ in cases]
     for (_, target, flags), of_case in in_turn(Options(rounds=REPEATS), list(zip(cases, runs))):
         of_case.append(target.rotated(len(of_case)).latencies_ms(flags))
-    columns = (with_ratios([median(run[at] for run in of_case) for of_case in runs], 2) for at in (0, 1))
+    columns = (with_ratios([median(pair[at] for pair in of_case) for of_case in runs], 2) for at in (0, 1))
     rows = ([label, target.name, *figures] for (label, target, _), *figures in zip(cases, *columns))
     title = "Time in ms from the start of a write to its event at a watcher (ratio to the first row)"
     print_table(title, ["watchers", "store", "median", "p99"], rows)
@@ -187,6 +167,7 @@ def catch_up(server: Quorate, cursor: str, changed: int) -> tuple[float, int]:
 
 
 def events(options: Options, stack: ExitStack) -> None:
+    """events for each write, and the time to resume beside the time to list"""
     server, changed = Quorate(stack, "Quorate", options.binaries, 3), options.keys // 100
     fill(options, [server])
     with ExitStack() as watches, server.connect() as connection:
@@ -208,11 +189,12 @@ def events(options: Options, stack: ExitStack) -> None:
 
 
 def restarts(options: Options, stack: ExitStack) -> None:
-    """Only a purge can make a cursor too old, so this cluster purges early."""
+    """resets during a rolling restart and the replacement of a disk"""
+    # Only a purge can make a cursor too old, so this cluster purges early.
     settings = '[repair]\nrepair_interval = "1s"\npurge_delay = "5s"\n[clock]\nclock_skew_max = "500ms"'
     server, numbers = Quorate(stack, "Quorate", options.binaries, 3, settings), itertools.count()
-    kvctl, output = [server.kvctl, "--config", server.config], server.folder / "events"
-    server.start(*kvctl, "watch", "--prefix", "key:", "-o", "ndjson", log=output.name)
+    output = server.folder / "events"
+    server.start(*server.kvctl, "watch", "--prefix", "key:", "-o", "ndjson", log=output.name)
 
     def write_until(condition: Callable[[], bool]) -> None:
         deadline = time.monotonic() + TIMEOUT_SECONDS
@@ -224,7 +206,7 @@ def restarts(options: Options, stack: ExitStack) -> None:
                 return
         raise Failure(f"the cluster or the watch does not go on: {output.read_text()[-300:]}")
 
-    write_until(lambda: server.metric("quorate_purged_total") >= 100)
+    write_until(lambda: server.metric("purged_total") >= 100)
     for node, loses_disk in [(0, False), (1, False), (2, False), (2, True)]:
         server.stop_node(node)
         if loses_disk:
@@ -239,23 +221,5 @@ def restarts(options: Options, stack: ExitStack) -> None:
     print_table("Three restarts and a replaced disk, while expired keys are purged", ["writes", "resets"], [row])
 
 
-def main() -> None:
-    parts: dict[str, Callable[[Options, ExitStack], None]] = {
-        part.__name__: part for part in (unwatched, watched, latency, events, restarts)
-    }
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("binaries", type=Path, help="the folder with replica and kvctl, such as target/release")
-    parser.add_argument("--earlier", type=Path, help="the same of a build without watches")
-    parser.add_argument("--parts", nargs="+", choices=parts, default=list(parts), help="default: all")
-    parser.add_argument("--keys", type=int, default=100_000, help="default: %(default)s")
-    parser.add_argument("--rounds", type=int, default=11, help="bursts of each load; default: %(default)s")
-    parser.add_argument("--seconds", type=float, default=0.22, help="length of a burst; default: %(default)s")
-    options = parser.parse_args()
-    # Each watcher has a connection.
-    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    run_parts(options, parts)
-
-
 if __name__ == "__main__":
-    main()
+    run(__doc__, [watched, latency, events, restarts], keys=100_000, rounds=11, seconds=0.22)

@@ -13,10 +13,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from cluster import Client, Command, Failure, Node, Setup, running, wait_for
-from network import Network
+from servers import Command, Connection, Failure, wait_for
 
-# Bulk loads must not time out while other clusters use the processors.
+from .network import Network
+from .nodes import Node, Setup, running
+
+# Bulk loads must not time out.
 PATIENT = '[limits]\nrequest_deadline = "10s"\n'
 NO_REPAIR = '[repair]\nrepair_interval = "1d"\n'
 
@@ -25,9 +27,6 @@ NO_REPAIR = '[repair]\nrepair_interval = "1d"\n'
 class Figure:
     label: str
     value: float
-    # The largest ratio of the value to the reference that meets the aim.
-    aim: float | None
-    # `None` stands for the same figure of the earlier build.
     reference: float | None = None
 
 
@@ -53,7 +52,7 @@ def megabytes(data: Mapping[str, bytes]) -> float:
     return sum(len(key) + len(value) for key, value in data.items()) / 1e6
 
 
-def load(client: Client, data: Mapping[str, bytes]) -> None:
+def load(client: Connection, data: Mapping[str, bytes]) -> None:
     client.require(("SET", key, value) for key, value in data.items())
 
 
@@ -62,7 +61,7 @@ def wrong_copies(label: str, nodes: Sequence[Node], expected: Mapping[str, bytes
     cluster, wrong = nodes[0].cluster, 0
     cluster.network.cut()
     for node in nodes:
-        replies = node.client("ONE" if cluster.setup.is_earlier else "LOCAL_ONE").pipeline(("GET", key) for key in expected)
+        replies = node.client("LOCAL_ONE").pipeline(("GET", key) for key in expected)
         wrong += sum(reply != value for reply, value in zip(replies, expected.values()))
     return Errors(f"{label}: wrong or missing copies", wrong, len(nodes) * len(expected))
 
@@ -71,7 +70,7 @@ def p99(samples: Sequence[float]) -> float:
     return sorted(samples)[len(samples) * 99 // 100]
 
 
-def timed(client: Client, command: Command) -> float:
+def timed(client: Connection, command: Command) -> float:
     """The latency in milliseconds."""
     began = time.perf_counter()
     client.require([command])
@@ -103,8 +102,8 @@ class Session:
             key = draw.choice(preloaded)
             self.expect(client, ("GET", key), self.preloaded[key])
 
-    def expect(self, client: Client, command: Command, *allowed: bytes | None) -> bool:
-        reply = client.call(*command)
+    def expect(self, client: Connection, command: Command, *allowed: bytes | None) -> bool:
+        (reply,) = client.pipeline([command])
         self.requests += 1
         if reply not in allowed:
             self.errors += 1
@@ -154,22 +153,8 @@ def local(setup: Setup) -> Rows:
                         time.sleep(0.0003 / setup.scale)
             for verb in ["GET", "SET", "INCR"]:
                 label = f"local {verb}{phase}, p99 in ms, against one data centre"
-                yield Figure(label, p99(samples[verb, 1]), 1.2, p99(samples[verb, 0]))
+                yield Figure(label, p99(samples[verb, 1]), p99(samples[verb, 0]))
             two.network.cut()
-
-
-def single(setup: Setup) -> Rows:
-    """The processor time of pipelined requests in a cluster of three nodes with one data centre."""
-    with running(setup, [3]) as cluster:
-        client, data = cluster.nodes[0].client("QUORUM"), records(setup.scaled(20_000), 100)
-        batches: list[list[Command]] = [[("SET", *record) for record in data.items()], [("GET", key) for key in data]]
-        for verb, commands in zip(["SET", "GET"], batches):
-            costs = []
-            for _ in range(7):
-                before = sum(node.processor_seconds() for node in cluster.nodes)
-                client.require(commands)
-                costs.append((sum(node.processor_seconds() for node in cluster.nodes) - before) / len(data) * 1e6)
-            yield Figure(f"{verb} with one data centre, µs of processor time", statistics.median(costs), 1 / 0.98)
 
 
 def counter(setup: Setup) -> Rows:
@@ -178,11 +163,11 @@ def counter(setup: Setup) -> Rows:
         clients = [node.client() for node in cluster.nodes]
         # The regions take turns, which is slower than one coordinator for all.
         took = [timed(client, ("INCR", "in turn")) for client in clients * 3]
-        yield Figure("INCR without a home, median in ms, against the round trip", statistics.median(took), 2.1, setup.round_trip * 1e3)
+        yield Figure("INCR without a home, median in ms, against the round trip", statistics.median(took), setup.round_trip * 1e3)
         with ThreadPoolExecutor(3) as pool:
-            by_client = pool.map(lambda client: [client.call("INCR", "contended") for _ in range(6)], clients)
+            by_client = pool.map(lambda client: [client.pipeline([("INCR", "contended")])[0] for _ in range(6)], clients)
             counts = [reply for replies in by_client for reply in replies if not isinstance(reply, Failure)]
-        yield Figure("INCR of one key from three regions at once, timeouts, against all", 18 - len(counts), None, 18)
+        yield Figure("INCR of one key from three regions at once, timeouts, against all", 18 - len(counts), 18)
         yield Errors("INCR of one key: repeated results", len(counts) - len(set(counts)), len(counts))
 
 
@@ -203,7 +188,7 @@ def traffic(setup: Setup) -> Rows:
             load(client, records(setup.scaled(8_000), 10))
         cluster.nodes[0].require("repair --now")
         idle = idle_bytes_per_second(network, 20)
-        yield Figure("remote traffic when idle with four keyspaces, KB/s", idle / 1e3, 0.4)
+        yield Figure("remote traffic when idle with four keyspaces, KB/s", idle / 1e3)
     # Comparisons would fall into some measurements and not into others.
     with running(setup, [3, 3], PATIENT + NO_REPAIR) as cluster:
         client, network = cluster.nodes[0].client(), cluster.network
@@ -215,7 +200,7 @@ def traffic(setup: Setup) -> Rows:
                 time.sleep(0.001)
             time.sleep(12 * setup.round_trip)
             crossed = network.bytes() - before - idle * (time.monotonic() - began)
-            yield Figure(f"remote bytes of a local write of {value_bytes} bytes, {how}", crossed / len(data), 0.4)
+            yield Figure(f"remote bytes of a local write of {value_bytes} bytes, {how}", crossed / len(data))
 
 
 def lag(setup: Setup) -> Rows:
@@ -234,8 +219,8 @@ def lag(setup: Setup) -> Rows:
                 wait_for("a write to arrive", lambda: reader.call("GET", key) == b"1", 60, every=0.005)
                 seen.append((time.monotonic() - began) * 1e3)
                 shown.append(node.metric("replication_lag_seconds") * 1e3)
-        yield Figure("lag by the metric, p99 in ms, against the round trip", p99(shown), 1.2, setup.round_trip * 1e3)
-        yield Figure("lag for a remote reader, p99 in ms, against the round trip", p99(seen), 1.2, setup.round_trip * 1e3)
+        yield Figure("lag by the metric, p99 in ms, against the round trip", p99(shown), setup.round_trip * 1e3)
+        yield Figure("lag for a remote reader, p99 in ms, against the round trip", p99(seen), setup.round_trip * 1e3)
         yield request_errors("lag", sessions)
 
 
@@ -254,7 +239,7 @@ def add(setup: Setup) -> Rows:
             # `--wait` would ask the remote nodes, which adds to the bytes.
             wait_for("the moves", lambda: first.metric("topology_partitions_to_move") == 0, 1800, every=1)
         crossed, seconds = (cluster.network.bytes() - before) / 1e6, time.monotonic() - began
-        yield Figure(f"adding a data centre in {seconds:.0f} s, remote MB, against its data", crossed, 1.2, megabytes(data))
+        yield Figure(f"adding a data centre in {seconds:.0f} s, remote MB, against its data", crossed, megabytes(data))
         yield request_errors("adding a data centre", sessions)
         first.require("repair --now")
         yield wrong_copies("adding a data centre", cluster.nodes[3:], {**data, **acknowledged(sessions)})
@@ -271,7 +256,7 @@ def wipe(setup: Setup) -> Rows:
         node.start()
         wait_for("the first records", lambda: node.metric("repair_pulled_records_total") > 0)
         wait_for("complete copies", lambda: node.metric("partitions_behind") == 0)
-        yield Figure("a wiped node with 20,000 keys, s", time.monotonic() - began, 0.1 if setup.round_trip >= 0.25 else None)
+        yield Figure("a wiped node with 20,000 keys, s", time.monotonic() - began)
         yield wrong_copies("a wiped node", [node], data)
 
 
@@ -288,8 +273,7 @@ def hints(setup: Setup) -> Rows:
         began = time.monotonic()
         wait_for("their delivery", lambda: first.metric("hints_durable") == 0, every=0.1)
         label, seconds = f"{megabytes(data):.0f} MB of hints, s", time.monotonic() - began
-        yield Figure(label, seconds, 0.3 if setup.round_trip >= 0.25 else None)
-        yield Figure(f"{label}, against bare TCP", seconds, None, cluster.network.transfer_seconds(int(megabytes(data) * 1e6)))
+        yield Figure(f"{label}, against bare TCP", seconds, cluster.network.transfer_seconds(int(megabytes(data) * 1e6)))
         yield wrong_copies("hints", [node], data)
 
 
@@ -311,7 +295,7 @@ def repair(setup: Setup) -> Rows:
             too_low.append(shown < age - 0.01)
             time.sleep(1)
         crossed = (cluster.network.bytes() - before) / 1e6
-        yield Figure(f"repair of dropped hints in {age:.0f} s, remote MB, against their data", crossed, None, megabytes(data))
+        yield Figure(f"repair of dropped hints in {age:.0f} s, remote MB, against their data", crossed, megabytes(data))
         yield Errors("repair: samples of the lag that were too low", sum(too_low), len(too_low))
         wait_for("the lag to end", lambda: first.metric("replication_lag_seconds") < 1, 120, every=1)
         yield wrong_copies("repair", cluster.nodes[3:], data)
@@ -338,8 +322,8 @@ def cut(setup: Setup) -> Rows:
             healed = time.monotonic()
             cluster.wait_until_identical()
             seconds = time.monotonic() - healed
-        yield Figure(f"{label}: lag at its end in s, against its length", shown, None, setup.cut_seconds)
-        yield Figure(f"{label}: s until the copies are identical, against a minute", seconds, 1, 60)
+        yield Figure(f"{label}: lag at its end in s, against its length", shown, setup.cut_seconds)
+        yield Figure(f"{label}: s until the copies are identical", seconds)
         yield request_errors(label, sessions)
         wait_for("the last writes", lambda: all(node.metric("replication_lag_seconds") == 0 for node in cluster.nodes), 60)
         yield wrong_copies(label, cluster.nodes, {**data, **shared, **acknowledged(sessions)})

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// SET, SET followed by GET, or INCR over the Redis protocol.
+// SET, GET, both in a row, or INCR over the Redis protocol.
 func redis(address string) (client, error) {
 	connection, err := net.Dial("tcp", address)
 	if err != nil {
@@ -32,22 +32,27 @@ func redis(address string) (client, error) {
 		}
 		return strings.TrimSpace(line[1:]), nil
 	}
+	get := func(_ context.Context, key, _ string) error {
+		length, err := call("GET " + key)
+		if err == nil && length != "-1" {
+			_, err = replies.ReadString('\n')
+		}
+		return err
+	}
 	switch *load {
+	case "get":
+		return get, nil
 	case "put":
 		return func(_ context.Context, key, value string) error {
 			_, err := call("SET " + key + " " + value)
 			return err
 		}, nil
 	case "put-get":
-		return func(_ context.Context, key, value string) error {
+		return func(ctx context.Context, key, value string) error {
 			if _, err := call("SET " + key + " " + value); err != nil {
 				return err
 			}
-			if _, err := call("GET " + key); err != nil {
-				return err
-			}
-			_, err := replies.ReadString('\n')
-			return err
+			return get(ctx, key, value)
 		}, nil
 	case "incr":
 		return func(_ context.Context, key, _ string) error {
@@ -60,5 +65,5 @@ func redis(address string) (client, error) {
 			return err
 		}, nil
 	}
-	return nil, fmt.Errorf("-load is put, put-get or incr for redis, not %q", *load)
+	return nil, fmt.Errorf("-load is put, get, put-get or incr for redis, not %q", *load)
 }

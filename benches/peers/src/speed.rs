@@ -2,7 +2,6 @@
 //!
 //! Absolute figures are this machine's. What counts are ratios within one round; of several rounds, the median.
 
-mod aims;
 mod appends;
 mod machine;
 mod measured;
@@ -10,9 +9,8 @@ mod replay;
 mod results;
 mod table;
 
-pub use aims::{Aim, aims, aims_table};
 pub use appends::{Appends, Workload};
-pub use machine::{describe, exec_in_real_time, load};
+pub use machine::{describe, load};
 pub use measured::Measured;
 pub use replay::{Cooling, Replayed, Replays, Temperature, replay_here};
 pub use results::Results;

@@ -1,7 +1,5 @@
 //! How fast each log is: `speed --help`.
 
-use std::fs::File;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -10,16 +8,14 @@ use clap::{Parser, ValueEnum};
 use quorate_peers::contender::Contender;
 use quorate_peers::contenders::{self, Contenders};
 use quorate_peers::speed::{
-    Appends, Cooling, Plan, Replays, Results, Workload, aims, aims_table, appends_table, describe,
-    exec_in_real_time, load, replay_here, replays_table, settings_table,
+    Appends, Cooling, Plan, Replays, Results, Workload, appends_table, describe, load, replay_here,
+    replays_table, settings_table,
 };
-use serde::Serialize;
 
 /// Measures all logs in turn, round by round, and prints Markdown: durable appends of 256 B by 1, 8 and 64 threads, a
-/// thousand tasks that await, buffered appends of 128 B, replay of 1 GiB, and the targets.
+/// thousand tasks that await, buffered appends of 128 B, and the replay of 1 GiB.
 ///
-/// Ratios are taken within a round. On a machine that does other things, `--real-time` keeps a thread that was woken from
-/// waiting for the others' time slices.
+/// Ratios are taken within a round.
 #[derive(Parser)]
 #[command(version)]
 struct Arguments {
@@ -33,7 +29,7 @@ struct Arguments {
     /// Only this contender; may be given more than once [default: all]
     #[arg(long, value_name = "NAME")]
     contender: Vec<String>,
-    /// Threads that append durably; the aims are about 1, 8 and 64
+    /// Threads that append durably
     #[arg(long, value_delimiter = ',', value_name = "COUNT,...", default_values_t = [1, 8, 64])]
     writers: Vec<u64>,
     /// Rounds; replays take at most three
@@ -42,15 +38,9 @@ struct Arguments {
     /// Short and small: to see that everything works
     #[arg(long)]
     quick: bool,
-    /// Append each measurement to this file, one JSON object per line
-    #[arg(long, value_name = "FILE")]
-    json: Option<PathBuf>,
     /// How a log is made cold before it is replayed
     #[arg(long, value_enum, default_value = "fadvise")]
     cool: Cooling,
-    /// Run as `chrt -f 10 speed ...`: under SCHED_FIFO; takes root
-    #[arg(long)]
-    real_time: bool,
     /// Replay the log of this contender in `--dir`, and print what it took: the child of the replays
     #[arg(long, hide = true, value_name = "NAME", requires = "dir")]
     replay: Option<String>,
@@ -89,9 +79,6 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: &Arguments) -> Result<()> {
-    if arguments.real_time {
-        return exec_in_real_time("--real-time");
-    }
     let dir = arguments.dir.clone().unwrap_or_else(std::env::temp_dir);
     if let Some(name) = &arguments.replay {
         let contender = contenders::replayed().into_iter().find(|contender| contender.name() == name);
@@ -106,14 +93,13 @@ fn run(arguments: &Arguments) -> Result<()> {
     }
     check_names(&arguments.contender)?;
     println!("{}\n", describe(&dir));
-    let mut journal = Journal::open(arguments.json.as_deref())?;
-    let results = append(arguments, &dir, plan, &mut journal)?;
-    let replays = replay(arguments, &dir, plan, &mut journal)?;
-    println!("Load afterwards: {}.\n\n{}", load(), aims_table(&aims(&results, replays.as_ref())));
+    append(arguments, &dir, plan)?;
+    replay(arguments, &dir, plan)?;
+    println!("Load afterwards: {}.", load());
     Ok(())
 }
 
-fn append(arguments: &Arguments, dir: &Path, plan: Plan, journal: &mut Journal) -> Result<Results> {
+fn append(arguments: &Arguments, dir: &Path, plan: Plan) -> Result<()> {
     let (mut results, appends) = (Results::default(), Appends { dir: dir.to_owned(), plan });
     let mut workloads = Workload::all(&arguments.writers);
     workloads.retain(|workload| arguments.only.contains(&Part::of(*workload)));
@@ -122,15 +108,6 @@ fn append(arguments: &Arguments, dir: &Path, plan: Plan, journal: &mut Journal) 
             eprintln!("round {} of {}: {}", round + 1, plan.rounds, workload.name());
             let field = chosen(arguments, field(*workload));
             appends.round(*workload, &field, round, |contender, measured| {
-                journal.note(&AppendLine {
-                    workload: workload.name(),
-                    contender,
-                    round,
-                    per_second: measured.per_second(),
-                    p50_us: measured.percentile_us(50.0),
-                    p99_us: measured.percentile_us(99.0),
-                    max_us: measured.percentile_us(100.0),
-                });
                 results.enter(*workload, contender, measured);
             })?;
         }
@@ -143,25 +120,23 @@ fn append(arguments: &Arguments, dir: &Path, plan: Plan, journal: &mut Journal) 
         let field = chosen(arguments, field(workload));
         println!("{}", appends_table(&results, workload, &borrowed(&field)));
     }
-    Ok(results)
+    Ok(())
 }
 
-fn replay(arguments: &Arguments, dir: &Path, plan: Plan, journal: &mut Journal) -> Result<Option<Replays>> {
+fn replay(arguments: &Arguments, dir: &Path, plan: Plan) -> Result<()> {
     if !arguments.only.contains(&Part::Replay) {
-        return Ok(None);
+        return Ok(());
     }
     let field = chosen(arguments, contenders::replayed());
     eprintln!("filling the logs to be replayed");
     let mut replays = Replays::prepare(dir, field, plan.replayed_bytes, arguments.cool)?;
     for round in 0..plan.replay_rounds {
         eprintln!("round {} of {}: replay", round + 1, plan.replay_rounds);
-        replays.round(round, |temperature, contender, replayed| {
-            journal.note(&ReplayLine { workload: "replay", contender, round, temperature, replayed });
-        })?;
+        replays.round(round)?;
     }
     println!("{}", replays_table(&replays));
     println!("Cold: by {}. Median of {} rounds.\n", cooling(arguments.cool), plan.replay_rounds);
-    Ok(Some(replays))
+    Ok(())
 }
 
 fn cooling(cooling: Cooling) -> &'static str {
@@ -195,49 +170,4 @@ fn chosen(arguments: &Arguments, mut field: Contenders) -> Contenders {
         field.retain(|contender| arguments.contender.iter().any(|name| name == contender.name()));
     }
     field
-}
-
-/// The JSON lines.
-struct Journal {
-    file: Option<File>,
-}
-
-impl Journal {
-    fn open(path: Option<&Path>) -> Result<Self> {
-        let open = |path: &Path| {
-            let file = File::options().create(true).append(true).open(path);
-            file.with_context(|| format!("cannot write {}", path.display()))
-        };
-        Ok(Self { file: path.map(open).transpose()? })
-    }
-
-    fn note(&mut self, line: &impl Serialize) {
-        if let Some(file) = &mut self.file {
-            let text = serde_json::to_string(line).expect("numbers and names can be written as JSON");
-            if let Err(error) = writeln!(file, "{text}") {
-                eprintln!("speed: a JSON line was not written: {error}");
-            }
-        }
-    }
-}
-
-#[derive(Serialize)]
-struct AppendLine {
-    workload: String,
-    contender: &'static str,
-    round: usize,
-    per_second: f64,
-    p50_us: Option<f64>,
-    p99_us: Option<f64>,
-    max_us: Option<f64>,
-}
-
-#[derive(Serialize)]
-struct ReplayLine {
-    workload: &'static str,
-    contender: &'static str,
-    round: usize,
-    temperature: quorate_peers::speed::Temperature,
-    #[serde(flatten)]
-    replayed: quorate_peers::speed::Replayed,
 }

@@ -1,11 +1,7 @@
 //! Describes the machine.
 
 use std::fs;
-use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::Command;
-
-use anyhow::{Result, anyhow};
 
 /// One line: processor, kernel, file system, scheduling.
 pub fn describe(dir: &Path) -> String {
@@ -54,12 +50,4 @@ fn scheduling() -> String {
         Some("2") => "SCHED_RR".to_owned(),
         other => format!("scheduling policy {}", other.unwrap_or("unknown")),
     }
-}
-
-/// Becomes the same program under `SCHED_FIFO`, priority 10; returns only if that fails.
-pub fn exec_in_real_time(without: &str) -> Result<()> {
-    let program = std::env::current_exe()?;
-    let arguments = std::env::args_os().skip(1).filter(|argument| argument != without);
-    let error = Command::new("chrt").args(["-f", "10"]).arg(program).args(arguments).exec();
-    Err(anyhow!(error).context("cannot start chrt"))
 }

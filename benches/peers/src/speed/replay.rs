@@ -23,8 +23,7 @@ const FILL_RECORDS: u64 = 4096;
 const SYNCED_RECORDS: u64 = 20_000;
 
 /// Whether the log's bytes are in the page cache.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Temperature {
     /// Not cached.
     Cold,
@@ -105,11 +104,7 @@ impl Replays {
     }
 
     /// Every contender in turn, cold, then warm.
-    pub fn round(
-        &mut self,
-        round: usize,
-        mut on_result: impl FnMut(Temperature, &'static str, Replayed),
-    ) -> Result<()> {
+    pub fn round(&mut self, round: usize) -> Result<()> {
         for (contender, folder) in shuffled(&self.folders, round) {
             for temperature in [Temperature::Cold, Temperature::Warm] {
                 if temperature == Temperature::Cold {
@@ -117,7 +112,6 @@ impl Replays {
                 }
                 let replayed = in_a_child(contender.name(), folder.path(), self.scale)
                     .with_context(|| format!("replaying the log of {}", contender.name()))?;
-                on_result(temperature, contender.name(), replayed);
                 self.results.entry((temperature, contender.name())).or_default().push(replayed);
             }
         }

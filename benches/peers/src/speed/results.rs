@@ -22,11 +22,6 @@ impl Results {
         self.rounds.get(&(workload, contender)).map_or(&[], Vec::as_slice)
     }
 
-    /// The contenders with results.
-    pub fn contenders(&self, workload: Workload) -> impl Iterator<Item = &'static str> {
-        self.rounds.keys().filter(move |(taken, _)| *taken == workload).map(|(_, contender)| *contender)
-    }
-
     /// Records per second, the median of all rounds.
     pub fn per_second(&self, workload: Workload, contender: &'static str) -> Option<f64> {
         median(self.rounds(workload, contender).iter().map(Measured::per_second).collect())
@@ -44,18 +39,8 @@ impl Results {
 
     /// How `contender` compares with `other`, round by round; the median of that.
     pub fn ratio(&self, workload: Workload, contender: &'static str, other: &'static str) -> Option<f64> {
-        self.ratio_across((workload, contender), (workload, other), |measured| Some(measured.per_second()))
-    }
-
-    /// As [`Results::ratio`], of any value of any two workloads.
-    pub fn ratio_across(
-        &self,
-        one: (Workload, &'static str),
-        other: (Workload, &'static str),
-        value: impl Fn(&Measured) -> Option<f64>,
-    ) -> Option<f64> {
-        let pairs = self.rounds(one.0, one.1).iter().zip(self.rounds(other.0, other.1));
-        median(pairs.filter_map(|(one, other)| Some(value(one)? / value(other)?)).collect())
+        let pairs = self.rounds(workload, contender).iter().zip(self.rounds(workload, other));
+        median(pairs.map(|(one, other)| one.per_second() / other.per_second()).collect())
     }
 }
 

@@ -3,7 +3,6 @@
 mod fjall;
 mod quorate;
 mod redb;
-mod redis;
 mod rocksdb;
 
 use std::path::Path;
@@ -44,11 +43,10 @@ pub enum Kind {
     Fjall,
     Rocksdb,
     Redb,
-    Redis,
 }
 
 impl Kind {
-    pub const ALL: [Self; 5] = [Self::Quorate, Self::Fjall, Self::Rocksdb, Self::Redb, Self::Redis];
+    pub const ALL: [Self; 4] = [Self::Quorate, Self::Fjall, Self::Rocksdb, Self::Redb];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -56,7 +54,6 @@ impl Kind {
             Self::Fjall => "fjall",
             Self::Rocksdb => "RocksDB",
             Self::Redb => "redb",
-            Self::Redis => "Redis",
         }
     }
 
@@ -67,7 +64,6 @@ impl Kind {
             Self::Fjall => Box::new(fjall::Fjall::open(dir, memory_bytes)?),
             Self::Rocksdb => Box::new(rocksdb::RocksDb::open(dir, memory_bytes)?),
             Self::Redb => Box::new(redb::Redb::open(dir, memory_bytes)?),
-            Self::Redis => Box::new(redis::Redis::open(dir)?),
         })
     }
 }

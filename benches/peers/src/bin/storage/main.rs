@@ -1,4 +1,4 @@
-//! `quorate-store` beside fjall, RocksDB, redb and Redis: `storage --help`.
+//! `quorate-store` beside fjall, RocksDB and redb: `storage --help`.
 
 mod engines;
 mod files;

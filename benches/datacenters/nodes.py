@@ -3,26 +3,16 @@
 import http.client
 import shutil
 import socket
-import subprocess
-import tempfile
-import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
-from itertools import islice
 from pathlib import Path
 
-from network import Network, entered
+from servers import Connection, Failure, Server, output_of, processor_seconds, sum_metric, wait_for
+
+from .network import Network, entered
 
 REGIONS = ["eu", "us", "asia"]
-Command = Sequence[str | bytes]
-
-
-class Failure(Exception):
-    """An error reply, or something else that a measurement can't go on with."""
-
-
-Reply = bytes | Failure | None
 
 
 @dataclass(frozen=True)
@@ -31,58 +21,9 @@ class Setup:
     round_trip: float
     scale: float
     cut_seconds: float
-    # An earlier build knows no data centres. Its regions are zones, and TWO takes the place of LOCAL_QUORUM.
-    is_earlier: bool = False
 
     def scaled(self, count: int) -> int:
         return max(1, round(count * self.scale))
-
-
-def wait_for(what: str, condition: Callable[[], object], seconds: float = 600, every: float = 0.2) -> None:
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
-        with suppress(ConnectionError):
-            if condition():
-                return
-        time.sleep(every)
-    raise Failure(f"waited {seconds} s in vain for {what}")
-
-
-class Client:
-    """A Redis connection. It never retries, so every failure is seen."""
-
-    def __init__(self, connection: socket.socket) -> None:
-        self.connection, self.replies = connection, connection.makefile("rb")
-
-    def call(self, *command: str | bytes) -> Reply:
-        return self.pipeline([command])[0]
-
-    def pipeline(self, commands: Iterable[Command]) -> list[Reply]:
-        replies: list[Reply] = []
-        remaining = iter(commands)
-        while batch := list(islice(remaining, 200)):
-            self.connection.sendall(b"".join(map(encode, batch)))
-            replies += [self.read() for _ in batch]
-        return replies
-
-    def require(self, commands: Iterable[Command]) -> None:
-        for reply in self.pipeline(commands):
-            if isinstance(reply, Failure):
-                raise reply
-
-    def read(self) -> Reply:
-        line = self.replies.readline()
-        kind, text = line[:1], line[1:-2]
-        if not line:
-            raise ConnectionError("the node has closed the connection")
-        if kind == b"$":
-            return None if text == b"-1" else self.replies.read(int(text) + 2)[:-2]
-        return Failure(text.decode()) if kind == b"-" else text
-
-
-def encode(command: Command) -> bytes:
-    words = [word.encode() if isinstance(word, str) else word for word in command]
-    return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
 
 
 class Node:
@@ -91,11 +32,10 @@ class Node:
         self.name, self.host = f"{self.region}{number}", f"127.28.{region}.{number}"
 
     def start(self, *flags: str) -> None:
-        folder = self.cluster.folder
-        command = [f"{self.cluster.setup.binaries}/replica", "--config", "cluster.toml", "--node", self.name, *flags]
-        with entered(self.namespace), (folder / f"{self.name}.log").open("ab") as log:
-            self.process = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log)
-        self.cluster.cleanup.callback(self.kill)
+        cluster = self.cluster
+        command = [cluster.setup.binaries / "replica", "--config", cluster.folder / "cluster.toml", "--node", self.name]
+        with entered(self.namespace):
+            self.process = cluster.start(*command, *flags, log=f"{self.name}.log")
 
     def join(self, seed: "Node") -> None:
         addresses = [f"--addr={self.host}:7381", f"--resp-addr={self.host}:7379", f"--http-addr={self.host}:7380"]
@@ -116,8 +56,8 @@ class Node:
         with entered(self.namespace):
             return socket.create_connection((self.host, port), timeout=60)
 
-    def client(self, level: str | None = None) -> Client:
-        client = Client(self.connect(7379))
+    def client(self, level: str | None = None) -> Connection:
+        client = Connection(self.connect(7379))
         if level:
             client.require([("KV.CONSISTENCY", "READ", level, "WRITE", level)])
         return client
@@ -127,39 +67,31 @@ class Node:
         connection = http.client.HTTPConnection(self.host)
         with self.connect(7380) as connection.sock:
             connection.request("GET", "/metrics")
-            lines = connection.getresponse().read().decode().splitlines()
-        values = [float(line.split()[-1]) for line in lines if line.startswith((f"quorate_{name} ", f"quorate_{name}{{"))]
-        if not values:
-            raise ConnectionError(f"{self.name} does not report quorate_{name}")
-        return sum(values)
+            return sum_metric(connection.getresponse().read().decode(), name)
 
     def processor_seconds(self) -> float:
-        threads = Path(f"/proc/{self.process.pid}/task").glob("*/schedstat")
-        return sum(int(thread.read_text().split()[0]) for thread in threads) / 1e9
+        return processor_seconds(self.process)
 
-    def kvctl(self, arguments: str) -> "subprocess.CompletedProcess[str]":
-        command = [f"{self.cluster.setup.binaries}/kvctl", "--endpoints", f"{self.host}:7381", *arguments.split()]
+    def require(self, arguments: str) -> str:
+        """Runs kvctl."""
         with entered(self.namespace):
-            return subprocess.run(command, capture_output=True, text=True, check=False)
-
-    def require(self, arguments: str) -> None:
-        if (result := self.kvctl(arguments)).returncode != 0:
-            raise Failure(f"kvctl {arguments}: {result.stdout}{result.stderr}")
+            kvctl = self.cluster.setup.binaries / "kvctl"
+            return output_of(kvctl, "--endpoints", f"{self.host}:7381", *arguments.split(), timeout=None)
 
 
-class Cluster:
+class Cluster(Server):
     """So many nodes in each region. Every node has a copy of every key."""
 
     def __init__(self, setup: Setup, sizes: Sequence[int], cleanup: ExitStack) -> None:
-        self.setup, self.sizes, self.cleanup = setup, sizes, cleanup
-        self.folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="quorate-datacenters-")))
+        super().__init__(cleanup, "regions")
+        self.setup, self.sizes = setup, sizes
         self.network = Network(len(sizes), setup.round_trip)
         cleanup.callback(self.network.close)
         self.nodes = [Node(self, region, 1 + number) for region, size in enumerate(sizes) for number in range(size)]
 
     def configuration(self, keyspaces: Sequence[str]) -> str:
         text = '[cluster]\nname = "regions"\n[server]\nshards = 1\n[wal]\nsync = "os"\nsegment_bytes = "16MiB"\n'
-        has_datacenters = len(self.sizes) > 1 and not self.setup.is_earlier
+        has_datacenters = len(self.sizes) > 1
         for node in self.nodes:
             text += f'[[node]]\nid = "{node.name}"\n{"datacenter" if has_datacenters else "zone"} = "{node.region}"\n'
             text += f'addr = "{node.host}:7381"\nresp_addr = "{node.host}:7379"\nhttp_addr = "{node.host}:7380"\n'
@@ -181,7 +113,7 @@ class Cluster:
 
     def wait_until_identical(self) -> None:
         """Only watches: it starts no comparison."""
-        wait_for("identical copies", lambda: self.nodes[0].kvctl("repair --timeout 10s").returncode == 0, every=1)
+        wait_for("identical copies", lambda: self.nodes[0].require("repair --timeout 10s"), every=1)
 
 
 @contextmanager

@@ -1,0 +1,75 @@
+#!/usr/bin/env python3
+"""Measures collections and scripts beside INCR and GET. Four nodes keep three copies, and Redis keeps one."""
+
+from collections.abc import Iterable, Sequence
+from contextlib import ExitStack
+
+from bursts import Bursts, Options, in_turn, print_table, run
+from servers import Peer, Quorate, Server
+
+RANDOM = "__rand_int__"
+EXTEND_LOCK = """if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("PEXPIRE", KEYS[1], ARGV[2]) end
+return redis.error_reply("ERR the lock is not held")"""
+
+
+def start(options: Options, stack: ExitStack) -> list[Server]:
+    return [Quorate(stack, "Quorate", options.binaries, 4), Peer(stack, "Redis")]
+
+
+def fill(servers: Sequence[Server], command: str, prefix: str, keys: int, *arguments: str) -> None:
+    for server in servers:
+        with server.connect() as connection:
+            connection.require((command, f"{prefix}:{number:012}", *arguments) for number in range(keys))
+
+
+def fields(count: int) -> Iterable[str]:
+    """Fields that take 32 bytes each."""
+    return (word for number in range(1, count + 1) for word in (f"field:{number:012}", "twelve-bytes"))
+
+
+def commands(options: Options, stack: ExitStack) -> None:
+    """rates of small collections and of a script"""
+    servers, written, read = start(options, stack), 2 * options.writes, options.writes // 5 + 1
+    members = [f"member:{number}" for number in range(10001, 10011)]
+    fill(servers, "INCR", "counter", written)
+    fill(servers, "SET", "lock", written, "token", "NX")
+    fill(servers, "SADD", "set", written, *members)
+    fill(servers, "ZADD", "sorted", written, *(word for member in members for word in ("1", member)))
+    fill(servers, "HSET", "hash", written, *fields(10))
+    fill(servers, "SET", "string", read, "twelve-bytes")
+    fill(servers, "HSET", "wide", read, *fields(100))
+    (sha,) = {server.call("SCRIPT", "LOAD", EXTEND_LOCK).decode() for server in servers}
+    # Each write changes its key. A set therefore gains one member in two rounds.
+    lines = {
+        "INCR": f"INCR counter:{RANDOM}",
+        "HSET, 10 fields": f"HSET hash:{RANDOM} field:{5:012} {RANDOM}",
+        "SADD, 10 members": f"SADD set:{RANDOM} {RANDOM}",
+        "ZADD, 10 members": f"ZADD sorted:{RANDOM} {RANDOM} member:10005",
+        "a script that extends a lock": f"EVALSHA {sha} 1 lock:{RANDOM} token 3600000",
+        "GET": f"GET string:{RANDOM}",
+        "HGET, 100 fields": f"HGET wide:{RANDOM} field:{50:012}",
+    }
+    results = {(label, server): Bursts() for label in lines for server in servers}
+    for (label, server), bursts in in_turn(options, list(results.items())):
+        requests, keys = (4 * options.writes, read) if "GET" in label else (options.writes, written)
+        bursts.send(server, requests, f"-c {options.clients} -r {keys}", *lines[label].split())
+    cells = {case: f"{it.rate():,.0f} ({it.processor_us():.1f})" for case, it in results.items()}
+    rows = ([label, *(cells[label, server] for server in servers)] for label in lines)
+    print_table("Requests per second (processor time for each in µs)", ["", "Quorate", "Redis"], rows)
+
+
+def sizes(options: Options, stack: ExitStack) -> None:
+    """latency of one client with hashes of up to a MiB"""
+    servers, rows = start(options, stack), []
+    for size in (10, 100, 1000, 10_000, 32_000):
+        fill(servers, "HSET", f"size{size}", 1, *fields(size))
+        for command, *value in (["HSET", RANDOM], ["HGET"]):
+            results = {server: Bursts() for server in servers}
+            for server in in_turn(options, servers):
+                results[server].send(server, 20, "-c 1 -r 1000000", command, f"size{size}:{0:012}", f"field:{size:012}", *value)
+            rows.append([command, f"{size:,}", *(f"{bursts.p50_ms():.2f}" for bursts in results.values())])
+    print_table("Median latency in ms", ["", "fields", "Quorate", "Redis"], rows)
+
+
+if __name__ == "__main__":
+    run(__doc__, [commands, sizes], rounds=7, writes=5000, clients=64)
