@@ -12,7 +12,7 @@ mod table;
 pub use appends::{Appends, Workload};
 pub use machine::{describe, load};
 pub use measured::Measured;
-pub use replay::{Cooling, Replayed, Replays, Temperature, replay_here};
+pub use replay::{Replayed, Replays, Temperature, replay_here};
 pub use results::Results;
 pub use table::{appends_table, replays_table, settings_table};
 

@@ -8,8 +8,8 @@ use clap::{Parser, ValueEnum};
 use quorate_peers::contender::Contender;
 use quorate_peers::contenders::{self, Contenders};
 use quorate_peers::speed::{
-    Appends, Cooling, Plan, Replays, Results, Workload, appends_table, describe, load, replay_here,
-    replays_table, settings_table,
+    Appends, Plan, Replays, Results, Workload, appends_table, describe, load, replay_here, replays_table,
+    settings_table,
 };
 
 /// Measures all logs in turn, round by round, and prints Markdown: durable appends of 256 B by 1, 8 and 64 threads, a
@@ -38,9 +38,6 @@ struct Arguments {
     /// Short and small: to see that everything works
     #[arg(long)]
     quick: bool,
-    /// How a log is made cold before it is replayed
-    #[arg(long, value_enum, default_value = "fadvise")]
-    cool: Cooling,
     /// Replay the log of this contender in `--dir`, and print what it took: the child of the replays
     #[arg(long, hide = true, value_name = "NAME", requires = "dir")]
     replay: Option<String>,
@@ -129,21 +126,14 @@ fn replay(arguments: &Arguments, dir: &Path, plan: Plan) -> Result<()> {
     }
     let field = chosen(arguments, contenders::replayed());
     eprintln!("filling the logs to be replayed");
-    let mut replays = Replays::prepare(dir, field, plan.replayed_bytes, arguments.cool)?;
+    let mut replays = Replays::prepare(dir, field, plan.replayed_bytes)?;
     for round in 0..plan.replay_rounds {
         eprintln!("round {} of {}: replay", round + 1, plan.replay_rounds);
         replays.round(round)?;
     }
     println!("{}", replays_table(&replays));
-    println!("Cold: by {}. Median of {} rounds.\n", cooling(arguments.cool), plan.replay_rounds);
+    println!("Median of {} rounds.\n", plan.replay_rounds);
     Ok(())
-}
-
-fn cooling(cooling: Cooling) -> &'static str {
-    match cooling {
-        Cooling::Fadvise => "`posix_fadvise(DONTNEED)`",
-        Cooling::DropCaches => "`/proc/sys/vm/drop_caches`",
-    }
 }
 
 fn field(workload: Workload) -> Contenders {

@@ -31,15 +31,6 @@ pub enum Temperature {
     Warm,
 }
 
-/// How a log's bytes are thrown out of the page cache.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Cooling {
-    /// `posix_fadvise(DONTNEED)` on its files: affects no other files.
-    Fadvise,
-    /// `/proc/sys/vm/drop_caches`, as root: the whole page cache.
-    DropCaches,
-}
-
 /// One replay.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Replayed {
@@ -85,13 +76,12 @@ impl Replayed {
 pub struct Replays {
     folders: Vec<(Box<dyn Contender>, TempDir)>,
     scale: Scale,
-    cooling: Cooling,
     results: BTreeMap<(Temperature, &'static str), Vec<Replayed>>,
 }
 
 impl Replays {
     /// Fills a log of about `payload_bytes` for each contender.
-    pub fn prepare(dir: &Path, field: Contenders, payload_bytes: u64, cooling: Cooling) -> Result<Self> {
+    pub fn prepare(dir: &Path, field: Contenders, payload_bytes: u64) -> Result<Self> {
         let scale = Scale::Keep(payload_bytes);
         let mut folders = Vec::new();
         for contender in field {
@@ -100,7 +90,7 @@ impl Replays {
                 .with_context(|| format!("filling the log of {}", contender.name()))?;
             folders.push((contender, folder));
         }
-        Ok(Self { folders, scale, cooling, results: BTreeMap::new() })
+        Ok(Self { folders, scale, results: BTreeMap::new() })
     }
 
     /// Every contender in turn, cold, then warm.
@@ -108,7 +98,7 @@ impl Replays {
         for (contender, folder) in shuffled(&self.folders, round) {
             for temperature in [Temperature::Cold, Temperature::Warm] {
                 if temperature == Temperature::Cold {
-                    cool(folder.path(), self.cooling)?;
+                    cool(folder.path())?;
                 }
                 let replayed = in_a_child(contender.name(), folder.path(), self.scale)
                     .with_context(|| format!("replaying the log of {}", contender.name()))?;
@@ -150,11 +140,9 @@ fn fill(contender: &dyn Contender, dir: &Path, scale: Scale, records: u64) -> Re
 }
 
 /// Throws the files' pages out of the cache.
-fn cool(dir: &Path, cooling: Cooling) -> Result<()> {
+/// Removes the files from the page cache.
+fn cool(dir: &Path) -> Result<()> {
     rustix::fs::syncfs(File::open(dir)?)?;
-    if cooling == Cooling::DropCaches {
-        return fs::write("/proc/sys/vm/drop_caches", "3").context("dropping all caches takes root");
-    }
     for path in files(dir)? {
         rustix::fs::fadvise(File::open(path)?, 0, None, rustix::fs::Advice::DontNeed)?;
     }
