@@ -1,18 +1,10 @@
-//! What this process has used, all threads together. With a server: the CPU time of both, and its memory and writes.
+//! What this process has used, all threads together.
 
-use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
-
-static SERVER: OnceLock<u32> = OnceLock::new();
-
-/// From now on the engine is in this process.
-pub fn count_server(pid: u32) {
-    SERVER.get_or_init(|| pid);
-}
 
 /// The cost of some operations.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
@@ -74,18 +66,11 @@ pub fn wait_until_idle(mut tick: impl FnMut() -> Result<()>) -> Result<()> {
 
 fn cpu() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
-    Duration::new(time.tv_sec as u64, time.tv_nsec as u32) + server_cpu().unwrap_or_default()
-}
-
-/// That of its ended children too, in steps of 10 ms.
-fn server_cpu() -> Option<Duration> {
-    let stat = std::fs::read_to_string(format!("/proc/{}/stat", SERVER.get()?)).ok()?;
-    let times = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
-    Some(Duration::from_millis(10 * times.filter_map(|ticks| ticks.parse::<u64>().ok()).sum::<u64>()))
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
 fn field(file: &str, name: &str) -> Result<u64> {
-    let path = format!("/proc/{}/{file}", SERVER.get().copied().unwrap_or_else(std::process::id));
+    let path = format!("/proc/self/{file}");
     let text = std::fs::read_to_string(&path)?;
     let value = text.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next());
     Ok(value.with_context(|| format!("no {name} in {path}"))?.parse()?)
