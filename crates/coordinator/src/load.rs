@@ -1,7 +1,7 @@
 //! The load of a coordinator: the sum of what its requests hold, which the limits bound.
 //!
 //! Each task keeps its part of the sum as a [`Charge`], and the sum changes only together with a charge. So a request that is
-//! answered twice, or that ends without an answer, fails an assertion here and does not falsify the sum.
+//! answered twice, or whose task is ended before its answer, fails an assertion here and does not falsify the sum.
 
 use quorate_types::Refusal;
 
@@ -104,7 +104,7 @@ impl Load {
         self.replace(held, Charge::default());
     }
 
-    /// The task ends before its answer, because its request starts again as another task.
+    /// The task ends before its answer. The caller answers the request, or starts it again as another task.
     #[inline]
     pub(crate) fn withdraw(&mut self, held: &mut Charge) {
         assert!(held.unanswered > 0, "an answered request starts again");

@@ -1,6 +1,7 @@
 //! The rounds of one key, one at a time, while requests wait for it.
 
 mod combined;
+mod retry;
 mod timing;
 
 use std::collections::VecDeque;
@@ -551,56 +552,4 @@ impl Rounds {
     fn fail(&mut self, context: &mut Context, why: &NotServed) {
         self.batch.drain(..).for_each(|mut waiter| waiter.fail(context, &self.tracker, why));
     }
-
-    /// The wait after the ballot `winner` came first: long enough for its round to end, and different on each node.
-    fn back_off(&self, step: &Step, winner: Version, failures: u32) -> Duration {
-        let (now, node) = (step.context.now.mono, step.context.shared.config.node);
-        let random =
-            ((winner.timestamp.0 ^ u64::from(node.0)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58) as u32;
-        let sixteenths = |random: u32| 16 + random * failures.min(3);
-        // The average knows only rounds that have ended, and on slow links none may end without this wait.
-        let phase_time = now.since(self.tracker.started).min(self.round_max(step));
-        let mut longest = self.round_time(step).max(phase_time) * sixteenths(63) / 16;
-        // Over long links only a few rounds fit before the deadline, so the wait must leave time for them.
-        let round_trip = self.round_trip(step);
-        if let Some(first) = self.batch.first().filter(|_| !round_trip.is_zero()) {
-            let spare = first.change.head.deadline.since(now).saturating_sub(2 * round_trip);
-            longest = longest.min(round_trip.max(spare / 2));
-        }
-        longest * sixteenths(random) / sixteenths(63)
-    }
-
-    /// The phase can't get enough answers.
-    fn retry(&mut self, step: &mut Step) {
-        let refusals = || self.tracker.refusals.iter().map(|(_, why)| why);
-        let why = refusals().find(|why| is_temporary(why)).or(refusals().next()).cloned();
-        let (failures, was_preparing) = (self.failures.0 + 1, matches!(self.phase, Phase::Preparing(_)));
-        let delay = match &why {
-            // A ballot that is stamped after a wait may be too low again, for ever.
-            Some(Refusal::Promised { .. }) if was_preparing && failures.is_multiple_of(3) => Duration::ZERO,
-            Some(Refusal::Promised { version }) => self.back_off(step, *version, failures),
-            Some(why) if is_temporary(why) => self.tracker.topology_delay(step.context),
-            Some(why) if self.tracker.silent.is_empty() => {
-                self.fail(step.context, &NotServed::Rejected(why.clone()));
-                Duration::ZERO
-            }
-            _ => Duration::ZERO,
-        };
-        step.context.counters().change_retries += 1;
-        (self.failures, self.is_contended) = ((failures, why), true);
-        if delay.is_zero() {
-            return self.begin(step);
-        }
-        self.end_phase(step);
-        self.until = Mono(u64::MAX);
-        self.wait(step, delay);
-    }
-}
-
-fn is_temporary(why: &Refusal) -> bool {
-    use Refusal::{CatchingUp, Overloaded, Promised, RingMismatch, Unreachable};
-    matches!(why, Promised { .. } | RingMismatch { .. } | CatchingUp | Unreachable | Overloaded { .. })
-        && !why.is_disk_full()
-        && !why.is_memory_full()
-        && *why != Refusal::value_unreadable()
 }

@@ -18,7 +18,7 @@ use crate::keyless::KeylessProgram;
 use crate::limits::DiskTakes;
 use crate::request::{Liveness, ProposeReply, ReadHandle};
 
-/// How long a round that nobody waits for may take, besides its round trips.
+/// How long a round that nobody waits for may take, besides its round trips. The node counts it as running for as long.
 const EMPTY_ROUND_TIME: Duration = Duration::from_secs(2);
 
 impl Coordinator {

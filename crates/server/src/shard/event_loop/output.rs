@@ -20,7 +20,7 @@ impl ShardLoop {
     /// Carries out all effects but those for the log.
     pub(super) fn carry_out(&mut self) {
         // First: a client that sees a new topology may use it at once, through any shard.
-        self.carry_out_topology();
+        self.save_topology_and_send_to_shards();
         // Before the log is synced, so that the other shards know of a purge before it is applied.
         self.state.redis_clients.purges.raise(self.shard.sealed_through(self.now));
         self.store_driver.carry_out(&self.state, self.index, &self.shard, &mut self.effects);
@@ -70,7 +70,7 @@ impl ShardLoop {
         (self.effects.answers, self.effects.slow) = (responses, slow);
     }
 
-    fn carry_out_topology(&mut self) {
+    fn save_topology_and_send_to_shards(&mut self) {
         if let Some(state) = self.effects.topology.take() {
             // Fails only if the node is ending.
             let _ = self.topology.send(state);
