@@ -118,7 +118,8 @@ impl Context<'_> {
     }
 
     /// The same for a change, whose answer rests on `record`.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call would copy the body")]
+    #[inline(always)]
     pub(crate) fn answer_with_record(
         &mut self,
         owner: Owner,

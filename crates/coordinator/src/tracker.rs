@@ -336,7 +336,8 @@ impl Tracker {
     }
 
     /// The same for a request without a head. `report` sees the complete receipt.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "most requests have nothing to report")]
+    #[inline(always)]
     pub(crate) fn finish_with(&mut self, report: impl FnOnce(&Tracker)) -> Option<Box<Receipt>> {
         if let Some(receipt) = &mut self.receipt {
             receipt.refused.extend_from_slice(&self.refusals);

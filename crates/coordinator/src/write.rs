@@ -89,6 +89,7 @@ impl Writes {
         task
     }
 
+    #[inline]
     pub(crate) fn on_write_result(
         &mut self,
         context: &mut Context,

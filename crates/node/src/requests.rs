@@ -252,10 +252,10 @@ impl Requests {
                 check_context(&context, keyspace, &read.key)?;
                 self.coordinator.start_causal_read(cx.now, cx.peers, read, Some(context), &mut self.effects);
             }
-            body @ (RequestBody::Put { .. }
+            RequestBody::Put { .. }
             | RequestBody::Delete { .. }
             | RequestBody::CausalWrite { .. }
-            | RequestBody::Expire { .. }) => self.begin_write(cx, replica, arrival, body)?,
+            | RequestBody::Expire { .. } => self.begin_write(cx, replica, arrival, request)?,
             RequestBody::Program { keyspace, key: Some(key), program } => {
                 check_program(cx, &program)?;
                 let change =

@@ -88,7 +88,7 @@ impl DirectChanges {
         } else {
             ChainedRecord::default()
         };
-        if waiter.change.kind == ChangeKind::SentOnce {
+        if matches!(waiter.change.kind, ChangeKind::SentOnce) {
             // The next request reuses their memory while it is still in the processor's cache.
             waiter.change.work = Work::Nothing;
         }

@@ -247,7 +247,7 @@ impl Draft {
                     let later = (self.writers >> index).count_ones() - 1;
                     let version = Version::new(ballot.timestamp, NodeId(ballot.node.0.wrapping_sub(later)));
                     let id = *waiter.id.get_or_insert(version);
-                    if waiter.change.kind != ChangeKind::SentOnce {
+                    if !matches!(waiter.change.kind, ChangeKind::SentOnce) {
                         self.remember(id, version, changed);
                     }
                     (current, self.chain.written) = (Some(version), Some(version));

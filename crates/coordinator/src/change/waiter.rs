@@ -51,12 +51,13 @@ pub(super) struct Waiter {
 }
 
 impl Waiter {
-    #[inline]
+    #[expect(clippy::inline_always, reason = "it is built in its slot")]
+    #[inline(always)]
     pub(super) fn new(context: &mut Context, change: ClientChange) -> Waiter {
         let charge = context.load().enter(change.bytes());
         let id = change.kind.id();
         let (started, attempts) = (context.now.mono, Vec::new());
-        let mut may_extend = change.kind == ChangeKind::SentOnce;
+        let mut may_extend = matches!(change.kind, ChangeKind::SentOnce);
         mutant!(load::ProgramsNotProlonged => may_extend &= change.program().is_none());
         Waiter {
             may_extend,
@@ -281,7 +282,8 @@ impl Waiter {
     }
 
     /// Releases the request, and reports it if it is slow. Returns the receipt for its answer, which is `body` unless it is a read.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "most changes leave at its first condition")]
+    #[inline(always)]
     fn finish(
         &mut self,
         context: &mut Context,

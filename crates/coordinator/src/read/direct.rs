@@ -116,7 +116,8 @@ impl DirectReader<'_> {
     }
 
     /// The answer to a read whose replicas all have `record`.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call would copy the record and the response")]
+    #[inline(always)]
     pub fn answer(&mut self, read: &Head, record: Option<Record>) -> (Origin, Response) {
         let shared = &mut *self.context.shared;
         shared.counters.reads_answered += 1;

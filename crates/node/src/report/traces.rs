@@ -86,7 +86,8 @@ impl Report {
     }
 
     /// The trace of a request in flight. `origin` is called only if any request is traced.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "most nodes trace nothing")]
+    #[inline(always)]
     pub(crate) fn trace(&self, origin: impl FnOnce() -> Option<Origin>) -> Option<Trace> {
         let origin = (!self.traces.is_empty()).then(origin)??;
         self.traces.get(&(origin.connection, origin.number)).copied()

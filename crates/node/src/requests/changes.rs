@@ -17,7 +17,8 @@ use crate::replica::{LocalReplica, READ_AHEAD};
 
 impl Requests {
     /// Checks the commands of a client or a peer. `None`: they are a duplicate, which its session has dealt with.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call would copy the head twice")]
+    #[inline(always)]
     pub(super) fn admit_commands(
         &mut self,
         cx: &mut Context,

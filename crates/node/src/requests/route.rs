@@ -21,7 +21,8 @@ use crate::timers::time_left_ms;
 use crate::waiter::{Mutation, PendingRead, ReadKind, ReplyTo, Waiter};
 
 impl Requests {
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call would copy each effect")]
+    #[inline(always)]
     pub(crate) fn apply_effect(
         &mut self,
         cx: &mut Context,
@@ -212,7 +213,8 @@ impl Requests {
         }
     }
 
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call would copy the reply")]
+    #[inline(always)]
     pub(crate) fn on_write_result(&mut self, now: Now, peers: &Peers, reply: WriteReply) {
         self.coordinator.on_write_result(now, peers, reply, &mut self.effects);
     }

@@ -3,7 +3,7 @@
 use quorate_coordinator::machine::ClientWrite;
 use quorate_coordinator::{Head, RecordPart, WriteVersion};
 use quorate_types::{Consistency, KeyspaceId, Refusal, collection, crash_point, mutant, rarely};
-use quorate_wire::{ExpiryRequest, RequestBody};
+use quorate_wire::{ExpiryRequest, Request, RequestBody};
 
 use super::causal::check_context;
 use super::stamping::{ParkedWrite, check_retry, stored_future_version};
@@ -20,10 +20,10 @@ impl Requests {
         cx: &mut Context,
         replica: &mut LocalReplica,
         arrival: Arrival,
-        body: RequestBody,
+        request: Request,
     ) -> Result<(), Refusal> {
         // Whether the key is read first, and at which level.
-        let read_level = match body {
+        let read_level = match request.body {
             RequestBody::Expire { expiry: ExpiryRequest::Keep, .. } => {
                 return Err(Refusal::Unsupported { what: "an expire that keeps the expiry".to_owned() });
             }
@@ -35,7 +35,7 @@ impl Requests {
             _ => None,
         };
         let mut causal = None;
-        let (keyspace, key, value, level, expiry, version) = match body {
+        let (keyspace, key, value, level, expiry, version) = match request.body {
             RequestBody::CausalWrite { keyspace, key, value, level, expiry, version, context } => {
                 check_context(&context, keyspace, &key)?;
                 causal = Some(Box::new(Causal { context: *context, wants_context: true, dot: None }));
