@@ -54,6 +54,8 @@ pub(crate) struct Machine {
     disk: SimIo,
     /// No sync or read ends before this.
     stalled_until: Mono,
+    /// The latest end of all stalls. A sync that began in a long one does not end with a shorter one that follows.
+    stalls_end: Mono,
     /// When the disk has written all that it was given, if it has a limited rate.
     written_at: Mono,
     /// What a slow disk adds to each sync and read.
@@ -100,6 +102,7 @@ impl Machine {
             inboxes: Vec::new(),
             disk: SimIo::new(streams.number("disk", &[k as u64])),
             stalled_until: Mono(0),
+            stalls_end: Mono(0),
             written_at: Mono(0),
             disk_delay: Duration::ZERO,
             capacity: Capacity::default(),
@@ -130,7 +133,7 @@ impl Machine {
     }
 
     pub fn stalled_until(&self) -> Mono {
-        self.stalled_until
+        self.stalls_end
     }
 
     pub fn random(&mut self) -> &mut Stream {
@@ -143,7 +146,7 @@ impl Machine {
     }
 
     pub fn stall_until(&mut self, until: Mono) {
-        self.stalled_until = until;
+        (self.stalled_until, self.stalls_end) = (until, self.stalls_end.max(until));
     }
 
     pub fn on_start(&mut self, shards: &[Shard]) {
@@ -276,7 +279,7 @@ impl Machine {
     /// Ends the faults of the disk, removes the crash point, and takes no more rare branches.
     pub fn clear_faults(&mut self) {
         self.points.failpoints.disable();
-        (self.stalled_until, self.disk_delay) = (Mono(0), Duration::ZERO);
+        (self.stalled_until, self.stalls_end, self.disk_delay) = (Mono(0), Mono(0), Duration::ZERO);
         self.disk.end_faults();
         // The log tries a full disk again after a second by the clock of the disk, which does not run by itself.
         self.disk.advance(Duration::from_secs(1));

@@ -1,6 +1,8 @@
 //! Random plans with full disks, full memory and rotten hints. `DISK_SEEDS` sets how many of each kind run.
 
-use quorate_sim::cluster::Remedy;
+use std::time::Duration;
+
+use quorate_sim::cluster::{Cluster, ClusterSpec, Remedy};
 use quorate_sim::plan::{Plan, Shape};
 use quorate_sim::run::run;
 
@@ -36,4 +38,12 @@ fn writes_return_to_full_memory_after_each_remedy() {
 #[test]
 fn rotten_hints_are_set_aside_and_break_no_promise() {
     assert!(count("hint log set aside", 3, |plan| plan.storage.rotten_hints.is_some()) > 0);
+}
+
+#[test]
+fn the_checks_wait_for_a_long_stall_although_a_shorter_one_followed() {
+    let (mut cluster, long) = (Cluster::start(1, ClusterSpec::default()), Duration::from_secs(20));
+    cluster.stall_disk(1, long);
+    cluster.stall_disk(1, long / 20);
+    assert_eq!(cluster.stalled_until(), cluster.now().mono + long);
 }
