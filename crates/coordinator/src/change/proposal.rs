@@ -133,7 +133,10 @@ impl Draft {
             waiter.output.clone_from(&made.output);
             return Earlier::Made(made.changed.clone());
         }
-        if waiter.id.is_some_and(|id| id.timestamp <= chain.purged) {
+        // A put that is the record needs no chain. It lies below the purge if that was made while clocks were ahead.
+        let is_record = matches!(waiter.change.kind, ChangeKind::Put(put) if !put.is_retry)
+            && waiter.change.kind.id() == self.base;
+        if !is_record && waiter.id.is_some_and(|id| id.timestamp <= chain.purged) {
             return Earlier::Unknown;
         }
         let Some(id) = waiter.change.kind.id() else { return Earlier::NotMade };

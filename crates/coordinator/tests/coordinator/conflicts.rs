@@ -2,8 +2,9 @@
 
 use quorate_coordinator::KeyspacePolicy;
 use quorate_types::{Level, Refusal};
+use quorate_wire::{ChainedRecord, Promise};
 
-use crate::harness::{Harness, at};
+use crate::harness::{Harness, at, put};
 
 const NOTHING: [&str; 0] = [];
 /// A round begins by asking for its ballot.
@@ -60,6 +61,22 @@ fn a_write_that_one_took_and_one_refused_waits_briefly_for_the_third_and_then_ne
     assert!(!needs_round(&harness));
     assert_eq!(harness.wait_ms(10), BALLOT);
     assert!(needs_round(&harness));
+}
+
+#[test]
+fn a_round_that_finds_the_write_as_the_record_acknowledges_it_though_votes_were_purged_ahead_of_it() {
+    let mut harness = sent(Level::Quorum);
+    harness.ack(0);
+    harness.refuse_as(1, Refusal::Promised { version: at(900) });
+    harness.refuse_as(2, Refusal::Promised { version: at(900) });
+    harness.stamp(Ok(901));
+    let promise = |record| Promise { held: ChainedRecord { record, chain: None }, purged: at(800).timestamp };
+    harness.votes(0, promise(Some(put(5, "v5"))));
+    (1..3).for_each(|replica| _ = harness.votes(replica, promise(None)));
+    // The round confirms a base that only a minority has, and then proposes it.
+    (1..3).for_each(|replica| _ = harness.holds_nothing(replica));
+    harness.votes(0, Promise::default());
+    assert_eq!(harness.votes(1, Promise::default()), ["written 2 of 2 as 5"]);
 }
 
 #[test]

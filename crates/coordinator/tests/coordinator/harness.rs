@@ -11,8 +11,8 @@ use bytes::Bytes;
 use quorate_coordinator::machine::{ClientWrite, Coordinator, Effect};
 use quorate_coordinator::{
     ClientPage, CoordinatorConfig, Head, IfBehind, KeyspacePolicy, Liveness, Origin, Owner, PageHandle,
-    PageReply, ReadHandle, ReadReply, RecordPart, RequestTarget, SlowRequest, StampHandle, Tag, WriteHandle,
-    WriteReply, WriteResult, WriteVersion,
+    PageReply, ProposeReply, ReadHandle, ReadReply, RecordPart, RequestTarget, SlowRequest, StampHandle, Tag,
+    WriteHandle, WriteReply, WriteResult, WriteVersion,
 };
 use quorate_membership::Topology;
 use quorate_ring::{Member, Ring};
@@ -21,7 +21,7 @@ use quorate_types::{
     SessionId, Timestamp, Token, Version, WriteOutcome,
 };
 use quorate_wire::{
-    FullIf, PageOutcome, PageResult, Purpose, ReadDigest, ReadResult, Response, ResponseBody,
+    FullIf, PageOutcome, PageResult, Promise, Purpose, ReadDigest, ReadResult, Response, ResponseBody,
 };
 
 pub const KEYSPACE: KeyspaceId = KeyspaceId(7);
@@ -284,6 +284,14 @@ impl Harness {
         self.describe(out)
     }
 
+    /// A replica answers the last proposal.
+    pub fn votes(&mut self, replica: usize, promise: Promise) -> Vec<String> {
+        let (from, handle) = (self.replicas[replica], self.read.expect("a proposal was sent"));
+        let (reply, mut out) = (ProposeReply { from, handle, result: Ok(promise) }, Vec::new());
+        self.coordinator.on_propose_reply(self.now, &self.live, reply, &mut out);
+        self.describe(out)
+    }
+
     pub fn holds(&mut self, replica: usize, record: &Record) -> Vec<String> {
         self.reply(replica, ReadResult::Record(Some(record.clone())))
     }
@@ -366,7 +374,10 @@ impl Harness {
                 format!("{verb} {} {}", self.name(to), text(&write.record))
             }
             Effect::Forward { to, write } => format!("forward {} {}", self.name(to), text(&write.record)),
-            Effect::Propose { to, .. } => format!("propose {}", self.name(to)),
+            Effect::Propose { to, handle, .. } => {
+                self.read = Some(handle);
+                format!("propose {}", self.name(to))
+            }
             Effect::Read { to, handle, keyspace, full, if_behind, .. } => {
                 self.read = Some(handle);
                 let behind = if if_behind == IfBehind::Answer { ", though behind" } else { "" };
