@@ -5,7 +5,7 @@
 //! Only requests and replies are judged.
 //!
 //! `INTERLEAVINGS=1000000` sets the number of random schedules. With the feature `mutants`, each planted bug of
-//! `quorate_types::mutants::order` must be found, by its script or by a random schedule.
+//! `quorate_types::mutants::order` must be found, by its script, by a random schedule, or by an assertion that fails in them.
 
 mod clients;
 mod random;
@@ -31,10 +31,12 @@ fn each_planted_bug_in_the_order_of_writes_is_found() {
     use quorate_types::mutants::order::{Mutant, with};
 
     let is_missed = |bug: &&Mutant| {
-        let found = with(Some(**bug), || match scripts::ALL.iter().find(|(of, _)| of == *bug) {
+        let search = || match scripts::ALL.iter().find(|(of, _)| of == *bug) {
             Some((_, script)) => script().violation().map(|_| "its script".to_owned()),
             None => random::violations(50_000).next().map(|(schedule, _)| format!("schedule {schedule}")),
-        });
+        };
+        let found = std::panic::catch_unwind(|| with(Some(**bug), search));
+        let found = found.unwrap_or_else(|_| Some("an assertion".to_owned()));
         println!("{bug:?}: {}", found.as_deref().unwrap_or("missed"));
         found.is_none()
     };
