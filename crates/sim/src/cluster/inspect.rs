@@ -296,7 +296,7 @@ impl Cluster {
 
     /// When the last stall of a disk ends.
     pub fn stalled_until(&self) -> Mono {
-        self.replicas.machines().map(Machine::stalled_until).max().unwrap_or(Mono(0))
+        self.replicas.machines().map(Machine::stalls_end).max().unwrap_or(Mono(0))
     }
 
     /// A copy of the disk of replica `k`, which may run.

@@ -132,7 +132,7 @@ impl Machine {
         &self.disk
     }
 
-    pub fn stalled_until(&self) -> Mono {
+    pub fn stalls_end(&self) -> Mono {
         self.stalls_end
     }
 
