@@ -31,7 +31,7 @@ pub(crate) enum Feature {
     Delegations,
     /// They understand the refusal of a watch's position that a restored disk does not know.
     Starts,
-    /// They are told when a read counts only their own data centre.
+    /// They understand reads whose level counts only their own data centre.
     LocalReads,
 }
 
