@@ -4,8 +4,16 @@ use std::path::{Path, PathBuf};
 
 use crate::{read, root};
 
-const FOLDERS: [&str; 7] =
-    [".", "docs", "docs/adr", "docs/operations", "benches", "benches/peers", "crates/wal"];
+const FOLDERS: [&str; 8] = [
+    ".",
+    "docs",
+    "docs/internals",
+    "docs/internals/adr",
+    "docs/operations",
+    "benches",
+    "benches/peers",
+    "crates/wal",
+];
 
 fn pages() -> Vec<PathBuf> {
     let entries = FOLDERS.iter().flat_map(|folder| std::fs::read_dir(root().join(folder)).unwrap());

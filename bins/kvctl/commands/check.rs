@@ -78,11 +78,11 @@ fn advice(error: &HistoryError) -> &'static str {
     match error {
         HistoryError::Io { .. } => "it again, or a copy on another disk",
         HistoryError::NotAHistory(_) => {
-            "`kvctl bench --history FILE` records one; docs/formats.md describes it"
+            "`kvctl bench --history FILE` records one; docs/internals/formats.md describes it"
         }
         HistoryError::Utf16 => "a copy in UTF-8: iconv -f UTF-16 -t UTF-8 FILE > COPY",
         HistoryError::VersionUnknown { .. } => "the kvctl of the version that recorded it",
-        _ => "record it again; docs/formats.md describes the lines",
+        _ => "record it again; docs/internals/formats.md describes the lines",
     }
 }
 

@@ -257,7 +257,8 @@ fn find_scenario(name: &str, shape: SimShape) -> Result<Plan, Refusal> {
         ));
     }
     let wrong = |error: PlanInvalid| {
-        Refusal::new(format!("{name}: {error}")).try_this("docs/simulation.md says what a plan may hold")
+        Refusal::new(format!("{name}: {error}"))
+            .try_this("docs/internals/simulation.md says what a plan may hold")
     };
     match Scenario::named(name) {
         Some(scenario) => scenario.plan().map_err(wrong),

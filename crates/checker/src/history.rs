@@ -1,6 +1,6 @@
 //! A recorded history: what clients asked, what was answered, and what the replicas held.
 //!
-//! As a file it is JSON Lines (docs/formats.md, "History"): a header, then one [`Event`] a line in the order of time.
+//! As a file it is JSON Lines (docs/internals/formats.md, "History"): a header, then one [`Event`] a line in the order of time.
 //! In memory it is a [`History`], which both the simulator and [`read`] fill by [`History::push`].
 //!
 //! Invariants:

@@ -11,7 +11,7 @@
 //! - there is no cursor before the first `Synced` of a listing;
 //! - each stage stops when the next one is full. So a slow watcher only makes the watch stop asking.
 //!
-//! docs/adr/0025-a-watch-follows-state.md has the reasons.
+//! docs/internals/adr/0025-a-watch-follows-state.md has the reasons.
 
 pub(crate) mod context;
 mod cursor;

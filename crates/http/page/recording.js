@@ -1,4 +1,4 @@
-// Reads a recording: docs/formats.md, "Events of a simulation". One that is cut short or damaged plays up to there.
+// Reads a recording: docs/internals/formats.md, "Events of a simulation". One that is cut short or damaged plays up to there.
 
 import { count } from "./format.js";
 import { decodeTable } from "./placement.js";

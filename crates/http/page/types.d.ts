@@ -1,4 +1,4 @@
-// The data of the page. openapi.json describes the answers of the server, docs/formats.md the recordings.
+// The data of the page. openapi.json describes the answers of the server, docs/internals/formats.md the recordings.
 
 type Tone = "good" | "warn" | "bad" | "accent" | "muted";
 type Child = Node | string | false | null | undefined;

@@ -1,4 +1,4 @@
-//! The events of a run as JSON Lines: docs/formats.md, "Events of a simulation".
+//! The events of a run as JSON Lines: docs/internals/formats.md, "Events of a simulation".
 
 use std::io::{self, Write};
 

@@ -1,7 +1,7 @@
 //! The built-in scenarios: named plans that each show one thing, with the expected results.
 //!
 //! The files are in `scenarios/` (common use cases and a tour) and in the project's `tests/regressions/` (bugs of
-//! Quorate and of other stores). `kvctl sim list` prints them; docs/simulation.md says how to add one.
+//! Quorate and of other stores). `kvctl sim list` prints them; docs/internals/simulation.md says how to add one.
 
 use crate::plan::{Plan, PlanInvalid};
 

@@ -55,7 +55,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! [`Store::new`] and [`disk::open`] keep everything in memory. The bytes of every file are in `docs/formats.md`.
+//! [`Store::new`] and [`disk::open`] keep everything in memory. The bytes of every file are in `docs/internals/formats.md`.
 //!
 //! # Guaranteed
 //! - Applying is commutative, associative, idempotent; a digest equals the one computed again from the records.

@@ -1,6 +1,6 @@
 //! Log entries: mutations, votes, clock ceilings, seals, purges, drops and truncations, as payloads of [`quorate_wal`] records.
 //!
-//! The byte layout is in docs/formats.md, "Log records", and frozen by golden files. Missing or trailing bytes are an
+//! The byte layout is in docs/internals/formats.md, "Log records", and frozen by golden files. Missing or trailing bytes are an
 //! error. The log checks integrity (a CRC per frame); this module checks the contents.
 
 use bytes::BufMut;

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! The type is part of the value, so the store, repair and backups treat a collection like any other bytes. A value that does
-//! not begin with [`MARK`] is a string. docs/formats.md has the details.
+//! not begin with [`MARK`] is a string. docs/internals/formats.md has the details.
 //!
 //! A [`Collection`] is a view of the encoded bytes, and reading it allocates nothing. To change one, split it where it
 //! changes and give the parts to a [`Builder`], which copies each part in one piece.

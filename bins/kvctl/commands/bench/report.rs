@@ -243,7 +243,7 @@ pub fn not_recorded(args: &Bench, error: &io::Error) -> Answer {
 /// A node event could not be recorded, so the history would be incomplete.
 pub fn not_an_event(why: &str) -> Answer {
     let note = format!(
-        "error: standard input: {why}\n  state: the run ended there; the history holds what was asked and answered up to then\n  try:   lines `NODE EVENT`; docs/formats.md lists what happens to nodes (crash, start, pause, resume...)\n"
+        "error: standard input: {why}\n  state: the run ended there; the history holds what was asked and answered up to then\n  try:   lines `NODE EVENT`; docs/internals/formats.md lists what happens to nodes (crash, start, pause, resume...)\n"
     );
     let fields = json!({ "verb": "bench", "result": "not_an_event", "error": why });
     Answer::failure(Exit::Usage, fields, note)

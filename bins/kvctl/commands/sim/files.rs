@@ -51,8 +51,9 @@ fn create_error(flag: &str, path: &Path, error: &io::Error) -> Refusal {
 /// The text of the plan in a file.
 pub fn plan_text(name: &str) -> Result<String, Refusal> {
     let unread = |why: &dyn std::fmt::Display| {
-        Refusal::new(format!("{name} is no scenario, and can't be read as a file: {why}"))
-            .try_this("`kvctl sim list` shows the scenarios; docs/simulation.md describes plan files")
+        Refusal::new(format!("{name} is no scenario, and can't be read as a file: {why}")).try_this(
+            "`kvctl sim list` shows the scenarios; docs/internals/simulation.md describes plan files",
+        )
     };
     let bytes = PLAN_LIMIT.read_file(name).map_err(|error| unread(&error))?;
     toml_text(&bytes).map(Cow::into_owned).map_err(|error| unread(&error))

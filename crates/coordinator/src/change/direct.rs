@@ -5,7 +5,7 @@
 //! later rounds, retries and moves see no difference.
 //!
 //! A change builds on the records of its key that still wait for the log. It follows them in the log, so it is answered only
-//! when they are durable too. Source: docs/adr/0023-changes-take-fewer-steps.md.
+//! when they are durable too. Source: docs/internals/adr/0023-changes-take-fewer-steps.md.
 
 use bytes::Bytes;
 use quorate_membership::ReplicaSets;

@@ -1,4 +1,4 @@
-//! What a cursor contains, and its text. docs/formats.md describes the bytes.
+//! What a cursor contains, and its text. docs/internals/formats.md describes the bytes.
 
 use std::collections::BTreeMap;
 

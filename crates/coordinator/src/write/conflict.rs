@@ -15,7 +15,7 @@
 //! | else | a round decides ([`crate::change`]) |
 //!
 //! A retry never gets a new version, because its first attempt may have been read and overwritten. Source:
-//! docs/adr/0018-a-later-write-wins.md.
+//! docs/internals/adr/0018-a-later-write-wins.md.
 
 use std::time::Duration;
 

@@ -11,7 +11,7 @@
 //! | else | logged, and acknowledged when it is durable |
 //!
 //! Only applied records count: one that waits for a sync is not acknowledged yet, so it is concurrent. A refusal logs
-//! nothing. Hints and repairs are not judged here. Source: docs/adr/0018-a-later-write-wins.md.
+//! nothing. Hints and repairs are not judged here. Source: docs/internals/adr/0018-a-later-write-wins.md.
 
 use quorate_store::Store;
 use quorate_types::{KeyedRecord, Refusal, Version, mutant};

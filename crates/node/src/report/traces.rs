@@ -1,7 +1,7 @@
 //! Traced requests: passes the trace to the replicas, and records a span for what this replica did.
 //!
 //! Kept outside the request path: a request that is not traced costs a lookup in an empty map when it is sent and
-//! when it ends, and no message is larger for it (docs/adr/0008).
+//! when it ends, and no message is larger for it (docs/internals/adr/0008).
 //!
 //! Invariants:
 //! - a trace ends with the answer of its request: later work for the key (background repair, handoff) is not traced;

@@ -10,7 +10,7 @@
 //! - no task, channel or allocation for each request.
 //!
 //! One sync for everything that is ready makes durability cheap when clients pipeline, and passing work to another thread
-//! costs more than a sync on a fast disk (docs/adr/0005).
+//! costs more than a sync on a fast disk (docs/internals/adr/0005).
 
 use std::collections::VecDeque;
 use std::pin::Pin;

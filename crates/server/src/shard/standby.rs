@@ -1,6 +1,6 @@
 //! Keeps a shard running while a commit in its own thread hangs.
 //!
-//! On a fast disk, a commit in the shard's thread saves two switches between threads (docs/adr/0005). But a call to the disk
+//! On a fast disk, a commit in the shard's thread saves two switches between threads (docs/internals/adr/0005). But a call to the disk
 //! can't be interrupted, and nothing tells in advance that it will hang. So each shard has two threads. The active one
 //! suspends the event loop, leaves the runtime, and commits. The standby looks at it every [`CHECK_EVERY`]. If it finds the
 //! same commit twice, it resumes the event loop and is the active thread from then on. The other becomes the standby when

@@ -1,7 +1,7 @@
 //! A run: an immutable file with what a range of checkpoints has changed, by keyspace, partition, token and key.
 //!
 //! Each bucket is a *section*: blocks of entries with their values, and an index of the same entries without them. The bytes are
-//! in docs/formats.md.
+//! in docs/internals/formats.md.
 //!
 //! Invariants:
 //! - the keys and versions of a section are there twice, apart from each other, and so is the directory of sections;

@@ -15,7 +15,7 @@
 //! - the local replica accepts only after another one has, because its record may be outdated;
 //! - a ballot has at most one proposal.
 //!
-//! Source: docs/adr/0023-changes-take-fewer-steps.md.
+//! Source: docs/internals/adr/0023-changes-take-fewer-steps.md.
 
 use std::time::Duration;
 

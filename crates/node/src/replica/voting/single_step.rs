@@ -1,7 +1,7 @@
 //! Votes that promise and accept in one step: combined proposals of peers, and direct changes of the only copy.
 //!
 //! A promise is answered once all earlier records of the log are applied. These votes don't wait for that, so they look at the
-//! store and at the records that wait for the log. Source: docs/adr/0023-changes-take-fewer-steps.md.
+//! store and at the records that wait for the log. Source: docs/internals/adr/0023-changes-take-fewer-steps.md.
 
 use quorate_coordinator::{Head, ReadHandle};
 use quorate_types::{BucketId, KeyVote, KeyedRecord, Record, Refusal, Token, Version, mutant};
