@@ -7,7 +7,7 @@ use std::time::Duration;
 pub enum Split {
     /// None.
     None,
-    /// Those that only set, expire and delete keys unconditionally, and those of only `EXISTS`.
+    /// Those that only set, expire and delete keys unconditionally, and those that only read.
     #[default]
     Writes,
     /// All of them, and `RENAME`.

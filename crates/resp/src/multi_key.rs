@@ -140,6 +140,18 @@ impl MultiKey {
         if let Source::Command(each, _) = self.source { Some(each) } else { None }
     }
 
+    fn only_reads(&self) -> bool {
+        match &self.source {
+            Source::Command(each, _) => matches!(each, ForEach::Get | ForEach::Exists),
+            Source::Transaction(split) => split.only_reads(),
+        }
+    }
+
+    /// Whether it goes on after its reply has become too large, so that all writes of a transaction are made.
+    fn must_finish(&self) -> bool {
+        self.each().is_none() && !self.only_reads()
+    }
+
     /// The messages of a transaction, if all of its programs were committed.
     pub(crate) fn publications(&self) -> &[Publication] {
         match &self.source {
@@ -200,8 +212,7 @@ impl MultiKey {
             }
             return 0;
         }
-        // The remaining writes of a transaction are still made.
-        if self.each().is_some() {
+        if !self.must_finish() {
             self.started = self.keys();
         }
         self.results.too_large = true;
@@ -248,7 +259,7 @@ impl MultiKey {
     }
 
     pub(crate) fn reply(&self, output_bytes_max: usize, w: &mut Writer<'_>) {
-        if self.results.too_large && self.each().is_some() {
+        if self.results.too_large && !self.must_finish() {
             return w.error(&format!(
                 "UNSUPPORTED the reply exceeds {output_bytes_max} bytes (resp.output_bytes_max) and is not sent: request fewer keys"
             ));
@@ -286,8 +297,7 @@ impl MultiKey {
         let first = first_failure.as_ref().filter(|_| self.wait().is_none())?;
         let keys = self.keys();
         let nothing_written = *failures == keys && !sent;
-        let writes = !matches!(self.each(), Some(ForEach::Get | ForEach::Exists));
-        if !writes || nothing_written || keys == 1 {
+        if self.only_reads() || nothing_written || keys == 1 {
             return Some(first.clone());
         }
         let named: Vec<String> = failed.iter().map(|key| format!("'{}'", key_to_text(key))).collect();

@@ -1,7 +1,7 @@
 //! A transaction that runs as one program for each key, and puts their replies back into the order of its commands.
 
 use quorate_commands::Reply;
-use quorate_wire::{Executed, Publication, RequestBody};
+use quorate_wire::{Executed, Publication, RequestBody, Writes};
 
 use crate::encode::Writer;
 use crate::transaction::Position;
@@ -14,12 +14,22 @@ pub(crate) struct SplitTransaction {
     /// The replies of each program.
     replies: Vec<Vec<Reply>>,
     publications: Vec<Publication>,
+    only_reads: bool,
 }
 
 impl SplitTransaction {
     pub(crate) fn new(requests: Vec<RequestBody>, commands: Vec<Vec<Position>>) -> SplitTransaction {
         let replies = vec![Vec::new(); requests.len()];
-        SplitTransaction { requests: requests.into_iter(), commands, replies, publications: Vec::new() }
+        let only_reads = requests.iter().all(|request| {
+            matches!(request, RequestBody::Program { program, .. } if program.writes == Writes::Never)
+        });
+        let requests = requests.into_iter();
+        SplitTransaction { requests, commands, replies, publications: Vec::new(), only_reads }
+    }
+
+    /// Whether none of its programs can write.
+    pub(crate) fn only_reads(&self) -> bool {
+        self.only_reads
     }
 
     pub(crate) fn keys(&self) -> usize {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_commands::{Args, OwnedArgs, Reply, Spec, Statement};
+use quorate_commands::{Access, Args, OwnedArgs, Reply, Spec, Statement};
 use quorate_types::KeyspaceId;
 use quorate_wire::Program;
 
@@ -45,8 +45,8 @@ pub(crate) struct Block {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Content {
     UnconditionalWrites,
-    /// Only `EXISTS`. Keyv's `hasMany` sends this, and takes a refusal to mean that no key exists.
-    ExistenceChecks,
+    /// Libraries send these to save round trips, as redis-py does with every pipeline by default.
+    Reads,
     Other,
 }
 
@@ -119,7 +119,7 @@ impl Transaction {
         use Statement::{CountExisting, Delete, Expire, GetEach, Put, PutEach, Unlink};
         let content = match statement {
             Put(..) | PutEach(_) | Expire(_) | Delete | Unlink => Content::UnconditionalWrites,
-            _ if command.name == "exists" => Content::ExistenceChecks,
+            _ if command.access == Access::Read => Content::Reads,
             _ => Content::Other,
         };
         if self.content.replace(content).is_some_and(|earlier| earlier != content) {

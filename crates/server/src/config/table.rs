@@ -88,7 +88,7 @@ word_setting! {
     pub enum SplitPolicy {
         /// None.
         None = "none",
-        /// Those that only set, expire and delete keys unconditionally, and those of only `EXISTS`.
+        /// Those that only set, expire and delete keys unconditionally, and those that only read.
         Writes = "writes",
         /// All of them, and `RENAME`.
         All = "all",
@@ -311,7 +311,7 @@ section! {
         /// Whether cluster clients get the addresses of all nodes (CLUSTER SLOTS), to distribute their requests.
         cluster: bool = false;
         /// Which MULTI blocks on several keys run key by key, which is not atomic. The others are refused. "writes" allows
-        /// blocks that only set, expire and delete unconditionally, or have only EXISTS; "all" allows any block, and RENAME.
+        /// blocks that only set, expire and delete unconditionally, or only read; "all" allows any block, and RENAME.
         split: SplitPolicy = SplitPolicy::Writes;
         /// Maximum number of connections from Redis clients.
         connections_max: usize = 10_000, 1 => 1_000_000;

@@ -51,11 +51,22 @@ fn nothing_of_a_transaction_runs_if_a_command_is_refused() {
 }
 
 #[test]
-fn a_transaction_of_only_exists_is_split_by_default() {
+fn a_transaction_that_only_reads_is_split_by_default() {
     let mut client = TestClient::new();
     assert_eq!(client.call("SET b v"), "+OK\r\n");
     assert!(client.call("MULTI\r\nEXISTS a\r\nEXISTS b\r\nEXEC").ends_with("*2\r\n:0\r\n:1\r\n"));
     assert!(client.call("MULTI\r\nEXISTS a\r\nEXISTS b\r\nDEL b\r\nEXEC").contains("-EXECABORT "));
+    assert_eq!(
+        exec(&mut client, "GET a; GET b; TTL b; HGETALL c; MGET b a"),
+        "*5 $-1 $1 v :-1 *0 *2 $1 v $-1"
+    );
+    assert!(exec(&mut client, "GET a; GETDEL b").starts_with("-EXECABORT "));
+    client.call("MULTI\r\nGET a\r\nGET b");
+    client.sends("EXEC\r\n".into());
+    let unavailable = quorate_types::WriteOutcome::Unavailable { required: 2, alive: 1 };
+    client.answer_with(quorate_wire::ResponseBody::Write(unavailable));
+    client.answer_all();
+    assert!(client.output().starts_with("-NOREPLICAS "), "no key was written, so the error is not PARTIAL");
 }
 
 #[test]

@@ -131,6 +131,9 @@ fn a_reply_that_would_be_too_large_is_an_error_and_its_values_are_not_kept() {
     );
     assert_eq!(client.counts.replies_too_large, 1);
     assert_eq!(client.call(&format!("EXISTS{}", " k".repeat(500))), ":500\r\n", "of these no value is kept");
+    large(&mut client, "l", 50_000);
+    let replies = client.call("MULTI\r\nGET k\r\nGET l\r\nGET l\r\nEXEC");
+    assert!(replies.ends_with("and is not sent: request fewer keys\r\n"), "{replies}");
 }
 
 #[test]
