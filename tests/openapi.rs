@@ -1,5 +1,6 @@
 //! Checks the OpenAPI document (crates/http/openapi.json) with external tools: `openapi-spec-validator` validates it, and
-//! `schemathesis` sends valid and invalid requests to both HTTP listeners of a running node.
+//! `schemathesis` sends valid and invalid requests to both HTTP listeners of a running node. Clients for Python and TypeScript
+//! are generated from it, and used by the programs in tests/openapi.
 //!
 //! With `QUORATE_TESTS=all`, the tools are installed from the package registry into the build folder, once. Where that fails, the tests are shown as
 //! ignored, with the reason. `OPENAPI_EXAMPLES=100` waits longer for them and generates that many requests per operation from
@@ -22,7 +23,10 @@ use libtest_mimic::{Arguments, Failed, Trial};
 use quorate_test_support::NOT_ASKED_FOR;
 use quorate_test_support::one_node::{OneNode, shipped};
 
-const TOOLS: [&str; 2] = ["schemathesis==4.32.5", "openapi-spec-validator==0.9.0"];
+const TOOLS: [&str; 3] =
+    ["schemathesis==4.32.5", "openapi-spec-validator==0.9.0", "openapi-python-client==0.29.1"];
+const NODE_TOOLS: [&str; 4] =
+    ["openapi-typescript@7.13.0", "openapi-fetch@0.17.0", "typescript@5.9.3", "@types/node@20.19.43"];
 /// The timeout of an installation, except in the long run.
 const INSTALL_TIMEOUT: Duration = Duration::from_mins(1);
 /// Several seeds, as the findings depend on the seed.
@@ -36,10 +40,13 @@ const RUN_TIMEOUT: Duration = Duration::from_hours(1);
 const DESCRIPTION: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/crates/http/openapi.json");
 const SETTINGS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/openapi.toml");
 const HOOKS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/openapi_hooks.py");
-const NAMES: [&str; 3] = [
+const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/openapi");
+const NAMES: [&str; 5] = [
     "the_description_is_valid_openapi",
     "a_node_answers_clients_as_described",
     "a_node_answers_operators_as_described",
+    "a_generated_python_client_works",
+    "a_generated_typescript_client_works",
 ];
 
 fn main() -> ExitCode {
@@ -50,13 +57,11 @@ fn main() -> ExitCode {
     let missing = tools.as_ref().err().cloned();
     let name = |name: &str| missing.as_ref().map_or(name.to_owned(), |why| format!("{name} ({why})"));
     let tools = tools.unwrap_or_default();
-    let (one, two, three) = (tools.clone(), tools.clone(), tools);
-    let trials = [
-        Trial::test(name(NAMES[0]), move || validate(&one)),
-        Trial::test(name(NAMES[1]), move || clients(&two)),
-        Trial::test(name(NAMES[2]), move || operators(&three)),
-    ];
-    let trials = trials.into_iter().map(|trial| trial.with_ignored_flag(missing.is_some()));
+    let tests = [validate, clients, operators, python_client, typescript_client];
+    let trials = NAMES.into_iter().zip(tests).map(|(test_name, test)| {
+        let tools = tools.clone();
+        Trial::test(name(test_name), move || test(&tools)).with_ignored_flag(missing.is_some())
+    });
     let own = Trial::test("an_operation_that_refuses_most_valid_requests_fails_its_run", low_shares_fail);
     libtest_mimic::run(&arguments, trials.chain([own]).collect()).exit_code()
 }
@@ -67,7 +72,7 @@ fn installed() -> Result<PathBuf, String> {
         return Err(NOT_ASKED_FOR.to_owned());
     }
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("openapi-tools");
-    let mark = folder.join(TOOLS.join("_"));
+    let mark = folder.join([&TOOLS[..], &NODE_TOOLS].concat().join("_").replace('/', "_"));
     if mark.exists() {
         return Ok(folder);
     }
@@ -79,6 +84,9 @@ fn installed() -> Result<PathBuf, String> {
     // A build from source would need compilers and minutes.
     pip.args(["install", "--quiet", "--disable-pip-version-check", "--only-binary", ":all:"]).args(TOOLS);
     finished(&mut pip, timeout).map_err(|why| format!("not installed: {}", last_line(&why)))?;
+    let mut npm = Command::new("npm");
+    npm.args(["install", "--ignore-scripts", "--no-audit", "--prefix"]).arg(&folder).args(NODE_TOOLS);
+    finished(&mut npm, timeout).map_err(|why| format!("not installed by npm: {}", last_line(&why)))?;
     std::fs::write(mark, "").map_err(|failure| failure.to_string())?;
     Ok(folder)
 }
@@ -120,6 +128,29 @@ fn validate(tools: &Path) -> Result<(), Failed> {
     Ok(finished(validator.arg(DESCRIPTION), RUN_TIMEOUT)?)
 }
 
+/// Runs the `commands` of a shell beside the tools, with the URL of a node, the document and the programs in variables.
+fn generate_and_run(tools: &Path, host: u8, commands: &str) -> Result<(), Failed> {
+    let (node, folder) = (OneNode::start(247, host, shipped), tempfile::tempdir_in(tools)?);
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", &format!("PATH=$TOOLS/bin:$TOOLS/node_modules/.bin:$PATH; {commands}")]);
+    shell.env("TOOLS", tools).envs([("DOCUMENT", DESCRIPTION), ("PROGRAMS", PROGRAMS), ("no_proxy", "*")]);
+    Ok(finished(shell.env("URL", format!("http://{}:7380", node.host)).current_dir(&folder), RUN_TIMEOUT)?)
+}
+
+fn python_client(tools: &Path) -> Result<(), Failed> {
+    let commands = r#"openapi-python-client generate --path "$DOCUMENT" --meta none --output-path quorate
+        PYTHONPATH=. python "$PROGRAMS/client.py" "$URL""#;
+    generate_and_run(tools, 3, commands)
+}
+
+fn typescript_client(tools: &Path) -> Result<(), Failed> {
+    let commands = r#"openapi-typescript "$DOCUMENT" -o quorate.d.ts
+        cp "$PROGRAMS/client.mts" .
+        tsc --strict --skipLibCheck --module nodenext --target es2022 --lib es2022 client.mts
+        node client.mjs "$URL""#;
+    generate_and_run(tools, 4, commands)
+}
+
 /// The operations and the size of a run.
 struct Run<'a> {
     url: String,
@@ -139,18 +170,19 @@ fn clients(tools: &Path) -> Result<(), Failed> {
         url: format!("http://{}:7380", node.host),
         examples: long.as_deref().unwrap_or("6"),
         phases: ALL_PHASES,
-        selection: &["--exclude-path-regex", "^/api/v1/(admin/|events$|watch$|scan$|recording$)"],
+        selection: &["--exclude-path-regex", "^/api/v1/(admin/|events$|watch$|scan|recording$)"],
         covers: |_, path| {
             !path.contains("/admin/")
-                && !["/api/v1/events", "/api/v1/watch", "/api/v1/scan", "/api/v1/recording"].contains(&path)
+                && !path.starts_with("/api/v1/scan")
+                && !["/api/v1/events", "/api/v1/watch", "/api/v1/recording"].contains(&path)
         },
     };
     fuzz(tools, &run)?;
     let scan = Run {
         examples: long.as_deref().unwrap_or("3"),
         phases: "fuzzing",
-        selection: &["--include-path", "/api/v1/scan"],
-        covers: |_, path| path == "/api/v1/scan",
+        selection: &["--include-path-regex", "^/api/v1/scan"],
+        covers: |_, path| path.starts_with("/api/v1/scan"),
         ..run
     };
     fuzz(tools, &scan)

@@ -58,8 +58,14 @@ def before_call(ctx, case, kwargs):
         case.query.pop("wait", None)
     if "ttl" in case.query:
         case.query.pop("expires-at-ms", None)
-    if case.path.startswith("/api/v1/store") or case.path == "/api/v1/explain":
+    if "ttl" in case.query or "expires-at-ms" in case.query:
+        case.query.pop("keep-ttl", None)
+    elif (case.method, case.path) == ("PUT", "/api/v1/expiry"):
+        case.query["ttl"] = "1h"
+    if case.path.startswith(("/api/v1/store", "/api/v1/explain", "/api/v1/increment", "/api/v1/expiry")):
         key_once(case)
+    if case.path == "/api/v1/increment" and "key" in case.query:
+        case.query["key"] += "-count"  # Other keys have values that are no integers.
     if case.path == "/api/v1/admin/keyspace" and case.query.get("do") != "drop":
         kept = {name: case.query[name] for name in ("dry-run", "id", "sloppy", "read-repair") if name in case.query}
         case.query = {**kept, "do": "alter", "name": "default", "n": 1}

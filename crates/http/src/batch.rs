@@ -1,4 +1,5 @@
-//! `POST /api/v1/batch`: gets, puts and deletes, one JSON line each. The answer has one JSON line with a status for each.
+//! `POST /api/v1/batch`: gets, puts and deletes, as JSON lines or as a JSON array. The answer has the same form, with a
+//! status for each operation.
 //!
 //! Invariants:
 //! - there is one answer for each operation, in the same order, whether others fail or not; a batch is not a transaction;
@@ -6,7 +7,6 @@
 //! - the size of the answer is bounded: after [`ANSWER_BYTES_MAX`] no operation is started, and each gets an error. The first
 //!   invalid line after that ends the answer, as short invalid lines would get long errors.
 
-use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -19,22 +19,21 @@ use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 use serde_json::{Value, json};
 
 use crate::condition::refuse_conditions;
-use crate::frontend::{PendingRequest, RequestOptions, Shared};
-use crate::json_request::{self, JsonRequest, Op};
+use crate::frontend::{Frontend, PendingRequest, RequestOptions, Shared};
+use crate::json_request::{self, JsonRequest, Op, Parsed};
 use crate::names::Names;
 use crate::outcome::{self, Read};
 use crate::params::{self, Params};
 use crate::problem::Problem;
-use crate::reply::{ReadBody, Text};
-use crate::scan::{ndjson, push_line};
+use crate::reply::{self, ReadBody, Text};
+use crate::scan::{array_of, ndjson, push_line};
 use crate::{body, siblings};
 
 /// Operations of one batch that run concurrently.
 const CONCURRENT_MAX: usize = 64;
 /// Bytes of an answer after which no operation is started.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
-const EXPECTED: &str =
-    r#"a line {"op":"get"|"put"|"delete","key":"...", and for a put "value":"...","ttl_ms":N}"#;
+const EXPECTED: &str = r#"lines, or an array, of {"op":"get"|"put"|"delete","key":"...", and for a put "value":"...","ttl_ms":N}"#;
 
 /// Parameters that apply to all operations of a batch.
 struct BatchOptions {
@@ -69,43 +68,47 @@ pub(crate) async fn batch(State(frontend): Shared, request: Request) -> Result<R
     let body = body::read(&frontend, body).await?;
     let lines =
         json_request::lines(&body.bytes).map_err(|why| json_request::bad(EXPECTED, &why.to_string()))?;
-    if decode_text(&lines).is_ok_and(|text| text.trim_start().starts_with('[')) {
-        return Err(json_request::bad(EXPECTED, "an array is not supported: send one object a line"));
-    }
-    let (mut answers, mut running) = (Vec::new(), VecDeque::new());
-    'lines: for (number, line) in (1..).zip(lines.split(|byte| *byte == b'\n')) {
-        let (text, not_text) = match decode_text(line) {
-            Ok(text) => (text, None),
-            Err(why) => {
-                (Cow::default(), Some(Err(json_request::bad(EXPECTED, &why.at_line(number).to_string()))))
-            }
-        };
-        for parsed in not_text.into_iter().chain(JsonRequest::of_line(&text, number, EXPECTED)) {
-            let request = parsed.and_then(|operation| to_request(operation, &options));
-            if request.is_err() && check_size(&answers).is_err() {
-                running.push_back((
-                    number,
-                    Err(too_large("this line is invalid, and nothing after it was started")),
-                ));
-                break 'lines;
-            }
-            let key = request.as_ref().ok().map(|(_, key, _)| key.clone());
-            let same = |one: &Line<'_>| one.1.as_ref().is_ok_and(|one| Some(&one.key) == key.as_ref());
-            while running.len() >= CONCURRENT_MAX || running.iter().any(same) {
-                finish_oldest(&mut running, &mut answers, &options.names).await;
-            }
-            let started = request.and_then(|(op, key, body)| {
-                check_size(&answers)?;
-                let send = RequestOptions::without_receipt(options.deadline_ms);
-                Ok(Operation { op, key, attempt: body.clone(), pending: frontend.submit(body, send)? })
-            });
-            running.push_back((number, started));
+    match decode_text(&lines) {
+        Ok(text) if text.trim_start().starts_with('[') => {
+            let mut answers =
+                array_of(run(&frontend, &options, JsonRequest::of_array(&text, EXPECTED)?).await);
+            answers.push(b'\n');
+            Ok(reply::with_type(StatusCode::OK, answers.into(), "application/json"))
         }
+        _ => Ok(ndjson(run(&frontend, &options, JsonRequest::of_lines(&lines, EXPECTED)).await)),
+    }
+}
+
+/// Runs `operations`, and returns a line with the answer to each.
+async fn run(
+    frontend: &Frontend,
+    options: &BatchOptions,
+    operations: impl Iterator<Item = Parsed>,
+) -> Vec<u8> {
+    let (mut answers, mut running) = (Vec::new(), VecDeque::new());
+    for (number, parsed) in operations {
+        let request = parsed.and_then(|operation| to_request(operation, options));
+        if request.is_err() && check_size(&answers).is_err() {
+            let last = too_large("this line is invalid, and nothing after it was started");
+            running.push_back((number, Err(last)));
+            break;
+        }
+        let key = request.as_ref().ok().map(|(_, key, _)| key.clone());
+        let same = |one: &Line<'_>| one.1.as_ref().is_ok_and(|one| Some(&one.key) == key.as_ref());
+        while running.len() >= CONCURRENT_MAX || running.iter().any(same) {
+            finish_oldest(&mut running, &mut answers, &options.names).await;
+        }
+        let started = request.and_then(|(op, key, body)| {
+            check_size(&answers)?;
+            let send = RequestOptions::without_receipt(options.deadline_ms);
+            Ok(Operation { op, key, attempt: body.clone(), pending: frontend.submit(body, send)? })
+        });
+        running.push_back((number, started));
     }
     while !running.is_empty() {
         finish_oldest(&mut running, &mut answers, &options.names).await;
     }
-    Ok(ndjson(answers))
+    answers
 }
 
 fn check_size(answers: &[u8]) -> Result<(), Problem> {

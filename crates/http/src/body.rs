@@ -2,6 +2,7 @@
 //! Counts the bodies of answers until they are sent.
 
 use axum::body::{Body, HttpBody as _};
+use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
@@ -54,6 +55,17 @@ pub(crate) async fn read(frontend: &Frontend, body: Body) -> Result<BufferedBody
                 .header(header::CONNECTION, header::HeaderValue::from_static("close")))
         }
     }
+}
+
+/// Refuses a body where all arguments are in the query, since its sender expects it to have an effect.
+pub(crate) fn refuse(request: Request) -> Result<(), Problem> {
+    if request.into_body().is_end_stream() {
+        return Ok(());
+    }
+    Err(Problem::bad(
+        "unexpected-body",
+        "this request takes no body, only query parameters; nothing was done",
+    ))
 }
 
 fn too_long(frontend: &Frontend) -> Problem {

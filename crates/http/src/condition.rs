@@ -46,7 +46,8 @@ pub(crate) fn is_not_modified(headers: &HeaderMap, version: Option<Version>) -> 
     Ok(tags(headers, IF_NONE_MATCH).iter().any(matches))
 }
 
-/// The conditions of a write, of which one must hold; none for a plain write.
+/// The conditions of a write, of which one must hold; none for a plain write. One that keeps the expiry is never plain, so that
+/// it can be repeated as a conditional write can.
 pub(crate) fn of_write(parts: &request::Parts, params: &Params) -> Result<Vec<Condition>, Problem> {
     let creates = match tags(&parts.headers, IF_NONE_MATCH)[..] {
         [] => params.flag("create")?,
@@ -56,7 +57,8 @@ pub(crate) fn of_write(parts: &request::Parts, params: &Params) -> Result<Vec<Co
     let bad = |why: &str| Err(Problem::bad("bad-condition", format!("If-Match {why}; nothing was written")));
     match tags(&parts.headers, IF_MATCH) {
         _ if !parts.headers.contains_key(IF_MATCH) => {
-            Ok(Vec::from_iter(creates.then_some(Condition::Absent)))
+            let always = params.flag("keep-ttl")?.then_some(Condition::Always);
+            Ok(Vec::from_iter(creates.then_some(Condition::Absent).or(always)))
         }
         _ if creates => bad("contradicts If-None-Match and create: send only one"),
         tags if tags.len() > TAGS_MAX => bad(&format!("takes at most if_match_tags_max = {TAGS_MAX} tags")),
@@ -80,10 +82,10 @@ pub(crate) fn unmet(headers: &HeaderMap, present: Option<Version>) -> Problem {
     with_present(problem, present)
 }
 
-/// Refuses conditions on requests for several keys.
+/// Refuses conditions on requests that would ignore them.
 pub(crate) fn refuse_conditions(headers: &HeaderMap) -> Result<(), Problem> {
     let found = [IF_MATCH, IF_NONE_MATCH].into_iter().find(|name| headers.contains_key(name));
-    found.map_or(Ok(()), |name| Err(unsupported(&format!("{name} is for single keys: use /api/v1/store"))))
+    found.map_or(Ok(()), |name| Err(unsupported(&format!("{name} is only for /api/v1/store"))))
 }
 
 fn unsupported(why: &str) -> Problem {

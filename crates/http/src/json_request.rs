@@ -24,7 +24,10 @@ pub(crate) struct JsonRequest {
     pub(crate) ttl_ms: Option<u64>,
 }
 
-/// The operation of a line in a batch.
+/// An object in a batch or why it is invalid, with the number of the line in which it begins.
+pub(crate) type Parsed = (usize, Result<JsonRequest, Problem>);
+
+/// The operation of an object in a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) enum Op {
@@ -63,32 +66,45 @@ impl JsonRequest {
         }
     }
 
-    /// The objects in `line`, which is number `number` of a body. There are several if line ends were removed, as `curl -d`
-    /// does. Invalid JSON ends them.
-    pub(crate) fn of_line<'a>(
-        line: &'a str,
-        number: usize,
-        expected: &'a str,
-    ) -> impl Iterator<Item = Result<JsonRequest, Problem>> + 'a {
-        let mut values = serde_json::Deserializer::from_str(line).into_iter::<IgnoredAny>();
-        let mut rest = Some(0);
-        std::iter::from_fn(move || {
-            let begin = rest?;
-            let is_whole = values.next()?.is_ok();
-            rest = is_whole.then(|| values.byte_offset());
-            let value = &line[begin..rest.unwrap_or(line.len())];
-            Some(JsonRequest::parse(value, Position { line: number, column: begin + 1 }, expected))
+    /// The objects in the lines of a body. A line has several if line ends were removed, as `curl -d` does. Invalid JSON ends
+    /// its line.
+    pub(crate) fn of_lines<'a>(lines: &'a [u8], expected: &'a str) -> impl Iterator<Item = Parsed> + 'a {
+        (1..).zip(lines.split(|byte| *byte == b'\n')).flat_map(move |(number, line)| {
+            let (line, not_text) = match decode_text(line) {
+                Ok(line) => (line, None),
+                Err(why) => (Cow::default(), Some(Err(bad(expected, &why.at_line(number).to_string())))),
+            };
+            let mut rest = Some(0);
+            let objects = std::iter::from_fn(move || {
+                let begin = rest?;
+                rest = value_bytes(&line[begin..])?.ok().map(|bytes| begin + bytes);
+                let object = &line[begin..rest.unwrap_or(line.len())];
+                Some(JsonRequest::parse(object, Position { line: number, column: begin + 1 }, expected))
+            });
+            not_text.into_iter().chain(objects).map(move |parsed| (number, parsed))
         })
     }
 
+    /// The elements of the array in `text`. Its syntax is checked first, so that nothing of a truncated body is done.
+    pub(crate) fn of_array<'a>(
+        text: &'a str,
+        expected: &'a str,
+    ) -> Result<impl Iterator<Item = Parsed> + 'a, Problem> {
+        let mut position = Position { line: 1, column: 1 };
+        serde_json::from_str::<IgnoredAny>(text).map_err(|error| position.invalid(text, &error, expected))?;
+        let (mut rest, mut passed) = (text, 0);
+        Ok(std::iter::from_fn(move || {
+            // After an element or at the start, the next character is a comma or a bracket.
+            let element = rest.trim_start().strip_prefix(['[', ','])?.trim_start();
+            let (begin, bytes) = (text.len() - element.len(), value_bytes(element)?.ok()?);
+            position = position.after(&text[passed..begin]);
+            (rest, passed) = (&element[bytes..], begin);
+            Some((position.line, JsonRequest::parse(&element[..bytes], position, expected)))
+        }))
+    }
+
     fn parse(text: &str, begin: Position, expected: &str) -> Result<JsonRequest, Problem> {
-        serde_json::from_str(text).map_err(|error| {
-            let message = error.to_string();
-            let why = message.rsplit_once(" at line ").map_or(message.as_str(), |(why, _)| why);
-            let position = begin.plus(error.line(), error.column());
-            let hint = if error.is_syntax() { hint(text, &error) } else { String::new() };
-            bad(expected, &format!("{why} at line {} column {}{hint}", position.line, position.column))
-        })
+        serde_json::from_str(text).map_err(|error| begin.invalid(text, &error, expected))
     }
 
     /// The key in `key` or `key64`, if there is one.
@@ -101,6 +117,12 @@ pub(crate) fn bad(expected: &str, why: &str) -> Problem {
     Problem::bad("bad-json", format!("the body must be {expected}: {why}"))
 }
 
+/// The length of the JSON value with which `text` begins; `None` if it has only white space.
+fn value_bytes(text: &str) -> Option<serde_json::Result<usize>> {
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+    Some(values.next()?.map(|_| values.byte_offset()))
+}
+
 /// A position in a body, counted from 1.
 #[derive(Clone, Copy)]
 struct Position {
@@ -109,6 +131,20 @@ struct Position {
 }
 
 impl Position {
+    /// The problem for an `error` in `text`, which begins here.
+    fn invalid(self, text: &str, error: &serde_json::Error, expected: &str) -> Problem {
+        let message = error.to_string();
+        let why = message.rsplit_once(" at line ").map_or(message.as_str(), |(why, _)| why);
+        let position = self.plus(error.line(), error.column());
+        let hint = if error.is_syntax() { hint(text, error) } else { String::new() };
+        bad(expected, &format!("{why} at line {} column {}{hint}", position.line, position.column))
+    }
+
+    /// The position that follows `text`, which begins here.
+    fn after(self, text: &str) -> Position {
+        self.plus(text.split('\n').count(), text.rsplit('\n').next().unwrap_or_default().len() + 1)
+    }
+
     fn plus(self, line: usize, column: usize) -> Position {
         let same_line = if line <= 1 { self.column - 1 } else { 0 };
         Position { line: self.line + line.max(1) - 1, column: same_line + column }

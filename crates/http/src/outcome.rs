@@ -57,26 +57,32 @@ pub(crate) fn written(attempt: &RequestBody, body: ResponseBody) -> Result<Writt
             outcome: WriteOutcome::Written { version, expires_at_ms, .. },
             ..
         } => Ok(Written { version, expires_at_ms }),
-        ResponseBody::Write(WriteOutcome::Indeterminate { acked, required, version, expires_at_ms }) => {
-            let detail = format!(
-                "{acked} of {required} required replicas acknowledged in time; the write may be applied. Repeat it with this \
-                 version, or read the key before writing again"
-            );
-            let retry = version.map(|version| Retry::of(attempt, version, expires_at_ms).to_text());
-            let problem = Problem::unknown("write-unacknowledged", detail)
-                .with("acks", acked)
-                .with("needed", required)
-                .with("version", retry);
-            Err(match expires_at_ms {
-                Some(at) => problem.with("expires_at_ms", at),
-                None => problem,
-            })
-        }
-        other => Err(failure(&other)),
+        other => Err(unwritten(attempt, &other)),
     }
 }
 
-/// `problem`, unless `attempt` repeats a conditional write: a failure then says nothing about the first attempt.
+/// The error for the write `attempt`, which was not acknowledged.
+pub(crate) fn unwritten(attempt: &RequestBody, body: &ResponseBody) -> Problem {
+    let ResponseBody::Write(WriteOutcome::Indeterminate { acked, required, version, expires_at_ms }) = *body
+    else {
+        return failure(body);
+    };
+    let detail = format!(
+        "{acked} of {required} required replicas acknowledged in time; the write may be applied. Repeat it with this \
+         version, or read the key before writing again"
+    );
+    let retry = version.map(|version| Retry::of(attempt, version, expires_at_ms).to_text());
+    let problem = Problem::unknown("write-unacknowledged", detail)
+        .with("acks", acked)
+        .with("needed", required)
+        .with("version", retry);
+    match expires_at_ms {
+        Some(at) => problem.with("expires_at_ms", at),
+        None => problem,
+    }
+}
+
+/// `problem`, unless `attempt` repeats an atomic write: a failure then says nothing about the first attempt.
 pub(crate) fn keep_unknown(attempt: &RequestBody, problem: Problem) -> Problem {
     let RequestBody::Change { id: Some(id), .. } = attempt else { return problem };
     let detail = format!(

@@ -15,11 +15,28 @@ use crate::retry::Retry;
 
 // The parameters of each request.
 pub(crate) const READ: &[&str] = &["key", "key64", "level", "deadline", "keyspace", "wait"];
-pub(crate) const WRITE: &[&str] =
-    &["key", "key64", "level", "deadline", "keyspace", "ttl", "expires-at-ms", "version", "return", "create"];
+pub(crate) const WRITE: &[&str] = &[
+    "key",
+    "key64",
+    "level",
+    "deadline",
+    "keyspace",
+    "ttl",
+    "expires-at-ms",
+    "version",
+    "return",
+    "create",
+    "keep-ttl",
+];
 pub(crate) const DELETE: &[&str] = &["key", "key64", "level", "deadline", "keyspace", "version", "return"];
+pub(crate) const INCREMENT: &[&str] =
+    &["key", "key64", "by", "deadline", "keyspace", "ttl", "expires-at-ms", "version"];
+pub(crate) const SET_EXPIRY: &[&str] =
+    &["key", "key64", "level", "deadline", "keyspace", "ttl", "expires-at-ms", "version"];
+pub(crate) const REMOVE_EXPIRY: &[&str] = &["key", "key64", "level", "deadline", "keyspace", "version"];
 pub(crate) const SCAN: &[&str] = &["prefix", "limit", "cursor", "level", "deadline", "keyspace"];
-pub(crate) const WATCH: &[&str] = &["key", "key64", "prefix", "keyspace", "from", "cursor", "keys-only"];
+pub(crate) const WATCH: &[&str] =
+    &["key", "key64", "prefix", "keyspace", "from", "cursor", "keys-only", "expiry"];
 pub(crate) const BATCH: &[&str] = &["level", "deadline", "keyspace"];
 pub(crate) const TRUNCATE: &[&str] = &["keyspace", "force", "level", "deadline", "version"];
 pub(crate) const ADMIN: &[&str] = &[];
@@ -72,6 +89,11 @@ impl Params {
         key::one_of(self.bytes("key"), self.bytes("key64"))
     }
 
+    /// The same for a request that has no other place for its key.
+    pub(crate) fn required_key(&self) -> Result<Bytes, Problem> {
+        self.key()?.ok_or_else(|| Problem::bad("key-missing", "missing parameter: ?key= or ?key64="))
+    }
+
     /// The level.
     pub(crate) fn level(&self) -> Result<Option<Consistency>, Problem> {
         self.parsed("level")
@@ -112,12 +134,13 @@ impl Params {
 
     /// The expiry of a value.
     pub(crate) fn expiry(&self) -> Result<ExpiryRequest, Problem> {
-        let at = self.number("expires-at-ms")?;
-        match (self.duration_ms("ttl")?, at) {
-            (Some(_), Some(_)) => Err(bad("ttl", "send either ttl or expires-at-ms, not both")),
-            (Some(ms), None) => Ok(ExpiryRequest::TtlMs(ms)),
-            (None, Some(at)) => Ok(ExpiryRequest::AtMs(at)),
-            (None, None) => Ok(ExpiryRequest::Never),
+        match (self.duration_ms("ttl")?, self.number("expires-at-ms")?, self.flag("keep-ttl")?) {
+            (None, None, false) => Ok(ExpiryRequest::Never),
+            (Some(ms), None, false) => Ok(ExpiryRequest::TtlMs(ms)),
+            (None, Some(at), false) => Ok(ExpiryRequest::AtMs(at)),
+            (None, None, true) => Ok(ExpiryRequest::Keep),
+            (Some(_), Some(_), _) => Err(bad("ttl", "send either ttl or expires-at-ms, not both")),
+            _ => Err(bad("keep-ttl", "it contradicts ttl and expires-at-ms: send only one")),
         }
     }
 

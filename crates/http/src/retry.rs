@@ -7,8 +7,9 @@
 //!   with one version.
 //!
 //! Format: `VERSION~HASH`, the hash as 16 hexadecimal digits: xxh3 (64 bits, seed 1) over 1 byte operation (1 put, 2 delete,
-//! 3 truncate, 4 conditional put, 5 conditional delete), 4 keyspace, 4 length of the key, the key, 1 whether it expires,
-//! 8 when (wall milliseconds), the value; big-endian. A conditional write is made once, so its expiry is left out.
+//! 3 truncate, 4 conditional put, 5 conditional delete, 6 increment, 7 change of expiry), 4 keyspace, 4 length of the key, the
+//! key, 1 whether it expires, 8 when (wall milliseconds), the value or 8 the increment; big-endian. An atomic write is made
+//! once, so its expiry is left out.
 
 use quorate_types::{KeyspaceId, Version};
 use quorate_wire::{Command, ExpiryRequest, RequestBody};
@@ -67,22 +68,31 @@ impl Retry {
 
 /// The hash of a write. `expires_at_ms` overrides the expiry of the request, which may be relative.
 fn content_hash(attempt: &RequestBody, expires_at_ms: Option<u64>) -> u64 {
-    let (operation, expires_at_ms, value) = match attempt {
+    let absolute = |expiry: &ExpiryRequest| match *expiry {
+        ExpiryRequest::AtMs(at) => expires_at_ms.or(Some(at)),
+        _ => expires_at_ms,
+    };
+    let increment;
+    let (operation, expires_at_ms, value): (u8, _, &[u8]) = match attempt {
         RequestBody::Put { expiry, .. } | RequestBody::CausalWrite { value: Some(_), expiry, .. } => {
-            let requested = if let ExpiryRequest::AtMs(at) = *expiry { Some(at) } else { None };
-            (1, expires_at_ms.or(requested), attempt.value())
+            (1, absolute(expiry), attempt.value().map_or(&[], |value| value))
         }
-        RequestBody::Delete { .. } | RequestBody::CausalWrite { .. } => (2, None, None),
-        RequestBody::Truncate { .. } => (3, None, None),
-        RequestBody::Change { commands, .. } => match commands.first() {
-            Some(Command::Set { value, .. }) => (4, None, Some(value)),
-            _ => (5, None, None),
+        RequestBody::Delete { .. } | RequestBody::CausalWrite { .. } => (2, None, &[]),
+        RequestBody::Truncate { .. } => (3, None, &[]),
+        RequestBody::Change { commands, .. } => match commands.last() {
+            Some(Command::Set { value, .. }) => (4, None, value),
+            Some(Command::Increment(by)) => {
+                increment = by.to_be_bytes();
+                (6, None, &increment)
+            }
+            _ => (5, None, &[]),
         },
+        RequestBody::Expire { expiry, .. } => (7, absolute(expiry), &[]),
         // No route takes a version for any other request.
-        _ => (0, None, None),
+        _ => (0, None, &[]),
     };
     let keyspace = attempt.keyspace().unwrap_or(KeyspaceId(0));
-    let [key, value] = [attempt.key(), value].map(|bytes| bytes.map_or(&b""[..], |bytes| bytes));
+    let key = attempt.key().map_or(&b""[..], |key| key);
     let mut hasher = Xxh3::with_seed(SEED);
     hasher.update(&[operation]);
     hasher.update(&keyspace.0.to_be_bytes());

@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::{MethodRouter, get, post};
+use axum::routing::{MethodRouter, get, post, put};
 use bytes::Bytes;
 use serde_json::json;
 use tracing::{Instrument as _, Span, debug};
@@ -20,8 +20,8 @@ use crate::node::Counter;
 use crate::problem::{Problem, no_route};
 use crate::trace::{self, RequestTrace, TRACEPARENT};
 use crate::{
-    admin, batch, body, dashboard, events, fault, head, health, page, repair, reply, scan, snapshots, store,
-    topology, truncate, views, watch,
+    admin, batch, body, dashboard, events, expiry, fault, head, health, increment, page, repair, reply, scan,
+    snapshots, store, topology, truncate, views, watch,
 };
 
 /// The OpenAPI document; a test compares it with [`table`].
@@ -82,6 +82,9 @@ fn node_routes() -> Routes {
 
 fn client_routes() -> Routes {
     vec![
+        ("/api/v1/increment", Login, post(increment::increment)),
+        ("/api/v1/expiry", Login, put(expiry::set).delete(expiry::remove)),
+        ("/api/v1/scan.json", Login, get(scan::scan_json)),
         ("/api/v1/batch", Login, post(batch::batch)),
         ("/api/v1/truncate", Login, post(truncate::truncate)),
         ("/api/v1/repair", ObserveOrOperate, get(repair::repair).post(repair::start)),
@@ -157,8 +160,8 @@ impl Listener {
     async fn answer(&self, request: Request, next: Next) -> Result<Response, Problem> {
         let request = head::checked(&self.frontend, request)?;
         let path = request.uri().path();
-        let reads_keys =
-            request.method() == Method::GET && (path.starts_with("/api/v1/store") || path == "/api/v1/scan");
+        let reads_keys = request.method() == Method::GET
+            && (path.starts_with("/api/v1/store") || path.starts_with("/api/v1/scan"));
         match access::admit(self.needs(path), &request) {
             Ok(user) if reads_keys => {
                 body::count_until_sent(&self.frontend, USER.scope(user, next.run(request)).await).await

@@ -1,4 +1,5 @@
-//! `GET /api/v1/scan`: the live records of a keyspace as JSON lines, ordered by token and key.
+//! `GET /api/v1/scan`: the live records of a keyspace as JSON lines, ordered by token and key. `scan.json` returns the same
+//! as one document, which generated clients can parse.
 //!
 //! Invariants:
 //! - an answer ends after `limit` records, after the page that exceeds [`ANSWER_BYTES_MAX`], or after [`TIME_MAX`]. Its last line
@@ -17,6 +18,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use quorate_types::{Consistency, PARTITIONS, PartitionId, Record};
 use quorate_wire::{RequestBody, ResponseBody, ScanQuery, ScanTicket, ScannedPage, Scanner};
 use serde::Serialize;
+use serde_json::json;
 use tokio::time::Instant;
 
 use crate::frontend::{Frontend, RequestOptions, Shared};
@@ -77,15 +79,28 @@ impl<'a> Line<'a> {
 }
 
 pub(crate) async fn scan(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
+    let (mut lines, next) = records(&frontend, request).await?;
+    push_line(&mut lines, &json!({ "next": next }));
+    Ok(ndjson(lines))
+}
+
+pub(crate) async fn scan_json(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
+    let (lines, next) = records(&frontend, request).await?;
+    let head = format!(r#"{{"next":{},"records":"#, json!(next));
+    let document = [head.as_bytes(), &array_of(lines), b"}\n"].concat();
+    Ok(reply::with_type(StatusCode::OK, document.into(), "application/json"))
+}
+
+/// The lines of one answer, and the cursor to continue with.
+async fn records(frontend: &Frontend, request: Request) -> Result<(Vec<u8>, Option<String>), Problem> {
     let params = Params::parse(request.uri().query(), params::SCAN)?;
-    let mut scan = Scan::new(&frontend, &params)?;
+    let mut scan = Scan::new(frontend, &params)?;
     let began = Instant::now();
     loop {
         let next = scan.page().await?;
         let enough = scan.left == 0 || scan.lines.len() >= ANSWER_BYTES_MAX || began.elapsed() >= TIME_MAX;
         if next.is_none() || enough {
-            push_line(&mut scan.lines, &serde_json::json!({ "next": next.as_ref().map(Cursor::to_text) }));
-            return Ok(ndjson(scan.lines));
+            return Ok((scan.lines, next.as_ref().map(Cursor::to_text)));
         }
     }
 }
@@ -178,7 +193,7 @@ impl<'a> Scan<'a> {
         let reply = self.frontend.call(body, RequestOptions::without_receipt(self.deadline_ms)).await?;
         let ResponseBody::Siblings(all) = reply.body else { return Err(outcome::failure(&reply.body)) };
         if let Some(newest) = all.values.first() {
-            let line = serde_json::json!(Line::of(key, &newest.to_record()));
+            let line = json!(Line::of(key, &newest.to_record()));
             self.push(&siblings::with_members(line, &all, &self.frontend.node.names()));
         }
         Ok(())
@@ -195,6 +210,15 @@ pub(crate) fn push_line(lines: &mut Vec<u8>, line: &impl Serialize) {
     let text = serde_json::to_vec(line).expect("texts, numbers and maps with text keys are JSON");
     lines.extend(text);
     lines.push(b'\n');
+}
+
+/// The JSON array of the values in `lines`. JSON writes a line feed within a value as `\n`, so each one ends a value.
+pub(crate) fn array_of(mut lines: Vec<u8>) -> Vec<u8> {
+    lines.pop();
+    lines.iter_mut().filter(|byte| **byte == b'\n').for_each(|byte| *byte = b',');
+    lines.insert(0, b'[');
+    lines.push(b']');
+    lines
 }
 
 /// An answer of JSON lines.

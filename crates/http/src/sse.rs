@@ -15,12 +15,14 @@ use crate::problem::Problem;
 pub(crate) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 pub(crate) const HEARTBEAT: &[u8] = b": heartbeat\n\n";
 const MEDIA_TYPE: &str = "text/event-stream";
+/// Without the charset, some libraries decode a type that begins with `text/` as ISO-8859-1.
+const CONTENT_TYPE: &str = "text/event-stream; charset=utf-8";
 /// The delay after which a client reconnects.
 const RETRY_MS: u32 = 2_000;
 
 pub(crate) fn response(body: Body) -> Response {
     let mut response = Response::new(body);
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(CONTENT_TYPE));
     // Without this, nginx holds the events back until its buffer is full.
     response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     response

@@ -2,6 +2,7 @@
 
 mod admin;
 mod batch_scan;
+mod counters_expiry;
 mod dashboard;
 mod errors;
 mod events;

@@ -84,8 +84,7 @@ pub(crate) async fn hints(State(frontend): Shared, request: Request) -> Result<R
 /// `GET /api/v1/explain?key=`: the copy of each replica.
 pub(crate) async fn explain(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
     let params = Params::parse(request.uri().query(), params::EXPLAIN)?;
-    let key =
-        params.key()?.ok_or_else(|| Problem::bad("key-missing", "missing parameter: ?key= or ?key64="))?;
+    let key = params.required_key()?;
     let body = RequestBody::Explain { keyspace: params.keyspace(&frontend)?, key };
     match frontend.call(body, RequestOptions::without_receipt(params.deadline_ms()?)).await?.body {
         ResponseBody::Explain(explanation) => Ok(ok(&explained(&explanation, &frontend.node.names()))),

@@ -6,6 +6,7 @@
 //! - no event is passed on after a reload has removed the permission to read it;
 //! - when the client is gone, the watch is closed at the node.
 
+mod expiry;
 pub(crate) mod long_poll;
 mod messages;
 pub(crate) mod stream;
@@ -16,7 +17,7 @@ use std::time::Duration;
 
 use quorate_auth::Principal;
 use quorate_types::Refusal;
-use quorate_wire::{Request, ResponseBody, WatchEvent, WatchQuery, WatchStart, Watcher};
+use quorate_wire::{Request, RequestBody, ResponseBody, WatchEvent, WatchQuery, WatchStart, Watcher};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
@@ -72,8 +73,13 @@ impl OpenWatch {
         }
         let wait_ms = wait.min(WAIT_MAX).as_nanos().div_ceil(1_000_000) as u32;
         let request = self.watcher.next_request(wait_ms);
+        self.call(request, wait_ms + ANSWER_MS).await
+    }
+
+    /// Sends `request` as the user of the watch.
+    async fn call(&self, request: RequestBody, deadline_ms: u32) -> Result<ResponseBody, Problem> {
         let answered = USER.scope(self.user.clone(), async {
-            let options = RequestOptions::without_receipt(wait_ms + ANSWER_MS);
+            let options = RequestOptions::without_receipt(deadline_ms);
             let reply = self.frontend.call(request.clone(), options).await?;
             // The users may have been reloaded while the request waited.
             access::authorize(&request).map(|()| reply.body)

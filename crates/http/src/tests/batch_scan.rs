@@ -146,3 +146,16 @@ async fn a_scan_that_can_not_be_answered_says_why() {
         assert_eq!(server.send(&format!("GET /api/v1/scan?{bad}"), "", "").await.status, 400, "{bad}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_array_is_answered_by_an_array_in_which_an_invalid_element_has_its_position() {
+    let server = TestServer::new();
+    let body = "\u{feff}[\r\n {\"op\":\"put\", \"key\":\"a\",\r\n \"value\":\"1,\\n]\"},\r\n  7 ,{\"op\":\"get\",\"key\":\"a\"}\r\n]\r\n";
+    let reply = server.send("POST /api/v1/batch", "", body).await;
+    let answers: Vec<serde_json::Value> = serde_json::from_str(reply.text()).unwrap();
+    assert_eq!(answers.iter().map(|answer| &answer["status"]).collect::<Vec<_>>(), [201, 400, 200]);
+    assert!(answers[1]["detail"].as_str().unwrap().ends_with("at line 4 column 3"), "{}", answers[1]);
+    assert_eq!((&answers[1]["line"], &answers[2]["value"]), (&4.into(), &"1,\n]".into()));
+    let empty = server.send("POST /api/v1/batch", "", "[ ]").await;
+    assert_eq!((empty.text(), empty.header("content-type")), ("[]", Some("application/json")));
+}

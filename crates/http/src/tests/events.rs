@@ -60,7 +60,7 @@ async fn a_stream_starts_with_hello_and_has_events_and_heartbeats() {
     up(&server, "before");
     let mut watcher = Watcher::begin(&server, 64 << 10, "").await;
     watcher.reads("\"type\":\"hello\"}\n\n").await;
-    assert!(watcher.text.contains("content-type: text/event-stream\r\n"), "{}", watcher.text);
+    assert!(watcher.text.contains("content-type: text/event-stream; charset=utf-8\r\n"), "{}", watcher.text);
     assert!(watcher.text.contains("x-accel-buffering: no\r\n"), "{}", watcher.text);
     let hello = format!(
         "id: 3-1\nevent: hello\ndata: {{\"at_ms\":{WALL_MS},\"generation\":3,\"node\":\"n1\",\"schema\":1"
@@ -139,7 +139,7 @@ async fn the_stream_ends_with_the_node() {
 
 /// What an `EventSource` needs to connect again (HTML §9.2.3): 200, its media type, and an end.
 fn comes_back(reply: &Reply) {
-    assert_eq!((reply.status, reply.header("content-type")), (200, Some("text/event-stream")));
+    assert_eq!((reply.status, reply.header("content-type")), (200, Some("text/event-stream; charset=utf-8")));
     assert!(reply.text().starts_with("retry: 2000\n: "), "{}", reply.text());
 }
 

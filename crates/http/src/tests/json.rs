@@ -134,7 +134,11 @@ async fn an_invalid_body_is_refused_with_its_fault() {
         ("PUT", r#"{"key":"a","value":null}"#, "value is missing"),
         ("PUT", r#"{"key":"a","value":"v","ttl_ms":5}"#, "ttl_ms is not allowed here"),
         ("DELETE", r#"{"key":"a","value":"v"}"#, "value is not allowed here"),
-        ("BATCH", r#" [{"op":"get","key":"a"}]"#, "an array is not supported"),
+        (
+            "BATCH",
+            r#" [{"op":"put","key":"a","value":"v"},"#,
+            "EOF while parsing a value at line 1 column 37",
+        ),
     ] {
         let target =
             if line == "BATCH" { "POST /api/v1/batch".to_owned() } else { format!("{line} /api/v1/store") };

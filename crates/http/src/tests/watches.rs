@@ -254,3 +254,31 @@ async fn a_long_poll_notices_a_new_sibling_that_is_not_the_newest() {
     let (status, _, second) = poll(&server, &first).await;
     assert!(status == 200 && second != first, "{status} {second}");
 }
+
+/// The events of a watch of `k` that asks for its expiry, up to the end of the `responses`.
+async fn with_expiry(query: &str, responses: impl IntoIterator<Item = ResponseBody>) -> Vec<Value> {
+    let server = answering(responses.into_iter().chain([ResponseBody::Refused(Refusal::ShuttingDown)]));
+    let mut events = data(&watch(&server, &format!("key=k&expiry=true{query}"), "").await.ends().await);
+    events.retain(|event| event["event"] == "delete");
+    events
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expiry_is_reported_once_and_only_after_a_read_has_confirmed_it() {
+    let due =
+        || watched(&[Put { key: "k".into(), record: Record::put(version(1), "v", Some(WALL_MS)) }], None);
+    let gone = || ResponseBody::Read(ReadOutcome::NotFound { expired: Some(version(1)) });
+    let report =
+        [json!({ "event": "delete", "key": "k", "version": version(1).to_string(), "expired": true })];
+    assert_eq!(with_expiry("", [due(), gone(), watched(&[], None)]).await, report);
+    assert_eq!(with_expiry("&cursor=c1", [gone(), watched(&[Synced], None)]).await, report);
+    assert_eq!(with_expiry("&from=now", [found(1, Some(WALL_MS)), watched(&[], None), gone()]).await, report);
+
+    let renewed = found(1, Some(WALL_MS + 9_000));
+    let unavailable = ResponseBody::Read(ReadOutcome::Unavailable { required: 2, alive: 1 });
+    for read in [renewed, unavailable, ResponseBody::Read(ReadOutcome::Deleted { version: version(2) })] {
+        assert_eq!(with_expiry("", [due(), read]).await, [] as [Value; 0]);
+    }
+    let refused = TestServer::new().send("GET /api/v1/watch?prefix=k&expiry=true", "", "").await;
+    assert_eq!((refused.status, refused.problem().0.as_str()), (400, "bad-parameter"));
+}

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::OpenWatch;
+use super::expiry::EXPIRY_WAIT_MIN;
 use crate::entity_tags::{EntityTag, entity_tags};
 use crate::frontend::Frontend;
 use crate::problem::Problem;
@@ -25,8 +26,6 @@ use crate::{condition, reply};
 
 /// The entity tag of a key without a value.
 const ABSENT_TAG: &str = "\"absent\"";
-/// The least wait for an expiry. In `kvctl`, the clock may be ahead of the coordinator's.
-const EXPIRY_WAIT_MIN: Duration = Duration::from_millis(50);
 
 /// What a read says about the key.
 #[derive(Default)]

@@ -94,6 +94,11 @@ impl Encoder {
     }
 }
 
+/// The message for the expiry of the value with `version`. It has no id, because no cursor passes it.
+pub(super) fn expired(key: &[u8], version: Version) -> String {
+    message("delete", "", with_key(json!({ "expired": true }), key, Some(version)))
+}
+
 /// The message that ends a stream. It is not named `error`, which is what an `EventSource` calls a lost connection.
 pub(super) fn last(problem: &Problem) -> Bytes {
     let kind = if problem.is_temporary() { "stalled" } else { "failed" };

@@ -18,6 +18,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::OpenWatch;
+use super::expiry::ExpiryTimer;
 use super::messages::{self, Encoder};
 use crate::frontend::{Frontend, Shared};
 use crate::params::{self, Params};
@@ -28,6 +29,8 @@ use crate::{outcome, sse};
 struct Stream {
     watch: OpenWatch,
     encoder: Encoder,
+    /// If the client has asked for the expiry of its key.
+    expiry: Option<ExpiryTimer>,
     /// The first bytes, until they are sent.
     first: Option<Bytes>,
     /// The reservation for the batch that is being sent.
@@ -65,10 +68,16 @@ impl Stream {
             wants_values: !params.flag("keys-only")?,
         };
         let start = start(&params, headers)?;
-        let encoder = Encoder::new(&query, &start);
-        let opening = encoder.opening();
+        let (encoder, mut expiry) = (Encoder::new(&query, &start), expiry_timer(&params, &query)?);
+        let (mut opening, is_listed) =
+            (encoder.opening(), matches!(start, WatchStart::Listing | WatchStart::Reset));
         let watch = OpenWatch::new(frontend, query, start)?;
-        let mut stream = Stream { watch, encoder, first: None, unsent: None };
+        if let Some(timer) = expiry.as_mut().filter(|_| !is_listed)
+            && let Some(version) = timer.start(&watch).await?
+        {
+            opening += &messages::expired(&timer.key, version);
+        }
+        let mut stream = Stream { watch, encoder, expiry, first: None, unsent: None };
         stream.first = Some((opening + stream.batch(Duration::ZERO).await?.as_str()).into());
         Ok(stream)
     }
@@ -91,9 +100,17 @@ impl Stream {
     /// The messages for the node's next answer.
     async fn batch(&mut self, wait: Duration) -> Result<String, Problem> {
         self.unsent = None;
-        let events = self.watch.next(wait).await?;
+        let until_expiry =
+            self.expiry.as_ref().map(|timer| timer.time_left(self.watch.frontend.node.wall_ms()));
+        let events = self.watch.next(wait.min(until_expiry.unwrap_or(wait))).await?;
         let OpenWatch { frontend, watcher, .. } = &self.watch;
-        let text = self.encoder.batch(&events, watcher.cursor(), &*frontend.node);
+        let mut text = self.encoder.batch(&events, watcher.cursor(), &*frontend.node);
+        if let Some(timer) = &mut self.expiry {
+            timer.on_events(&events);
+            if let Some(version) = timer.poll(&self.watch).await {
+                text += &messages::expired(&timer.key, version);
+            }
+        }
         self.unsent = frontend.reserve_unsent(text.len())?;
         Ok(text)
     }
@@ -104,6 +121,17 @@ fn filter(params: &Params) -> Result<WatchFilter, Problem> {
         (Some(_), Some(_)) => Err(params::bad("prefix", "send either a key or a prefix, not both")),
         (Some(key), None) => Ok(WatchFilter::Key(key)),
         (None, prefix) => Ok(WatchFilter::Prefix(Bytes::copy_from_slice(prefix.unwrap_or_default()))),
+    }
+}
+
+fn expiry_timer(params: &Params, query: &WatchQuery) -> Result<Option<ExpiryTimer>, Problem> {
+    match &query.filter {
+        _ if !params.flag("expiry")? => Ok(None),
+        WatchFilter::Key(key) => Ok(Some(ExpiryTimer::new(query.keyspace, key.clone()))),
+        _ => Err(params::bad(
+            "expiry",
+            "it is only for one key; with a prefix, use expires_at_ms of each event",
+        )),
     }
 }
 
