@@ -102,8 +102,7 @@ fn text(cluster: &ClusterStatus, health: ClusterHealth) -> String {
     if !empty.is_empty() {
         let _ = writeln!(
             text,
-            "NOTE  started without data: {}. Normal in a new cluster or node; lost keys are copied from \
-             other replicas: see `kvctl repair`",
+            "NOTE  started without data: {}. Their keys are copied from other replicas: see `kvctl repair`",
             empty.join(", ")
         );
     }
@@ -222,14 +221,15 @@ mod tests {
     #[test]
     fn nodes_that_started_without_data_are_named_with_what_brings_it_back() {
         let mut cluster = cluster(4, &[]);
-        for k in [1, 3] {
+        // n1 is new, and n3 was restored.
+        for (k, (empty, behind)) in [(1, 0), (1, 1), (0, 1), (1, 1)].into_iter().enumerate() {
             let status = cluster.statuses[k].as_mut().unwrap();
-            status.counters.push(("started_empty".to_owned(), 1));
+            status.counters.extend([("started_empty".to_owned(), empty), ("was_behind".to_owned(), behind)]);
         }
         let answer = render(&cluster, &NONE, None);
         let line = answer.text.lines().nth(1).unwrap();
         assert!(
-            line.starts_with("NOTE  started without data: n2 4m 10s ago, n4 4m 10s ago. Normal in a new"),
+            line.starts_with("NOTE  started without data: n2 4m 10s ago, n4 4m 10s ago. Their keys"),
             "{line}"
         );
         assert!(line.contains("`kvctl repair`"), "{line}");

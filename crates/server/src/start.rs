@@ -274,12 +274,8 @@ impl Starter<'_> {
             "recovered"
         );
         if has_no_keys(&opened.stores) && config.has_member_list() {
-            warn!(
-                node = setup.name,
-                data_dir = %std::path::absolute(&setup.data_dir).unwrap_or_default().display(),
-                "started without data, as a node of a new cluster does; if this node had keys before, check data_dir: \
-                 it now copies them from other replicas, which answer reads until it has them"
-            );
+            let data_dir = std::path::absolute(&setup.data_dir).unwrap_or_default();
+            info!(node = setup.name, data_dir = %data_dir.display(), "started without data");
         }
         let saved = opened.topology.as_deref().expect("the options have a default");
         let agreement =

@@ -162,9 +162,11 @@ impl ClusterStatus {
         self.view.keyspaces.iter().map(|keyspace| usize::from(keyspace.n)).max().unwrap_or(1)
     }
 
-    /// The nodes that started without data, and how many milliseconds ago.
+    /// The nodes that started without the data that they had before, and how many milliseconds ago.
     pub fn started_empty(&self) -> Vec<(&str, u64)> {
-        let is_set = |status: &&NodeStatus| counter(status, "started_empty") > Some(0);
+        let is_set = |status: &&NodeStatus| {
+            ["started_empty", "was_behind"].iter().all(|name| counter(status, name) > Some(0))
+        };
         let empty = self.statuses.iter().flatten().filter(is_set);
         let mut empty: Vec<_> = empty.map(|status| (&*status.name, status.uptime_ms)).collect();
         empty.sort_unstable();

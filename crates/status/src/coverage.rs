@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_membership::{Placement, ReplicaSets};
 use quorate_types::{Consistency, DatacenterId, NodeId, PARTITIONS, PartitionId};
-use quorate_wire::{KeyspaceSpec, RingKeyspace};
+use quorate_wire::{KeyspaceSpec, NodeStatus, RingKeyspace};
 
-use crate::cluster::{ClusterStatus, NodeSummary};
+use crate::cluster::{ClusterStatus, counter};
 
 /// The availability of a keyspace.
 #[derive(Clone)]
@@ -28,10 +28,12 @@ pub struct Coverage<'a> {
 }
 
 /// The replicas that the coordinators of one data centre can use.
-struct Reach<'a> {
+struct Reach<'a, 'b> {
     /// `None` if the cluster has only one, or no node has answered.
     datacenter: Option<&'a str>,
     up: Vec<NodeId>,
+    /// The nodes that are behind. They answer no reads of some partitions, which their status does not list.
+    behind: &'b [NodeId],
 }
 
 impl ClusterStatus {
@@ -65,30 +67,31 @@ impl ClusterStatus {
 
     /// The availability of each keyspace, by name.
     pub fn coverage(&self) -> Vec<Coverage<'_>> {
-        // A node that is behind answers no reads of some partitions; its status does not list them.
-        let behind: Vec<&str> = self.behind().into_iter().map(|(name, ..)| name).collect();
-        let answers = |line: &&NodeSummary<'_>| {
-            line.serves_peers && !line.membership.is_lost() && !behind.contains(&&*line.node.name)
-        };
-        let up: Vec<NodeId> = self.lines().iter().filter(answers).map(|line| line.node.node).collect();
+        let lines = self.lines();
+        let serving = lines.iter().filter(|line| line.serves_peers && !line.membership.is_lost());
+        let up: Vec<NodeId> = serving.map(|line| line.node.node).collect();
+        let is_behind = |status: &&NodeStatus| counter(status, "partitions_behind") > Some(0);
+        let behind: Vec<NodeId> =
+            self.statuses.iter().flatten().filter(is_behind).map(|it| it.node).collect();
+        let complete: Vec<NodeId> = up.iter().copied().filter(|node| !behind.contains(node)).collect();
         let mut keyspaces: Vec<_> = self.view.keyspaces.iter().filter(|_| self.ring.is_some()).collect();
         keyspaces.sort_by_key(|keyspace| &keyspace.name);
         let reaches: Vec<_> =
-            self.answering_datacenters().into_iter().map(|name| self.reach(name, &up)).collect();
+            self.answering_datacenters().into_iter().map(|name| self.reach(name, &up, &behind)).collect();
         let reaches =
-            if reaches.is_empty() { vec![Reach { datacenter: None, up: up.clone() }] } else { reaches };
+            if reaches.is_empty() { vec![Reach { datacenter: None, up, behind: &behind }] } else { reaches };
         let mut all: Vec<Coverage<'_>> = Vec::new();
         for keyspace in keyspaces {
             all.push(match all.iter().find(|known| self.are_alike(known.keyspace, keyspace)) {
                 Some(known) => Coverage { keyspace, spec: self.spec(keyspace), ..known.clone() },
-                None => self.covered(keyspace, &up, &reaches),
+                None => self.covered(keyspace, &complete, &reaches),
             });
         }
         all
     }
 
     /// The nodes of `up`, without those that all nodes of the data centre `name` see down.
-    fn reach<'a>(&self, name: &'a str, up: &[NodeId]) -> Reach<'a> {
+    fn reach<'a, 'b>(&self, name: &'a str, up: &[NodeId], behind: &'b [NodeId]) -> Reach<'a, 'b> {
         let mut is_reached: BTreeMap<NodeId, bool> = BTreeMap::new();
         for (_, peer) in self.links_from(name) {
             *is_reached.entry(peer.node).or_default() |= peer.alive;
@@ -96,6 +99,7 @@ impl ClusterStatus {
         Reach {
             datacenter: Some(name),
             up: up.iter().copied().filter(|node| is_reached.get(node) != Some(&false)).collect(),
+            behind,
         }
     }
 
@@ -130,21 +134,22 @@ impl ClusterStatus {
     fn covered<'a>(
         &'a self,
         keyspace: &'a RingKeyspace,
-        up: &[NodeId],
-        reaches: &[Reach<'a>],
+        complete: &[NodeId],
+        reaches: &[Reach<'a, '_>],
     ) -> Coverage<'a> {
         let ([read, write], spec) = (self.levels(keyspace), self.spec(keyspace));
         let mut covered =
             Coverage { keyspace, read, write, spec, lacking_in: BTreeSet::new(), lacking: 0, reduced: 0 };
         // A data centre without copies, such as that of a witness, counts only if no other has answered.
-        let has_copies = |reach: &&Reach<'_>| {
+        let has_copies = |reach: &&Reach<'_, '_>| {
             spec.zip(reach.datacenter).is_some_and(|(spec, name)| spec.copies().of(name) > 0)
         };
         let (with_copies, without): (Vec<_>, Vec<_>) = reaches.iter().partition(has_copies);
         let reaches = if with_copies.is_empty() { without } else { with_copies };
         // With all nodes up and no moves, one partition stands for all. Health checks and scrapes take this path.
-        let is_uniform = reaches.iter().all(|reach| reach.up.len() == self.view.nodes.len())
-            && self.topology.as_ref().is_some_and(|topology| topology.is_balanced());
+        let is_uniform =
+            reaches.iter().all(|reach| reach.up.len() == self.view.nodes.len() && reach.behind.is_empty())
+                && self.topology.as_ref().is_some_and(|topology| topology.is_balanced());
         let step = if is_uniform { PARTITIONS } else { 1 };
         // Many partitions have the same replicas.
         let mut partitions: BTreeMap<_, usize> = BTreeMap::new();
@@ -155,13 +160,13 @@ impl ClusterStatus {
             *partitions.entry([(old, old_home), (new, new_home)]).or_default() += step;
         }
         for (sets @ [(holders, _), _], count) in partitions {
-            let lacks = |reach: &&&Reach<'_>| {
+            let lacks = |reach: &&&Reach<'_, '_>| {
                 !sets.iter().all(|(set, home)| self.is_served(keyspace, set, *home, reach))
             };
             let mut lacking = reaches.iter().filter(lacks).peekable();
             covered.lacking += count * usize::from(lacking.peek().is_some());
             covered.lacking_in.extend(lacking.filter_map(|reach| reach.datacenter));
-            let alive = holders.iter().filter(|node| up.contains(node)).count();
+            let alive = holders.iter().filter(|node| complete.contains(node)).count();
             covered.reduced += count * usize::from(alive < usize::from(keyspace.n));
         }
         covered
@@ -173,12 +178,14 @@ impl ClusterStatus {
         keyspace: &RingKeyspace,
         set: &[NodeId],
         home: Option<DatacenterId>,
-        reach: &Reach<'_>,
+        reach: &Reach<'_, '_>,
     ) -> bool {
         let datacenter_of = |node: &NodeId| self.topology_with_datacenters()?.datacenter_of(*node);
+        // A read counts incomplete replicas only if all answer, as they do after a restore of all nodes.
+        let are_all_up = set.iter().all(|node| reach.up.contains(node));
+        let counts = |node: &NodeId| reach.up.contains(node) && (are_all_up || !reach.behind.contains(node));
         self.levels(keyspace).into_iter().all(|level| {
-            let mut replicas: Vec<_> =
-                set.iter().map(|node| (datacenter_of(node), reach.up.contains(node))).collect();
+            let mut replicas: Vec<_> = set.iter().map(|node| (datacenter_of(node), counts(node))).collect();
             if self
                 .placement(keyspace)
                 .is_some_and(|placement| placement.policy().is_sloppy_at(level.level()))

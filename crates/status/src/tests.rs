@@ -178,6 +178,23 @@ fn a_cluster_is_degraded_while_a_node_catches_up() {
 }
 
 #[test]
+fn restored_nodes_have_lost_no_disk_and_serve_as_long_as_all_are_up() {
+    let restored = |down: &[_]| {
+        let mut cluster = cluster(3, down);
+        for status in cluster.statuses.iter_mut().flatten() {
+            status.counters.extend([("partitions_behind".to_owned(), 9), ("started_empty".to_owned(), 0)]);
+        }
+        cluster
+    };
+    assert_eq!(restored(&[]).health(), ClusterHealth::Degraded);
+    assert!(
+        restored(&[]).reasons()[0]
+            .starts_with("n1 started with restored or incomplete data, and compares 9 ")
+    );
+    assert_eq!(restored(&[3]).health(), ClusterHealth::Impaired);
+}
+
+#[test]
 fn a_warning_is_in_the_view_of_a_healthy_cluster_and_comes_after_what_degrades_it() {
     let mut cluster = cluster(3, &[]);
     cluster.statuses[0].as_mut().unwrap().counters.push(("reload_failing".to_owned(), 1));

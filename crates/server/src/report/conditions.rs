@@ -19,6 +19,8 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
         ("unreached", state.unreached().is_some().into()),
         ("clock_ahead_ms", state.peer_health.clock_ahead_ms().unwrap_or_default()),
         ("partitions_behind", state.peer_health.partitions_behind()),
+        ("started_empty", state.info.started_empty.into()),
+        ("was_behind", state.peer_health.was_behind().into()),
         ("lost_values", storage.lost_values),
         ("disk_data_bytes", storage.run_bytes + storage.log_bytes),
     ];

@@ -105,7 +105,6 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
         state.counters.entries().map(|(name, count)| (name.to_owned(), count)).collect();
     sums.insert("resp_connections".to_owned(), state.redis_clients.len() as u64);
     sums.insert("resp_connections_max".to_owned(), state.info.config.resp.connections_max as u64);
-    sums.insert("started_empty".to_owned(), state.info.started_empty.into());
     sums.insert("topology_epoch".to_owned(), state.peer_health.epoch());
     sums.insert("partitions_to_move".to_owned(), partitions_to_move(&state.info.topology()));
     sums.extend(conditions::figures(state));

@@ -130,8 +130,8 @@ impl PeerHealth {
             *self.catch_up.lock() = Some((now, behind));
             warn!(
                 partitions = behind,
-                "the disk of this node was replaced: until it has caught up, other replicas answer reads of these partitions; \
-                 writes are accepted"
+                "the data of this node was lost or restored: until it has caught up, reads of these partitions need the other \
+                 replicas; writes are accepted"
             );
         } else if behind == 0 && before > 0 {
             info!("caught up: all copies of this node are complete");
@@ -146,6 +146,11 @@ impl PeerHealth {
     /// The number of partitions whose copies here are incomplete. Other replicas answer reads of them.
     pub(crate) fn partitions_behind(&self) -> u64 {
         self.behind.load(Ordering::Relaxed)
+    }
+
+    /// Whether its copies were incomplete at any time since the start. Those of a new cluster or member never are.
+    pub(crate) fn was_behind(&self) -> bool {
+        self.catch_up.lock().is_some()
     }
 
     /// The time until all copies are complete, estimated from the progress so far.

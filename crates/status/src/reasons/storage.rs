@@ -54,7 +54,7 @@ pub(super) const REASONS: &[Reason] = &[
         severity: Severity::Degraded,
         fails_readiness: true,
         alert: Alert::warning("QuorateBehind", "15m"),
-        meaning: "The node lost its disk, or was started with an older copy of it, and its copies are still incomplete.",
+        meaning: "The node lost its disk or was restored, and its copies are still incomplete.",
         action: "Start the nodes that are down: it reads its partitions from all other replicas. If its disk is nearly full, free some space.",
         check: Check::Node(catching_up),
     },
@@ -119,10 +119,17 @@ fn catching_up(node: &NodeStatus) -> Option<String> {
     } else {
         left.map_or(String::new(), |seconds| format!("; about {} left", age(seconds * 1000)))
     };
-    Some(format!(
-        "{} lost its disk and recovers {partitions}: it takes writes, other replicas answer reads{left}",
-        node.name
-    ))
+    let name = &node.name;
+    Some(if counter(node, "started_empty") == Some(0) {
+        format!(
+            "{name} started with restored or incomplete data, and compares {partitions} with the other replicas: it \
+             takes writes, and reads need those replicas{left}"
+        )
+    } else {
+        format!(
+            "{name} lost its disk and recovers {partitions}: it takes writes, other replicas answer reads{left}"
+        )
+    })
 }
 
 pub(crate) fn values_lost(node: &NodeStatus) -> Option<String> {
