@@ -2,6 +2,7 @@
 
 pub mod bulk;
 pub mod cluster_status;
+mod connecting;
 pub mod endpoints;
 pub mod repair_status;
 pub mod session;

@@ -10,10 +10,8 @@ use quorate_server::Replica;
 /// The line for a node of a cluster.
 pub(crate) fn line(replica: &Replica) -> String {
     format!(
-        "{} ready on {}{} (cluster {}, generation {}, {})",
-        replica.name(),
-        replica.local_addr(),
-        http(replica),
+        "{} (cluster {}, generation {}, {})",
+        addresses(replica),
         replica.cluster_name(),
         replica.generation().0,
         if replica.shards() == 1 { "1 shard".to_owned() } else { format!("{} shards", replica.shards()) },
@@ -22,16 +20,19 @@ pub(crate) fn line(replica: &Replica) -> String {
 
 /// The lines for `--single`.
 pub(crate) fn single_lines(replica: &Replica, data_dir: &Path) -> String {
-    let (redis, advice) = replica.resp_addrs().first().map_or_else(Default::default, |addr| {
-        (format!(", redis {addr}"), format!("\ntry:   redis-cli -p {} set hello world", addr.port()))
-    });
-    let (name, addr, http) = (replica.name(), replica.local_addr(), http(replica));
-    format!("{name} ready on {addr}{redis}{http}; data in {}{advice}", data_dir.display())
+    let advice = replica
+        .resp_addrs()
+        .first()
+        .map_or_else(String::new, |addr| format!("\ntry:   redis-cli -p {} set hello world", addr.port()));
+    format!("{}; data in {}{advice}", addresses(replica), data_dir.display())
 }
 
-fn http(replica: &Replica) -> String {
+fn addresses(replica: &Replica) -> String {
     let scheme = if replica.requires_tls() { "https" } else { "http" };
-    replica.http_addr().map_or(String::new(), |addr| format!(", {scheme}://{addr}"))
+    let mut addresses = vec![replica.local_addr().to_string()];
+    addresses.extend(replica.resp_addrs().iter().map(|addr| format!("redis {addr}")));
+    addresses.extend(replica.http_addr().map(|addr| format!("{scheme}://{addr}")));
+    format!("{} ready on {}", replica.name(), addresses.join(", "))
 }
 
 /// Notifies systemd and prints `text`.

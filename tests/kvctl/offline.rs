@@ -12,7 +12,7 @@ const NOBODY: &str = "127.251.0.1:7381";
 #[test]
 fn without_a_cluster_the_exit_is_3_and_the_text_says_what_was_tried_and_what_to_do() {
     let dir = tempfile::tempdir().unwrap();
-    let ran = kvctl(dir.path(), &["get", "k", "--endpoints", NOBODY], "");
+    let ran = kvctl(dir.path(), &["get", "k", "--endpoints", NOBODY, "--timeout", "200ms"], "");
     assert_eq!((ran.code, ran.out.as_str()), (3, ""));
     let lines: Vec<&str> = ran.err.lines().collect();
     assert_eq!(lines[0], "error: no node could be reached");
@@ -21,7 +21,7 @@ fn without_a_cluster_the_exit_is_3_and_the_text_says_what_was_tried_and_what_to_
     assert!(lines[3].starts_with("  try:   start a node"), "{}", ran.err);
     assert_eq!(lines[4], "  endpoints from --endpoints or KV_ENDPOINTS");
 
-    let ran = kvctl(dir.path(), &["get", "k", "--endpoints", NOBODY, "-o", "json"], "");
+    let ran = kvctl(dir.path(), &["get", "k", "--endpoints", NOBODY, "--timeout", "200ms", "-o", "json"], "");
     let json: Value = serde_json::from_str(&ran.out).unwrap();
     assert_eq!(
         (ran.code, &json["result"], &json["state"]),

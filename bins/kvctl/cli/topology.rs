@@ -139,7 +139,11 @@ pub enum TopologyVerb {
         how: ChangeArgs,
     },
     /// Waits until all copies have moved, or for --timeout if that is given
-    Wait,
+    Wait {
+        /// Nodes that are starting, and must have joined first
+        #[arg(value_name = "NODE", value_delimiter = ',')]
+        nodes: Vec<String>,
+    },
 }
 
 /// What decides the copies of a node.

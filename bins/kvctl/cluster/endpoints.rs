@@ -15,6 +15,9 @@ use crate::output::answer::Answer;
 use crate::output::files::refused;
 
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:7381";
+/// The cluster in the `cluster.toml` of a clone, and that of `replica --single` and the package.
+const SAMPLE_CLUSTER: &str = "demo";
+const SINGLE_CLUSTER: &str = "quorate";
 
 /// Nodes to begin with, and how they were found.
 #[derive(Clone, Debug)]
@@ -26,6 +29,21 @@ pub struct Endpoints {
     /// Where the addresses came from, such as `--endpoints` or `cluster.toml`. Error texts name it.
     pub source: String,
     pub credentials: Credentials,
+    /// Whether they come from the sample configuration, which was only found in the working directory.
+    is_sample: bool,
+}
+
+impl Endpoints {
+    /// Replaces those of the sample by the single node, if the node that has answered belongs to `cluster` and is that one.
+    /// Returns whether it has. In a clone, commands then work as they do in any other directory.
+    pub fn turn_to_single_node(&mut self, cluster: &str) -> bool {
+        let is_single = self.is_sample && cluster == SINGLE_CLUSTER;
+        if is_single {
+            (self.addrs, self.cluster, self.is_sample) = (vec![DEFAULT_ENDPOINT.to_owned()], None, false);
+            "the default, as the nodes of cluster.toml don't run".clone_into(&mut self.source);
+        }
+        is_single
+    }
 }
 
 /// The endpoints that `global` and the folder `here` say.
@@ -37,7 +55,7 @@ pub fn find(global: &Global, here: &Path) -> Result<Endpoints, Answer> {
     if named().next().is_some() {
         let addrs = named().map(with_port).collect();
         let (source, credentials) = ("--endpoints or KV_ENDPOINTS".to_owned(), credentials(global, None)?);
-        return Ok(Endpoints { addrs, cluster: None, source, credentials });
+        return Ok(Endpoints { addrs, cluster: None, source, credentials, is_sample: false });
     }
     let file = config_file(global, here);
     let Some(file) = file else {
@@ -47,6 +65,7 @@ pub fn find(global: &Global, here: &Path) -> Result<Endpoints, Answer> {
             cluster: None,
             source,
             credentials: credentials(global, None)?,
+            is_sample: false,
         });
     };
     let config = Config::load(&file)?;
@@ -62,6 +81,9 @@ pub fn find(global: &Global, here: &Path) -> Result<Endpoints, Answer> {
         cluster: is_named.then(|| (config.cluster_id(), config.cluster.name.clone())),
         source: file.display().to_string(),
         credentials: credentials(global, Some(&config))?,
+        is_sample: global.config.is_none()
+            && config.cluster.name == SAMPLE_CLUSTER
+            && config.nodes.first().is_some_and(|node| node.addr == DEFAULT_ENDPOINT),
     })
 }
 
@@ -157,6 +179,22 @@ mod tests {
         assert_eq!(find(&global(&[], Some(&other)), dir.path()).unwrap().addrs, ["127.0.0.1:2"]);
         let named = find(&global(&["\"h", "h:9\"\r"], Some(&other)), dir.path()).unwrap();
         assert_eq!((named.addrs, named.cluster), (vec!["h:7381".to_owned(), "h:9".to_owned()], None));
+    }
+
+    #[test]
+    fn only_the_sample_that_was_not_named_gives_way_to_the_single_node() {
+        let (dir, sample) = (tempfile::tempdir().unwrap(), include_str!("../../../cluster.toml"));
+        let file = dir.path().join("cluster.toml");
+        let single = Config::parse(include_str!("../../../packaging/cluster.toml"), Path::new("")).unwrap();
+        let turned = |text: &str, named, cluster| {
+            std::fs::write(&file, text).unwrap();
+            let mut found = find(&global(&[], named), dir.path()).unwrap();
+            found.turn_to_single_node(cluster).then_some(found.addrs)
+        };
+        assert_eq!(turned(sample, None, &single.cluster.name), Some(vec![single.nodes[0].addr.clone()]));
+        assert_eq!(turned(sample, None, "prod"), None);
+        assert_eq!(turned(sample, Some(&file), &single.cluster.name), None);
+        assert_eq!(turned(&sample.replace("\"demo\"", "\"prod\""), None, &single.cluster.name), None);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use quorate_types::{CausalContext, Consistency, NodeId, Refusal};
 use quorate_wire::{NodeStatus, RingView};
 
 use crate::cli::{Global, RequestArgs};
+use crate::cluster::connecting::{connect, connect_first};
 use crate::cluster::endpoints::{self, Endpoints};
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
@@ -44,8 +45,8 @@ pub struct Session {
 impl Session {
     /// Connects to the cluster that `global` and the working directory `here` name, or returns why that failed.
     pub async fn open(global: &Global, here: &Path) -> Result<Session, Answer> {
-        let (endpoints, timeout) = (endpoints::find(global, here)?, global.timeout);
-        let client = connect(&endpoints, global.local_datacenter.as_deref(), timeout, |_| {}).await?;
+        let (mut endpoints, timeout) = (endpoints::find(global, here)?, global.timeout);
+        let client = connect_first(&mut endpoints, global.local_datacenter.as_deref(), timeout).await?;
         let mut session = Session {
             client,
             endpoints,
@@ -184,29 +185,6 @@ impl Session {
         let dead = peers.iter().filter(|peer| !peer.alive);
         dead.map(|peer| format!("{} down {}", self.names.name(peer.node), age(peer.since_ms))).collect()
     }
-}
-
-async fn connect(
-    endpoints: &Endpoints,
-    datacenter: Option<&str>,
-    timeout: Duration,
-    configure: impl FnOnce(&mut ClientConfig),
-) -> Result<Client, Answer> {
-    let mut config = ClientConfig::new(&endpoints.addrs);
-    config.cluster.clone_from(&endpoints.cluster);
-    config.deadline = timeout;
-    config.connect_timeout = config.connect_timeout.min(timeout);
-    configure(&mut config);
-    let connected = match datacenter {
-        Some(name) => Client::connect_in(name, config, &endpoints.credentials).await,
-        None => Client::connect_with(config, &endpoints.credentials).await,
-    };
-    connected.map_err(|error| {
-        let request = RequestInfo { verb: "connect", key: None, level: None };
-        let mut answer = failure::answer(request, &error, &Names::default(), &Vec::new());
-        answer.note.extend(["  endpoints from ", &endpoints.source, "\n"]);
-        answer
-    })
 }
 
 /// A request that kvctl refuses to send.

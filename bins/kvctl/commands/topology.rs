@@ -28,7 +28,8 @@ pub async fn topology(session: &Session, args: &Topology, screen: &mut Screen<'_
         ))?);
     };
     let Some((mut change, how)) = change_of(verb)? else {
-        let settled = admin.wait(0, screen).await?;
+        let joining = if let TopologyVerb::Wait { nodes } = verb { &nodes[..] } else { &[] };
+        let settled = admin.wait(0, joining, screen).await?;
         return Ok(screen.show(&settled)?);
     };
     if let (TopologyVerb::Force { datacenter, .. }, ClusterChange::Basic(Change::Force(names))) =
@@ -44,7 +45,7 @@ pub async fn topology(session: &Session, args: &Topology, screen: &mut Screen<'_
 /// The change that `verb` asks for, if any. A forced one still lacks the members of its data centres.
 fn change_of(verb: &TopologyVerb) -> Result<Option<(ClusterChange, &ChangeArgs)>, Answer> {
     Ok(Some(match verb {
-        TopologyVerb::Wait => return Ok(None),
+        TopologyVerb::Wait { .. } => return Ok(None),
         TopologyVerb::Add { nodes, addr, datacenter, share, how } => {
             (ClusterChange::add(settings(nodes, addr, share)?, datacenter.as_deref()), how)
         }

@@ -54,7 +54,7 @@ impl AdminSession<'_> {
         }
         // The change may remove the coordinator.
         self.coordinator = None;
-        let waited = self.wait(report.epoch, screen).await?;
+        let waited = self.wait(report.epoch, &[], screen).await?;
         let mut fields = applied.json;
         fields["settled"] = json!(waited.exit == Exit::Ok);
         Ok(screen.show(&Answer { json: fields, ..waited })?)

@@ -80,12 +80,27 @@ impl<'a> AdminSession<'a> {
         obstacles
     }
 
-    /// Waits until a topology from `epoch` on is settled. Nodes may restart meanwhile.
-    pub(super) async fn wait(&self, epoch: u64, screen: &mut Screen<'_>) -> Result<Answer, Abort> {
+    /// Waits until a topology from `epoch` on is settled, with the `joining` nodes as members. Nodes may restart meanwhile.
+    pub(super) async fn wait(
+        &self,
+        epoch: u64,
+        joining: &[String],
+        screen: &mut Screen<'_>,
+    ) -> Result<Answer, Abort> {
         let (started, mut next_note, mut bar) = (Instant::now(), NOTE_DELAY, Bar::new());
+        let missing = |one: &ClusterReport| -> Vec<String> {
+            let is_member = |name: &String| one.topology.members.iter().any(|member| member.name == *name);
+            joining
+                .iter()
+                .filter(|name| !is_member(name))
+                .map(|name| format!("{name} has not joined yet"))
+                .collect()
+        };
+        let obstacles = async |one: &ClusterReport| [missing(one), self.obstacles(one).await].concat();
         let is_done = |one: &ClusterReport| {
             let is_current = one.topology.epoch >= epoch && one.votes_reachable >= one.votes_required;
-            is_current && !one.topology.lineage.is_empty() && moves::is_settled(&one.topology)
+            let has_members = !one.topology.lineage.is_empty() && missing(one).is_empty();
+            is_current && has_members && moves::is_settled(&one.topology)
         };
         loop {
             let mut report = self.report().await;
@@ -96,7 +111,7 @@ impl<'a> AdminSession<'a> {
             let obstacles = match report {
                 Ok(report) if is_done(&report) => return Ok(settled(&report, started.elapsed())),
                 Ok(report) if is_over => {
-                    return Ok(unsettled(&report, &self.obstacles(&report).await, started.elapsed()));
+                    return Ok(unsettled(&report, &obstacles(&report).await, started.elapsed()));
                 }
                 Err(failure) if failure.exit == Exit::Usage || failure.json["denied"] == true => {
                     return Ok(failure);
@@ -107,7 +122,7 @@ impl<'a> AdminSession<'a> {
                     let moved = moves::copies_moved(&report.topology);
                     let part = moved as f64 / (moved + report.moves.copies()).max(1) as f64;
                     bar.show(part, &moves::progress(&report.topology, &report.moves).unwrap_or_default());
-                    if started.elapsed() >= next_note { self.obstacles(&report).await } else { Vec::new() }
+                    if started.elapsed() >= next_note { obstacles(&report).await } else { Vec::new() }
                 }
             };
             if started.elapsed() >= next_note && obstacles.is_empty() {

@@ -1,0 +1,110 @@
+//! Connects to the endpoints. The first connection waits for a node that is starting.
+
+use std::time::{Duration, Instant};
+
+use quorate_client::{Client, ClientConfig, ClientError, Failure};
+use quorate_transport::TransportError;
+use quorate_wire::HandshakeRefusal;
+
+use crate::cluster::endpoints::Endpoints;
+use crate::output::answer::Answer;
+use crate::output::failure::{self, RequestInfo};
+use crate::output::text::Names;
+
+/// The pause between two attempts at nodes that may be starting.
+const PAUSE: Duration = Duration::from_millis(50);
+/// The longest wait for such nodes. A longer timeout is meant for the work of a command.
+const START_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// Tries for `timeout` while no node is ready. If `endpoints` are those of the sample and a single node answers instead, they
+/// are changed to that node.
+pub async fn connect_first(
+    endpoints: &mut Endpoints,
+    datacenter: Option<&str>,
+    timeout: Duration,
+) -> Result<Client, Answer> {
+    let (began, mut patience) = (Instant::now(), timeout);
+    loop {
+        let error = match attempt(endpoints, datacenter, timeout, |_| {}).await {
+            Ok(client) => return Ok(client),
+            Err(error) => error,
+        };
+        if causes(&error).filter_map(other_cluster).any(|name| endpoints.turn_to_single_node(name)) {
+            continue;
+        }
+        // A node that founds a cluster first listens for members of an existing one, and closes all other connections.
+        if causes(&error).any(is_closed) {
+            patience = timeout.saturating_mul(2);
+        }
+        if !may_be_starting(&error) || began.elapsed() + PAUSE >= patience.min(START_WAIT_MAX) {
+            return Err(not_connected(&error, endpoints));
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// Tries each endpoint once, with the settings that `configure` changes.
+pub async fn connect(
+    endpoints: &Endpoints,
+    datacenter: Option<&str>,
+    timeout: Duration,
+    configure: impl FnOnce(&mut ClientConfig),
+) -> Result<Client, Answer> {
+    attempt(endpoints, datacenter, timeout, configure).await.map_err(|error| not_connected(&error, endpoints))
+}
+
+async fn attempt(
+    endpoints: &Endpoints,
+    datacenter: Option<&str>,
+    timeout: Duration,
+    configure: impl FnOnce(&mut ClientConfig),
+) -> Result<Client, ClientError> {
+    let mut config = ClientConfig::new(&endpoints.addrs);
+    config.cluster.clone_from(&endpoints.cluster);
+    config.deadline = timeout;
+    config.connect_timeout = config.connect_timeout.min(timeout);
+    configure(&mut config);
+    match datacenter {
+        Some(name) => Client::connect_in(name, config, &endpoints.credentials).await,
+        None => Client::connect_with(config, &endpoints.credentials).await,
+    }
+}
+
+fn not_connected(error: &ClientError, endpoints: &Endpoints) -> Answer {
+    let request = RequestInfo { verb: "connect", key: None, level: None };
+    let mut answer = failure::answer(request, error, &Names::default(), &Vec::new());
+    answer.note.extend(["  endpoints from ", &endpoints.source, "\n"]);
+    answer
+}
+
+/// Why each endpoint was not reached.
+fn causes(error: &ClientError) -> impl Iterator<Item = &TransportError> {
+    let attempts = if let ClientError::NotConnected { trail } = error { &trail.attempts[..] } else { &[] };
+    attempts.iter().filter_map(|attempt| match &attempt.fate {
+        Failure::NotReached(cause) => Some(&**cause),
+        _ => None,
+    })
+}
+
+/// Waiting does not help once a node has refused the handshake.
+fn may_be_starting(error: &ClientError) -> bool {
+    causes(error).any(|cause| matches!(cause, TransportError::Refused { .. }) || is_closed(cause))
+        && !causes(error).any(|cause| {
+            matches!(cause, TransportError::HandshakeRefused { .. } | TransportError::Tls { .. })
+        })
+}
+
+fn is_closed(cause: &TransportError) -> bool {
+    matches!(cause, TransportError::Closed | TransportError::Lost { .. })
+}
+
+/// The name of the cluster to which a node belongs, if that is why it has refused.
+fn other_cluster(cause: &TransportError) -> Option<&str> {
+    match cause {
+        TransportError::HandshakeRefused {
+            refusal: HandshakeRefusal::ClusterMismatch { ours_name, .. },
+            ..
+        } => Some(ours_name),
+        _ => None,
+    }
+}
