@@ -1,17 +1,17 @@
 //! Decides how a write continues after replicas refused it because its version is too low.
 //!
-//! A replica that has a newer record, and no round under way, is a *witness*: no round that it takes part in builds on
-//! the refused version. Once as many replicas have answered as the level needs, every write that was acknowledged
+//! A replica that has a newer record, and no round under way, *supersedes* the write: no round that it takes part in builds
+//! on the refused version. Once as many replicas have answered as the level needs, every write that was acknowledged
 //! earlier at an overlapping level is among the reported versions. Then the first matching row applies:
 //!
 //! | case | next |
 //! |---|---|
-//! | a majority are witnesses | a new version: every round meets a witness, so none builds on the first one |
+//! | a majority supersede it | a new version: every round meets one of them, so none builds on the first one |
 //! | all that were asked refused, and it was sent once | a new version: the first one exists nowhere |
 //! | answers are missing | wait briefly |
 //! | fewer than a majority answered | a new version, without proof: no round is possible |
-//! | a retry, and only witnesses refused | acknowledged as superseded |
-//! | only witnesses refused, and it was sent once | the same version again: a concurrent write has made more witnesses by then |
+//! | a retry, and all that refused supersede it | acknowledged as superseded |
+//! | all that refused supersede it, and it was sent once | the same version again: a concurrent write has reached more replicas by then |
 //! | else | a round decides ([`crate::change`]) |
 //!
 //! A retry never gets a new version, because its first attempt may have been read and overwritten. Source:
@@ -90,8 +90,9 @@ pub(super) struct Attempted<'a> {
 /// The refusals of one version of a write that say that it is too low.
 #[derive(Debug)]
 pub(super) struct Conflict {
-    witnesses: ReplicaMask,
-    /// Those that refused and are no witnesses.
+    /// The replicas that refused with `Superseded`.
+    superseding: ReplicaMask,
+    /// Those that refused for another reason.
     others: ReplicaMask,
     /// The highest version that was reported.
     pub(super) newest: Version,
@@ -114,26 +115,26 @@ pub(super) fn reported(refusal: &Refusal) -> Option<Version> {
 impl Conflict {
     pub(super) fn new(refused: Version) -> Conflict {
         let none = ReplicaMask::NONE;
-        Conflict { witnesses: none, others: none, newest: refused, waits_until: None, is_undecided: false }
+        Conflict { superseding: none, others: none, newest: refused, waits_until: None, is_undecided: false }
     }
 
     pub(super) fn on_refusal(&mut self, member: u8, refusal: &Refusal, reported: Version) {
         self.newest = self.newest.max(reported);
         match refusal {
-            Refusal::Superseded { .. } => self.witnesses.insert(member),
+            Refusal::Superseded { .. } => self.superseding.insert(member),
             _ => self.others.insert(member),
         }
     }
 
-    pub(super) fn witnesses(&self) -> ReplicaMask {
-        self.witnesses
+    pub(super) fn superseding(&self) -> ReplicaMask {
+        self.superseding
     }
 
     /// The next step of a write that has not reached its level.
     pub(super) fn next(&mut self, now: Mono, write: &Attempted) -> Next {
         let Attempted { tracker, stamp, may_exist, .. } = *write;
         let (quorum, waiting) = (&tracker.quorum, tracker.waiting);
-        let answered = tracker.answered.or(self.witnesses).or(self.others);
+        let answered = tracker.answered.or(self.superseding).or(self.others);
         let mut is_informed = quorum.is_met_by(answered);
         mutant!(order::TooFewAnswers => is_informed |= quorum.is_majority(answered));
         if !is_informed {
@@ -168,11 +169,11 @@ impl Conflict {
     /// Whether it is certain that no round has built on the refused version, and that none will.
     fn is_unused(&self, Attempted { tracker, may_exist, .. }: &Attempted) -> bool {
         mutant!(order::RestampWithoutProof => return true);
-        mutant!(order::OneWitness if !self.witnesses.is_empty() => return true);
+        mutant!(order::OneWitness if !self.superseding.is_empty() => return true);
         let mut is_nowhere = !may_exist && tracker.waiting.is_empty();
         mutant!(order::NowhereIgnoresSilent => is_nowhere = !may_exist);
         mutant!(order::NoNowhere => is_nowhere = false);
-        is_nowhere || tracker.quorum.is_majority(self.witnesses)
+        is_nowhere || tracker.quorum.is_majority(self.superseding)
     }
 
     /// The end of the wait, if it begins now. It leaves half of the remaining time for what follows.

@@ -182,8 +182,8 @@ impl WriteTask {
     /// Acknowledges a retry: with the replicas that have something newer, it has reached its level.
     pub(super) fn supersede(&mut self, context: &mut Context) {
         assert!(self.chosen.is_retry(), "a first attempt is acknowledged as superseded");
-        let witnesses = self.conflict.take().map_or(ReplicaMask::NONE, |conflict| conflict.witnesses());
-        self.tracker.answered = self.tracker.answered.or(witnesses);
+        let superseding = self.conflict.take().map_or(ReplicaMask::NONE, |conflict| conflict.superseding());
+        self.tracker.answered = self.tracker.answered.or(superseding);
         self.tracker.mark_superseded(context);
     }
 

@@ -31,7 +31,7 @@ fn a_write_that_reaches_its_level_needs_no_second_phase_and_leaves_no_hint_for_a
 }
 
 #[test]
-fn a_majority_of_witnesses_gives_a_write_one_new_version_above_all_that_they_report() {
+fn a_majority_of_superseding_replicas_gives_a_write_one_new_version_above_all_that_they_report() {
     let mut harness = sent(Level::Quorum);
     harness.ack(0);
     assert_eq!(harness.has_newer(1, 900), NOTHING);
@@ -45,7 +45,7 @@ fn a_majority_of_witnesses_gives_a_write_one_new_version_above_all_that_they_rep
 }
 
 #[test]
-fn a_write_that_all_refused_gets_a_new_version_without_witnesses() {
+fn a_write_that_all_refused_gets_a_new_version_without_superseding_replicas() {
     let mut harness = sent(Level::Quorum);
     harness.refuse_as(0, Refusal::Promised { version: at(900) });
     assert_eq!(harness.refuse_as(1, Refusal::BelowSeal { sealed_ms: 700 }), NOTHING);
@@ -80,7 +80,7 @@ fn a_round_that_finds_the_write_as_the_record_acknowledges_it_though_votes_were_
 }
 
 #[test]
-fn with_too_few_witnesses_a_write_is_sent_once_more_before_it_needs_a_round() {
+fn with_too_few_superseding_replicas_a_write_is_sent_once_more_before_it_needs_a_round() {
     for is_concurrent in [true, false] {
         let mut harness = Harness::new(KeyspacePolicy::default()).down(2);
         harness.put(Level::Quorum);

@@ -6,7 +6,7 @@
 //! | the write is | answer |
 //! |---|---|
 //! | below a promise or a seal | `Promised` or `BelowSeal`, with the record's version if that is higher |
-//! | below the record's value and expiry | `Superseded`: this replica is a witness that no round builds on the write |
+//! | below the record's value and expiry | `Superseded`: no round in which this replica takes part builds on the write |
 //! | below one of them, or below the record of an incomplete copy, which may have lost a promise | `Promised` |
 //! | else | logged, and acknowledged when it is durable |
 //!
@@ -71,8 +71,8 @@ pub(super) fn check_order(
         }
         Ok(_) => {
             mutant!(order::NoReport => return admitted);
-            let is_witness = hides_it && cx.topology.is_complete(write.token.partition());
-            Err(if is_witness { Refusal::Superseded { version } } else { Refusal::Promised { version } })
+            let supersedes = hides_it && cx.topology.is_complete(write.token.partition());
+            Err(if supersedes { Refusal::Superseded { version } } else { Refusal::Promised { version } })
         }
         Err(_) => admitted,
     }

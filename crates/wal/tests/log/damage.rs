@@ -144,7 +144,7 @@ fn a_header_that_is_gone_from_a_segment_in_which_a_frame_was_begun_is_no_torn_ro
 }
 
 #[test]
-fn bytes_made_to_exhaust_the_search_for_a_witness_are_no_torn_tail() {
+fn bytes_made_to_exhaust_the_search_for_an_intact_frame_are_no_torn_tail() {
     let disk = three_frames();
     let mut bytes = disk.contents(segment(1)).unwrap();
     let cookie: [u8; 4] = bytes[128 + 28..128 + 32].try_into().unwrap();

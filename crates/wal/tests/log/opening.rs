@@ -55,13 +55,13 @@ fn a_replay_of_the_tail_does_not_read_the_start_of_the_segment_again() {
 }
 
 #[test]
-fn the_only_witness_of_damage_is_found_wherever_it_lies_in_a_read() {
-    // The first read ends 1 MiB after the first frame's start; the witness moves across that in steps of 8.
+fn the_only_proof_of_damage_is_found_wherever_it_lies_in_a_read() {
+    // The first read ends 1 MiB after the first frame's start; the second frame moves across that in steps of 8.
     for bytes in ((1 << 20) - 240..(1 << 20) + 8).step_by(8) {
         let disk = SimIo::new(1);
         let (wal, _) = Wal::open(&large(), shared(&disk)).unwrap();
         append(&wal, &vec![7; bytes - 5]);
-        append(&wal, b"witness");
+        append(&wal, b"confirm");
         drop(wal);
         disk.kill();
         disk.flip_bit(segment(1), 128 + 28, 0);
