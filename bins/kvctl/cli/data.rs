@@ -48,7 +48,7 @@ pub struct Put {
 pub struct Create {
     #[command(flatten)]
     pub entry: Entry,
-    /// Repeat the command whose unknown outcome printed this id: it is made once
+    /// Retry a command whose outcome was unknown, with the id that it printed; it is applied only once
     #[arg(long)]
     pub id: Option<Version>,
 }
@@ -71,7 +71,7 @@ pub struct Incr {
     /// The integer to add
     #[arg(default_value_t = 1, allow_negative_numbers = true)]
     pub by: i64,
-    /// Repeat the command whose unknown outcome printed this id: it is made once
+    /// Retry a command whose outcome was unknown, with the id that it printed; it is applied only once
     #[arg(long)]
     pub id: Option<Version>,
     #[command(flatten)]
@@ -89,7 +89,7 @@ pub struct Expire {
     /// Remove the expiry
     #[arg(long, conflicts_with = "ttl")]
     pub never: bool,
-    /// Repeat the command whose unknown outcome printed this id: it is made once
+    /// Retry a command whose outcome was unknown, with the id that it printed; it is applied only once
     #[arg(long)]
     pub id: Option<Version>,
     #[command(flatten)]
@@ -123,7 +123,7 @@ pub struct Del {
     /// Only if the value has this version; atomic
     #[arg(long, group = "condition", value_name = "VERSION")]
     pub if_version: Option<Version>,
-    /// Repeat the command whose unknown outcome printed this id: it is made once
+    /// Retry a command whose outcome was unknown, with the id that it printed; it is applied only once
     #[arg(long, requires = "condition")]
     pub id: Option<Version>,
     /// Delete only the siblings that `kvctl get` printed with this context

@@ -1,4 +1,4 @@
-//! The words of `wal`.
+//! The arguments of `wal`.
 
 use std::path::PathBuf;
 
@@ -11,8 +11,8 @@ pub enum WalVerb {
     Ls(WalDir),
     /// Prints the records
     #[command(
-        after_help = "-o json and -o ndjson both print one object a line; -o raw prints payloads, end to end.\n\
-        Of a damaged log, the records of each segment up to the first damage are shown, then the damage."
+        after_help = "-o json prints one object per line, and -o raw prints the payloads without separators.\n\
+        If a segment is damaged, the records before the damage are printed, and then it is reported."
     )]
     Dump {
         #[command(flatten)]
@@ -26,19 +26,18 @@ pub enum WalVerb {
         #[command(flatten)]
         reading: Reading,
     },
-    /// Reads the whole log and checks all there is to check
+    /// Checks the whole log for damage
     #[command(
-        after_help = "Sound means: every record that a later frame, an idle mark, a close or a later segment vouches for can be\n\
-        read. What vouches for the last batch comes after it: if that batch rots before, it looks like a write that was\n\
-        cut short, and the end is called torn."
+        after_help = "If the log was not closed, damage to its last records looks like a write that a crash interrupted.\n\
+        It is then reported as a torn tail, not as corruption."
     )]
     Verify(WalDir),
     /// Prints every intact record of a damaged log, and each gap; changes nothing in it
-    #[command(after_help = "-o json and -o ndjson both print one object a line. Gaps go to standard error.")]
+    #[command(after_help = "-o json prints one object per line. Gaps go to standard error.")]
     Salvage {
         #[command(flatten)]
         dir: WalDir,
-        /// Write the records into a new log in this folder, which must be empty; they are numbered anew
+        /// Write the records into a new log in this directory, which must be empty; they get new LSNs
         #[arg(long, value_name = "DIR")]
         into: Option<PathBuf>,
         #[command(flatten)]
@@ -46,8 +45,7 @@ pub enum WalVerb {
     },
     /// Ends a log after a record you name; asks you to type its LSN
     #[command(
-        after_help = "Changes the log: later records are lost to it; later segments are put aside, none is removed.\n\
-        Stop the node first. Rebuilding the replica from the others loses nothing: prefer that."
+        after_help = "Stop the node first. It loses all later records, so prefer to rebuild it from the other replicas."
     )]
     Truncate {
         #[command(flatten)]
@@ -55,7 +53,7 @@ pub enum WalVerb {
         /// The last record that stays
         #[arg(long, value_name = "LSN")]
         at: u64,
-        /// What you would type at a terminal, where there is none: the same LSN again
+        /// Confirm without a terminal, by repeating the LSN
         #[arg(long, value_name = "LSN")]
         yes_i_typed: Option<u64>,
     },
@@ -64,14 +62,14 @@ pub enum WalVerb {
 /// A log on disk.
 #[derive(Args, Debug)]
 pub struct WalDir {
-    /// The folder of the log, or of the node that it belongs to
+    /// The directory of the log, or of the node that it belongs to
     pub dir: PathBuf,
 }
 
 /// What the records are.
 #[derive(Args, Debug)]
 pub struct Reading {
-    /// What the payloads are taken for [default: a node's in a node's folder, else bytes]
+    /// How to print the payloads [default: node in the directory of a node, else bytes]
     #[arg(long = "as", value_enum, value_name = "WHAT")]
     pub payloads: Option<Payloads>,
 }
