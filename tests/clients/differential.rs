@@ -225,11 +225,11 @@ fn names(about: &Reply) -> Vec<String> {
     }
 }
 
-/// The rows of the table in docs/redis.md and the differences that the tests allow are the same.
+/// The rows of the table in docs/redis.md and the listed differences that the tests allow are the same.
 pub fn every_difference_is_a_row_and_every_row_a_difference() -> Result<(), Failed> {
-    let allowed = DIFFERENCES.iter().map(|difference| (difference.commands, difference.reason));
+    let listed = DIFFERENCES.iter().filter(|difference| difference.is_listed);
     let allowed: BTreeSet<(Vec<String>, String)> =
-        allowed.map(|(commands, reason)| (named(commands), reason.to_owned())).collect();
+        listed.map(|difference| (named(difference.commands), difference.reason.to_owned())).collect();
     let page = include_str!("../../docs/redis.md");
     let (_, table) = page.split_once("| commands | what differs, or why |\n|---|---|\n").ok_or("no table")?;
     let rows = table.lines().take_while(|line| line.starts_with('|'));

@@ -1,5 +1,6 @@
 //! Renders docs/redis.md from the template docs/redis.md in this folder, the table of commands, and the default limits.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
 
@@ -7,7 +8,6 @@ use quorate_commands::Group;
 
 use crate::Limits;
 use crate::call::Command;
-use crate::handlers::client::NAME_BYTES_MAX;
 use crate::handlers::keyspace::SCAN_COUNT_MAX;
 use crate::handlers::table::COMMANDS;
 use crate::limits::{UNAUTHENTICATED_ARGUMENT_BYTES_MAX, UNAUTHENTICATED_ARGUMENTS_MAX};
@@ -22,79 +22,136 @@ const HEADINGS: &[(Group, &str)] = &[
     (Group::SortedSet, "Sorted sets"),
     (Group::List, "Lists"),
     (Group::Generic, "Keys"),
-    (Group::Transactions, "Transactions on one key"),
-    (Group::Scripting, "Lua"),
+    (Group::Transactions, "Transactions"),
+    (Group::Scripting, "Scripts"),
     (Group::PubSub, "Channels"),
-    (Group::Quorate, "Levels, sessions and receipts"),
-    (Group::Connection, "The connection"),
-    (Group::Server, "The server"),
+    (Group::Quorate, "Quorate"),
+    (Group::Connection, "Connection"),
+    (Group::Server, "Server"),
+];
+/// The commands whose syntax or summary differs from Redis in a way that the template does not describe.
+const DIFFERENT: [&str; 19] = [
+    "BITFIELD_RO",
+    "CLIENT KILL",
+    "CLIENT NO-EVICT",
+    "CLIENT NO-TOUCH",
+    "CONFIG GET",
+    "CONFIG SET",
+    "DBSIZE",
+    "DUMP",
+    "GETBIT",
+    "GETEX",
+    "INFO",
+    "MGET",
+    "MSET",
+    "RESTORE",
+    "SCAN",
+    "SCRIPT KILL",
+    "SORT",
+    "TOUCH",
+    "WAIT",
 ];
 
 fn page() -> String {
     let limits = Limits::default();
-    let kib = |bytes: usize| format!("{} KiB", bytes >> 10);
     let seconds = |time: Duration| format!("{} s", time.as_secs());
     [
-        ("arguments_max", limits.arguments_max.to_string()),
-        ("argument_bytes_max", kib(limits.argument_bytes_max as usize)),
-        ("command_bytes_max", kib(limits.command_bytes_max as usize)),
-        ("inline_bytes_max", kib(limits.inline_bytes_max as usize)),
-        ("unauthenticated_arguments_max", UNAUTHENTICATED_ARGUMENTS_MAX.to_string()),
-        ("unauthenticated_argument_bytes_max", kib(UNAUTHENTICATED_ARGUMENT_BYTES_MAX as usize)),
-        ("pipeline_max", limits.pipeline_max.to_string()),
-        ("reads_max", limits.reads_max.to_string()),
-        ("output_pause_bytes", kib(limits.output_pause_bytes)),
-        ("pipeline_bytes_max", kib(limits.pipeline_bytes_max)),
-        ("commands_bytes_max", kib(limits.commands_bytes_max)),
+        ("arguments_max", count(&limits.arguments_max)),
+        ("command_bytes_max", size(limits.command_bytes_max as usize)),
+        ("inline_bytes_max", size(limits.inline_bytes_max as usize)),
+        ("unauthenticated_arguments_max", count(&UNAUTHENTICATED_ARGUMENTS_MAX)),
+        ("unauthenticated_argument_bytes_max", size(UNAUTHENTICATED_ARGUMENT_BYTES_MAX as usize)),
+        ("pipeline_max", count(&limits.pipeline_max)),
+        ("reads_max", count(&limits.reads_max)),
+        ("output_pause_bytes", size(limits.output_pause_bytes)),
+        ("pipeline_bytes_max", size(limits.pipeline_bytes_max)),
+        ("commands_bytes_max", size(limits.commands_bytes_max)),
         ("command_timeout", seconds(limits.command_timeout)),
         ("write_timeout", seconds(limits.write_timeout)),
-        ("output_bytes_max", kib(limits.output_bytes_max)),
-        ("name_bytes_max", format!("{NAME_BYTES_MAX} B")),
-        ("scan_count_max", SCAN_COUNT_MAX.to_string()),
-        ("keys_listed_max", crate::scan::KEYS_LISTED_MAX.to_string()),
-        ("change_commands_max", quorate_wire::Command::PER_CHANGE_MAX.to_string()),
-        ("transaction_bytes_max", kib(crate::transaction::TRANSACTION_BYTES_MAX)),
-        ("session_keys_max", crate::seen::SESSION_KEYS_MAX.to_string()),
-        ("subscriptions_max", crate::subscriptions::CHANNELS_MAX.to_string()),
-        ("patterns_max", crate::subscriptions::PATTERNS_MAX.to_string()),
-        ("channels_listed_max", crate::subscriptions::CHANNELS_LISTED_MAX.to_string()),
-        ("channel_bytes_max", kib(quorate_wire::ChannelRequest::NAME_BYTES_MAX)),
-        ("script_bytes_max", kib(crate::handlers::script::SCRIPT_BYTES_MAX)),
-        ("script_cache_bytes_max", kib(crate::script_cache::CACHE_BYTES_MAX)),
+        ("output_bytes_max", size(limits.output_bytes_max)),
+        ("scan_count_max", count(&SCAN_COUNT_MAX)),
+        ("keys_listed_max", count(&crate::scan::KEYS_LISTED_MAX)),
+        ("change_commands_max", count(&quorate_wire::Command::PER_CHANGE_MAX)),
+        ("transaction_bytes_max", size(crate::transaction::TRANSACTION_BYTES_MAX)),
+        ("subscriptions_max", count(&crate::subscriptions::CHANNELS_MAX)),
+        ("patterns_max", count(&crate::subscriptions::PATTERNS_MAX)),
+        ("channels_listed_max", count(&crate::subscriptions::CHANNELS_LISTED_MAX)),
+        ("channel_bytes_max", size(quorate_wire::ChannelRequest::NAME_BYTES_MAX)),
+        ("script_bytes_max", size(crate::handlers::script::SCRIPT_BYTES_MAX)),
+        ("script_cache_bytes_max", size(crate::script_cache::CACHE_BYTES_MAX)),
         ("commands", commands()),
+        ("own_commands", described(|_, command| command.group == Group::Quorate)),
+        ("different_commands", described(|name, _| DIFFERENT.contains(&name))),
         ("unsupported", unsupported()),
     ]
     .iter()
     .fold(TEMPLATE.to_owned(), |page, (name, text)| page.replace(&format!("{{{{{name}}}}}"), text))
 }
 
+fn size(bytes: usize) -> String {
+    let units = [(30, "GiB"), (20, "MiB"), (10, "KiB"), (0, "B")];
+    let (shift, unit) = units.into_iter().find(|(shift, _)| bytes.trailing_zeros() >= *shift).unwrap();
+    format!("{} {unit}", bytes >> shift)
+}
+
+/// `number` with commas between its thousands.
+fn count(number: &impl ToString) -> String {
+    let digits = number.to_string();
+    let groups: Vec<_> = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy).collect();
+    groups.join(",")
+}
+
+/// All commands and subcommands, with their names as clients type them.
+fn named_commands() -> impl Iterator<Item = (String, &'static Command)> {
+    COMMANDS.iter().flat_map(|command| {
+        let subcommands =
+            command.subcommands.iter().map(|sub| (format!("{} {}", command.name, sub.name), sub));
+        let all = [(command.name.to_owned(), command)].into_iter().chain(subcommands);
+        all.map(|(name, command)| (name.to_uppercase(), command))
+    })
+}
+
+/// A table of the names of all commands, by group and permission.
 fn commands() -> String {
-    let mut text = String::new();
-    for &(group, heading) in HEADINGS {
-        let _ = write!(
-            text,
-            "\n### {heading}\n\n| command | since | needs | what it does |\n|---|---|---|---|\n"
-        );
-        for command in COMMANDS.iter().filter(|command| command.group == group) {
-            row(command, &mut text);
-            command.subcommands.iter().for_each(|sub| row(sub, &mut text));
+    let mut text = "| group | needs | commands |\n|---|---|---|\n".to_owned();
+    for &(group, mut heading) in HEADINGS {
+        let mut by_needs: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (name, command) in named_commands() {
+            if command.group == group && !command.syntax.ends_with(" subcommand") {
+                by_needs.entry(command.needs.to_string()).or_default().push(format!("`{name}`"));
+            }
+        }
+        for (needs, names) in by_needs {
+            let needs = if needs.is_empty() { "nothing" } else { &needs };
+            let _ = writeln!(text, "| {} | {needs} | {} |", std::mem::take(&mut heading), names.join(", "));
         }
     }
     text
 }
 
-fn row(command: &Command, text: &mut String) {
-    let syntax = command.syntax.replace('|', "\\|");
-    let _ = writeln!(text, "| `{syntax}` | {} | {} | {} |", command.since, command.needs, command.summary);
+/// A table of the syntax and summary of the chosen commands.
+fn described(is_chosen: impl Fn(&str, &Command) -> bool) -> String {
+    let mut text = "| command | what it does |\n|---|---|\n".to_owned();
+    for (_, command) in named_commands().filter(|(name, command)| is_chosen(name, command)) {
+        let _ = writeln!(text, "| `{}` | {} |", command.syntax.replace('|', "\\|"), command.summary);
+    }
+    text
 }
 
 fn unsupported() -> String {
-    let mut text = String::new();
+    let mut text = "| commands | reason |\n|---|---|\n".to_owned();
     for (reason, names) in UNSUPPORTED {
         let names: Vec<String> = names.split(' ').map(|name| format!("`{}`", name.to_uppercase())).collect();
-        let _ = write!(text, "\n**Not offered: {}.** {}.\n", reason.text(), names.join(", "));
+        let _ = writeln!(text, "| {} | {} |", names.join(", "), reason.text());
     }
     text
+}
+
+#[test]
+fn every_command_that_is_described_as_different_exists() {
+    for name in DIFFERENT {
+        assert!(named_commands().any(|(known, _)| known == name), "{name}");
+    }
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The known differences to the replies of Redis. They match the rows in docs/redis.md.
+//! The known differences to the replies of Redis. The listed ones match the rows in docs/redis.md.
 //! Each reproducible one has commands that show that it still exists.
 
 use crate::reply::Reply;
@@ -12,7 +12,7 @@ use super::connection::Command;
 /// Whether `reason` explains the difference between both replies to a command.
 type Explains = fn(&Command, &Reply, &Reply) -> bool;
 
-/// One documented case in which Quorate replies differently than Redis.
+/// One case in which Quorate replies differently than Redis.
 pub struct Difference {
     /// The commands, in capitals, with subcommands after a space; empty: all.
     pub commands: &'static [&'static str],
@@ -21,6 +21,8 @@ pub struct Difference {
     /// Commands whose last reply always differs; empty: the difference depends on time, chance or the version of Redis.
     pub shown_by: &'static [&'static str],
     pub explains: Explains,
+    /// Whether docs/redis.md has a row for it.
+    pub is_listed: bool,
 }
 
 const fn difference(
@@ -29,7 +31,17 @@ const fn difference(
     shown_by: &'static [&'static str],
     explains: Explains,
 ) -> Difference {
-    Difference { commands, reason, shown_by, explains }
+    Difference { commands, reason, shown_by, explains, is_listed: true }
+}
+
+/// A difference that any two servers can have, so that docs/redis.md needs no row for it.
+const fn unlisted(
+    commands: &'static [&'static str],
+    reason: &'static str,
+    shown_by: &'static [&'static str],
+    explains: Explains,
+) -> Difference {
+    Difference { commands, reason, shown_by, explains, is_listed: false }
 }
 
 /// A reason that ends with this applies only in a comparison with a Redis before 7.2.
@@ -45,25 +57,20 @@ pub const OTHER_PRECISION: &str =
 pub const LONG_NAME: &str = "LONG-NAME";
 
 pub const DIFFERENCES: &[Difference] = &[
-    difference(
-        &["TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"],
-        "time passes between the two replies",
-        &[],
-        near,
-    ),
+    unlisted(&["TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME"], "time passes between the two replies", &[], near),
     difference(
         &["RESTORE", "RESTORE-ASKING"],
         "a wrong argument is reported before an existing key is",
         &["SET a 1", "RESTORE a 0 x"],
         |_, ours, theirs| matches!((ours, theirs), (Reply::Error(_), Reply::Error(theirs)) if theirs.starts_with("BUSYKEY")),
     ),
-    difference(
+    unlisted(
         &["KEYS", "SDIFF", "SINTER", "SMEMBERS", "SPOP", "SSCAN", "SUNION"],
         "the order, which Redis does not define",
         &[],
         same_members,
     ),
-    difference(&["HRANDFIELD", "SRANDMEMBER", "ZRANDMEMBER"], "the choice is random", &[], same_count),
+    unlisted(&["HRANDFIELD", "SRANDMEMBER", "ZRANDMEMBER"], "the choice is random", &[], same_count),
     difference(
         &["EVAL", "EVAL_RO"],
         "a number from 2^63 up is returned as the largest integer",
@@ -86,7 +93,7 @@ pub const DIFFERENCES: &[Difference] = &[
         |_, ours, theirs| is_error(ours, "WRONGTYPE") && is_error(theirs, "should be of string type"),
     ),
     difference(&[], SCORES_AS_IN_7_2, &["ZINCRBY scores 0.1 m"], same_scores),
-    difference(
+    unlisted(
         &["HELLO"],
         "the version that is emulated, no modules, and the number of the connection",
         &["HELLO 2"],
@@ -141,10 +148,10 @@ pub const DIFFERENCES: &[Difference] = &[
         &["CLIENT SETNAME LONG-NAME"],
         |_, ours, _| is_error(ours, "can have 256 bytes at most"),
     ),
-    difference(&["CLIENT NO-TOUCH", "CLIENT SETINFO"], AS_IN_7_2, &["CLIENT NO-TOUCH ON"], |_, _, theirs| {
+    unlisted(&["CLIENT NO-TOUCH", "CLIENT SETINFO"], AS_IN_7_2, &["CLIENT NO-TOUCH ON"], |_, _, theirs| {
         is_error(theirs, "unknown subcommand")
     }),
-    difference(&["COMMAND GETKEYS"], AS_IN_7_2, &["COMMAND GETKEYS PING"], |_, ours, theirs| {
+    unlisted(&["COMMAND GETKEYS"], AS_IN_7_2, &["COMMAND GETKEYS PING"], |_, ours, theirs| {
         matches!(ours, Reply::Error(_)) && is_error(theirs, "wrong number of arguments")
     }),
     difference(
@@ -181,27 +188,27 @@ pub const DIFFERENCES: &[Difference] = &[
                 && (is_error(theirs, "Invalid condition") || *theirs == Reply::Integer(0))
         },
     ),
-    difference(
+    unlisted(
         &["MEMORY USAGE"],
         "the estimate is for Quorate's memory layout",
         &["SET a v", "MEMORY USAGE a"],
         same_memory,
     ),
-    difference(
+    unlisted(
         &["CLIENT ID", "CLIENT LIST", "INFO", "TIME"],
         "the reply describes this server",
         &["CLIENT LIST"],
         same_type,
     ),
-    difference(&["CLIENT INFO"], "the reply describes this connection", &["CLIENT INFO"], same_client_info),
+    unlisted(&["CLIENT INFO"], "the reply describes this connection", &["CLIENT INFO"], same_client_info),
     difference(
         &["ACL CAT", "ACL GETUSER", "ACL LIST"],
         "there is one category for each permission, and hashes are not shown",
         &["ACL CAT"],
         same_type,
     ),
-    difference(&["CONFIG GET"], "the settings differ", &["CONFIG GET *"], same_settings),
-    difference(
+    unlisted(&["CONFIG GET"], "the settings differ", &["CONFIG GET *"], same_settings),
+    unlisted(
         &["COMMAND", "COMMAND COUNT", "COMMAND LIST"],
         "the commands differ",
         &["COMMAND COUNT"],
@@ -214,7 +221,7 @@ pub const DIFFERENCES: &[Difference] = &[
         same_commands,
     ),
     difference(&["COMMAND DOCS"], "summary, since and group only", &["COMMAND DOCS get"], same_docs),
-    difference(
+    unlisted(
         &[
             "ACL HELP",
             "CLIENT HELP",

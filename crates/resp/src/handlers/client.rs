@@ -17,7 +17,7 @@ const HELLO_WITHOUT_AUTH: &str = "NOAUTH HELLO must be called with the client al
 const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. Are you \
     sure your configuration is correct?";
 /// Bytes of the name of a client or library.
-pub(crate) const NAME_BYTES_MAX: usize = 256;
+const NAME_BYTES_MAX: usize = 256;
 
 pub(super) fn quit(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     call.closes = true;
