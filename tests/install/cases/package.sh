@@ -15,6 +15,21 @@ it_has_all_its_files() {
     prints 'libstdc\+\+6' dpkg-deb --field "$PACKAGE" Depends
 }
 
+its_manual_has_no_dead_link_and_no_page_for_developers() {
+    dpkg-deb -x "$PACKAGE" .
+    cd usr/share/doc/quorate || return
+    [[ ! -e docs/internals ]]
+    local page link count=0
+    while read -r page; do
+        while read -r link; do
+            [[ -e $(dirname "$page")/$link ]] || fail "$page links to $link"
+            count=$((count + 1))
+        done < <(awk '/^ *```/ { code = !code } !code' "$page" | { grep -oP '\]\((?!\w+://)\K[^)#]+' || true; })
+    done < <(find . -name '*.md')
+    ((count > 100))
+    grep -q '(in the source: .docs/internals/formats.md.)' CHANGELOG.md
+}
+
 lintian_finds_no_error() {
     lintian --allow-root --fail-on error "$PACKAGE"
 }
