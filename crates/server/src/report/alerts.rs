@@ -3,7 +3,7 @@
 
 use quorate_status::Reason;
 
-pub(super) const TEMPLATE: &str = include_str!("alerts.md");
+const TEMPLATE: &str = include_str!("alerts.md");
 
 /// One alerting rule for Prometheus.
 #[derive(Clone, Debug)]

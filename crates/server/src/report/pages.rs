@@ -7,7 +7,7 @@ use quorate_status::Reason;
 use quorate_wire::Verb;
 use serde_json::{Value, json};
 
-use super::alerts::{self, Alert, alerts};
+use super::alerts::{Alert, alerts};
 use super::table::{Group, Kind, Metric, Source, table};
 use crate::metrics::request_labels::{LEVELS, Outcome, Protocol};
 use crate::state::limits::LIMITS;
@@ -48,18 +48,20 @@ pub(super) fn page() -> String {
         .replace("{{metrics}}", &metrics())
         .replace("{{labels}}", &labels())
         .replace("{{reasons}}", &reasons())
-        .replace("{{alerts}}", alerts::TEMPLATE)
 }
 
 fn metrics() -> String {
     let (rows, mut text) = (table(), String::new());
     for of_group in rows.chunk_by(|a, b| a.group == b.group) {
-        let columns = "| metric | kind | labels | description |\n|---|---|---|---|";
+        let columns = "| metric | description |\n|---|---|";
         let _ = writeln!(text, "\n## {}\n\n{columns}", heading(of_group[0].group));
         for metric in of_group {
-            let labels: Vec<String> = metric.labels.iter().map(|label| format!("`{label}`")).collect();
-            let (name, kind) = (sample_name(metric), metric.kind.as_str());
-            let _ = writeln!(text, "| `{name}` | {kind} | {} | {} |", labels.join(", "), metric.help);
+            let labels = match metric.labels {
+                [] => String::new(),
+                labels => format!("{{{}}}", labels.join(",")),
+            };
+            let mark = if matches!(metric.kind, Kind::Histogram) { " (histogram)" } else { "" };
+            let _ = writeln!(text, "| `{}{labels}`{mark} | {} |", sample_name(metric), metric.help);
         }
     }
     text
@@ -69,8 +71,7 @@ fn reasons() -> String {
     let mut text = String::new();
     for Reason { name, severity, fails_readiness, alert, meaning, action, .. } in Reason::all() {
         let (severity, ready) = (severity.name(), if *fails_readiness { "no" } else { "yes" });
-        let alert = format!("{} ({}, after {})", alert.name, alert.severity, alert.duration);
-        let _ = writeln!(text, "| `{name}` | {severity} | {ready} | {alert} | {meaning} | {action} |");
+        let _ = writeln!(text, "| `{name}` | {severity} | {ready} | {} | {meaning} | {action} |", alert.name);
     }
     text
 }
