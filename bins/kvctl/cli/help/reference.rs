@@ -15,6 +15,8 @@ use crate::output::exit::Exit;
 const FOR_DEVELOPERS: [&str; 2] = ["check", "sim"];
 /// A positional argument whose help has fewer words, such as "The key", needs no description beside its name.
 const DESCRIPTION_WORDS_MIN: usize = 5;
+/// A single description with fewer words is repeated, because a link would be no shorter.
+const LINKED_WORDS_MIN: usize = 10;
 
 /// The command under which each argument is described, by the line that describes it.
 type Described = BTreeMap<String, String>;
@@ -83,15 +85,19 @@ fn usage_and_summary(verb: &Command, name: &str) -> String {
 fn arguments(verb: &Command, name: &str, described: &mut Described) -> String {
     let shared = if is_request(verb) { request_lines() } else { Vec::new() };
     let mut list = String::new();
-    let mut repeated: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let mut repeated: BTreeMap<String, Vec<&Arg>> = BTreeMap::new();
     for arg in worth_describing(verb).filter(|arg| !shared.contains(&line(arg))) {
         match described.entry(line(arg)).or_insert_with(|| name.to_owned()) {
             first if first == name => list += &line(arg),
-            first => repeated.entry(first.clone()).or_default().push(format!("`{}`", short_name(arg))),
+            first => repeated.entry(first.clone()).or_default().push(arg),
         }
     }
-    for (first, names) in repeated {
-        let _ = writeln!(list, "- {}: as for {}", names.join(", "), link(&first));
+    for (first, args) in repeated {
+        let names: Vec<_> = args.iter().map(|arg| format!("`{}`", short_name(arg))).collect();
+        list += &match args[..] {
+            [arg] if words(arg) < LINKED_WORDS_MIN => line(arg),
+            _ => format!("- {}: as for {}\n", names.join(", "), link(&first)),
+        };
     }
     if list.is_empty() { list } else { format!("\n{list}") }
 }
@@ -106,9 +112,12 @@ fn request_lines() -> Vec<String> {
 }
 
 fn worth_describing(verb: &Command) -> impl Iterator<Item = &Arg> {
-    let is_obvious =
-        |arg: &Arg| arg.is_positional() && meaning(arg).split(' ').count() < DESCRIPTION_WORDS_MIN;
+    let is_obvious = |arg: &Arg| arg.is_positional() && words(arg) < DESCRIPTION_WORDS_MIN;
     verb.get_arguments().filter(move |arg| !arg.is_hide_set() && !is_obvious(arg))
+}
+
+fn words(arg: &Arg) -> usize {
+    meaning(arg).split(' ').count()
 }
 
 fn lines(verb: &Command) -> Vec<String> {
