@@ -71,7 +71,7 @@ fn sources(client: &Client) -> PathBuf {
 }
 
 /// Where it is installed; clients of one manifest share a folder.
-fn folder(client: &Client) -> PathBuf {
+pub fn folder(client: &Client) -> PathBuf {
     let name = match client.language {
         language if client.name == LIBRARIES => format!("{LIBRARIES}-{language:?}").to_lowercase(),
         Language::Python | Language::Shell => client.name.to_owned(),
@@ -226,7 +226,8 @@ fn command(client: &Client, folder: &Path) -> Command {
     }
 }
 
-fn copied(from: &Path, to: &Path) -> Result<(), Missing> {
+/// Copies the files of the folder `from`.
+pub fn copied(from: &Path, to: &Path) -> Result<(), Missing> {
     let broken = |why: std::io::Error| Missing::Broken(format!("{}: {why}", to.display()));
     for entry in fs::read_dir(from).map_err(broken)? {
         let entry = entry.map_err(broken)?;
@@ -243,7 +244,8 @@ fn fetched(command: &mut Command) -> Result<(), Missing> {
     })
 }
 
-fn built(command: &mut Command) -> Result<(), Missing> {
+/// Runs a compiler.
+pub fn built(command: &mut Command) -> Result<(), Missing> {
     done(command, BUILD_MAX).map_err(|ended| Missing::Broken(ended.why))
 }
 

@@ -6,6 +6,7 @@
 //! - **spreading**: cluster clients on four nodes, of which one is killed;
 //! - **applications**: cache back ends, a lock and a rate limiter, likewise;
 //! - **libraries**: each library in the table of docs/redis.md does what the table says;
+//! - **manual**: the programs of docs/application.md keep working while nodes fail;
 //! - **differential**: random commands to a node and to a `redis-server`; the replies must be the same.
 //!
 //! A client or server that is not available is *ignored* with the reason, never counted as passed. Plain
@@ -30,6 +31,7 @@ mod endpoints;
 mod handshakes;
 mod install;
 mod libraries;
+mod manual;
 mod recorder;
 mod reply;
 mod roster;
@@ -72,6 +74,7 @@ fn main() -> ExitCode {
     let mut trials = suite.of_clients(&installations);
     trials.extend(suite.of_applications(&installations));
     trials.extend(suite.of_libraries(&installations));
+    trials.extend(suite.of_manual(&installations));
     trials.extend(suite.of_handshakes());
     trials.extend(suite.of_redis());
     let conclusion = libtest_mimic::run(&arguments, trials);
@@ -150,6 +153,16 @@ impl Suite {
         let trial = self.trial(LIBRARIES, title, move || libraries::faults::check(&installations));
         trials.push(trial.with_ignored_flag(is_asked_for != Some(true)));
         trials
+    }
+
+    fn of_manual(&self, installations: &Installations) -> Vec<Trial> {
+        let trial = |&(name, claim, case)| {
+            let (client, installations) = (manual::client(name), installations.clone());
+            let check = move || manual::check(client, case, &installations);
+            self.trial(name, format!("manual::{name}::{claim}"), check)
+                .with_ignored_flag(!self.settings.wants(client))
+        };
+        manual::CASES.iter().map(trial).collect()
     }
 
     fn of_handshakes(&self) -> Vec<Trial> {

@@ -1,4 +1,4 @@
-//! The tutorial, on the shipped configuration.
+//! The tutorial and the page that follows it, on the shipped configuration.
 
 use quorate_test_support::cluster::Cluster;
 
@@ -14,4 +14,11 @@ const WITHOUT_TIMING: &str = "KV_TIMEOUT=20s KV__LIMITS__REQUEST_DEADLINE=20s KV
 fn every_command_of_the_tutorial_answers_as_shown() {
     let place = Cluster::prepare_shipped(include_str!("../../cluster.toml"), 4);
     replay_with(place, "../../docs/tutorial.md", WITHOUT_TIMING);
+}
+
+#[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
+fn the_commands_for_building_an_application_succeed() {
+    let place = Cluster::prepare_shipped(include_str!("../../cluster.toml"), 4);
+    replay_with(place, "../../docs/application.md", WITHOUT_TIMING);
 }
