@@ -93,11 +93,12 @@ fn arguments(verb: &Command, name: &str, described: &mut Described) -> String {
         }
     }
     for (first, args) in repeated {
-        let names: Vec<_> = args.iter().map(|arg| format!("`{}`", short_name(arg))).collect();
-        list += &match args[..] {
-            [arg] if words(arg) < LINKED_WORDS_MIN => line(arg),
-            _ => format!("- {}: as for {}\n", names.join(", "), link(&first)),
-        };
+        if args.len() == 1 && words(args[0]) < LINKED_WORDS_MIN {
+            list += &line(args[0]);
+        } else {
+            let names: Vec<_> = args.iter().map(|arg| format!("`{}`", short_name(arg))).collect();
+            let _ = writeln!(list, "- {}: as for {}", names.join(", "), link(&first));
+        }
     }
     if list.is_empty() { list } else { format!("\n{list}") }
 }
