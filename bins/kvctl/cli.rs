@@ -104,7 +104,7 @@ pub struct Global {
     /// Output format
     #[arg(short, long, global = true, env = "KV_OUTPUT", value_parser = Unquoted(EnumValueParser::<Format>::new()), ignore_case = true, default_value = "table")]
     pub output: Format,
-    /// Timeout of a request, with all retries
+    /// Timeout of a request with all retries, and of the wait for a node that is starting
     #[arg(long, global = true, env = "KV_TIMEOUT", value_parser = Unquoted(duration), default_value = "2s", value_name = "TIME")]
     pub timeout: Duration,
     #[command(flatten)]

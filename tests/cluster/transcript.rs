@@ -8,6 +8,9 @@
 //! | other lines | must be in the output, in this order; `…` stands for anything |
 //!
 //! Commands that only show a state, or end in `# eventually`, are repeated until their output matches.
+//!
+//! These waits are for a busy machine. With `AS_PASTED=1`, no replica is awaited, only `# eventually` is repeated, and timeouts
+//! keep their defaults. The pages of the manual must pass that way too, with release binaries.
 
 use std::fs::File;
 use std::process::{Child, Command, Stdio};
@@ -47,7 +50,7 @@ pub fn replay_with(place: Cluster, path: &str, variables: &str) {
     let page = std::fs::read_to_string(format!("{}/tests/cluster/{path}", env!("CARGO_MANIFEST_DIR")))
         .expect("a page");
     let page = page.replace("127.0.0.", &format!("{}.", place.subnet()));
-    let binaries = binary("");
+    let (binaries, variables) = (binary(""), if is_as_pasted() { "" } else { variables });
     let exports = format!(
         "export PATH='{}':$PATH SOURCE='{}' KV_ENDPOINTS={} KV__WAL__SEGMENT_BYTES=4MiB no_proxy='*' {variables}\n",
         binaries.display(),
@@ -63,6 +66,10 @@ pub fn replay_with(place: Cluster, path: &str, variables: &str) {
         println!("$ {}", lines[0]);
         shell.step(lines[0], &lines[1..]);
     }
+}
+
+fn is_as_pasted() -> bool {
+    std::env::var_os("AS_PASTED").is_some()
 }
 
 impl Shell {
@@ -94,6 +101,7 @@ impl Shell {
         let (started, child) = (Instant::now(), &mut self.jobs.last_mut().expect("just added").1);
         let is_ready = |line: &str| line.contains(" ready on ");
         while job.starts_with("replica ")
+            && !is_as_pasted()
             && !std::fs::read_to_string(&log).expect("text").lines().any(is_ready)
         {
             assert!(
@@ -121,9 +129,8 @@ impl Shell {
     }
 
     fn run(&self, line: &str, expected: &[&str]) {
-        let is_repeated = line == "kvctl topology"
-            || line.ends_with("# eventually")
-            || SHOWING.iter().any(|verb| line.starts_with(verb));
+        let only_shows = line == "kvctl topology" || SHOWING.iter().any(|verb| line.starts_with(verb));
+        let is_repeated = line.ends_with("# eventually") || only_shows && !is_as_pasted();
         let must_fail = expected.iter().any(|line| line.starts_with("error:"));
         let script = format!("timeout {} bash -e -o pipefail -c \"$STEP\"", COMMAND_TIMEOUT.as_secs());
         let started = Instant::now();

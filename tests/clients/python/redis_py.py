@@ -83,6 +83,8 @@ def pipeline():
         for k in range(100):
             batch.set(K, k).get(K)
         expect(batch.execute(), [reply for k in range(100) for reply in (True, str(k).encode())])
+    with client() as c, c.pipeline() as reads:
+        expect(reads.get(K).get(K + ":missing").execute(), [b"99", None])
 
 
 def password():

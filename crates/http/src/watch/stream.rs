@@ -128,7 +128,7 @@ fn expiry_timer(params: &Params, query: &WatchQuery) -> Result<Option<ExpiryTime
     match &query.filter {
         _ if !params.flag("expiry")? => Ok(None),
         WatchFilter::Key(key) => Ok(Some(ExpiryTimer::new(query.keyspace, key.clone()))),
-        _ => Err(params::bad(
+        WatchFilter::Prefix(_) => Err(params::bad(
             "expiry",
             "it is only for one key; with a prefix, use expires_at_ms of each event",
         )),
