@@ -33,8 +33,8 @@ pub async fn export(session: &Session, args: &Export, screen: &mut Screen<'_>) -
         None | Some(FileFormat::Jsonl) => None,
         Some(FileFormat::Csv) => Some(','),
         Some(FileFormat::Tsv) => Some('\t'),
-        Some(FileFormat::Rdb) => {
-            return Err(rejected("an export is JSON Lines, CSV or TSV; RDB is only read").into());
+        Some(_) => {
+            return Err(rejected("an export is JSON Lines, CSV or TSV; other formats are only read").into());
         }
     };
     let (exporter, is_piped) = (Exporter { session, args, delimiter }, args.file == Path::new("-"));
@@ -105,10 +105,10 @@ impl Exporter<'_> {
         let has_siblings = session.call(request, session.has_siblings(&args.request)).await?;
         let mut out = BufWriter::with_capacity(64 << 10, out);
         delimiter.map_or(Ok(()), |delimiter| csv::write_header(&mut out, delimiter))?;
-        let mut scan = session.client.scan(ScanOptions::default(), &options);
+        let mut scan = session.client.scan_prefix(args.prefix.0.clone(), ScanOptions::default(), &options);
         let (mut keys, mut progress, mut patience) = (0, KeyProgress::new(), Patience::default());
         while let Some(page) = scan.next().await {
-            let mut page = match page {
+            let page = match page {
                 Ok(page) => page,
                 Err(error) => {
                     session.call(request, patience.wait(error)).await?;
@@ -116,7 +116,6 @@ impl Exporter<'_> {
                 }
             };
             patience = Patience::default();
-            page.entries.retain(|(key, _)| key.starts_with(&args.prefix.0));
             for part in page.entries.chunks(CONCURRENT_READS) {
                 let entries = if has_siblings {
                     let reads = part.iter().map(|(key, _)| read_siblings(&session.client, key, &options));
