@@ -14,7 +14,6 @@ const PURE_PACKAGES: &[&str] = &[
     "bytes",
     "crc",
     "crc32fast",
-    "csv-core",
     "encoding_rs",
     "hashbrown",
     "lzf",

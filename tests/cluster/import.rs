@@ -31,6 +31,12 @@ fn every_listing_imports_to_an_equal_keyspace() {
     replay("transcripts/listings.md");
 }
 
+#[test]
+#[cfg_attr(not(all_tests), ignore = "uses redis-server: needs QUORATE_TESTS=all")]
+fn the_files_of_redis_give_the_keys_of_its_server() {
+    replay("transcripts/redis-files.md");
+}
+
 fn lines(keys: Range<u32>, value: &str) -> String {
     keys.map(|key| json!({ "key": format!("{key:05}"), "value": value }).to_string() + "\n").collect()
 }
@@ -81,6 +87,28 @@ fn a_dry_run_rejects_what_the_real_one_does_and_writes_nothing() {
         assert_eq!(cluster.get(1, "00000", Level::Quorum).unwrap().as_deref(), Some("kept"));
         assert_eq!(cluster.get(1, "00001", Level::Quorum).unwrap().as_deref(), value);
     }
+}
+
+#[test]
+fn rejects_are_counted_by_reason_and_no_text_of_the_source_acts_on_the_terminal() {
+    let cluster = Cluster::start(&Spec { nodes: 3, ..Spec::default() });
+    let rejects = cluster.folder().join("rejects");
+    let flags = ["--key", "id", "--expires-at", "end", "--prefix", "p:", "--dry-run", "-o", "json"];
+    let args = [&["import", "-", "--rejects", rejects.to_str().unwrap()], &flags[..]].concat();
+    let ran = cluster.kvctl_in(&args, "id,end\nनमस्ते,\x1b[2J\u{9b}\nb\x1b,soon\nc,1,2\nd ,\n e,\n".as_bytes());
+    let notes = String::from_utf8(ran.stderr).unwrap();
+    for expected in [
+        "warning: record 5 (key \"p:d \") would be imported, but the key begins or ends with a space",
+        "warning: record 6 (key \"p: e\")",
+        "error: record 2 (key \"p:नमस्ते\") and 1 more were not imported: its expiry is not a time",
+        "\"\\u{1b}[2J\\u{9b}\"\nerror: record 4 (key \"p:c\") was not imported: it has 3 columns",
+    ] {
+        assert!(notes.contains(expected), "{notes}");
+    }
+    let answer: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    let counts = ["/rejected_by_reason/0/records", "/rejected_by_reason/1/records", "/warnings/0/records"];
+    assert_eq!(counts.map(|count| answer.pointer(count).and_then(Value::as_u64)), [2, 1, 2].map(Some));
+    assert!(std::fs::read_to_string(rejects).unwrap().contains(r#"{"line":3,"key":"p:b\\x1b","#));
 }
 
 /// A Redis cache with 20 strings and 20 sets of 100 KB. It evicts a key for each reply that finds 300 KB of others unsent.

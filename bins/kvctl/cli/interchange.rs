@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use quorate_interchange::Encoding;
+use quorate_interchange::csv::Dialect;
 
 use super::{RequestArgs, positive_duration};
 use crate::cli::key::Key;
@@ -19,13 +20,20 @@ pub enum FileFormat {
     #[value(alias = "tab")]
     Tsv,
     Rdb,
+    Aof,
+    Object,
+    Etcd,
+    Consul,
+    Dynamodb,
 }
 
 impl FileFormat {
     /// The format that the ending of `path` stands for, also before `.gz`.
     pub fn of_path(path: &Path) -> Option<FileFormat> {
         let path = if is_gzip(path) { Path::new(path.file_stem()?) } else { path };
-        FileFormat::from_str(path.extension()?.to_str()?, true).ok()
+        let format = FileFormat::from_str(path.extension()?.to_str()?, true).ok()?;
+        matches!(format, FileFormat::Jsonl | FileFormat::Csv | FileFormat::Tsv | FileFormat::Rdb)
+            .then_some(format)
     }
 }
 
@@ -52,17 +60,23 @@ pub struct Export {
 /// `import`
 #[derive(Args, Debug, Clone)]
 pub struct Import {
-    /// A file, which may be compressed with gzip; - for standard input; or redis://HOST:PORT/DATABASE
+    /// A file, which may be compressed with gzip; - for standard input; the appendonlydir of Redis; or redis://HOST:PORT/DATABASE
     pub source: PathBuf,
-    /// The format; jsonl includes JSON arrays [default: by the file's ending, else by its content]
+    /// The format; jsonl includes JSON arrays, and object is one object of keys and values [default: detected]
     #[arg(long, ignore_case = true)]
     pub format: Option<FileFormat>,
-    /// The column or field with the key; not needed for an export or a table of two columns
+    /// The column or field with the key, such as id or user.id; several are joined by colons
     #[arg(long, value_name = "NAME")]
-    pub key: Option<String>,
+    pub key: Vec<String>,
     /// The column or field with the value [default: the whole record as a JSON object]
     #[arg(long, requires = "key", value_name = "NAME")]
     pub value: Option<String>,
+    /// The column or field with the time of expiry: a date and time, or a Unix time
+    #[arg(long, requires = "key", value_name = "NAME")]
+    pub expires_at: Option<String>,
+    /// The column or field with the seconds to live
+    #[arg(long, requires = "key", conflicts_with = "expires_at", value_name = "NAME")]
+    pub expires_in: Option<String>,
     /// Put this in front of each key
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     pub prefix: Key,
@@ -87,6 +101,9 @@ pub struct Import {
     /// The character between the columns [default: detected]
     #[arg(long, value_parser = delimiter, value_name = "CHARACTER")]
     pub delimiter: Option<u8>,
+    /// The quotes and escapes of a table: standard, plain, backslash, postgres or cqlsh
+    #[arg(long, value_parser = dialect, value_name = "NAME")]
+    pub dialect: Option<Dialect>,
     /// The encoding of a text file, such as windows-1251 [default: detected]
     #[arg(long, value_parser = encoding, value_name = "NAME")]
     pub encoding: Option<&'static Encoding>,
@@ -115,6 +132,17 @@ fn delimiter(text: &str) -> Result<u8, &'static str> {
         b"tab" | b"\\t" => Ok(b'\t'),
         [byte] if !b"\"\r\n".contains(byte) => Ok(*byte),
         _ => Err("use one ASCII character, or tab"),
+    }
+}
+
+fn dialect(text: &str) -> Result<Dialect, &'static str> {
+    match text {
+        "standard" => Ok(Dialect::Standard),
+        "plain" => Ok(Dialect::Plain),
+        "backslash" => Ok(Dialect::Backslash),
+        "postgres" | "mysql" => Ok(Dialect::Postgres),
+        "cqlsh" => Ok(Dialect::Cqlsh),
+        _ => Err("use standard, plain, backslash, postgres or cqlsh"),
     }
 }
 

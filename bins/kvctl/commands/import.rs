@@ -3,15 +3,20 @@
 //! Every record is counted once: as imported, existing, expired, deleted or rejected. What is wrong with one record rejects
 //! that record. What would go wrong with all others too, such as a missing permission or a full disk, ends the import.
 
+mod caveats;
 mod duplicates;
+mod manifest;
+mod reasons;
 mod redis;
 mod rejects;
+mod replay;
 mod source;
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_client::{ClientError, Options, Refusal};
 use quorate_interchange::{Entry, Event};
 use quorate_types::KeyspaceId;
@@ -20,6 +25,7 @@ use quorate_types::limits::{SIBLINGS_MAX, VALUE_BYTES_MAX};
 use serde_json::json;
 
 use self::duplicates::Duplicates;
+use self::reasons::{Reasons, harmless};
 use self::redis::Url;
 use self::rejects::Rejects;
 use crate::cli::interchange::Import;
@@ -54,9 +60,24 @@ pub async fn import(session: &Session, args: &Import, screen: &mut Screen<'_>) -
         counts: Counts::default(),
         duplicates: Duplicates::new(),
         rejects: Rejects::new(rejects_path(args)?),
+        caveats: Reasons::default(),
     };
+    if let Some(note) = database_note(args) {
+        writeln!(screen.err, "kvctl: {note}")?;
+    }
     let ended = importer.run(screen).await;
     Ok(screen.show(&importer.answer(ended.err()))?)
+}
+
+/// A note if the keys of a Redis database go where `SELECT` of its number does not find them.
+fn database_note(args: &Import) -> Option<String> {
+    let database = args.db.or_else(|| Url::of(&args.source)?.database())?;
+    (database > 0 && args.request.keyspace.is_none()).then(|| {
+        format!(
+            "database {database} goes to the keyspace default, which is database 0 to Redis clients; \
+             for SELECT {database}, run `kvctl keyspace create db{database}` and import with -k db{database}"
+        )
+    })
 }
 
 /// The limit of one node, or the highest possible one if the user may not read its status.
@@ -98,12 +119,13 @@ struct Importer<'a> {
     counts: Counts,
     duplicates: Duplicates,
     rejects: Rejects,
+    caveats: Reasons,
 }
 
 impl Importer<'_> {
     async fn run(&mut self, screen: &mut Screen<'_>) -> Result<(), Problem> {
-        let (mut batches, reader) =
-            source::start(self.args.clone()).map_err(|error| self.unreadable(&error))?;
+        let (mut batches, reader) = source::start(self.args.clone(), self.value_bytes_max)
+            .map_err(|error| self.unreadable(&error))?;
         let mut progress = KeyProgress::new();
         loop {
             tokio::select! {
@@ -128,10 +150,12 @@ impl Importer<'_> {
         let now_ms = wall_ms();
         for (line, event) in events {
             match event {
-                Event::Entry(entry) => self.on_entry(line, entry, now_ms).await?,
-                Event::Rejected { reason, text } => self.reject(line, reason, &text)?,
+                Event::Entry(entry) => self.on_entry(line, entry, now_ms, screen).await?,
+                Event::Rejected { key, reason, text } => {
+                    self.reject(line, key.map(|key| self.prefixed(key)).as_deref(), &reason, &text)?;
+                }
                 // The import goes on without standard error.
-                Event::Note(note) => drop(writeln!(screen.err, "kvctl: {note}")),
+                Event::Note(note) => drop(writeln!(screen.err, "kvctl: {}", harmless(&note))),
                 Event::Evicted(keys) => self.counts.evicted += keys,
                 _ => self.counts.deleted += 1,
             }
@@ -139,18 +163,28 @@ impl Importer<'_> {
         Ok(())
     }
 
-    async fn on_entry(&mut self, line: u64, mut entry: Entry, now_ms: u64) -> Result<(), Problem> {
+    async fn on_entry(
+        &mut self,
+        line: u64,
+        mut entry: Entry,
+        now_ms: u64,
+        screen: &mut Screen<'_>,
+    ) -> Result<(), Problem> {
         entry.values.retain(|value| value.expires_at_ms.is_none_or(|at_ms| at_ms > now_ms));
         if entry.values.is_empty() {
             self.counts.expired += 1;
             return Ok(());
         }
-        // An empty key stays empty, and is rejected.
-        if !self.args.prefix.0.is_empty() && !entry.key.is_empty() {
-            entry.key = [&self.args.prefix.0, &entry.key[..]].concat().into();
-        }
+        entry.key = self.prefixed(entry.key);
         if let Err(reason) = self.check(&entry) {
-            return self.reject(line, reason, &key::to_text(&entry.key));
+            return self.reject(line, Some(&entry.key), &reason, &key::to_text(&entry.key));
+        }
+        if let Some(caveat) = caveats::of(&entry) {
+            self.caveats.add(line, Some(&entry.key), caveat);
+            if self.args.dry_run {
+                let record = reasons::record(line, Some(&entry.key));
+                drop(writeln!(screen.err, "warning: {record} would be imported, but {caveat}"));
+            }
         }
         self.duplicates.add(&entry.key);
         if self.args.dry_run {
@@ -165,21 +199,25 @@ impl Importer<'_> {
         Ok(())
     }
 
+    /// An empty key stays empty, and is rejected.
+    fn prefixed(&self, key: Bytes) -> Bytes {
+        let prefix = &self.args.prefix.0;
+        if prefix.is_empty() || key.is_empty() { key } else { [prefix, &key[..]].concat().into() }
+    }
+
     /// Finds what the cluster would refuse, so that a dry run finds it too.
     fn check(&self, entry: &Entry) -> Result<(), String> {
         quorate_types::Key::new(entry.key.clone()).map_err(|why| why.to_string())?;
         let (bytes, siblings, bytes_max) =
             (entry.bytes() - entry.key.len(), entry.values.len(), self.value_bytes_max);
         if bytes > bytes_max {
-            Err(format!("its value has {bytes} bytes, and value_bytes_max is {bytes_max}"))
+            Err(format!("its value is larger than value_bytes_max = {bytes_max}: it has {bytes} bytes"))
         } else if siblings > 1 && !self.destination.has_siblings {
-            Err(format!("it has {siblings} siblings; import it into a keyspace with conflict = \"siblings\""))
+            Err("it has siblings; import it into a keyspace with conflict = \"siblings\"".to_owned())
         } else if self.destination.has_siblings && entry.values.iter().any(|value| has_mark(&value.bytes)) {
             Err("it is a collection; import it into a keyspace without siblings".to_owned())
         } else if siblings > SIBLINGS_MAX {
-            Err(format!(
-                "it has {siblings} siblings, and a key takes {SIBLINGS_MAX}; resolve them in the source"
-            ))
+            Err(format!("it has more than {SIBLINGS_MAX} siblings; resolve them in the source"))
         } else {
             Ok(())
         }
@@ -192,10 +230,10 @@ impl Importer<'_> {
             Err(ClientError::Rejected { reason, .. })
                 if matches!(reason, Refusal::ValueTooLarge { .. }) || reason.is_too_many_siblings() =>
             {
-                self.reject(line, reason.to_string(), &key::to_text(&entry.key))?;
+                self.reject(line, Some(&entry.key), &reason.to_string(), &key::to_text(&entry.key))?;
             }
             Err(error) => {
-                let why = format!("key {} of record {line}: {error}", key::quoted_key(&entry.key));
+                let why = format!("{}: {error}", reasons::record(line, Some(&entry.key)));
                 let advice = match error {
                     ClientError::Rejected { reason: Refusal::Denied { .. }, .. } => failure::DENIED_ADVICE,
                     _ => "`kvctl status`; then run the same import again",
@@ -206,13 +244,17 @@ impl Importer<'_> {
         Ok(())
     }
 
-    fn reject(&mut self, line: u64, reason: String, text: &str) -> Result<(), Problem> {
-        self.rejects.add(line, reason, text).map_err(|error| {
+    fn reject(&mut self, line: u64, key: Option<&[u8]>, reason: &str, text: &str) -> Result<(), Problem> {
+        self.rejects.add(line, key, reason, text).map_err(|error| {
             let why = format!(
                 "record {line} is rejected, and {} can't be written: {error}",
                 self.rejects.path().display()
             );
-            Problem::new(Exit::Files, why, "name another file with --rejects, and run the import again")
+            Problem::new(
+                Exit::Files,
+                harmless(&why),
+                "name another file with --rejects, and run the import again",
+            )
         })
     }
 
@@ -227,12 +269,16 @@ impl Importer<'_> {
             _ => Exit::Files,
         };
         let name = url.map_or_else(|| self.args.source.display().to_string(), |url| url.without_password());
-        Problem::new(exit, format!("can't import {name}: {error}"), "correct that, and run the import again")
+        Problem::new(
+            exit,
+            harmless(&format!("can't import {name}: {error}")),
+            "correct that, and run the import again",
+        )
     }
 
     fn answer(&self, problem: Option<Problem>) -> Answer {
         let Counts { sent, imported, existing, expired, deleted, evicted } = self.counts;
-        let (duplicates, rejected) = (self.duplicates.count(), self.rejects.count());
+        let (duplicates, rejected) = (self.duplicates.count(), self.rejects.reasons.count());
         let result = if self.args.dry_run { "checked" } else { "imported" };
         let others = [
             (duplicates, "with the key of an earlier one"),
@@ -263,6 +309,12 @@ impl Importer<'_> {
         answer.json["rejects"] = json!((rejected > 0).then(|| self.rejects.path().to_string_lossy()));
         answer.note.extend(self.duplicates.caveat().map(|caveat| format!("kvctl: {caveat}\n")));
         answer.json["evicted_in_source"] = json!(evicted);
+        answer.json["rejected_by_reason"] = self.rejects.reasons.json();
+        answer.json["warnings"] = self.caveats.json();
+        // A dry run has named each of these keys.
+        if !self.args.dry_run {
+            answer.note += &self.caveats.lines("warning", "imported, but");
+        }
         answer.note += &self.rejects.note();
         answer.note.extend((evicted > 0).then(|| eviction_note(evicted)));
         answer

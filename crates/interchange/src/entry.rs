@@ -5,8 +5,6 @@ use std::io;
 use bytes::Bytes;
 use quorate_types::collection::{MARK_REFUSAL, has_mark};
 use quorate_types::key_to_text;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// The longest line of a text file. It holds the largest value, even if every character needs an escape.
 pub const RECORD_BYTES_MAX: usize = 20 << 20;
@@ -19,12 +17,14 @@ pub struct Entry {
     pub key: Bytes,
     /// One value, or the siblings of the key with the newest first.
     pub values: Vec<Value>,
+    /// Why an application may not be able to use the key as it did in the source.
+    pub caveat: Option<&'static str>,
 }
 
 impl Entry {
     /// An entry with these fields.
     pub fn new(key: impl Into<Bytes>, values: impl Into<Vec<Value>>) -> Entry {
-        Entry { key: key.into(), values: values.into() }
+        Entry { key: key.into(), values: values.into(), caveat: None }
     }
 
     /// The length of the key and all values.
@@ -58,7 +58,9 @@ pub enum Event {
     Entry(Entry),
     /// A record that was not. The reader goes on with the next one.
     Rejected {
-        /// What is wrong, and what to do about it.
+        /// The key, if that much of the record could be read.
+        key: Option<Bytes>,
+        /// What is wrong, and what to do about it. What differs between records with the same fault follows `: `.
         reason: String,
         /// The text of the record, or only its key if the input is not text.
         text: String,
@@ -72,17 +74,21 @@ pub enum Event {
 }
 
 impl Event {
-    pub(crate) fn of_record(read: Result<Entry, String>, text: &[u8]) -> Event {
-        read.map_or_else(
-            |reason| Event::Rejected { reason, text: String::from_utf8_lossy(text).into_owned() },
-            Event::Entry,
-        )
+    pub(crate) fn of_record(
+        read: Result<Entry, String>,
+        text: &str,
+        key: impl FnOnce() -> Option<Vec<u8>>,
+    ) -> Event {
+        let rejected =
+            |reason| Event::Rejected { key: key().map(Bytes::from), reason, text: text.to_owned() };
+        read.map_or_else(rejected, Event::Entry)
     }
 
-    pub(crate) fn of_key(key: Vec<u8>, read: Result<Value, String>) -> Event {
+    pub(crate) fn of_key(key: impl Into<Bytes>, read: Result<Value, String>) -> Event {
+        let key = key.into();
         match read {
             Ok(value) => Event::Entry(Entry::new(key, [value])),
-            Err(reason) => Event::Rejected { reason, text: key_to_text(&key) },
+            Err(reason) => Event::Rejected { text: key_to_text(&key), key: Some(key), reason },
         }
     }
 }
@@ -110,18 +116,11 @@ pub(crate) fn record_too_long(line: u64) -> io::Error {
     ))
 }
 
-/// Reads a time of RFC 3339, or milliseconds since the Unix epoch.
-pub(crate) fn expiry_from_text(text: &str) -> Result<u64, String> {
-    let date = |_| {
-        OffsetDateTime::parse(text, &Rfc3339).map(|at| (at.unix_timestamp_nanos() / 1_000_000).max(0) as u64)
-    };
-    text.parse()
-        .or_else(date)
-        .map_err(|_| format!("the expiry {text:?} is not a time like 2030-01-31T12:00:00Z"))
-}
-
-/// The time of RFC 3339, or the number itself after the year 9999.
-pub(crate) fn expiry_to_text(at_ms: u64) -> String {
-    let date = OffsetDateTime::from_unix_timestamp_nanos(i128::from(at_ms) * 1_000_000).ok();
-    date.and_then(|date| date.format(&Rfc3339).ok()).unwrap_or_else(|| at_ms.to_string())
+/// The key that is made of the columns or fields `parts`.
+pub(crate) fn joined_key(parts: impl Iterator<Item = Result<Vec<u8>, String>>) -> Result<Vec<u8>, String> {
+    match &mut parts.collect::<Result<Vec<_>, _>>()?[..] {
+        [only] => Ok(std::mem::take(only)),
+        parts if parts.iter().any(Vec::is_empty) => Err("a part of its key is empty".to_owned()),
+        parts => Ok(parts.join(&b':')),
+    }
 }

@@ -1,4 +1,4 @@
-//! The formats in which keys enter and leave a cluster: JSON Lines, CSV, and the files and protocol of Redis.
+//! The formats in which keys enter and leave a cluster: JSON, CSV, the exports of other stores, and the files and protocol of Redis.
 //!
 //! A reader takes a stream of bytes and reports an [`Event`] for each record. It opens no file or socket and knows nothing
 //! of a cluster: `kvctl import` and `kvctl export` do that. This is an inner crate, whose interface may change in any release.
@@ -7,18 +7,24 @@
 //! - No record is dropped in silence. It becomes an entry, or it is reported as rejected or deleted.
 //! - Values stay as they were written: `007` is not 7, and `1.10` is not 1.1.
 //! - A string never becomes a collection: one that begins with the mark of a collection is rejected.
-//! - Memory is proportional to the size of one record, at most [`RECORD_BYTES_MAX`], whatever lengths the input claims.
+//! - Where a file can be read in two ways, the reader refuses it or says in a note which way it took.
+//! - Memory is proportional to the size of one record, whatever lengths the input claims. A line has at most [`RECORD_BYTES_MAX`].
 //! - An error of the kind `InvalidData` means that the rest of the input can't be read. Its text says why.
 
 #![forbid(unsafe_code)]
 
+pub mod aof;
 pub mod csv;
 mod elements;
 mod entry;
+mod escapes;
+mod expiry;
 pub mod json;
+mod kinds;
 pub mod rdb;
 pub mod redis;
 mod text;
 
 pub use entry::{Entry, Event, RECORD_BYTES_MAX, Sink, Value};
+pub use expiry::Expiry;
 pub use text::{Encoding, TextOptions};

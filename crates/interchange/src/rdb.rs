@@ -9,7 +9,7 @@ mod layouts;
 mod packed;
 mod payload;
 
-use std::io::{self, BufRead};
+use std::io::{self, BufRead, Read as _};
 
 use quorate_types::limits::VALUE_BYTES_MAX;
 
@@ -39,25 +39,80 @@ const SET: u8 = 2;
 const HASH: u8 = 4;
 const SORTED_SET: u8 = 5;
 
+/// `redis-cli --rdb -` leaves so many hex digits after the snapshot, with which the server marks its end.
+const END_MARK_BYTES: usize = 40;
+
 /// Whether a file that begins with `start` is a snapshot.
 pub fn is_snapshot(start: &[u8]) -> bool {
     start.starts_with(b"REDIS0") || start.starts_with(b"VALKEY0")
 }
 
-/// Reads the keys of `database`. Without one it reads database 0, and rejects the keys of others.
+/// Whether a snapshot that begins with `start` is the base of an append-only directory, which other files continue.
+pub fn is_base_of_log(start: &[u8]) -> bool {
+    is_snapshot(start) && memchr::memmem::find(start, b"\xfa\x08aof-base\xc0\x01").is_some()
+}
+
+/// Whether a snapshot that begins with `start` is the first part of an append-only file of Redis 6 or older.
+pub fn is_preamble_of_log(start: &[u8]) -> bool {
+    is_snapshot(start) && memchr::memmem::find(start, b"\xfa\x0caof-preamble\xc0\x01").is_some()
+}
+
+/// What a snapshot holds.
+#[derive(Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Item {
+    /// The number of a database, a key in it, and its value or why that can't be imported.
+    Key(u64, Vec<u8>, Result<Value, String>),
+    /// Something that the user should know.
+    Note(&'static str),
+}
+
+impl Item {
+    /// The event for an import of `database`. Without one, database 0 is imported, and the keys of others are rejected.
+    pub fn event(self, database: Option<u64>) -> Option<Event> {
+        match self {
+            Item::Key(found, key, value) if found == database.unwrap_or(0) => Some(Event::of_key(key, value)),
+            Item::Key(found, key, _) => database.is_none().then(|| {
+                Event::of_key(key, Err(format!("it is in database {found}, which --db {found} imports")))
+            }),
+            Item::Note(note) => Some(Event::Note(note.to_owned())),
+        }
+    }
+}
+
+/// Reads a file that is a snapshot. [`Item::event`] says what `database` means.
 pub fn read(source: &mut dyn BufRead, database: Option<u64>, sink: Sink<'_>) -> io::Result<()> {
+    let mut number = 0;
+    read_items(source, &mut |item| {
+        number += u64::from(matches!(item, Item::Key(..)));
+        item.event(database).map_or(Ok(()), |event| sink(number, event))
+    })?;
+    let mut rest = Vec::new();
+    source.take(END_MARK_BYTES as u64 + 1).read_to_end(&mut rest)?;
+    if rest.is_empty() || (rest.len() == END_MARK_BYTES && rest.iter().all(u8::is_ascii_hexdigit)) {
+        Ok(())
+    } else {
+        Err(invalid("it goes on after the snapshot; if it is an append-only file, pass --format aof"))
+    }
+}
+
+/// Reads a snapshot, and leaves what follows it in `source`.
+pub fn read_items(
+    source: &mut dyn BufRead,
+    receive: &mut dyn FnMut(Item) -> io::Result<()>,
+) -> io::Result<()> {
     let input = &mut Input::new(source);
     let magic: [u8; 9] = input.array()?;
     if !is_snapshot(&magic) {
         return Err(invalid("it is not a snapshot of Redis"));
     }
-    let (mut number, mut current, mut expiry) = (0, 0, None);
+    let (mut database, mut expiry) = (0, None);
     loop {
         match input.byte()? {
             SLOT_SIZES => skip(input, &[Numbers(3)])?,
             FUNCTIONS => {
                 skip(input, &[Text])?;
-                sink(number, Event::Note("a library of functions is not imported".to_owned()))?;
+                receive(Item::Note("a library of functions is not imported"))?;
             }
             MODULE_STATE => skip(input, &[FieldsOfModule])?,
             IDLE_TIME => skip(input, &[Numbers(1)])?,
@@ -66,43 +121,22 @@ pub fn read(source: &mut dyn BufRead, database: Option<u64>, sink: Sink<'_>) -> 
             TABLE_SIZES => skip(input, &[Numbers(2)])?,
             EXPIRY_MS => expiry = Some(u64::from_le_bytes(input.array()?)),
             EXPIRY_SECONDS => expiry = Some(u64::from(u32::from_le_bytes(input.array()?)) * 1000),
-            DATABASE => current = input.number()?,
+            DATABASE => database = input.number()?,
             END => break,
             code => {
-                number += 1;
                 let key = input
                     .string(VALUE_BYTES_MAX)?
                     .ok_or_else(|| input.unexpected("a key of several megabytes"))?;
                 let (value, expiry) = (value(input, code, VALUE_BYTES_MAX)?, expiry.take());
-                if current == database.unwrap_or(0) {
-                    sink(number, Event::of_key(key, value.map(|value| Value::new(value, expiry))))?;
-                } else if database.is_none() {
-                    sink(
-                        number,
-                        Event::of_key(
-                            key,
-                            Err(format!("it is in database {current}, which --db {current} imports")),
-                        ),
-                    )?;
-                }
+                receive(Item::Key(database, key, value.map(|value| Value::new(value, expiry))))?;
             }
         }
     }
     let computed = input.checksum();
     match if &magic < b"REDIS0005" { 0 } else { u64::from_le_bytes(input.array()?) } {
-        0 => sink(
-            number,
-            Event::Note("the file was saved without a checksum, so damage may go unnoticed".to_owned()),
-        )?,
-        stored if stored != computed => return Err(invalid("its checksum is wrong, so it is damaged")),
-        _ => {}
-    }
-    if input.is_at_end()? {
-        Ok(())
-    } else {
-        Err(invalid(
-            "it goes on after the snapshot, as an append-only file does; use the file that SAVE writes",
-        ))
+        0 => receive(Item::Note("the file was saved without a checksum, so damage may go unnoticed")),
+        stored if stored != computed => Err(invalid("its checksum is wrong, so it is damaged")),
+        _ => Ok(()),
     }
 }
 

@@ -9,16 +9,26 @@ use std::io::{self, BufRead, BufReader, Cursor, Read};
 pub use encoding_rs::Encoding;
 use encoding_rs::{Decoder, DecoderResult, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
+use crate::csv::Dialect;
 use crate::entry::{Event, Sink, invalid};
+use crate::expiry::Expiry;
+use crate::json::Shape;
+use crate::kinds::{self, START_BYTES};
 
 /// How to read CSV and JSON. Whatever is not set is found out from the file.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct TextOptions {
-    /// The column or field with the key.
-    pub key: Option<String>,
+    /// The columns or fields with the key, whose contents are joined by colons.
+    pub key: Vec<String>,
     /// The column or field with the value.
     pub value: Option<String>,
+    /// The column or field with the expiry.
+    pub expiry: Option<Expiry>,
+    /// Which program has written a JSON file.
+    pub shape: Option<Shape>,
+    /// How the cells of a table are quoted.
+    pub dialect: Option<Dialect>,
     /// The encoding of a file without a byte-order mark.
     pub encoding: Option<&'static Encoding>,
     /// The character between the columns.
@@ -27,34 +37,46 @@ pub struct TextOptions {
     pub has_no_header: bool,
 }
 
-/// `input` without its byte-order mark, and as UTF-8 if its encoding is known.
+/// A text file that is open for reading.
+pub(crate) struct Decoded<'a> {
+    /// The file without its byte-order mark, and as UTF-8 if its encoding is known.
+    pub(crate) input: Box<dyn BufRead + 'a>,
+    pub(crate) charset: Charset,
+    /// A copy of the first characters.
+    pub(crate) start: String,
+}
+
+/// Opens `input`, unless it is a file of another kind.
 pub(crate) fn decode<'a>(
     input: &'a mut dyn BufRead,
     named: Option<&'static Encoding>,
-) -> io::Result<(Box<dyn BufRead + 'a>, Charset)> {
-    let mut start = Vec::new();
-    input.take(4).read_to_end(&mut start)?;
-    let guessed = match start[..] {
-        [0xff, 0xfe, 0, 0] | [0, 0, ..] | [_, 0, 0, 0] => {
-            return Err(invalid("it is binary or UTF-32; save it as UTF-8"));
+) -> io::Result<Decoded<'a>> {
+    let mut bytes = Vec::new();
+    input.take(START_BYTES as u64).read_to_end(&mut bytes)?;
+    kinds::check_signature(&bytes)?;
+    let guessed = match bytes[..] {
+        [0, 0, ..] | [_, _, 0, 0, ..] => {
+            return Err(invalid(
+                "it is binary data such as BSON, or UTF-32; convert it to CSV or JSON in UTF-8",
+            ));
         }
-        [b'P', b'K', 3, 4] | [0xd0, 0xcf, 0x11, 0xe0] => {
-            return Err(invalid("it is a workbook or a ZIP archive; save the sheet as CSV, or unpack it"));
-        }
-        [_, 0, _, 0] => Some(UTF_16LE),
-        [0, _, 0, _] => Some(UTF_16BE),
+        [_, 0, _, 0, ..] => Some(UTF_16LE),
+        [0, _, 0, _, ..] => Some(UTF_16BE),
         _ => None,
     };
-    let (marked, mark_bytes) = Encoding::for_bom(&start).unzip();
-    let input = Cursor::new(start.split_off(mark_bytes.unwrap_or(0))).chain(input);
-    Ok(match marked.or(named).or(guessed) {
-        None => (Box::new(input), Charset::Undecided),
-        Some(encoding) if encoding == UTF_8 => (Box::new(input), Charset::Utf8),
-        Some(encoding) => {
-            let decoder = Some(encoding.new_decoder_without_bom_handling());
-            (Box::new(BufReader::new(Transcoder { input, decoder })), Charset::Utf8)
-        }
-    })
+    let (marked, mark_bytes) = Encoding::for_bom(&bytes).unzip();
+    let (encoding, bytes) = (marked.or(named).or(guessed), bytes.split_off(mark_bytes.unwrap_or(0)));
+    let start = encoding.unwrap_or(UTF_8).decode_without_bom_handling(&bytes).0.into_owned();
+    kinds::check_opening(&start)?;
+    let input = Cursor::new(bytes).chain(input);
+    let input: Box<dyn BufRead> = match encoding.filter(|encoding| *encoding != UTF_8) {
+        None => Box::new(input),
+        Some(encoding) => Box::new(BufReader::new(Transcoder {
+            input,
+            decoder: Some(encoding.new_decoder_without_bom_handling()),
+        })),
+    };
+    Ok(Decoded { input, charset: encoding.map_or(Charset::Undecided, |_| Charset::Utf8), start })
 }
 
 /// Converts to UTF-8, and fails instead of replacing a character. It needs buffers of at least four bytes.
@@ -121,7 +143,7 @@ impl Charset {
         if found != *self {
             let reason =
                 "its encoding differs from that of earlier lines; name the right one with --encoding";
-            sink(line, Event::of_record(Err(reason.to_owned()), record))?;
+            sink(line, Event::of_record(Err(reason.to_owned()), &String::from_utf8_lossy(record), || None))?;
         }
         Ok(found == *self)
     }
@@ -171,6 +193,21 @@ impl LineCounter {
     pub(crate) fn line(&self) -> u64 {
         self.ended + 1
     }
+}
+
+/// The start of `text` in quotes, for a message. Whoever shows the message escapes its control characters.
+pub(crate) fn quoted(text: &str) -> String {
+    match text.char_indices().nth(80) {
+        Some((end, _)) => format!("\"{}...\"", &text[..end]),
+        None => format!("\"{text}\""),
+    }
+}
+
+/// The first of `names`, for a message.
+pub(crate) fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    let shown =
+        names.take(21).enumerate().map(|(at, name)| if at < 20 { quoted(name) } else { "...".to_owned() });
+    format!("[{}]", shown.collect::<Vec<_>>().join(", "))
 }
 
 /// `bytes` as text, if editors and spreadsheets can show it.

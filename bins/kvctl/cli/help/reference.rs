@@ -148,7 +148,7 @@ fn meaning(arg: &Arg) -> String {
     let mut text = arg.get_help().unwrap_or_default().to_string();
     let values: Vec<_> =
         arg.get_possible_values().iter().map(|value| format!("`{}`", value.get_name())).collect();
-    if arg.get_action().takes_values() && !values.is_empty() {
+    if arg.get_action().takes_values() && !values.is_empty() && !arg.is_hide_possible_values_set() {
         let _ = write!(text, " [one of {}]", values.join(", "));
     }
     let default = arg.get_default_values().first().filter(|_| !arg.is_hide_default_value_set());

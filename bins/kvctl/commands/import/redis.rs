@@ -33,7 +33,11 @@ impl Url<'_> {
     }
 
     pub(super) fn without_password(&self) -> String {
-        format!("{}://{}", self.scheme, self.host)
+        format!("{}://{}", self.scheme, self.host.split('?').next().unwrap_or_default())
+    }
+
+    pub(super) fn database(&self) -> Option<u64> {
+        self.database.parse().ok()
     }
 
     /// Reads `database`, or else the one that the URL names. `part` follows how much of it has been read.

@@ -5,24 +5,32 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use serde_json::json;
+use serde::Serialize;
 
+use super::reasons::{Reasons, harmless};
+use crate::cli::key::to_text;
 use crate::output::files::Readers;
 
 pub(super) struct Rejects {
     path: PathBuf,
     file: Option<File>,
-    count: u64,
-    /// The lowest line, and its reason.
-    first: Option<(u64, String)>,
+    pub(super) reasons: Reasons,
+}
+
+#[derive(Serialize)]
+struct Rejected<'a> {
+    line: u64,
+    key: Option<String>,
+    reason: &'a str,
+    text: &'a str,
 }
 
 impl Rejects {
     pub(super) fn new(path: PathBuf) -> Rejects {
-        Rejects { path, file: None, count: 0, first: None }
+        Rejects { path, file: None, reasons: Reasons::default() }
     }
 
-    pub(super) fn add(&mut self, line: u64, reason: String, text: &str) -> io::Result<()> {
+    pub(super) fn add(&mut self, line: u64, key: Option<&[u8]>, reason: &str, text: &str) -> io::Result<()> {
         let file = match &mut self.file {
             Some(file) => file,
             none => none.insert(
@@ -34,14 +42,10 @@ impl Rejects {
                     .open(&self.path)?,
             ),
         };
-        file.write_all(format!("{}\n", json!({ "line": line, "reason": reason, "text": text })).as_bytes())?;
-        self.count += 1;
-        self.first = self.first.take().into_iter().chain([(line, reason)]).min();
+        let json = serde_json::to_string(&Rejected { line, key: key.map(to_text), reason, text })?;
+        file.write_all((json + "\n").as_bytes())?;
+        self.reasons.add(line, key, reason);
         Ok(())
-    }
-
-    pub(super) fn count(&self) -> u64 {
-        self.count
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -50,12 +54,8 @@ impl Rejects {
 
     /// The lines for standard error; none without a rejected record.
     pub(super) fn note(&self) -> String {
-        let note = |(line, reason): &(u64, String)| {
-            format!(
-                "error: record {line} was not imported: {reason}\n  try:   {} lists all rejected records\n",
-                self.path.display()
-            )
-        };
-        self.first.as_ref().map(note).unwrap_or_default()
+        let path = harmless(&self.path.to_string_lossy());
+        let advice = self.file.as_ref().map(|_| format!("  try:   {path} lists all rejected records\n"));
+        self.reasons.lines("error", "not imported:") + &advice.unwrap_or_default()
     }
 }

@@ -8,16 +8,22 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 use flate2::read::MultiGzDecoder;
-use quorate_interchange::{Event, Sink, TextOptions, csv, json, rdb};
+use quorate_interchange::json::Shape;
+use quorate_interchange::{Event, Expiry, Sink, TextOptions, csv, json, rdb};
 use tokio::sync::mpsc;
 
+use super::manifest;
 use super::redis::Url;
+use super::replay::{Replay, is_log};
 use crate::cli::interchange::{FileFormat, Import, Rate};
 use crate::commands::storage::RateLimit;
+use crate::output::text::wall_ms;
 
 const BATCH_EVENTS_MAX: usize = 512;
 const BATCH_BYTES_MAX: usize = 256 << 10;
 const BUFFER_BYTES: usize = 64 << 10;
+/// The format is recognised within so many bytes.
+const START_BYTES: u64 = 1024;
 /// Under a limit, the work of a second is spread over at least this many batches.
 const BATCHES_PER_SECOND: u64 = 20;
 
@@ -29,14 +35,18 @@ pub(super) struct Batch {
 }
 
 /// Starts to read. The thread ends with the source, or when the receiver is dropped.
-pub(super) fn start(args: Import) -> io::Result<(mpsc::Receiver<Batch>, JoinHandle<io::Result<()>>)> {
+pub(super) fn start(
+    args: Import,
+    value_bytes_max: usize,
+) -> io::Result<(mpsc::Receiver<Batch>, JoinHandle<io::Result<()>>)> {
     let (sender, batches) = mpsc::channel(2);
-    let thread =
-        std::thread::Builder::new().name("source".to_owned()).spawn(move || send_batches(&args, &sender))?;
+    let thread = std::thread::Builder::new()
+        .name("source".to_owned())
+        .spawn(move || send_batches(&args, value_bytes_max, &sender))?;
     Ok((batches, thread))
 }
 
-fn send_batches(args: &Import, sender: &mpsc::Sender<Batch>) -> io::Result<()> {
+fn send_batches(args: &Import, value_bytes_max: usize, sender: &mpsc::Sender<Batch>) -> io::Result<()> {
     let per_second =
         args.limit.filter(|_| !args.dry_run).map(|(Rate::Keys(amount) | Rate::Bytes(amount))| amount);
     let limit = per_second.map(RateLimit::new);
@@ -47,7 +57,7 @@ fn send_batches(args: &Import, sender: &mpsc::Sender<Batch>) -> io::Result<()> {
             .blocking_send(Batch { events, part: part.get() })
             .map_err(|_| io::Error::other("the import has ended"))
     };
-    let ended = read(args, &part, &mut |line, event| {
+    let ended = read(args, value_bytes_max, &part, &mut |line, event| {
         bytes += match &event {
             Event::Entry(entry) => entry.bytes(),
             Event::Rejected { text, .. } => text.len(),
@@ -67,23 +77,36 @@ fn send_batches(args: &Import, sender: &mpsc::Sender<Batch>) -> io::Result<()> {
     ended.and(send(events))
 }
 
-fn read(args: &Import, part: &Cell<Option<f64>>, sink: Sink<'_>) -> io::Result<()> {
+fn read(args: &Import, value_bytes_max: usize, part: &Cell<Option<f64>>, sink: Sink<'_>) -> io::Result<()> {
     if let Some(url) = Url::of(&args.source) {
         check_flags(args, FileFormat::Rdb)?;
         return url.read(args.db, part, sink);
     }
+    let mut replay = Replay::new(wall_ms(), value_bytes_max);
+    if let Some(manifest) = manifest::of_source(&args.source)? {
+        check_flags(args, FileFormat::Aof)?;
+        for (name, file) in manifest::open_files(&manifest)? {
+            let (start, mut input) = unpacked(file)?;
+            replay.apply(&start, &mut input).map_err(|error| manifest::in_file(&name, &error))?;
+        }
+        return replay.finish(args.db, sink);
+    }
     let file = (args.source != Path::new("-")).then(|| File::open(&args.source)).transpose()?;
     let (start, mut input) =
         file.as_ref().map_or_else(|| unpacked(io::stdin()), |file| followed(file, part))?;
-    let format = args.format.or(FileFormat::of_path(&args.source)).unwrap_or_else(|| format_of(&start));
+    let format = args.format.unwrap_or_else(|| format_of(args, &start));
     check_flags(args, format)?;
-    let mut options = TextOptions::default();
-    (options.key, options.value) = (args.key.clone(), args.value.clone());
-    (options.encoding, options.has_no_header) = (args.encoding, args.no_header);
-    options.delimiter = args.delimiter.or((format == FileFormat::Tsv).then_some(b'\t'));
+    if rdb::is_base_of_log(&start) || manifest::is_part(&args.source) {
+        let why = "it is one file of an append-only directory of Redis, and lacks the writes in the others";
+        if args.format.is_none() {
+            let advice = "import the directory, or pass --format aof to import this file alone";
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{why}; {advice}")));
+        }
+        sink(0, Event::Note(why.to_owned()))?;
+    }
     match format {
-        FileFormat::Jsonl => json::read(&mut input, &options, sink),
-        FileFormat::Csv | FileFormat::Tsv => csv::read(&mut input, &options, sink),
+        FileFormat::Csv | FileFormat::Tsv => csv::read(&mut input, &text_options(args, format), sink),
+        FileFormat::Aof => replay.apply(&start, &mut input).and_then(|()| replay.finish(args.db, sink)),
         // The reader refuses this after its first bytes.
         FileFormat::Rdb if !rdb::is_snapshot(&start) => rdb::read(&mut input, args.db, sink),
         FileFormat::Rdb => {
@@ -94,7 +117,26 @@ fn read(args: &Import, part: &Cell<Option<f64>>, sink: Sink<'_>) -> io::Result<(
             io::copy(&mut input, &mut copy)?;
             read_snapshot(&copy, args.db, part, sink)
         }
+        _ => json::read(&mut input, &text_options(args, format), sink),
     }
+}
+
+fn text_options(args: &Import, format: FileFormat) -> TextOptions {
+    let mut options = TextOptions::default();
+    (options.key, options.value) = (args.key.clone(), args.value.clone());
+    let expires_in = args.expires_in.clone().map(|name| Expiry::In(name, wall_ms()));
+    options.expiry = args.expires_at.clone().map(Expiry::At).or(expires_in);
+    (options.encoding, options.has_no_header, options.dialect) =
+        (args.encoding, args.no_header, args.dialect);
+    options.delimiter = args.delimiter.or((format == FileFormat::Tsv).then_some(b'\t'));
+    options.shape = match format {
+        FileFormat::Object => Some(Shape::Object),
+        FileFormat::Etcd => Some(Shape::Etcd),
+        FileFormat::Consul => Some(Shape::Consul),
+        FileFormat::Dynamodb => Some(Shape::Dynamodb),
+        _ => None,
+    };
+    options
 }
 
 /// Reads the file twice, so that a damaged one is refused before its first key is reported.
@@ -112,24 +154,33 @@ fn read_snapshot(
 
 /// Refuses a flag that would have no effect.
 fn check_flags(args: &Import, format: FileFormat) -> io::Result<()> {
-    let why = match format {
-        FileFormat::Jsonl | FileFormat::Rdb if args.no_header || args.delimiter.is_some() => {
-            "--no-header and --delimiter are only for CSV and TSV"
-        }
-        FileFormat::Rdb if args.key.is_some() || args.encoding.is_some() => {
-            "--key and --encoding are only for text files"
-        }
-        _ if format != FileFormat::Rdb && args.db.is_some() => "--db is only for Redis",
-        _ => return Ok(()),
+    let is_of_redis = matches!(format, FileFormat::Rdb | FileFormat::Aof);
+    let why = if has_table_flags(args) && !matches!(format, FileFormat::Csv | FileFormat::Tsv) {
+        "--no-header, --delimiter and --dialect are only for CSV and TSV"
+    } else if is_of_redis && (!args.key.is_empty() || args.encoding.is_some()) {
+        "--key and --encoding are only for tables and JSON"
+    } else if !is_of_redis && args.db.is_some() {
+        "--db is only for Redis"
+    } else {
+        return Ok(());
     };
     Err(io::Error::new(io::ErrorKind::InvalidInput, why))
 }
 
-fn format_of(start: &[u8]) -> FileFormat {
-    match start.iter().find(|byte| byte.is_ascii_graphic()) {
+fn has_table_flags(args: &Import) -> bool {
+    args.no_header || args.delimiter.is_some() || args.dialect.is_some()
+}
+
+/// The format of a file that begins with `start`. Content that is unmistakable counts more than the file's ending.
+fn format_of(args: &Import, start: &[u8]) -> FileFormat {
+    let visible: Vec<u8> = start.iter().copied().filter(u8::is_ascii_graphic).take(3).collect();
+    match (&visible[..], FileFormat::of_path(&args.source)) {
+        _ if rdb::is_preamble_of_log(start) => FileFormat::Aof,
         _ if rdb::is_snapshot(start) => FileFormat::Rdb,
-        None | Some(b'{' | b'[') => FileFormat::Jsonl,
-        Some(_) => FileFormat::Csv,
+        (_, ending) if has_table_flags(args) => ending.unwrap_or(FileFormat::Csv),
+        _ if is_log(start) => FileFormat::Aof,
+        ([b'{', b'"', _] | b"[{\"", _) | ([] | [b'{' | b'[', ..], None) => FileFormat::Jsonl,
+        (_, ending) => ending.unwrap_or(FileFormat::Csv),
     }
 }
 
@@ -138,7 +189,7 @@ type Peeked<'a> = (Vec<u8>, Box<dyn BufRead + 'a>);
 
 fn peeked<'a>(mut input: impl Read + 'a) -> io::Result<Peeked<'a>> {
     let mut start = Vec::new();
-    input.by_ref().take(64).read_to_end(&mut start)?;
+    input.by_ref().take(START_BYTES).read_to_end(&mut start)?;
     Ok((start.clone(), Box::new(BufReader::with_capacity(BUFFER_BYTES, Cursor::new(start).chain(input)))))
 }
 

@@ -1,38 +1,95 @@
 //! Finds the delimiter and the header in the first lines of a file.
 //!
-//! The lines are split with each usual delimiter. The one wins that finds the column of the key, and that gives the most rows
-//! the width of the header. Rows above the header, such as a title, are not data.
+//! The lines are split with each usual delimiter, and the results are compared by their [`Rank`]. Rows above the header, such
+//! as a title, are not data.
 
-use super::rows::{Row, Rows};
+use std::cmp::Reverse;
+
+use super::export;
+use super::rows::{Row, Rows, Syntax};
 use crate::text::{Charset, TextOptions};
 
 /// Of equally good ones the last wins, because commas are the most common inside of values.
 const DELIMITERS: [u8; 4] = *b"|,;\t";
 const ROWS_MAX: usize = 100;
 
-/// The delimiter and the header of a file that begins with `sample`; `None` if it has no rows.
-pub(super) fn find(sample: &[u8], options: &TextOptions) -> Option<(u8, Row)> {
+/// How well a delimiter explains the rows. Earlier fields count first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    has_key: bool,
+    has_columns: bool,
+    /// The line of the header, if the next row and most others have its width. A delimiter that occurs only inside of values
+    /// can fit as many rows, but not the real header above them.
+    regular_from: Option<Reverse<u64>>,
+    rows_like_header: usize,
+}
+
+/// The syntax and the header of a file that begins with `sample`; `None` if it has no rows.
+pub(super) fn find(sample: &[u8], options: &TextOptions) -> Option<(Syntax, Row)> {
     // Excel's way to name the delimiter.
     let declared = sample.strip_prefix(b"sep=").and_then(|rest| rest.first().copied());
     let named = options.delimiter.or(declared);
     let delimiters = if named.is_some() { named.as_slice() } else { &DELIMITERS };
     let candidates = delimiters.iter().filter_map(|&delimiter| {
-        let mut rows = Rows::new(sample, delimiter);
-        let rows = std::iter::from_fn(|| rows.next().ok()?.cloned()).skip(declared.iter().len());
-        let rows: Vec<Row> = rows.filter(|row| row.filled() > 0).take(ROWS_MAX).collect();
-        let like = |header: &Row| {
-            rows.iter().filter(|row| row.width() == header.width() && row.is_well_quoted()).count()
-        };
-        let has_key = |row: &Row| {
-            let key = options.key.as_deref().filter(|_| !options.has_no_header);
-            key.is_some_and(|key| row.cells().any(|cell| is_called(&Charset::Undecided.text(cell), key)))
-        };
-        // A header has at least two names, and it is not the only row of its width.
-        let rank = |row: &&Row| (has_key(row), row.filled() > 1, like(row) > 1);
-        let header = if options.has_no_header { rows.first() } else { rows.iter().rev().max_by_key(rank) }?;
-        Some(((has_key(header), header.width() > 1, like(header)), delimiter, header.clone()))
+        let syntax = Syntax { delimiter, dialect: options.dialect.unwrap_or_default(), is_spaced: false };
+        let rows = Rows::new(sample, syntax).all().skip(declared.iter().len());
+        let (rank, header) = best_header(&outside_of_cells(rows, syntax), syntax, options)?;
+        Some((rank, syntax, header))
     });
-    candidates.max_by_key(|(rank, ..)| *rank).map(|(_, delimiter, header)| (delimiter, header))
+    let (_, mut syntax, header) = candidates.max_by_key(|(rank, ..)| *rank)?;
+    syntax.is_spaced = !options.has_no_header
+        && header.cells().skip(1).all(|name| !name.is_quoted && name.text.starts_with(b" "));
+    Some((syntax, Rows::new(sample, syntax).all().find(|row| row.line == header.line)?))
+}
+
+/// The first rows, without the further lines of a cell whose opening quote follows another delimiter.
+fn outside_of_cells(rows: impl Iterator<Item = Row>, syntax: Syntax) -> Vec<Row> {
+    let opens_cell =
+        |row: &Row| row.text.windows(2).any(|pair| DELIMITERS.contains(&pair[0]) && pair[1] == b'"');
+    let mut is_inside = false;
+    let is_outside = |row: &Row| {
+        let was_inside = is_inside;
+        if has_lone_quote(&row.text, syntax) {
+            is_inside = !was_inside && opens_cell(row);
+        }
+        !was_inside
+    };
+    rows.filter(is_outside).take(ROWS_MAX).collect()
+}
+
+fn has_lone_quote(text: &[u8], syntax: Syntax) -> bool {
+    let is_escaped = |at: &usize| syntax.dialect.has_escapes() && text[..*at].ends_with(b"\\");
+    syntax.dialect.has_quotes()
+        && memchr::memchr_iter(b'"', text).filter(|at| !is_escaped(at)).count() % 2 == 1
+}
+
+fn best_header(rows: &[Row], syntax: Syntax, options: &TextOptions) -> Option<(Rank, Row)> {
+    // A lone quote in a cell means that the delimiter has split a quoted cell.
+    let is_whole = |row: &Row| {
+        row.is_well_quoted && row.cells().all(|cell| cell.is_quoted || !has_lone_quote(cell.text, syntax))
+    };
+    let widths: Vec<_> = rows.iter().map(|row| is_whole(row).then_some(row.width())).collect();
+    let like = |header: &Row| widths.iter().filter(|width| **width == Some(header.width())).count();
+    let has_key = |row: &Row| match options.key.first() {
+        _ if options.has_no_header => false,
+        Some(key) => row
+            .cells()
+            .any(|cell| is_called(Charset::Undecided.text(cell.text).trim_matches([' ', '"']), key)),
+        None => row.line == 1 && export::is_header(row),
+    };
+    // A header has at least two names. A row that is the only one of its width is a title, unless a quote spoils the next.
+    let is_title = |at: usize| like(&rows[at]) < 2 && widths.get(at + 1) != Some(&None);
+    let rank = |at: &usize| (has_key(&rows[*at]), rows[*at].filled() > 1, !is_title(*at));
+    let at = if options.has_no_header { 0 } else { (0..rows.len()).rev().max_by_key(rank)? };
+    let header = rows.get(at)?;
+    let is_regular = widths.get(at + 1) == Some(&Some(header.width())) && like(header) * 2 > rows.len() - at;
+    let rank = Rank {
+        has_key: has_key(header),
+        has_columns: header.width() > 1,
+        regular_from: is_regular.then_some(Reverse(header.line)),
+        rows_like_header: like(header),
+    };
+    Some((rank, header.clone()))
 }
 
 /// Whether the user means the column `name` by `typed`.

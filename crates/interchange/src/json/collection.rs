@@ -76,8 +76,8 @@ impl Serialize for Text<'_> {
 pub(crate) fn exported(value: &[u8]) -> Option<String> {
     let collection = JsonCollection::of(value)?;
     let json = collection.to_string();
-    // CSV doubles each quote.
-    if json.len() + memchr::memchr_iter(b'"', json.as_bytes()).count() <= EXPORTED_BYTES_MAX {
+    // CSV doubles each quote, and may put an apostrophe after a semicolon or a comma.
+    if json.len() + memchr::memchr3_iter(b'"', b';', b',', json.as_bytes()).count() <= EXPORTED_BYTES_MAX {
         return Some(json);
     }
     Some(format!(r#"{{"type":"{}","stored":"{}"}}"#, collection.r#type, BASE64_STANDARD.encode(value)))

@@ -15,8 +15,10 @@ use bytes::Bytes;
 use quorate_types::limits::SIBLINGS_MAX;
 
 use super::collection::parse_collection;
-use super::object::{Object, parse};
-use crate::entry::{Entry, Event, RECORD_BYTES_MAX, Sink, Value, checked_string, expiry_from_text, invalid};
+use super::object::{Object, parse, text_of};
+use crate::entry::{Entry, Event, RECORD_BYTES_MAX, Sink, Value, checked_string, invalid};
+use crate::expiry;
+use crate::text::{listed, quoted};
 
 const FIELDS: [&str; 13] = [
     "key",
@@ -41,8 +43,6 @@ pub(super) struct Listing {
     keyspace: Option<String>,
     /// The siblings of one key so far, and their first line.
     siblings: Option<(u64, Entry)>,
-    /// The line of the last cursor, if the scan had not ended there.
-    open_cursor: Option<u64>,
 }
 
 impl Listing {
@@ -53,15 +53,11 @@ impl Listing {
         text: &str,
         sink: Sink<'_>,
     ) -> io::Result<()> {
-        if object.names().eq(["next"]) {
-            self.open_cursor = object.json("next").map(|_| line);
-            return Ok(());
-        }
         if !std::mem::replace(&mut self.has_begun, true) && object.names().any(|name| !FIELDS.contains(&name))
         {
             return Err(invalid(format!(
-                "name the field that has the key with --key; line {line} has {}",
-                object.list()
+                "line {line} has the fields {}; pass --key with the one that has the key, or --format object if each name is a key",
+                listed(object.names())
             )));
         }
         let read = match object.json("type") {
@@ -70,14 +66,10 @@ impl Listing {
         };
         match read {
             Ok(entry) if object.json("type") == Some("\"sibling\"") => self.add_sibling(line, entry, sink),
-            read => self.flush(sink).and_then(|()| sink(line, Event::of_record(read, text.as_bytes()))),
+            read => {
+                self.flush(sink).and_then(|()| sink(line, Event::of_record(read, text, || key(object).ok())))
+            }
         }
-    }
-
-    pub(super) fn finish(mut self, sink: Sink<'_>) -> io::Result<()> {
-        self.flush(sink)?;
-        let note = "the last page has a cursor, so this file has only a part of the scan";
-        self.open_cursor.map_or(Ok(()), |line| sink(line, Event::Note(note.to_owned())))
     }
 
     fn check(&mut self, object: &Object<'_>) -> Result<(), String> {
@@ -86,7 +78,8 @@ impl Listing {
         };
         if let Some(name) = object.names().find(is_foreign) {
             return Err(format!(
-                "the field {name:?} would be lost; --key key stores whole objects, and --value only one field"
+                "the field {} would be lost; --key key stores whole objects, and --value only one field",
+                quoted(name)
             ));
         }
         match object.json("keyspace").map(|name| (name, self.keyspace.get_or_insert_with(|| name.to_owned())))
@@ -114,7 +107,8 @@ impl Listing {
         Ok(())
     }
 
-    fn flush(&mut self, sink: Sink<'_>) -> io::Result<()> {
+    /// Reports the siblings that wait for further ones.
+    pub(super) fn flush(&mut self, sink: Sink<'_>) -> io::Result<()> {
         self.siblings.take().map_or(Ok(()), |(line, entry)| sink(line, Event::Entry(entry)))
     }
 }
@@ -124,9 +118,18 @@ fn is_wrapped(object: &Object<'_>) -> bool {
     object.json("key").is_some_and(|key| key.starts_with('{'))
 }
 
+fn key(object: &Object<'_>) -> Result<Vec<u8>, String> {
+    match object.json("key64") {
+        Some(_) => BASE64_URL_SAFE_NO_PAD
+            .decode(object.text("key64")?.trim_end_matches('='))
+            .map_err(|_| "key64 is not base64url".to_owned()),
+        None if is_wrapped(object) => parse::<Object<'_>>(&object.text("key")?)?.unwrapped(),
+        None => object.text("key").map(Vec::from),
+    }
+}
+
 fn entry(object: &Object<'_>) -> Result<Entry, String> {
     let value = |of: &Object<'_>| {
-        let expiry = ["expires_at_ms", "expires_at"].into_iter().find(|name| of.json(name).is_some());
         let text = of.text("value")?;
         let value = match of.json("encoding") {
             None | Some("\"utf8\"") if is_wrapped(object) => wrapped_value(&text)?,
@@ -137,22 +140,20 @@ fn entry(object: &Object<'_>) -> Result<Entry, String> {
             Some("\"collection\"") => parse_collection(&text)?,
             Some(other) => {
                 return Err(format!(
-                    "the encoding {other} is unknown; use \"base64\", \"collection\" or none"
+                    "its encoding is unknown: {other:.80}; use \"base64\", \"collection\" or none"
                 ));
             }
         };
-        Ok(Value::new(value, expiry.map(|name| expiry_from_text(&of.text(name)?)).transpose()?))
-    };
-    let key = match object.json("key64") {
-        Some(_) => BASE64_URL_SAFE_NO_PAD
-            .decode(object.text("key64")?.trim_end_matches('='))
-            .map_err(|_| "key64 is not base64url")?,
-        None if is_wrapped(object) => parse::<Object<'_>>(&object.text("key")?)?.unwrapped()?,
-        None => object.text("key")?.into_bytes(),
+        let expiry = match (of.json("expires_at_ms"), of.json("expires_at")) {
+            (Some(at_ms), _) => expiry::from_ms(&text_of(at_ms)?)?,
+            (None, Some(at)) => expiry::from_text(&text_of(at)?)?,
+            (None, None) => None,
+        };
+        Ok(Value::new(value, expiry))
     };
     let siblings: Vec<Object<'_>> = object.json("siblings").map(parse).transpose()?.unwrap_or_default();
     let holders = if siblings.is_empty() { std::slice::from_ref(object) } else { &siblings };
-    Ok(Entry::new(key, holders.iter().map(value).collect::<Result<Vec<_>, String>>()?))
+    Ok(Entry::new(key(object)?, holders.iter().map(value).collect::<Result<Vec<_>, String>>()?))
 }
 
 fn wrapped_value(json: &str) -> Result<Bytes, String> {

@@ -8,6 +8,8 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
+use crate::text::{listed, quoted};
+
 #[derive(Default)]
 pub(super) struct Object<'a>(Vec<(Name<'a>, &'a RawValue)>);
 
@@ -19,9 +21,14 @@ impl<'a> Object<'a> {
         self.0.iter().map(|(name, _)| &*name.0)
     }
 
-    /// The names of the fields, for a message.
-    pub(super) fn list(&self) -> String {
-        format!("{:?}", self.names().take(20).collect::<Vec<_>>())
+    /// The name and the JSON of each field.
+    pub(super) fn fields(&self) -> impl Iterator<Item = (&str, &'a str)> {
+        self.0.iter().map(|(name, value)| (&*name.0, value.get()))
+    }
+
+    /// The field, if there is exactly one.
+    pub(super) fn only(&self) -> Option<(&str, &'a str)> {
+        self.fields().next().filter(|_| self.0.len() == 1)
     }
 
     /// The JSON of a field, unless it is missing or null.
@@ -33,24 +40,36 @@ impl<'a> Object<'a> {
             .filter(|json| *json != "null")
     }
 
-    /// The content of a string, or the JSON of any other value.
+    /// The JSON of the field called `path`, or else of the nested field at `a.b` or at the JSON pointer `/a/b`.
+    pub(super) fn find(&self, path: &str) -> Result<&'a str, String> {
+        let nested = || {
+            let mut steps =
+                path.strip_prefix('/').map_or_else(|| path.split('.'), |pointer| pointer.split('/'));
+            let first = self.json(steps.next()?)?;
+            steps.try_fold(first, |json, step| parse::<Object<'a>>(json).ok()?.json(step))
+        };
+        self.json(path).or_else(nested).ok_or_else(|| {
+            format!("the field {} is missing or null: the fields are {}", quoted(path), listed(self.names()))
+        })
+    }
+
     pub(super) fn text(&self, name: &str) -> Result<String, String> {
-        match self.json(name) {
-            Some(json) if json.starts_with('"') => parse(json),
-            Some(json) => Ok(json.to_owned()),
-            None => Err(format!("the field {name:?} is missing or null; the fields are {}", self.list())),
-        }
+        text_of(self.find(name)?)
+    }
+
+    pub(super) fn base64(&self, name: &str) -> Result<Vec<u8>, String> {
+        BASE64_STANDARD.decode(self.text(name)?).map_err(|error| format!("invalid base64: {error}"))
     }
 
     /// The bytes of an object that is `{"base64":…}` or `{"utf8":…}`.
     pub(super) fn unwrapped(&self) -> Result<Vec<u8>, String> {
-        match self.json("base64") {
-            Some(_) => BASE64_STANDARD
-                .decode(self.text("base64")?)
-                .map_err(|error| format!("invalid base64: {error}")),
-            None => self.text("utf8").map(String::into_bytes),
-        }
+        if self.json("base64").is_some() { self.base64("base64") } else { self.text("utf8").map(Vec::from) }
     }
+}
+
+/// The content of a string, or the JSON of any other value.
+pub(super) fn text_of(json: &str) -> Result<String, String> {
+    if json.starts_with('"') { parse(json) } else { Ok(json.to_owned()) }
 }
 
 pub(super) fn parse<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T, String> {

@@ -23,10 +23,6 @@ impl Input<'_> {
         self.digest.clone().finalize()
     }
 
-    pub(super) fn is_at_end(&mut self) -> io::Result<bool> {
-        Ok(self.source.fill_buf()?.is_empty())
-    }
-
     pub(super) fn unexpected(&self, what: &str) -> io::Error {
         invalid(format!(
             "it has {what} before byte {}, so it is damaged or of a newer Redis than 8.8",

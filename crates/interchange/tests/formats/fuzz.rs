@@ -5,7 +5,7 @@ use std::io;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
-use quorate_interchange::{Entry, Value, csv, json, rdb, redis};
+use quorate_interchange::{Entry, Value, aof, csv, json, rdb, redis};
 use quorate_types::collection::{self, Element, Kind};
 
 use crate::collections::{ENCODINGS, payload};
@@ -14,7 +14,16 @@ use crate::{Reader, columns, read};
 
 pub const SERVER: Reader = |input, _, sink| redis::Server::new(input, io::sink()).read(|| 0, sink);
 
-const SAMPLES: [(Reader, &[u8]); 9] = [
+const COMMANDS: Reader = |input, _, _| {
+    let mut commands = aof::Commands::new(input);
+    while commands.next_command()?.is_some() {}
+    Ok(())
+};
+
+const SAMPLES: [(Reader, &[u8]); 12] = [
+    (COMMANDS, b"*2\r\n$3\r\nDEL\r\n$1\r\na\r\nSET \"\\x41\" 'b'\n"),
+    (json::read, br#"{"header":{"cluster_id":1},"kvs":[{"key":"YQ==","value":"YQ=="}],"more":true}"#),
+    (json::read, br#"{"Items":[{"key":{"S":"a"},"b":{"L":[{"M":{"c":{"NS":["1"]}}}]}}],"Count":1}"#),
     (RDB, REDIS_7),
     (RDB, REDIS_8),
     (SERVER, b"*2\r\n$1\r\n0\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n+string\r\n:1\r\n+hash\r\n-WRONGTYPE\r\n:60\r\n$1\r\nv\r\n:5\r\n$-1\r\n:-2\r\n"),
@@ -29,7 +38,12 @@ const SAMPLES: [(Reader, &[u8]); 9] = [
 fn bytes() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         vec(any::<u8>(), 0..8),
-        "[-=+@'\",;|\\\\ \t\r\n0aä\u{feff}]{0,8}".prop_map(String::into_bytes)
+        "[-=+@'\",;|\\\\ \t\r\n0aä\u{feff}]{0,8}".prop_map(String::into_bytes),
+        // Lines that look like a table of their own.
+        "(\n|\t|,|\"|key,value,expires_at,encoding|key\tvalue\texpires_at\tencoding){0,12}"
+            .prop_map(String::into_bytes),
+        ("[a\"]{0,2}[,;|\t][a=']{0,2}\r?\n", 0..200_usize)
+            .prop_map(|(line, count)| line.repeat(count).into_bytes())
     ]
 }
 
@@ -49,7 +63,7 @@ fn stored() -> impl Strategy<Value = Vec<u8>> {
 }
 
 fn entries(siblings_max: usize) -> impl Strategy<Value = Vec<Entry>> {
-    let expiry = prop::option::of(prop_oneof![0..1_u64 << 48, any::<u64>()]);
+    let expiry = prop::option::of(prop_oneof![1_u64 << 40..1 << 48, 1_u64 << 40..]);
     let value = (stored(), expiry).prop_map(|(bytes, expiry)| Value::new(bytes, expiry));
     vec((bytes(), vec(value, 1..=siblings_max)).prop_map(|(key, values)| Entry::new(key, values)), 0..6)
 }
@@ -87,7 +101,12 @@ proptest! {
         let mut file = Vec::new();
         csv::write_header(&mut file, delimiter)?;
         entries.iter().try_for_each(|entry| csv::write(&mut file, delimiter, entry))?;
-        prop_assert_eq!(read(csv::read, file, &columns("", ""))?.entries, entries);
+        let found = read(csv::read, &file, &columns("", ""))?;
+        prop_assert_eq!((found.entries, found.notes), (entries, vec![]));
+        // A spreadsheet that splits at another delimiter may end a cell at any of these, and drop quotes.
+        let text = String::from_utf8(file)?;
+        let mut cells = text.split(|c| c != delimiter && ";,\t\r\n".contains(c));
+        prop_assert!(!cells.any(|cell| cell.trim_start_matches(['"', ' ']).starts_with(['=', '+', '-', '@'])), "{}", text);
     }
 
     #[test]

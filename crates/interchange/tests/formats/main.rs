@@ -5,6 +5,8 @@
 mod collections;
 mod fuzz;
 mod snapshots;
+mod stores;
+mod tables;
 mod text;
 
 use std::io::{self, BufRead, BufReader};
@@ -18,6 +20,7 @@ struct Found {
     entries: Vec<Entry>,
     /// The line, the reason and the text of each.
     rejected: Vec<(u64, String, String)>,
+    rejected_keys: Vec<bytes::Bytes>,
     notes: Vec<String>,
 }
 
@@ -27,7 +30,10 @@ fn read(reader: Reader, bytes: impl AsRef<[u8]>, options: &TextOptions) -> io::R
     reader(&mut BufReader::with_capacity(7, bytes.as_ref()), options, &mut |line, event| {
         match event {
             Event::Entry(entry) => found.entries.push(entry),
-            Event::Rejected { reason, text } => found.rejected.push((line, reason, text)),
+            Event::Rejected { key, reason, text } => {
+                found.rejected.push((line, reason, text));
+                found.rejected_keys.extend(key);
+            }
             Event::Note(note) => found.notes.push(note),
             _ => {}
         }
@@ -40,9 +46,14 @@ fn entry(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Entry {
     Entry::new(key.as_ref().to_vec(), [Value::new(value.as_ref().to_vec(), None)])
 }
 
-/// An empty name stands for none.
+/// `key` has the names of its parts, separated by spaces. An empty name stands for none.
 fn columns(key: &str, value: &str) -> TextOptions {
     let mut options = TextOptions::default();
-    [options.key, options.value] = [key, value].map(|name| (!name.is_empty()).then(|| name.to_owned()));
+    options.key = key.split_whitespace().map(str::to_owned).collect();
+    options.value = (!value.is_empty()).then(|| value.to_owned());
     options
+}
+
+fn refusal(reader: Reader, file: impl AsRef<[u8]>, options: &TextOptions) -> String {
+    read(reader, file, options).unwrap_err().to_string()
 }

@@ -2,9 +2,9 @@
 
 use std::io::{self, BufReader, Read as _};
 
-use quorate_interchange::{Encoding, Entry, RECORD_BYTES_MAX, Value, csv, json};
+use quorate_interchange::{Encoding, Entry, Expiry, RECORD_BYTES_MAX, Value, csv, json};
 
-use crate::{Reader, columns, entry, read};
+use crate::{Reader, columns, entry, read, refusal};
 
 /// `text` with each line ending and in each encoding.
 fn saved_forms(text: &str) -> Vec<Vec<u8>> {
@@ -32,6 +32,7 @@ fn every_saved_form_of_a_table_gives_the_same_keys() {
         "id;price\n007;1,50 €\nZoë;1e3\n",
         "id\tprice\n007\t1,50 €\nZoë\t1e3\n",
         "id; price\n007; 1,50 €\nZoë; 1e3\n",
+        "\"id\", \"price\"\n\"007\", \"1,50 €\"\nZoë, 1e3\n",
         "sep=^\nid^price\n007^1,50 €\nZoë^1e3\n",
         "Prices, May\n\n ID ;Price\n007;1,50 €\n;\n\nZoë;1e3\n",
         "Prices;;;\n;;;\n;\"id\";\"price\";\n;\"007\";\"1,50 €\";\n;Zoë;1e3;\n",
@@ -117,13 +118,81 @@ fn an_endless_record_is_refused_at_the_limit() {
 }
 
 #[test]
-fn no_cell_of_an_export_begins_a_formula() {
-    let mut file = Vec::new();
-    csv::write(&mut file, ',', &entry("=1+1", "\t@x")).unwrap();
-    csv::write(&mut file, ',', &entry("'a", "-2;=3")).unwrap();
-    csv::write(&mut file, ',', &Entry::new(&b"\xf8"[..], [Value::new("", Some(1500))])).unwrap();
-    assert_eq!(
-        String::from_utf8(file).unwrap(),
-        "\"'=1+1\",\"'\t@x\",,utf8\n\"''a\",\"'-2;=3\",,utf8\n\"'+A==\",\"\",1970-01-01T00:00:01.5Z,base64\n"
-    );
+fn a_file_of_another_kind_is_named() {
+    let etcd = [&[0; 16][..], b"\xed\xda\x0c\xed"].concat();
+    for (file, kind) in [
+        (&etcd[..], "snapshot of etcd"),
+        (b"meta.json\0\0", "snapshot of Consul"),
+        (b"SQLite format 3\0", "SQLite"),
+        (b"\x28\xb5\x2f\xfd,\n", "zstd"),
+        (b"\x16\0\0\0\x02a\0", "BSON"),
+        (b"\x08\x01a,b\n\0,c\n", "binary"),
+        (b"--\n-- PostgreSQL database dump\n", "SQL"),
+        (b"INSERT INTO t VALUES (1,'a');\nINSERT INTO t VALUES (2,'b');\n", "SQL"),
+        (b"\xef\xbb\xbf<?xml version=\"1.0\"?>\n", "XML"),
+        (b"<a>1,2</a>\n<a>3,4</a>\n", "XML"),
+        (b"---\nhosts: a,b\nports:\n  - 1,2\n", "YAML"),
+        (b"# settings\nHOSTS=a,b\nexport PORTS=1,2\n", "settings"),
+        (b"[db]\nhosts = a,b\n", "settings"),
+        (b"\n id | name\n----+------\n  1 | Ann\n", "printed"),
+        (b"/hosts\na,b\n/ports\n1,2\n", "a text"),
+        (b"1) \"a,b\"\n2) \"c,d\"\n", "redis-cli"),
+    ] {
+        for reader in [csv::read as Reader, json::read] {
+            let error = refusal(reader, file, &columns("", ""));
+            assert!(error.contains(kind), "{kind}: {error}");
+        }
+    }
+    assert!(refusal(csv::read, "\"a\",\"b\\\"\",NULL\n", &columns("", "")).contains("redis-cli --csv"));
+    let mut options = columns("", "");
+    (options.has_no_header, options.delimiter) = (true, Some(b'='));
+    assert_eq!(read(csv::read, "A=1,2\n", &options).unwrap().entries, [entry("A", "1,2")]);
+}
+
+#[test]
+fn an_expiry_is_read_in_its_unit_or_rejected() {
+    let (at, within) = (Expiry::At("e".to_owned()), Expiry::In("e".to_owned(), 1_000));
+    let new_year = Ok(Some(1_893_456_000_000));
+    for (expiry, text, expected) in [
+        (&at, "1893456000", new_year),
+        (&at, "1893456000000", new_year),
+        (&at, "1893456000.25", Ok(Some(1_893_456_000_250))),
+        (&at, "2030-01-01T00:00:00Z", new_year),
+        (&at, "2030-01-01 01:00:00.000+0100", new_year),
+        (&at, "2029-12-31 19:00:00-05", new_year),
+        (&at, "2030-01-01 00:00:00 UTC", new_year),
+        (&at, "", Ok(None)),
+        (&at, "3600", Err("--expires-in")),
+        (&at, "1893456000000000", Err("seconds or milliseconds")),
+        (&at, "2030-01-01 00:00:00", Err("zone")),
+        (&at, "2030-01-01", Err("zone")),
+        (&within, "60", Ok(Some(61_000))),
+        (&within, "-1", Ok(None)),
+        (&within, "1893456000", Err("--expires-at")),
+    ] {
+        let mut options = columns("k", "v");
+        options.expiry = Some(expiry.clone());
+        let files = [
+            (csv::read as Reader, format!("k,v,e\na,1,{text}")),
+            (json::read, format!(r#"{{"k":"a","v":1,"e":"{text}"}}"#)),
+        ];
+        for (reader, file) in files {
+            let found = read(reader, &file, &options).unwrap();
+            match expected {
+                Ok(at_ms) => assert_eq!(found.entries, [Entry::new("a", [Value::new("1", at_ms)])], "{file}"),
+                Err(cause) => {
+                    assert!(found.rejected[0].1.contains(cause) && found.rejected_keys == ["a"], "{found:?}");
+                }
+            }
+            assert!(
+                read(reader, file.replacen('e', "ttl", 1), &columns("k", "v")).unwrap().notes[0]
+                    .contains("--expires-in")
+            );
+        }
+    }
+    let listing = r#"{"key":"a","value":1,"expires_at":1893456000}
+                     {"key":"b","value":1,"expires_at_ms":1893456000}"#;
+    let found = read(json::read, listing, &columns("", "")).unwrap();
+    assert_eq!(found.entries, [Entry::new("a", [Value::new("1", Some(1_893_456_000_000))])]);
+    assert!(found.rejected[0].1.contains("seconds instead of milliseconds"));
 }
