@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_client::{Client, ClientError, Round};
-use quorate_status::{ClusterStatus, NodeHealth};
+use quorate_status::{ClusterStatus, NodeHealth, total_repair};
 use quorate_types::{NodeId, PARTITIONS, Refusal};
 use quorate_wire::{KeyspaceRepair, RepairView, RingKeyspace};
 
@@ -52,12 +52,10 @@ impl RepairStatus {
 
     /// Sums up the replies.
     pub fn of(cluster: ClusterStatus, replies: Vec<RepairReply>) -> RepairStatus {
-        let mut total = RepairView::default();
-        for reply in &replies {
-            if let RepairReply::View(view) = reply {
-                total.add(view.clone());
-            }
-        }
+        let total = total_repair(replies.iter().filter_map(|reply| match reply {
+            RepairReply::View(view) => Some(view),
+            _ => None,
+        }));
         RepairStatus { cluster, replies, total }
     }
 

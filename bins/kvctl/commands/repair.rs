@@ -158,7 +158,7 @@ fn keyspace_text(
     if n < 2 {
         let _ = writeln!(text, "{name}: one replica per partition, nothing to compare");
     } else {
-        let identical = (repair.identical as usize).min(PARTITIONS);
+        let identical = repair.identical as usize;
         let of = if identical == PARTITIONS {
             "all".to_owned()
         } else {
