@@ -1,7 +1,9 @@
 //! The dashboard's listener in `demo`, `dashboard` and `sim run --watch`. tests/web has the page itself.
 
 use std::path::Path;
+use std::time::{Duration, Instant};
 
+use quorate_test_support::cluster::PATIENCE;
 use quorate_test_support::http::{request, request_for_host};
 
 use crate::kvctl;
@@ -70,7 +72,12 @@ fn the_dashboard_forwards_requests_injects_no_faults_and_outlasts_all_nodes() {
     assert_eq!(request_for_host(&addr, "other.example", "GET /api/v1/view").unwrap().0, 421);
     assert_eq!(fault(&addr, "fail", "n1"), 403);
     assert_eq!(["n1", "n2", "n3"].map(|node| fault(&of_demo, "fail", node)), [200; 3]);
-    assert_eq!(request(&addr, "GET /api/v1/view").1["verdict"]["word"], "impaired");
+    // The view that was made for the history may still be in use.
+    let started = Instant::now();
+    while request(&addr, "GET /api/v1/view").1["verdict"]["word"] != "impaired" {
+        assert!(started.elapsed() < PATIENCE, "the cluster is not shown as impaired");
+        std::thread::park_timeout(Duration::from_millis(50));
+    }
     assert_eq!(request(&addr, "PUT /api/v1/store/k").1["outcome"], "failed");
     dashboard.press("\x03");
     assert_eq!(dashboard.wait().code(), Some(0));

@@ -31,6 +31,20 @@ fn lines_are_run_without_a_prompt_to_the_end_of_input_and_the_temporary_folder_g
 }
 
 #[test]
+fn only_a_demo_that_opens_a_browser_and_keeps_no_data_has_sample_keys_and_a_load() {
+    let dir = tempfile::tempdir().unwrap();
+    let script = "load off\nget -k sample flag:search\nscan\n";
+    let ran = kvctl(dir.path(), &["demo", "--nodes", "1", "--open"], script);
+    assert_eq!(answers(&ran.out), ["the sample load is off", "on"], "{}", ran.err);
+    for flags in [&[][..], &["--open", "--dir", "kept"]] {
+        let ran = kvctl(dir.path(), &[&["demo", "--nodes", "1"], flags].concat(), script);
+        assert!(!ran.out.contains("sample"), "{}", ran.out);
+        assert!(ran.err.contains("unrecognized subcommand 'load'"), "{}", ran.err);
+        assert!(ran.err.contains("no keyspace \"sample\""), "{}", ran.err);
+    }
+}
+
+#[test]
 fn a_dead_node_costs_nothing_but_the_levels_that_need_it_and_comes_back_with_what_it_missed() {
     let dir = tempfile::tempdir().unwrap();
     let script = "put hello world -w all\nfault kill n3\nfault kill n3\nput hello again\nput hello refused -w all\nget hello\n\

@@ -34,7 +34,7 @@ fn kvctl(dir: &Path, args: &[&str], input: &str) -> Ran {
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("KV_")) {
         command.env_remove(name);
     }
-    command.current_dir(dir).args(args).env("TMPDIR", dir);
+    command.current_dir(dir).args(args).env("TMPDIR", dir).env("BROWSER", "true");
     let mut child =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     // A command that does not read its input may be gone already.

@@ -54,6 +54,9 @@ export function file(name, text) {
 /** The output of `kvctl` with these words. @param {string} line */
 export const command = (line) => execFileSync(KVCTL, line.split(" "), { encoding: "utf8", stdio: "pipe" });
 
+/** The same, whatever the exit code. @param {string} line */
+export const output = (line) => spawnSync(KVCTL, line.split(" "), { encoding: "utf8" }).stdout;
+
 /** The address of the dashboard that `kvctl` serves with these arguments. @param {string[]} args */
 export const kvctl = async (...args) => (await start(KVCTL, args, /http:/)).urls[0] ?? "";
 

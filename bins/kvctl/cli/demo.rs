@@ -41,6 +41,11 @@ impl Demo {
         self.datacenters.iter().flatten().map(|(name, nodes)| (name.as_str(), *nodes)).collect()
     }
 
+    /// Whether the demo starts with sample keys and a load. They are for the dashboard, and must not stay in a kept directory.
+    pub fn has_samples(&self) -> bool {
+        self.page.open && self.dir.is_none()
+    }
+
     /// The number of all nodes.
     pub fn node_count(&self) -> u8 {
         self.datacenters.as_ref().map_or(self.nodes, |sizes| sizes.iter().map(|(_, nodes)| nodes).sum())

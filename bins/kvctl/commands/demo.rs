@@ -3,12 +3,14 @@
 pub mod cluster;
 pub mod faults;
 mod folder;
+mod samples;
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorate_status::EventKind;
 use tokio::task::JoinSet;
 
 use crate::cli::security::CredentialArgs;
@@ -69,12 +71,25 @@ fn serve(
     let (session, took) = background.handle.block_on(connect(cluster, global))?;
     let status = background.handle.block_on(gather(&session, "demo"))?;
     let frontend = frontend(session.clone(), status, Arc::clone(&cluster.feed))
-        .with_faults(Some(Arc::clone(cluster) as _));
-    // Dropping it ends the dashboard.
-    let mut dashboard = JoinSet::new();
+        .with_faults(Some(Arc::clone(cluster) as _))
+        .with_demo(Arc::clone(cluster) as _);
+    // Dropping it ends the dashboard and the load.
+    let mut tasks = JoinSet::new();
+    if let Some(is_on) = &cluster.load {
+        // With a client of its own, the load does not delay the requests of the shell.
+        let client = background.handle.block_on(session.another_client(|_| {}))?;
+        match background.handle.block_on(samples::write(&client)) {
+            Ok(()) => {
+                let text = format!("sample keys were written to keyspace {}", samples::KEYSPACE);
+                cluster.log(EventKind::Node, text);
+            }
+            Err(error) => writeln!(screen.err, "kvctl: some sample keys may be missing: {error}")?,
+        }
+        tasks.spawn_on(samples::run_load(client, is_on.subscribe()), &background.handle);
+    }
     background
         .handle
-        .block_on(async { listener.serve(frontend, screen).map(|serving| dashboard.spawn(serving)) })?;
+        .block_on(async { listener.serve(frontend, screen).map(|serving| tasks.spawn(serving)) })?;
     print_banner(cluster, &session, took, screen)?;
     Shell::open(Some(cluster), session, global, background)?.run(screen)
 }
@@ -124,6 +139,10 @@ fn print_banner(
         writeln!(screen.out, "HTTP            curl -X PUT -d hi http://{addr}/api/v1/store/hello")?;
     }
     writeln!(screen.out, "another shell   kvctl --config {} status", cluster.file.display())?;
+    if cluster.load.is_some() {
+        let keyspace = samples::KEYSPACE;
+        writeln!(screen.out, "sample keys     scan -k {keyspace}; `load off` stops the light load on them")?;
+    }
     // Commands to paste. With fewer than three nodes none may fail.
     let fault = match session
         .names

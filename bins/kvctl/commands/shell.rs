@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use clap::error::ErrorKind;
 use clap::{FromArgMatches as _, Subcommand as _};
+use quorate_http::DemoControls as _;
 use serde_json::json;
 
 use self::lines::{Lines, Typed};
@@ -46,6 +47,7 @@ const DEMO_HELP: &str = "  fault kill NODE      its threads stop, nothing is flu
   fault recover NODE   ends any fault
   fault start NODE     starts a new node, after `topology add NODE`
 ";
+const LOAD_HELP: &str = "  load off             stops the light load on the sample keys;  load on\n";
 
 const DATACENTER_HELP: &str =
     "  data centres: the levels local_one, local_quorum, each_quorum; --local-datacenter DC\n";
@@ -152,7 +154,14 @@ impl<'a> Shell<'a> {
         let fault = Fault::augment_subcommands(clap::Command::new("fault")).subcommand_required(true);
         let fault = fault.about("Makes a node fail, or brings it back");
         let quit = clap::Command::new("quit").alias("exit").about("Ends the shell");
-        cli::grammar().subcommands(self.demo.map(|_| fault)).subcommand(quit)
+        let load = clap::Command::new("load").about("Stops or starts the light load on the sample keys");
+        let load = load.arg(clap::Arg::new("state").required(true).value_parser(["on", "off"]));
+        let of_demo = self.demo.map(|_| fault).into_iter().chain(self.has_samples().then_some(load));
+        cli::grammar().subcommands(of_demo).subcommand(quit)
+    }
+
+    fn has_samples(&self) -> bool {
+        self.demo.is_some_and(|cluster| cluster.load.is_some())
     }
 
     fn update_completion(&mut self) {
@@ -186,6 +195,9 @@ impl<'a> Shell<'a> {
         }
         if words.is_empty() || words == ["?"] || words == ["help"] {
             write!(screen.out, "{HELP}{}", self.demo.map_or("", |_| DEMO_HELP))?;
+            if self.has_samples() {
+                write!(screen.out, "{LOAD_HELP}")?;
+            }
             if !self.session.names.datacenters.is_empty() {
                 write!(screen.out, "{}{DATACENTER_HELP}", self.demo.map_or("", |_| DATACENTER_DEMO_HELP))?;
             }
@@ -213,6 +225,15 @@ impl<'a> Shell<'a> {
                     cluster,
                     screen,
                 );
+            }
+            (Some(("load", load)), Some(cluster)) => {
+                let state = load.get_one::<String>("state").expect("the argument is required");
+                if state == "on" {
+                    cluster.start_load();
+                } else {
+                    cluster.stop_load();
+                }
+                return writeln!(screen.out, "the sample load is {state}").map(|()| Exit::Ok);
             }
             _ => {}
         }

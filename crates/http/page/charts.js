@@ -2,7 +2,7 @@
 
 import { element } from "./dom.js";
 import { count, duration, latency, rounded } from "./format.js";
-import { HISTORY_MS } from "./rates.js";
+import { GAP_MS, HISTORY_MS } from "./rates.js";
 
 /** @typedef {{figure: Figure, label: string, tone: Tone}} Series */
 /** @typedef {{title: string, format: import("./format.js").Format, series: Series[], isLiveOnly?: true}} Chart */
@@ -43,12 +43,16 @@ const CHARTS = [
 
 /** The time axis grows with the history. */
 const SPANS_MS = [10_000, 30_000, 60_000, 120_000, 300_000];
-/** Samples that are further apart are not connected. */
-const GAP_MS = 5000;
 
 /** @param {View} view @param {Sample[]} samples oldest first */
 export const charts = (view, samples) =>
   CHARTS.filter((it) => !(it.isLiveOnly && view.recorded)).map((it) => chart(it, samples));
+
+/** Explains the dotted lines, if there are any. @param {Sample[]} samples */
+export function chartsNote(samples) {
+  const node = samples.find(({ onlyOf }) => onlyOf)?.onlyOf;
+  return node && `Dotted lines have the figures of ${node} alone. It asks the other nodes only while a page is open.`;
+}
 
 /** @param {Chart} chart @param {Sample[]} samples not empty */
 function chart({ title, format, series }, samples) {
@@ -62,15 +66,15 @@ function chart({ title, format, series }, samples) {
   const y = (value) => (100 - (100 * value) / top).toFixed(1);
   // A second series that is always zero would only cover the axis.
   const drawn = series.filter(({ figure }, index) => index === 0 || samples.some((sample) => sample[figure]));
-  const curves = drawn.map(({ figure, tone }) => {
-    const runs = connected(samples, figure).map((run) => run.map(([ms, value]) => [x(ms), y(value)]));
+  /** @param {Series} series @param {Sample[]} part @param {string} style */
+  const curve = ({ figure, tone }, part, style) => {
+    const runs = connected(part, figure).map((run) => run.map(([ms, value]) => [x(ms), y(value)]));
     const area = element("path", { class: "area", d: runs.map((run) => `M${run[0][0]},100L${run}V100Z`).join("") });
-    const curve = element("path", {
-      class: "curve",
-      d: runs.map((run) => (run.length > 1 ? `M${run}` : `M${run}h-2`)).join(""),
-    });
-    return element("g", { class: tone }, area, curve);
-  });
+    const line = runs.map((run) => (run.length > 1 ? `M${run}` : `M${run}h-2`)).join("");
+    return runs.length > 0 && element("g", { class: tone }, area, element("path", { class: style, d: line }));
+  };
+  const [ofCluster, ofNode] = [samples.filter(({ onlyOf }) => !onlyOf), samples.filter(({ onlyOf }) => onlyOf)];
+  const curves = drawn.flatMap((one) => [curve(one, ofCluster, "curve"), curve(one, ofNode, "curve dotted")]);
   const figures = series.map(({ figure, label, tone }) => {
     const value = element(
       "strong",

@@ -3,6 +3,9 @@
 import { badge, columnHead, element } from "./dom.js";
 import { duration, plural, shorten, size } from "./format.js";
 
+/** Stands for the node in the version of a truncation. */
+const TRUNCATION = "ffffffff";
+
 /** @param {View} view @param {KeyCopies} [copies] */
 export function copiesTable(view, copies) {
   if (!copies) {
@@ -24,7 +27,7 @@ export function copiesTable(view, copies) {
       element("th", { scope: "row" }, node, member?.datacenter && element("small", {}, `in ${member.datacenter}`)),
       element("td", {}, status(copy, copies.winner), note && element("small", {}, note)),
       element("td", { class: "value" }, copy.value ?? size(bytes)),
-      element("td", { class: "version muted" }, copy.version ?? "–"),
+      element("td", { class: "version muted", title: copy.version }, versionText(view, copy)),
     );
   });
   return element(
@@ -34,6 +37,14 @@ export function copiesTable(view, copies) {
     element("thead", {}, element("tr", {}, heads)),
     element("tbody", {}, rows),
   );
+}
+
+/** The version as `kvctl` prints it: time, counter and coordinator. @param {View} view @param {Copy} copy */
+function versionText({ nodes }, { version = "–" }) {
+  const [, wallMs, counter, number] = /^(\d{1,15})\.(\d+)@(\w+)$/.exec(version) ?? [];
+  if (!number) return version;
+  const origin = number === TRUNCATION ? "truncated" : (nodes.find((node) => node.number === number)?.id ?? number);
+  return `${new Date(Number(wallMs)).toISOString()}/${counter} ${origin}`;
 }
 
 /** @param {Copy} copy @param {KeyCopies["winner"]} winner the newest version */

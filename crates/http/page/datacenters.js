@@ -1,5 +1,6 @@
 // Draws the data centres with their links, their lag, and what the loss of each would stop.
 
+import { cutButton } from "./demo.js";
 import { badge, dataTable, element } from "./dom.js";
 import { count, duration, latency } from "./format.js";
 
@@ -7,10 +8,11 @@ import { count, duration, latency } from "./format.js";
 const LAG_WARNING_MS = 5000;
 
 /** @param {View} view */
-export function datacentersTable({ datacenters = [] }) {
+export function datacentersTable({ datacenters = [], demo }) {
   return dataTable(datacenters, [
     ["Name", "", ({ name }) => name],
     ["Nodes", "", nodesUp],
+    ["Fault", "actions", ({ name }) => demo && cutButton(demo, name)],
     ["Round trip", "", ({ rtt_us }) => lines(Object.entries(rtt_us).map(link), "–")],
     ["Lag", "number lag", ({ lag_ms }) => lag(lag_ms)],
     ["Its loss stops", "loss muted", ({ loss_stops }) => lines(loss_stops, "nothing")],

@@ -104,8 +104,9 @@ export const columnHead = (text, style) => element("th", { scope: "col", class: 
  * @param {Row[]} rows
  * @param {[title: string, style: string, cell: (row: Row) => Child | Child[]][]} columns
  * @param {(row: Row) => Parameters<typeof element>[1]} [attributes] of a row
+ * @param {(row: Row) => string | undefined} [groupOf] the heading under which a row is listed
  */
-export function dataTable(rows, columns, attributes) {
+export function dataTable(rows, columns, attributes, groupOf) {
   const shown = columns.filter(([, , cell]) => rows.some(cell));
   /** @param {Row} row */
   const cells = (row) =>
@@ -113,8 +114,12 @@ export function dataTable(rows, columns, attributes) {
       element(index ? "td" : "th", { class: style, scope: !index && "row" }, cell(row)),
     );
   const heads = shown.map(([title, style]) => columnHead(title, style));
-  const body = rows.map((row) => element("tr", attributes?.(row), cells(row)));
-  return element("table", {}, element("thead", {}, element("tr", {}, heads)), element("tbody", {}, body));
+  const bodies = [...new Set(rows.map((row) => groupOf?.(row)))].map((group) => {
+    const heading = group && element("tr", {}, element("th", { scope: "rowgroup", colspan: shown.length }, group));
+    const members = rows.filter((row) => groupOf?.(row) === group);
+    return element("tbody", {}, heading, ...members.map((row) => element("tr", attributes?.(row), cells(row))));
+  });
+  return element("table", {}, element("thead", {}, element("tr", {}, heads)), bodies);
 }
 
 /** A stacked bar. It only illustrates figures that are also given as text. @param {number} total @param {...[style: string, amount: number]} parts */

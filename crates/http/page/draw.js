@@ -1,8 +1,9 @@
 // Draws all panels of a view, whether it is live or from a recording.
 
-import { charts } from "./charts.js";
+import { charts, chartsNote } from "./charts.js";
 import { copiesTable } from "./copies.js";
 import { datacentersTable } from "./datacenters.js";
+import { drawLoadButton } from "./demo.js";
 import { byId, render } from "./dom.js";
 import { eventItems } from "./events.js";
 import { keyspacesTable } from "./keyspaces.js";
@@ -27,7 +28,9 @@ export function draw(view, table, copies, samples) {
   byId("datacenters-panel").hidden = !view.datacenters;
   byId("datacenter-levels").hidden = !view.datacenters;
   drawVerdict(view);
+  drawLoadButton(view);
   render("charts", charts(view, samples));
+  render("charts-note", chartsNote(samples));
   render("datacenters", view.datacenters && datacentersTable(view));
   render("nodes-summary", `${view.nodes.filter((node) => node.state === "up").length} of ${view.nodes.length} up`);
   render("nodes", nodesTable(view));

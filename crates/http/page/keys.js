@@ -33,14 +33,15 @@ const downloadUrls = [];
 let seen = { place: "", context: "" };
 
 /** @param {LiveView} view */
-export function updateKeyForm({ may, keyspaces, at_ms }) {
+export function updateKeyForm({ may, keyspaces, at_ms, demo }) {
+  const preferred = demo?.keyspace ?? "default";
   updateEditor(at_ms);
   updateListing(at_ms);
   byId("keys").hidden = !may.keys;
   byId("keyspace-field").hidden = keyspaces.length === 1;
   render(
     "keyspace",
-    keyspaces.map(({ name }) => element("option", { "data-id": name, selected: name === "default" && "" }, name)),
+    keyspaces.map(({ name }) => element("option", { "data-id": name, selected: name === preferred && "" }, name)),
   );
 }
 
@@ -50,6 +51,10 @@ export function enableKeys(select) {
     field("keyspace").value = keyspace;
     field("key").value = name;
     byId("get").click();
+  });
+  onButton("prefixes", ({ prefix = "" }) => {
+    field("key").value = prefix;
+    byId("list").click();
   });
   enableEditor();
   byId("key-form").hidden = false;

@@ -6,6 +6,7 @@ import { escapeBytes } from "./bytes.js";
 import { follow } from "./changes.js";
 import { badge, byId, element, onButton, render } from "./dom.js";
 import { messageOf, plural, shorten } from "./format.js";
+import { prefixButtons } from "./prefixes.js";
 import { decodeRow, drawRows, rowOf } from "./rows.js";
 
 /** @typedef {{keyspace: string, level: string, prefix: Bytes}} Scan */
@@ -23,10 +24,10 @@ import { decodeRow, drawRows, rowOf } from "./rows.js";
  * @property {string} [pause] why the list is not live
  */
 
-const PAGE_KEYS = 50;
+const PAGE_KEYS = 200;
 /** How long the first scan waits for the watch, which may be stalled or be held back by a proxy. */
 const WATCH_WAIT_MS = 1000;
-const DRAW_DELAY_MS = 100;
+const DRAW_DELAY_MS = 250;
 
 /** @type {Listing | undefined} */
 let shown;
@@ -141,6 +142,8 @@ function draw() {
     hasMore && element("button", { type: "button", class: "primary" }, "More"),
     !isAwaited && !failure && liveness,
   );
+  const keys = Array.from(rows.values(), ({ key }) => key);
+  render("prefixes", prefixButtons(scan.prefix, keys));
   drawRows(rows.values(), nowMs);
 }
 

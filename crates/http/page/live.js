@@ -1,6 +1,7 @@
 // Asks for the view of a running cluster once a second, and keeps its history.
 
 import { AccessError, poll, requestJson } from "./api.js";
+import { enableDemo } from "./demo.js";
 import { byId, render } from "./dom.js";
 import { draw, drawKey } from "./draw.js";
 import { EVENTS_MAX } from "./events.js";
@@ -9,7 +10,7 @@ import { duration, messageOf } from "./format.js";
 import { enableKeys, updateKeyForm } from "./keys.js";
 import { enableNodeDetails } from "./nodes.js";
 import { decodeTable } from "./placement.js";
-import { HISTORY_MS, sampleBetween } from "./rates.js";
+import { GAP_MS, HISTORY_MS, sampleBetween, samplesOfHistory } from "./rates.js";
 import { watchSelection } from "./selection.js";
 
 const SCHEMA = 1;
@@ -35,6 +36,7 @@ export function watchCluster(first) {
     if (!isDenied) await update().then(showSource, showFailure);
   });
   enableFaults(first.may, refresh);
+  enableDemo(refresh);
   enableNodeDetails(() => view && draw(view, table, copies, samples));
   enableKeys(
     watchSelection((selected) => {
@@ -42,12 +44,16 @@ export function watchCluster(first) {
       if (view) drawKey(view, table, copies);
     }),
   );
+  updateKeyForm(first);
+  if (first.demo?.keyspace) byId("list").click();
 }
 
 async function update() {
   const options = { signal: AbortSignal.timeout(VIEW_TIMEOUT_MS) };
+  // Without a cursor the answer has the history, which fills the time in which the page did not ask.
+  const after = Date.now() - receivedMs < GAP_MS ? view?.cursor : undefined;
   /** @type {LiveView} */
-  const next = await requestJson("view", { after: view?.cursor }, options);
+  const next = await requestJson("view", { after }, options);
   if (next.schema !== SCHEMA || next.recording) throw new Error("the server has changed; reload the page");
   const ids = next.nodes.map(({ id }) => id).join();
   const placement = [next.ring, next.topology?.epoch, next.topology?.progress, ids].join();
@@ -63,8 +69,13 @@ async function update() {
   next.events = [...distinct.values()].slice(-EVENTS_MAX);
   receivedMs = Date.now();
   if (next.at_ms !== view?.at_ms) {
-    samples = samples.filter(({ at_ms }) => receivedMs - HISTORY_MS <= at_ms && at_ms <= receivedMs);
-    samples.push(sampleBetween(view, next, receivedMs));
+    const knownMs = samples.at(-1)?.at_ms ?? 0;
+    const missed = samplesOfHistory(next, receivedMs).filter(({ at_ms }) => at_ms > knownMs);
+    samples = [...samples, ...missed].filter(({ at_ms }) => receivedMs - HISTORY_MS <= at_ms && at_ms <= receivedMs);
+    // One view has no rates. Until the next one, the newest figures of the history stand in for them.
+    const newest = missed.findLast(({ at_ms, onlyOf }) => !onlyOf && Math.abs(receivedMs - at_ms) < GAP_MS);
+    const sample = sampleBetween(view, next, receivedMs);
+    samples.push(newest ? { ...newest, at_ms: receivedMs, hints: sample.hints, diskFree: sample.diskFree } : sample);
   }
   view = next;
   updateKeyForm(view);

@@ -42,7 +42,6 @@ export function nodesTable(view) {
       ["State", "state", (node) => badge(STATE_TONES[node.state], stateOf(node))],
       ["Faults", "actions", (node) => node.actions.length > 0 && faultButtons(node)],
       ["Address", "muted", (node) => view.nodes.every(({ actions }) => !actions.length) && node.addr],
-      ["DC", "muted", (node) => node.datacenter],
       ["Zone", "muted", (node) => node.zone],
       ["Since", "number", (node) => duration(node.since_ms)],
       ["Keys", "number keys", (node) => count(node.keys)],
@@ -52,6 +51,7 @@ export function nodesTable(view) {
       ["Hints for it", "number hints", (node) => (node.hints ? badge("warn", count(node.hints)) : "0")],
     ],
     (node) => ({ "data-id": node.id, title: reasonOf(view, node) }),
+    ({ datacenter }) => datacenter && `Data centre ${datacenter}`,
   );
 }
 

@@ -24,3 +24,16 @@ export function decodeTable({ replicas, index_bytes = 1 }) {
 /** For each partition, how many of its replicas are up. @param {ReplicaTable} table @param {NodeView[]} nodes */
 export const replicasUp = (table, nodes) =>
   table.map((replicas) => replicas.filter((index) => nodes[index]?.serves_peers).length);
+
+/**
+ * For each partition, the most replicas that one of them reaches, itself included. A cut lowers it although all are up.
+ * @param {ReplicaTable} table @param {View} view
+ */
+export function replicasConnected(table, { nodes, rtt_us }) {
+  return table.map((replicas) => {
+    const up = replicas.filter((index) => nodes[index]?.serves_peers);
+    /** @param {number} from */
+    const reached = (from) => up.filter((to) => to === from || rtt_us[from]?.[to] !== null).length;
+    return Math.max(0, ...up.map(reached));
+  });
+}

@@ -167,6 +167,7 @@ export class Playback {
     /** @type {NodeView[]} */
     const nodes = this.#nodes.map(({ name, state, why, changedMs, keys, requests, latency }, index) => ({
       id: name,
+      number: this.#recording.header.nodes[index].id,
       state,
       serves_peers: state === "up",
       why,

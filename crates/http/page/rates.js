@@ -3,6 +3,8 @@
 /** @typedef {Pick<View, "nodes" | "latency_bounds_us" | "details">} Counters */
 
 export const HISTORY_MS = 10 * 60_000;
+/** Samples that are further apart are not connected. The history of the server has one every 5 s. */
+export const GAP_MS = 8000;
 
 /** @param {number[]} numbers */
 const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
@@ -43,6 +45,23 @@ export function sampleBetween(before, after, at_ms) {
     diskFree: new Map(after.details?.nodes.map((node) => [node.id, node.disk_available_bytes])),
   };
 }
+
+/**
+ * The history that the server has kept, with the times of the browser's clock.
+ * @param {LiveView} view
+ * @param {number} receivedMs
+ * @returns {Sample[]}
+ */
+export const samplesOfHistory = (view, receivedMs) =>
+  view.history.map(({ at_ms, p50_us, p99_us, read_repairs, ...rest }) => ({
+    ...rest,
+    at_ms: receivedMs - (view.at_ms - at_ms),
+    p50: p50_us,
+    p99: p99_us,
+    readRepairs: read_repairs,
+    diskFree: new Map(),
+    onlyOf: view.seen_by && view.nodes.length > 1 ? view.seen_by : undefined,
+  }));
 
 /**
  * Interpolates inside a bucket, like Prometheus' `histogram_quantile`. Null if all are empty.

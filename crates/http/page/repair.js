@@ -1,7 +1,8 @@
 // Draws what differs between replicas, which nodes are behind, and the hints that wait.
 
-import { item } from "./dom.js";
-import { count, duration, plural, wallTime } from "./format.js";
+import { element, item } from "./dom.js";
+import { count, duration, plural } from "./format.js";
+import { PARTITIONS } from "./placement.js";
 
 /** @param {View} view */
 export function repairItems(view) {
@@ -25,23 +26,24 @@ function noHints({ nodes }) {
   return item("muted", "No hints on the nodes that answer");
 }
 
-/** @param {KeyspaceRepair} keyspace @param {number} nowMs */
+/** In the words and with the counts of `kvctl repair`. @param {KeyspaceRepair} keyspace @param {number} nowMs */
 function comparison({ name, compared, identical, equal, proven_ms, differing }, nowMs) {
-  const proof = proven_ms && `as of ${wallTime(proven_ms, nowMs)} (${duration(nowMs - proven_ms)} ago)`;
-  if (equal && proof) return [item("good", `${name}: ${plural(compared, "partition")} proven equal ${proof}`)];
-  const share =
-    identical < compared
-      ? `${count(compared - identical)} of ${plural(compared, "partition")} not proven equal`
-      : "not all partitions are compared yet";
-  return [
-    item("warn", `${name}: ${share}`),
-    ...differing.map(({ node, partitions, since_ms }) =>
-      item(
-        "warn",
-        `${node} may differ in ${plural(partitions, "partition")} of ${name} (found ${duration(nowMs - since_ms)} ago)`,
-      ),
-    ),
-  ];
+  const share = identical === PARTITIONS ? "all" : `${count(identical)} of`;
+  const age = proven_ms ? `, as of ${duration(nowMs - proven_ms)} ago` : "";
+  const unseen = compared < PARTITIONS ? `; ${count(PARTITIONS - compared)} not compared yet` : "";
+  // Nodes with the same count share a line.
+  const replicas = [...new Set(differing.map(({ partitions }) => partitions))].map((partitions) => {
+    const nodes = differing.filter((replica) => replica.partitions === partitions);
+    const since = duration(nowMs - Math.min(...nodes.map(({ since_ms }) => since_ms)));
+    const names = nodes.map(({ node }) => node).join(", ");
+    return element(
+      "li",
+      { class: "detail" },
+      `${names}: ${plural(partitions, "partition")} not identical for ${since}`,
+    );
+  });
+  const summary = `${name}: ${share} ${count(PARTITIONS)} partitions identical${age}${unseen}`;
+  return [item(equal ? "good" : "warn", summary), ...replicas];
 }
 
 /** @param {NodeView} node */

@@ -1,15 +1,18 @@
-// Draws the ring: its partitions by replicas up, the nodes and their links, and the replicas of the selected key.
+// Draws the ring: its partitions by available replicas, the nodes by data centre, their links,
+// and the replicas of the selected key.
 
 import { element, item } from "./dom.js";
 import { count, plural, shorten } from "./format.js";
 import { brokenLinks } from "./links.js";
 import { isLarge, STATE_TONES, stateOf } from "./nodes.js";
-import { PARTITIONS, replicasUp } from "./placement.js";
+import { PARTITIONS, replicasConnected, replicasUp } from "./placement.js";
 
 /** A segment is a stacked bar of its partitions, the worst outside. */
 const SEGMENT_PARTITIONS = 32;
 const RADIUS = 188;
 const WIDTH = 20;
+/** The space between two data centres, as a share of that between two nodes. */
+const DATACENTER_GAP = 0.7;
 
 /** @param {number} radius @param {number} turn 0 to 1, clockwise from the top */
 function point(radius, turn) {
@@ -21,45 +24,77 @@ function point(radius, turn) {
 export function ringPanel(view, table, copies) {
   const { nodes } = view;
   const radius = nodes.length === 1 ? 0 : isLarge(view) ? 160 : 114;
-  const places = nodes.map((_, index) => point(radius, index / nodes.length));
+  const turns = turnsOf(nodes);
+  const places = turns.map((turn) => point(radius, turn));
   const holders = copies?.replicas.map((replica) => replica.node) ?? [];
-  const [up, n] = [replicasUp(table, nodes), Math.max(...table.map((replicas) => replicas.length))];
+  const [up, n] = [replicasConnected(table, view), Math.max(...table.map((replicas) => replicas.length))];
+  const state = replicasUp(table, nodes).some((alive, partition) => alive > up[partition]) ? "connected" : "up";
+  /** @param {number} alive */
+  const tone = (alive) => toneOf(view, alive, n);
+  const groups = view.datacenters?.map(({ name }) => datacenterGroup(view, name, turns, radius)) ?? [];
   const picture = element(
     "svg",
     { viewBox: "-200 -200 400 400", role: "img", "aria-label": `Ring of ${plural(nodes.length, "node")}` },
-    table.length ? arcs(up, n) : element("circle", { class: "link", r: RADIUS }),
+    table.length ? arcs(up, tone) : element("circle", { class: "link", r: RADIUS }),
+    groups.map(({ band }) => band),
     links(view, places),
     keyMarker(
       copies?.partition,
       places.filter((_, index) => holders.includes(nodes[index].id)),
     ),
+    groups.map(({ label }) => label),
     nodes.map((node, index) => nodeMarker(view, node, places[index], holders)),
   );
   const legend = [...new Set(up)]
     .sort((a, b) => b - a)
     .map((alive) =>
-      item(toneOf(alive, n), `${count(up.filter((it) => it === alive).length)} with ${alive} of ${n} up`),
+      item(tone(alive), `${count(up.filter((it) => it === alive).length)} with ${alive} of ${n} ${state}`),
     );
   if (copies && holders.length) legend.push(item("accent", `${shorten(copies.name, 24)} is on ${holders.join(", ")}`));
   return [picture, element("ul", { class: "lines" }, legend)];
 }
 
-/** All replicas, a majority, a minority, or none. @param {number} up @param {number} n */
-function toneOf(up, n) {
+/** Where each node is. Those of a data centre are neighbours, and the first is on the left. @param {NodeView[]} nodes */
+function turnsOf(nodes) {
+  const names = [...new Set(nodes.map((node) => node.datacenter))];
+  if (names.length === 1) return nodes.map((_, index) => index / nodes.length);
+  const slots = nodes.length + names.length * DATACENTER_GAP;
+  const middleOfFirst = nodes.findLastIndex((node) => node.datacenter === names[0]) / 2;
+  return nodes.map(
+    (node, index) => 0.75 + (index - middleOfFirst + names.indexOf(node.datacenter) * DATACENTER_GAP) / slots,
+  );
+}
+
+/** The band behind the nodes of a data centre. @param {View} view @param {string} name @param {number[]} turns @param {number} radius */
+function datacenterGroup(view, name, turns, radius) {
+  const own = turns.filter((_, index) => view.nodes[index].datacenter === name);
+  if (!own.length) return {};
+  const [first, last, width] = [own[0], own[own.length - 1], isLarge(view) ? 24 : 68];
+  const d = `M${point(radius, first)}A${radius},${radius} 0 ${Number(last - first > 0.5)} 1 ${point(radius, last)}h0`;
+  const [x, y] = point(radius - width / 2 - 22, (first + last) / 2);
+  return {
+    band: element("path", { class: "band", d, "stroke-width": width }),
+    label: element("text", { class: "datacenter", x, y }, shorten(name, 11)),
+  };
+}
+
+/** All replicas, enough, too few, or none. @param {View} view @param {number} up @param {number} n */
+function toneOf({ datacenters, verdict }, up, n) {
   if (up === n) return "good";
-  if (up > n / 2) return "warn";
+  // Local levels need no majority of all replicas.
+  if (up > n / 2 || (up > 0 && datacenters && verdict.word !== "impaired")) return "warn";
   return up > 0 ? "bad" : "muted";
 }
 
-/** One path for each colour. @param {number[]} up by partition @param {number} n */
-function arcs(up, n) {
+/** One path for each colour. @param {number[]} up by partition @param {(alive: number) => Tone} toneOf */
+function arcs(up, toneOf) {
   const paths = new Map();
   const radius = (/** @type {number} */ rank) => RADIUS + WIDTH * (0.5 - rank / SEGMENT_PARTITIONS);
   for (let first = 0; first < PARTITIONS; first += SEGMENT_PARTITIONS) {
     const tones = up
       .slice(first, first + SEGMENT_PARTITIONS)
       .sort((a, b) => a - b)
-      .map((alive) => toneOf(alive, n));
+      .map(toneOf);
     const turn = (first + SEGMENT_PARTITIONS / 2) / PARTITIONS;
     for (const tone of new Set(tones)) {
       const ends = [tones.indexOf(tone), tones.lastIndexOf(tone) + 1].map((rank) => point(radius(rank), turn));
@@ -100,7 +135,7 @@ function nodeMarker(view, node, [x, y], holders) {
       ]
     : [
         element("text", { class: name.length > 4 ? "name long" : "name" }, name),
-        element("text", { y: y < -1 ? -39 : 39 }, note),
+        element("text", { y: y < -1 ? -39 : 39, class: isUp && "warn" }, note),
       ];
   return element(
     "g",

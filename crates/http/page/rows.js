@@ -19,6 +19,7 @@ export const decodeRow = (json) =>
 
 /** @param {Bytes} key @param {Value[]} values the newest first, none if it is deleted @param {number} [expiresAtMs] */
 export const rowOf = (key, values, expiresAtMs) => ({
+  key,
   name: escapeBytes(key),
   values: values.length,
   ...(values.length ? summaryOf(values[0]) : { type: "", beginning: "", extent: size(undefined) }),

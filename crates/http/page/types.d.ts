@@ -23,6 +23,7 @@ interface View {
   events: ClusterEvent[];
   repair?: { pulls: number; keyspaces: KeyspaceRepair[] };
   topology?: { epoch: number | null; agreed: boolean; progress: string | null };
+  demo?: Demo | null;
   /** Missing in recordings. */
   details?: Details;
   /** What only a recording knows: the links with recent messages, and how many keys have different copies. */
@@ -35,7 +36,27 @@ interface LiveView extends View {
   ring: string;
   cursor: string;
   draining: boolean;
+  /** Empty if the request had a cursor. */
+  history: HistoryPoint[];
   may: { keys: boolean; fault: boolean; fault_ms_max: number | null };
+}
+
+interface Demo {
+  cut_off: string[];
+  /** That of the sample keys, if there are any. */
+  keyspace: string | null;
+  load: boolean;
+}
+
+interface HistoryPoint {
+  at_ms: number;
+  requests: number;
+  failed: number;
+  p50_us: number | null;
+  p99_us: number | null;
+  hints: number;
+  read_repairs: number;
+  pulled: number;
 }
 
 interface Datacenter {
@@ -60,6 +81,8 @@ interface Keyspace {
 
 interface NodeView {
   id: string;
+  /** The node as versions name it. */
+  number: string;
   state: "up" | "suspect" | "down";
   serves_peers: boolean;
   since_ms: number | null;
@@ -174,7 +197,12 @@ interface Copy {
 }
 
 /** One point of the charts. Null is unknown. */
-type Sample = { at_ms: number; diskFree: Map<string, number | null> } & Record<Figure, number | null>;
+interface Sample extends Record<Figure, number | null> {
+  at_ms: number;
+  diskFree: Map<string, number | null>;
+  /** The node whose figures these are, unless they are those of the cluster. */
+  onlyOf?: string;
+}
 type Figure = "requests" | "failed" | "p50" | "p99" | "hints" | "readRepairs" | "pulled";
 
 type RecordedBytes = string | { hex: string } | { hash: string; bytes: number };

@@ -1,22 +1,25 @@
 //! `/api/v1/view` and `/api/v1/replicas`: the data of the dashboard.
 //!
 //! Invariants:
-//! - all viewers share one view, so the load on the nodes does not depend on their number; without viewers there is none;
+//! - all viewers share one view, so the load on the nodes does not depend on their number;
 //! - a view needs no quorum, and does not count towards `requests_max`: it is needed most when requests fail.
+
+use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use quorate_status::{LATENCY_BOUNDS_US, View};
+use quorate_status::{LATENCY_BOUNDS_US, NodeView, View};
 use serde::Serialize;
 use serde_json::{Value, json};
+use tokio::time::MissedTickBehavior;
 
-use crate::frontend::Shared;
+use crate::frontend::{Frontend, Role, Shared};
 use crate::params::{self, Params};
 use crate::problem::Problem;
-use crate::reply;
 use crate::view_cache::Snapshot;
+use crate::{demo, history, reply};
 
 /// The version of the view's format.
 pub(crate) const SCHEMA: u32 = 1;
@@ -39,15 +42,43 @@ pub(crate) async fn view(State(frontend): Shared, request: Request) -> Result<Re
     let (events, cursor) = feed.logged_after(after);
     let (has_keys, faults) = (!frontend.is_for_admin(), frontend.faults.as_ref());
     let fault_ms_max = faults.and_then(|faults| faults.duration_max()).map(|max| max.as_millis() as u64);
+    let history = if after.is_empty() { frontend.history.borrow().points() } else { Vec::new() };
     let rest = json!({
         "schema": SCHEMA,
         "latency_bounds_us": LATENCY_BOUNDS_US,
         "events": events,
         "cursor": cursor,
+        "history": history,
+        "demo": frontend.demo.as_deref().map(demo::state),
         "draining": feed.is_closed(),
         "may": { "keys": has_keys, "fault": faults.is_some(), "fault_ms_max": fault_ms_max },
     });
     Ok(reply::json(StatusCode::OK, &Body { view: &snapshot.view, details: &snapshot.details, rest }))
+}
+
+impl Frontend {
+    /// Adds a point to the history at each interval, until it is dropped.
+    pub(crate) async fn record_history(self: Arc<Self>) {
+        let mut interval = tokio::time::interval(history::INTERVAL);
+        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            interval.tick().await;
+            let nodes = self.recorded_nodes().await.unwrap_or_default();
+            self.history.send_modify(|history| history.add(nodes, self.node.wall_ms()));
+        }
+    }
+
+    async fn recorded_nodes(&self) -> Option<Vec<NodeView>> {
+        match self.role {
+            // If all nodes kept asking each other, the cost would grow with the square of their number.
+            Role::Clients | Role::Admin(_) => Some(NodeView::all(&self.node.own_status().await?)),
+            // Each refused request is a line in the audit log of a node, so only a viewer may cause another one.
+            Role::Dashboard if self.node.denial().is_some() => None,
+            // A new view also logs the events since the last one.
+            Role::Dashboard => Some(self.snapshot().await.ok()?.view.nodes.clone()),
+            Role::Recording(_) => None,
+        }
+    }
 }
 
 /// `GET /api/v1/replicas`.

@@ -10,11 +10,12 @@ use axum::http::StatusCode;
 use bytes::Bytes;
 use quorate_types::KeyspaceId;
 use quorate_wire::{Request, RequestBody, Response};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot, watch};
 
 use crate::access::{self, Security};
+use crate::history::History;
 use crate::limits::Limits;
-use crate::node::{Admin, Counter, Faults, InFlight, MetricsError, Node, ServerInfo};
+use crate::node::{Admin, Counter, DemoControls, Faults, InFlight, MetricsError, Node, ServerInfo};
 use crate::problem::Problem;
 use crate::view_cache::{Snapshot, ViewCache};
 use crate::{outcome, trace};
@@ -28,9 +29,11 @@ pub struct Frontend {
     pub(crate) role: Role,
     /// `None`: faults are not allowed.
     pub(crate) faults: Option<Arc<dyn Faults>>,
+    pub(crate) demo: Option<Arc<dyn DemoControls>>,
     /// `None`: no TLS and no users.
     pub(crate) security: Option<Arc<dyn Security>>,
     pub(crate) views: ViewCache,
+    pub(crate) history: watch::Sender<History>,
     pub(crate) info: ServerInfo,
     pub(crate) limits: Limits,
     pub(crate) connections: Arc<Semaphore>,
@@ -101,8 +104,10 @@ impl Frontend {
             node,
             role: Role::Clients,
             faults: None,
+            demo: None,
             security: None,
             views: ViewCache::default(),
+            history: watch::Sender::default(),
             info,
             connections: Arc::new(Semaphore::new(limits.connections_max)),
             free: Capacity {
@@ -135,6 +140,12 @@ impl Frontend {
     #[must_use]
     pub fn with_faults(self, faults: Option<Arc<dyn Faults>>) -> Frontend {
         Frontend { faults, ..self }
+    }
+
+    /// Offers the buttons of a demo.
+    #[must_use]
+    pub fn with_demo(self, demo: Arc<dyn DemoControls>) -> Frontend {
+        Frontend { demo: Some(demo), ..self }
     }
 
     /// Uses the TLS and the users of `security`.

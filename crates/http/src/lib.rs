@@ -38,6 +38,7 @@ mod condition;
 mod connection;
 mod context;
 mod dashboard;
+mod demo;
 mod entity_tags;
 mod error_rewriter;
 mod events;
@@ -48,6 +49,7 @@ mod feed;
 mod frontend;
 mod head;
 mod health;
+mod history;
 mod hosts;
 mod increment;
 mod json_request;
@@ -92,8 +94,8 @@ pub use limits::Limits;
 pub use listener::accept_backlog;
 pub use names::Names;
 pub use node::{
-    Admin, BoxFuture, Checkpointed, Counter, Draining, Faults, InFlight, MetricsError, MetricsFuture, Node,
-    ServerInfo, TopologyStatus,
+    Admin, BoxFuture, Checkpointed, Counter, DemoControls, Draining, Faults, InFlight, MetricsError,
+    MetricsFuture, Node, ServerInfo, TopologyStatus,
 };
 pub use recovering::recovering;
 pub use released::*;

@@ -37,6 +37,7 @@ impl Frontend {
     pub async fn serve(self: Arc<Self>, listener: TcpListener, mut stop: watch::Receiver<Stop>) {
         let router = routes::router(&self);
         let mut open = JoinSet::new();
+        let mut recorder = JoinSet::from_iter([Arc::clone(&self).record_history()]);
         let (mut report, mut limit_hits) = (tokio::time::interval(REPORT_INTERVAL), LimitHits::default());
         loop {
             tokio::select! {
@@ -68,6 +69,7 @@ impl Frontend {
             }
         }
         open.shutdown().await;
+        recorder.shutdown().await;
     }
 
     fn accept(

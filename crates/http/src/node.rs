@@ -25,6 +25,11 @@ pub trait Node: Send + Sync + 'static {
     /// The status of the cluster, with the answers that arrive within about a second. `None`: there is no cluster.
     fn cluster(&self) -> BoxFuture<'_, Option<ClusterStatus>>;
 
+    /// The same with only the figures of this node, which asks no other. `None`: this process is not a node.
+    fn own_status(&self) -> BoxFuture<'_, Option<ClusterStatus>> {
+        Box::pin(async { None })
+    }
+
     /// If [`Node::cluster`] has no answer because the nodes refuse the user of this process: what they said.
     fn denial(&self) -> Option<String> {
         None
@@ -236,4 +241,28 @@ pub trait Faults: Send + Sync + 'static {
         action: FaultAction,
         duration: Duration,
     ) -> BoxFuture<'static, Result<String, String>>;
+}
+
+/// Cuts the links between the data centres of a demo, and switches its sample load. A change may block.
+pub trait DemoControls: Send + Sync + 'static {
+    /// The data centres that are cut off.
+    fn cut_datacenters(&self) -> Vec<String>;
+
+    /// Disconnects a data centre from all others.
+    fn cut_off(&self, datacenter: &str);
+
+    /// Ends all cuts between data centres. Returns whether there was one.
+    fn heal(&self) -> bool;
+
+    /// The keyspace of the sample keys; `None` if the demo has neither samples nor a load.
+    fn sample_keyspace(&self) -> Option<&str>;
+
+    /// Whether the sample load is running.
+    fn has_load(&self) -> bool;
+
+    /// Starts the sample load, unless it is running.
+    fn start_load(&self);
+
+    /// Stops the sample load, if it is running.
+    fn stop_load(&self);
 }

@@ -46,6 +46,7 @@ pub(crate) const LOG: &[&str] = &["filter"];
 pub(crate) const EVENTS: &[&str] = &[];
 pub(crate) const VIEW: &[&str] = &["deadline"];
 pub(crate) const DASHBOARD: &[&str] = &["after"];
+pub(crate) const DEMO: &[&str] = &["do", "datacenter"];
 pub(crate) const REPLICAS: &[&str] = &[];
 pub(crate) const FAULT: &[&str] = &["do", "node", "for"];
 pub(crate) const EXPLAIN: &[&str] = &["key", "key64", "deadline", "keyspace"];

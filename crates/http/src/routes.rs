@@ -38,7 +38,10 @@ pub(crate) fn table(role: &Role) -> Routes {
             [key_routes(), page_routes(), view_routes(), node_routes(), client_routes()].concat()
         }
         Role::Admin(_) => [page_routes(), view_routes(), node_routes(), admin_routes(), fault].concat(),
-        Role::Dashboard => [page_routes(), view_routes(), key_routes(), fault].concat(),
+        Role::Dashboard => {
+            let demo = vec![("/api/v1/demo", ObserveOrOperate, post(crate::demo::control))];
+            [page_routes(), view_routes(), key_routes(), fault, demo].concat()
+        }
         Role::Recording(file) => [page_routes(), recording_routes(file.clone())].concat(),
     }
 }

@@ -77,6 +77,9 @@ pub struct Rates {
     pub errors_per_second: f64,
     /// Copies updated by read repair and anti-entropy.
     pub repairs_per_second: f64,
+    /// Those of them that anti-entropy has updated.
+    #[serde(skip)]
+    pub pulled_per_second: f64,
     /// The median latency; `None` without requests.
     pub p50_us: Option<u64>,
     /// The 99th percentile.
@@ -88,11 +91,12 @@ impl Rates {
     /// times are left out; `None` if all are.
     pub fn between(before: &[NodeView], now: &[NodeView]) -> Option<Rates> {
         let (mut rates, mut all) = (None::<Rates>, Requests::default());
-        for (requests, repairs, seconds) in now.iter().filter_map(|node| increase(before, node)) {
+        for (requests, [by_reads, pulled], seconds) in now.iter().filter_map(|node| increase(before, node)) {
             let sum = rates.get_or_insert_default();
             sum.requests_per_second += requests.total() as f64 / seconds;
             sum.errors_per_second += requests.failed as f64 / seconds;
-            sum.repairs_per_second += repairs as f64 / seconds;
+            sum.repairs_per_second += (by_reads + pulled) as f64 / seconds;
+            sum.pulled_per_second += pulled as f64 / seconds;
             all.add(&requests);
         }
         Some(Rates { p50_us: all.quantile_us(0.5), p99_us: all.quantile_us(0.99), ..rates? })
@@ -100,12 +104,13 @@ impl Rates {
 }
 
 /// The requests, repairs and seconds of a node since `before`.
-fn increase(before: &[NodeView], now: &NodeView) -> Option<(Requests, u64, f64)> {
+fn increase(before: &[NodeView], now: &NodeView) -> Option<(Requests, [u64; 2], f64)> {
     let before = before.iter().find(|node| node.id == now.id && node.generation == now.generation)?;
     let ms = now.uptime_ms?.checked_sub(before.uptime_ms?).filter(|ms| *ms > 0)?;
     let (old, new) = (before.latency?, now.latency?);
     let latency = std::array::from_fn(|at| new[at].saturating_sub(old[at]));
     let failed = now.requests?[1].saturating_sub(before.requests?[1]);
-    let repairs = now.repairs?.iter().sum::<u64>().saturating_sub(before.repairs?.iter().sum());
+    let (old, new) = (before.repairs?, now.repairs?);
+    let repairs = std::array::from_fn(|at| new[at].saturating_sub(old[at]));
     Some((Requests { latency, failed }, repairs, ms as f64 / 1e3))
 }

@@ -138,6 +138,7 @@ fn rates_are_differences_over_the_uptime_and_a_restart_gives_none() {
         requests_per_second: 500.0,
         errors_per_second: 50.0,
         repairs_per_second: 5.0,
+        pulled_per_second: 0.0,
         p50_us: Some(175),
         p99_us: Some(249),
     };

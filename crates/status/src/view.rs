@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_types::{NodeId, PARTITIONS};
-use quorate_wire::{KeyspaceRepair, MemberState, NodeStatus, PastChange, RepairView, RingKeyspace};
+use quorate_wire::{KeyspaceRepair, MemberState, NodeStatus, PastChange, RingKeyspace};
 use serde::{Serialize, Serializer};
 
 use crate::cluster::{ClusterHealth, ClusterStatus, NodeHealth, NodeSummary, counter};
@@ -13,6 +13,7 @@ use crate::coverage::Coverage;
 use crate::datacenters::DatacenterSummary;
 use crate::fault::{Fault, FaultAction};
 use crate::moves::state_name;
+use crate::repair::total_repair;
 use crate::requests::{BUCKETS, Requests};
 
 /// The state of the cluster at one moment, prepared for display.
@@ -58,6 +59,7 @@ pub struct Keyspace {
 #[derive(Clone, Debug, Serialize)]
 pub struct NodeView {
     pub id: String,
+    pub number: String,
     pub addr: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub datacenter: Option<String>,
@@ -164,6 +166,13 @@ impl View {
     }
 }
 
+impl NodeView {
+    /// The nodes of a [`View`], without the cost of its other parts.
+    pub fn all(cluster: &ClusterStatus) -> Vec<NodeView> {
+        cluster.lines().iter().map(|line| node(cluster, line)).collect()
+    }
+}
+
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn by_name<S: Serializer>(state: &MemberState, to: S) -> Result<S::Ok, S::Error> {
     to.serialize_str(state_name(*state))
@@ -195,6 +204,7 @@ fn node(cluster: &ClusterStatus, line: &NodeSummary<'_>) -> NodeView {
     let pulled = cluster.repairs.get(&node.node).map(|repair| repair.pulled_records);
     NodeView {
         id: node.name.clone(),
+        number: node.node.to_string(),
         addr: node.addr.clone(),
         datacenter: line.datacenter.map(str::to_owned),
         zone: node.zone.clone(),
@@ -238,11 +248,7 @@ fn hints(cluster: &ClusterStatus, holder: &NodeStatus) -> impl Iterator<Item = H
 }
 
 fn repair(cluster: &ClusterStatus) -> Repair {
-    let mut total = RepairView::default();
-    // An isolated node reports all its partitions, and so do their other replicas.
-    for status in cluster.connected() {
-        total.add(cluster.repairs.get(&status.node).cloned().unwrap_or_default());
-    }
+    let total = total_repair(cluster.repairs.values());
     let compared = |keyspace: &RingKeyspace| {
         let known = total.keyspaces.iter().find(|repair| repair.keyspace == keyspace.id);
         comparison(cluster, keyspace, known.unwrap_or(&KeyspaceRepair::new(keyspace.id)))

@@ -29,7 +29,7 @@ export async function a_failed_replica_is_shown_down_and_its_copy_comes_back() {
   await shows(page, "#events li:not(:has(.warn))", /hints? pending for n3/);
   await shows(page, "#copies .badge, #copies .value", "newest|9 B|newest|9 B|newest|9 B");
   await shows(page, "#ring li", "4,096 with 3 of 3 up|hello is on n3, n4, n1");
-  await shows(page, "#repair", /^default: 4,096 partitions proven equal as of \S+/);
+  await shows(page, "#repair", /^default: all 4,096 partitions identical, as of \S+/);
   await shows(page, "#topology", /^4 members, epoch \d+, agreed/);
 }
 
@@ -119,5 +119,5 @@ export async function a_write_with_an_unknown_outcome_is_sent_again_with_its_ver
     assert.match(await text(page, "#answer"), /^written/);
   });
   const version = new URL((await retry).url()).searchParams.get("version")?.split("~")[0];
-  await shows(page, "#copies .version", `${version}|${version}|${version}`);
+  await eventually(async () => assert.equal(await page.locator(`#copies [title="${version}"]`).count(), 3));
 }

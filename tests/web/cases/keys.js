@@ -59,11 +59,11 @@ export async function any_key_is_listed_opened_and_deleted() {
     "\\xac\\xed\\x00t": Buffer.from("aced0074", "hex"),
   };
   for (const [name, key] of Object.entries(keys)) await store(url, key, `of ${name}`);
-  for (let number = 0; number < 60; number++) await store(url, `user:${number}`, "");
+  for (let number = 0; number < 210; number++) await store(url, `user:${number}`, "");
   const page = await open(await kvctl("--config", config, "--timeout", "20s", "dashboard"));
   assert.deepEqual(await list(page, "\\xac"), ["\\xac\\xed\\x00t"]);
   const names = await list(page, "");
-  assert.deepEqual([names.length, new Set(names).size], [66, 66]);
+  assert.deepEqual([names.length, new Set(names).size], [216, 216]);
   for (const name of Object.keys(keys)) {
     await page.getByRole("button", { name, exact: true }).click();
     await showsValue(page, `of ${name}`);

@@ -54,15 +54,15 @@ export async function the_list_follows_changes_within_its_limits_and_keeps_focus
   await shows(page, "#list-status", "33 keys with the prefix app/ live");
   assert.equal(await focused.count(), 1);
 
-  await write(url, ...numbered("app/z", 40));
-  await shows(page, "#list-status", /^50 keys .* so far More/);
+  await write(url, ...numbered("app/z", 190));
+  await shows(page, "#list-status", /^200 keys .* so far More/);
   await page.click("#list-status button");
-  await shows(page, "#list-status", "73 keys with the prefix app/ live");
+  await shows(page, "#list-status", "223 keys with the prefix app/ live");
 
   // With this clock, all events arrive within one second.
   await page.evaluate("performance.now = () => 0");
   await closesWatch(page, () => write(url, ...numbered("app/z", 2001)));
-  await shows(page, "#list-status", /^100 keys .*not live too many changes/);
+  await shows(page, "#list-status", /^400 keys .*not live too many changes/);
 
   await page.evaluate(() => {
     for (const windowId of [1, 2, 3]) new BroadcastChannel("watches").postMessage({ windowId, isWatching: true });

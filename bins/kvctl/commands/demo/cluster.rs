@@ -1,19 +1,21 @@
 //! The cluster of a demo: its configuration, and the faults that the shell and the dashboard inject.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorate_http::{BoxFuture, Faults, Feed};
+use quorate_http::{BoxFuture, DemoControls, Faults, Feed};
 use quorate_server::config::Config;
 use quorate_status::{Event, EventKind, Fault, FaultAction};
 use quorate_testkit::{Addresses, Replica, keyspace_in};
 use quorate_types::NodeId;
+use tokio::sync::watch;
 
 use crate::cli::Demo;
 use crate::cluster::session::Session;
 use crate::commands::dashboard::new_feed;
+use crate::commands::demo::samples;
 use crate::output::text::{wall_ms, with_causes};
 
 /// What all configuration files of a demo have before and after their nodes.
@@ -28,6 +30,8 @@ pub struct Cluster {
     pub file: PathBuf,
     /// The events of the dashboard.
     pub feed: Arc<Feed>,
+    /// Whether the sample load is on; `None` if the demo has no samples.
+    pub load: Option<watch::Sender<bool>>,
     /// Locked while a fault is injected, by the shell or the dashboard.
     groups: Mutex<Vec<Group>>,
     /// This and `names` are not in `groups`, so that the dashboard does not wait for a node's start.
@@ -35,7 +39,7 @@ pub struct Cluster {
     names: Mutex<Vec<String>>,
     /// The round trip between data centres, and the names of those that are cut off.
     round_trip: Duration,
-    cut_off: Mutex<Vec<String>>,
+    cut_off: Mutex<BTreeSet<String>>,
 }
 
 /// The nodes of one configuration file: the founders, or one node that was added later.
@@ -58,7 +62,10 @@ impl Cluster {
     /// The nodes that `args` asks for, with their data below `dir`, which also gets the `cluster.toml` that describes them.
     pub fn start(dir: &Path, args: &Demo) -> Result<Cluster, String> {
         let file = dir.join("cluster.toml");
-        let (text, addresses) = config_text(&file, args.node_count(), &args.datacenters())?;
+        let (mut text, addresses) = config_text(&file, args.node_count(), &args.datacenters())?;
+        if args.has_samples() {
+            text += &keyspace_table(samples::KEYSPACE, args.node_count(), &args.datacenters());
+        }
         let founders = Group::start(&file, &text, addresses)?;
         let config = founders.nodes.config().clone();
         let names = Mutex::new(config.nodes.iter().map(|node| node.id.clone()).collect());
@@ -66,6 +73,7 @@ impl Cluster {
             config,
             file,
             feed: new_feed(),
+            load: args.has_samples().then(|| watch::Sender::new(true)),
             groups: vec![founders].into(),
             faults: Mutex::default(),
             names,
@@ -150,17 +158,9 @@ impl Cluster {
         Ok(format!("{name} {done}"))
     }
 
-    /// Disconnects a data centre from all others.
-    pub fn cut_off(&self, datacenter: &str) {
-        lock(&self.cut_off).push(datacenter.to_owned());
-        self.update_links(&lock(&self.groups));
-    }
-
-    /// Ends all cuts between data centres. Returns whether there was one.
-    pub fn heal(&self) -> bool {
-        let healed = std::mem::take(&mut *lock(&self.cut_off));
-        self.update_links(&lock(&self.groups));
-        !healed.is_empty()
+    /// Adds an event about the whole cluster to the dashboard.
+    pub fn log(&self, kind: EventKind, text: String) {
+        self.feed.log(Event { at_ms: wall_ms(), kind, node: None, text });
     }
 
     /// Whether a cut between data centres separates two running nodes.
@@ -169,7 +169,8 @@ impl Cluster {
     }
 
     fn update_links(&self, groups: &[Group]) {
-        replicas(groups).for_each(|node| node.set_datacenter_links(self.round_trip, &lock(&self.cut_off)));
+        let cut_off = self.cut_datacenters();
+        replicas(groups).for_each(|node| node.set_datacenter_links(self.round_trip, &cut_off));
     }
 
     /// The fault of a node, or an error if there is no such node.
@@ -230,6 +231,51 @@ impl Faults for Cluster {
     }
 }
 
+impl DemoControls for Cluster {
+    fn cut_datacenters(&self) -> Vec<String> {
+        lock(&self.cut_off).iter().cloned().collect()
+    }
+
+    fn cut_off(&self, datacenter: &str) {
+        if lock(&self.cut_off).insert(datacenter.to_owned()) {
+            self.log(
+                EventKind::Fault,
+                format!("data centre {datacenter} was cut off; clients still reach it"),
+            );
+        }
+        self.update_links(&lock(&self.groups));
+    }
+
+    fn heal(&self) -> bool {
+        let healed = std::mem::take(&mut *lock(&self.cut_off));
+        for datacenter in &healed {
+            self.log(EventKind::Fault, format!("the cut of data centre {datacenter} was healed"));
+        }
+        self.update_links(&lock(&self.groups));
+        !healed.is_empty()
+    }
+
+    fn sample_keyspace(&self) -> Option<&str> {
+        self.load.as_ref().map(|_| samples::KEYSPACE)
+    }
+
+    fn has_load(&self) -> bool {
+        self.load.as_ref().is_some_and(|is_on| *is_on.borrow())
+    }
+
+    fn start_load(&self) {
+        if self.load.as_ref().is_some_and(|is_on| !is_on.send_replace(true)) {
+            self.log(EventKind::Node, "the sample load was started".to_owned());
+        }
+    }
+
+    fn stop_load(&self) {
+        if self.load.as_ref().is_some_and(|is_on| is_on.send_replace(false)) {
+            self.log(EventKind::Node, "the sample load was stopped".to_owned());
+        }
+    }
+}
+
 fn replicas(groups: &[Group]) -> impl Iterator<Item = &Replica> {
     groups.iter().flat_map(|Group { nodes, .. }| {
         nodes.config().nodes.iter().filter_map(|node| nodes.replica(&node.id))
@@ -258,11 +304,17 @@ fn config_text(file: &Path, count: u8, datacenters: &[(&str, u8)]) -> Result<(St
         }
     }
     let addresses = Addresses::reserve(count).map_err(|error| format!("no free addresses: {error}"))?;
-    let (nodes, keyspace) = match datacenters {
-        [] => (addresses.to_toml(), format!("[[keyspace]]\nname = \"default\"\nn = {}\n", count.min(3))),
-        _ => (addresses.to_toml_in(datacenters), keyspace_in(datacenters)),
-    };
-    Ok((format!("{CONFIG_START}{nodes}\n{keyspace}{CONFIG_END}"), addresses))
+    let nodes = if datacenters.is_empty() { addresses.to_toml() } else { addresses.to_toml_in(datacenters) };
+    let keyspace = keyspace_table("default", count, datacenters);
+    Ok((format!("{CONFIG_START}{nodes}{keyspace}{CONFIG_END}"), addresses))
+}
+
+/// The configuration of a keyspace with up to three copies in each data centre.
+fn keyspace_table(name: &str, count: u8, datacenters: &[(&str, u8)]) -> String {
+    match datacenters {
+        [] => format!("\n[[keyspace]]\nname = {name:?}\nn = {}\n", count.min(3)),
+        _ => format!("\n{}name = {name:?}\n", keyspace_in(datacenters)),
+    }
 }
 
 /// The flag that starts a demo with these nodes.

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use clap::Subcommand;
 use quorate_client::Options;
+use quorate_http::DemoControls as _;
 use quorate_status::FaultAction;
 use quorate_types::NodeId;
 

@@ -67,6 +67,21 @@ async fn a_viewer_gets_each_event_once_and_is_told_of_a_drain() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_keeps_ten_minutes_of_its_own_figures_without_asking_the_others() {
+    let server = TestServer::new();
+    let _ =
+        tokio::time::timeout(Duration::from_hours(1), Arc::clone(&server.frontend).record_history()).await;
+    assert_eq!(*server.node.views.lock().unwrap(), 0);
+    let first = view(&server, "").await;
+    let point = json!({
+        "at_ms": first["at_ms"], "requests": 20.0, "failed": 0.0, "p50_us": 175, "p99_us": 249,
+        "hints": 0, "read_repairs": 1.0, "pulled": 2.0,
+    });
+    assert_eq!(first["history"], json!(vec![point; 120]));
+    assert_eq!(view(&server, first["cursor"].as_str().unwrap()).await["history"], json!([]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_table_has_a_byte_for_each_replica() {
     let reply = TestServer::new().send("GET /api/v1/replicas", "", "").await;
     let table: Value = serde_json::from_slice(&reply.body).unwrap();
@@ -108,5 +123,8 @@ async fn the_listener_of_kvctl_refuses_writes_from_pages_at_other_ports() {
     server.frontend = Arc::new(Frontend::for_dashboard(Arc::clone(&server.node) as _, info()));
     for (header, status) in [("sec-fetch-site: same-origin", 201), ("sec-fetch-site: same-site", 403)] {
         assert_eq!(server.send("PUT /api/v1/store/k", header, "v").await.status, status);
+    }
+    for (header, problem) in [("", "no-such-route"), ("sec-fetch-site: same-site", "cross-site")] {
+        assert_eq!(server.send("POST /api/v1/demo?do=heal", header, "").await.problem().0, problem);
     }
 }

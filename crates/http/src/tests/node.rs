@@ -35,6 +35,7 @@ pub(crate) struct FakeNode {
     spans: Mutex<u64>,
     /// How often the status of the cluster was requested.
     pub(crate) views: Mutex<u64>,
+    own_statuses: Mutex<u64>,
     pub(crate) counts: Mutex<Vec<Counter>>,
     pub(crate) unready: Mutex<Vec<String>>,
     pub(crate) hung: Mutex<Vec<String>>,
@@ -58,6 +59,7 @@ impl Default for FakeNode {
             traces: Mutex::default(),
             spans: Mutex::default(),
             views: Mutex::default(),
+            own_statuses: Mutex::default(),
             counts: Mutex::default(),
             unready: Mutex::default(),
             hung: Mutex::default(),
@@ -184,6 +186,20 @@ impl Node for FakeNode {
             tokio::task::yield_now().await;
             Some(sample::cluster(4, &[3]))
         })
+    }
+
+    /// Between two calls, the node answers 100 requests in 5 s.
+    fn own_status(&self) -> BoxFuture<'_, Option<ClusterStatus>> {
+        let mut calls = self.own_statuses.lock().unwrap();
+        *calls += 1;
+        let (mut cluster, mut requests) = (sample::cluster(3, &[]), quorate_status::Requests::default());
+        requests.latency[3] = 100 * *calls;
+        let status = cluster.statuses[0].as_mut().unwrap();
+        status.uptime_ms = 5_000 * *calls;
+        status.counters.extend(requests.counters().chain([("repair_acks".to_owned(), 5 * *calls)]));
+        let repair = quorate_wire::RepairView { pulled_records: 10 * *calls, ..Default::default() };
+        cluster.repairs.insert(status.node, repair);
+        Box::pin(async { Some(cluster) })
     }
 
     fn names(&self) -> Arc<Names> {

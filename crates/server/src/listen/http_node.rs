@@ -39,6 +39,10 @@ impl Node for HttpNode {
         Box::pin(async { Some(cluster::status(&self.state, &self.peers).await) })
     }
 
+    fn own_status(&self) -> BoxFuture<'_, Option<ClusterStatus>> {
+        Box::pin(async { Some(cluster::own_status(&self.state).await) })
+    }
+
     fn names(&self) -> Arc<Names> {
         Arc::clone(&self.state.names.borrow())
     }

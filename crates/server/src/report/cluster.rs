@@ -38,6 +38,13 @@ pub(crate) async fn status(state: &NodeState, peers: &PeerReports) -> ClusterSta
     cluster
 }
 
+/// The cluster with only the figures of this node, for the history of the dashboard.
+pub(crate) async fn own_status(state: &NodeState) -> ClusterStatus {
+    let (own, repair) = of_shards(state).await.unzip();
+    let repairs = repair.map(|repair| (state.identity.node, repair)).into_iter().collect();
+    ClusterStatus { repairs, ..with_own(state, own) }
+}
+
 /// The cluster with `own` as the status of this node.
 pub(super) fn with_own(state: &NodeState, mut own: Option<NodeStatus>) -> ClusterStatus {
     let (node, active) = (state.identity.node, state.active_topology());

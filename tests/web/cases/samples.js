@@ -1,0 +1,54 @@
+// The demo with sample keys and a load, and the history of the charts.
+
+import assert from "node:assert/strict";
+import { eventually, open, screenshot, shows, text } from "../browser.js";
+import { command, demo } from "../processes.js";
+
+/** @param {string} url */
+const hasHistory = (url) =>
+  eventually(async () => assert.ok((await (await fetch(`${url}api/v1/view`)).json()).history.length > 0));
+
+export async function the_demo_opens_with_keys_to_browse_a_load_to_stop_and_charts_of_the_time_before() {
+  const { url, n1, type } = await demo({ BROWSER: "/bin/true" }, "--open");
+  const page = await open(url);
+  await shows(page, "#list-status", "146 keys live");
+  await shows(page, "#keyspaces tbody :is(th, .keys)", "default|0|sample|146");
+  await shows(page, "#prefixes button", "All keys|flag:4|order:30|product:12|session:100");
+  await page.click('[data-prefix="order:"]');
+  await shows(page, "#prefixes button", "All keys|order:|eu:15|us:15");
+  await page.click('[data-prefix="order:us:"]');
+  await shows(page, "#list-status", "15 keys with the prefix order:us: live");
+  await page.click('[data-name="order:us:1002"]');
+  const explained = () => command(`--endpoints ${new URL(n1).hostname}:7381 explain -k sample order:us:1002`);
+  await eventually(async () =>
+    assert.equal(
+      await text(page, "#copies .version"),
+      explained()
+        .match(/\S+Z\/\d+ n\d/g)
+        ?.join("|"),
+    ),
+  );
+  await page.click('[data-prefix=""]');
+  await shows(page, "#list-status", "146 keys live");
+  await shows(page, "[data-figure=requests]", /^[1-9]/);
+  await screenshot(page, "samples");
+
+  // A page that gets no second view can have rates only from the history.
+  for (const [address, curve] of [
+    [url, ".curve:not(.dotted)"],
+    [n1, ".dotted"],
+  ]) {
+    await hasHistory(address);
+    const view = await (await fetch(`${address}api/v1/view`)).json();
+    const later = await open(address, (blank) => blank.route("**/v1/view*", (route) => route.fulfill({ json: view })));
+    await later.waitForSelector(`#charts section:first-child ${curve}`, { state: "attached" });
+    await shows(later, "#charts-note", address === n1 ? /figures of n1 alone/ : "");
+    await later.close();
+  }
+
+  await page.getByRole("button", { name: "Stop sample load" }).click();
+  await shows(page, "[data-figure=requests]", "0");
+  type("load on");
+  await shows(page, "#load, [data-figure=requests]", /^Stop sample load\|[1-9]/);
+  await shows(page, "#events", /load was started.*load was stopped.*sample keys were written/);
+}
