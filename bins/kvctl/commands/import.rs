@@ -75,7 +75,7 @@ fn database_note(args: &Import) -> Option<String> {
     (database > 0 && args.request.keyspace.is_none()).then(|| {
         format!(
             "database {database} goes to the keyspace default, which is database 0 to Redis clients; \
-             for SELECT {database}, run `kvctl keyspace create db{database}` and import with -k db{database}"
+             for SELECT {database}, send that command once to create its keyspace, and import with -k db{database}"
         )
     })
 }
