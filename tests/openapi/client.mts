@@ -15,7 +15,9 @@ const counted = await client.POST("/api/v1/increment", { params: { query: { key:
 assert.equal(counted.data?.value, 5);
 
 const keys = ["ts/item/0", "ts/item/1", "ts/item/2"];
-const batch = await client.POST("/api/v1/batch", { body: keys.map((key) => ({ op: "put", key, value: "v" }) as const) });
+const batch = await client.POST("/api/v1/batch", {
+  body: keys.map((key) => ({ op: "put", key, value: "v" }) as const),
+});
 const statuses = batch.data?.map((answer) => answer.status);
 assert.deepEqual(statuses, [201, 201, 201]);
 
