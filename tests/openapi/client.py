@@ -43,6 +43,7 @@ def a_counter_gets_its_expiry_when_it_is_created_and_other_values_stay():
     assert (first.parsed.value, second.parsed.value) == (1, 1 - 2**63)
     assert first.headers[EXPIRES] == second.headers[EXPIRES]
     assert increment.sync(client=client, key="py/n", by=-2).title == "overflow"
+    assert EXPIRES in increment.sync_detailed(client=client, key="py/late", expires_at_ms=1).headers
     put_by_path.sync("py/text", client=client, body=TextValue("many"))
     assert increment.sync(client=client, key="py/text", ttl="1h").title == "not an integer"
     assert (read("py/text").parsed.value, read("py/text").headers.get(EXPIRES)) == ("many", None)

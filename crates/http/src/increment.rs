@@ -45,9 +45,12 @@ pub(crate) async fn increment(State(frontend): Shared, request: Request) -> Resu
 /// An expiry applies only to a counter that is created. So a key that is no counter stays as it is, with its expiry.
 fn commands(params: &Params) -> Result<Vec<Command>, Problem> {
     let increment = Command::Increment(params.parsed("by")?.unwrap_or(1));
+    let create = |expiry| Command::Set { value: "0".into(), expiry, condition: Condition::Absent };
     Ok(match params.expiry()? {
         ExpiryRequest::Never => vec![increment],
-        expiry => vec![Command::Set { value: "0".into(), expiry, condition: Condition::Absent }, increment],
+        // A time in the past leaves no value, and the increment would then begin a counter that never expires.
+        at @ ExpiryRequest::AtMs(_) => vec![create(at), create(ExpiryRequest::TtlMs(1)), increment],
+        ttl => vec![create(ttl), increment],
     })
 }
 

@@ -23,6 +23,9 @@ const SAMPLE_BYTES: usize = 256 << 10;
 pub fn read(input: &mut dyn BufRead, options: &TextOptions, sink: Sink<'_>) -> io::Result<()> {
     let Decoded { mut input, charset, start } = decode(input, options.encoding)?;
     let is_declared = options.delimiter.is_some() || start.starts_with("sep=");
+    if !is_declared {
+        kinds::check_opening(&start)?;
+    }
     if let Some(kind) = kinds::resemblance(&start).filter(|_| !is_declared) {
         return Err(invalid(format!("it looks like {kind}. If it is a table, pass --delimiter")));
     }

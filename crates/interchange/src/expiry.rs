@@ -9,10 +9,6 @@ use crate::text::quoted;
 
 const SECONDS: std::ops::Range<f64> = 1e9..1e11;
 const MILLISECONDS: std::ops::Range<f64> = 1e12..1e14;
-/// RFC 3339 has no time from here on.
-const YEAR_10000_MS: u64 = 253_402_300_800_000;
-/// How programs write that a value does not expire.
-const NEVER: [&str; 3] = ["", "0", "-1"];
 
 /// The column or field that says when a record expires.
 #[derive(Clone, Debug)]
@@ -34,7 +30,7 @@ impl Expiry {
     pub(crate) fn at_ms(&self, text: &str) -> Result<Option<u64>, String> {
         let (Expiry::In(_, now_ms), text) = (self, text.trim()) else { return from_text(text) };
         match text.parse::<f64>() {
-            _ if NEVER.contains(&text) => Ok(None),
+            _ if is_never(text) => Ok(None),
             Ok(seconds) if seconds < SECONDS.start => Ok(Some((*now_ms as f64 + seconds * 1e3) as u64)),
             _ => Err(format!(
                 "its time to live is not a number of seconds below 30 years: {}; --expires-at takes a point in time",
@@ -48,7 +44,7 @@ impl Expiry {
 pub(crate) fn from_text(text: &str) -> Result<Option<u64>, String> {
     let text = text.trim();
     match text.parse::<f64>() {
-        _ if NEVER.contains(&text) => Ok(None),
+        _ if is_never(text) => Ok(None),
         Ok(seconds) if SECONDS.contains(&seconds) => Ok(Some((seconds * 1e3).round() as u64)),
         Ok(ms) if MILLISECONDS.contains(&ms) => Ok(Some(ms as u64)),
         Ok(_) => Err(format!(
@@ -59,6 +55,11 @@ pub(crate) fn from_text(text: &str) -> Result<Option<u64>, String> {
             format!("its expiry is not a time with a zone, like 2030-01-31T12:00:00Z: {}", quoted(text))
         }),
     }
+}
+
+/// Whether `text` says that a value does not expire. Data frames write the numbers as `0.0` and `-1.0`.
+fn is_never(text: &str) -> bool {
+    text.is_empty() || matches!(text.parse::<f64>(), Ok(0.0 | -1.0))
 }
 
 /// RFC 3339, and the forms of databases, which have spaces and the zones `UTC`, `+01` and `+0100`.
@@ -90,10 +91,10 @@ pub(crate) fn to_cell(at_ms: u64) -> String {
     date.and_then(|date| date.format(&Rfc3339).ok()).unwrap_or_else(|| at_ms.to_string())
 }
 
-/// Reads what [`to_cell`] writes, and what [`from_text`] reads.
+/// Reads `expires_at` of a listing: what [`to_cell`] writes, any later milliseconds, and what [`from_text`] reads.
 pub(crate) fn from_cell(text: &str) -> Result<Option<u64>, String> {
-    match text.trim().parse() {
-        Ok(at_ms @ YEAR_10000_MS..) => Ok(Some(at_ms)),
+    match text.trim().parse::<u64>() {
+        Ok(at_ms) if at_ms as f64 >= MILLISECONDS.start => Ok(Some(at_ms)),
         _ => from_text(text),
     }
 }

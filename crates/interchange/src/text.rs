@@ -67,7 +67,6 @@ pub(crate) fn decode<'a>(
     let (marked, mark_bytes) = Encoding::for_bom(&bytes).unzip();
     let (encoding, bytes) = (marked.or(named).or(guessed), bytes.split_off(mark_bytes.unwrap_or(0)));
     let start = encoding.unwrap_or(UTF_8).decode_without_bom_handling(&bytes).0.into_owned();
-    kinds::check_opening(&start)?;
     let input = Cursor::new(bytes).chain(input);
     let input: Box<dyn BufRead> = match encoding.filter(|encoding| *encoding != UTF_8) {
         None => Box::new(input),

@@ -21,10 +21,11 @@ const KEY_OVERHEAD_BYTES: usize = 200;
 const ADVICE: &str = "load it into Redis, and import that server or its snapshot";
 
 /// Commands that change no key.
-const IGNORED: [&str; 9] =
-    ["auth", "client", "echo", "function", "hello", "ping", "publish", "quit", "script"];
-/// Commands that may change any key.
-const REFUSED: [&str; 4] = ["eval", "evalsha", "fcall", "discard"];
+const IGNORED: &str =
+    "auth client config echo function hello info keys ping publish quit script unwatch wait watch";
+/// Commands that may change other keys than their first argument.
+const REFUSED: &str = "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin discard eval evalsha fcall json.mset \
+                       migrate msetex";
 
 /// A database and a key in it.
 type Place = (u64, Bytes);
@@ -123,6 +124,7 @@ impl Replay {
     /// `None` if it is not known which keys the command changes.
     fn on_command(&mut self, name: &str, words: &[Bytes]) -> Option<()> {
         let word = |text: &'static str| Bytes::from(text);
+        let is_among = |names: &str| names.split(' ').any(|known| known == name);
         match (name, &words[1..]) {
             ("select", [database]) => self.selected = number(database)?,
             ("multi" | "exec", []) => self.is_in_transaction = name == "multi",
@@ -161,8 +163,8 @@ impl Replay {
                 }
             }
             ("function", _) => self.add_note(Item::Note("a library of functions is not imported")),
-            _ if IGNORED.contains(&name) => {}
-            _ if REFUSED.contains(&name) || name == "mset" => return None,
+            _ if is_among(IGNORED) => {}
+            _ if is_among(REFUSED) || name == "mset" => return None,
             (_, arguments) => match (find(name.as_bytes()), after(arguments, "store"), arguments) {
                 (_, Some(key), _) if name == "sort" || name.starts_with("georadius") => self.lose(key, name),
                 (Some(command), ..) if command.access != Access::Write => {}
@@ -344,9 +346,12 @@ mod tests {
 
     #[test]
     fn a_log_whose_effect_is_unknown_is_refused() {
-        for (log, cause) in
-            [("set a 1;eval x 0", "\"eval\" in line 2"), ("multi;set a 1", "transaction"), ("set", "line 1")]
-        {
+        for (log, cause) in [
+            ("set a 1;eval x 0", "\"eval\" in line 2"),
+            ("msetex 1 a v", "msetex"),
+            ("multi;set a 1", "transaction"),
+            ("set", "line 1"),
+        ] {
             assert!(replayed(log).unwrap_err().to_string().contains(cause), "{log}");
         }
     }

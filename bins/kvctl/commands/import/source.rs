@@ -134,7 +134,8 @@ fn text_options(args: &Import, format: FileFormat) -> TextOptions {
         FileFormat::Etcd => Some(Shape::Etcd),
         FileFormat::Consul => Some(Shape::Consul),
         FileFormat::Dynamodb => Some(Shape::Dynamodb),
-        _ => None,
+        // Unless `--key` and `--format` both ask for the records as they are, the reader recognises the shape.
+        _ => args.format.filter(|_| !args.key.is_empty()).map(|_| Shape::Records),
     };
     options
 }
@@ -178,7 +179,7 @@ fn format_of(args: &Import, start: &[u8]) -> FileFormat {
         _ if rdb::is_preamble_of_log(start) => FileFormat::Aof,
         _ if rdb::is_snapshot(start) => FileFormat::Rdb,
         (_, ending) if has_table_flags(args) => ending.unwrap_or(FileFormat::Csv),
-        _ if is_log(start) => FileFormat::Aof,
+        (_, ending) if is_log(start) && (ending.is_none() || start.starts_with(b"*")) => FileFormat::Aof,
         ([b'{', b'"', _] | b"[{\"", _) | ([] | [b'{' | b'[', ..], None) => FileFormat::Jsonl,
         (_, ending) => ending.unwrap_or(FileFormat::Csv),
     }

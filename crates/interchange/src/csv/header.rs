@@ -82,7 +82,11 @@ fn best_header(rows: &[Row], syntax: Syntax, options: &TextOptions) -> Option<(R
     let rank = |at: &usize| (has_key(&rows[*at]), rows[*at].filled() > 1, !is_title(*at));
     let at = if options.has_no_header { 0 } else { (0..rows.len()).rev().max_by_key(rank)? };
     let header = rows.get(at)?;
-    let is_regular = widths.get(at + 1) == Some(&Some(header.width())) && like(header) * 2 > rows.len() - at;
+    // A row without any delimiter, or with a lone quote, can't be the real header either, so it is passed over.
+    let has_delimiter = |row: &Row| row.text.iter().any(|byte| DELIMITERS.contains(byte));
+    let mut below = rows.iter().zip(&widths).skip(at + 1);
+    let next_width = below.find_map(|(row, width)| width.filter(|width| *width > 1 || has_delimiter(row)));
+    let is_regular = next_width == Some(header.width()) && like(header) * 2 > rows.len() - at;
     let rank = Rank {
         has_key: has_key(header),
         has_columns: header.width() > 1,

@@ -146,7 +146,7 @@ fn entry(object: &Object<'_>) -> Result<Entry, String> {
         };
         let expiry = match (of.json("expires_at_ms"), of.json("expires_at")) {
             (Some(at_ms), _) => expiry::from_ms(&text_of(at_ms)?)?,
-            (None, Some(at)) => expiry::from_text(&text_of(at)?)?,
+            (None, Some(at)) => expiry::from_cell(&text_of(at)?)?,
             (None, None) => None,
         };
         Ok(Value::new(value, expiry))

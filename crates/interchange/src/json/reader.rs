@@ -32,6 +32,7 @@ const CURSORS: [&str; 5] = ["next", "cursor", "more", "LastEvaluatedKey", "NextT
 /// Reads all objects of `input`.
 pub fn read(input: &mut dyn BufRead, options: &TextOptions, sink: Sink<'_>) -> io::Result<()> {
     let Decoded { input, mut charset, start } = decode(input, options.encoding)?;
+    kinds::check_opening(&start)?;
     let compact: String = start.split_whitespace().collect();
     if !compact.contains('{') && !["", "[]"].contains(&&*compact) {
         let kind =
@@ -72,7 +73,7 @@ fn shape_of(json: &str, options: &TextOptions) -> Shape {
     let first_item = scanned_items(json).or(json.strip_prefix("{\"Item\":"));
     // A path from the top of the record asks for the JSON as it is.
     let is_path = |key: &String| key.starts_with("Item.") || key.starts_with("/Item/");
-    if after_opening(json, "\"header\":{\"cluster_id\":").is_some() {
+    if options.key.is_empty() && after_opening(json, "\"header\":{\"cluster_id\":").is_some() {
         Shape::Etcd
     } else if first_item.is_some_and(|item| dynamodb::begins_item(item) || item.starts_with("],\"Count\":"))
         && !options.key.iter().any(is_path)

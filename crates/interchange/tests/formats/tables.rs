@@ -119,3 +119,29 @@ fn a_row_that_is_not_marked_as_guarded_keeps_its_inner_apostrophes() {
     let file = "key,value,expires_at,encoding\n\"'-a\",\"b;'=1;=2\",,utf8\n";
     assert_eq!(read(csv::read, file, &columns("", "")).unwrap().entries, [entry("-a", "b;'=1;=2")]);
 }
+
+#[test]
+fn an_odd_row_below_the_header_or_a_title_above_it_does_not_change_the_delimiter() {
+    for (table, last) in [
+        ("id,size\n1,5\" pipe\n2,a;b\n3,c;d\n", entry("3", "c;d")),
+        ("id;price\n1\n2;1,50\n3;2,50\n4;3,50\n", entry("4", "3,50")),
+        ("Prices, in euros\nid;price\n1;1,50\n2;2,50\n", entry("2", "2,50")),
+    ] {
+        assert_eq!(read(csv::read, table, &columns("", "")).unwrap().entries.last(), Some(&last), "{table}");
+    }
+}
+
+#[test]
+fn a_table_with_a_named_delimiter_may_begin_like_another_kind_of_file() {
+    let mut options = columns("", "");
+    (options.delimiter, options.has_no_header) = (Some(b'\t'), true);
+    assert_eq!(read(csv::read, "<html>\troot\n", &options).unwrap().entries, [entry("<html>", "root")]);
+}
+
+#[test]
+fn a_time_to_live_of_zero_or_minus_one_means_none_also_as_a_fraction() {
+    let mut options = columns("k", "v");
+    options.expiry = Some(quorate_interchange::Expiry::In("ttl".into(), 5_000));
+    let found = read(csv::read, "k,v,ttl\na,1,-1.0\nb,2,0.0\n", &options).unwrap();
+    assert_eq!(found.entries, [entry("a", "1"), entry("b", "2")]);
+}

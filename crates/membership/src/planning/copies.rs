@@ -23,7 +23,7 @@ impl Planner<'_> {
     }
 
     /// Checks `spec`, which is the result of `edit`. The `old` copies are accepted even with too few nodes, as after a forced change.
-    /// So are those that another keyspace has, so that the first node of a new cluster can create the databases of Redis clients.
+    /// A new keyspace may have those of another, so that the first node of a cluster can create the databases of Redis clients.
     pub(super) fn check_copies(
         &self,
         edit: &KeyspaceEdit,
@@ -33,7 +33,8 @@ impl Planner<'_> {
         check_numbers(edit, spec, old)?;
         let named = edit.copies.0.keys().chain(&spec.options.home);
         named.filter(|name| old.of(name) == 0).try_for_each(|name| self.check_datacenter(name))?;
-        let is_in_use = self.goal.keyspaces.iter().any(|other| other.copies() == spec.copies());
+        let is_in_use =
+            old.0.is_empty() && self.goal.keyspaces.iter().any(|other| other.copies() == spec.copies());
         for (name, n) in spec.copies().iter() {
             let nodes = self.active_in(name);
             if n > nodes.max(old.of(name)) && !is_in_use {
