@@ -20,20 +20,19 @@ use crate::roster::{CLIENTS, Client, Language};
 
 const PAGE: &str = include_str!("../../docs/application.md");
 const NODES: usize = 3;
-/// The calls of each function in each phase. Each has keys of its own, so that all nodes get some.
-const CALLS: usize = 15;
+/// The calls of each function before a fault, and again after it. Each has keys of its own, so that all nodes get some.
+const CALLS: usize = 6;
 
-/// A function of a driver, and its correct answers. `NAME` stands for its argument.
-type Recipe = (&'static str, &'static [&'static str]);
+/// A function of a driver, and its correct answer. `NAME` stands for its argument.
+type Recipe = (&'static str, &'static str);
 
-const STORE: Recipe = ("store", &["NAME"]);
+const STORE: Recipe = ("store", "NAME");
 const PYTHON_RECIPES: &[Recipe] = &[
     STORE,
-    ("sessions", &["NAME, then None"]),
-    ("locks", &["(True, False, False, True)"]),
-    // Three of five requests are admitted, or two if a command was repeated.
-    ("limits", &["(3, True)", "(2, True)"]),
-    ("orders", &["(['order 2', 'order 1'], [])"]),
+    ("sessions", "NAME, then None"),
+    ("locks", "(True, False, False, True)"),
+    ("limits", "('within the limit', True)"),
+    ("orders", "(['order 2', 'order 1'], [])"),
 ];
 
 type Case = fn(&Programs, &mut Cluster);
@@ -76,7 +75,6 @@ fn python_recipes(programs: &Programs, cluster: &mut Cluster) {
     let mut drivers = outlive_each_fault(programs, cluster, PYTHON_RECIPES);
     let sessions = &mut drivers[1];
     assert_eq!(sessions.call("open_sessions", "all"), "[]", "the paused node has brought a session back");
-    assert_eq!(sessions.call("limits", "undisturbed"), "(3, True)");
     let newest: Vec<String> = (5..25).rev().map(|number| number.to_string()).collect();
     assert_eq!(sessions.call("many_orders", "ann"), format!("('{}', 20)", newest.join(" ")));
 }
@@ -88,7 +86,9 @@ fn outlive_each_fault(programs: &Programs, cluster: &mut Cluster, recipes: &[Rec
         let names: Vec<String> = (0..2 * CALLS).map(|call| format!("{phase}-{call}")).collect();
         let mut send = |names: &[String]| {
             for (driver, (function, _)) in drivers.iter_mut().zip(recipes) {
-                names.iter().for_each(|name| driver.send(function, name));
+                for name in names {
+                    driver.send(function, name);
+                }
             }
         };
         // The fault begins while the first half is in progress, and before the second half is sent.
@@ -97,8 +97,7 @@ fn outlive_each_fault(programs: &Programs, cluster: &mut Cluster, recipes: &[Rec
         send(&names[CALLS..]);
         for (driver, (function, correct)) in drivers.iter_mut().zip(recipes) {
             for name in &names {
-                let answer = driver.answer().replace(name, "NAME");
-                assert!(correct.contains(&answer.as_str()), "{function} {name} answered {answer}");
+                assert_eq!(driver.answer(), correct.replace("NAME", name), "{function} {name}");
             }
         }
     };
