@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_client::{Client, ClientConfig, ClientError, Failure};
+use quorate_client::{Client, ClientConfig, ClientError, Failure, Options};
 use quorate_transport::TransportError;
 use quorate_wire::HandshakeRefusal;
 
@@ -15,6 +15,8 @@ use crate::output::text::Names;
 const PAUSE: Duration = Duration::from_millis(50);
 /// The longest wait for such nodes. A longer timeout is meant for the work of a command.
 const START_WAIT_MAX: Duration = Duration::from_secs(30);
+/// The longest wait for the peers of such a node, of which some may be down for good.
+const PEERS_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Tries for `timeout` while no node is ready. If `endpoints` are those of the sample and a single node answers instead, they
 /// are changed to that node.
@@ -23,9 +25,14 @@ pub async fn connect_first(
     datacenter: Option<&str>,
     timeout: Duration,
 ) -> Result<Client, Answer> {
-    let (began, mut patience) = (Instant::now(), timeout);
+    let (began, mut patience, mut has_waited) = (Instant::now(), timeout, false);
     loop {
         let error = match attempt(endpoints, datacenter, timeout, |_| {}).await {
+            Ok(client) if has_waited => {
+                // If the time runs out, the command shows whether the nodes that are up are enough.
+                let _ = tokio::time::timeout(timeout.min(PEERS_WAIT_MAX), await_peers(&client)).await;
+                return Ok(client);
+            }
             Ok(client) => return Ok(client),
             Err(error) => error,
         };
@@ -39,6 +46,15 @@ pub async fn connect_first(
         if !may_be_starting(&error) || began.elapsed() + PAUSE >= patience.min(START_WAIT_MAX) {
             return Err(not_connected(&error, endpoints));
         }
+        tokio::time::sleep(PAUSE).await;
+        has_waited = true;
+    }
+}
+
+/// Waits until a node that has just started sees all its peers, which were probably started with it.
+async fn await_peers(client: &Client) {
+    let options = Options::default();
+    while client.ring(&options).await.is_ok_and(|ring| ring.value.nodes.iter().any(|node| !node.alive)) {
         tokio::time::sleep(PAUSE).await;
     }
 }

@@ -127,6 +127,7 @@ fn rings_text(cluster: &ClusterStatus) -> String {
 
 /// The keyspaces that are available. The others are among the reasons.
 fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
+    let state = if cluster.behind().is_empty() { "up" } else { "up and complete" };
     for covered in cluster.coverage().iter().filter(|covered| covered.lacking == 0) {
         let keyspace = covered.keyspace;
         let copies = covered.spec.map_or_else(
@@ -135,7 +136,7 @@ fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
         );
         let fewer = match covered.reduced {
             0 => String::new(),
-            reduced => format!("; {} have fewer than {} up", count(reduced as u64), keyspace.n),
+            reduced => format!("; {} have fewer than {} {state}", count(reduced as u64), keyspace.n),
         };
         let _ = writeln!(
             text,
