@@ -128,7 +128,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }}: The node lost its disk, or was started with an older copy of it, and its copies are still incomplete."
+          summary: "{{ $labels.instance }}: The node lost its disk or was restored, and its copies are still incomplete."
           action: "Start the nodes that are down: it reads its partitions from all other replicas. If its disk is nearly full, free some space."
       - alert: QuorateValuesLost
         expr: "quorate_health_reason{reason=\"values-lost\"} == 1"
