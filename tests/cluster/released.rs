@@ -6,11 +6,16 @@ mod data_0_3;
 mod interfaces;
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use flate2::read::GzDecoder;
+use futures_util::{StreamExt as _, stream};
 use quorate_client::{ClientError, Options, Read, ScanOptions};
-use quorate_test_support::cluster::{Cluster, node_id};
+use quorate_test_support::cluster::{Cluster, PATIENCE, node_id};
 use quorate_types::{Level, Record, collection};
+
+const CONCURRENT_READS: usize = 32;
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What a read finds: the value, and when it expires.
 type Found = Option<(Vec<u8>, Option<u64>)>;
@@ -34,25 +39,24 @@ fn assert_keys(cluster: &Cluster, keyspace: &str, stored: &Keys) {
     let nodes: Vec<_> = (1..=cluster.nodes().min(4)).collect();
     let client = cluster.client_of(&nodes).expect("the cluster answers");
     let options = Options::default().level(Level::Quorum).keyspace(keyspace);
-    for (i, (key, expected)) in stored.iter().enumerate() {
-        let through = options.clone().coordinator(node_id(nodes[i % nodes.len()]));
-        let mut answer = None;
-        // After a restore the nodes are busy catching up.
-        cluster.await_that("enough replicas answer a read", || {
-            let read = answer.insert(cluster.block_on(client.get(key.clone(), &through)));
-            !matches!(
-                read,
-                Err(ClientError::ReadTimedOut { .. }
+    let read = async |(i, (key, expected)): (usize, (&Vec<u8>, &Found))| {
+        let (through, began) = (options.clone().coordinator(node_id(nodes[i % nodes.len()])), Instant::now());
+        let found = loop {
+            match client.get(key.clone(), &through).await.map(|reply| reply.value) {
+                Ok(Read::Found(record)) => break value_of(&record),
+                Ok(_) => break None,
+                // After a restore the nodes are busy catching up.
+                Err(
+                    ClientError::ReadTimedOut { .. }
                     | ClientError::Unavailable { .. }
-                    | ClientError::NoAnswer { .. })
-            )
-        });
-        let found = match answer.expect("it was asked").expect("answered").value {
-            Read::Found(record) => value_of(&record),
-            _ => None,
+                    | ClientError::NoAnswer { .. },
+                ) if began.elapsed() < PATIENCE => tokio::time::sleep(POLL_INTERVAL).await,
+                Err(error) => panic!("{}: {error}", key.escape_ascii()),
+            }
         };
         assert_eq!(&found, expected, "{}", key.escape_ascii());
-    }
+    };
+    cluster.block_on(stream::iter(stored.iter().enumerate()).for_each_concurrent(CONCURRENT_READS, read));
     let listed = cluster.block_on(async {
         let (mut scan, mut listed) = (client.scan(ScanOptions::default(), &options), Keys::new());
         while let Some(page) = scan.next().await {
