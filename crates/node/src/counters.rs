@@ -123,7 +123,7 @@ counters! {
     hints_appended,
     /// Hints that were not stored: the target's log is full or failed, or those for another data centre exceed both `hints_pending_max` and `link_outstanding_bytes_max`.
     hints_refused,
-    /// Hints not stored because they were for this node itself: its log failed, and a restart recovers the writes.
+    /// Hints not stored because they were for this node itself, whose log failed or whose disk hung. Repair brings the writes.
     hints_for_self,
     /// Hints not stored because the target's oldest hint is older than `hint_window`.
     hints_beyond_window,

@@ -43,12 +43,11 @@ impl Run<'_> {
         if self.cx.plan.converges_by_hints() {
             self.cx.count("converged by hints alone");
             if self.cx.plan.cluster.keyspaces.iter().all(has_handoff)
-                && !self.cx.recorder.keys.iter().any(|key| had_round(&self.cx, key))
+                && !self.cx.recorder.keys.iter().any(|key| may_lack_hint(&self.cx, key))
             {
                 self.cx.recorder.record(self.cx.now(), |at_ns| Event::Settled { at_ns });
             }
-            // A proposal that is lost leaves no hint.
-            self.check_convergence("all hints were delivered", has_handoff, had_round);
+            self.check_convergence("all hints were delivered", has_handoff, may_lack_hint);
         }
         self.wait_for_repair();
         self.check_sessions();
@@ -312,8 +311,18 @@ impl Run<'_> {
     }
 }
 
-fn had_round(cx: &Context<'_>, key: &Key) -> bool {
+/// Whether a replica may have missed a write of `key` for which no node has a hint.
+///
+/// A proposal that is lost leaves none, and a node keeps none for itself. A node whose disk hangs refuses new requests, so it
+/// misses a write of its own only if that was already in its query phase.
+fn may_lack_hint(cx: &Context<'_>, key: &Key) -> bool {
+    let missed_own_write = |k| {
+        cx.cluster.is_up(k)
+            && ["limit_disk_stall", "hints_for_self"].iter().all(|name| cx.cluster.counters(k)[name] > 0)
+    };
+    let has_query_phase = |op: &&Op| op.key == *key && op.writes() && op.level == Consistency::Linearizable;
     cx.ballots(key).is_some()
+        || cx.recorder.ops.iter().filter(has_query_phase).any(|op| missed_own_write(op.by))
 }
 
 /// Counts what the running replicas have counted, and the faults of all disks.
