@@ -7,10 +7,9 @@ use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
 use crate::condition::refuse_conditions;
 use crate::frontend::{Frontend, RequestOptions, Shared};
-use crate::outcome::{self, Read};
 use crate::params::{self, Params};
 use crate::problem::Problem;
-use crate::{body, reply};
+use crate::{body, outcome, reply};
 
 /// `PUT`: 204, or 404 if the key has no value.
 pub(crate) async fn set(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
@@ -43,11 +42,9 @@ async fn change(
     let options = RequestOptions::without_receipt(params.deadline_ms()?);
     let expires_at_ms = match frontend.call(attempt.clone(), options).await?.body {
         // The node reads the key first, and answers with that read if it has nothing to write.
-        read @ ResponseBody::Read(_) => match outcome::read(read)? {
-            Read::Found(record) => record.expiry.at_ms,
-            Read::Deleted(_) => return Ok(reply::absent("deleted")),
-            Read::Expired(_) => return Ok(reply::absent("expired")),
-            Read::Absent => return Ok(reply::absent("never written")),
+        read @ ResponseBody::Read(_) => match outcome::read(read)?.record() {
+            Ok(record) => record.expiry.at_ms,
+            Err(why) => return Ok(reply::absent(why)),
         },
         write => outcome::written(&attempt, write)?.expires_at_ms,
     };

@@ -39,6 +39,16 @@ pub(crate) enum Read {
 }
 
 impl Read {
+    /// The record, or why the key has no value, as `X-Kv-Absent` says it.
+    pub(crate) fn record(&self) -> Result<&Record, &'static str> {
+        match self {
+            Read::Found(record) => Ok(record),
+            Read::Deleted(_) => Err("deleted"),
+            Read::Expired(_) => Err("expired"),
+            Read::Absent => Err("never written"),
+        }
+    }
+
     /// The version of the result.
     pub(crate) fn version(&self) -> Option<Version> {
         match self {

@@ -111,11 +111,9 @@ fn read_response(target: &KeyRead, read: &Read, headers: &HeaderMap) -> Result<R
         }
         _ => target.format,
     };
-    let mut response = match read {
-        Read::Found(record) => found(record, format, headers)?,
-        Read::Deleted(_) => reply::absent("deleted"),
-        Read::Expired(_) => reply::absent("expired"),
-        Read::Absent => reply::absent("never written"),
+    let mut response = match read.record() {
+        Ok(record) => found(record, format, headers)?,
+        Err(why) => reply::absent(why),
     };
     if let Some(version) = read.version() {
         reply::add_version(response.headers_mut(), target.keyspace, &target.key, version, format);

@@ -194,7 +194,7 @@ impl LineCounter {
     }
 }
 
-/// The start of `text` in quotes, for a message. Whoever shows the message escapes its control characters.
+/// The start of `text` in quotes, for a message. The caller that prints it must escape its control characters.
 pub(crate) fn quoted(text: &str) -> String {
     match text.char_indices().nth(80) {
         Some((end, _)) => format!("\"{}...\"", &text[..end]),
