@@ -7,7 +7,7 @@
 //! | one run | it has damage, and its damaged buckets were rewritten |
 //!
 //! While checkpoints keep coming, their runs wait until there are 24 and are then merged together. A key that was written in many
-//! of them is thus copied only once.
+//! of them is thus copied only once. On a full disk, the rewrite of a run that frees much space goes before all other merges.
 //!
 //! Invariants:
 //! - the run of a merge covers the checkpoints of its inputs, so records in memory need no update to find their values;
@@ -15,6 +15,7 @@
 //!   can't take its place, because a paused merge may be dropping them for this one;
 //! - a merge reads only published runs: it never asks a shard.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
@@ -89,6 +90,9 @@ pub enum MergeStep {
     Published,
 }
 
+/// The inputs of a merge, and about how many bytes it writes.
+type Due = (Range<usize>, u64);
+
 struct Merge {
     /// The runs as they were when the merge began.
     runs: Runs,
@@ -98,6 +102,8 @@ struct Merge {
     writer: RunWriter,
     /// It is given up if the disk has less free space than this.
     margin_bytes: u64,
+    /// Whether it frees much of a full disk, and therefore pauses for no other merge.
+    goes_first: bool,
     /// The read buffer of each input, by the id of its run.
     read_ahead: BTreeMap<u64, ReadAhead>,
 }
@@ -141,8 +147,7 @@ impl Merger {
         drop(unused);
         let (io, dir) = {
             let checkpoints = lock_checkpoints(checkpoints);
-            let begun = self.begin(&checkpoints)?;
-            self.merges.extend(begun);
+            self.begin(&checkpoints)?;
             (checkpoints.io.clone(), runs_dir(&checkpoints.dir))
         };
         let Some(mut merge) = self.merges.pop() else { return Ok(MergeStep::Idle) };
@@ -186,20 +191,66 @@ impl Merger {
         self.wasteful = wasteful.collect();
     }
 
-    /// Begins a merge that is due and has room, of runs that are newer than those being merged. It prefers one that writes
-    /// nothing, then the one that takes the most runs of checkpoints, and then the cheapest.
-    fn begin(&mut self, checkpoints: &Checkpoints) -> Result<Option<Merge>, DiskError> {
-        if self.merges.len() >= UNFINISHED_MAX {
-            return Ok(None);
+    /// Begins a merge, if one is due and may pause the active one.
+    fn begin(&mut self, checkpoints: &Checkpoints) -> Result<(), DiskError> {
+        if self.merges.last().is_some_and(|merge| merge.goes_first) {
+            return Ok(());
         }
-        let Checkpoints { io, dir, runs, catalog, truncations, options, .. } = checkpoints;
+        if let Some(rewrite) = self.rewrite_for_full_disk(checkpoints) {
+            // Unfinished merges would keep this run, and would copy what has died since they began.
+            self.merges.clear();
+            self.merges.push(Merge { goes_first: true, ..self.new_merge(checkpoints, rewrite)? });
+        } else if self.merges.len() < UNFINISHED_MAX
+            && let Some(due) = self.next_due(checkpoints)?
+        {
+            self.merges.push(self.new_merge(checkpoints, due)?);
+        }
+        Ok(())
+    }
+
+    /// On a full disk, the rewrite that has room and frees the most, if that is at least half of an average run. Less is not worth
+    /// giving up other merges, which a steady flow of deletions would then keep from ending.
+    fn rewrite_for_full_disk(&self, checkpoints: &Checkpoints) -> Option<Due> {
+        self.space.as_ref().filter(|space| space.level() >= SpaceLevel::Full)?;
+        let Checkpoints { runs, catalog, .. } = checkpoints;
+        let freed_min = catalog.bytes() / (2 * catalog.runs.len().max(1) as u64);
+        let mut rewrites: Vec<(u64, Due)> = (catalog.runs.iter().enumerate())
+            .filter(|(at, _)| runs.damaged_in(*at).next().is_none())
+            .filter_map(|(at, run)| {
+                self.live_bytes(run.id).map(|live| (run.bytes - live, (at..at + 1, live)))
+            })
+            .filter(|(freed, _)| *freed >= freed_min)
+            .collect();
+        rewrites.sort_by_key(|(freed, _)| Reverse(*freed));
+        rewrites.into_iter().map(|(_, due)| due).find(|due| self.make_room_for(checkpoints, due).is_ok())
+    }
+
+    /// What a rewrite would keep of a wasteful run.
+    fn live_bytes(&self, run_id: u64) -> Option<u64> {
+        self.wasteful.iter().find(|(id, _)| *id == run_id).map(|(_, live)| *live)
+    }
+
+    /// The space that a merge which writes `bytes` must leave free.
+    fn margin(&self, checkpoints: &Checkpoints, bytes: u64) -> u64 {
+        let usual = checkpoints.options.free_bytes_min;
+        self.space.as_ref().map_or(usual, |space| space.merge_margin(bytes, usual))
+    }
+
+    fn make_room_for(&self, checkpoints: &Checkpoints, (inputs, bytes): &Due) -> io::Result<()> {
+        self.make_room(&*checkpoints.io, &checkpoints.dir, inputs, bytes + self.margin(checkpoints, *bytes))
+    }
+
+    /// A merge that is due and has room, of runs that are newer than those being merged. It prefers one that writes
+    /// nothing, then the one that takes the most runs of checkpoints, and then the cheapest.
+    fn next_due(&self, checkpoints: &Checkpoints) -> Result<Option<Due>, DiskError> {
+        let Checkpoints { io, dir, runs, catalog, options, .. } = checkpoints;
         let busy = self.merges.last().map_or(0, |merge| merge.runs.all[merge.inputs.end - 1].file.last);
         let first = catalog.runs.partition_point(|run| run.last <= busy);
         let is_blocked: Vec<bool> =
             (0..runs.all.len()).map(|at| runs.damaged_in(at).next().is_some()).collect();
         let sizes: Vec<u64> = catalog.runs.iter().map(|run| run.bytes).collect();
         let singles = (first..sizes.len()).filter(|&at| !is_blocked[at]).filter_map(|at| {
-            let live = self.wasteful.iter().find(|(id, _)| *id == catalog.runs[at].id).map(|(_, live)| *live);
+            let live = self.live_bytes(catalog.runs[at].id);
             Some((at..at + 1, live.or((!runs.all[at].damaged().is_empty()).then_some(sizes[at]))?))
         });
         // The runs from here on have not been merged yet.
@@ -221,33 +272,25 @@ impl Merger {
         due.sort_by_key(|(inputs, bytes)| {
             (*bytes > 0, Some(inputs) != widest.as_ref(), bytes / inputs.len() as u64)
         });
-        let usual_margin = options.free_bytes_min;
-        let margin =
-            |bytes| self.space.as_ref().map_or(usual_margin, |space| space.merge_margin(bytes, usual_margin));
-        let has_room = |(inputs, bytes): &(Range<usize>, u64)| {
-            self.make_room(&**io, dir, inputs, bytes + margin(*bytes))
-        };
-        let Some((inputs, bytes)) = due.iter().find(|merge| has_room(merge).is_ok()).cloned() else {
-            let least = due.iter().min_by_key(|(_, bytes)| *bytes).filter(|_| self.merges.is_empty());
-            return least
-                .map_or(Ok(()), has_room)
-                .map(|()| None)
-                .map_err(DiskError::io("merge runs in", runs_dir(dir)));
-        };
+        if let Some(first) = due.iter().find(|merge| self.make_room_for(checkpoints, merge).is_ok()) {
+            return Ok(Some(first.clone()));
+        }
+        let least = due.iter().min_by_key(|(_, bytes)| *bytes).filter(|_| self.merges.is_empty());
+        least
+            .map_or(Ok(()), |least| self.make_room_for(checkpoints, least))
+            .map(|()| None)
+            .map_err(DiskError::io("merge runs in", runs_dir(dir)))
+    }
+
+    fn new_merge(&self, checkpoints: &Checkpoints, (inputs, bytes): Due) -> Result<Merge, DiskError> {
+        let Checkpoints { io, dir, runs, catalog, truncations, options, .. } = checkpoints;
         let (oldest, mut newest) = (catalog.runs[inputs.start], catalog.runs[inputs.end - 1]);
         mutant!(OldPlaceAfterMerge => newest = oldest);
         let writer = RunWriter::create(io, dir, oldest.first..=newest.last, options)?;
         let buckets = runs.buckets(inputs.clone()).into_iter();
         let (runs, truncations, read_ahead) = (runs.clone(), truncations.clone(), BTreeMap::new());
-        Ok(Some(Merge {
-            runs,
-            truncations,
-            inputs,
-            buckets,
-            writer,
-            margin_bytes: margin(bytes),
-            read_ahead,
-        }))
+        let margin_bytes = self.margin(checkpoints, bytes);
+        Ok(Merge { runs, truncations, inputs, buckets, writer, margin_bytes, goes_first: false, read_ahead })
     }
 }
 
@@ -272,7 +315,7 @@ pub fn lock_checkpoints(checkpoints: &Mutex<Checkpoints>) -> MutexGuard<'_, Chec
 }
 
 /// The ranges of neighbours from `first` on that are worth a merge, with their bytes.
-fn neighbours(sizes: &[u64], is_blocked: &[bool], first: usize, tiers: Tiers) -> Vec<(Range<usize>, u64)> {
+fn neighbours(sizes: &[u64], is_blocked: &[bool], first: usize, tiers: Tiers) -> Vec<Due> {
     let mut due = Vec::new();
     for start in first..sizes.len() {
         let (mut bytes, mut weight, mut largest) = (0, 0, 0);
