@@ -1,5 +1,8 @@
 //! Disk space comes back, and merges come to an end.
 
+use std::sync::Arc;
+
+use quorate_store::disk::{DiskSpace, MergeStep, Merger, SpaceLimits};
 use quorate_store::log::PartitionMark;
 use quorate_types::{BucketId, PartitionId, Record, TruncationMark};
 
@@ -87,6 +90,28 @@ fn a_truncation_frees_runs_of_which_none_has_an_eighth_of_the_bytes() {
     node.merger.find_waste(&node.checkpoints);
     node.merger.step(&node.checkpoints, u64::MAX).unwrap();
     assert_eq!(node.catalog().runs.len(), 11, "a dead run goes first, as that writes nothing");
+}
+
+#[test]
+fn a_full_disk_is_freed_although_new_runs_come_faster_than_they_are_merged() {
+    let (mut node, mut oracle) = filled(3);
+    let (filled_bytes, limits) = (node.catalog().bytes(), SpaceLimits::new(4_096, 1_500));
+    let space = Arc::new(DiskSpace::new(Arc::new(node.sim.clone()), dir(), limits));
+    node.merger = Merger::eager().with_space(Arc::clone(&space));
+    assert_eq!(node.merger.step(&node.checkpoints, 1).unwrap(), MergeStep::Continued);
+    node.sim.set_capacity(Some(node.sim.used_bytes() + limits.reserve_bytes));
+    space.measure(&node.wal, None);
+    for ms in 20..80 {
+        for key in &*KEYS {
+            node.write(&mut oracle, &Write::Record(KEYSPACE, key.clone(), Record::tombstone(version(ms))));
+        }
+        node.checkpoint();
+        node.merger.find_waste(&node.checkpoints);
+        node.merger.step(&node.checkpoints, 1).unwrap();
+    }
+    let largest = node.catalog().runs.iter().map(|run| run.bytes).max().unwrap();
+    assert!(largest < filled_bytes / 10, "{largest} of {filled_bytes}");
+    node.check(&mut oracle);
 }
 
 #[test]
