@@ -12,12 +12,12 @@ pub(crate) fn is_default(config: &Config, node: &NodeConfig) -> bool {
     config.origin(&format!("node.{}.data_dir", node.id)) == Origin::Default
 }
 
-/// `$XDG_DATA_HOME/quorate`, else `~/.local/share/quorate`. Relative paths are ignored, as the XDG specification says.
-pub(crate) fn of_user() -> Result<PathBuf, Failure> {
+/// `$XDG_DATA_HOME/NAME`, else `~/.local/share/NAME`. Relative paths are ignored, as the XDG specification says.
+pub(crate) fn of_user(name: &str) -> Result<PathBuf, Failure> {
     let named = std::env::var_os("XDG_DATA_HOME").map(PathBuf::from);
     let home = std::env::home_dir().map(|home| home.join(".local/share"));
     let parent = named.into_iter().chain(home).find(|dir| dir.is_absolute());
-    parent.map(|dir| dir.join("quorate")).ok_or_else(|| {
+    parent.map(|dir| dir.join(name)).ok_or_else(|| {
         Failure::usage(
             "this user has no home directory for the data".to_owned(),
             "name a directory with --data-dir DIR, or set XDG_DATA_HOME",

@@ -35,6 +35,9 @@ struct Args {
     /// Run one node on 127.0.0.1 without a configuration file, with its data in ~/.local/share/quorate.
     #[arg(long, conflicts_with_all = ["config", "node"])]
     single: bool,
+    /// With --single: be a cache that evicts its oldest keys above this size, such as 256MiB. Its data is in ~/.local/share/quorate-cache.
+    #[arg(long, requires = "single", value_name = "SIZE")]
+    cache: Option<String>,
     /// Configuration of the cluster. Else KV_CONFIG, ./cluster.toml, /etc/quorate/cluster.toml.
     #[arg(long, value_name = "FILE")]
     config: Option<OsString>,
@@ -195,7 +198,10 @@ fn check(args: &Args, config: &Config) -> Result<ExitCode, Failure> {
 }
 
 fn overlay(args: &Args) -> Result<Overlay, Failure> {
-    let overlay = args.flags.over(Overlay::of_process(), &described_node(args)?.unwrap_or_default());
+    let mut overlay = args.flags.over(Overlay::of_process(), &described_node(args)?.unwrap_or_default());
+    if let Some(size) = &args.cache {
+        overlay = overlay.with_flag("--cache", "keyspace.default.cache_bytes_max", size);
+    }
     Ok(match args.log_format {
         None => overlay,
         Some(Format::Text) => overlay.with_flag("--log-format", "log.format", "text"),
@@ -233,7 +239,8 @@ fn data_dir(args: &Args, config: &Config, node: &NodeConfig) -> Result<PathBuf, 
     match &args.data_dir {
         Some(dir) => Ok(dir.clone()),
         None if !data_dir::is_default(config, node) => Ok(node.data_dir.clone()),
-        None if args.single => data_dir::of_user(),
+        None if args.cache.is_some() => data_dir::of_user("quorate-cache"),
+        None if args.single => data_dir::of_user("quorate"),
         None => data_dir::check_user(&node.data_dir).map(|()| node.data_dir.clone()),
     }
 }

@@ -4,6 +4,7 @@ mod addresses;
 mod all_killed;
 mod backup;
 mod bad_input;
+mod cache;
 mod clocks;
 mod concurrency;
 mod configs;

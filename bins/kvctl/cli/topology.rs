@@ -1,6 +1,7 @@
 //! The arguments of `topology`, `keyspace` and `gossip`.
 
 use clap::{Args, Subcommand};
+use quorate_types::internal::{SIZE_EXPECTED, size_from_text};
 use quorate_types::{Compression, ConflictPolicy, Consistency, KeyspaceSettings, ReadRepairPolicy};
 use quorate_wire::{Copies, KeyspaceEdit};
 
@@ -218,8 +219,15 @@ pub struct KeyspaceChange {
     /// Compression of values in memory: none or lz4 [default: none]
     #[arg(long, value_name = "METHOD")]
     pub memory_compression: Option<Compression>,
+    /// Evict the oldest keys above this size of one copy, such as 256MiB; only a new keyspace can become a cache
+    #[arg(long, value_parser = size, value_name = "SIZE")]
+    pub cache_bytes_max: Option<u64>,
     #[command(flatten)]
     pub how: ChangeArgs,
+}
+
+fn size(text: &str) -> Result<u64, String> {
+    size_from_text(text).ok_or_else(|| format!("it must be {SIZE_EXPECTED}"))
 }
 
 impl KeyspaceChange {
@@ -237,7 +245,7 @@ impl KeyspaceChange {
         });
         (edit.read_level, edit.write_level) = (self.read, self.write);
         (edit.copies, edit.home) = (self.copies.clone().unwrap_or_default(), self.home.clone());
-        edit.memory_compression = self.memory_compression;
+        (edit.memory_compression, edit.cache_bytes_max) = (self.memory_compression, self.cache_bytes_max);
         edit
     }
 }

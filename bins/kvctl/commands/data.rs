@@ -98,8 +98,9 @@ pub fn got(key: &[u8], reply: &Reply<Read>, names: &Names, us: u64) -> Answer {
         }
         Read::NotFound { expired } => {
             fields["result"] = json!("not_found");
+            let expired = expired.filter(|version| !version.is_of_mark());
             fields["expired"] = json!(expired.is_some());
-            let note = not_found(key, *expired, reply.receipt.as_deref(), names);
+            let note = not_found(key, expired, reply.receipt.as_deref(), names);
             Answer::failure(Exit::No, fields, note)
         }
     }

@@ -143,6 +143,7 @@ fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
             "OK    keyspace {} ({copies} r={} w={}): all partitions have enough replicas for its levels{fewer}",
             keyspace.name, covered.read, covered.write
         );
+        text.extend(cluster.cache(keyspace).map(|cache| format!("      cache: {}\n", cache.text())));
     }
 }
 
@@ -179,6 +180,7 @@ fn fields(cluster: &ClusterStatus, health: ClusterHealth) -> Value {
                 "partitions": PARTITIONS,
                 "partitions_lacking": covered.lacking,
                 "partitions_reduced": covered.reduced,
+                "cache": cluster.cache(covered.keyspace),
             })
         })
         .collect::<Vec<_>>();

@@ -79,6 +79,8 @@ pub enum Read {
     /// No replica that answered has the key, or it has expired.
     NotFound {
         /// The version of the expired record, if that is why.
+        ///
+        /// In a cache it may instead be the version up to which keys were evicted.
         expired: Option<Version>,
     },
 }

@@ -87,14 +87,3 @@ impl WatchReadResult {
         WatchReadResult { is_confirmed: record.as_ref().map(Record::newest) >= version_min, record, missed }
     }
 }
-
-/// What a client gets for the newest record of a key.
-#[inline]
-pub(crate) fn read_outcome(newest: Option<Record>, wall_ms: u64) -> ReadOutcome {
-    match newest {
-        None => ReadOutcome::NotFound { expired: None },
-        Some(Record { value: None, version, .. }) => ReadOutcome::Deleted { version },
-        Some(record) if record.is_expired(wall_ms) => ReadOutcome::NotFound { expired: Some(record.version) },
-        Some(record) => ReadOutcome::Found { record },
-    }
-}

@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use quorate_commands::Environment;
 use quorate_membership::Topology;
-use quorate_types::{KeyspaceId, Mono, NodeId, Now, Receipt, Record, Refusal, TruncationMark};
+use quorate_types::{KeyspaceId, Mono, NodeId, Now, ReadOutcome, Receipt, Record, Refusal, TruncationMark};
 use quorate_wire::{Decision, Response, ResponseBody};
 
 use crate::answer::{Findings, NotServed, PlanError, ReadEnd, WatchReadResult};
+use crate::caches::Caches;
 use crate::config::CoordinatorConfig;
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
 use crate::effect::Effect;
 use crate::handover::Handover;
-use crate::head::Owner;
+use crate::head::{Head, Owner};
 use crate::latency::Latencies;
 use crate::limits::{DiskTakes, HedgeBudget};
 use crate::load::{Load, REQUEST_BYTES_MAX, REQUESTS_MAX};
@@ -42,6 +43,7 @@ pub(crate) struct Shared {
     pub(crate) behind: BTreeMap<NodeId, Mono>,
     /// The truncation mark of each keyspace, as far as known.
     pub(crate) truncated: BTreeMap<KeyspaceId, TruncationMark>,
+    pub(crate) caches: Caches,
     /// Empty between the calls of the coordinator.
     pub(crate) handovers: VecDeque<Handover>,
     pub(crate) programs: Environment,
@@ -100,6 +102,21 @@ impl Context<'_> {
     #[inline]
     pub(crate) fn load(&mut self) -> &mut Load {
         &mut self.shared.load
+    }
+
+    /// What `read` returns for the newest record of its key.
+    #[inline]
+    pub(crate) fn read_outcome(&mut self, read: &Head, newest: Option<Record>) -> ReadOutcome {
+        let mut outcome = match newest {
+            None => ReadOutcome::NotFound { expired: None },
+            Some(Record { value: None, version, .. }) => ReadOutcome::Deleted { version },
+            Some(record) if record.is_expired(self.now.wall_ms) => {
+                ReadOutcome::NotFound { expired: Some(record.version) }
+            }
+            Some(record) => ReadOutcome::Found { record },
+        };
+        self.shared.caches.on_read(read, &mut outcome);
+        outcome
     }
 
     pub(crate) fn hand_over(&mut self, handover: Handover) {

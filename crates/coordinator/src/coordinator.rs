@@ -13,9 +13,10 @@ use quorate_types::{
     BucketId, CausalContext, Consistency, KeyspaceId, Mono, NodeId, Now, ReadOutcome, Record, Refusal,
     TruncationMark, Version, WriteOutcome, mutant,
 };
-use quorate_wire::{ChainedRecord, PageOutcome, Promise, ReadResult, ResponseBody};
+use quorate_wire::{CacheFigures, ChainedRecord, PageOutcome, Promise, ReadResult, ResponseBody};
 
 use crate::answer::{NotServed, PlanError, ReadEnd};
+use crate::caches::Caches;
 use crate::change::Changes;
 use crate::config::CoordinatorConfig;
 use crate::context::{Context, Shared, lost_members};
@@ -100,6 +101,7 @@ impl Coordinator {
         let shared = Shared {
             config,
             lost: lost_members(&topology),
+            caches: Caches::default().following(&topology),
             topology,
             deadlines: Deadlines::new(),
             counters: Counters::default(),
@@ -138,6 +140,7 @@ impl Coordinator {
     ) {
         let old = std::mem::replace(&mut self.shared.topology, Arc::clone(topology));
         self.shared.lost = lost_members(topology);
+        self.shared.caches = self.shared.caches.following(topology);
         let has_changed = |bucket: BucketId| topology.has_changed_since(&old, bucket);
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.replan(&mut context, live, has_changed);
@@ -459,6 +462,11 @@ impl Coordinator {
     pub fn on_truncated(&mut self, keyspace: KeyspaceId, mark: TruncationMark) {
         let known = self.shared.truncated.entry(keyspace).or_insert(mark);
         *known = mark.max(*known);
+    }
+
+    /// The hits and misses among the reads of a cache that it has answered.
+    pub fn cache_reads(&self, cache: KeyspaceId) -> CacheFigures {
+        self.shared.caches.reads(cache)
     }
 
     /// The pings to `node` take `round_trip`. Timeouts and the order of replicas follow it.

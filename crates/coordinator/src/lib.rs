@@ -103,6 +103,7 @@
 #![forbid(unsafe_code)]
 
 mod answer;
+mod caches;
 mod change;
 mod client_change;
 mod config;

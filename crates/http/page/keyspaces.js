@@ -1,7 +1,7 @@
 // Draws the keyspaces with their size and settings.
 
 import { badge, dataTable } from "./dom.js";
-import { byName, count, plural, size } from "./format.js";
+import { byName, count, duration, plural, size } from "./format.js";
 
 /** @param {View} view */
 export function keyspacesTable({ keyspaces, details, nodes }) {
@@ -16,6 +16,11 @@ export function keyspacesTable({ keyspaces, details, nodes }) {
       ["Keyspace", "", ({ name }) => name],
       ["Keys", "number keys", ({ keys }) => figure(count, keys)],
       ["Size", "number size", ({ bytes }) => figure(size, bytes)],
+      ["Cache size", "number", ({ cache }) => cache && size(cache.bytes_max)],
+      ["Hits", "number", ({ cache }) => cache && count(cache.hits)],
+      ["Misses", "number", ({ cache }) => cache && count(cache.misses)],
+      ["Evicted keys", "number", ({ cache }) => cache && count(cache.evicted_keys)],
+      ["Oldest key", "number", ({ cache }) => cache && duration(cache.oldest_age_ms)],
       ["Replicas", "number", ({ n, copies }) => (copies ? copiesText(copies) : count(n))],
       ["Home", "", ({ home }) => home],
       ["Read", "", ({ read }) => read],

@@ -109,7 +109,7 @@ interface NodeView {
 interface Details {
   findings: { severity: string; text: string }[];
   nodes: Resources[];
-  keyspaces: { name: string; keys: number | null; bytes: number | null; settings: KeyspaceSettings | null }[];
+  keyspaces: KeyspaceDetails[];
   moves: { node: string; copies: number; incoming: number; outgoing: number }[];
   history: { epoch: number; description: string }[];
   snapshots: { name: string; created_ms: number | null; bytes: number; nodes: string[]; damaged: string[] }[];
@@ -134,6 +134,14 @@ interface Resources {
   damage_found: number | null;
   lost_values: number | null;
   certificate_ends_at: number | null;
+}
+
+interface KeyspaceDetails {
+  name: string;
+  keys: number | null;
+  bytes: number | null;
+  settings: KeyspaceSettings | null;
+  cache?: { bytes_max: number; hits: number; misses: number; evicted_keys: number; oldest_age_ms: number } | null;
 }
 
 interface KeyspaceSettings {

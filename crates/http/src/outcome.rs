@@ -44,6 +44,7 @@ impl Read {
         match self {
             Read::Found(record) => Ok(record),
             Read::Deleted(_) => Err("deleted"),
+            Read::Expired(version) if version.is_of_mark() => Err("not cached"),
             Read::Expired(_) => Err("expired"),
             Read::Absent => Err("never written"),
         }

@@ -4,6 +4,7 @@
 //! each other: one reports a [`JobResult`], and all get it before the next job runs. For example, repair reports that a
 //! partition may be purged, and the purge job queues it in the same tick.
 
+pub(crate) mod evictions;
 pub(crate) mod hints;
 mod lag;
 mod lost_values;
@@ -81,6 +82,7 @@ macro_rules! jobs {
 jobs! {
     Periodic => lost_values::LostValueFetches,
     Periodic => lag::Lag,
+    Periodic => evictions::Evictions,
     BeforeReads => promises::Promises,
     AfterReads => hints::Hints,
     WhenLoaded => repair::Repair,

@@ -27,6 +27,8 @@ counters! {
     limit_link_outstanding,
     /// Keyspaces truncated for clients.
     truncations,
+    /// Evictions that this node began, each of which takes the oldest keys of a cache from all nodes.
+    eviction_marks,
     /// Writes that read their key first: changes of an expiry, puts that keep one.
     reads_first,
     /// Writes that waited for the clock's ceiling.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_coordinator::{Counters, InFlight};
 use quorate_store::Totals;
 use quorate_types::{KeyspaceId, NodeId};
+use quorate_wire::CacheFigures;
 
 use crate::counters::NodeCounters;
 use crate::event::HintBacklog;
@@ -21,6 +22,8 @@ pub struct ShardStatus {
     pub expiring: Vec<(KeyspaceId, u64)>,
     /// Expired keys, in the same order; precise to a second, or 1/32 of their time to live.
     pub expired: Vec<(KeyspaceId, u64)>,
+    /// The keyspaces that evict.
+    pub caches: Vec<(KeyspaceId, CacheFigures)>,
     /// Records that it holds as a stand-in.
     pub stand_in_records: u64,
     /// Buckets that it must still hand over or drop.

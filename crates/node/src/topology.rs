@@ -187,6 +187,10 @@ impl ShardTopology {
         self.has_siblings && self.current().keyspace(keyspace).is_some_and(|it| it.policy().has_siblings())
     }
 
+    pub(crate) fn is_cache(&self, keyspace: KeyspaceId) -> bool {
+        self.current().keyspace(keyspace).is_some_and(|it| it.spec().is_cache())
+    }
+
     /// The keyspace whose votes are stored under `id`, if they are.
     pub(crate) fn keyspace_of_votes(&self, id: KeyspaceId) -> Option<KeyspaceId> {
         let topology = self.current();

@@ -202,6 +202,10 @@ impl Watches {
         if !(cx.topology.active().is_disk_verified && cx.topology.active().is_disk_registered) {
             return Err(Refusal::CatchingUp);
         }
+        if cx.topology.is_cache(query.keyspace) {
+            let what = "watching a cache, because evictions are not reported key by key".to_owned();
+            return Err(Refusal::Unsupported { what });
+        }
         match &query.filter {
             WatchFilter::Key(_) if self.shared.load.keys >= limits.watch_keys_max => {
                 cx.counters.limit_watch_keys += 1;

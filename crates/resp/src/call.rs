@@ -32,6 +32,13 @@ pub(crate) enum Verb {
     Subcommands,
 }
 
+/// Whether a command has its value, or an empty argument in place of one that was too large to be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Value {
+    Present,
+    Skipped,
+}
+
 /// The parts of a connection, borrowed for one command.
 pub(crate) struct Call<'a> {
     pub(crate) context: &'a mut Context,
@@ -40,6 +47,7 @@ pub(crate) struct Call<'a> {
     pub(crate) effects: &'a mut Effects,
     /// The table of commands, for those that describe it.
     pub(crate) commands: &'static [Command],
+    pub(crate) value: Value,
     /// Whether the connection must close after this command.
     pub(crate) closes: bool,
 }

@@ -29,14 +29,16 @@ use quorate_commands::Args;
 use quorate_types::{KeyspacePolicy, Mono, Now};
 use quorate_wire::Response;
 
-use crate::call::Call;
+use crate::call::{Call, Value};
 use crate::context::Context;
 use crate::effects::{DriverReply, Effects};
 use crate::encode::Writer;
-use crate::handlers::{self, table::COMMANDS};
+use crate::handlers::{self, oversized, table::COMMANDS};
 use crate::input::{Input, Parsed};
 use crate::limits::{AuthState, Limits};
 use crate::login::Login;
+use crate::outcome::argument_too_large;
+use crate::parse::Skipped;
 use crate::pipeline::Pipeline;
 use crate::purges::PurgeHorizon;
 use crate::push::Push;
@@ -402,12 +404,12 @@ impl Connection {
                 }
                 Ok(Some(Parsed::Array { base })) => {
                     let (frame, spans) = self.input.lend();
-                    self.command(&Args::new(&frame, base, &spans), effects);
+                    self.command(&Args::new(&frame, base, &spans), Value::Present, effects);
                     self.input.take_back(frame, spans);
                 }
-                Ok(Some(Parsed::TooLarge)) => self.refuse_large_argument(effects),
+                Ok(Some(Parsed::TooLarge(skipped))) => self.refuse_large_argument(&skipped, effects),
                 Ok(Some(Parsed::Line(line))) => {
-                    self.command(&Args::new(&line.frame, 0, &line.spans), effects);
+                    self.command(&Args::new(&line.frame, 0, &line.spans), Value::Present, effects);
                 }
                 Err(error) => {
                     effects.counts.garbled += 1;
@@ -419,11 +421,11 @@ impl Connection {
         }
     }
 
-    fn command(&mut self, args: &Args<'_>, effects: &mut Effects) {
+    fn command(&mut self, args: &Args<'_>, value: Value, effects: &mut Effects) {
         effects.counts.commands += 1;
         let Connection { context, login, pipeline, .. } = self;
         context.begin_command();
-        let mut call = Call { context, login, pipeline, effects, commands: &COMMANDS, closes: false };
+        let mut call = Call { context, login, pipeline, effects, commands: &COMMANDS, value, closes: false };
         match handlers::dispatch(&mut call, args) {
             Ok(()) if call.closes => self.closing = Closing::Close,
             Ok(()) => {}
@@ -434,15 +436,17 @@ impl Connection {
     }
 
     #[cold]
-    fn refuse_large_argument(&mut self, effects: &mut Effects) {
+    fn refuse_large_argument(&mut self, skipped: &Skipped, effects: &mut Effects) {
+        if self.context.settings.about.cache_bytes_max.is_some()
+            && let Some((command, position)) = skipped.without_large_argument()
+            && oversized::value_position(&command.args()) == Some(position)
+        {
+            return self.command(&command.args(), Value::Skipped, effects);
+        }
         effects.counts.commands += 1;
         effects.counts.arguments_too_large += 1;
         self.context.begin_command();
-        let max = self.limits().value_bytes_max;
-        let text = format!(
-            "UNSUPPORTED value is too large (limit {max}): nothing was done. Split it, or raise limits.value_bytes_max"
-        );
-        self.error(&text, effects);
+        self.error(&argument_too_large(self.limits().value_bytes_max), effects);
     }
 
     /// Replies with an error, which aborts an open transaction.

@@ -8,6 +8,7 @@ mod introspection;
 mod keys;
 pub(crate) mod keyspace;
 mod kv;
+pub(crate) mod oversized;
 mod program;
 mod pubsub;
 pub(crate) mod script;
@@ -67,6 +68,9 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         && let Some(handled) = pubsub::while_subscribed(call, &command.full_name(of), args)
     {
         return handled;
+    }
+    if call.context.settings.about.cache_bytes_max.is_some() && oversized::sets_large_value(call, args) {
+        return oversized::refuse(call, command, args);
     }
     match command.verb {
         Verb::Unqueued(handler) => handler(call, args),

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use quorate_auth::Rights;
 use quorate_commands::OwnedArgs;
-use quorate_wire::NodeStatus;
+use quorate_wire::{CacheFigures, NodeStatus};
 
 use crate::settings::{REDIS_VERSION, ServerInfo};
 
@@ -130,13 +130,13 @@ impl View<'_> {
     fn memory(&self) -> Vec<Field<'_>> {
         let bytes: u64 = self.status.keyspaces.iter().map(|keyspace| keyspace.bytes).sum();
         let resident = find(self.status, "process_resident_bytes");
-        let used = resident.unwrap_or(bytes);
+        let (used, (maxmemory, policy)) = (resident.unwrap_or(bytes), self.about.eviction());
         let mut fields = vec![
             ("used_memory", used.to_string()),
             ("used_memory_human", format!("{:.2}M", used as f64 / f64::from(1 << 20))),
             ("used_memory_dataset", bytes.to_string()),
-            ("maxmemory", "0".to_owned()),
-            ("maxmemory_policy", "noeviction".to_owned()),
+            ("maxmemory", maxmemory),
+            ("maxmemory_policy", policy),
         ];
         fields.extend(resident.map(|bytes| ("used_memory_rss", bytes.to_string())));
         fields
@@ -156,11 +156,17 @@ impl View<'_> {
         let (before, then) = self.since;
         let rate =
             commands(self.status).saturating_sub(before) * 1_000 / self.wall_ms.saturating_sub(then).max(1);
+        let keyspaces = self.status.keyspaces.iter();
+        let evicted: u64 = keyspaces
+            .filter_map(|it| CacheFigures::of(self.status, &it.name))
+            .map(|it| it.evicted_keys)
+            .sum();
         vec![
             ("total_connections_received", count("resp_connections_accepted")),
             ("total_commands_processed", count("resp_commands")),
             ("instantaneous_ops_per_sec", rate.to_string()),
             ("rejected_connections", count("resp_connections_max_hit")),
+            ("evicted_keys", evicted.to_string()),
             ("keyspace_hits", count("resp_hits")),
             ("keyspace_misses", count("resp_misses")),
             ("total_error_replies", count("resp_errors")),
@@ -193,6 +199,15 @@ impl View<'_> {
         fields.extend(
             self.about.datacenters.as_ref().map(|datacenters| ("kv_datacenter", datacenters.local.clone())),
         );
+        if let Some(cache) = CacheFigures::of(self.status, &self.about.keyspace) {
+            let figures = [
+                ("kv_cache_hits", cache.hits),
+                ("kv_cache_misses", cache.misses),
+                ("kv_cache_evicted_keys", cache.evicted_keys),
+                ("kv_cache_oldest_key_age_ms", cache.oldest_age_ms),
+            ];
+            fields.extend(figures.map(|(name, value)| (name, value.to_string())));
+        }
         fields
     }
 }

@@ -12,7 +12,7 @@ use quorate_commands::Span;
 use quorate_types::Mono;
 
 use crate::limits::{AuthState, Limits};
-use crate::parse::{InlineCommand, Parser, ProtocolError, Step};
+use crate::parse::{InlineCommand, Parser, ProtocolError, Skipped, Step};
 
 /// The bytes that a client has sent, from which commands are taken one at a time.
 #[derive(Debug, Default)]
@@ -45,7 +45,7 @@ pub(crate) enum Parsed {
     /// An inline command.
     Line(InlineCommand),
     /// A command that was skipped, because an argument is too large.
-    TooLarge,
+    TooLarge(Skipped),
 }
 
 impl Input {
@@ -133,7 +133,7 @@ impl Input {
                     }
                     Step::TooLarge { bytes } => {
                         (self.at, self.incomplete_since) = (base + bytes, None);
-                        return Ok(Some(Parsed::TooLarge));
+                        return Ok(Some(Parsed::TooLarge(self.parser.take_skipped())));
                     }
                     Step::Empty { bytes } => (self.at, self.incomplete_since) = (base + bytes, None),
                     Step::Incomplete { wanted } => {

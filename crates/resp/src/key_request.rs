@@ -31,6 +31,10 @@ pub(crate) enum Operation {
     Exists,
     /// A write with the reply `OK`.
     Set,
+    /// A deletion in place of a `SET` whose value is too large. Its reply is always an error.
+    RefusedSet {
+        value_bytes_max: usize,
+    },
     /// A write with version and acknowledgements in the reply.
     PutMeta,
     Expire,
@@ -65,7 +69,7 @@ impl Operation {
     /// Whether it fetches a value, whose size is unknown.
     pub(crate) fn reads(&self) -> bool {
         match self {
-            Operation::Set | Operation::PutMeta | Operation::Expire => false,
+            Operation::Set | Operation::RefusedSet { .. } | Operation::PutMeta | Operation::Expire => false,
             // A round holds the whole value, whatever it returns; that of a counter is small.
             Operation::Change(change) => !change.is_increment,
             _ => true,
@@ -199,6 +203,7 @@ impl KeyRequest {
             | Operation::Explain
             | Operation::CountReplicas { .. } => Mode::Read,
             Operation::Set
+            | Operation::RefusedSet { .. }
             | Operation::PutMeta
             | Operation::Expire
             | Operation::Del(_)
@@ -378,6 +383,9 @@ impl KeyRequest {
     fn error_of(&self, answer: &ResponseBody) -> Option<String> {
         match (&self.operation, answer) {
             (Operation::Rename(rename), _) => rename.error(answer),
+            (&Operation::RefusedSet { value_bytes_max }, _) => {
+                Some(outcome::after_refused_set(value_bytes_max, answer))
+            }
             (Operation::Program, ResponseBody::Executed(executed)) => executed.errors().next().cloned(),
             (_, ResponseBody::Executed(executed)) => match &executed.output {
                 Output::Aborted(error) => {
@@ -493,7 +501,9 @@ impl KeyRequest {
                     _ => w.reply(&Reply::NullArray),
                 }
             }
-            Operation::Set | Operation::Watch | Operation::Rename(_) => w.status("OK"),
+            Operation::Set | Operation::RefusedSet { .. } | Operation::Watch | Operation::Rename(_) => {
+                w.status("OK");
+            }
             Operation::CountReplicas { .. } => w.count(self.acked().unwrap_or(0).into()),
             Operation::Expire | Operation::Persist { .. } => w.integer(i64::from(self.acked().is_some())),
             Operation::PutMeta | Operation::GetMeta | Operation::Explain => self.reply_kv(about, w),

@@ -67,7 +67,7 @@ pub(crate) fn read(outcome: &ReadOutcome, w: &mut Writer<'_>) {
             w.field("result", "deleted");
             w.field("version", version.to_string());
         }
-        ReadOutcome::NotFound { expired: Some(version) } => {
+        ReadOutcome::NotFound { expired: Some(version) } if !version.is_of_mark() => {
             w.map(2);
             w.field("result", "expired");
             w.field("version", version.to_string());

@@ -98,6 +98,23 @@ fn refused(refusal: &Refusal) -> String {
     }
 }
 
+/// The error of a command that is not executed, because an argument is too large.
+pub(crate) fn argument_too_large(value_bytes_max: usize) -> String {
+    value_too_large(value_bytes_max, "nothing was done")
+}
+
+/// The error of a `SET` that was too large for a cache, after the `answer` to the deletion of its key.
+pub(crate) fn after_refused_set(value_bytes_max: usize, answer: &ResponseBody) -> String {
+    let failed = |why| format!("the key may keep its old value, because its deletion failed ({why})");
+    value_too_large(value_bytes_max, &error(answer).map_or_else(|| "the key was deleted".to_owned(), failed))
+}
+
+fn value_too_large(max: usize, result: &str) -> String {
+    format!(
+        "UNSUPPORTED value is too large (limit {max}): {result}. Split it, or raise limits.value_bytes_max"
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use quorate_types::{NodeId, Timestamp, Version};

@@ -16,6 +16,7 @@
 //! of Redis after CVE-2021-32675.
 
 mod inline;
+mod skipped;
 
 use quorate_commands::{Span, integer};
 use thiserror::Error;
@@ -23,6 +24,7 @@ use thiserror::Error;
 use crate::limits::{AuthState, Limits};
 
 pub(crate) use inline::InlineCommand;
+pub(crate) use skipped::Skipped;
 
 /// Longest line with a count or a length.
 const NUMBER_BYTES_MAX: usize = 32;
@@ -119,12 +121,18 @@ pub(crate) struct Parser {
     at: usize,
     /// Whether the command is skipped. Then `length` is what is left of the argument.
     is_skipping: bool,
+    skipped: Skipped,
 }
 
 impl Parser {
     /// Moves out the argument positions of the last [`Step::Command`].
     pub(crate) fn take_spans(&mut self) -> Vec<Span> {
         std::mem::take(&mut self.spans)
+    }
+
+    /// Moves out what was kept of the last [`Step::TooLarge`].
+    pub(crate) fn take_skipped(&mut self) -> Skipped {
+        std::mem::take(&mut self.skipped)
     }
 
     /// Reuses the memory of [`Parser::take_spans`], unless it is large.
@@ -219,7 +227,9 @@ impl Parser {
     /// Drops the input up to the end of the argument at `at`, or as far as that has arrived.
     #[cold]
     fn skip(&mut self, input: &[u8], length: u32) -> Result<Step, ProtocolError> {
-        let end = std::mem::take(&mut self.at) + length as usize;
+        let start = std::mem::take(&mut self.at);
+        let end = start + length as usize;
+        self.skipped.extend(&input[start..end.min(input.len())]);
         let Some(line_end) = input.get(end..end + 2) else {
             let bytes = end.min(input.len());
             self.length = Some((end - bytes) as u32);
@@ -254,12 +264,19 @@ impl Parser {
                 return Err(ProtocolError::UnauthenticatedArgumentBytes { max });
             }
             Some(length) => {
+                for (from, to) in self.spans.drain(..) {
+                    self.skipped.begin_argument((to - from) as usize, max);
+                    self.skipped.extend(&input[from as usize..to as usize]);
+                }
                 self.is_skipping = true;
                 u32::try_from(length).unwrap_or(u32::MAX)
             }
         };
         if end + length as usize > limits.command_bytes_max as usize {
             return Err(ProtocolError::CommandBytes { max: limits.command_bytes_max });
+        }
+        if self.is_skipping {
+            self.skipped.begin_argument(length as usize, max);
         }
         self.at = end;
         Ok(Some(length))

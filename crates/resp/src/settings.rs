@@ -57,6 +57,8 @@ pub struct ServerInfo {
     pub replicas: usize,
     /// Whether the keyspace keeps concurrent writes as siblings.
     pub has_siblings: bool,
+    /// The size of the keyspace, if it is a cache.
+    pub cache_bytes_max: Option<u64>,
     /// Partitions of which the node holds a copy.
     pub partitions_held: usize,
     /// The sync policy as a value of Redis' `appendfsync`.
@@ -81,6 +83,13 @@ pub struct DatacenterSettings {
 }
 
 impl ServerInfo {
+    /// Redis' settings `maxmemory` and `maxmemory-policy` for the keyspace. Like a cache, `allkeys-lrm` evicts the keys that were
+    /// modified longest ago.
+    pub(crate) fn eviction(&self) -> (String, String) {
+        let policy = if self.cache_bytes_max.is_some() { "allkeys-lrm" } else { "noeviction" };
+        (self.cache_bytes_max.unwrap_or(0).to_string(), policy.to_owned())
+    }
+
     /// The name of the keyspace of database 0.
     pub(crate) fn listener_keyspace(&self) -> &str {
         self.databases.first().unwrap_or(&self.keyspace)

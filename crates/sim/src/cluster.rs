@@ -74,8 +74,8 @@ pub(crate) use process::RESERVE_BYTES;
 use process::{Process, Start};
 use replica::Replicas;
 use run_files::{schedule_interval, schedule_space_check};
+pub(crate) use spec::{CACHE_BYTES_MAX, REPAIR_INTERVAL_MS, WATCH_BYTES_MAX};
 pub use spec::{ClusterSpec, KeyspaceSpec, Tuning};
-pub(crate) use spec::{REPAIR_INTERVAL_MS, WATCH_BYTES_MAX};
 pub use storage::{Remedy, Storage};
 use tasks::{Task, Work};
 

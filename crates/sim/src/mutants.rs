@@ -7,7 +7,7 @@
 use std::fmt;
 
 use quorate_types::mutants as cluster;
-use quorate_types::mutants::{datacenters, load, programs, redis, watches};
+use quorate_types::mutants::{cache, datacenters, load, programs, redis, watches};
 use quorate_wal::mutants as log;
 
 use crate::plan::{FIRST_CAPACITY_SEED, Plan, Shape};
@@ -35,6 +35,8 @@ pub enum Mutant {
     Load(load::Mutant),
     /// Of the order that a Redis connection sees.
     Redis(redis::Mutant),
+    /// Of keyspaces that evict.
+    Cache(cache::Mutant),
     /// Of the log.
     Log(log::Mutant),
 }
@@ -56,7 +58,7 @@ const OF_THE_LOG: &[log::Mutant] = &[
 ];
 
 impl Mutant {
-    /// All of the cluster, of programs, of data centres, of watches and of load, and [`OF_THE_LOG`].
+    /// All but those of the log, and [`OF_THE_LOG`].
     pub fn all() -> Vec<Mutant> {
         let of_the_cluster = cluster::Mutant::ALL.iter().copied().map(Mutant::Cluster);
         let of_programs = programs::Mutant::ALL.iter().copied().map(Mutant::Programs);
@@ -67,13 +69,21 @@ impl Mutant {
             .chain(watches::Mutant::ALL.iter().copied().map(Mutant::Watches))
             .chain(load::Mutant::ALL.iter().copied().map(Mutant::Load))
             .chain(redis::Mutant::ALL.iter().copied().map(Mutant::Redis))
+            .chain(cache::Mutant::ALL.iter().copied().map(Mutant::Cache))
             .chain(OF_THE_LOG.iter().copied().map(Mutant::Log))
             .collect()
     }
 
-    /// Whether it needs data centres, watchers, load or Redis clients. Few random plans have those, so a scenario must find it.
+    /// Whether it needs data centres, watchers, load, Redis clients or a cache. Few random plans have those, so a scenario must find it.
     pub fn needs_scenario(self) -> bool {
-        matches!(self, Mutant::Datacenters(_) | Mutant::Watches(_) | Mutant::Load(_) | Mutant::Redis(_))
+        matches!(
+            self,
+            Mutant::Datacenters(_)
+                | Mutant::Watches(_)
+                | Mutant::Load(_)
+                | Mutant::Redis(_)
+                | Mutant::Cache(_)
+        )
     }
 
     /// Runs `plan` with only this bug.
@@ -85,6 +95,7 @@ impl Mutant {
             Mutant::Watches(mutant) => watches::with(Some(mutant), || run(plan)),
             Mutant::Load(mutant) => load::with(Some(mutant), || run(plan)),
             Mutant::Redis(mutant) => redis::with(Some(mutant), || run(plan)),
+            Mutant::Cache(mutant) => cache::with(Some(mutant), || run(plan)),
             Mutant::Log(mutant) => log::with(Some(mutant), || run(plan)),
         }
     }
@@ -99,6 +110,7 @@ impl fmt::Display for Mutant {
             Mutant::Watches(mutant) => write!(f, "{mutant:?}"),
             Mutant::Load(mutant) => write!(f, "{mutant:?}"),
             Mutant::Redis(mutant) => write!(f, "{mutant:?}"),
+            Mutant::Cache(mutant) => write!(f, "{mutant:?}"),
             Mutant::Log(mutant) => write!(f, "wal::{mutant:?}"),
         }
     }
@@ -135,6 +147,7 @@ pub fn search(mutant: Mutant, range: u64, seeds_max: u64) -> Search {
         Mutant::Watches(_) => Plan::draws_watchers(*seed),
         Mutant::Redis(redis::Mutant::ReadsOverlap) => Plan::draws_redis(*seed),
         Mutant::Redis(_) => Plan::draws_redis(*seed) && Plan::draws_datacenters(*seed),
+        Mutant::Cache(_) => Plan::draws_cache(*seed),
         _ => true,
     });
     for (i, seed) in (0..seeds_max).zip(seeds) {

@@ -7,8 +7,8 @@
 use std::sync::LazyLock;
 
 use Feature::{
-    Datacenters, Expiry, Messages, Moves, Programs, Purges, Restores, Rounds, Sessions, Siblings, Sloppy,
-    Truncation, Watches,
+    Datacenters, Eviction, Expiry, Messages, Moves, Programs, Purges, Restores, Rounds, Sessions, Siblings,
+    Sloppy, Truncation, Watches,
 };
 
 /// What can happen to a key.
@@ -27,9 +27,10 @@ pub(crate) enum Feature {
     Restores,
     Watches,
     Messages,
+    Eviction,
 }
 
-const FEATURES: [Feature; 13] = [
+const FEATURES: [Feature; 14] = [
     Rounds,
     Programs,
     Expiry,
@@ -43,6 +44,7 @@ const FEATURES: [Feature; 13] = [
     Restores,
     Watches,
     Messages,
+    Eviction,
 ];
 
 /// Pairs that no run judges: a feature, those that it is paired with, and a page of the manual with its words about them.
@@ -58,11 +60,18 @@ const EXCEPTIONS: &[(Feature, &[Feature], &str, &str)] = &[
     (Sessions, &[Rounds, Programs], "concurrency", "so they can miss the session's own write at `ONE`"),
     (
         Messages,
-        &[Expiry, Siblings, Sessions, Restores],
+        &[Expiry, Siblings, Sessions, Restores, Eviction],
         "redis",
         "is delivered at most once and is not stored",
     ),
     (Messages, &[Watches], "watch", "There are no keyspace notifications."),
+    (
+        Eviction,
+        &[Siblings, Sloppy, Watches],
+        "cache",
+        "A cache can't have siblings, be sloppy or be watched.",
+    ),
+    (Eviction, &[Sessions], "cache", "can find a key missing that it has written"),
 ];
 
 /// All other pairs, each with the name of its counter.
@@ -90,6 +99,6 @@ mod tests {
             assert!(text.contains(words), "docs/{page}.md does not say: {words}");
         }
         let excepted: usize = EXCEPTIONS.iter().map(|(_, others, ..)| others.len()).sum();
-        assert_eq!((all().count(), excepted), (67, 11));
+        assert_eq!((all().count(), excepted), (75, 16));
     }
 }

@@ -7,6 +7,7 @@
 
 mod atomic;
 mod bursts;
+mod cache;
 mod changes;
 mod combinations;
 mod crash_points;
@@ -39,6 +40,7 @@ use crate::history::text;
 #[doc(hidden)]
 pub use crate::released::plan::*;
 pub use bursts::{Burst, BurstKind};
+pub use cache::CacheClients;
 pub use changes::Change;
 pub use draw::{FIRST_CAPACITY_SEED, Shape};
 pub use expect::{Condition, Expect};
@@ -148,6 +150,8 @@ pub enum Action {
     Burst(Burst),
     /// Redis clients begin to send pipelines and messages.
     Redis(RedisClients),
+    /// Clients begin to write more to a cache than it holds.
+    Cache(CacheClients),
     /// The request with this id is sent a second time.
     Again(u64),
     /// Waits until a condition holds. All later steps are delayed by that time.
@@ -390,6 +394,7 @@ impl Plan {
             && !may_drop_far_hints
             && !self.has_changes()
             && !self.has_bursts()
+            && !self.has_cache()
             && !self.requests().any(|request| request.what.is_atomic())
             && self.run_ms * 2 < tuning.hint_window_ms
             && !self.faults().any(|(_, fault)| fault.may_lose_state() || expires_hints(fault))

@@ -10,6 +10,7 @@
 
 mod atomic;
 mod bursts;
+mod cache;
 mod checks;
 mod conditions;
 mod context;
@@ -47,6 +48,7 @@ use crate::observe::{Observer, RunEvent};
 use crate::plan::{Action, ClientRequest, Condition, FIRST_RELAY_CLIENT, Plan, RequestKind};
 use atomic::AtomicKeys;
 use bursts::{BURST_KEYS, Bursts};
+use cache::Caches;
 use conditions::unmet;
 use context::Context;
 use datacenters::{Lags, record_layout};
@@ -82,6 +84,7 @@ struct Run<'a> {
     lags: Lags,
     bursts: Bursts,
     redis: Redis,
+    caches: Caches,
 }
 
 /// Runs a plan.
@@ -153,6 +156,7 @@ impl<'a> Run<'a> {
             lags,
             bursts: Bursts::default(),
             redis: Redis::default(),
+            caches: Caches::default(),
         }
     }
 
@@ -178,6 +182,7 @@ impl<'a> Run<'a> {
                 Action::Session(request) => self.sessions.request(&mut self.cx, request),
                 Action::Watch { watcher, what } => self.watchers.act(&mut self.cx, *watcher, what),
                 Action::Redis(clients) => self.redis.begin(&mut self.cx, clients),
+                Action::Cache(clients) => self.caches.begin(&self.cx, *clients),
                 Action::Again(id) => self.requests.duplicate(&mut self.cx, *id),
                 Action::Until { wanted, within_ms } => later += self.wait_until(wanted, *within_ms),
                 Action::Throughout { wanted, for_ms } => later += self.check_throughout(wanted, *for_ms),
@@ -200,7 +205,7 @@ impl<'a> Run<'a> {
             let next = faults
                 .into_iter()
                 .chain(clients)
-                .chain([self.bursts.next_timer(), self.redis.next_timer()])
+                .chain([self.bursts.next_timer(), self.redis.next_timer(), self.caches.next_timer()])
                 .flatten()
                 .min();
             self.cx.cluster.run_until_event(next.map_or(until, |at| at.min(until)));
@@ -217,6 +222,7 @@ impl<'a> Run<'a> {
             self.watchers.send_due(&mut self.cx);
             self.bursts.advance(&mut self.cx);
             self.redis.advance(&mut self.cx);
+            self.caches.advance(&mut self.cx);
             self.cx.report_events();
         }
     }
@@ -249,7 +255,10 @@ impl<'a> Run<'a> {
     /// Passes each new answer to the client that has asked.
     fn take_answers(&mut self) {
         for mut answer in self.cx.cluster.take_responses() {
-            if self.bursts.on_answer(&mut self.cx, &answer) || self.redis.on_answer(&mut self.cx, &answer) {
+            if self.bursts.on_answer(&mut self.cx, &answer)
+                || self.redis.on_answer(&mut self.cx, &answer)
+                || self.caches.on_answer(&self.cx, &answer)
+            {
                 continue;
             }
             self.relays.on_answer(self.cx.now(), &answer);

@@ -28,7 +28,7 @@ macro_rules! files {
 
 /// Use cases and the tour.
 pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
-    "cap-two-nodes", "capacity-vnodes", "classic-four-two", "clock-diamond", "create-replicates",
+    "cache-evicts", "cap-two-nodes", "capacity-vnodes", "classic-four-two", "clock-diamond", "create-replicates",
     "dc-add", "dc-cut", "dc-empty-disks", "dc-force", "dc-forward-hint", "dc-hints-full", "dc-home",
     "dc-lock", "dc-refused-write", "dc-remove", "dc-replace-after", "dc-slow-hints", "dc-slow-replica",
     "dc-far-counter", "dc-far-order",

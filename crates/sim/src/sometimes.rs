@@ -9,7 +9,7 @@ use crate::plan::Fault;
 
 /// The names of all faults, recoveries, reachable limits and named points.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    [Fault::NAMES, COUNTERS, OF_DATACENTERS, OF_WATCHERS, OF_BURSTS, OF_REDIS]
+    [Fault::NAMES, COUNTERS, OF_DATACENTERS, OF_WATCHERS, OF_BURSTS, OF_REDIS, OF_CACHES]
         .into_iter()
         .flatten()
         .copied()
@@ -25,6 +25,9 @@ pub const OF_BURSTS: &[&str] = &["burst checked", "recovery from a burst checked
 /// Counters of plans with Redis clients.
 pub const OF_REDIS: &[&str] =
     &["pipelined read checked", "read after a message checked", "read after a far message checked"];
+
+/// Counters of plans with a cache.
+pub const OF_CACHES: &[&str] = &["eviction_marks", "read of an evicted key checked"];
 
 /// Counters of plans with watchers.
 pub const OF_WATCHERS: &[&str] = &[

@@ -87,6 +87,7 @@ pub fn keyspaces(topology: &TopologyView) -> Vec<Value> {
         fields["copies"] = json!(spec.copies().0);
         fields["home"] = json!(spec.options.home);
         fields["memory_compression"] = json!(spec.options.memory_compression.to_string());
+        fields["cache_bytes_max"] = json!(spec.options.cache_bytes_max);
         fields
     };
     specs.into_iter().map(keyspace).collect()

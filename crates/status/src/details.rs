@@ -86,19 +86,35 @@ fn keyspaces(cluster: &ClusterStatus) -> Vec<Value> {
     let mut copies_by_layout = BTreeMap::new();
     let describe = |keyspace @ RingKeyspace { id, name, n, .. }: &RingKeyspace| {
         let layout = (*n, cluster.placement(keyspace).map(|placement| placement.entry.layout));
-        let copies = *copies_by_layout.entry(layout).or_insert_with(|| copies_reported(cluster, keyspace));
-        let once = |total: u64| (total.saturating_mul(PARTITIONS as u64) + copies / 2).checked_div(copies);
+        let copies = *copies_by_layout.entry(layout).or_insert_with(|| CopiesReported::of(cluster, keyspace));
         let (keys, bytes) = totals.get(id).copied().unwrap_or_default();
-        json!({ "name": name, "keys": once(keys), "bytes": once(bytes), "settings": settings.remove(name) })
+        json!({
+            "name": name,
+            "keys": copies.once(keys),
+            "bytes": copies.once(bytes),
+            "settings": settings.remove(name),
+            "cache": cluster.cache(keyspace),
+        })
     };
     cluster.view.keyspaces.iter().map(describe).collect()
 }
 
 /// How many copies of the partitions of a keyspace are on the nodes that answered.
-fn copies_reported(cluster: &ClusterStatus, keyspace: &RingKeyspace) -> u64 {
-    let answered: BTreeSet<NodeId> = cluster.statuses.iter().flatten().map(|status| status.node).collect();
-    let replicas = PartitionId::all().flat_map(|partition| cluster.holders(keyspace, partition));
-    replicas.filter(|node| answered.contains(*node)).count() as u64
+#[derive(Clone, Copy)]
+pub(crate) struct CopiesReported(u64);
+
+impl CopiesReported {
+    pub(crate) fn of(cluster: &ClusterStatus, keyspace: &RingKeyspace) -> CopiesReported {
+        let answered: BTreeSet<NodeId> =
+            cluster.statuses.iter().flatten().map(|status| status.node).collect();
+        let replicas = PartitionId::all().flat_map(|partition| cluster.holders(keyspace, partition));
+        CopiesReported(replicas.filter(|node| answered.contains(*node)).count() as u64)
+    }
+
+    /// What one copy of all partitions has of the `total` of these nodes.
+    pub(crate) fn once(self, total: u64) -> Option<u64> {
+        (total.saturating_mul(PARTITIONS as u64) + self.0 / 2).checked_div(self.0)
+    }
 }
 
 fn moves(cluster: &ClusterStatus) -> Vec<Value> {

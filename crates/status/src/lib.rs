@@ -26,6 +26,7 @@
 #![forbid(unsafe_code)]
 
 pub mod admin_json;
+mod caches;
 mod cluster;
 mod coverage;
 mod datacenters;
@@ -45,6 +46,7 @@ mod tests;
 pub mod text;
 mod view;
 
+pub use caches::CacheSummary;
 pub use cluster::{ClusterHealth, ClusterStatus, NodeHealth, NodeSummary, counter};
 pub use coverage::Coverage;
 pub use datacenters::{DatacenterSummary, answers_by_datacenter};

@@ -28,6 +28,13 @@ pub(crate) struct HashedKey<'a> {
     pub key: &'a [u8],
 }
 
+/// Whether the counts of a keyspace include the records of a bucket.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Counted {
+    Yes,
+    No,
+}
+
 pub(crate) struct Bucket {
     /// The records' slots in the keyspace's slab.
     table: HashTable<Slot>,
@@ -39,7 +46,7 @@ pub(crate) struct Bucket {
     /// Records dead by this time were dropped.
     pub purged: Timestamp,
     /// Nothing that this mark hides is left.
-    swept: Option<TruncationMark>,
+    pub swept: Option<TruncationMark>,
     /// How many keys were ever inserted.
     pub inserts: u64,
 }
@@ -183,9 +190,7 @@ impl Bucket {
             false
         });
         self.due = due.min(others.next_after(through));
-        if self.table.len() < self.table.capacity() / 4 {
-            self.table.shrink_to(2 * self.table.len(), |&slot| hash_of(records.get(slot), *seed));
-        }
+        self.shrink_if_sparse(records, *seed);
         dead
     }
 
@@ -232,19 +237,25 @@ impl Bucket {
         }
     }
 
-    /// Whether nothing that `mark` hides is left.
-    pub fn is_swept(&self, mark: TruncationMark) -> bool {
-        self.swept == Some(mark)
-    }
-
-    /// Removes the records that `mark` hides and adds the rest to the counts. Returns the previous number of records and
-    /// the freed slots. This is no change for a checkpoint: the mark is applied to runs whenever they are loaded.
-    pub fn sweep(&mut self, mark: TruncationMark, shared: &mut Shared<'_>) -> (usize, Vec<Slot>) {
+    /// Removes what `mark` hides, and makes the counts include exactly the rest. Returns the freed slots. This is no change for a
+    /// checkpoint: the mark is applied to runs whenever they are loaded.
+    pub fn sweep(&mut self, mark: TruncationMark, counted: Counted, shared: &mut Shared<'_>) -> Vec<Slot> {
         let Shared { records, counts, seed, .. } = shared;
-        let (before, mut unused) = (self.table.len(), Vec::new());
-        (self.digest, self.due) = (BucketDigest::default(), due::NEVER);
+        let mut unused = Vec::new();
+        self.touch_keys(records);
+        if counted == Counted::No {
+            (self.digest, self.due) = (BucketDigest::default(), due::NEVER);
+        }
         self.table.retain(|slot| {
             let (key, held) = Held::unpack(records.get(*slot));
+            if counted == Counted::Yes {
+                // An eviction leaves most records as they are.
+                if held.version().min(held.expiry().version).timestamp > mark.0 {
+                    return true;
+                }
+                self.digest.subtract(summand(KeyDigest::of(key), held));
+                counts.subtract(key, held);
+            }
             let Some(left) = held.over(Some(mark)) else {
                 unused.push(*slot);
                 return false;
@@ -261,9 +272,15 @@ impl Bucket {
             }
             true
         });
-        self.table.shrink_to_fit(|&slot| hash_of(records.get(slot), *seed));
+        self.shrink_if_sparse(records, *seed);
         self.swept = Some(mark);
-        (before, unused)
+        unused
+    }
+
+    fn shrink_if_sparse(&mut self, records: &Slab, seed: u64) {
+        if self.table.len() <= self.table.capacity() / 4 {
+            self.table.shrink_to(2 * self.table.len(), |&slot| hash_of(records.get(slot), seed));
+        }
     }
 
     /// Its digest, without what `mark` hides.

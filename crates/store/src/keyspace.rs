@@ -2,8 +2,10 @@
 //!
 //! Invariants:
 //! - once a mark is set, a key reads as the merge of its record with the mark's tombstone;
-//! - a bucket is *swept* when nothing that the mark hides is left in it; a record is merged only into a swept one;
-//! - the counts cover swept buckets only: records newer than a truncation are counted when their bucket is swept.
+//! - a bucket is *swept* when nothing that the mark hides is left in it;
+//! - a truncation resets the counts, and the records that it leaves are counted again when their bucket is swept. After an
+//!   eviction the buckets stay *counted*, with what the mark hides;
+//! - a record is merged only into a counted bucket. It has passed the mark, so it replaces any part that the mark hides.
 
 use std::cmp::Reverse;
 
@@ -11,10 +13,10 @@ use quorate_types::{
     KeyspaceId, Merge, PARTITIONS, PartitionId, Record, RecordRef, Timestamp, Token, TruncationMark, mutant,
 };
 
-use crate::bucket::{Bucket, HashedKey, Shared};
+use crate::bucket::{Bucket, Counted, HashedKey, Shared};
 use crate::changes::Changes;
 use crate::compression::Compressor;
-use crate::counts::Counts;
+use crate::counts::{Counts, Totals};
 use crate::held::{self, Held, Residency, ValueNeeded};
 use crate::history::Horizons;
 use crate::memory::StoreConfig;
@@ -29,6 +31,10 @@ pub(crate) struct Keyspace {
     pub records: Slab,
     pub counts: Counts,
     pub mark: Option<TruncationMark>,
+    /// The last mark that has reset the counts.
+    counted_from: Option<TruncationMark>,
+    /// What the sweeps of evictions have taken from the counts.
+    pub evicted: Totals,
     /// The newest stamp that was ever merged into it, its marks included.
     pub newest: Timestamp,
     latest_by_bucket: Box<[Latest]>,
@@ -75,6 +81,8 @@ impl Keyspace {
             records: Slab::default(),
             counts: Counts::default(),
             mark: None,
+            counted_from: None,
+            evicted: Totals::default(),
             newest: Timestamp(0),
             latest_by_bucket: vec![Latest::default(); buckets].into(),
             horizons: Horizons::default(),
@@ -102,7 +110,9 @@ impl Keyspace {
                 return self.apply(bucket, hashed, Held { record: newer.view(), ..incoming }, changes);
             }
             incoming.record = left;
-            self.sweep_bucket(bucket);
+            if !self.is_counted(bucket) {
+                self.sweep_bucket(bucket);
+            }
         }
         self.filter[bucket] |= filter_bit(hashed.token);
         let (bucket, mut shared) = self.split(bucket);
@@ -168,7 +178,7 @@ impl Keyspace {
         let from = self.buckets[bucket].find(hashed, &self.records)?;
         let (old, mut compressed) = (Held::unpack(self.records.get(from)).1, Vec::new());
         let new = self.compressor.stored(change(old)?, &mut compressed);
-        if self.mark.is_none_or(|mark| self.buckets[bucket].is_swept(mark)) {
+        if self.is_counted(bucket) {
             self.counts.saved_bytes = self.counts.saved_bytes + new.saved_bytes() - old.saved_bytes();
         }
         let to = new.insert(&mut self.records, hashed.key);
@@ -226,14 +236,27 @@ impl Keyspace {
 
     /// Hides everything up to `mark`, at once; unchanged if it is hidden already.
     pub fn truncate(&mut self, mark: TruncationMark) -> Merge {
+        let merge = self.raise_mark(mark);
+        if merge == Merge::Changed {
+            (self.counts, self.counted_from) = (Counts::default(), Some(mark));
+        }
+        merge
+    }
+
+    /// The same without resetting the counts.
+    pub fn raise_mark(&mut self, mark: TruncationMark) -> Merge {
         if self.mark >= Some(mark) {
             return Merge::Unchanged;
         }
         self.mark = Some(mark);
         self.newest = self.newest.max(mark.0);
         self.swept = 0;
-        self.counts = Counts::default();
         Merge::Changed
+    }
+
+    #[inline]
+    fn is_counted(&self, bucket: usize) -> bool {
+        self.buckets[bucket].swept >= self.counted_from
     }
 
     /// Frees hidden records in the next buckets, visiting about `records_max`; returns the number visited.
@@ -254,10 +277,16 @@ impl Keyspace {
 
     /// Frees the hidden records of one bucket; returns the number visited.
     pub fn sweep_bucket(&mut self, bucket: usize) -> usize {
-        let Some(mark) = self.mark.filter(|mark| !self.buckets[bucket].is_swept(*mark)) else { return 0 };
+        let Some(mark) = self.mark.filter(|mark| self.buckets[bucket].swept != Some(*mark)) else { return 0 };
+        let (is_counted, before) = (self.is_counted(bucket), self.counts.totals);
         let (bucket, mut shared) = self.split(bucket);
-        let (looked_at, unused) = bucket.sweep(mark, &mut shared);
+        let looked_at = bucket.len();
+        let unused = bucket.sweep(mark, if is_counted { Counted::Yes } else { Counted::No }, &mut shared);
         self.free_all(unused);
+        if is_counted {
+            self.evicted.keys += before.keys - self.counts.totals.keys;
+            self.evicted.bytes += before.bytes - self.counts.totals.bytes;
+        }
         looked_at
     }
 

@@ -94,6 +94,7 @@ pub mod disk;
 mod due;
 mod entry;
 mod error;
+mod eviction;
 mod expiries;
 mod fetch;
 mod held;
@@ -137,4 +138,5 @@ pub use scan::ScanBudget;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::disk::protocols::{publish_protocols, read_protocols};
+    pub use crate::eviction::{CacheUsage, SampledRecord};
 }

@@ -10,7 +10,7 @@ use crate::memory::Store;
 const RECORD_BYTES: u64 = 33;
 const EXPIRY_BYTES: u64 = 8;
 
-fn index_bytes(Counts { totals, unevictable_bytes, expiring, .. }: &Counts) -> u64 {
+pub(crate) fn index_bytes(Counts { totals, unevictable_bytes, expiring, .. }: &Counts) -> u64 {
     unevictable_bytes + (totals.keys + totals.tombstones) * RECORD_BYTES + expiring * EXPIRY_BYTES
 }
 

@@ -18,6 +18,7 @@ const OTHER: KeyspaceId = KeyspaceId(2);
 enum Step {
     Write(Vec<u8>, Record),
     Truncate(u64),
+    Evict(u64),
     Sweep(usize),
 }
 
@@ -37,6 +38,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         20 => (key, record).prop_map(|(key, record)| Step::Write(key, record)),
         2 => (1u64..40).prop_map(Step::Truncate),
+        3 => (1u64..40).prop_map(Step::Evict),
         1 => (1usize..5_000).prop_map(Step::Sweep),
     ];
     prop::collection::vec(step, 0..150)
@@ -54,6 +56,9 @@ fn take(store: &mut Store, step: &Step) {
         Step::Truncate(t) => {
             let _ = store.truncate(KEYSPACE, TruncationMark(Timestamp(*t)));
         }
+        Step::Evict(t) => {
+            let _ = store.evict_through(KEYSPACE, TruncationMark(Timestamp(*t)));
+        }
         Step::Sweep(records) => {
             store.sweep(*records);
         }
@@ -63,7 +68,7 @@ fn take(store: &mut Store, step: &Step) {
 /// What must be shown of each key that was ever written: all its records merged, and the largest mark's tombstone.
 fn wanted(steps: &[Step]) -> (BTreeMap<Vec<u8>, Record>, Option<TruncationMark>) {
     let mark = steps.iter().filter_map(|step| match step {
-        Step::Truncate(t) => Some(TruncationMark(Timestamp(*t))),
+        Step::Truncate(t) | Step::Evict(t) => Some(TruncationMark(Timestamp(*t))),
         _ => None,
     });
     let mark = mark.max();
@@ -161,6 +166,19 @@ fn a_truncated_keyspace_counts_nothing_at_once_and_another_keeps_all() {
         let read = store.view(OTHER, Token::of(&key, SEED), &key).ready().unwrap();
         assert_eq!(read.and_then(|record| record.value), Some(&b"v"[..]), "what was moved is found");
     }
+}
+
+#[test]
+fn an_eviction_keeps_the_counts_until_its_sweep_has_freed_the_records() {
+    let mut store = store();
+    for (key, time) in (0u32..100).map(u32::to_be_bytes).zip(1..) {
+        let _ = store.apply(KEYSPACE, Token::of(&key, SEED), &key, &Record::put(version(time), "v", None));
+    }
+    assert_eq!(store.evict_through(KEYSPACE, TruncationMark(Timestamp(10))), Merge::Changed);
+    assert_eq!(totals(&store).keys, 100);
+    while store.sweep(1_000) {}
+    let usage = store.cache_usage(KEYSPACE);
+    assert_eq!((usage.bytes, usage.evicted_keys, usage.evicted_bytes), (450, 10, 50));
 }
 
 #[test]

@@ -266,6 +266,17 @@ pub mod redis {
     }
 }
 
+/// Bugs of keyspaces that evict.
+pub mod cache {
+    mutants! {
+        #[non_exhaustive]
+        DroppedWithoutMark: "a shard makes room by dropping records, without a mark",
+        MarkNotLogged: "the mark of an eviction is applied without being logged",
+        MarkIsNow: "the mark of an eviction is the present time",
+        KeptExpiryNotWritten: "a put that keeps the expiry leaves it under its old version",
+    }
+}
+
 /// Bugs in the shorter forms of a change.
 pub mod changes {
     mutants! {

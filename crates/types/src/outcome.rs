@@ -406,7 +406,7 @@ pub enum ReadOutcome {
     },
     /// No replica among those that answered has the key, or it has expired.
     NotFound {
-        /// The version of the expired record, if that is why.
+        /// The version of the expired record, if that is why. In a cache, it may be the version up to which keys were evicted.
         expired: Option<Version>,
     },
     /// Fewer replicas than the level needs are alive and have all of their data.

@@ -9,6 +9,24 @@ pub fn number_with_unit(text: &str, units: &[(&str, u64)]) -> Option<u64> {
     number.parse::<u64>().ok()?.checked_mul(factor)
 }
 
+const SIZE_UNITS: [(&str, u64); 5] =
+    [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
+
+/// What a valid size looks like, for error texts.
+pub const SIZE_EXPECTED: &str = "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)";
+
+/// The bytes of a size such as `64MiB`; `None` if it is invalid.
+pub fn size_from_text(text: &str) -> Option<u64> {
+    let (number, unit) = text.trim().split_at(text.trim().find(|c: char| !c.is_ascii_digit())?);
+    number_with_unit(&format!("{number}{}", unit.trim_start()), &SIZE_UNITS)
+}
+
+/// A size in the largest unit that it is a multiple of.
+pub fn size_to_text(bytes: u64) -> String {
+    let unit = SIZE_UNITS.iter().find(|(_, factor)| bytes != 0 && bytes.is_multiple_of(*factor));
+    unit.map_or_else(|| "0B".to_owned(), |(unit, factor)| format!("{}{unit}", bytes / factor))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

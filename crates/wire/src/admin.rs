@@ -4,7 +4,8 @@ use quorate_types::KeyspaceSettings;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Capacity, ClusterChange, PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_ORDER, PROTOCOL_TOPOLOGY,
+    Capacity, ClusterChange, PROTOCOL_CACHES, PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_ORDER,
+    PROTOCOL_TOPOLOGY,
 };
 
 /// A request about the topology. Any node answers it.
@@ -103,6 +104,10 @@ impl Admin {
         match self {
             Admin::Show => PROTOCOL_TOPOLOGY,
             Admin::ForcedDryRun(_) | Admin::ForcedApply { .. } => PROTOCOL_ORDER,
+            Admin::Extended {
+                change: ClusterChange::CreateKeyspace { edit, .. } | ClusterChange::AlterKeyspace { edit, .. },
+                ..
+            } if edit.cache_bytes_max.is_some() => PROTOCOL_CACHES,
             Admin::Extended { .. } => PROTOCOL_DATACENTERS,
             Admin::DryRun(change) | Admin::Apply { change, .. } => {
                 let sets_conflict = matches!(change,

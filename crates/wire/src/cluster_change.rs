@@ -58,7 +58,8 @@ impl ClusterChange {
 
     /// All its fields as text, for logs and hashes. A change that older releases know has the same text there.
     pub fn details(&self) -> String {
-        self.as_basic().map_or_else(|| format!("{self:?}"), |basic| format!("{basic:?}"))
+        let extended = || format!("{self:?}").replace(", cache_bytes_max: None", "");
+        self.as_basic().map_or_else(extended, |basic| format!("{basic:?}"))
     }
 
     /// The same change for nodes before protocol 6, if they know it.

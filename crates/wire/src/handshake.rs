@@ -49,6 +49,8 @@ pub const PROTOCOL_DELEGATE: u16 = 7;
 pub const PROTOCOL_STARTS: u16 = 7;
 /// The first protocol in which a read says that its level counts only the replica's data centre.
 pub const PROTOCOL_LOCAL_READS: u16 = 7;
+/// The first protocol with keyspaces that [evict](crate::KeyspaceOptions::cache_bytes_max).
+pub const PROTOCOL_CACHES: u16 = 7;
 /// The bit of its topology tag that such a read inverts.
 pub const LOCAL_READ_MARK: u64 = 1 << 63;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.

@@ -2,12 +2,16 @@
 
 mod copies;
 mod edit;
+mod encoding;
 
 use quorate_types::{Compression, Consistency, DEFAULT_DATACENTER, KeyspaceId, KeyspacePolicy};
 use serde::{Deserialize, Serialize};
 
 pub use self::copies::Copies;
 pub use self::edit::{KeyspaceEdit, NO_HOME};
+
+/// The smallest `cache_bytes_max`. A smaller one is more likely a mistake in the unit than a cache.
+const CACHE_BYTES_MIN: u64 = 64 << 10;
 
 /// The definition of a keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -22,8 +26,9 @@ pub struct KeyspaceSpec {
     pub options: KeyspaceOptions,
 }
 
-/// The settings of a keyspace that need protocol 6. New ones belong here, because [`KeyspacePolicy`] can't grow.
+/// The settings of a keyspace that need protocol 6 or a later one. New ones belong here, because [`KeyspacePolicy`] can't grow.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(from = "encoding::EncodedOptions", into = "encoding::EncodedOptions")]
 #[non_exhaustive]
 pub struct KeyspaceOptions {
     /// Empty if all copies are in the data centre `default`. Use [`KeyspaceSpec::copies`] and [`KeyspaceSpec::set_copies`].
@@ -36,6 +41,8 @@ pub struct KeyspaceOptions {
     pub write_level: Option<Consistency>,
     /// How values are kept in memory.
     pub memory_compression: Compression,
+    /// If it is a cache, the size of one copy of its keys and values above which the oldest are evicted. Needs protocol 7.
+    pub cache_bytes_max: Option<u64>,
 }
 
 impl KeyspaceSpec {
@@ -48,6 +55,27 @@ impl KeyspaceSpec {
     /// Whether it has any setting that needs protocol 6.
     pub fn has_options(&self) -> bool {
         self.options != KeyspaceOptions::default()
+    }
+
+    /// Whether it evicts keys.
+    #[inline]
+    pub fn is_cache(&self) -> bool {
+        self.options.cache_bytes_max.is_some()
+    }
+
+    /// If it is a cache that can't work: the key of the setting that prevents it, and why.
+    pub fn cache_conflict(&self) -> Option<(&'static str, &'static str)> {
+        let bytes_max = self.options.cache_bytes_max?;
+        let conflicts = [
+            (bytes_max < CACHE_BYTES_MIN, "cache_bytes_max", "a cache has at least 64KiB"),
+            (self.policy.has_siblings(), "conflict", "a cache can't have siblings"),
+            (
+                self.policy.sloppy,
+                "sloppy",
+                "a cache can't be sloppy, because it must not return replaced values",
+            ),
+        ];
+        conflicts.into_iter().find_map(|(applies, key, why)| applies.then_some((key, why)))
     }
 
     /// Its copies in each data centre that has any.

@@ -55,6 +55,7 @@
 mod admin;
 mod admin_reply;
 mod broadcast;
+mod cache_figures;
 mod change;
 mod changed_keys;
 mod cluster_change;
@@ -99,6 +100,7 @@ pub use admin_reply::{
     AdminReply, ChangeRefused, ChangeRefusedKind, ChangeReport, ClusterReport, GossipRow, MemberMoves, Moves,
 };
 pub use broadcast::{Broadcast, BroadcastReply, ChannelKind, ChannelRequest};
+pub use cache_figures::CacheFigures;
 pub use change::{
     BitField, Changed, Command, CommandError, CommandResult, Condition, ExpiryCondition, Overflow, SENT_ONCE,
 };
@@ -121,9 +123,10 @@ pub use frame::{
 pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
     HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, LOCAL_READ_MARK, MAGIC,
-    PROTOCOL_CHANGES, PROTOCOL_COMBINED, PROTOCOL_CONFIRM, PROTOCOL_DATACENTERS, PROTOCOL_DELEGATE,
-    PROTOCOL_LOCAL_READS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_PAUSE, PROTOCOL_PROGRAMS,
-    PROTOCOL_REPAIR, PROTOCOL_STARTS, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, PROTOCOL_WATCH, Role, Welcome,
+    PROTOCOL_CACHES, PROTOCOL_CHANGES, PROTOCOL_COMBINED, PROTOCOL_CONFIRM, PROTOCOL_DATACENTERS,
+    PROTOCOL_DELEGATE, PROTOCOL_LOCAL_READS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_PAUSE,
+    PROTOCOL_PROGRAMS, PROTOCOL_REPAIR, PROTOCOL_STARTS, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, PROTOCOL_WATCH,
+    Role, Welcome,
 };
 pub use keyspace::{Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME};
 pub use lineage::Lineage;

@@ -43,12 +43,34 @@ pub struct TopologyView {
 impl TopologyView {
     /// Whether it has data centres or options of keyspaces, which peers before protocol 6 can't decode.
     pub fn is_extended(&self) -> bool {
-        let undo = self.undo.iter().map(|(_, goal)| goal);
-        let mut members = self.members.iter().chain(undo.clone().flat_map(|goal| &goal.members));
-        let mut keyspaces =
-            self.keyspaces.iter().map(|entry| &entry.spec).chain(undo.flat_map(|goal| &goal.keyspaces));
+        let mut members = self.members.iter().chain(self.undo.iter().flat_map(|(_, goal)| &goal.members));
         members.any(|member| member.datacenter != DEFAULT_DATACENTER)
-            || keyspaces.any(KeyspaceSpec::has_options)
+            || self.specs().any(KeyspaceSpec::has_options)
+    }
+
+    /// Whether it has keyspaces that evict, which peers before protocol 7 can't decode.
+    pub fn has_caches(&self) -> bool {
+        self.specs().any(KeyspaceSpec::is_cache)
+    }
+
+    /// Its keyspaces, and those that an undo would bring back.
+    fn specs(&self) -> impl Iterator<Item = &KeyspaceSpec> {
+        let undone = self.undo.iter().flat_map(|(_, goal)| &goal.keyspaces);
+        self.keyspaces.iter().map(|entry| &entry.spec).chain(undone)
+    }
+
+    /// Removes what a client before protocol 7 can't decode. The rest can be shown, but is no valid topology.
+    pub fn remove_caches(&mut self) {
+        if self.has_caches() {
+            self.invalidate();
+            self.keyspaces.iter_mut().for_each(|entry| entry.spec.options.cache_bytes_max = None);
+        }
+    }
+
+    /// Keeps an older node that joins from saving this in place of the agreed topology. It refuses a list of this length.
+    fn invalidate(&mut self) {
+        self.undo = None;
+        self.layouts.iter_mut().for_each(|layout| layout.changed = vec![0]);
     }
 
     /// Removes what a client before protocol 6 can't decode. The rest can be shown, but is no valid topology.
@@ -56,9 +78,7 @@ impl TopologyView {
         if !self.is_extended() {
             return;
         }
-        self.undo = None;
-        // An older node that joins must not save this in place of the agreed topology. It refuses a list of this length.
-        self.layouts.iter_mut().for_each(|layout| layout.changed = vec![0]);
+        self.invalidate();
         self.members.iter_mut().for_each(|member| DEFAULT_DATACENTER.clone_into(&mut member.datacenter));
         self.keyspaces.iter_mut().for_each(|entry| entry.spec.options = KeyspaceOptions::default());
         for place in self.layouts.iter_mut().flat_map(|layout| layout.places.values_mut()) {

@@ -44,6 +44,8 @@ pub struct Spec {
     pub write: &'static str,
     pub read_repair: &'static str,
     pub hinted_handoff: bool,
+    /// Further lines of the keyspace `default`.
+    pub keyspace: &'static str,
     /// The lines of the section `[wal]`.
     pub wal: &'static str,
     /// Further lines of `cluster.toml`, as whole sections.
@@ -62,6 +64,7 @@ impl Default for Spec {
             write: "quorum",
             read_repair: "blocking",
             hinted_handoff: true,
+            keyspace: "",
             wal: "segment_bytes = \"4MiB\"\n",
             more: "",
             subnet: None,
@@ -73,7 +76,7 @@ impl Spec {
     fn config(&self, subnet: &str) -> String {
         let mut text = format!(
             "[cluster]\nname = \"test\"\n\n[server]\nshards = {}\n\n[[keyspace]]\nname = \"default\"\nn = {}\n\
-             read = \"{}\"\nwrite = \"{}\"\nread_repair = \"{}\"\nhinted_handoff = {}\n\n\
+             read = \"{}\"\nwrite = \"{}\"\nread_repair = \"{}\"\nhinted_handoff = {}\n{}\n\
              [wal]\n{}\n{}\n",
             self.shards,
             self.n,
@@ -81,6 +84,7 @@ impl Spec {
             self.write,
             self.read_repair,
             self.hinted_handoff,
+            self.keyspace,
             self.wal,
             self.more
         );

@@ -2,6 +2,7 @@
 
 use quorate_status::admin_json;
 use quorate_status::moves::{self, MemberReport};
+use quorate_types::internal::size_to_text;
 use quorate_types::{Compression, DEFAULT_DATACENTER};
 use quorate_wire::{ClusterReport, KeyspaceSettings, TopologyView};
 use serde_json::{Value, json};
@@ -77,10 +78,14 @@ pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
     if topology.keyspaces.iter().any(|entry| entry.spec.options.memory_compression != Compression::None) {
         keys.push("memory_compression");
     }
+    if topology.keyspaces.iter().any(|entry| entry.spec.is_cache()) {
+        keys.push("cache_bytes_max");
+    }
     let titles: Vec<String> = keys.iter().map(|key| key.to_uppercase()).collect();
     let columns: Vec<_> = titles.iter().map(|title| (title.as_str(), Left)).collect();
     let (mut table, rows) = (Table::new(&columns), admin_json::keyspaces(topology));
-    let cell = |value: &Value| match value {
+    let cell = |key: &str, value: &Value| match value {
+        Value::Number(size) if key == "cache_bytes_max" => size_to_text(size.as_u64().unwrap_or_default()),
         Value::Null => "-".to_owned(),
         Value::String(text) => text.clone(),
         Value::Object(copies) => {
@@ -89,7 +94,7 @@ pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
         other => other.to_string(),
     };
     for row in &rows {
-        table.row(keys.iter().map(|key| cell(&row[key])));
+        table.row(keys.iter().map(|key| cell(key, &row[key])));
     }
     Answer::new(Exit::Ok, table.render(), json!({ "verb": "keyspace", "keyspaces": rows })).with_rows(rows)
 }

@@ -7,7 +7,7 @@ use quorate_commands::{Environment, is_unconditional};
 use quorate_types::{Mono, ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome, mutant};
 use quorate_wire::{Changed, Command, CommandResult, Executed, Output, ResponseBody, Writes};
 
-use crate::answer::{NotServed, ReadEnd, read_outcome};
+use crate::answer::{NotServed, ReadEnd};
 use crate::client_change::{ChangeKind, ClientChange, Work};
 use crate::context::Context;
 use crate::handover::{Handover, RoundEnd};
@@ -171,11 +171,8 @@ impl Waiter {
                     ResponseBody::Changed(Box::new(Changed { round_trips: self.round_trips, ..changed }))
                 }
                 (ChangeKind::Read, ..) => {
-                    return self.end_read(
-                        context,
-                        tracker,
-                        read_outcome(record.cloned(), context.now.wall_ms),
-                    );
+                    let outcome = context.read_outcome(&self.change.head, record.cloned());
+                    return self.end_read(context, tracker, outcome);
                 }
                 (_, None, _) => ResponseBody::Read(ReadOutcome::NotFound { expired: None }),
                 (_, Some(version), _) => {

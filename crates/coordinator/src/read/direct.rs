@@ -13,7 +13,6 @@ use quorate_wire::{FullIf, ReadResult, Response, ResponseBody};
 use super::Reads;
 use super::progress::distance;
 use super::task::ReadTask;
-use crate::answer::read_outcome;
 use crate::context::Context;
 use crate::head::{Head, Origin};
 use crate::latency::SILENT_AFTER_MIN;
@@ -122,7 +121,7 @@ impl DirectReader<'_> {
         let shared = &mut *self.context.shared;
         shared.counters.reads_answered += 1;
         shared.hedges.earn(&shared.config.hedge);
-        let body = ResponseBody::Read(read_outcome(record, self.context.now.wall_ms));
+        let body = ResponseBody::Read(self.context.read_outcome(read, record));
         let origin = read.origin();
         (origin, Response { number: origin.number, body, receipt: None })
     }

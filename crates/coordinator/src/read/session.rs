@@ -11,7 +11,7 @@ use quorate_wire::FullIf;
 
 use super::progress::Session;
 use super::task::{Phase, ReadTask};
-use crate::answer::{ReadEnd, read_outcome};
+use crate::answer::ReadEnd;
 use crate::context::Context;
 use crate::replicas::ReplicaMask;
 use crate::slab::Slot;
@@ -83,7 +83,7 @@ impl ReadTask {
         let keyspace = context.shared.topology.keyspace(self.head.keyspace);
         if self.session.is_none() || keyspace.is_none_or(|keyspace| !keyspace.policy().has_siblings()) {
             let plain = newest.map(|record| record.into_plain(wall_ms, mark));
-            return ReadEnd::Outcome(read_outcome(plain, wall_ms));
+            return ReadEnd::Outcome(context.read_outcome(&self.head, plain));
         }
         let mut siblings =
             newest.map(|record| Siblings::of(record.view()).visible(wall_ms, mark)).unwrap_or_default();

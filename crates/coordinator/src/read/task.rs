@@ -10,7 +10,7 @@ use quorate_wire::{ChainedRecord, FullIf, ReadResult};
 
 use super::merged::MergedRecord;
 use super::progress::{Progress, Reason, Repairs, Session, distance, hedge_delay};
-use crate::answer::{Findings, ReadEnd, read_outcome};
+use crate::answer::{Findings, ReadEnd};
 use crate::client_change::ClientChange;
 use crate::context::Context;
 use crate::effect::{Effect, IfBehind};
@@ -458,7 +458,8 @@ impl ReadTask {
             let end = self.causal_answer(context, newest);
             return self.respond_with(context, end);
         }
-        self.respond(context, read_outcome(newest, context.now.wall_ms));
+        let outcome = context.read_outcome(&self.head, newest);
+        self.respond(context, outcome);
     }
 
     /// Answers with the newest record, moved instead of copied: nothing else needs it.

@@ -40,6 +40,7 @@ impl Planner<'_> {
         };
         self.check_copies(edit, &spec, &Copies::default())?;
         check_levels(&spec)?;
+        check_cache(&spec)?;
         self.goal.keyspaces.push(spec);
         self.goal.keyspaces.sort_by_key(|spec| spec.id);
         Ok(format!("create keyspace {name} with {copies}"))
@@ -57,6 +58,12 @@ impl Planner<'_> {
                 format!("keyspace {name} has conflict = {}, which can't be changed", old.policy.conflict);
             return Err(Conflict.because(problem, "create another keyspace, and copy the data"));
         }
+        if spec.is_cache() && !old.is_cache() {
+            let problem =
+                format!("keyspace {name} is no cache, and can't become one, because it would lose keys");
+            return Err(Conflict.because(problem, "create another keyspace with --cache-bytes-max"));
+        }
+        check_cache(&spec)?;
         // With one data centre left, there is no other home to choose.
         if edit.home.is_none() && spec.counted_copies() == 0 && spec.copies().only_datacenter().is_some() {
             spec.options.home = None;
@@ -104,6 +111,10 @@ impl Planner<'_> {
         };
         names().position(|known| known == name).ok_or_else(unknown)
     }
+}
+
+fn check_cache(spec: &KeyspaceSpec) -> Result<(), ChangeRefused> {
+    spec.cache_conflict().map_or(Ok(()), |(key, why)| Err(Invalid.because(why, format!("change {key}"))))
 }
 
 /// Refuses default levels that the keyspace can never meet.

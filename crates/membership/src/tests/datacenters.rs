@@ -135,6 +135,14 @@ fn only_a_topology_that_uses_something_new_is_closed_to_older_releases() {
 }
 
 #[test]
+fn an_older_client_can_show_a_topology_with_a_cache_but_not_use_it() {
+    let mut shown = cluster(3).then("create a cache_bytes_max=1MiB memory_compression=lz4").view().clone();
+    assert!(shown.has_caches());
+    shown.remove_caches();
+    assert!(!shown.has_caches() && shown.is_extended() && Topology::of_view(shown, None).is_err());
+}
+
+#[test]
 fn founders_with_other_copies_or_another_home_do_not_serve_together() {
     let settings = ["copies=eu=2,us=1", "copies=eu=1,us=2", "copies=eu=2,us=1 home=eu"];
     let [a, b, c] = settings.map(|settings| first(&[("eu", 2), ("us", 2)], settings).tag());

@@ -240,25 +240,36 @@ pub(super) fn plan(
     };
     let time = newest.max(Timestamp::from_parts(cx.clock.fastest_ms(cx.now, cx.peers), 0));
     let (planned, next) = topology.plan(id, change, time)?;
-    if next.view().is_extended() && !topology.view().is_extended() {
-        check_all_upgraded(cx, topology)?;
+    if next.view().has_caches() && !topology.view().has_caches() {
+        check_all_upgraded(cx, topology, Feature::Caches, "caches")?;
+    } else if next.view().is_extended() && !topology.view().is_extended() {
+        check_all_upgraded(
+            cx,
+            topology,
+            Feature::Datacenters,
+            "data centres, their levels and memory_compression",
+        )?;
     }
     Ok((planned, next))
 }
 
-/// Refuses the first topology that needs protocol 6, unless every member that may run again is known to speak it.
-fn check_all_upgraded(cx: &Context, topology: &Topology) -> Result<(), ChangeRefused> {
+/// Refuses the first topology that needs `feature`, unless every member that may run again is known to have it.
+fn check_all_upgraded(
+    cx: &Context,
+    topology: &Topology,
+    feature: Feature,
+    what: &str,
+) -> Result<(), ChangeRefused> {
     let started =
         topology.members().iter().filter(|member| member.disk.is_some() && member.state != MemberState::Lost);
-    let is_upgraded =
-        |node| node == cx.config.node || cx.peers.links().had(node, Feature::Datacenters) == Some(true);
+    let is_upgraded = |node| node == cx.config.node || cx.peers.links().had(node, feature) == Some(true);
     let mut names: Vec<&str> =
         started.filter(|member| !is_upgraded(member.node)).map(|member| member.name.as_str()).collect();
     if names.is_empty() {
         return Ok(());
     }
     names.sort_unstable();
-    let problem = "data centres, their levels and memory_compression need this release on all members";
+    let problem = format!("{what} need this release on all members");
     Err(Unavailable.because(problem, format!("start or upgrade {}", names.join(", "))))
 }
 

@@ -33,6 +33,7 @@ pub(crate) enum Feature {
     Starts,
     /// They understand reads whose level counts only their own data centre.
     LocalReads,
+    Caches,
 }
 
 /// The protocol that both ends of a link speak.
@@ -60,6 +61,7 @@ impl Protocol {
             Feature::Delegations => wire::PROTOCOL_DELEGATE,
             Feature::Starts => wire::PROTOCOL_STARTS,
             Feature::LocalReads => wire::PROTOCOL_LOCAL_READS,
+            Feature::Caches => wire::PROTOCOL_CACHES,
         };
         self.0 >= first
     }

@@ -4,12 +4,16 @@
 //! could return records that a client already knows to be deleted.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use quorate_membership::EPOCH_FIRST;
 use quorate_store::Store;
-use quorate_types::{KeyspaceId, Merge, Mono, Now, Refusal, Timestamp, TruncationMark, crash_point, mutant};
+use quorate_types::{
+    BucketId, KeyspaceId, Merge, Mono, Now, Refusal, Timestamp, TruncationMark, crash_point, mutant,
+};
 use quorate_wire::PeerMessage;
 
+use super::seals::before;
 use super::storage::Storage;
 use crate::clock::Clock;
 use crate::context::Context;
@@ -21,7 +25,11 @@ use crate::topology::ShardTopology;
 /// Records freed per tick: about half a millisecond.
 const SWEEP_RECORDS: usize = 4_096;
 /// The time between two such ticks.
-const SWEEP_EVERY: std::time::Duration = std::time::Duration::from_millis(1);
+const SWEEP_EVERY: Duration = Duration::from_millis(1);
+/// No eviction takes a younger record, so that a write in progress rarely needs a new version.
+pub(crate) const EVICTED_AGE_MIN: Duration = Duration::from_secs(1);
+/// A peer only checks that the time of an eviction has not run out, because nobody waits for its answer.
+const EVICTION_TIME_LEFT_MS: u32 = 1_000;
 
 /// Whether another replica had the mark first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,10 +62,33 @@ impl Marks {
         out: &mut Effects,
     ) {
         if Some(mark) > self.logged(&storage.store, keyspace) && !storage.log.has_failed() {
+            mutant!(cache::MarkNotLogged => {
+                let _: Merge = storage.store.truncate(keyspace, mark);
+                return;
+            });
             self.pending.insert(keyspace, (mark, missed));
             storage.log.append_truncation(keyspace, mark, &mut out.log);
             crash_point!("truncation.queued");
         }
+    }
+
+    /// Evicts from a cache. All shards get the mark at once, because one that learns it from a confirmation holds back its reads.
+    pub(crate) fn evict(
+        &mut self,
+        cx: &mut Context,
+        storage: &mut Storage,
+        keyspace: KeyspaceId,
+        mark: TruncationMark,
+    ) {
+        mutant!(cache::DroppedWithoutMark => return drop_buckets(cx, &mut storage.store, keyspace));
+        if Some(mark) <= self.logged(&storage.store, keyspace) || storage.log.has_failed() {
+            return;
+        }
+        cx.counters.eviction_marks += 1;
+        let message = PeerMessage::Truncate { keyspace, mark, time_left_ms: EVICTION_TIME_LEFT_MS };
+        cx.peers.links().send_outbound(&message, cx.out);
+        cx.out.send_truncation(message);
+        self.append(storage, keyspace, mark, Missed::No, cx.out);
     }
 
     /// A mark is durable: applies it and sends it to all peers and shards.
@@ -69,7 +100,11 @@ impl Marks {
         mark: TruncationMark,
     ) -> Merge {
         self.pending.retain(|id, (pending, _)| *id != keyspace || *pending > mark);
-        if store.truncate(keyspace, mark) == Merge::Unchanged {
+        // A wrong guess only makes the counts too high or too low until the sweep has ended.
+        let is_eviction = cx.topology.is_cache(keyspace) && mark.0 < before(cx.now, EVICTED_AGE_MIN / 2);
+        let merge =
+            if is_eviction { store.evict_through(keyspace, mark) } else { store.truncate(keyspace, mark) };
+        if merge == Merge::Unchanged {
             return Merge::Unchanged;
         }
         crash_point!("truncation.applied");
@@ -140,6 +175,13 @@ impl Marks {
 
     pub(super) fn next_timer(&self) -> Option<Mono> {
         self.sweep_due
+    }
+}
+
+/// The planted bug of an eviction without a mark.
+fn drop_buckets(cx: &Context, store: &mut Store, keyspace: KeyspaceId) {
+    for partition in cx.topology.partitions() {
+        store.drop_bucket(BucketId { keyspace, partition });
     }
 }
 

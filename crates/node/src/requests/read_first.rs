@@ -17,7 +17,7 @@
 use std::collections::BTreeMap;
 
 use quorate_coordinator::{Head, Origin, Owner, ReadEnd, ReadReply, RecordPart, SlowRequest};
-use quorate_types::{Consistency, ReadOutcome, Record, Refusal, Trace, WriteOutcome};
+use quorate_types::{Consistency, ReadOutcome, Record, Refusal, Trace, WriteOutcome, mutant};
 use quorate_wire::{ExpiryRequest, ReadResult, ResponseBody};
 
 use super::causal::deleted_by;
@@ -119,10 +119,16 @@ impl Requests {
             if has_value { self.try_write(cx, replica, pending) } else { Err(Refusal::memory_full()) }
         } else if keeps_a_part {
             pending.above = pending.seen().max(record.as_ref().map(Record::newest));
+            let mut is_cache = cx.topology.is_cache(pending.write.head.keyspace);
+            mutant!(cache::KeptExpiryNotWritten => is_cache = false);
             match record {
                 Some(record) if is_expire => {
                     pending.write.part = RecordPart::Expiry { of: record.version };
                     pending.write.value = record.value;
+                }
+                // An eviction could take the older expiry and leave the value, so a cache writes both again.
+                Some(record) if is_cache => {
+                    pending.expiry = record.expiry.at_ms.map_or(ExpiryRequest::Never, ExpiryRequest::AtMs);
                 }
                 Some(record) => pending.write.part = RecordPart::Value { expiry: record.expiry },
                 None => {}

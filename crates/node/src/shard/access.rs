@@ -5,9 +5,11 @@ use std::time::Duration;
 use quorate_store::disk::DiskRoom;
 use quorate_store::{Changes, LostValue, MemoryLimits, Store};
 use quorate_types::{KeyspaceId, Mono, NodeId, Now, PartitionId, Timestamp};
+use quorate_wire::CacheFigures;
 use quorate_wire::{GossipRow, PeerMessage, RepairView};
 
 use super::{Shard, Shared};
+use crate::background::evictions::SAMPLE_RECORDS;
 use crate::counters::NodeCounters;
 use crate::cross_shard::{ActiveTopology, CrossShardMessage, Recipient};
 use crate::effects::Effects;
@@ -93,10 +95,12 @@ impl Shard {
             !is_of_stand_in(id) && !is_dropped(id) && self.shared.topology.keyspace_of_votes(id).is_none()
         };
         let of_stand_in = store.stats().filter(|(id, _)| is_of_stand_in(*id));
+        let caches = topology.keyspaces().filter(|keyspace| keyspace.spec().is_cache());
         ShardStatus {
             keyspaces: store.stats().filter(|(id, _)| is_shown(*id)).collect(),
             expiring: store.expiring().filter(|(id, _)| is_shown(*id)).collect(),
             expired: store.expired(now.wall_ms).filter(|(id, _)| is_shown(*id)).collect(),
+            caches: caches.map(|cache| (cache.id(), self.cache_figures(now, cache.id()))).collect(),
             stand_in_records: of_stand_in.map(|(_, totals)| totals.keys + totals.tombstones).sum(),
             surplus_buckets: self.jobs.surplus_buckets.len() as u64,
             peers: peers.collect(),
@@ -116,6 +120,15 @@ impl Shard {
                 .chain(self.requests.coordinator().counters().entries())
                 .collect(),
         }
+    }
+
+    fn cache_figures(&self, now: Now, cache: KeyspaceId) -> CacheFigures {
+        let (store, mut figures) = (self.replica.store(), self.requests.coordinator().cache_reads(cache));
+        let oldest = store.sample(cache, SAMPLE_RECORDS).into_iter().min();
+        figures.oldest_age_ms =
+            oldest.map_or(0, |record| now.wall_ms.saturating_sub(record.written.wall_ms()));
+        figures.evicted_keys = store.cache_usage(cache).evicted_keys;
+        figures
     }
 
     /// For each other data centre with copies, how far it is behind the writes that this shard has coordinated.

@@ -1,6 +1,7 @@
 //! A connection with a fake node: replies, order, limits.
 
 mod atomic;
+mod cache;
 mod causal;
 mod cluster;
 mod deletion;

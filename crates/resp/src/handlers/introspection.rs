@@ -122,12 +122,13 @@ pub(super) fn config_set(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 /// The settings that clients and load generators read.
 pub(super) fn config_get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let (limits, about) = (&call.context.settings.limits, &call.context.settings.about);
+    let (maxmemory, policy) = about.eviction();
     let settings = [
         ("appendfsync", about.appendfsync.to_owned()),
         ("appendonly", "yes".to_owned()),
         ("databases", about.databases.len().max(1).to_string()),
-        ("maxmemory", "0".to_owned()),
-        ("maxmemory-policy", "noeviction".to_owned()),
+        ("maxmemory", maxmemory),
+        ("maxmemory-policy", policy),
         ("port", about.port.to_string()),
         ("proto-max-bulk-len", limits.argument_bytes_max.to_string()),
         ("save", String::new()),

@@ -250,6 +250,9 @@ fn replication(config: &Config, keyspace: &KeyspaceConfig, spec: &KeyspaceSpec, 
     found.extend(
         datacenters::check_copies(config, spec, keyspace.n).map(|(key, problem)| (path(key), problem)),
     );
+    if let Some((key, why)) = spec.cache_conflict() {
+        found.push((path(key), ProblemKind::NoCache { key, why }));
+    }
     // A keyspace without copies in its home is reported above.
     let n = spec.counted_copies().max(1);
     for (key, level) in [("read", keyspace.read), ("write", keyspace.write)] {

@@ -303,6 +303,14 @@ pub enum ProblemKind {
         /// What to do.
         advice: String,
     },
+    /// A keyspace has `cache_bytes_max` and a setting with which it can't be a cache.
+    #[error("{why}; change `{key}`")]
+    NoCache {
+        /// The key of that setting.
+        key: &'static str,
+        /// What prevents it.
+        why: &'static str,
+    },
     /// A default level that no request can meet.
     #[error("keyspace {keyspace:?}: {key} = {level} needs {required} replicas, but n = {n}")]
     LevelUnmeetable {

@@ -8,7 +8,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub use quorate_status::text::{duration_from_text, duration_to_text};
-use quorate_types::{Compression, ConflictPolicy, Consistency, Level, ReadRepairPolicy, number_with_unit};
+use quorate_types::internal::{SIZE_EXPECTED, size_from_text, size_to_text};
+use quorate_types::{Compression, ConflictPolicy, Consistency, Level, ReadRepairPolicy};
 
 /// Which TOML types a setting may be written as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,29 +43,22 @@ pub trait Setting: Clone + PartialEq {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ByteSize(pub u64);
 
-const SIZE_UNITS: [(&str, u64); 5] =
-    [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
-
 impl ByteSize {
     /// Parses a size: a number and one of B, KiB, MiB, GiB, TiB. `None`: it is invalid.
     pub fn from_text(text: &str) -> Option<ByteSize> {
-        let (number, unit) = text.trim().split_at(text.trim().find(|c: char| !c.is_ascii_digit())?);
-        number_with_unit(&format!("{number}{}", unit.trim_start()), &SIZE_UNITS).map(ByteSize)
+        size_from_text(text).map(ByteSize)
     }
 }
 
 impl std::fmt::Display for ByteSize {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match SIZE_UNITS.iter().find(|(_, factor)| self.0 != 0 && self.0.is_multiple_of(*factor)) {
-            Some((unit, factor)) => write!(f, "{}{unit}", self.0 / factor),
-            None => f.write_str("0B"),
-        }
+        f.write_str(&size_to_text(self.0))
     }
 }
 
 /// Implements [`Setting`] from rows of: type, TOML type, description; parser; formatter.
 macro_rules! settings {
-    ($($($ty:ty),+: $written:ident $expected:literal, |$text:ident| $parse:expr, |$value:ident| $show:expr;)*) => {$($(
+    ($($($ty:ty),+: $written:ident $expected:expr, |$text:ident| $parse:expr, |$value:ident| $show:expr;)*) => {$($(
         impl Setting for $ty {
             const EXPECTED: &'static str = $expected;
             const WRITTEN: Written = Written::$written;
@@ -82,7 +76,7 @@ macro_rules! settings {
 }
 
 settings! {
-    ByteSize: Text "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)",
+    ByteSize: Text SIZE_EXPECTED,
         |text| ByteSize::from_text(text),
         |size| format!("\"{size}\"");
     Duration: Text "a duration like \"2s\" (units us, ms, s, m, h, d)",

@@ -209,6 +209,9 @@ section! {
         compression: Compression = Compression::Lz4;
         /// How all nodes compress its values in memory. More values fit, and reading them takes more processor time.
         memory_compression: quorate_types::Compression = quorate_types::Compression::None;
+        /// Makes the keyspace a cache, which evicts the keys that were written longest ago when one copy of its keys and values
+        /// is larger than this. With "0B" it keeps every key. A keyspace is a cache from its creation on, or never.
+        cache_bytes_max: ByteSize = ByteSize(0);
     }
 }
 

@@ -128,7 +128,17 @@ impl KeyspaceConfig {
     /// The settings on which the cluster agrees.
     fn spec(&self, extras: KeyspaceExtras) -> KeyspaceSpec {
         let KeyspaceConfig { n, read_repair, hinted_handoff, protect, .. } = *self;
-        let KeyspaceExtras { read, write, copies, home, sloppy, conflict, memory_compression, .. } = extras;
+        let KeyspaceExtras {
+            read,
+            write,
+            copies,
+            home,
+            sloppy,
+            conflict,
+            memory_compression,
+            cache_bytes_max,
+            ..
+        } = extras;
         let policy = KeyspacePolicy {
             n,
             read_repair,
@@ -147,6 +157,7 @@ impl KeyspaceConfig {
         }
         spec.options.home = Some(home).filter(|home| !home.is_empty() && home != NO_HOME);
         spec.options.memory_compression = memory_compression;
+        spec.options.cache_bytes_max = Some(cache_bytes_max.0).filter(|bytes| *bytes > 0);
         spec
     }
 }

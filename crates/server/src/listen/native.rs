@@ -192,7 +192,7 @@ impl NativeListener {
         let shard = self.shard_for(&hello);
         let id = self.state.new_connection(shard);
         let welcome = self.check(&hello, SessionId(id.0)).map_err(Refused)?;
-        let own_lineage = self.check_lineage(&hello, lineage.as_ref()).map_err(Refused)?;
+        let own_lineage = self.check_lineage(&hello, lineage.as_ref(), welcome.protocol).map_err(Refused)?;
         let client = |caller| NativeClient { caller: Arc::new(caller), user, protocol: welcome.protocol };
         let accepted = match hello.role {
             Role::Storage {} => {
@@ -279,11 +279,16 @@ impl NativeListener {
     }
 
     /// Refuses a peer of another lineage, and returns this node's. Clients compare it themselves.
-    fn check_lineage(&self, hello: &Hello, theirs: Option<&Lineage>) -> Result<Lineage, HandshakeRefusal> {
+    fn check_lineage(
+        &self,
+        hello: &Hello,
+        theirs: Option<&Lineage>,
+        protocol: u16,
+    ) -> Result<Lineage, HandshakeRefusal> {
         let (lineages, topology) = (&self.state.info.lineages, self.state.info.topology());
         let peer = if let Role::Peer { node, .. } = hello.role { Some(node) } else { None };
         if let Some(peer) = peer {
-            lineages.admit(&topology, peer, theirs)?;
+            lineages.admit(&topology, peer, theirs, protocol)?;
         }
         Ok(lineages.guard().announce(&topology, peer))
     }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use quorate_node::ShardStatus;
 use quorate_status::Reason;
-use quorate_wire::{KeyspaceRepair, KeyspaceStatus, MemberState};
+use quorate_wire::{CacheFigures, KeyspaceRepair, KeyspaceStatus, MemberState};
 
 use super::snapshot::{PeerMetrics, Sample, Snapshot, Value};
 use super::table::Source::{Counter, Counters, Found};
@@ -33,6 +33,13 @@ fn per_peer<V: Into<Value>>(snapshot: &Snapshot, value: impl Fn(&PeerMetrics) ->
 
 fn per_keyspace(snapshot: &Snapshot, value: impl Fn(&KeyspaceStatus) -> u64) -> Vec<Sample> {
     snapshot.status.keyspaces.iter().map(|keyspace| Sample::of(&keyspace.name, value(keyspace))).collect()
+}
+
+fn per_cache<V: Into<Value>>(snapshot: &Snapshot, value: impl Fn(CacheFigures) -> V) -> Vec<Sample> {
+    let sample = |KeyspaceStatus { name, .. }: &KeyspaceStatus| {
+        Some(Sample::of(name, value(CacheFigures::of(&snapshot.status, name)?)))
+    };
+    snapshot.status.keyspaces.iter().filter_map(sample).collect()
 }
 
 /// One sample for each keyspace that has more than one replica.
@@ -216,6 +223,16 @@ metrics! {
         "Deletions in this node's copies.";
     Store Gauge "quorate_store_bytes" ["keyspace"] = Found(|s| per_keyspace(s, |keyspace| keyspace.bytes)),
         "Bytes of keys and values in this node's copies.";
+    Store Gauge "quorate_cache_max_bytes" ["keyspace"] = Found(|s| per_cache(s, |cache| cache.bytes_max)),
+        "The size of one copy of a keyspace that evicts: its `cache_bytes_max`.";
+    Store Counter "quorate_cache_hits" ["keyspace"] = Found(|s| per_cache(s, |cache| cache.hits)),
+        "Reads of such a keyspace that this node has coordinated, and that found a value.";
+    Store Counter "quorate_cache_misses" ["keyspace"] = Found(|s| per_cache(s, |cache| cache.misses)),
+        "Reads of such a keyspace that this node has coordinated, and that found no value.";
+    Store Counter "quorate_cache_evicted_keys" ["keyspace"] = Found(|s| per_cache(s, |cache| cache.evicted_keys)),
+        "Keys that were evicted from this node's copies of such a keyspace.";
+    Store Gauge "quorate_cache_oldest_key_age_seconds" ["keyspace"] = Found(|s| per_cache(s, |cache| cache.oldest_age_ms as f64 / 1e3)),
+        "Time since the oldest key of such a keyspace was written, estimated from a sample.";
     Store Gauge "quorate_memory_max_bytes" = Found(|s| bare(s.storage.memory_bytes_max)),
         "The memory that the process may use: `memory_bytes_max`, or its default for this machine or container.";
     Store Gauge "quorate_store_index_bytes" = Found(|s| bare(s.storage.index_bytes)),

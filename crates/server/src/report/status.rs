@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use quorate_node::{PeerView, ShardStatus};
 use quorate_status::Requests;
 use quorate_types::{KeyspaceId, Mono};
-use quorate_wire::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus};
+use quorate_wire::{CacheFigures, HintStatus, KeyspaceStatus, NodeStatus, PeerStatus};
 
 use crate::report::{conditions, details};
 use crate::state::NodeState;
@@ -120,6 +120,13 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
         sums.insert(quorate_resp::expiring_counter(&keyspace.name), of_it.map(|(_, count)| count).sum());
         let of_it = parts.iter().flat_map(|part| &part.expired).filter(|(id, _)| *id == keyspace.id);
         sums.insert(quorate_resp::expired_counter(&keyspace.name), of_it.map(|(_, count)| count).sum());
+    }
+    for cache in state.info.topology().keyspaces().filter(|keyspace| keyspace.spec().is_cache()) {
+        let mut figures = CacheFigures::default();
+        let of_it = parts.iter().flat_map(|part| &part.caches).filter(|(id, _)| *id == cache.id());
+        of_it.for_each(|(_, of_shard)| figures.add(*of_shard));
+        figures.bytes_max = cache.spec().options.cache_bytes_max.unwrap_or_default();
+        sums.extend(figures.counters(&cache.spec().name));
     }
     for part in parts {
         for (name, value) in &part.counters {

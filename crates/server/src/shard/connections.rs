@@ -14,8 +14,8 @@ use quorate_node::LinkId;
 use quorate_transport::{FrameSink, SendError};
 use quorate_types::{NodeId, Refusal};
 use quorate_wire::{
-    AdminReply, CommandError, CommandResult, Encode, FrameWriter, PROTOCOL_DATACENTERS, PROTOCOL_PROGRAMS,
-    PeerMessage, Response, ResponseBody, WireError,
+    AdminReply, CommandError, CommandResult, Encode, FrameWriter, PROTOCOL_CACHES, PROTOCOL_DATACENTERS,
+    PROTOCOL_PROGRAMS, PeerMessage, Response, ResponseBody, WireError,
 };
 use tokio::task::AbortHandle;
 use tracing::{error, warn};
@@ -204,10 +204,13 @@ impl ConnectionTable {
         }
         if let (ResponseBody::Admin(reply), ConnectionKind::Client(_, client)) =
             (&mut response.body, &open.kind)
-            && client.protocol < PROTOCOL_DATACENTERS
+            && client.protocol < PROTOCOL_CACHES
             && let AdminReply::Cluster(report) = &mut **reply
         {
-            report.topology.remove_extensions();
+            report.topology.remove_caches();
+            if client.protocol < PROTOCOL_DATACENTERS {
+                report.topology.remove_extensions();
+            }
         }
         if let Err(WireError::MessageTooLarge { .. }) =
             open.push(id.0, &response, &mut self.dirty, &self.counters)

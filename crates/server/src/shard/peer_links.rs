@@ -251,7 +251,7 @@ impl LocalShard {
         let ours = info.lineages.guard().announce(&info.topology(), Some(peer));
         let (welcome, theirs) =
             handshake::initiate_as_peer(connection, hello, &ours, HANDSHAKE_TIMEOUT).await?;
-        let admitted = info.lineages.admit(&info.topology(), peer, theirs.as_ref());
+        let admitted = info.lineages.admit(&info.topology(), peer, theirs.as_ref(), welcome.protocol);
         admitted.map(|()| welcome).map_err(|refusal| handshake::refused(connection, refusal))
     }
 

@@ -85,6 +85,15 @@ fn of_keyspaces(config: &Config, topology: &Topology) -> impl Iterator<Item = (S
         };
         let spec = spec.located_in(keyspace.spec().copies().only_datacenter());
         let actual = KeyspaceEdit::between(&spec, keyspace.spec());
+        if spec.is_cache() != keyspace.spec().is_cache() {
+            let what = if spec.is_cache() {
+                "keeps every key, and is no cache"
+            } else {
+                "is a cache, which evicts keys"
+            };
+            let command = format!("kvctl keyspace create NEW {}", flags(&KeyspaceEdit::creating(&spec)));
+            return Some((format!("keyspace {name} {what}"), command));
+        }
         // `conflict` can't be altered.
         let verb = if actual.settings.conflict.is_some() {
             format!("create NEW --conflict {}", spec.policy.conflict)

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorate_membership::{LineageGuard, Topology};
 use quorate_types::{NodeId, is_name};
-use quorate_wire::{HandshakeRefusal, Lineage};
+use quorate_wire::{HandshakeRefusal, Lineage, PROTOCOL_CACHES, PROTOCOL_MAX, PROTOCOL_MIN};
 use tracing::error;
 
 use crate::mutex::Mutex;
@@ -32,13 +32,23 @@ impl Lineages {
         self.guard.lock()
     }
 
-    /// As [`LineageGuard::admit`], and records the result.
+    /// As [`LineageGuard::admit`], and records the result. It also refuses a `protocol` in which `topology` can't be sent.
     pub(crate) fn admit(
         &self,
         topology: &Topology,
         peer: NodeId,
         theirs: Option<&Lineage>,
+        protocol: u16,
     ) -> Result<(), HandshakeRefusal> {
+        if protocol < PROTOCOL_CACHES && topology.view().has_caches() {
+            let (ours_min, ours_max, theirs_min) = (PROTOCOL_CACHES, PROTOCOL_MAX, PROTOCOL_MIN);
+            return Err(HandshakeRefusal::ProtocolMismatch {
+                ours_min,
+                ours_max,
+                theirs_min,
+                theirs_max: protocol,
+            });
+        }
         let admitted = self.guard().admit(topology, peer, theirs);
         if let Err(HandshakeRefusal::OtherLineage { .. }) = admitted {
             self.note_other(peer, theirs.map_or("", |theirs| &theirs.node_name));

@@ -22,6 +22,8 @@ pub(crate) const REPAIR_INTERVAL_MS: u64 = 6 * 3_600_000;
 pub(crate) const WATCH_BYTES_MAX: usize = 16 << 10;
 const CHANGED_KEYS_BYTES_MAX: usize = 256;
 const WATCH_IDLE: Duration = Duration::from_secs(10);
+/// The size of every cache.
+pub(crate) const CACHE_BYTES_MAX: u64 = 64 << 10;
 /// The part of the largest record that is not for the value.
 const KEY_AND_OVERHEAD_BYTES: u32 = 1024;
 
@@ -189,6 +191,11 @@ impl KeyspaceSpec {
     /// Whether it has `conflict = "siblings"`: if its name begins with `siblings`.
     pub fn has_siblings(&self) -> bool {
         self.name.starts_with("siblings")
+    }
+
+    /// Whether it evicts keys above 64 KiB: if its name begins with `cache`.
+    pub fn is_cache(&self) -> bool {
+        self.name.starts_with("cache")
     }
 
     pub(super) fn policy(&self) -> KeyspacePolicy {

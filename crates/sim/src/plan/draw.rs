@@ -19,6 +19,9 @@ pub(super) const HOT_KEYS: u64 = 6;
 /// Kinds of fault that [`one_fault`] knows.
 const KINDS: u64 = 18;
 
+/// The plans of this seed and all later ones, up to [`FIRST_CAPACITY_SEED`], have a cache.
+const FIRST_CACHE_SEED: u64 = 500_000_000;
+
 /// The plans of this seed and all later ones have a limited capacity and a burst.
 pub const FIRST_CAPACITY_SEED: u64 = 1_000_000_000;
 
@@ -111,6 +114,9 @@ const WATCH_STAGES: &[(&str, Stage)] = &[
 /// The stage that follows those in a plan with Redis clients.
 const REDIS_STAGES: &[(&str, Stage)] = &[("plan: redis", super::redis::clients)];
 
+/// The last stage of a plan with a cache.
+const CACHE_STAGES: &[(&str, Stage)] = &[("plan: cache", super::cache::clients)];
+
 /// The stages of a plan with a limited capacity. It has few faults, because most rules for bursts need a healthy cluster.
 const CAPACITY_STAGES: &[(&str, Stage)] = &[
     ("plan: capacity", bursts::capacity),
@@ -138,6 +144,11 @@ impl Plan {
         (102..FIRST_CAPACITY_SEED).contains(&seed) && seed.is_multiple_of(3)
     }
 
+    /// Whether the plan of a seed has a cache: every eighth from 103 on, and all from 500,000,000 on.
+    pub fn draws_cache(seed: u64) -> bool {
+        (103..FIRST_CAPACITY_SEED).contains(&seed) && (seed % 8 == 7 || seed >= FIRST_CACHE_SEED)
+    }
+
     /// The plan of a seed.
     pub fn draw(seed: u64, shape: Shape) -> Plan {
         if seed >= FIRST_CAPACITY_SEED {
@@ -147,10 +158,11 @@ impl Plan {
             if Plan::draws_datacenters(seed) && shape.nodes.is_none() { DATACENTER_STAGES } else { STAGES };
         let last = if Plan::draws_watchers(seed) { WATCH_STAGES } else { &[] };
         let redis = if Plan::draws_redis(seed) { REDIS_STAGES } else { &[] };
-        Plan::draw_stages(seed, shape, &[first, last, redis].concat())
+        let cache = if Plan::draws_cache(seed) { CACHE_STAGES } else { &[] };
+        Plan::draw_stages(seed, shape, &[first, last, redis, cache].concat())
     }
 
-    /// The plan of a seed without data centres, watchers and Redis clients.
+    /// The plan of a seed without data centres, watchers, Redis clients and a cache.
     #[cfg(feature = "mutants")]
     pub fn draw_basic(seed: u64, shape: Shape) -> Plan {
         Plan::draw_stages(seed, shape, STAGES)

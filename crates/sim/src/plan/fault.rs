@@ -264,7 +264,7 @@ impl Fault {
     }
 
     /// The largest error of a wall clock that it causes, milliseconds.
-    pub(super) fn clock_error_ms(&self, run_ms: u64) -> u64 {
+    pub(crate) fn clock_error_ms(&self, run_ms: u64) -> u64 {
         match self {
             Fault::Clock { error, .. } => error.most_ms(run_ms),
             _ => 0,

@@ -108,6 +108,7 @@ impl EarlierRequests {
             Action::Watch { what, .. } => what.check(cluster)?.into_iter().collect(),
             Action::Burst(burst) => burst.by.clone(),
             Action::Redis(clients) => clients.readers.iter().copied().chain([clients.writer]).collect(),
+            Action::Cache(clients) => clients.check(cluster).map(|()| Vec::new())?,
             Action::Again(_) | Action::Say(_) => Vec::new(),
         };
         self.missing(action).map_or(Ok(()), Err)?;

@@ -32,6 +32,7 @@ impl Run<'_> {
         self.requests.check_expectations(&mut self.cx, &self.atomic);
         datacenters::check(&mut self.cx);
         self.redis.check(&mut self.cx);
+        self.caches.check(&mut self.cx);
         // The requests of the checks follow each other quickly.
         self.cx.cluster.set_round_trip(Duration::ZERO);
         self.cx.cluster.set_capacity(Capacity::default());
@@ -55,6 +56,7 @@ impl Run<'_> {
         self.check_watchers();
         self.expiries.read_all(&mut self.cx);
         self.redis.read_all(&mut self.cx);
+        self.caches.read_all(&mut self.cx);
         for key in self.read_all() {
             self.cx.fail_key(&key, "reads at ALL fail after the faults".to_owned());
         }
@@ -97,7 +99,7 @@ impl Run<'_> {
             }
         }
         if self.cx.plan.ends_with_restore() && self.cx.has_passed() {
-            restore::check(&mut self.cx, &mut self.watchers);
+            restore::check(&mut self.cx, &mut self.watchers, self.caches.names().cloned().collect());
         }
         if let Some(remedy) = storage.full_disks.filter(|_| self.cx.has_passed()) {
             match full_disks::fill_and_recover(&mut self.cx.cluster, remedy) {

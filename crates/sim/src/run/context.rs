@@ -41,6 +41,8 @@ pub(super) struct Context<'a> {
 pub(super) struct Findings {
     pub tally: Tally,
     pub judged: Judged,
+    /// The features of the keys whose requests are not steps of the plan.
+    pub had: Judged,
     pub violations: Vec<Violation>,
     /// The last events before the first violation, or before the restarts at the end.
     pub last_events: Vec<TraceEvent>,
@@ -206,6 +208,11 @@ impl<'a> Context<'a> {
     /// Notes that the checks of `features` apply to a key. Call it only after all conditions that turn them off.
     pub fn judges(&mut self, key: &Key, features: &[Feature]) {
         self.findings.judged.entry(key.clone()).or_default().extend(features);
+    }
+
+    /// Notes that a key whose requests are not steps of the plan had `features`.
+    pub fn had(&mut self, key: &Key, features: &[Feature]) {
+        self.findings.had.entry(key.clone()).or_default().extend(features);
     }
 
     /// Adds the counters of this incarnation of a replica to the tally.

@@ -42,7 +42,7 @@ pub(super) fn count(cx: &mut Context<'_>) {
 }
 
 fn features_of_requests(cx: &Context<'_>) -> BTreeMap<Key, BTreeSet<Feature>> {
-    let mut features: BTreeMap<Key, BTreeSet<Feature>> = BTreeMap::new();
+    let mut features = cx.findings().had.clone();
     for step in &cx.plan.steps {
         let Some(ask) = step.act.request() else { continue };
         let had = [

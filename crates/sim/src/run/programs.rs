@@ -204,7 +204,7 @@ fn script(source: &'static str, argument: &str) -> Instruction {
     Instruction::Script(Script { source: source.into(), arguments, keys: 1, ..Script::default() })
 }
 
-fn program(instructions: Vec<Instruction>, watch: Option<Watch>, writes: Writes) -> Program {
+pub(super) fn program(instructions: Vec<Instruction>, watch: Option<Watch>, writes: Writes) -> Program {
     Program { instructions, watch, writes, may_write: true, may_publish: true, needs_upgrade: true }
 }
 

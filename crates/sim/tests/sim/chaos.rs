@@ -10,7 +10,7 @@ use std::thread;
 
 use quorate_sim::plan::{FIRST_CAPACITY_SEED, Fault, Plan, Shape};
 use quorate_sim::run::run;
-use quorate_sim::sometimes::{OF_BURSTS, OF_DATACENTERS, OF_REDIS, OF_WATCHERS};
+use quorate_sim::sometimes::{OF_BURSTS, OF_CACHES, OF_DATACENTERS, OF_REDIS, OF_WATCHERS};
 use quorate_sim::sweep::Sweep;
 
 use crate::number;
@@ -75,12 +75,15 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
                 || ["data centre cut off", "read after a far message checked"].contains(&name)
         };
         let with_redis = seeds.iter().filter(|seed| Plan::draws_redis(**seed)).count() as u64;
+        let with_cache = seeds.iter().filter(|seed| Plan::draws_cache(**seed)).count() as u64;
         let is_expected = |name| {
             let needs_capacity = OF_BURSTS.contains(&name) || name == "disk slow";
             if needs_capacity || from >= FIRST_CAPACITY_SEED {
                 return needs_capacity && from >= FIRST_CAPACITY_SEED;
             }
-            if OF_REDIS.contains(&name) && with_redis < SEEDS_FOR_ALL_EVENTS {
+            if (OF_REDIS.contains(&name) && with_redis < SEEDS_FOR_ALL_EVENTS)
+                || (OF_CACHES.contains(&name) && with_cache < SEEDS_FOR_ALL_EVENTS)
+            {
                 return false;
             }
             needs_datacenters(name) == only_datacenters

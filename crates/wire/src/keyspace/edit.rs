@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use quorate_types::internal::{SIZE_EXPECTED, size_from_text, size_to_text};
 use quorate_types::{Compression, Consistency, KeyspacePolicy, KeyspaceSettings};
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +14,7 @@ pub const NO_HOME: &str = "none";
 
 /// Settings of a keyspace. Those that are not given keep their value, or get their default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(from = "super::encoding::EncodedEdit", into = "super::encoding::EncodedEdit")]
 #[non_exhaustive]
 pub struct KeyspaceEdit {
     /// The settings that all releases know.
@@ -27,12 +29,19 @@ pub struct KeyspaceEdit {
     pub write_level: Option<Consistency>,
     /// How values are kept in memory.
     pub memory_compression: Option<Compression>,
+    /// The size of a cache. Only a new keyspace can become one.
+    pub cache_bytes_max: Option<u64>,
 }
 
 impl KeyspaceEdit {
     /// The configuration keys of all settings.
     pub fn keys() -> impl Iterator<Item = &'static str> {
-        KeyspaceSettings::KEYS.iter().copied().chain(["copies", "home", "memory_compression"])
+        KeyspaceSettings::KEYS.iter().copied().chain([
+            "copies",
+            "home",
+            "memory_compression",
+            "cache_bytes_max",
+        ])
     }
 
     /// Sets the setting with the configuration key `key`. The error says what is wrong with `text`.
@@ -43,6 +52,10 @@ impl KeyspaceEdit {
             "read" => self.read_level = Some(parse(text)?),
             "write" => self.write_level = Some(parse(text)?),
             "memory_compression" => self.memory_compression = Some(parse(text)?),
+            "cache_bytes_max" => {
+                self.cache_bytes_max =
+                    Some(size_from_text(text).ok_or_else(|| format!("it must be {SIZE_EXPECTED}"))?);
+            }
             _ => self.settings.set(key, text)?,
         }
         Ok(())
@@ -58,6 +71,7 @@ impl KeyspaceEdit {
                 "read" => read?.to_string(),
                 "write" => write?.to_string(),
                 "memory_compression" => self.memory_compression?.to_string(),
+                "cache_bytes_max" => size_to_text(self.cache_bytes_max?),
                 _ => self.settings.given().find(|(given, _)| *given == key)?.1,
             };
             Some((key, value))
@@ -83,6 +97,7 @@ impl KeyspaceEdit {
             read_level: options.read_level,
             write_level: options.write_level,
             memory_compression: changed(&Compression::None, options.memory_compression),
+            cache_bytes_max: options.cache_bytes_max,
         }
     }
 
@@ -107,6 +122,7 @@ impl KeyspaceEdit {
             read_level: changed(&old.read_level(), new.read_level()),
             write_level: changed(&old.write_level(), new.write_level()),
             memory_compression: changed(&old.options.memory_compression, new.options.memory_compression),
+            cache_bytes_max: changed(&old.options.cache_bytes_max, new.options.cache_bytes_max).flatten(),
         }
     }
 
@@ -122,6 +138,7 @@ impl KeyspaceEdit {
             read_level: self.read_level.filter(|_| others.read_level.is_none()),
             write_level: self.write_level.filter(|_| others.write_level.is_none()),
             memory_compression: self.memory_compression.filter(|_| others.memory_compression.is_none()),
+            cache_bytes_max: self.cache_bytes_max.filter(|_| others.cache_bytes_max.is_none()),
         }
     }
 
@@ -140,6 +157,7 @@ impl KeyspaceEdit {
             spec.options.home = (home != NO_HOME).then(|| home.clone());
         }
         spec.options.memory_compression = self.memory_compression.unwrap_or(old.options.memory_compression);
+        spec.options.cache_bytes_max = self.cache_bytes_max.or(old.options.cache_bytes_max);
         spec
     }
 

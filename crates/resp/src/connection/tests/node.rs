@@ -85,6 +85,15 @@ impl TestClient {
         })
     }
 
+    /// In a cache of 1 MiB, whose arguments may be twice as large as its values.
+    pub fn of_cache(value_bytes_max: usize) -> TestClient {
+        let mut settings = (*TestClient::new().settings).clone();
+        settings.limits.value_bytes_max = value_bytes_max;
+        settings.limits.argument_bytes_max = 2 * value_bytes_max as u32;
+        settings.about.cache_bytes_max = Some(1 << 20);
+        TestClient::of(settings)
+    }
+
     /// Connected to node 1 of three with cluster support.
     pub fn of_cluster() -> TestClient {
         let mut client = TestClient::new();

@@ -28,14 +28,18 @@ const RESTORE_MS_MAX: u64 = 1_800_000;
 /// The values of a key, each with the time at which it expires.
 type Values = Vec<(Bytes, Option<u64>)>;
 
-pub(super) fn check(cx: &mut Context<'_>, watchers: &mut Watchers) {
-    let failed = back_up_and_restore(cx, watchers).err();
+pub(super) fn check(cx: &mut Context<'_>, watchers: &mut Watchers, cached: Vec<Key>) {
+    let failed = back_up_and_restore(cx, watchers, cached).err();
     for what in failed.into_iter().chain(cx.cluster.violations().to_vec()) {
         cx.fail(format!("in the restore of a backup, {what}"));
     }
 }
 
-fn back_up_and_restore(cx: &mut Context<'_>, watchers: &mut Watchers) -> Result<(), String> {
+fn back_up_and_restore(
+    cx: &mut Context<'_>,
+    watchers: &mut Watchers,
+    cached: Vec<Key>,
+) -> Result<(), String> {
     let streams = Streams::new(cx.plan.seed);
     let mut draw = streams.stream("restore", &[]);
     let is_member = |k: &usize| cx.cluster.topology().voters().contains(&node_id(*k));
@@ -43,7 +47,7 @@ fn back_up_and_restore(cx: &mut Context<'_>, watchers: &mut Watchers) -> Result<
     let mut expected = vec![put(cx, members[0], "before-the-backup")?];
     let asked = cx.plan.steps.iter().filter_map(|step| step.act.request());
     let keys: BTreeSet<Key> =
-        asked.map(|ask| cx.key(ask.space, &ask.key)).chain(cx.recorder.keys.clone()).collect();
+        asked.map(|ask| cx.key(ask.space, &ask.key)).chain(cx.recorder.keys.clone()).chain(cached).collect();
     let end_ms = cx.cluster.now().wall_ms + RESTORE_MS_MAX;
     for key in keys {
         let values = read(cx, members[0], &key)?;

@@ -30,8 +30,10 @@ impl RedisConnections {
         else {
             return Some(DriverReply::NoKeyspace(name));
         };
-        let change =
-            ClusterChange::CreateKeyspace { name: name.clone(), edit: KeyspaceEdit::creating(model.spec()) };
+        let mut edit = KeyspaceEdit::creating(model.spec());
+        // Libraries keep sessions and queues in other databases than their cache.
+        edit.cache_bytes_max = None;
+        let change = ClusterChange::CreateKeyspace { name: name.clone(), edit };
         let body = RequestBody::Admin(Box::new(Admin::apply(RandomState::new().hash_one(id.0), change)));
         if self.state.authorize(&client.caller, creator, &Action::of_request(&body)).is_err() {
             return Some(DriverReply::NoKeyspace(name));

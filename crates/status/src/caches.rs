@@ -1,0 +1,55 @@
+//! The keyspaces that evict: how full they are, and how well they serve.
+
+use quorate_wire::{CacheFigures, RingKeyspace};
+use serde::Serialize;
+
+use crate::cluster::ClusterStatus;
+use crate::details::CopiesReported;
+use crate::text::{age, bytes, count};
+
+/// One cache, by the nodes that answered. Each key counts once, and each node counts since its start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct CacheSummary {
+    /// The bytes of its keys and values.
+    pub bytes: u64,
+    /// Its `cache_bytes_max`.
+    pub bytes_max: u64,
+    /// Reads that found a value.
+    pub hits: u64,
+    /// Reads that found none.
+    pub misses: u64,
+    /// Keys that were evicted.
+    pub evicted_keys: u64,
+    /// The time since the oldest key of a sample was written.
+    pub oldest_age_ms: u64,
+}
+
+impl ClusterStatus {
+    /// `None` if the keyspace is no cache.
+    pub fn cache(&self, keyspace: &RingKeyspace) -> Option<CacheSummary> {
+        let bytes_max = self.placement(keyspace)?.spec().options.cache_bytes_max?;
+        let statuses = || self.statuses.iter().flatten();
+        let figures: Vec<_> =
+            statuses().filter_map(|status| CacheFigures::of(status, &keyspace.name)).collect();
+        let held = statuses().flat_map(|status| &status.keyspaces).filter(|held| held.id == keyspace.id);
+        let copies = CopiesReported::of(self, keyspace);
+        Some(CacheSummary {
+            bytes: copies.once(held.map(|held| held.bytes).sum())?,
+            bytes_max,
+            hits: figures.iter().map(|it| it.hits).sum(),
+            misses: figures.iter().map(|it| it.misses).sum(),
+            evicted_keys: copies.once(figures.iter().map(|it| it.evicted_keys).sum())?,
+            oldest_age_ms: figures.iter().map(|it| it.oldest_age_ms).max()?,
+        })
+    }
+}
+
+impl CacheSummary {
+    /// Such as `241.3 MiB of 256.0 MiB, hits 9,120, misses 880, evicted keys 3,002, oldest key 4m 10s`.
+    pub fn text(&self) -> String {
+        let [hits, misses, evicted] = [self.hits, self.misses, self.evicted_keys].map(count);
+        let (used, size, oldest) = (bytes(self.bytes), bytes(self.bytes_max), age(self.oldest_age_ms));
+        format!("{used} of {size}, hits {hits}, misses {misses}, evicted keys {evicted}, oldest key {oldest}")
+    }
+}
