@@ -3,6 +3,7 @@
 mod alike;
 mod connection;
 mod differences;
+pub mod documented;
 mod generator;
 mod peer;
 mod templates;

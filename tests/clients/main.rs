@@ -7,7 +7,8 @@
 //! - **applications**: cache back ends, a lock and a rate limiter, likewise;
 //! - **libraries**: each library in the table of docs/redis.md does what the table says;
 //! - **manual**: the programs of docs/application.md keep working while nodes fail;
-//! - **differential**: random commands to a node and to a `redis-server`; the replies must be the same.
+//! - **differential**: random commands to a node and to a `redis-server`; the replies must be the same. Each command and
+//!   option in its `COMMAND DOCS` must be run or get `UNSUPPORTED`.
 //!
 //! A client or server that is not available is *ignored* with the reason, never counted as passed. Plain
 //! `cargo test` uses none. `QUORATE_TESTS=all` runs the clients that are installed or quick to install; its last lines
@@ -196,6 +197,11 @@ impl Suite {
                 "redis-server",
                 name("slots_are_those_of_a_redis_cluster"),
                 differential::slots_are_those_of_redis,
+            ),
+            self.trial(
+                "redis-server",
+                name("no_valid_command_of_redis_gets_err"),
+                differential::documented::no_valid_command_gets_err,
             ),
             Trial::test(
                 "install::a_missing_version_fails_and_an_unreachable_registry_does_not",

@@ -1,10 +1,10 @@
 //! Commands on a key as a whole, whatever its value is.
 
-use quorate_interchange::rdb;
+use quorate_interchange::rdb::{self, PayloadError};
 use quorate_types::collection::{has_mark, type_name};
 use quorate_wire::{Command, CommandResult, Condition, ExpiryRequest, Reply};
 
-use crate::args::{Args, SYNTAX_ERROR};
+use crate::args::{Args, SYNTAX_ERROR, unsupported, wrong_arity};
 use crate::expiry::{MILLISECONDS, ttl};
 use crate::spec::Spec;
 use crate::statement::{Context, Parse, Parsed, Part, Statement, first};
@@ -21,6 +21,9 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "exists" -2 Read READ ALL Generic "1.0.0" exists;
         "EXISTS key [key ...]"
         "Returns how many of the keys exist.";
+    "object" -2 Read READ SECOND Generic "2.2.3" object;
+        "OBJECT ENCODING key | REFCOUNT key | HELP"
+        "ENCODING is raw for a string, and listpack for a collection of any size, which is one packed value. REFCOUNT is 1. FREQ and IDLETIME are refused.";
     "restore" -4 Write READ_WRITE ONE Generic "2.6.0" restore;
         "RESTORE key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME seconds | FREQ frequency]"
         "Sets a key to the value that DUMP returned. IDLETIME and FREQ have no effect.";
@@ -46,6 +49,34 @@ fn type_of(_: &Args<'_>, _: Context) -> Parsed {
     Ok(Statement::read(Part::Value, |key| {
         Ok(Reply::Status(key.value.as_deref().map_or("none", type_name).into()))
     }))
+}
+
+fn object(args: &Args<'_>, _: Context) -> Parsed {
+    const HELP: [&str; 5] = [
+        "OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+        "ENCODING key",
+        "    Returns raw for a string, and listpack for a collection.",
+        "REFCOUNT key",
+        "    Returns 1, because keys do not share values.",
+    ];
+    let of_value = |reply: fn(&[u8]) -> Reply| {
+        Ok(Statement::read(Part::Value, move |key| Ok(key.value.as_deref().map_or(Reply::Null, reply))))
+    };
+    let subcommand = args.text(1).to_lowercase();
+    match (subcommand.as_str(), args.len()) {
+        ("encoding", 3) => {
+            of_value(|value| Reply::Bulk(if has_mark(value) { "listpack" } else { "raw" }.into()))
+        }
+        ("refcount", 3) => of_value(|_| Reply::Integer(1)),
+        ("freq" | "idletime", 3) => {
+            Err(unsupported(&format!("OBJECT {}", subcommand.to_uppercase()), "nodes do not record this"))
+        }
+        ("help", 2) => Ok(Statement::Reply(Reply::Array(HELP.map(|line| Reply::Status(line.into())).into()))),
+        ("encoding" | "freq" | "help" | "idletime" | "refcount", _) => {
+            Err(wrong_arity(&format!("object|{subcommand}")))
+        }
+        _ => Err(format!("ERR unknown subcommand '{:.128}'. Try OBJECT HELP.", args.text(1))),
+    }
 }
 
 fn dump(_: &Args<'_>, _: Context) -> Parsed {
@@ -75,7 +106,10 @@ fn restore(args: &Args<'_>, context: Context) -> Parsed {
         at_ms if is_absolute => ExpiryRequest::AtMs(at_ms.unsigned_abs()),
         _ => ttl(args, 2, MILLISECONDS, context.wall_ms)?,
     };
-    let value = rdb::from_payload(args.at(3), context.value_bytes_max).map_err(|why| format!("ERR {why}"))?;
+    let value = rdb::from_payload(args.at(3), context.value_bytes_max).map_err(|why| match why {
+        PayloadError::Rejected(_) => format!("UNSUPPORTED {why}"),
+        _ => format!("ERR {why}"),
+    })?;
     if has_mark(&value) {
         return Ok(Statement::write(move |key| {
             if !key.meets(&condition) {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_types::collection::has_mark;
 use quorate_wire::{Command, CommandError, Condition, ExpiryRequest, Reply};
 
-use crate::args::{Args, SYNTAX_ERROR, wrong_arity};
+use crate::args::{Args, SYNTAX_ERROR, unsupported, wrong_arity};
 use crate::expiry::{EXPIRIES, MILLISECONDS, SECONDS, expiry_option, ttl};
 use crate::spec::Spec;
 use crate::statement::{Context, Parse, Parsed, Part, Statement, count, error_text, first};
@@ -80,7 +80,7 @@ fn set_with_options(args: &Args<'_>, context: Context) -> Parsed {
         let end = at + 1 + usize::from(has_argument);
         let flags = [("NX", Condition::Absent), ("XX", Condition::Exists)];
         let flag = flags.into_iter().find_map(|(word, condition)| args.is(at, word).then_some(condition));
-        if let Some(new) = flag.or_else(|| comparison(args, at)) {
+        if let Some(new) = flag.or(comparison(args, at)?) {
             if condition != Condition::Always
                 && std::mem::discriminant(&condition) != std::mem::discriminant(&new)
             {
@@ -106,9 +106,13 @@ fn set_with_options(args: &Args<'_>, context: Context) -> Parsed {
 }
 
 /// `IFEQ value` or `IFNE value`, from argument `at` on.
-fn comparison(args: &Args<'_>, at: usize) -> Option<Condition> {
-    let value = |word| (args.is(at, word) && at + 1 < args.len()).then(|| args.bytes(at + 1));
-    value("IFEQ").map(Condition::Equals).or_else(|| value("IFNE").map(Condition::Differs))
+fn comparison(args: &Args<'_>, at: usize) -> Result<Option<Condition>, String> {
+    let is = |word| args.is(at, word) && at + 1 < args.len();
+    if let Some(word) = ["IFDEQ", "IFDNE"].into_iter().find(|word| is(word)) {
+        return Err(unsupported(word, "values have no digest. Compare the value itself with IFEQ or IFNE"));
+    }
+    let value = |word| is(word).then(|| args.bytes(at + 1));
+    Ok(value("IFEQ").map(Condition::Equals).or_else(|| value("IFNE").map(Condition::Differs)))
 }
 
 fn set_ex<const UNIT_MS: u32>(args: &Args<'_>, context: Context) -> Parsed {
@@ -148,7 +152,7 @@ fn get_del(_: &Args<'_>, _: Context) -> Parsed {
 fn del_ex(args: &Args<'_>, _: Context) -> Parsed {
     let condition = match args.len() {
         2 => Condition::Exists,
-        4 => comparison(args, 2).ok_or("ERR Invalid condition. Use IFEQ or IFNE")?,
+        4 => comparison(args, 2)?.ok_or("ERR Invalid condition. Use IFEQ or IFNE")?,
         _ => return Err(wrong_arity("delex")),
     };
     Ok(Statement::atomic([Command::Delete(condition)], count))

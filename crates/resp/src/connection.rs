@@ -214,6 +214,8 @@ impl Connection {
                 (self.input, self.closing) = (Input::default(), Closing::DiscardInput);
             }
             DriverReply::Subscriptions(Some(confirmation)) => {
+                effects.client_info_changed |=
+                    self.context.session.is_subscribed != confirmation.is_subscribed;
                 self.context.session.is_subscribed = confirmation.is_subscribed;
                 self.check_subscriber(effects);
             }

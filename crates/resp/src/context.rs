@@ -7,6 +7,7 @@ use quorate_wire::{Request, RequestBody};
 
 use crate::cluster::ClusterMap;
 use crate::cursor::Cursor;
+use crate::effects::ClientType;
 use crate::effects::Effects;
 use crate::key_request::RequestOptions;
 use crate::pending::Work;
@@ -93,6 +94,7 @@ impl Context {
             lib_name: self.session.lib_name.clone(),
             lib_version: self.session.lib_version.clone(),
             database: self.settings.about.database(),
+            client_type: if self.session.is_subscribed { ClientType::Subscriber } else { ClientType::Normal },
             protocol: self.session.proto as u8 + 2,
             since_ms: self.session.since_ms,
             memory_bytes: 0,

@@ -11,7 +11,7 @@ use crate::call::Command;
 use crate::handlers::keyspace::SCAN_COUNT_MAX;
 use crate::handlers::table::COMMANDS;
 use crate::limits::{UNAUTHENTICATED_ARGUMENT_BYTES_MAX, UNAUTHENTICATED_ARGUMENTS_MAX};
-use crate::unsupported::UNSUPPORTED;
+use crate::unsupported::{Refused, UNSUPPORTED};
 
 const TEMPLATE: &str = include_str!("docs/redis.md");
 const HEADINGS: &[(Group, &str)] = &[
@@ -32,7 +32,6 @@ const HEADINGS: &[(Group, &str)] = &[
 /// The commands whose syntax or summary differs from Redis in a way that the template does not describe.
 const DIFFERENT: [&str; 19] = [
     "BITFIELD_RO",
-    "CLIENT KILL",
     "CLIENT NO-EVICT",
     "CLIENT NO-TOUCH",
     "CONFIG GET",
@@ -44,6 +43,7 @@ const DIFFERENT: [&str; 19] = [
     "INFO",
     "MGET",
     "MSET",
+    "OBJECT",
     "RESTORE",
     "SCAN",
     "SCRIPT KILL",
@@ -140,9 +140,11 @@ fn described(is_chosen: impl Fn(&str, &Command) -> bool) -> String {
 
 fn unsupported() -> String {
     let mut text = "| commands | reason |\n|---|---|\n".to_owned();
-    for (reason, names) in UNSUPPORTED {
+    for Refused { parent, names, why } in UNSUPPORTED {
         let names: Vec<String> = names.split(' ').map(|name| format!("`{}`", name.to_uppercase())).collect();
-        let _ = writeln!(text, "| {} | {} |", names.join(", "), reason.text());
+        let parent =
+            if parent.is_empty() { String::new() } else { format!("`{}` with ", parent.to_uppercase()) };
+        let _ = writeln!(text, "| {parent}{} | {why} |", names.join(", "));
     }
     text
 }

@@ -1,5 +1,7 @@
 //! Effects of a connection: requests to the node and to the driver, and counters.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use quorate_auth::{Principal, Rights, Subject};
 use quorate_types::{KeyspaceId, NodeId};
@@ -11,10 +13,10 @@ use crate::subscriptions::{Confirmation, SubscriptionChange};
 /// A request to the driver, for connections or peers of this node. Pass its reply to [`Connection::on_driver_reply`](crate::Connection::on_driver_reply).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DriverRequest {
-    /// List all connections.
-    Clients,
+    /// List the matching connections.
+    Clients(Box<ClientFilter>),
     /// Close the matching connections.
-    Kill(ClientFilter),
+    Kill(Box<ClientFilter>),
     /// List the nodes that clients should not use.
     Down,
     /// Give the connection the settings and the policy of a keyspace.
@@ -78,11 +80,30 @@ impl Names {
     }
 }
 
-/// The filter of `CLIENT KILL`: connections that match all given fields.
+/// The `TYPE` of a connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ClientType {
+    /// It has no subscription.
+    #[default]
+    Normal,
+    /// It has a subscription.
+    Subscriber,
+    /// A link between a Redis and its replica. No connection of a node has this type.
+    Replication,
+}
+
+/// The filter of `CLIENT LIST` and `CLIENT KILL`: connections that match all given fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientFilter {
-    /// The number of the connection.
-    pub id: Option<u64>,
+    /// The numbers, of which the connection must have one.
+    pub ids: Option<BTreeSet<u64>>,
+    /// Its type.
+    pub client_type: Option<ClientType>,
+    /// The name of its user.
+    pub user: Option<String>,
+    /// The latest time at which it was accepted, in wall milliseconds.
+    pub since_ms_max: Option<u64>,
     /// The client's address.
     pub addr: Option<String>,
     /// The node's address.
@@ -95,7 +116,10 @@ impl ClientFilter {
     /// Whether `client` matches.
     pub fn matches(&self, client: &ClientInfo) -> bool {
         let peer = &client.peer;
-        self.id.is_none_or(|id| id == peer.id)
+        self.ids.as_ref().is_none_or(|ids| ids.contains(&peer.id))
+            && self.client_type.is_none_or(|wanted| wanted == client.client_type)
+            && self.user.as_ref().is_none_or(|user| *user == client.user)
+            && self.since_ms_max.is_none_or(|max| client.since_ms <= max)
             && self.addr.as_ref().is_none_or(|addr| *addr == peer.addr)
             && self.local_addr.as_ref().is_none_or(|addr| *addr == peer.local_addr)
             && self.except != Some(peer.id)
@@ -105,7 +129,7 @@ impl ClientFilter {
 /// The reply to a [`DriverRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DriverReply {
-    /// All connections.
+    /// The matching connections.
     Clients(Vec<ClientInfo>),
     /// The number of connections that were closed.
     Killed(u64),

@@ -22,7 +22,7 @@ use crate::call::{Call, Command, Handled, Verb};
 use crate::effects::Names;
 use crate::encode::Proto;
 use crate::login::NO_AUTH;
-use crate::unsupported::{UNSUPPORTED_OF_ACL, UNSUPPORTED_OF_CLUSTER, is_among, refused};
+use crate::unsupported::refusal;
 
 /// Bytes of an unknown command that its error quotes.
 const QUOTED_BYTES_MAX: usize = 128;
@@ -75,7 +75,10 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     match command.verb {
         Verb::Unqueued(handler) => handler(call, args),
         _ if call.context.session.transaction.is_some() => transaction::queue(call, command, args),
-        Verb::Statement(parse) => keys::start(call, parse(args, call.context.for_parsing())?, args),
+        Verb::Statement(parse) => {
+            let statement = parse(args, call.context.for_parsing())?;
+            keys::start(call, statement, args, command.keys)
+        }
         Verb::Handler(handler) => handler(call, args),
         Verb::Subcommands => Err(wrong_arity(command.name)),
     }
@@ -90,13 +93,11 @@ fn unsupported(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         return Ok(());
     }
     call.effects.counts.refused += 1;
-    let name = args.at(0);
     if !call.login.is_authenticated() {
         return Err(NO_AUTH.into());
     }
-    if let Some(why) = refused(name) {
-        let name = args.text(0).to_uppercase();
-        return Err(quorate_commands::unsupported(&name, why.text()));
+    if let Some(error) = refusal("", args, 0) {
+        return Err(error);
     }
     let mut beginning = String::new();
     for at in 1..args.len() {
@@ -106,7 +107,7 @@ fn unsupported(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         let left = QUOTED_BYTES_MAX - beginning.len();
         beginning.extend(["'", &clipped(args.at(at), left), "' "]);
     }
-    let name = clipped(name, QUOTED_BYTES_MAX);
+    let name = clipped(args.at(0), QUOTED_BYTES_MAX);
     Err(format!("ERR unknown command '{name}', with args beginning with: {beginning}"))
 }
 
@@ -116,11 +117,11 @@ fn no_subcommand(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> Han
     if !call.login.is_authenticated() {
         return Err(NO_AUTH.into());
     }
-    if command.name == "cluster" && is_among(UNSUPPORTED_OF_CLUSTER, args.at(1)) {
-        return cluster::refused(call, args);
-    }
-    if command.name == "acl" && is_among(UNSUPPORTED_OF_ACL, args.at(1)) {
-        return acl::refused(args);
+    if let Some(error) = refusal(command.name, args, 1) {
+        if command.name == "cluster" {
+            cluster::map(call)?;
+        }
+        return Err(error);
     }
     let (sub, name) = (clipped(args.at(1), QUOTED_BYTES_MAX), command.name.to_uppercase());
     Err(format!("ERR unknown subcommand '{sub}'. Try {name} HELP."))

@@ -92,7 +92,9 @@ mod wait;
 
 pub use cluster::{ClusterEndpoint, ClusterMap};
 pub use connection::Connection;
-pub use effects::{AccessEvent, ClientFilter, Counts, DriverReply, DriverRequest, Effects, Names};
+pub use effects::{
+    AccessEvent, ClientFilter, ClientType, Counts, DriverReply, DriverRequest, Effects, Names,
+};
 pub use encode::{Proto, Writer};
 pub use held_messages::HeldMessages;
 pub use info::{expired_counter, expiring_counter};

@@ -144,6 +144,8 @@ pub struct ClientInfo {
     pub lib_version: String,
     /// The number of its database.
     pub database: usize,
+    /// Whether it is a subscriber.
+    pub client_type: crate::ClientType,
     /// The protocol version.
     pub protocol: u8,
     /// When it was accepted, wall milliseconds.
@@ -165,6 +167,7 @@ impl ClientInfo {
             protocol,
             since_ms,
             memory_bytes,
+            ..
         } = self;
         let age = wall_ms.saturating_sub(*since_ms) / 1_000;
         format!(

@@ -80,6 +80,8 @@ pub(crate) enum NotQueued {
     ValueTooLarge(usize),
     #[error("{0} is not offered in MULTI. Send it on its own")]
     Unsupported(String),
+    #[error("{0}")]
+    Refused(String),
     #[error(
         "a transaction has at most {COMMANDS_MAX} commands on a key and {TRANSACTION_BYTES_MAX} bytes (transaction_size_max). Split it"
     )]

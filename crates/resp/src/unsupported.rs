@@ -1,108 +1,137 @@
-//! Commands of Redis that are not supported, by reason.
+//! The commands and subcommands of Redis 8 that are not offered, by reason.
+//!
+//! An option that is not offered is refused by the parser of its command. `tests/clients` checks both against a real Redis.
 
-/// Why a command of Redis is not supported.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RefusalReason {
-    /// Atomic over several keys.
-    SeveralKeys,
-    /// Stored functions.
-    Function,
-    /// For streams, geospatial indexes and HyperLogLogs.
-    OtherType,
-    /// Waits for an element.
-    Blocking,
-    /// The commands on hashes that Redis added after 7.2.
-    FieldExpiry,
-    /// For all keys at once.
-    AllKeys,
-    /// Persistence, replication and administration of Redis.
-    Administration,
-    /// For data that nodes do not record.
-    NotKept,
-    /// The slow log.
-    SlowLog,
-    /// Reads parts of a value.
-    PartOfValue,
-}
+use quorate_commands::{Args, unsupported};
 
-impl RefusalReason {
+/// Names that are refused for the same reason.
+pub(crate) struct Refused {
+    /// The words before the name: none for a command, and the command for a subcommand.
+    pub(crate) parent: &'static str,
+    /// The names in lower case, sorted. One that ends with `.*` stands for all commands of a module.
+    pub(crate) names: &'static str,
     /// The error text after `NAME is not offered: `.
-    pub(crate) fn text(self) -> &'static str {
-        match self {
-            RefusalReason::SeveralKeys => {
-                "commands on several keys are not atomic, as each key has its own replicas. Use one command or MULTI per \
-                 key, or a plain pipeline (redis-py: pipeline(transaction=False))"
-            }
-            RefusalReason::Function => "nodes do not store functions. Use EVAL",
-            RefusalReason::OtherType => "the only types are strings, hashes, sets, sorted sets and lists",
-            RefusalReason::Blocking => {
-                "no command waits for an element. Poll with LPOP or ZPOPMIN, or use a message broker"
-            }
-            RefusalReason::FieldExpiry => {
-                "hashes have the commands of Redis 7.2, in which fields do not expire. Use EXPIRE on the key, or one key per field"
-            }
-            RefusalReason::AllKeys => {
-                "keys are distributed over all nodes. Use SCAN to iterate over them, and UNLINK to delete them"
-            }
-            RefusalReason::Administration => "nodes are administered by kvctl",
-            RefusalReason::NotKept => {
-                "nodes do not record this. Use KV.EXPLAIN for the versions of a key on its replicas"
-            }
-            RefusalReason::SlowLog => {
-                "slow requests are in the node's log (log.slow_request) and in its metrics (quorate_slow_requests_total). Use \
-                 KV.RECEIPT for the time that each replica took"
-            }
-            RefusalReason::PartOfValue => {
-                "use GETRANGE for a part of a value, or GET and process it in the client"
-            }
-        }
-    }
+    pub(crate) why: &'static str,
 }
 
-/// The names of each reason, sorted.
-pub(crate) const UNSUPPORTED: [(RefusalReason, &str); 10] = [
-    (
-        RefusalReason::SeveralKeys,
-        "bitop copy msetex msetnx renamenx sdiffstore sintercard sinterstore smove sunionstore zdiff \
-         zdiffstore zinter zintercard zinterstore zrangestore zunion zunionstore",
-    ),
-    (RefusalReason::Function, "fcall fcall_ro function"),
-    (
-        RefusalReason::OtherType,
-        "geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch \
-         geosearchstore pfadd pfcount pfdebug pfmerge pfselftest xack xadd xautoclaim xclaim xdel xgroup xinfo \
-         xlen xpending xrange xread xreadgroup xrevrange xsetid xtrim",
-    ),
-    (RefusalReason::Blocking, "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin"),
-    (
-        RefusalReason::FieldExpiry,
-        "hexpire hexpireat hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl",
-    ),
-    (RefusalReason::AllKeys, "move randomkey swapdb"),
-    (
-        RefusalReason::Administration,
-        "asking bgrewriteaof bgsave debug failover lastsave migrate module monitor psync \
-         replconf replicaof role save shutdown slaveof sync waitaof",
-    ),
-    (RefusalReason::NotKept, "lolwut object"),
-    (RefusalReason::SlowLog, "latency slowlog"),
-    (RefusalReason::PartOfValue, "digest lcs"),
+pub(crate) const UNSUPPORTED: &[Refused] = &[
+    Refused {
+        parent: "",
+        names: "bitop copy msetex msetnx renamenx sdiffstore sintercard sinterstore smove sunionstore zdiff \
+            zdiffstore zinter zintercard zinterstore zrangestore zunion zunionstore",
+        why: "commands on several keys are not atomic, as each key has its own replicas. Use one command or MULTI per \
+            key, or a plain pipeline (redis-py: pipeline(transaction=False))",
+    },
+    Refused { parent: "", names: "fcall fcall_ro function", why: "nodes do not store functions. Use EVAL" },
+    Refused {
+        parent: "",
+        names: "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext \
+            arop arring arscan arseek arset geoadd geodist geohash geopos georadius georadius_ro georadiusbymember \
+            georadiusbymember_ro geosearch geosearchstore pfadd pfcount pfdebug pfmerge pfselftest vadd vcard vdim vemb \
+            vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xack xackdel xadd xautoclaim xcfgset \
+            xclaim xdel xdelex xgroup xidmprecord xinfo xlen xnack xpending xrange xread xreadgroup xrevrange xsetid xtrim",
+        why: "the only types are strings, hashes, sets, sorted sets and lists",
+    },
+    Refused {
+        parent: "",
+        names: "_ft.* bf.* cf.* cms.* ft.* json.* search.* tdigest.* timeseries.* topk.* ts.*",
+        why: "there are no modules, and the only types are strings, hashes, sets, sorted sets and lists",
+    },
+    Refused {
+        parent: "",
+        names: "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin",
+        why: "no command waits for an element. Poll with LPOP or ZPOPMIN, or use a message broker",
+    },
+    Refused {
+        parent: "",
+        names: "hexpire hexpireat hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl",
+        why: "hashes have the commands of Redis 7.2, in which fields do not expire. Use EXPIRE on the key, or one key per field",
+    },
+    Refused { parent: "", names: "increx", why: "use INCRBY and EXPIRE in a transaction, or a script" },
+    Refused {
+        parent: "",
+        names: "move randomkey swapdb",
+        why: "keys are distributed over all nodes. Use SCAN to iterate over them, and UNLINK to delete them",
+    },
+    Refused {
+        parent: "",
+        names: "asking bgrewriteaof bgsave debug failover lastsave migrate monitor psync replconf replicaof role save \
+            shutdown slaveof sync trimslots waitaof",
+        why: "nodes are administered by kvctl",
+    },
+    Refused {
+        parent: "",
+        names: "hotkeys lolwut",
+        why: "nodes do not record this. Use KV.EXPLAIN for the versions of a key on its replicas",
+    },
+    Refused {
+        parent: "",
+        names: "latency slowlog",
+        why: "slow requests are in the node's log (log.slow_request) and in its metrics (quorate_slow_requests_total). Use \
+            KV.RECEIPT for the time that each replica took",
+    },
+    Refused {
+        parent: "",
+        names: "digest lcs",
+        why: "use GETRANGE for a part of a value, or GET and process it in the client",
+    },
+    Refused {
+        parent: "acl",
+        names: "deluser dryrun genpass load log save setuser",
+        why: "users are in the file of [auth] users_file on each node. Use `kvctl user`; refusals are in the audit log",
+    },
+    Refused {
+        parent: "acl cat",
+        names: "array bitmap blocking bloom cms cuckoo dangerous fast geo hash hyperloglog json keyspace list pubsub \
+            scripting search set slow sortedset stream string tdigest timeseries topk transaction",
+        why: "there is one category for each permission. ACL CAT lists them",
+    },
+    Refused {
+        parent: "client",
+        names: "caching getredir tracking trackinginfo",
+        why: "nodes do not track the keys that a client has read. Turn off the client's own cache",
+    },
+    Refused {
+        parent: "client",
+        names: "pause unblock unpause",
+        why: "one client can't suspend or wake another. Use CLIENT KILL to end a connection",
+    },
+    Refused {
+        parent: "cluster",
+        names: "addslots addslotsrange bumpepoch count-failure-reports countkeysinslot delslots delslotsrange failover \
+            flushslots forget getkeysinslot links meet migration myshardid replicas replicate reset saveconfig \
+            set-config-epoch setslot slaves slot-stats syncslots",
+        why: "slots only distribute clients over the nodes and do not place keys. Use SCAN to iterate over keys, \
+            KV.EXPLAIN for the replicas of a key, and kvctl to manage nodes",
+    },
+    Refused { parent: "command", names: "getkeysandflags", why: "use COMMAND GETKEYS and COMMAND INFO" },
+    Refused {
+        parent: "config",
+        names: "resetstat",
+        why: "counters run from the start of the node. Subtract an earlier reading",
+    },
+    Refused { parent: "config", names: "rewrite", why: "a node takes its settings from its config file" },
+    Refused {
+        parent: "memory",
+        names: "doctor malloc-stats purge stats",
+        why: "use INFO memory for the node, and MEMORY USAGE for a key",
+    },
+    Refused { parent: "module", names: "load loadex unload", why: "nodes can't load modules" },
+    Refused { parent: "script", names: "debug", why: "there is no debugger for scripts" },
 ];
 
-/// Subcommands of `ACL` that change users or belong to that.
-pub(crate) const UNSUPPORTED_OF_ACL: &str = "deluser dryrun genpass load log save setuser";
-
-/// Subcommands of `CLUSTER` that manage slots.
-pub(crate) const UNSUPPORTED_OF_CLUSTER: &str = "addslots addslotsrange bumpepoch count-failure-reports countkeysinslot delslots delslotsrange \
-     failover flushslots forget getkeysinslot links meet myshardid replicas replicate reset \
-     saveconfig set-config-epoch setslot slaves slot-stats";
-
-/// Why the command of this name is not supported; `None` if Redis does not have it.
-pub(crate) fn refused(name: &[u8]) -> Option<RefusalReason> {
-    UNSUPPORTED.iter().find(|(_, names)| is_among(names, name)).map(|(reason, _)| *reason)
+/// The error for argument `at`, if Redis has that name after the words `parent` and Quorate does not.
+pub(crate) fn refusal(parent: &str, args: &Args<'_>, at: usize) -> Option<String> {
+    let has_name = |row: &&Refused| row.parent == parent && is_among(row.names, args.at(at));
+    let Refused { why, .. } = UNSUPPORTED.iter().find(has_name)?;
+    let name = format!("{parent} {:.64}", args.text(at)).to_uppercase();
+    Some(unsupported(name.trim_start(), why))
 }
 
-/// Whether `name` is one of `names`, which have blanks between them.
+/// Whether `name` is one of `names`, which have blanks between them, and may end with `*`.
 pub(crate) fn is_among(names: &str, name: &[u8]) -> bool {
-    names.split(' ').any(|known| known.as_bytes().eq_ignore_ascii_case(name))
+    names.split(' ').any(|known| match known.strip_suffix('*') {
+        Some(prefix) => name.get(..prefix.len()).is_some_and(|it| it.eq_ignore_ascii_case(prefix.as_bytes())),
+        None => name.eq_ignore_ascii_case(known.as_bytes()),
+    })
 }

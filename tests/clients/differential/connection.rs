@@ -11,7 +11,8 @@ use crate::reply::Reply;
 const DEADLINE: Duration = Duration::from_mins(1);
 
 /// Commands that have subcommands.
-const FAMILIES: [&str; 8] = ["ACL", "CLIENT", "CLUSTER", "COMMAND", "CONFIG", "MEMORY", "PUBSUB", "SCRIPT"];
+const FAMILIES: [&str; 9] =
+    ["ACL", "CLIENT", "CLUSTER", "COMMAND", "CONFIG", "MEMORY", "MODULE", "PUBSUB", "SCRIPT"];
 
 /// A command, name first.
 #[derive(Clone, PartialEq, Eq)]

@@ -137,16 +137,22 @@ pub const DIFFERENCES: &[Difference] = &[
         },
     ),
     difference(
-        &["CLIENT LIST", "COMMAND LIST"],
-        "options are not offered",
-        &["CLIENT LIST TYPE normal"],
-        |command, ours, _| command.0.len() > 2 && is_error(ours, "syntax error"),
+        &["COMMAND LIST"],
+        "`FILTERBY` is not offered",
+        &["COMMAND LIST FILTERBY PATTERN *"],
+        |_, ours, _| is_error(ours, "FILTERBY is not offered"),
+    ),
+    unlisted(
+        &["OBJECT"],
+        "the reply describes how this server stores a value",
+        &["SET a 1", "OBJECT ENCODING a"],
+        same_type,
     ),
     difference(
         &["CLIENT SETNAME", "CLIENT SETINFO", "HELLO"],
         "a name has at most 256 bytes",
         &["CLIENT SETNAME LONG-NAME"],
-        |_, ours, _| is_error(ours, "can have 256 bytes at most"),
+        |_, ours, _| is_error(ours, "a name of more than 256 bytes"),
     ),
     unlisted(&["CLIENT NO-TOUCH", "CLIENT SETINFO"], AS_IN_7_2, &["CLIENT NO-TOUCH ON"], |_, _, theirs| {
         is_error(theirs, "unknown subcommand")
@@ -184,7 +190,7 @@ pub const DIFFERENCES: &[Difference] = &[
         "`IFDEQ` and `IFDNE` are not offered, and a wrong condition is an error even if the key does not exist",
         &["DEL a", "DELEX a IFDEQ 0123456789abcdef"],
         |_, ours, theirs| {
-            is_error(ours, "Invalid condition")
+            (is_error(ours, "Invalid condition") || is_error(ours, "have no digest"))
                 && (is_error(theirs, "Invalid condition") || *theirs == Reply::Integer(0))
         },
     ),
@@ -195,7 +201,7 @@ pub const DIFFERENCES: &[Difference] = &[
         same_memory,
     ),
     unlisted(
-        &["CLIENT ID", "CLIENT LIST", "INFO", "TIME"],
+        &["CLIENT ID", "CLIENT LIST", "INFO", "MODULE LIST", "TIME"],
         "the reply describes this server",
         &["CLIENT LIST"],
         same_type,
@@ -229,6 +235,7 @@ pub const DIFFERENCES: &[Difference] = &[
             "COMMAND HELP",
             "CONFIG HELP",
             "MEMORY HELP",
+            "MODULE HELP",
             "PUBSUB HELP",
             "SCRIPT HELP",
         ],

@@ -76,7 +76,10 @@ impl Peer {
     /// Whether its version has the command and options in `line`.
     pub fn knows(&self, line: &str) -> bool {
         let needs_8_4 = line.starts_with("DELEX") || line.contains(" IF");
-        !(needs_8_4 && self.is_before(8, 4) || line.ends_with("WITHSCORE") && self.is_before(7, 2))
+        let needs_7_4 = line.contains("NOVALUES");
+        !(needs_7_4 && self.is_before(7, 4)
+            || needs_8_4 && self.is_before(8, 4)
+            || line.ends_with("WITHSCORE") && self.is_before(7, 2))
     }
 
     /// Whether its version is below `major.minor`.

@@ -49,8 +49,8 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "HRANDFIELD key [count [WITHVALUES]]"
         "Returns random fields. With a negative count they may repeat.";
     "hscan" -3 Read READ ONE Hash "2.8.0" |args, _| read(args, |args, key| scan::matching(args, key, Hash));
-        "HSCAN key cursor [MATCH pattern] [COUNT count]"
-        "Returns all matching fields with their values in one call.";
+        "HSCAN key cursor [MATCH pattern] [COUNT count] [NOVALUES]"
+        "Returns all matching fields in one call, with their values unless NOVALUES is given.";
     "hset" -4 Write READ_WRITE ONE Hash "2.0.0" |args, _| write(args, set);
         "HSET key field value [field value ...]"
         "Sets fields, and returns how many of them are new.";

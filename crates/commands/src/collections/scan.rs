@@ -14,7 +14,8 @@ pub(super) fn matching(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
         return Err("ERR invalid cursor".into());
     }
     let collection = key.collection(kind)?;
-    let pattern = if collection.is_empty() { None } else { parse_pattern(args)? };
+    let Options { pattern, omits_values } =
+        if collection.is_empty() { Options::default() } else { Options::parse(args, kind)? };
     let (mut found, mut steps) = (Vec::new(), glob::STEPS_MAX);
     for element in collection.iter() {
         if let Some(pattern) = pattern
@@ -24,24 +25,33 @@ pub(super) fn matching(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
         }
         found.push(member(element));
         match kind {
-            Kind::Hash => found.push(value(element)),
+            Kind::Hash if !omits_values => found.push(value(element)),
             Kind::SortedSet => found.push(Reply::Bulk(score_text(element.score).into())),
-            Kind::Set | Kind::List => {}
+            Kind::Hash | Kind::Set | Kind::List => {}
         }
     }
     Ok(Reply::Array(vec![bulk(b"0"), Reply::Array(found)]))
 }
 
-/// Checks the options, and returns the last pattern.
-fn parse_pattern<'a>(args: &Args<'a>) -> Result<Option<&'a [u8]>, &'static str> {
-    let mut pattern = None;
-    for at in (3..args.len()).step_by(2) {
-        let has_value = at + 1 < args.len();
-        if has_value && args.is(at, "MATCH") {
-            pattern = Some(args.at(at + 1));
-        } else if !(has_value && args.is(at, "COUNT") && args.number(at + 1)? > 0) {
-            return Err(SYNTAX_ERROR);
+#[derive(Default)]
+struct Options<'a> {
+    /// The last pattern.
+    pattern: Option<&'a [u8]>,
+    omits_values: bool,
+}
+
+impl<'a> Options<'a> {
+    fn parse(args: &Args<'a>, kind: Kind) -> Result<Options<'a>, &'static str> {
+        let (mut options, mut rest) = (Options::default(), 3..args.len());
+        while let Some(at) = rest.next() {
+            if kind == Kind::Hash && args.is(at, "NOVALUES") {
+                options.omits_values = true;
+            } else if args.is(at, "MATCH") {
+                options.pattern = Some(args.at(rest.next().ok_or(SYNTAX_ERROR)?));
+            } else if !(args.is(at, "COUNT") && args.number(rest.next().ok_or(SYNTAX_ERROR)?)? > 0) {
+                return Err(SYNTAX_ERROR);
+            }
         }
+        Ok(options)
     }
-    Ok(pattern)
 }

@@ -112,7 +112,7 @@ fn invalid_arguments_are_refused_with_the_errors_of_redis_and_not_sent() {
     let long = "n".repeat(257);
     assert_eq!(
         client.call(&format!("CLIENT SETNAME {long}")),
-        "-ERR Client names can have 256 bytes at most.\r\n"
+        "-UNSUPPORTED a name of more than 256 bytes is not offered: use a shorter one.\r\n"
     );
     assert!(client.call("KV.PUT k v VERSION x").starts_with("-ERR \"x\" is not a version; example:"));
     assert!(
@@ -147,6 +147,82 @@ fn unsupported_commands_are_refused_with_a_reason() {
         assert!(reply.starts_with("-UNSUPPORTED ") && reply.contains("kvctl watch"), "{said}: {reply}");
     }
     assert_eq!((client.asked, client.counts.refused), (0, 13));
+}
+
+#[test]
+fn what_redis_has_is_unsupported_and_what_it_lacks_is_an_error() {
+    let mut client = TestClient::new();
+    for (valid, refused, invalid) in [
+        ("json.Get k", "JSON.GET", "JSONGET k"),
+        ("FT._LIST", "FT._LIST", "FT"),
+        ("TS.ADD k * 1", "TS.ADD", "T.ADD k"),
+        ("BF.ADD k a", "BF.ADD", "BF k"),
+        ("CF.ADD k a", "CF.ADD", "CF k"),
+        ("CMS.INFO k", "CMS.INFO", "CMS k"),
+        ("TOPK.LIST k", "TOPK.LIST", "TOPK k"),
+        ("TDIGEST.MIN k", "TDIGEST.MIN", "TDIGEST k"),
+        ("VCARD k", "VCARD", "VCARDS k"),
+        ("CLIENT PAUSE 0", "CLIENT PAUSE", "CONFIG PAUSE 0"),
+        ("CONFIG RESETSTAT", "CONFIG RESETSTAT", "RESETSTAT"),
+        ("MEMORY STATS", "MEMORY STATS", "MEMORY STAT"),
+        ("ACL CAT string", "ACL CAT STRING", "ACL CAT strings"),
+        ("COMMAND GETKEYS XLEN k", "XLEN", "COMMAND GETKEYS NOSUCH k"),
+        ("COMMAND LIST FILTERBY MODULE m", "COMMAND LIST FILTERBY", "COMMAND LIST FILTERBY x m"),
+        ("SET k v IFDEQ 0123456789abcdef", "IFDEQ", "SET k v IFDEQ"),
+        ("DELEX k ifdne 0123456789abcdef", "IFDNE", "DELEX k IFD x"),
+        ("OBJECT IDLETIME k", "OBJECT IDLETIME", "OBJECT IDLETIME"),
+    ] {
+        let (refusal, error) = (client.call(valid), client.call(invalid));
+        assert!(refusal.starts_with(&format!("-UNSUPPORTED {refused} is not offered: ")), "{refusal}");
+        assert!(error.starts_with("-ERR "), "{invalid}: {error}");
+    }
+    assert_eq!(client.asked, 0);
+}
+
+#[test]
+fn object_and_hscan_describe_a_key_also_in_a_transaction() {
+    let mut client = TestClient::new();
+    assert_eq!(client.call("SET s 1"), "+OK\r\n");
+    assert_eq!(client.call("HSET h f v NOVALUES w"), ":2\r\n");
+    for (said, reply) in [
+        ("OBJECT ENCODING s", "$3\r\nraw\r\n"),
+        ("OBJECT encoding h", "$8\r\nlistpack\r\n"),
+        ("OBJECT REFCOUNT h", ":1\r\n"),
+        ("OBJECT REFCOUNT missing", "$-1\r\n"),
+        ("HSCAN h 0 NOVALUES MATCH f", "*2\r\n$1\r\n0\r\n*1\r\n$1\r\nf\r\n"),
+        ("HSCAN h 0 MATCH NOVALUES", "*2\r\n$1\r\n0\r\n*2\r\n$8\r\nNOVALUES\r\n$1\r\nw\r\n"),
+    ] {
+        assert_eq!(client.call(said), reply, "{said}");
+        assert_eq!(
+            client.call(&format!("MULTI\r\n{said}\r\nEXEC")),
+            format!("+OK\r\n+QUEUED\r\n*1\r\n{reply}")
+        );
+    }
+}
+
+#[test]
+fn connections_are_chosen_by_type_number_user_and_age() {
+    let mut client = TestClient::new();
+    let id = client.call("CLIENT ID");
+    let is_listed = |client: &mut TestClient, filter: &str| {
+        let reply = client.call(&format!("CLIENT LIST {}", filter.trim_end()));
+        assert!(!reply.starts_with('-'), "{reply}");
+        reply.contains("laddr=")
+    };
+    let filters = ["TYPE normal", "TYPE PubSub", "TYPE replica", "ID 999", &format!("ID 999 {}", &id[1..])];
+    assert_eq!(filters.map(|filter| is_listed(&mut client, filter)), [true, false, false, false, true]);
+    client.call("HELLO 3\r\nSUBSCRIBE c");
+    assert_eq!(filters.map(|filter| is_listed(&mut client, filter)), [false, true, false, false, true]);
+    for (filter, reply) in [
+        ("TYPE pubsub USER default SKIPME no", ":1\r\n"),
+        ("TYPE pubsub USER default", ":0\r\n"),
+        ("TYPE normal SKIPME no", ":0\r\n"),
+        ("MAXAGE 3600 SKIPME no", ":0\r\n"),
+        ("MAXAGE 0", "-ERR maxage should be greater than 0\r\n"),
+        ("USER nobody", "-ERR No such user 'nobody'\r\n"),
+    ] {
+        assert_eq!(client.call(&format!("CLIENT KILL {filter}")), reply, "{filter}");
+    }
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! `ACL` shows the users in the terms of Redis, with their rights in the selected database. It shows no hash.
 
 use quorate_auth::{Rights, User};
-use quorate_commands::{Args, unsupported, wrong_arity};
+use quorate_commands::{Args, wrong_arity};
 
 use crate::call::{Call, Handled};
 use crate::context::Context;
+use crate::unsupported::refusal;
 
 /// The category of each right.
 const CATEGORIES: [(&str, Rights); 5] = [
@@ -28,14 +29,6 @@ pub(super) fn list(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     reply_for_each_user(call, |context, user| {
         format!("user {} on ~* &* {}", user.name(), rules(context, user))
     })
-}
-
-/// Subcommands that change users.
-#[cold]
-pub(super) fn refused(args: &Args<'_>) -> Handled {
-    let name = args.text(1).to_uppercase();
-    let why = "users are in the file of [auth] users_file on each node. Use `kvctl user`; refusals are in the audit log";
-    Err(unsupported(&format!("ACL {name}"), why))
 }
 
 fn reply_for_each_user(call: &mut Call<'_>, text: impl Fn(&Context, &User) -> String) -> Handled {
@@ -75,7 +68,8 @@ pub(super) fn category(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         _ => return Err(wrong_arity("acl|cat")),
     }
     let Some(&(_, right)) = CATEGORIES.iter().find(|(name, _)| args.is(2, name)) else {
-        return Err(format!("ERR Unknown category '{}'", args.text(2)));
+        let unknown = || format!("ERR Unknown category '{}'", args.text(2));
+        return Err(refusal("acl cat", args, 2).unwrap_or_else(unknown));
     };
     let mut names = Vec::new();
     for command in call.commands {

@@ -1,10 +1,10 @@
 //! Commands for the connection: `HELLO`, `CLIENT` and others.
 
 use quorate_auth::DEFAULT_USER;
-use quorate_commands::{Args, Reply, SYNTAX_ERROR};
+use quorate_commands::{Args, Reply, SYNTAX_ERROR, unsupported};
 
 use crate::call::{Call, Handled};
-use crate::effects::{AccessEvent, ClientFilter, DriverRequest};
+use crate::effects::{AccessEvent, ClientFilter, ClientType, DriverRequest};
 use crate::encode::Proto;
 use crate::login::Login;
 use crate::pending::ReplyFormat;
@@ -48,10 +48,26 @@ pub(super) fn info(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
 }
 
 pub(super) fn list(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
-    if args.len() > 2 {
-        return Err(SYNTAX_ERROR.into());
+    let mut filter = ClientFilter::default();
+    match args.len() {
+        2 => {}
+        4 if args.is(2, "TYPE") => filter.client_type = Some(client_type(args, 3)?),
+        4.. if args.is(2, "ID") => {
+            let ids = (3..args.len()).map(|at| args.integer(at).map(i64::cast_unsigned));
+            filter.ids = Some(ids.collect::<Option<_>>().ok_or("ERR Invalid client ID")?);
+        }
+        _ => return Err(SYNTAX_ERROR.into()),
     }
-    call.request_from_driver(DriverRequest::Clients, ReplyFormat::AsIs)
+    call.request_from_driver(DriverRequest::Clients(Box::new(filter)), ReplyFormat::AsIs)
+}
+
+fn client_type(args: &Args<'_>, at: usize) -> Result<ClientType, String> {
+    match &*args.text(at).to_lowercase() {
+        "normal" => Ok(ClientType::Normal),
+        "pubsub" => Ok(ClientType::Subscriber),
+        "master" | "replica" | "slave" => Ok(ClientType::Replication),
+        _ => Err(format!("ERR Unknown client type '{:.128}'", args.text(at))),
+    }
 }
 
 pub(super) fn ignore_switch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
@@ -91,7 +107,7 @@ pub(super) fn reply_mode(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 pub(super) fn kill(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if args.len() == 3 {
         let filter = ClientFilter { addr: Some(args.text(2)), ..ClientFilter::default() };
-        return call.request_from_driver(DriverRequest::Kill(filter), ReplyFormat::OneClient);
+        return call.request_from_driver(DriverRequest::Kill(Box::new(filter)), ReplyFormat::OneClient);
     }
     let mut filter = ClientFilter { except: Some(call.context.peer.id), ..ClientFilter::default() };
     for at in (2..args.len()).step_by(2) {
@@ -103,7 +119,18 @@ pub(super) fn kill(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
             else {
                 return Err("ERR client-id should be greater than 0".into());
             };
-            filter.id = Some(id);
+            filter.ids = Some([id].into());
+        } else if args.is(at, "TYPE") {
+            filter.client_type = Some(client_type(args, at + 1)?);
+        } else if args.is(at, "USER") {
+            let user = call.login.users().named(args.at(at + 1));
+            let user = user.ok_or_else(|| format!("ERR No such user '{:.128}'", args.text(at + 1)))?;
+            filter.user = Some(user.name().to_owned());
+        } else if args.is(at, "MAXAGE") {
+            let seconds = args.integer(at + 1).ok_or("ERR maxage is not an integer or out of range")?;
+            let seconds @ 1.. = seconds else { return Err("ERR maxage should be greater than 0".into()) };
+            let age_ms = seconds.unsigned_abs().saturating_mul(1_000);
+            filter.since_ms_max = Some(call.context.now.wall_ms.saturating_sub(age_ms));
         } else if args.is(at, "ADDR") {
             filter.addr = Some(args.text(at + 1));
         } else if args.is(at, "LADDR") {
@@ -114,7 +141,7 @@ pub(super) fn kill(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
             return Err(SYNTAX_ERROR.into());
         }
     }
-    call.request_from_driver(DriverRequest::Kill(filter), ReplyFormat::AsIs)
+    call.request_from_driver(DriverRequest::Kill(Box::new(filter)), ReplyFormat::AsIs)
 }
 
 pub(super) fn reset(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
@@ -190,7 +217,7 @@ fn name(text: &[u8], what: &str) -> Result<String, String> {
         return Err(format!("ERR {what} cannot contain spaces, newlines or special characters."));
     }
     if text.len() > NAME_BYTES_MAX {
-        return Err(format!("ERR {what} can have {NAME_BYTES_MAX} bytes at most."));
+        return Err(unsupported(&format!("a name of more than {NAME_BYTES_MAX} bytes"), "use a shorter one"));
     }
     Ok(String::from_utf8_lossy(text).into_owned())
 }

@@ -1,6 +1,6 @@
 //! `CLUSTER`, if it is enabled by `resp.cluster`.
 
-use quorate_commands::{Args, unsupported};
+use quorate_commands::Args;
 
 use crate::call::{Call, Handled};
 use crate::cluster::{ClusterMap, ClusterView, slot};
@@ -25,14 +25,4 @@ pub(super) fn view(call: &mut Call<'_>, view: ClusterView) -> Handled {
     map(call)?;
     call.context.has_outdated_slots &= view == ClusterView::Summary;
     call.request_from_driver(DriverRequest::Down, ReplyFormat::Cluster(view))
-}
-
-/// Subcommands that manage the assignment of slots.
-#[cold]
-pub(super) fn refused(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
-    map(call)?;
-    let name = args.text(1).to_uppercase();
-    let why = "slots only distribute clients over the nodes and do not place keys. Use SCAN to iterate over keys, KV.EXPLAIN \
-               for the replicas of a key, and kvctl to manage nodes";
-    Err(unsupported(&format!("CLUSTER {name}"), why))
 }

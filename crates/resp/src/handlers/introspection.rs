@@ -10,7 +10,7 @@ use crate::call::{Call, Command, Handled};
 use crate::encode::Writer;
 use crate::info::Sections;
 use crate::pending::{StatusReply, Work};
-use crate::unsupported::is_among;
+use crate::unsupported::{is_among, refusal};
 
 /// About the size of the description of one command or subcommand.
 const DESCRIPTION_BYTES: usize = 256;
@@ -22,7 +22,13 @@ pub(super) fn count(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
 
 pub(super) fn list(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let names = call.commands.iter().map(|command| command.name);
-    if args.len() == 2 { call.reply(|w| w.bulks(names)) } else { Err(SYNTAX_ERROR.into()) }
+    match args.len() {
+        2 => call.reply(|w| w.bulks(names)),
+        5 if args.is(2, "FILTERBY") && is_among("aclcat module pattern", args.at(3)) => {
+            Err(unsupported("COMMAND LIST FILTERBY", "filter the names in the client"))
+        }
+        _ => Err(SYNTAX_ERROR.into()),
+    }
 }
 
 /// `COMMAND` and `COMMAND INFO`.
@@ -68,6 +74,9 @@ pub(super) fn docs(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 }
 
 pub(super) fn get_keys(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    if let Some(error) = refusal("", args, 2) {
+        return Err(error);
+    }
     let command = Command::find(call.commands, args.at(2)).and_then(|command| match command.subcommands {
         [] => Some(command),
         _ if args.len() < 4 => None,

@@ -1,7 +1,7 @@
 //! Chooses the requests for commands on keys. What the commands mean is defined in `quorate-commands`.
 
 use bytes::Bytes;
-use quorate_commands::{Args, Atomic, Part, Reply, SYNTAX_ERROR, Statement, unsupported};
+use quorate_commands::{Args, Atomic, Keys, Part, Reply, SYNTAX_ERROR, Statement, unsupported};
 use quorate_types::{Consistency, Token};
 
 use crate::call::{Call, Handled};
@@ -15,12 +15,12 @@ use crate::rename::Rename;
 use crate::wait::Wait;
 
 /// Starts a parsed command outside a transaction.
-pub(super) fn start(call: &mut Call<'_>, statement: Statement, args: &Args<'_>) -> Handled {
+pub(super) fn start(call: &mut Call<'_>, statement: Statement, args: &Args<'_>, keys: Keys) -> Handled {
     let options = call.context.request_options();
     match statement {
         Statement::Reply(reply) => call.reply(|w| w.reply(&reply)),
         Statement::Get => call.begin(Operation::Get, args.bytes(1), options, |key| options.get(key)),
-        Statement::Read(read) => get(call, Operation::Read(read), args.bytes(1)),
+        Statement::Read(read) => get(call, Operation::Read(read), args.bytes(keys.first as usize)),
         Statement::GetEx(expiry) => get(call, Operation::GetEx { expiry, found: None }, args.bytes(1)),
         Statement::Persist => get(call, Operation::Persist { expires: false }, args.bytes(1)),
         Statement::Put(value, expiry) => {
@@ -97,7 +97,7 @@ pub(super) fn memory_usage(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let usage = Statement::read(Part::Value, move |key| {
         Ok(key.value.as_ref().map_or(Reply::Null, |value| Reply::count(overhead + value.len())))
     });
-    start(call, usage, &args.skip(1))
+    start(call, usage, args, Keys::SECOND)
 }
 
 pub(super) fn wait(call: &mut Call<'_>, args: &Args<'_>) -> Handled {

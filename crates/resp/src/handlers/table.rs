@@ -105,6 +105,9 @@ const OWN: &[Command] = commands! {
     "memory" -2 Read LOGIN NONE Server "4.0.0" Subcommands, MEMORY;
         "MEMORY subcommand"
         "Reports memory usage.";
+    "module" -2 None LOGIN NONE Server "4.0.0" Subcommands, MODULE;
+        "MODULE subcommand"
+        "Shows that there are no modules.";
     "multi" 1 None LOGIN NONE Transactions "1.2.0" Unqueued(transaction::multi);
         "MULTI"
         "Begins a transaction.";
@@ -178,10 +181,10 @@ const CLIENT: &[Command] = commands! {
         "CLIENT INFO"
         "Returns information about this connection.";
     "kill" -3 None OPERATE NONE Connection "2.4.0" Handler(client::kill);
-        "CLIENT KILL addr:port | [ID id] [ADDR addr:port] [LADDR addr:port] [SKIPME yes|no]"
+        "CLIENT KILL addr:port | [ID id] [TYPE type] [USER name] [ADDR addr:port] [LADDR addr:port] [MAXAGE seconds] [SKIPME yes|no]"
         "Ends connections of this node.";
     "list" -2 None OBSERVE NONE Connection "2.4.0" Handler(client::list);
-        "CLIENT LIST"
+        "CLIENT LIST [TYPE type | ID id [id ...]]"
         "Returns the connections of this node, a line each.";
     "no-evict" 3 None LOGIN NONE Connection "7.0.0" Handler(client::ignore_switch);
         "CLIENT NO-EVICT ON|OFF"
@@ -266,34 +269,35 @@ const MEMORY: &[Command] = commands! {
         "Returns an estimate of the memory that a key takes on one replica.";
 };
 
+const MODULE: &[Command] = commands! {
+    "help" 2 None LOGIN NONE Server "5.0.0" Handler(introspection::help);
+        "MODULE HELP"
+        "Lists the subcommands.";
+    "list" 2 None LOGIN NONE Server "4.0.0" Handler(|call, _| call.reply(|w| w.array(0)));
+        "MODULE LIST"
+        "Returns an empty list.";
+};
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::unsupported::*;
+    use crate::unsupported::UNSUPPORTED;
 
     #[test]
     fn names_are_lower_case_sorted_and_unique() {
         let mut all = BTreeSet::new();
-        let mut unsupported: Vec<_> = UNSUPPORTED.iter().flat_map(|(_, names)| names.split(' ')).collect();
-        unsupported.sort_unstable();
-        let lists = [COMMANDS.iter().map(|command| command.name).collect::<Vec<_>>(), unsupported];
-        for names in lists {
-            assert!(names.is_sorted_by(|a, b| a < b), "{names:?}");
+        let offered =
+            |parent, rows: &[Command]| (parent, rows.iter().map(|row| row.name).collect::<Vec<_>>());
+        let subcommands = COMMANDS.iter().map(|command| offered(command.name, command.subcommands));
+        let refused = UNSUPPORTED.iter().map(|row| (row.parent, row.names.split(' ').collect()));
+        for (parent, names) in subcommands.chain(refused).chain([offered("", &COMMANDS)]) {
+            assert!(names.is_sorted(), "{names:?}");
             for name in names {
                 assert_eq!(name, name.to_ascii_lowercase());
-                assert!(all.insert(name), "{name} is listed twice");
+                assert!(all.insert((parent, name)), "{parent} {name} is listed twice");
             }
-        }
-        for command in COMMANDS.iter() {
-            let names: Vec<_> = command.subcommands.iter().map(|sub| sub.name).collect();
-            assert!(names.is_sorted_by(|a, b| a < b), "{names:?}");
-        }
-        for names in
-            UNSUPPORTED.iter().map(|(_, names)| *names).chain([UNSUPPORTED_OF_ACL, UNSUPPORTED_OF_CLUSTER])
-        {
-            assert!(names.split(' ').is_sorted_by(|a, b| a < b), "{names}");
         }
     }
 
@@ -307,8 +311,7 @@ mod tests {
             assert!(command.syntax.starts_with(&command.name.to_uppercase()), "{}", command.name);
             assert!(command.summary.ends_with('.'), "{}", command.name);
         }
-        assert_eq!(refused(b"MSetNX"), Some(RefusalReason::SeveralKeys));
-        assert!(command(b"nope").is_none() && refused(b"get").is_none());
+        assert!(command(b"nope").is_none());
     }
 
     #[test]

@@ -67,14 +67,15 @@ impl RedisClients {
         self.clients.lock().len()
     }
 
-    pub(crate) fn all(&self) -> Vec<ClientInfo> {
+    /// The connections that match the filter of `CLIENT LIST`.
+    pub(crate) fn list(&self, filter: &ClientFilter) -> Vec<ClientInfo> {
         let (clients, subscriptions, memory) =
             (self.clients.lock(), self.subscriptions.lock(), self.memory.lock());
         let with_memory = |(&id, client): (&u64, &ClientInfo)| ClientInfo {
             memory_bytes: subscriptions.bytes_of(id) + memory.bytes_of(id),
             ..client.clone()
         };
-        clients.iter().map(with_memory).collect()
+        clients.iter().filter(|(_, client)| filter.matches(client)).map(with_memory).collect()
     }
 
     /// The connections that match the filter of `CLIENT KILL`.

@@ -29,6 +29,7 @@ fn nothing_of_a_transaction_runs_if_a_command_is_refused() {
         ("GET other", "pipeline(transaction=False)"),
         ("EXISTS k other", "more than one key"),
         ("FLUSHALL", "FLUSHALL is not offered in MULTI"),
+        ("SORT k STORE other", "SORT with STORE is not offered"),
         ("NOSUCH", "previous errors"),
         ("MGET", "previous errors"),
         (&"PING\r\n".repeat(1_024), "transaction_size_max"),

@@ -256,7 +256,9 @@ impl TestClient {
             let mut more = Effects::default();
             let facts = self.connection.client_info();
             let reply = match request {
-                DriverRequest::Clients => DriverReply::Clients(vec![facts]),
+                DriverRequest::Clients(filter) => {
+                    DriverReply::Clients(filter.matches(&facts).then_some(facts).into_iter().collect())
+                }
                 DriverRequest::LoginFailed { .. } => DriverReply::LoginFailed,
                 // Databases and channels are tested on real nodes.
                 DriverRequest::Select { .. } | DriverRequest::Reset => DriverReply::Selected,

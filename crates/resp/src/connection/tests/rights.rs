@@ -10,7 +10,7 @@ use crate::handlers::table::COMMANDS;
 
 const READ: &str = "bitcount bitfield_ro bitpos dbsize dump exists expiretime get getbit getrange hexists hget hgetall hkeys \
     hlen hmget hrandfield hscan hstrlen hvals keys kv.explain kv.get lindex llen lpos lrange memory|usage \
-    mget pexpiretime psubscribe pttl pubsub|channels pubsub|numpat pubsub|numsub pubsub|shardchannels \
+    mget object pexpiretime psubscribe pttl pubsub|channels pubsub|numpat pubsub|numsub pubsub|shardchannels \
     pubsub|shardnumsub scan scard sdiff sinter sismember smembers smismember sort_ro srandmember sscan \
     ssubscribe strlen subscribe substr sunion touch ttl type watch zcard zcount zlexcount zmscore zrandmember \
     zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore \

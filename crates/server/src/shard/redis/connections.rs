@@ -336,7 +336,7 @@ impl RedisConnections {
                 self.broadcast(id, Some(number), broadcast);
                 return None;
             }
-            DriverRequest::Clients => DriverReply::Clients(self.state.redis_clients.all()),
+            DriverRequest::Clients(filter) => DriverReply::Clients(self.state.redis_clients.list(&filter)),
             DriverRequest::Down => {
                 let own = self.state.is_draining().then_some(self.state.identity.node);
                 DriverReply::Down(self.state.peer_health.down().into_iter().chain(own).collect())
