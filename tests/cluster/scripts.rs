@@ -84,8 +84,13 @@ fn slow_scripts_are_stopped_wherever_they_spend_their_time() {
         "return ('a'):rep(100):find(('a*'):rep(30) .. 'b')",
         "return ('a'):rep(4e6):gsub(('a'):rep(1e6) .. 'ba', '')",
         "local s = ('a'):rep(4e6) while true do s:upper() end",
-        // Neither of these has a loop or a call in which it could be interrupted.
+        "while true do coroutine.resume(coroutine.create(function() while true do end end)) end",
+        "while true do pcall(loadstring, 'return 1') end",
+        "return loadstring('while true do end')()",
+        "return struct.size((' '):rep(16e6))",
+        // None of these has a loop or a call in which it could be interrupted.
         &format!("local s, n = ('0'):rep(16e6) {}", "n=s+s+s+s+s+s+s+s ".repeat(300)),
+        &format!("coroutine.wrap(function() local s, n = ('0'):rep(16e6) {} end)()", "n=s+s+s+s+s+s+s+s ".repeat(300)),
         "local s, t = ('a'):rep(4e6), {} local both = {s .. 1, s .. 2} for i = 1, 2e4 do t[i] = both[i % 2 + 1] end table.sort(t)",
     ]);
 }
@@ -105,6 +110,10 @@ fn scripts_and_their_replies_cannot_use_up_memory() {
             "return pcall(cjson.decode, '[' .. ('[],'):rep(3e5) .. '1]')",
             &format!("{shared} return t"),
             &format!("{shared} return pcall(cjson.encode, t)"),
+            "return pcall(coroutine.wrap(function() return ('x'):rep(1e9) end))",
+            r"return pcall(cmsgpack.unpack, '\221\255\255\255\255' .. ('\144'):rep(3e5))",
+            &format!("{repeated} return pcall(cmsgpack.pack, t)"),
+            &format!("{repeated} return pcall(table.concat, t)"),
             &format!("{repeated} return redis.pcall('rpush', KEYS[1], unpack(t))"),
             &format!("{repeated} return math.max(unpack(t))"),
         ],
@@ -120,6 +129,7 @@ fn recursion_and_nesting_do_not_overflow_the_stack_of_the_node() {
         &[
             "local function f() return 1 + f() end f()",
             "local function f() error(select(2, pcall(f)), 0) end f()",
+            "local function f() coroutine.wrap(f)() end f()",
             "local function f() string.gsub('a', '.', f) end f()",
             "return setmetatable({}, {__index = function(t) return t.x end}).x",
             "return tostring(setmetatable({}, {__tostring = tostring}))",
@@ -133,8 +143,14 @@ fn recursion_and_nesting_do_not_overflow_the_stack_of_the_node() {
             "local t for i = 1, 1e4 do t = {t} end return t",
         ],
     );
-    node.assert_replies("excessive nesting", &["local t = {} t.t = t return cjson.encode(t)"]);
-    node.assert_replies("recursion limit", &["return cjson.decode(('['):rep(1e6))"]);
+    node.assert_replies(
+        "script_depth_max",
+        &[
+            "local t = {} t.t = t return cjson.encode(t)",
+            "return cjson.decode(('['):rep(1e6))",
+            r"return cmsgpack.unpack(('\145'):rep(1e6))",
+        ],
+    );
     node.assert_replies("too complex", &["return ('a'):rep(3e5):match(('a?'):rep(3e5))"]);
     // The parser limits each chain of operators, but not the depth of the tree that they make together.
     let chains = format!("return {}a{}", "(".repeat(35), format!("{})", "+a".repeat(900)).repeat(35));
@@ -170,10 +186,7 @@ fn a_script_reaches_no_file_and_no_other_key_and_leaves_nothing_behind() {
     for name in "buffer debug dofile getfenv io loadfile newproxy package print require setfenv".split(' ') {
         node.assert_replies("nonexistent global", &[&format!("return {name}")]);
     }
-    node.assert_replies(
-        "-UNSUPPORTED",
-        &["return loadstring", "return os", "pcall(redis.call, 'del', 'other')"],
-    );
+    node.assert_replies("-UNSUPPORTED", &["return string.dump(type)", "pcall(redis.call, 'del', 'other')"]);
     node.assert_replies("-UNSUPPORTED", &["redis.call('set', 'k', 1) redis.call('xlen', 'k')"]);
     assert_eq!(ask(&mut node.reader, "EXISTS k"), ":0");
     node.assert_replies("*0", &["return _G", "return setmetatable({}, {__index = redis.call})"]);
@@ -184,6 +197,8 @@ fn a_script_reaches_no_file_and_no_other_key_and_leaves_nothing_behind() {
             "x = 1",
             "rawset(_G, 'x', 1)",
             "redis.call = nil",
+            "bit.band = nil",
+            "loadstring('x = 1')()",
             "table.insert(cjson, 1)",
             "setmetatable(_G, nil)",
             "getmetatable(_G).__index = {}",

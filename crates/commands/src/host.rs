@@ -16,6 +16,9 @@ use crate::{PATTERN_TOO_SLOW, REPLY_TOO_LARGE};
 /// The limit `change_result_bytes_max`, for the replies of a program and for its messages.
 pub(crate) const RESULT_BYTES_MAX: usize = VALUE_BYTES_MAX;
 
+/// The limit `script_bytes_max`. It bounds the time and the memory of the compiler.
+pub const SCRIPT_BYTES_MAX: usize = 64 << 10;
+
 /// Runs scripts. The driver provides it, because it needs a clock to limit their time.
 pub trait Interpreter: Debug + Send {
     /// The reply of `script`. An ordinary error is a [`Reply::Error`], and the writes before it stay, as in Redis.

@@ -77,7 +77,7 @@ fn page() -> String {
         ("patterns_max", count(&crate::subscriptions::PATTERNS_MAX)),
         ("channels_listed_max", count(&crate::subscriptions::CHANNELS_LISTED_MAX)),
         ("channel_bytes_max", size(quorate_wire::ChannelRequest::NAME_BYTES_MAX)),
-        ("script_bytes_max", size(crate::handlers::script::SCRIPT_BYTES_MAX)),
+        ("script_bytes_max", size(quorate_commands::SCRIPT_BYTES_MAX)),
         ("script_cache_bytes_max", size(crate::script_cache::CACHE_BYTES_MAX)),
         ("commands", commands()),
         ("own_commands", described(|_, command| command.group == Group::Quorate)),

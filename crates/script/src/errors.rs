@@ -3,12 +3,14 @@
 use std::fmt;
 
 use mlua::{Error, IntoLua, Lua, LuaString, Result, Value};
+use quorate_commands::unsupported;
 
-use crate::limits::{Limit, Stop};
-use crate::running::{LINE, check_time, stop};
+use crate::limits::{DEPTH_MAX, Limit, Stop};
+use crate::running::{LINE, REFUSAL, check_time, stop};
 
 /// The value that Luau raises when an allocation fails.
 const OUT_OF_MEMORY: &str = "not enough memory";
+const UNSUPPORTED: &str = "UNSUPPORTED ";
 
 /// An error that already begins with its code, such as that of a command.
 #[derive(Debug)]
@@ -27,12 +29,40 @@ pub(crate) fn with_code(text: impl Into<String>) -> Error {
     Error::external(ErrorReply(text.into()))
 }
 
-/// What `pcall` returns for `error`. As in Redis 7, the error of a command is a string.
+/// Remembers `error` if it refuses something that the script asked for, to tell it apart from the script's own errors.
+pub(crate) fn note_refusal(error: &str) {
+    if error.starts_with(UNSUPPORTED) {
+        REFUSAL.set(Some(error.to_owned()));
+    }
+}
+
+/// An error with the code `UNSUPPORTED`, which the script may catch to test whether something is offered.
+pub(crate) fn refusal(error: String) -> Error {
+    note_refusal(&error);
+    with_code(error)
+}
+
+/// The refusal of data that Redis may be able to encode or decode.
+pub(crate) fn too_deep() -> Error {
+    let what = format!("a nesting of more than {DEPTH_MAX} levels (script_depth_max)");
+    refusal(unsupported(&what, "check whether a table contains itself"))
+}
+
+/// The refusal that a script passes on if it ends with `error`, to which it may have added text or another code.
+pub(crate) fn refusal_within(error: &str) -> Option<String> {
+    let refusal = REFUSAL.take().filter(|_| error.contains(UNSUPPORTED))?;
+    Some(if error.starts_with(UNSUPPORTED) { error.to_owned() } else { refusal })
+}
+
+/// `error` as a script catches it. As in Redis 7, the error of a command is a table with the field `err`.
 pub(crate) fn caught(lua: &Lua, error: Value) -> Result<Value> {
     check_catchable(&error)?;
     match &error {
+        Value::Error(error) if matches!(cause(error), Error::ExternalError(_)) => {
+            lua.create_table_from([("err", message(error))]).map(Value::Table)
+        }
         Value::Error(error) => message(error).into_lua(lua),
-        _ => Ok(error_field(&error).map_or(error, Value::String)),
+        _ => Ok(error),
     }
 }
 
@@ -65,7 +95,7 @@ fn check_catchable(error: &Value) -> Result<()> {
     if is_out_of_memory { Err(stop(Stop::Limit(Limit::Memory))) } else { check_time() }
 }
 
-fn error_field(error: &Value) -> Option<LuaString> {
+pub(crate) fn error_field(error: &Value) -> Option<LuaString> {
     error.as_table()?.raw_get("err").ok()
 }
 

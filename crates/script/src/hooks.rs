@@ -11,10 +11,9 @@ use std::ffi::{CStr, c_int};
 use mlua::ffi::{self, lua_Debug, lua_State};
 use mlua::{Function, Lua, Result};
 
+use crate::limits::VALUES_MAX;
 use crate::running::{LINE, check_limits, check_time};
 
-/// The most arguments or results of a function of the library, as in Lua 5.1.
-const VALUES_MAX: c_int = 8_000;
 const STOPPED: &CStr = c"the script was stopped";
 
 pub(crate) fn install(lua: &Lua) -> Result<()> {
@@ -38,7 +37,9 @@ pub(crate) fn checked(lua: &Lua, function: Function) -> Result<Function> {
 unsafe extern "C-unwind" fn on_instruction(state: *mut lua_State, position: *mut lua_Debug) {
     // SAFETY: Luau passes valid pointers, and has saved the state of the interpreter as it does wherever an error can occur.
     unsafe {
-        LINE.set((*position).currentline);
+        if (*position).currentline > 0 {
+            LINE.set((*position).currentline);
+        }
         if check_time().is_err() {
             raise(state, STOPPED);
         }
@@ -56,7 +57,7 @@ unsafe extern "C-unwind" fn call_checked(state: *mut lua_State) -> c_int {
     // SAFETY: Luau calls this with its arguments on the stack and room for 20 more values. `checked` has set the upvalue.
     unsafe {
         let count = ffi::lua_gettop(state);
-        if count > VALUES_MAX {
+        if count as usize > VALUES_MAX {
             raise(state, c"too many arguments");
         }
         // One long string can be passed thousands of times, and the function may copy or parse each of them.
@@ -67,7 +68,7 @@ unsafe extern "C-unwind" fn call_checked(state: *mut lua_State) -> c_int {
         ffi::lua_pushvalue(state, ffi::lua_upvalueindex(1));
         ffi::lua_insert(state, 1);
         ffi::lua_call(state, count, ffi::LUA_MULTRET);
-        if ffi::lua_gettop(state) > VALUES_MAX {
+        if ffi::lua_gettop(state) as usize > VALUES_MAX {
             raise(state, c"too many results to unpack");
         }
         ffi::lua_gettop(state)

@@ -7,11 +7,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use quorate_commands::{Aborted, Args, Host, Interpreter, Reply, Script};
 
 use crate::clock::thread_time;
-use crate::compiler::Compiler;
-use crate::errors::one_line;
+use crate::errors::{one_line, refusal_within};
 use crate::limits::{Limit, Limits, Stop};
-use crate::running;
 use crate::sandbox::{Sandbox, name};
+use crate::{compiler, running};
 
 thread_local! {
     /// A sandbox can't move to another thread, but an [`Interpreter`] can.
@@ -21,17 +20,16 @@ thread_local! {
 /// The interpreter of one shard.
 pub struct Luau {
     limits: Limits,
-    compiler: Compiler,
     on_limit: Box<dyn Fn(Limit) + Send>,
 }
 
 impl Luau {
     /// An interpreter that calls `on_limit` for each script that it stops. Its virtual machine is created for the first script.
     pub fn new(limits: Limits, on_limit: impl Fn(Limit) + Send + 'static) -> Luau {
-        Luau { limits, compiler: Compiler::default(), on_limit: Box::new(on_limit) }
+        Luau { limits, on_limit: Box::new(on_limit) }
     }
 
-    fn run_in_sandbox(&mut self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Stop> {
+    fn run_in_sandbox(&self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Stop> {
         let mut sandbox = SANDBOX.take().map_or_else(|| Sandbox::new().map(Box::new), Ok).map_err(failure)?;
         let reply = self.compile_and_run(&mut sandbox, script, host);
         // Dropping the machine bounds the compiled scripts, and the garbage that counts against the next script.
@@ -42,14 +40,14 @@ impl Luau {
     }
 
     fn compile_and_run(
-        &mut self,
+        &self,
         sandbox: &mut Sandbox,
         script: &Script,
         host: &mut Host<'_>,
     ) -> Result<Reply, Stop> {
         let Limits { time_max, memory_bytes_max } = self.limits;
         if !sandbox.has(script) {
-            match self.compiler.compile(script.source.clone(), &mut host.time_used, time_max)? {
+            match compiler::compile(script.source.clone(), &mut host.time_used, time_max)? {
                 Ok(bytecode) => sandbox.load(script, &bytecode).map_err(failure)?,
                 Err(error) => {
                     let error = one_line(error.as_bytes());
@@ -66,8 +64,11 @@ impl Luau {
         match running::enter(host, deadline, memory_bytes_max, || sandbox.run(script, key))?
             .map_err(failure)?
         {
-            // A script may test whether something is offered. But to a client, this code means that nothing was written.
-            Reply::Error(error) if error.starts_with("UNSUPPORTED ") => Err(Stop::Aborted(Aborted(error))),
+            // To a client, the code of a refusal means that nothing was written.
+            Reply::Error(error) => match refusal_within(&error) {
+                Some(refusal) => Err(Stop::Aborted(Aborted(refusal))),
+                None => Ok(Reply::Error(error)),
+            },
             reply => Ok(reply),
         }
     }

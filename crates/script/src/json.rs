@@ -1,185 +1,148 @@
-//! The library `cjson`, with the default settings that it has in Redis.
+//! The library `cjson` and its settings.
+//!
+//! serde_json can't do this job: cjson passes on strings that are not UTF-8, and reads every number that C can read.
 
-use std::fmt;
+mod decode;
+mod encode;
 
-use mlua::{Error, Lua, LuaString, Result, Table, Value};
-use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use std::cell::Cell;
+use std::ops::RangeInclusive;
+use std::rc::Rc;
 
-use crate::library::{as_number, number_text};
-use crate::limits::{DEPTH_MAX, Limit, Stop};
-use crate::running::{check_limits, check_time, stop};
+use mlua::{Error, FromLua, IntoLua, Lua, LuaString, MultiValue, Result, Table, Value};
 
-/// An array up to this length may have any number of gaps. A longer one must be at least half full.
-const SPARSE_LENGTH_MAX: usize = 10;
+use crate::numbers::DIGITS;
 
-pub(crate) fn library(lua: &Lua) -> Result<Table> {
-    let cjson = lua.create_table_from([("null", Value::NULL)])?;
-    cjson.set("encode", lua.create_function(|lua, value| encode(lua, &value))?)?;
-    cjson.set("decode", lua.create_function(|lua, text| decode(lua, &text))?)?;
+/// A table is written as an array if its metatable has this field.
+const ARRAY_MARK: &str = "__is_cjson_array";
+
+/// The settings of one instance of the library.
+#[derive(Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "cjson has these switches")]
+pub(crate) struct Settings {
+    /// Whether an array that is too sparse is written as an object instead of being an error.
+    converts_sparse: bool,
+    /// An array is too sparse if it is longer than `sparse_length_max` and than this many times its elements. 0 means never.
+    sparse_ratio: i32,
+    sparse_length_max: i32,
+    encode_depth_max: i32,
+    decode_depth_max: i32,
+    digits: i32,
+    /// It has no effect.
+    keeps_buffer: bool,
+    /// Whether infinity and NaN are written, unless `writes_invalid_as_null` is set.
+    writes_invalid_numbers: bool,
+    writes_invalid_as_null: bool,
+    /// Whether infinity, NaN, hexadecimal numbers, a plus sign and leading zeros are read.
+    reads_invalid_numbers: bool,
+    /// Whether arrays get a metatable with [`ARRAY_MARK`], so that empty ones are written as arrays again.
+    marks_arrays: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            converts_sparse: false,
+            sparse_ratio: 2,
+            sparse_length_max: 10,
+            encode_depth_max: 1_000,
+            decode_depth_max: 1_000,
+            digits: DIGITS,
+            keeps_buffer: true,
+            writes_invalid_numbers: false,
+            writes_invalid_as_null: false,
+            reads_invalid_numbers: true,
+            marks_arrays: false,
+        }
+    }
+}
+
+/// Changes the settings for which an argument is not nil, and returns their values.
+type Setter = fn(&mut Arguments<'_>, &mut Settings) -> Result<()>;
+
+const SETTERS: [(&str, Setter); 8] = [
+    ("encode_sparse_array", |arguments, settings| {
+        arguments.switch(&mut settings.converts_sparse)?;
+        arguments.integer(&mut settings.sparse_ratio, 0..=i32::MAX)?;
+        arguments.integer(&mut settings.sparse_length_max, 0..=i32::MAX)
+    }),
+    ("encode_max_depth", |arguments, settings| {
+        arguments.integer(&mut settings.encode_depth_max, 1..=i32::MAX)
+    }),
+    ("decode_max_depth", |arguments, settings| {
+        arguments.integer(&mut settings.decode_depth_max, 1..=i32::MAX)
+    }),
+    ("encode_number_precision", |arguments, settings| arguments.integer(&mut settings.digits, 1..=DIGITS)),
+    ("encode_keep_buffer", |arguments, settings| arguments.switch(&mut settings.keeps_buffer)),
+    ("encode_invalid_numbers", set_invalid_numbers),
+    ("decode_invalid_numbers", |arguments, settings| arguments.switch(&mut settings.reads_invalid_numbers)),
+    ("decode_array_with_array_mt", |arguments, settings| arguments.switch(&mut settings.marks_arrays)),
+];
+
+/// An instance of the library that keeps its settings in `settings`.
+pub(crate) fn library(lua: &Lua, settings: &Rc<Cell<Settings>>) -> Result<Table> {
+    let cjson = lua.create_table_from([("_NAME", "cjson"), ("_VERSION", "2.1.0")])?;
+    cjson.set("null", Value::NULL)?;
+    cjson.set("new", lua.create_function(|lua, ()| library(lua, &Rc::default()))?)?;
+    let shared = Rc::clone(settings);
+    cjson.set("encode", lua.create_function(move |lua, value| encode::encode(lua, shared.get(), &value))?)?;
+    let shared = Rc::clone(settings);
+    let decode =
+        move |lua: &Lua, text: LuaString| decode::decode(lua, shared.get(), &text.as_bytes_with_nul());
+    cjson.set("decode", lua.create_function(decode)?)?;
+    for (name, setter) in SETTERS {
+        let shared = Rc::clone(settings);
+        let set = move |lua: &Lua, given| {
+            let (mut arguments, mut settings) =
+                (Arguments { lua, given, results: MultiValue::new() }, shared.get());
+            setter(&mut arguments, &mut settings)?;
+            shared.set(settings);
+            Ok(arguments.results)
+        };
+        cjson.set(name, lua.create_function(set)?)?;
+    }
     Ok(cjson)
 }
 
-/// serde_json can't do this part, because cjson passes on strings that are not UTF-8.
-fn encode(lua: &Lua, value: &Value) -> Result<LuaString> {
-    let mut json = Vec::new();
-    write_value(&mut json, value, 0)?;
-    lua.create_string(json)
-}
-
-fn write_value(json: &mut Vec<u8>, value: &Value, depth: usize) -> Result<()> {
-    check_limits(json.len())?;
-    match value {
-        Value::Nil | Value::LightUserData(_) => json.extend(b"null"),
-        Value::Boolean(flag) => json.extend(flag.to_string().bytes()),
-        Value::String(text) => write_string(json, &text.as_bytes())?,
-        Value::Table(_) if depth == DEPTH_MAX => {
-            return Err(Error::runtime(format!("Cannot serialise, excessive nesting ({})", depth + 1)));
-        }
-        Value::Table(table) => match array_length(table)? {
-            0 => write_object(json, table, depth + 1)?,
-            length => {
-                for index in 1..=length {
-                    json.push(if index == 1 { b'[' } else { b',' });
-                    write_value(json, &table.raw_get(index)?, depth + 1)?;
-                }
-                json.push(b']');
-            }
-        },
-        other => match as_number(other) {
-            Some(number) if number.is_finite() => json.extend(number_text(number).bytes()),
-            Some(_) => return Err(cannot_serialise("number", "must not be NaN or Inf")),
-            None => return Err(cannot_serialise(other.type_name(), "type not supported")),
-        },
+/// This switch has a third position, `"null"`.
+fn set_invalid_numbers(arguments: &mut Arguments<'_>, settings: &mut Settings) -> Result<()> {
+    if let Some(value) = arguments.given.front().filter(|value| !value.is_nil()) {
+        settings.writes_invalid_as_null = value.as_string().is_some_and(|word| *word == "null");
     }
+    if !settings.writes_invalid_as_null {
+        return arguments.switch(&mut settings.writes_invalid_numbers);
+    }
+    arguments.results.push_back("null".into_lua(arguments.lua)?);
     Ok(())
 }
 
-/// The largest key if all keys are positive integers, and otherwise 0.
-fn array_length(table: &Table) -> Result<usize> {
-    let (mut length, mut count) = (0, 0);
-    for pair in table.pairs::<Value, Value>() {
-        check_time()?;
-        let Value::Integer(index @ 1..) = pair?.0 else { return Ok(0) };
-        (length, count) = (length.max(index as usize), count + 1);
-    }
-    if length > SPARSE_LENGTH_MAX.max(2 * count) {
-        return Err(cannot_serialise("table", "excessively sparse array"));
-    }
-    Ok(length)
+/// The arguments of a setter that are left, and its results so far.
+struct Arguments<'a> {
+    lua: &'a Lua,
+    given: MultiValue,
+    results: MultiValue,
 }
 
-fn write_object(json: &mut Vec<u8>, table: &Table, depth: usize) -> Result<()> {
-    json.push(b'{');
-    for (index, pair) in table.pairs::<Value, Value>().enumerate() {
-        let (key, value) = pair?;
-        json.extend((index > 0).then_some(b','));
-        match (&key, as_number(&key)) {
-            (Value::String(name), _) => write_string(json, &name.as_bytes())?,
-            (_, Some(number)) => write_string(json, number_text(number).as_bytes())?,
-            _ => return Err(cannot_serialise(key.type_name(), "table key must be a number or string")),
+impl Arguments<'_> {
+    fn switch(&mut self, setting: &mut bool) -> Result<()> {
+        match self.given.pop_front().unwrap_or_default() {
+            Value::Nil => {}
+            Value::Boolean(flag) => *setting = flag,
+            Value::String(word) if word == "on" || word == "off" => *setting = word == "on",
+            _ => return Err(Error::runtime("bad argument (expected a boolean, 'on' or 'off')")),
         }
-        json.push(b':');
-        write_value(json, &value, depth)?;
+        self.results.push_back(Value::Boolean(*setting));
+        Ok(())
     }
-    json.push(b'}');
-    Ok(())
-}
 
-fn write_string(json: &mut Vec<u8>, text: &[u8]) -> Result<()> {
-    json.push(b'"');
-    for part in text.chunks(4 << 10) {
-        check_limits(json.len())?;
-        for &byte in part {
-            match byte {
-                b'"' | b'\\' | b'/' => json.extend([b'\\', byte]),
-                b'\x08' => json.extend(b"\\b"),
-                b'\t' => json.extend(b"\\t"),
-                b'\n' => json.extend(b"\\n"),
-                b'\x0c' => json.extend(b"\\f"),
-                b'\r' => json.extend(b"\\r"),
-                _ if byte.is_ascii_control() => json.extend(format!("\\u{byte:04x}").bytes()),
-                _ => json.push(byte),
-            }
+    fn integer(&mut self, setting: &mut i32, range: RangeInclusive<i32>) -> Result<()> {
+        *setting =
+            Option::from_lua(self.given.pop_front().unwrap_or_default(), self.lua)?.unwrap_or(*setting);
+        if !range.contains(setting) {
+            let (min, max) = range.into_inner();
+            return Err(Error::runtime(format!("bad argument (expected integer between {min} and {max})")));
         }
-    }
-    json.push(b'"');
-    Ok(())
-}
-
-fn cannot_serialise(type_name: &str, reason: &str) -> Error {
-    Error::runtime(format!("Cannot serialise {type_name}: {reason}"))
-}
-
-/// serde_json refuses a nesting of 128 levels, which bounds the recursion.
-fn decode(lua: &Lua, text: &LuaString) -> Result<Value> {
-    let text = text.as_bytes();
-    let mut parser = serde_json::Deserializer::from_slice(&text);
-    let value = Decoder(lua).deserialize(&mut parser).and_then(|value| parser.end().map(|()| value));
-    value.map_err(|error| Error::runtime(format!("Cannot decode JSON: {error}")))
-}
-
-/// Builds Lua's values while the text is parsed, so that they count as the script's memory.
-#[derive(Clone, Copy)]
-struct Decoder<'a>(&'a Lua);
-
-/// Creating a string or a table, or adding to one, fails only for lack of memory.
-fn allocated<T, E: de::Error>(result: Result<T>) -> std::result::Result<T, E> {
-    result.map_err(|_| E::custom(stop(Stop::Limit(Limit::Memory))))
-}
-
-impl<'de> DeserializeSeed<'de> for Decoder<'_> {
-    type Value = Value;
-
-    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> std::result::Result<Value, D::Error> {
-        check_time().map_err(de::Error::custom)?;
-        parser.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for Decoder<'_> {
-    type Value = Value;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a JSON value")
-    }
-
-    fn visit_unit<E>(self) -> std::result::Result<Value, E> {
-        Ok(Value::NULL)
-    }
-
-    fn visit_bool<E>(self, flag: bool) -> std::result::Result<Value, E> {
-        Ok(Value::Boolean(flag))
-    }
-
-    fn visit_i64<E>(self, number: i64) -> std::result::Result<Value, E> {
-        Ok(Value::Number(number as f64))
-    }
-
-    fn visit_u64<E>(self, number: u64) -> std::result::Result<Value, E> {
-        Ok(Value::Number(number as f64))
-    }
-
-    fn visit_f64<E>(self, number: f64) -> std::result::Result<Value, E> {
-        Ok(Value::Number(number))
-    }
-
-    fn visit_str<E: de::Error>(self, text: &str) -> std::result::Result<Value, E> {
-        allocated(self.0.create_string(text)).map(Value::String)
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> std::result::Result<Value, A::Error> {
-        let table = allocated(self.0.create_table())?;
-        while let Some(item) = items.next_element_seed(self)? {
-            allocated(table.raw_push(item))?;
-        }
-        Ok(Value::Table(table))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> std::result::Result<Value, A::Error> {
-        let table = allocated(self.0.create_table())?;
-        while let Some((key, value)) = entries.next_entry_seed(self, self)? {
-            allocated(table.raw_set(key, value))?;
-        }
-        Ok(Value::Table(table))
+        self.results.push_back(Value::Integer((*setting).into()));
+        Ok(())
     }
 }

@@ -4,7 +4,7 @@
 //!
 //! [`Luau`] implements [`quorate_commands::Interpreter`] with [Luau](https://luau.org), a descendant of Lua 5.1 that is made to
 //! run code that is not trusted. A script reaches its key only through a [`quorate_commands::Host`], which checks keys and
-//! permissions.
+//! permissions. The libraries are those of Redis, and a source is rewritten where Luau would read it differently.
 //!
 //! ```
 //! use std::time::Duration;
@@ -21,7 +21,8 @@
 //! - A script is stopped at its limit on processor time, after the operation in progress. No operation takes more than a few
 //!   passes over the script's memory.
 //! - A script can't catch the error of a limit.
-//! - A script can't leave a value behind for a later one, because all globals are read-only.
+//! - A script can't leave a value behind for a later one, because all globals are read-only, and the settings of `cjson` are
+//!   reset for each script.
 //! - A thread that runs no script has no virtual machine.
 //!
 //! # Not guaranteed
@@ -29,6 +30,7 @@
 //! - The same behaviour as Lua 5.1 in every detail. `docs/redis.md` lists the differences.
 //! - Protection from bugs in Luau, which is written in C++ and runs in this process.
 
+mod bit;
 mod clock;
 mod compiler;
 mod errors;
@@ -37,10 +39,15 @@ mod interpreter;
 mod json;
 mod library;
 mod limits;
+mod msgpack;
+mod numbers;
+mod random;
 mod redis;
 mod replies;
 mod running;
 mod sandbox;
+mod structs;
+mod syntax;
 #[cfg(test)]
 mod tests;
 

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use quorate_commands::Aborted;
 
-/// The deepest nesting of tables in a reply or in JSON. It bounds the recursion of the code that converts them.
-pub(crate) const DEPTH_MAX: usize = 100;
+/// The deepest nesting of tables in a reply, in JSON or in MessagePack. It bounds the recursion of the code that converts them.
+pub(crate) const DEPTH_MAX: usize = 128;
+/// The most arguments or results of a function of the library, as in Lua 5.1.
+pub(crate) const VALUES_MAX: usize = 8_000;
 /// The most comparisons that one step of a pattern may need.
 pub(crate) const PATTERN_STEPS_MAX: usize = 1 << 26;
 

@@ -3,7 +3,7 @@
 use mlua::{BorrowedBytes, Lua, LuaString, MultiValue, Result, Table, Value};
 use quorate_commands::{OwnedArgs, Reply};
 
-use crate::errors::{one_line, with_code};
+use crate::errors::{note_refusal, one_line, with_code};
 use crate::limits::Stop;
 use crate::replies::{double_text, tagged, to_lua};
 use crate::running::{USES_RESP3, check_time, stop, with_host};
@@ -70,7 +70,11 @@ fn run_command(args: &MultiValue) -> Result<Reply> {
     let Some(words) = args.iter().map(word).collect::<Option<OwnedArgs>>() else {
         return Ok(Reply::Error("ERR Lua redis lib command arguments must be strings or integers".into()));
     };
-    with_host(|host| host.call(&words.args())).map_err(|aborted| stop(Stop::Aborted(aborted)))
+    let reply = with_host(|host| host.call(&words.args())).map_err(|aborted| stop(Stop::Aborted(aborted)))?;
+    if let Reply::Error(error) = &reply {
+        note_refusal(error);
+    }
+    Ok(reply)
 }
 
 /// As in Redis, the first of several words is the code, and a single word gets the code `ERR`.
@@ -80,9 +84,11 @@ fn error_reply(lua: &Lua, text: &LuaString) -> Result<Value> {
     tagged(lua, "err", format!("{}{text}", if text.contains(' ') { "" } else { "ERR " }))
 }
 
-fn sha1hex(text: &LuaString) -> Result<String> {
-    let mut hasher = sha1_smol::Sha1::new();
-    for part in text.as_bytes().chunks(64 << 10) {
+/// As in Redis, any value that is neither a string nor a number counts as empty, such as the `false` of a missing key.
+fn sha1hex(value: &Value) -> Result<String> {
+    let (mut hasher, mut text) = (sha1_smol::Sha1::new(), Vec::new());
+    crate::numbers::append_text(&mut text, value);
+    for part in text.chunks(64 << 10) {
         check_time()?;
         hasher.update(part);
     }

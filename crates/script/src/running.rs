@@ -21,8 +21,10 @@ thread_local! {
     pub(crate) static LINE: Cell<i32> = const { Cell::new(0) };
     /// Whether the script has called `redis.setresp(3)`.
     pub(crate) static USES_RESP3: Cell<bool> = const { Cell::new(false) };
-    /// Whether `math.random` has been seeded for this script.
-    pub(crate) static IS_SEEDED: Cell<bool> = const { Cell::new(false) };
+    /// The state of `math.random`, once the script has used it.
+    pub(crate) static RANDOM_STATE: Cell<Option<u64>> = const { Cell::new(None) };
+    /// The last error with the code `UNSUPPORTED` that the script got and could catch.
+    pub(crate) static REFUSAL: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 /// Calls `script` as the running script. If it is stopped, its result is discarded.
@@ -46,7 +48,8 @@ pub(crate) fn enter<T>(
     STOP.set(None);
     MEMORY_BYTES_MAX.set(memory_bytes_max);
     USES_RESP3.set(false);
-    IS_SEEDED.set(false);
+    RANDOM_STATE.set(None);
+    REFUSAL.set(None);
     let result = script();
     STOP.take().map_or(Ok(result), Err)
 }
@@ -64,6 +67,16 @@ pub(crate) fn with_host<T>(action: impl FnOnce(&mut Host<'_>) -> T) -> T {
 
 pub(crate) fn memory_bytes_max() -> usize {
     MEMORY_BYTES_MAX.get()
+}
+
+pub(crate) fn time_left() -> Duration {
+    DEADLINE.get().saturating_sub(thread_time())
+}
+
+/// Counts processor time that another thread has used for the script.
+pub(crate) fn charge(time: Duration) {
+    DEADLINE.set(DEADLINE.get().saturating_sub(time));
+    with_host(|host| host.time_used += time);
 }
 
 /// Stops the script and returns an error to raise. Catching it is useless, because every later instruction fails too.

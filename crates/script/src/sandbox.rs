@@ -1,16 +1,21 @@
 //! A virtual machine with its libraries and its compiled scripts.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, LuaOptions, LuaString, Result, StdLib, Table, Value};
-use quorate_commands::{Reply, Script};
+use quorate_commands::{Aborted, Reply, Script};
 
-use crate::running::{LINE, check_limits, memory_bytes_max};
-use crate::{errors, hooks, json, library, redis, replies};
+use crate::limits::Stop;
+use crate::running::{LINE, check_limits, memory_bytes_max, stop};
+use crate::{bit, errors, hooks, json, library, msgpack, redis, replies, structs};
 
 /// For mlua, a memory limit of zero means none.
 const UNLIMITED: usize = 0;
+/// How the errors of Luau's own limits end. Redis may be able to run such a script, for example one with many tail calls.
+const LIMITS_OF_LUAU: [&str; 2] = ["stack overflow", "pattern too complex"];
 
 pub(crate) struct Sandbox {
     /// The compiled scripts, by the SHA-1 of their sources.
@@ -18,20 +23,27 @@ pub(crate) struct Sandbox {
     globals: Table,
     /// Luau's own `pcall`, which returns the value of an error unchanged.
     pcall: Function,
+    json_settings: Rc<Cell<json::Settings>>,
     lua: Lua,
 }
 
 impl Sandbox {
     pub(crate) fn new() -> Result<Sandbox> {
-        let lua = Lua::new_with(StdLib::MATH | StdLib::STRING | StdLib::TABLE, LuaOptions::default())?;
+        let libraries = StdLib::COROUTINE | StdLib::MATH | StdLib::STRING | StdLib::TABLE;
+        let lua = Lua::new_with(libraries, LuaOptions::default())?;
         let globals = lua.globals();
         let pcall = globals.get("pcall")?;
         library::restrict(&lua)?;
         globals.set("redis", redis::library(&lua)?)?;
-        globals.set("cjson", json::library(&lua)?)?;
+        let json_settings = Rc::default();
+        globals.set("cjson", json::library(&lua, &json_settings)?)?;
+        globals.set("cmsgpack", msgpack::library(&lua)?)?;
+        globals.set("struct", structs::library(&lua)?)?;
+        globals.set("bit", bit::library(&lua)?)?;
+        library::complete(&lua)?;
         library::seal(&lua)?;
         hooks::install(&lua)?;
-        Ok(Sandbox { functions: BTreeMap::new(), globals, pcall, lua })
+        Ok(Sandbox { functions: BTreeMap::new(), globals, pcall, json_settings, lua })
     }
 
     /// The memory of the machine, including garbage.
@@ -59,6 +71,7 @@ impl Sandbox {
             self.globals.raw_set("KEYS", keys).and_then(|()| self.globals.raw_set("ARGV", arguments));
         self.globals.set_readonly(true);
         assigned?;
+        self.json_settings.set(json::Settings::default());
 
         // While a limit is set, mlua makes a protected call for each allocation. The code around the script counts for itself.
         self.lua.set_memory_limit(memory_bytes_max())?;
@@ -69,6 +82,7 @@ impl Sandbox {
             (true, result) => replies::from_lua(&result),
             (false, error) => {
                 let (error, line) = (errors::uncaught(&error)?, LINE.get());
+                check_limits_of_luau(&error, script)?;
                 let sha = name(script);
                 Ok(Reply::Error(format!("{error} script: {sha}, on @user_script:{line}.")))
             }
@@ -82,6 +96,19 @@ impl Sandbox {
             table.raw_seti(index, LuaString::wrap(string))?;
         }
         Ok(table)
+    }
+}
+
+/// Refuses a script that ended with the `error` of such a limit. If its source has the same words, the error is its own.
+fn check_limits_of_luau(error: &str, script: &Script) -> Result<()> {
+    let is_in_source = |words: &str| memchr::memmem::find(&script.source, words.as_bytes()).is_some();
+    match LIMITS_OF_LUAU.iter().find(|words| error.ends_with(**words) && !is_in_source(words)) {
+        Some(words) => Err(stop(Stop::Aborted(Aborted(format!(
+            "UNSUPPORTED the script reached a limit of the interpreter in line {}: {words}; nothing was written. \
+             Use a loop instead of recursion, or a shorter pattern.",
+            LINE.get()
+        ))))),
+        None => Ok(()),
     }
 }
 

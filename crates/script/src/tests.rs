@@ -65,6 +65,7 @@ fn values_are_converted_as_in_redis() {
         ("redis.setresp(3) return redis.call('get', 'k') == nil", "Boolean(true)"),
         ("return redis.replicate_commands()", ":1"),
         ("return redis.sha1hex('abc')", "a9993e364706816aba3e25717850c26c9cd0d89d"),
+        ("return redis.sha1hex(redis.call('get', 'k'))", "da39a3ee5e6b4b0d3255bfef95601890afd80709"),
         ("return {_G, setmetatable({}, {__index = error, __len = error})}", "[[] []]"),
     ]);
 }
@@ -73,6 +74,7 @@ fn values_are_converted_as_in_redis() {
 fn errors_keep_their_codes_and_are_caught_as_strings() {
     assert_replies(&[
         ("\nerror('x')", "-ERR user_script:2: x"),
+        ("assert(false, 'x')", "-ERR user_script:1: x"),
         ("error({})", "-ERR unknown error"),
         ("error(redis.error_reply('MY x'))", "-MY x"),
         ("redis.call('incrby', 'k', 0.5)", "-ERR value is not an integer or out of range"),
@@ -125,11 +127,96 @@ fn json_is_read_and_written_as_by_cjson() {
         ("return cjson.encode({{[3] = 1}, {[0] = 1}})", r#"[[null,null,1],{"0":1}]"#),
         ("return cjson.decode('null') == cjson.null and cjson.encode('\\255') == '\"\\255\"'", ":1"),
         ("cjson.encode({[99] = 1})", "-ERR user_script:1: Cannot serialise table: excessively sparse array"),
+        ("return cjson.encode({[1798538400123] = 1})", r#"{"1798538400123":1}"#),
         ("cjson.encode(0/0)", "-ERR user_script:1: Cannot serialise number: must not be NaN or Inf"),
+        ("cjson.decode('1 2')", "-ERR user_script:1: Expected the end but found T_NUMBER at character 3"),
+    ]);
+}
+
+#[test]
+fn json_is_read_to_the_last_digit_and_byte() {
+    assert_replies(&[
         (
-            "cjson.decode('1 2')",
-            "-ERR user_script:1: Cannot decode JSON: trailing characters at line 1 column 3",
+            "for i = 1, 2000 do local at = 1798538400 + i / 997 \
+             if cjson.decode(('[%.17g]'):format(at))[1] ~= at then return i end end return 0",
+            ":0",
         ),
+        (
+            "local s = '' for i = 0, 255 do s = s .. string.char(i) end return cjson.decode(cjson.encode(s)) == s",
+            ":1",
+        ),
+        ("local t = {} for i = 2, 128 do t = {t} end return #cjson.decode(cjson.encode(t))", ":1"),
+    ]);
+}
+
+#[test]
+fn the_settings_of_cjson_last_for_one_script() {
+    assert_replies(&[
+        ("cjson.encode_sparse_array(true) return cjson.encode({[99] = 1})", r#"{"99":1}"#),
+        (
+            "cjson.encode_number_precision(3) return {cjson.encode(1/3), cjson.new().encode(1/3)}",
+            "[0.333 0.33333333333333]",
+        ),
+        ("return {cjson.encode_number_precision(), cjson.encode_sparse_array()}", "[:14 Null :2 :10]"),
+        ("cjson.decode_array_with_array_mt(true) return cjson.encode(cjson.decode('[[],{}]'))", "[[],{}]"),
+    ]);
+}
+
+#[test]
+fn a_source_means_what_it_means_in_lua_5_1() {
+    assert_replies(&[
+        ("local t = {0.1} return t[1] + 0.2 .. ' ' .. 1e15 --[[ .. ]] .. [[ .. ]] .. #t", "0.3 1e+15 .. 1"),
+        (
+            "return {table.concat({1/3}), ('%d %s'):format(1e15, 1e15)}",
+            "[0.33333333333333 1000000000000000 1e+15]",
+        ),
+        ("local function f(a, ...) return {arg.n, unpack(arg)} end return f(1, 2, 3)", "[:2 :2 :3]"),
+        (r"return '\x41\u00e9\\x'", r"x41u00e9\x"),
+        ("local s = 'a' s ..= 1 return s", "a1"),
+        ("return loadstring('return ... .. 1/3')('a')", "a0.33333333333333"),
+        ("return string.sub('hello', 2, 9999999999)", "ello"),
+    ]);
+}
+
+#[test]
+fn the_libraries_of_redis_give_its_results() {
+    assert_replies(&[
+        (
+            "return {bit.tohex(bit.bxor(-1, 2^32 + 15), -4), bit.lshift(1, 31), math.mod(-7, 3)}",
+            "[FFF0 :-2147483648 :-1]",
+        ),
+        ("return {struct.unpack('>hBc0', struct.pack('>hBc0', -2, 2, 'ab'))}", "[:-2 ab :6]"),
+        (
+            r"return cmsgpack.pack({1, -200, 'a', {b = 1.5}}) == '\148\1\209\255\56\161a\129\161b\202\63\192\0\0'",
+            ":1",
+        ),
+        (r"return {cmsgpack.unpack_one('\1\146\2\3\4', 1)}", "[:4 [:2 :3]]"),
+        ("return coroutine.wrap(function(a) coroutine.yield(a + 1) end)(1)", ":2"),
+        (
+            "return select(2, xpcall(function() redis.call('set', 'k', 1, 2) end, function(e) return e.err end))",
+            "ERR syntax error",
+        ),
+    ]);
+}
+
+#[test]
+fn only_what_cannot_run_is_refused() {
+    for source in [
+        "string.dump(type)",
+        "return redis.pcall('xlen', 'k')",
+        "error('failed: ' .. select(2, pcall(redis.acl_check_cmd, 'get')))",
+        "cjson.decode(('['):rep(129))",
+        r"cmsgpack.unpack(('\145'):rep(129))",
+        "local function f(n) if n > 0 then return f(n - 1) end end f(1e5)",
+        "pcall(loadstring, (' '):rep(1e5))",
+    ] {
+        let output = run_within(32 << 20, source);
+        assert!(output.starts_with("Aborted") && output.contains("UNSUPPORTED"), "{source}: {output}");
+    }
+    assert_replies(&[
+        ("return redis.error_reply('UNSUPPORTED currency')", "-UNSUPPORTED currency"),
+        ("pcall(string.dump, type) return redis.error_reply('MY x')", "-MY x"),
+        ("error('stack overflow')", "-ERR user_script:1: stack overflow"),
     ]);
 }
 
@@ -140,6 +227,9 @@ fn running_out_of_memory_at_any_point_aborts_the_script() {
         local function step(i)
             kept[i] = cjson.decode(cjson.encode({i, {[tostring(i)] = ('x'):rep(i % 500)}}))
             kept[-i] = {pcall(redis.call, 'x' .. i), redis.pcall('echo', i), ('a' .. i):gsub('%d', tostring)}
+            kept[i + 0.5] = {cmsgpack.unpack(cmsgpack.pack(kept[i])), struct.unpack('s', struct.pack('s', i / 3)), cjson.new()}
+            coroutine.resume(coroutine.create(table.concat), {i, i / 7})
+            if i % 20 == 0 then pcall(loadstring, 'return ' .. i) end
             if i % 20 == 0 then pcall(redis.log, ('x'):rep(i):byte(1, -1)) end
         end
         for i = 1, 1e9 do xpcall(function() step(i) end, tostring) end";

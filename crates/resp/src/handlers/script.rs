@@ -3,7 +3,7 @@
 //! New sources are sent to all nodes, because a client behind a load balancer may load a script at one and call it at another.
 
 use bytes::Bytes;
-use quorate_commands::{Args, Reply, Script, commands, unsupported};
+use quorate_commands::{Args, Reply, SCRIPT_BYTES_MAX, Script, commands, unsupported};
 use quorate_wire::Broadcast;
 
 use super::{introspection, program};
@@ -11,8 +11,6 @@ use crate::call::Verb::{Handler, Subcommands, Unqueued};
 use crate::call::{Call, Command, Handled};
 use crate::script_cache::{Sha1, sha1};
 
-/// The limit `script_bytes_max`. It bounds the time and the memory of the compiler.
-pub(crate) const SCRIPT_BYTES_MAX: usize = 64 << 10;
 /// The position of the first key, after the script and the number of keys.
 const FIRST_KEY: usize = 3;
 
