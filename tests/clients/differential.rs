@@ -6,6 +6,7 @@ mod differences;
 pub mod documented;
 mod generator;
 mod peer;
+pub mod scripts;
 mod templates;
 
 use std::cell::{Cell, RefCell};

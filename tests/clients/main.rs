@@ -7,7 +7,7 @@
 //! - **applications**: cache back ends, a lock and a rate limiter, likewise;
 //! - **libraries**: each library in the table of docs/redis.md does what the table says;
 //! - **manual**: the programs of docs/application.md keep working while nodes fail;
-//! - **differential**: random commands to a node and to a `redis-server`; the replies must be the same. Each command and
+//! - **differential**: random commands and scripts to a node and to a `redis-server`; the replies must be the same. Each command and
 //!   option in its `COMMAND DOCS` must be run or get `UNSUPPORTED`.
 //!
 //! A client or server that is not available is *ignored* with the reason, never counted as passed. Plain
@@ -178,9 +178,17 @@ impl Suite {
         let (endpoint, settings) = (self.endpoints.own.clone(), self.settings.clone());
         let sequences = move || differential::sequences(&endpoint, &settings);
         let endpoint = self.endpoints.own.clone();
+        let settings = self.settings.clone();
+        let scripts = move || differential::scripts::generated_scripts(&settings);
         let name = |case: &str| format!("differential::{case}");
         vec![
             self.trial("redis-server", name("random_commands_are_replied_to_as_by_redis"), sequences),
+            self.trial("redis-server", name("generated_scripts_run_as_in_redis"), scripts),
+            self.trial(
+                "redis-server",
+                name("scripts_have_every_function_of_redis"),
+                differential::scripts::every_function_is_there,
+            ),
             Trial::test(name("every_supported_command_is_generated"), move || {
                 differential::every_supported_command_is_generated(&endpoint)
             }),

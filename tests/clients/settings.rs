@@ -12,7 +12,7 @@ pub struct Settings {
     wanted: Option<Vec<String>>,
     /// `CLIENTS_RECORD`: whether handshakes are written instead of compared.
     pub records: bool,
-    /// `CLIENTS_SEQUENCES`: how many sequences of commands go to both servers.
+    /// `CLIENTS_SEQUENCES`: how many sequences of commands go to both servers. Twice as many scripts do.
     pub sequences: u32,
     /// `CLIENTS_SEED`: the seed of the sequences.
     pub seed: u64,
