@@ -51,7 +51,8 @@ export async function follow(follower) {
     const error = await watch(follower, signal).catch((error) => error);
     if (signal.aborted) return;
     follower.onPaused(messageOf(error));
-    if (error instanceof AccessError) {
+    // A cache can never be watched.
+    if (error instanceof AccessError || (error instanceof RequestError && error.problem.status === 501)) {
       current = undefined;
       return;
     }

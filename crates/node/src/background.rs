@@ -82,10 +82,10 @@ macro_rules! jobs {
 jobs! {
     Periodic => lost_values::LostValueFetches,
     Periodic => lag::Lag,
-    Periodic => evictions::Evictions,
     BeforeReads => promises::Promises,
     AfterReads => hints::Hints,
     WhenLoaded => repair::Repair,
     WhenLoaded => surplus_buckets::SurplusBuckets,
     WhenLoaded => purges::Purges,
+    WhenLoaded => evictions::Evictions,
 }

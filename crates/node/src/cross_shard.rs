@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use crate::background::evictions::CachePart;
 use bytes::Bytes;
 use quorate_coordinator::{WatchRead, WatchReadResult, WriteResult};
 use quorate_membership::{Contacts, PartitionSet, Topology};
-use quorate_types::{KeyedRecord, NodeId, PartitionId, Timestamp, Token};
+use quorate_types::{KeyedRecord, KeyspaceId, NodeId, PartitionId, Timestamp, Token};
 use quorate_wire::{ChangesAsk, ChangesReply, PeerMessage, PlaceId};
 
 /// The active topology, as shard 0 sends it to the other shards and to the driver.
@@ -81,6 +82,8 @@ pub enum CrossShardMessage {
     Watches(Vec<WatchMessage>),
     /// A step of a truncation, which the other shards take like those of other nodes.
     Truncation(PeerMessage),
+    /// What the sender has of a cache, if that has changed.
+    Cache(KeyspaceId, CachePart),
 }
 
 /// A message between the shard that serves a watch and a shard that owns some of its keys.

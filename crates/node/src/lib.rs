@@ -102,6 +102,7 @@ mod topology;
 mod waiter;
 mod watches;
 
+pub use background::evictions::CachePart;
 pub use budget::Budget;
 pub use cluster::start::AgreementStart;
 pub use config::{

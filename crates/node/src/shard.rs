@@ -390,6 +390,7 @@ impl Shard {
             CrossShardMessage::HintResult(slot, result) => self.jobs.hints.on_hint_result(slot, &result),
             CrossShardMessage::Identical(as_of_ms) => self.jobs.lag.on_shard_identical(cx, from, as_of_ms),
             CrossShardMessage::Watches(messages) => self.watches.on_messages(cx, replica, from, messages),
+            CrossShardMessage::Cache(cache, part) => self.jobs.evictions.on_part(from, cache, part),
             CrossShardMessage::Truncation(message) => {
                 self.requests.truncator().on_other_shard(cx, replica, from, message);
             }

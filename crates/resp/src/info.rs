@@ -156,11 +156,7 @@ impl View<'_> {
         let (before, then) = self.since;
         let rate =
             commands(self.status).saturating_sub(before) * 1_000 / self.wall_ms.saturating_sub(then).max(1);
-        let keyspaces = self.status.keyspaces.iter();
-        let evicted: u64 = keyspaces
-            .filter_map(|it| CacheFigures::of(self.status, &it.name))
-            .map(|it| it.evicted_keys)
-            .sum();
+        let evicted: u64 = CacheFigures::all(self.status).map(|(_, cache)| cache.evicted_keys).sum();
         vec![
             ("total_connections_received", count("resp_connections_accepted")),
             ("total_commands_processed", count("resp_commands")),

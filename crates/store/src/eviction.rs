@@ -17,6 +17,8 @@ pub struct CacheUsage {
     pub evicted_keys: u64,
     /// The part of `bytes` that evictions have freed.
     pub evicted_bytes: u64,
+    /// Whether records that its mark hides may be left. Until they are freed, the sizes are wrong.
+    pub is_sweeping: bool,
 }
 
 /// A record of a sample. The oldest sorts first.
@@ -45,6 +47,7 @@ impl Store {
             index_bytes: index_bytes(&it.counts),
             evicted_keys: it.evicted.keys,
             evicted_bytes: it.evicted.bytes,
+            is_sweeping: it.is_sweeping(),
         })
     }
 

@@ -259,15 +259,14 @@ impl Keyspace {
         self.buckets[bucket].swept >= self.counted_from
     }
 
-    /// Frees hidden records in the next buckets, visiting about `records_max`; returns the number visited.
-    pub fn sweep(&mut self, records_max: usize) -> usize {
+    /// Frees hidden records in the next buckets, visiting about `records_max`.
+    pub fn sweep(&mut self, records_max: usize) {
         let mut looked_at = 0;
         while self.is_sweeping() && looked_at < records_max {
             // An empty bucket has a cost, too.
             looked_at += 1 + self.sweep_bucket(self.swept);
             self.swept += 1;
         }
-        looked_at
     }
 
     /// Whether hidden records may be left.

@@ -255,9 +255,10 @@ impl Store {
     ///
     /// About 0.2 µs per record. Until it is done, [`Store::stats`] omits the surviving records of unswept buckets.
     pub fn sweep(&mut self, records_max: usize) -> bool {
-        let mut left = records_max;
+        // Each keyspace gets a part, so that a cache does not wait for the sweep of a large truncation.
+        let sweeping = self.keyspaces.values().filter(|keyspace| keyspace.is_sweeping()).count();
         for keyspace in self.keyspaces.values_mut() {
-            left = left.saturating_sub(keyspace.sweep(left));
+            keyspace.sweep(records_max.div_ceil(sweeping.max(1)));
         }
         self.is_sweeping()
     }

@@ -29,14 +29,21 @@ impl CacheFigures {
             let is_wanted = |known: &str| known.split_once(':') == Some((name, keyspace));
             status.counters.iter().find(|(known, _)| is_wanted(known)).map(|(_, value)| *value)
         };
-        let [bytes_max, hits, misses, evicted_keys, oldest_age_ms] = NAMES.map(figure);
+        let [bytes_max, hits, misses, evicted_keys, oldest_age_ms] = NAMES;
         Some(CacheFigures {
-            bytes_max: bytes_max?,
-            hits: hits?,
-            misses: misses?,
-            evicted_keys: evicted_keys?,
-            oldest_age_ms: oldest_age_ms?,
+            bytes_max: figure(bytes_max)?,
+            hits: figure(hits)?,
+            misses: figure(misses)?,
+            evicted_keys: figure(evicted_keys)?,
+            oldest_age_ms: figure(oldest_age_ms)?,
         })
+    }
+
+    /// The figures of all caches, with their names.
+    pub fn all(status: &NodeStatus) -> impl Iterator<Item = (&str, CacheFigures)> {
+        let names =
+            status.counters.iter().filter_map(|(name, _)| name.strip_prefix(NAMES[0])?.strip_prefix(':'));
+        names.filter_map(|name| Some((name, CacheFigures::of(status, name)?)))
     }
 
     /// Its counters in a status.

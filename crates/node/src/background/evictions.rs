@@ -1,7 +1,8 @@
 //! Keeps each cache within its size, by truncating it with a mark in the past.
 //!
-//! For example, a shard holds a quarter of the partitions of a cache of 1 GiB, and finds that it has more than 256 MiB. It takes a
-//! sample of its records, chooses the version below which a tenth of their bytes lie, and sends that to all shards as a mark.
+//! For example, a node holds half of the partitions of a cache of 1 GiB, and its shards report more than 512 MiB to each other. The
+//! first that notices takes a sample of its records, chooses the version below which a tenth of their bytes lie, and sends that to all
+//! shards of all nodes as a mark.
 //!
 //! This is safe because a mark is a tombstone of every key, and is kept for good. Whatever it hides, it also hides every older
 //! version of that key, on whichever way that arrives. Any shard may choose any mark at any time, since the larger one wins. So
@@ -18,6 +19,7 @@ use quorate_types::{BucketId, KeyspaceId, Mono, PARTITIONS, Timestamp, Truncatio
 use super::Job;
 use crate::config::ShardConfig;
 use crate::context::Context;
+use crate::cross_shard::{CrossShardMessage, Recipient};
 use crate::outcome::JobResult;
 use crate::peers::Peers;
 use crate::replica::LocalReplica;
@@ -27,28 +29,43 @@ use crate::topology::ShardTopology;
 
 /// The records from which ages are estimated.
 pub(crate) const SAMPLE_RECORDS: usize = 1_024;
+const MEASURE_EVERY: Duration = Duration::from_millis(100);
 /// Each mark is sent to all shards, and makes them pass over all keys of the cache.
 const MARK_EVERY_MIN: Duration = Duration::from_millis(250);
 /// The share of the memory for keys from which caches make room. Moves pause and new keys are refused at larger ones.
 const KEY_MEMORY_SHARE: f64 = 0.7;
 /// A cache keeps so much of that share, because evicting the rest would help the other keyspaces little.
 const KEY_MEMORY_KEPT: f64 = 0.1;
-/// While partitions move, a shard counts at least so many. With fewer, a few large values would evict from the whole cache.
-const MOVING_PARTITIONS_MIN: usize = 64;
+/// While partitions move, a node counts at least so many. With fewer, a few large values would evict from the whole cache.
+const MOVING_PARTITIONS_MIN: usize = 256;
 
 /// The job that evicts.
 #[derive(Debug, Default)]
 pub(crate) struct Evictions {
-    measured: BTreeMap<KeyspaceId, Measurement>,
+    caches: BTreeMap<KeyspaceId, Cache>,
+    /// When the caches are measured next, if there are any.
+    due: Option<Mono>,
 }
 
-/// The last look at a cache.
-#[derive(Clone, Copy, Debug, Default)]
-struct Measurement {
-    at: Mono,
+/// What a shard has of a cache.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CachePart {
+    /// The mark under which it was measured.
     mark: Option<TruncationMark>,
+    bytes: u64,
     /// The bytes that it would have without evictions.
     added_bytes: u64,
+    /// The partitions that it holds, and those that it has not dropped yet.
+    held: usize,
+    surplus: usize,
+}
+
+#[derive(Debug, Default)]
+struct Cache {
+    /// The last report of each shard of this node.
+    parts: BTreeMap<usize, CachePart>,
+    /// Their last sum, and its time.
+    last: Option<(CachePart, Mono)>,
     /// How much was added while the last eviction was under way. The next one makes room for at least as much.
     growth_bytes: u64,
 }
@@ -61,87 +78,130 @@ struct Excess {
 }
 
 impl Job for Evictions {
-    fn new(_: &ShardConfig, _: &ShardTopology) -> Evictions {
-        Evictions::default()
+    fn new(_: &ShardConfig, topology: &ShardTopology) -> Evictions {
+        Evictions { due: caches(topology).next().map(|_| Mono(0)), ..Evictions::default() }
     }
 
-    fn next_timer(&self, _: &ShardTopology, _: &Peers, _: &LocalReplica) -> Option<Mono> {
-        None
+    fn next_timer(&self, _: &ShardTopology, _: &Peers, replica: &LocalReplica) -> Option<Mono> {
+        self.due.filter(|_| !replica.is_ending())
     }
 
     fn poll(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
-        let topology = cx.topology;
-        self.measured.retain(|id, _| topology.is_cache(*id));
-        // The counts are too high until the records of the last mark are freed.
-        if replica.store().is_loading() || replica.store().is_sweeping() || replica.is_ending() {
+        if self.next_timer(cx.topology, cx.peers, replica).is_none_or(|due| due > cx.now.mono) {
             return;
         }
-        for cache in topology.current().keyspaces() {
-            if let Some(bytes_max) = cache.spec().options.cache_bytes_max
-                && !replica.marks.is_pending(cache.id())
-                && let Some(growth_bytes) = self.measure(cx.now.mono, replica.store(), cache.id())
-                && let Some(excess) = excess(cx, replica.store(), cache, bytes_max, growth_bytes)
-                && let Some(mark) = choose_mark(cx, replica.store(), cache.id(), excess)
+        self.due = Some(cx.now.mono + MEASURE_EVERY);
+        for (placement, bytes_max) in caches(cx.topology) {
+            let (id, store) = (placement.id(), replica.store());
+            // The counts are too high until the records of the last mark are freed.
+            if store.cache_usage(id).is_sweeping || replica.marks.is_pending(id) {
+                continue;
+            }
+            let (cache, own) = (self.caches.entry(id).or_default(), CachePart::measure(cx, store, placement));
+            if cache.parts.insert(cx.config.shard, own) != Some(own) {
+                cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::Cache(id, own)));
+            }
+            if let Some(all) = cache.sum(cx, own.mark)
+                && let Some(excess) = cache.excess(cx, store, id, all, bytes_max)
+                && let Some(mark) = choose_mark(cx, store, id, excess)
             {
-                replica.marks.evict(cx, &mut replica.storage, cache.id(), mark);
+                replica.marks.evict(cx, &mut replica.storage, id, mark);
             }
         }
     }
 
-    fn on_result(&mut self, _: &mut Context, _: &mut LocalReplica, _: &JobResult) {}
+    fn on_result(&mut self, cx: &mut Context, _: &mut LocalReplica, result: &JobResult) {
+        if let JobResult::TopologyReplaced(_) = result {
+            self.caches.retain(|id, _| !cx.topology.current().dropped().contains(id));
+            self.due = caches(cx.topology).next().map(|_| self.due.unwrap_or(cx.now.mono));
+        }
+    }
 }
 
 impl Evictions {
-    /// Returns the growth during the last eviction, or `None` if that one was too recent for another.
-    fn measure(&mut self, now: Mono, store: &Store, cache: KeyspaceId) -> Option<u64> {
-        let (usage, mark) = (store.cache_usage(cache), store.truncation(cache));
-        let added_bytes = usage.bytes + usage.evicted_bytes;
-        let last =
-            self.measured.entry(cache).or_insert(Measurement { at: now, mark, added_bytes, growth_bytes: 0 });
-        if mark != last.mark {
-            if now < last.at + MARK_EVERY_MIN {
+    /// Another shard of this node has measured its part of a cache.
+    pub(crate) fn on_part(&mut self, shard: usize, cache: KeyspaceId, part: CachePart) {
+        self.caches.entry(cache).or_default().parts.insert(shard, part);
+    }
+}
+
+/// The caches with their sizes.
+fn caches(topology: &ShardTopology) -> impl Iterator<Item = (Placement<'_>, u64)> {
+    topology.current().keyspaces().filter_map(|it| Some((it, it.spec().options.cache_bytes_max?)))
+}
+
+impl CachePart {
+    fn measure(cx: &Context, store: &Store, cache: Placement<'_>) -> CachePart {
+        let (keyspace, CacheUsage { bytes, evicted_bytes, .. }) = (cache.id(), store.cache_usage(cache.id()));
+        let (mut held, mut surplus) = (0, 0);
+        for partition in cx.topology.partitions() {
+            if cache.is_held_by(partition, cx.config.node) {
+                held += 1;
+            } else if store.records_in(BucketId { keyspace, partition }) > 0 {
+                surplus += 1;
+            }
+        }
+        CachePart {
+            mark: store.truncation(keyspace),
+            bytes,
+            added_bytes: bytes + evicted_bytes,
+            held,
+            surplus,
+        }
+    }
+
+    fn plus(self, other: &CachePart) -> CachePart {
+        CachePart {
+            mark: self.mark,
+            bytes: self.bytes + other.bytes,
+            added_bytes: self.added_bytes + other.added_bytes,
+            held: self.held + other.held,
+            surplus: self.surplus + other.surplus,
+        }
+    }
+}
+
+impl Cache {
+    /// The part of the whole node, once all shards have measured theirs under `mark`, and unless that mark is too recent.
+    fn sum(&mut self, cx: &Context, mark: Option<TruncationMark>) -> Option<CachePart> {
+        if self.parts.values().filter(|part| part.mark == mark).count() < cx.config.shards {
+            return None;
+        }
+        let all = self.parts.values().fold(CachePart { mark, ..CachePart::default() }, CachePart::plus);
+        if let Some((last, at)) = self.last.filter(|(last, _)| last.mark != mark) {
+            if cx.now.mono < at + MARK_EVERY_MIN {
                 return None;
             }
-            last.growth_bytes = added_bytes.saturating_sub(last.added_bytes);
+            self.growth_bytes = all.added_bytes.saturating_sub(last.added_bytes);
         }
-        *last = Measurement { at: now, mark, added_bytes, ..*last };
-        Some(last.growth_bytes)
+        self.last = Some((all, cx.now.mono));
+        Some(all)
     }
-}
 
-/// What must go of a cache, if it has too many bytes or its keys take too much memory.
-fn excess(
-    cx: &Context,
-    store: &Store,
-    cache: Placement<'_>,
-    bytes_max: u64,
-    growth_bytes: u64,
-) -> Option<Excess> {
-    let CacheUsage { bytes, index_bytes, .. } = store.cache_usage(cache.id());
-    let growth = growth_bytes as f64 / bytes.max(1) as f64;
-    let for_keys = store.limits().index_bytes_max as f64 * KEY_MEMORY_SHARE;
-    let of_others = (store.index_bytes_needed() - index_bytes) as f64;
-    let index_bytes_max = (for_keys - of_others).max(for_keys * KEY_MEMORY_KEPT);
-    let own_bytes_max = bytes_max as f64 * counted_partitions(cx, store, cache) as f64 / PARTITIONS as f64;
-    let excess = Excess {
-        bytes: share_to_evict(bytes as f64, own_bytes_max, growth),
-        records: share_to_evict(index_bytes as f64, index_bytes_max, growth),
-    };
-    (excess.bytes > 0.0 || excess.records > 0.0).then_some(excess)
-}
-
-/// The partitions for which this shard may use their part of a cache's size: those that it holds, or has not dropped yet.
-fn counted_partitions(cx: &Context, store: &Store, cache: Placement<'_>) -> usize {
-    let (mut held, mut surplus) = (0, 0);
-    for partition in cx.topology.partitions() {
-        if cache.is_held_by(partition, cx.config.node) {
-            held += 1;
-        } else if store.records_in(BucketId { keyspace: cache.id(), partition }) > 0 {
-            surplus += 1;
-        }
+    /// What must go, if `all` that the node has is more than its part of `bytes_max`, or the keys of this shard take too much memory.
+    fn excess(
+        &self,
+        cx: &Context,
+        store: &Store,
+        id: KeyspaceId,
+        all: CachePart,
+        bytes_max: u64,
+    ) -> Option<Excess> {
+        let is_settled = all.surplus == 0 && cx.topology.current().is_balanced();
+        let partitions =
+            if is_settled { all.held } else { MOVING_PARTITIONS_MIN.max(all.held + all.surplus) };
+        let own_bytes_max = bytes_max as f64 * partitions as f64 / PARTITIONS as f64;
+        let index_bytes = store.cache_usage(id).index_bytes;
+        let for_keys = store.limits().index_bytes_max as f64 * KEY_MEMORY_SHARE;
+        let of_others = (store.index_bytes_needed() - index_bytes) as f64;
+        let index_bytes_max = (for_keys - of_others).max(for_keys * KEY_MEMORY_KEPT);
+        let growth = self.growth_bytes as f64 / all.bytes.max(1) as f64;
+        let excess = Excess {
+            bytes: share_to_evict(all.bytes as f64, own_bytes_max, growth),
+            records: share_to_evict(index_bytes as f64, index_bytes_max, growth),
+        };
+        (excess.bytes > 0.0 || excess.records > 0.0).then_some(excess)
     }
-    let is_settled = surplus == 0 && cx.topology.current().is_balanced();
-    if is_settled { held } else { MOVING_PARTITIONS_MIN.max(held + surplus) }
 }
 
 /// The share of `used` that leaves a tenth of `allowed` free, or up to half if `used` grows by a larger share during an eviction.

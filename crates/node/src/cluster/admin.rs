@@ -234,6 +234,11 @@ pub(super) fn plan(
             .check_members_have(Feature::Changes, cx.topology.current(), "siblings")
             .map_err(|why| Unavailable.because(why.to_string(), "then try again"))?;
     }
+    if let ClusterChange::Basic(Change::DropKeyspace { name, .. }) = change
+        && cx.topology.is_cache(KeyspaceId::of_name(name))
+    {
+        check_all_up(cx, topology)?;
+    }
     let newest = match change {
         ClusterChange::CreateKeyspace { name, .. } => replica.store().newest_of(KeyspaceId::of_name(name)),
         _ => Timestamp(0),
@@ -251,6 +256,19 @@ pub(super) fn plan(
         )?;
     }
     Ok((planned, next))
+}
+
+/// Refuses to drop a cache while a member would not hear of it. That member could go on evicting, and its marks would later take keys
+/// from a new keyspace of the same name.
+fn check_all_up(cx: &Context, topology: &Topology) -> Result<(), ChangeRefused> {
+    let mut started = topology.members().iter().filter(|member| member.disk.is_some());
+    match started.find(|member| member.node != cx.config.node && !cx.peers.is_alive(member.node)) {
+        Some(member) => Err(Unavailable.because(
+            format!("a cache can't be dropped while {} is down", member.name),
+            "start or remove that node; meanwhile, `kvctl truncate` frees the space of the cache",
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Refuses the first topology that needs `feature`, unless every member that may run again is known to have it.

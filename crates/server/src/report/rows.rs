@@ -36,10 +36,7 @@ fn per_keyspace(snapshot: &Snapshot, value: impl Fn(&KeyspaceStatus) -> u64) -> 
 }
 
 fn per_cache<V: Into<Value>>(snapshot: &Snapshot, value: impl Fn(CacheFigures) -> V) -> Vec<Sample> {
-    let sample = |KeyspaceStatus { name, .. }: &KeyspaceStatus| {
-        Some(Sample::of(name, value(CacheFigures::of(&snapshot.status, name)?)))
-    };
-    snapshot.status.keyspaces.iter().filter_map(sample).collect()
+    CacheFigures::all(&snapshot.status).map(|(name, cache)| Sample::of(name, value(cache))).collect()
 }
 
 /// One sample for each keyspace that has more than one replica.

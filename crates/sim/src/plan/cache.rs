@@ -9,7 +9,7 @@ use crate::random::{Stream, pick};
 /// The longest deadline of their requests.
 const DEADLINE_MS_MAX: u64 = 2_000;
 
-/// Random puts, deletes, changes, programs and reads through all nodes, on keys that together take twice the size of their cache.
+/// Random puts, deletes, changes, programs and reads through all nodes, on keys that together take three times the size of their cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]

@@ -19,9 +19,9 @@ use crate::plan::CacheClients;
 use crate::random::{Stream, Streams, pick};
 
 const CLIENT: u64 = 15;
-const KEYS: u64 = 66;
+const KEYS: u64 = 99;
 /// The mean size of a value.
-const VALUE_BYTES: u64 = 2 * CACHE_BYTES_MAX / KEYS;
+const VALUE_BYTES: u64 = 3 * CACHE_BYTES_MAX / KEYS;
 /// Longer than any run.
 const LONG_TTL_MS: u64 = 1 << 40;
 
@@ -63,7 +63,9 @@ impl Caches {
             }
             let Group { clients, draw, .. } = group;
             let next = cx.after(clients.every_ms.max(1));
-            let (number, by) = (draw.below(KEYS), 1 + draw.below(cx.plan.cluster.nodes as u64) as usize);
+            // The first keys are written again before they are evicted.
+            let keys = 1 + draw.below(KEYS);
+            let (number, by) = (draw.below(keys), 1 + draw.below(cx.plan.cluster.nodes as u64) as usize);
             let usage = [Usage::Replaced, Usage::Deleted, Usage::Expiring][number as usize % 3];
             let key = Key { space: clients.space, name: format!("cached-{number}") };
             if cx.takes_requests(by) {
@@ -122,7 +124,9 @@ impl Usage {
             Usage::Deleted => {
                 &[put(ExpiryRequest::Never), put(ExpiryRequest::TtlMs(700)), Kind::Delete, Kind::Expire]
             }
-            Usage::Expiring => &[put(ExpiryRequest::TtlMs(LONG_TTL_MS)), put(ExpiryRequest::Keep)],
+            Usage::Expiring => {
+                &[put(ExpiryRequest::TtlMs(LONG_TTL_MS)), put(ExpiryRequest::Keep), put(ExpiryRequest::Keep)]
+            }
         };
         if draw.one_in(2) { Kind::Get } else { pick(draw, writes) }
     }

@@ -102,7 +102,7 @@ struct Merge {
     writer: RunWriter,
     /// It is given up if the disk has less free space than this.
     margin_bytes: u64,
-    /// Whether it frees much of a full disk, and therefore pauses for no other merge.
+    /// Whether it frees much of a full disk, and therefore pauses for no other merge while that is full.
     goes_first: bool,
     /// The read buffer of each input, by the id of its run.
     read_ahead: BTreeMap<u64, ReadAhead>,
@@ -128,6 +128,10 @@ impl Merger {
     /// Whether space is so low that [`Merger::find_waste`] should follow every change of the runs.
     pub fn is_urgent(&self) -> bool {
         self.space.as_ref().is_some_and(|space| space.level() >= SpaceLevel::Low)
+    }
+
+    fn is_full(&self) -> bool {
+        self.space.as_ref().is_some_and(|space| space.level() >= SpaceLevel::Full)
     }
 
     /// Only the rewrite of one run may use the reserve: a merge of neighbours may free nothing.
@@ -193,10 +197,12 @@ impl Merger {
 
     /// Begins a merge, if one is due and may pause the active one.
     fn begin(&mut self, checkpoints: &Checkpoints) -> Result<(), DiskError> {
-        if self.merges.last().is_some_and(|merge| merge.goes_first) {
+        if self.is_full() && self.merges.last().is_some_and(|merge| merge.goes_first) {
             return Ok(());
         }
-        if let Some(rewrite) = self.rewrite_for_full_disk(checkpoints) {
+        if self.is_full()
+            && let Some(rewrite) = self.rewrite_for_full_disk(checkpoints)
+        {
             // Unfinished merges would keep this run, and would copy what has died since they began.
             self.merges.clear();
             self.merges.push(Merge { goes_first: true, ..self.new_merge(checkpoints, rewrite)? });
@@ -208,10 +214,9 @@ impl Merger {
         Ok(())
     }
 
-    /// On a full disk, the rewrite that has room and frees the most, if that is at least half of an average run. Less is not worth
+    /// The rewrite that has room and frees the most, if that is at least half of an average run. Less is not worth
     /// giving up other merges, which a steady flow of deletions would then keep from ending.
     fn rewrite_for_full_disk(&self, checkpoints: &Checkpoints) -> Option<Due> {
-        self.space.as_ref().filter(|space| space.level() >= SpaceLevel::Full)?;
         let Checkpoints { runs, catalog, .. } = checkpoints;
         let freed_min = catalog.bytes() / (2 * catalog.runs.len().max(1) as u64);
         let mut rewrites: Vec<(u64, Due)> = (catalog.runs.iter().enumerate())

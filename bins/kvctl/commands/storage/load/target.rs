@@ -47,7 +47,7 @@ impl Target {
                 check_allowed(destination(session, spec).probe(spec.id, session.timeout).await).err(),
             );
             if let Some(theirs) = report.topology.keyspaces.iter().find(|entry| entry.spec.id == spec.id) {
-                problems.extend(check_siblings(spec, &theirs.spec).err());
+                problems.extend(check_keeps_all(spec, &theirs.spec).err());
                 match check_available(&cluster, spec) {
                     Ok(()) if !args.replace => problems.extend(check_empty(session, &spec.name).await.err()),
                     available => problems.extend(available.err()),
@@ -86,13 +86,18 @@ async fn creation(
     Ok(change)
 }
 
-fn check_siblings(ours: &KeyspaceSpec, theirs: &KeyspaceSpec) -> Result<(), Problem> {
+/// Refuses a keyspace of the cluster that would lose what the backup has.
+fn check_keeps_all(ours: &KeyspaceSpec, theirs: &KeyspaceSpec) -> Result<(), Problem> {
     if ours.policy.conflict == ConflictPolicy::Siblings && theirs.policy.conflict != ours.policy.conflict {
         let error = format!("keyspace {} has siblings in the backup, but not in the cluster", ours.name);
         return Err(Problem::refused(
             error,
             "drop it or change its `conflict`: all siblings but one would be lost",
         ));
+    }
+    if theirs.is_cache() && !ours.is_cache() {
+        let error = format!("keyspace {} is a cache in the cluster, but not in the backup", ours.name);
+        return Err(Problem::refused(error, "drop it: restored keys would be evicted"));
     }
     Ok(())
 }

@@ -102,14 +102,15 @@ impl ShardLoop {
         self.slow_log.log(self.now.mono, slow, body, &self.state.info);
     }
 
-    /// Needs no limit of its own: such messages are rare, or bounded by the limits on watches and on pages of hints.
+    /// Needs no limit of its own: such messages are rare, or bounded by the limits on watches and on pages of hints, or by a timer.
     fn send_to_other_shards(&mut self, recipient: Recipient, message: CrossShardMessage) {
         match &message {
             CrossShardMessage::Topology(active) => {
                 self.state.set_topology(active);
                 self.follow_topology(active);
             }
-            CrossShardMessage::Truncation(PeerMessage::Truncate { keyspace, mark, .. }) => {
+            CrossShardMessage::Truncation(PeerMessage::Resume { keyspace, mark, .. }) => {
+                // Only the truncation of a client has this step. An eviction does not.
                 let keyspace = self.state.info.keyspace_name(*keyspace);
                 info!(keyspace, up_to_ms = mark.0.wall_ms(), "truncating a keyspace on request of a client");
             }

@@ -102,9 +102,12 @@ pub(super) fn check_replies(cx: &mut Context<'_>, key: &Key, usage: Usage, opera
         let is_evicted = seen.version.is_some_and(Version::is_of_mark) && reader.kind == Kind::Get;
         cx.add("read of an evicted key checked", (is_evicted && !binding.is_empty()).into());
         let put = seen.put.map(|put| &operations[put]);
+        let mut of_value =
+            operations.iter().filter(|it| it.seen.is_some_and(|it| it.put == seen.put)).chain(put);
         let loses_expiry = usage == Usage::Expiring
+            && put.is_some()
             && !seen.expires
-            && put.and_then(|it| it.seen).is_some_and(|it| it.expires);
+            && of_value.any(|it| it.seen.is_some_and(|it| it.expires));
         let wrong = if is_evicted && seen.is_deleted {
             Some("finds an evicted key deleted (E2)".to_owned())
         } else if loses_expiry {
