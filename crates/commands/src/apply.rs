@@ -3,7 +3,7 @@
 mod bit_fields;
 pub(crate) mod decimals;
 
-use quorate_types::collection::{MARK, has_mark};
+use quorate_types::collection::has_mark;
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_wire::{Command, CommandError, CommandResult, Condition, ExpiryCondition, ExpiryRequest};
 
@@ -19,7 +19,7 @@ impl KeyState {
     /// If a command would treat a collection as a string, or turn a string into one, the whole change fails.
     pub fn run_all(&mut self, commands: &[Command]) -> Vec<CommandResult> {
         // Keeping the old state makes the next edit copy the value, so it is kept only where it may be needed.
-        let before = (!matches!(commands, [only] if !self.edits_prefix(only))).then(|| self.clone());
+        let before = (commands.len() > 1).then(|| self.clone());
         let (mut results, mut returned) = (Vec::with_capacity(commands.len()), 0);
         for command in commands {
             results.push(match self.run(command) {
@@ -40,17 +40,6 @@ impl KeyState {
         results
     }
 
-    /// Whether `command` edits the bytes in which a collection has its mark.
-    fn edits_prefix(&self, command: &Command) -> bool {
-        let offset = match command {
-            Command::Append(_) => self.bytes().len(),
-            Command::SetRange(offset, _) => *offset as usize,
-            Command::SetBits(field, ..) | Command::IncrementBits(field, ..) => field.offset as usize / 8,
-            _ => return false,
-        };
-        offset < MARK.len()
-    }
-
     fn try_run(&mut self, command: &Command) -> Result<CommandResult, CommandError> {
         if has_mark(self.bytes()) && needs_string(command) {
             return Err(CommandError::WrongType);
@@ -69,9 +58,9 @@ impl KeyState {
             {
                 Ok(self.write(None, ExpiryRequest::Never))
             }
-            Command::Expire(expiry) if exists => Ok(self.write(self.value.clone(), expiry)),
+            Command::Expire(expiry) if exists => Ok(self.expire(expiry)),
             Command::ExpireIf(expiry, condition) if exists && may_replace_expiry(self, expiry, condition) => {
-                Ok(self.write(self.value.clone(), expiry))
+                Ok(self.expire(expiry))
             }
             Command::Set { .. } | Command::Delete(_) | Command::Expire(_) | Command::ExpireIf(..) => {
                 Ok(CommandResult::Unmet)
@@ -102,8 +91,7 @@ fn may_replace_expiry(key: &KeyState, expiry: ExpiryRequest, condition: ExpiryCo
 
 /// Writes `part` at `offset`, and returns the new length of the value.
 fn overwrite(key: &mut KeyState, offset: usize, part: &[u8]) -> Result<u64, CommandError> {
-    let end = offset.saturating_add(part.len());
-    key.edit(end, |value| value[offset..end].copy_from_slice(part))?;
+    key.overwrite(offset, part)?;
     Ok(key.bytes().len() as u64)
 }
 

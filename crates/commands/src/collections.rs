@@ -1,7 +1,8 @@
 //! What the commands on hashes, sets, sorted sets and lists have in common.
 //!
-//! A command works on the encoded value. A read scans it, and a write copies the unchanged parts around the elements that it
-//! changes. Several members are looked up through [`Members`], so the time for `m` arguments and `n` elements is O(n + m).
+//! A command works on the encoded elements in [`Chunks`]. A read scans them, and a write copies the unchanged parts around the
+//! elements that it changes. Several members are looked up through [`Members`], so a single command with `m` arguments on `n`
+//! elements takes O(n + m).
 //! Only the members that are written to a set or sorted set are sorted, and their number is bounded by the size of a value.
 //!
 //! These commands check their arguments when they run, because Redis reports some faults only if the key exists.
@@ -9,14 +10,16 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use quorate_types::collection::{Builder, Collection, Element, Kind, score_text};
+use quorate_types::collection::{Element, Kind, score_text};
 use quorate_wire::Reply;
 
+use self::chunks::Chunks;
 use self::members::Members;
 use crate::args::{Args, SYNTAX_ERROR, unsupported};
 use crate::state::KeyState;
 use crate::statement::{Parsed, Part, Statement};
 
+pub(crate) mod chunks;
 pub(crate) mod hashes;
 pub(crate) mod lists;
 mod members;
@@ -68,10 +71,6 @@ fn length(kind: Kind) -> Parsed {
     Ok(Statement::read(Part::Value, move |key| Ok(Reply::count(key.collection(kind)?.len()))))
 }
 
-fn find<'a>(collection: Collection<'a>, member: &[u8]) -> Option<Element<'a>> {
-    collection.iter().find(|element| element.member == member)
-}
-
 /// `HMGET`, `SMISMEMBER` and `ZMSCORE`: one reply for each member in the arguments.
 fn reply_for_each(
     args: &Args<'_>,
@@ -100,62 +99,8 @@ fn may_fit<'a>(key: &KeyState, elements: impl Iterator<Item = Element<'a>>) -> b
 
 /// `HDEL`, `SREM` and `ZREM`.
 fn remove_members(args: &Args<'_>, key: &mut KeyState, kind: Kind) -> Outcome {
-    let old = key.collection(kind)?;
-    let (named, mut new) = (Members::candidates(key, old, args.skip(2).iter()), Builder::replacing(old));
-    let removed = copy_except(&mut new, old, |element| named.contains(element.member));
-    if removed > 0 {
-        key.store(new)?;
-    }
-    Ok(Reply::count(removed))
-}
-
-/// Removes the elements that match, and returns their number. `matches` sees each element once, in order.
-fn remove_where(
-    key: &mut KeyState,
-    kind: Kind,
-    matches: impl FnMut(Element<'_>) -> bool,
-) -> Result<usize, String> {
-    let old = key.collection(kind)?;
-    let mut new = Builder::replacing(old);
-    let removed = copy_except(&mut new, old, matches);
-    if removed > 0 {
-        key.store(new)?;
-    }
-    Ok(removed)
-}
-
-/// Appends `part` to `new` without the elements that match, and returns their number.
-fn copy_except(
-    new: &mut Builder,
-    mut part: Collection<'_>,
-    mut matches: impl FnMut(Element<'_>) -> bool,
-) -> usize {
-    let mut skipped = 0;
-    loop {
-        new.append(part.take_while(|element| !matches(element)));
-        if part.pop_front().is_none() {
-            return skipped;
-        }
-        skipped += 1;
-    }
-}
-
-/// `old` with `elements` in place of those at `positions`.
-fn splice<'a>(
-    old: Collection<'_>,
-    positions: Range<usize>,
-    elements: impl IntoIterator<Item = Element<'a>>,
-) -> Builder {
-    let (before, rest) = old.split_at(positions.start);
-    let mut new = Builder::replacing(old);
-    new.append(before);
-    new.extend(elements);
-    new.append(rest.split_at(positions.len()).1);
-    new
-}
-
-fn slice(collection: Collection<'_>, positions: Range<usize>) -> Collection<'_> {
-    collection.split_at(positions.start).1.split_at(positions.len()).0
+    let named = Members::candidates(key, key.collection(kind)?, args.skip(2).iter());
+    key.change(kind, |collection| collection.remove_members(&named)).map(Reply::count)
 }
 
 /// The positions from `start` to `stop` inclusive that exist among `len`. Negative numbers count from the end.
@@ -209,9 +154,9 @@ fn pop<Item>(
 ) -> Result<Vec<Item>, String> {
     let old = key.collection(kind)?;
     let positions = end.locate(0..count.min(old.len()), old.len());
-    let popped = end.collect(slice(old, positions.clone()).iter().map(reply));
+    let popped = end.collect(old.slice(positions.clone()).map(reply));
     if !popped.is_empty() {
-        key.store(splice(old, positions, []))?;
+        key.change(kind, |collection| collection.splice(positions, []))?;
     }
     Ok(popped)
 }

@@ -10,7 +10,7 @@ use quorate_wire::{ChannelRequest, Program, Publication, Reply, Script};
 use crate::args::{Args, wrong_arity};
 use crate::spec::Access;
 use crate::state::KeyState;
-use crate::table::{call, find};
+use crate::table::{call_in_sequence, find, run};
 use crate::{PATTERN_TOO_SLOW, REPLY_TOO_LARGE};
 
 /// The limit `change_result_bytes_max`, for the replies of a program and for its messages.
@@ -103,7 +103,10 @@ impl<'a> Host<'a> {
         if writes && !self.program.may_write {
             return Ok(no_permission(args));
         }
-        self.run_command(args)
+        match command {
+            Some(command) => self.run_on_key(|state| run(command, args, state)),
+            None => self.run_command(args),
+        }
     }
 
     /// Runs a command whose keys and permissions on them have been checked.
@@ -114,8 +117,12 @@ impl<'a> Host<'a> {
         if args.is(0, "TIME") {
             return Ok(self.time(args));
         }
+        self.run_on_key(|state| call_in_sequence(args, state))
+    }
+
+    fn run_on_key(&mut self, command: impl FnOnce(&mut KeyState) -> Reply) -> Result<Reply, Aborted> {
         self.state.is_oversized = false;
-        match call(args, self.state) {
+        match command(self.state) {
             Reply::Error(error) if self.state.is_oversized => Err(Aborted(error)),
             // It takes long to reach these limits, so a transaction must not do it with each of its commands.
             Reply::Error(error) if error == PATTERN_TOO_SLOW || error == REPLY_TOO_LARGE => {

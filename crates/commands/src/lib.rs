@@ -56,4 +56,4 @@ pub use spec::{Access, Group, Keys, Spec};
 pub use state::{KeyState, WRONG_TYPE};
 pub use statement::{Atomic, Context, Format, Parse, Part, Read, Statement, Write, failure};
 pub use strings::string_argument;
-pub use table::{COMMANDS, call, find};
+pub use table::{COMMANDS, call, call_in_sequence, find};

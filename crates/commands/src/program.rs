@@ -80,7 +80,7 @@ pub fn run_program(
         environment.busy_until = environment.busy_until + host.time_used * 5 / 4;
         environment.owes_pause |= host.time_used > BURST;
     }
-    match replies {
+    let output = match replies {
         Ok(replies) => Output::Finished { replies, publications: host.into_publications() },
         Err(Aborted(error)) => {
             if let Some(before) = before {
@@ -88,7 +88,9 @@ pub fn run_program(
             }
             Output::Aborted(error)
         }
-    }
+    };
+    state.end_sequence();
+    output
 }
 
 fn run_instructions(

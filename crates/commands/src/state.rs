@@ -1,11 +1,13 @@
 //! The state of one key, which is all that a command can read or write.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 
 use bytes::{Bytes, BytesMut};
 use quorate_types::Version;
-use quorate_types::collection::{Builder, Collection, Kind, has_mark};
+use quorate_types::collection::{Collection, Kind, MARK, has_mark};
 use quorate_wire::{CommandError, CommandResult, Condition, ExpiryRequest};
+
+use crate::collections::chunks::Chunks;
 
 /// The reply to a command on a key of another type.
 pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
@@ -14,7 +16,11 @@ pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wron
 #[derive(Clone, Debug, Default)]
 pub struct KeyState {
     /// The value, or `None` if the key is absent, deleted or expired.
+    ///
+    /// Until [`KeyState::end_sequence`], a collection may have older elements here than in `chunks`. Its type is always right.
     pub value: Option<Bytes>,
+    /// The collection in the value, once a command has used it.
+    pub chunks: OnceCell<Box<Chunks>>,
     /// When the value expires, in milliseconds since 1970.
     pub expires_at_ms: Option<u64>,
     /// The first and the last version with this value; `None` if it was written in this round.
@@ -27,7 +33,7 @@ pub struct KeyState {
     pub value_bytes_max: u32,
     /// Whether a value was refused for its size, which aborts the program.
     pub is_oversized: bool,
-    /// Whether a command has just encoded the value as a collection, so that the next one need not validate it.
+    /// Whether the value is known to be a valid collection, so that the next command need not validate it.
     pub is_validated: bool,
     /// The seed of [`KeyState::random`].
     pub seed: u64,
@@ -83,32 +89,77 @@ impl KeyState {
         if has_mark(self.bytes()) { Err(WRONG_TYPE) } else { Ok(self.bytes()) }
     }
 
+    /// The size of the value, also within a sequence of commands.
+    pub fn value_bytes(&self) -> usize {
+        self.chunks.get().map_or(self.bytes().len(), |chunks| chunks.value_bytes())
+    }
+
+    /// Brings the value up to date after [`call_in_sequence`](crate::call_in_sequence).
+    pub fn end_sequence(&mut self) {
+        if let Some(chunks) = self.chunks.take() {
+            self.value = self.value.take().filter(|_| !chunks.is_value_outdated).or_else(|| chunks.encode());
+            self.is_validated = true;
+        }
+    }
+
     /// The value as a collection of `kind`, which is empty if the key does not exist.
-    pub(crate) fn collection(&self, kind: Kind) -> Result<Collection<'_>, String> {
-        let Some(value) = &self.value else { return Ok(Collection::empty(kind)) };
+    pub(crate) fn collection(&self, kind: Kind) -> Result<&Chunks, String> {
+        let chunks = match self.chunks.get() {
+            Some(chunks) => chunks,
+            None => {
+                let chunks = self.decode(kind)?;
+                self.chunks.get_or_init(|| chunks)
+            }
+        };
+        if chunks.kind() == kind || chunks.is_empty() { Ok(chunks) } else { Err(WRONG_TYPE.into()) }
+    }
+
+    fn decode(&self, kind: Kind) -> Result<Box<Chunks>, String> {
+        let Some(value) = &self.value else {
+            return Ok(Box::new(Chunks::new(kind, 0, Bytes::new(), self.seed)));
+        };
         let parsed =
             if self.is_validated { Collection::parse_header(value) } else { Collection::parse(value) };
         match parsed {
-            Ok(Some(collection)) if collection.kind() == kind => Ok(collection),
-            Ok(_) => Err(WRONG_TYPE.into()),
+            Ok(Some(found)) => Ok(Box::new(Chunks::new(found.kind(), found.len(), value.clone(), self.seed))),
+            Ok(None) => Err(WRONG_TYPE.into()),
             Err(invalid) => Err(format!("WRONGTYPE {invalid}; nothing was done. Replace or delete the key")),
         }
     }
 
-    /// Writes a collection and keeps the expiry, or deletes the key if the collection is empty.
-    pub(crate) fn store(&mut self, collection: Builder) -> Result<(), String> {
-        let value = collection.finish();
-        if value.as_ref().map_or(0, Bytes::len) > self.collection_bytes_max() {
-            return Err(self.refuse_collection());
+    /// Changes the collection of `kind` and keeps the expiry, or deletes the key if no element is left.
+    ///
+    /// If the collection becomes too large, the earlier changes of the sequence may be undone too. Its program is aborted then.
+    pub(crate) fn change<T>(
+        &mut self,
+        kind: Kind,
+        change: impl FnOnce(&mut Chunks) -> T,
+    ) -> Result<T, String> {
+        // A read of the absent key may have left an empty collection of another kind.
+        if self.value.is_none() {
+            self.chunks.take();
         }
-        self.write(value, ExpiryRequest::Keep);
-        self.is_validated = true;
-        Ok(())
+        self.collection(kind)?;
+        let bytes_max = self.collection_bytes_max();
+        let mut chunks = self.chunks.take().expect("the collection was just decoded");
+        let result = change(&mut chunks);
+        if chunks.take_is_written() {
+            if chunks.value_bytes() > bytes_max {
+                return Err(self.refuse_collection());
+            }
+            chunks.is_value_outdated = chunks.is_split();
+            let value = if chunks.is_split() { self.value.take() } else { chunks.encode() };
+            self.write(value, ExpiryRequest::Keep);
+        }
+        if self.value.is_some() {
+            self.chunks = chunks.into();
+        }
+        Ok(result)
     }
 
     /// The size of the largest collection that may replace the value. One from before the limit was lowered can still shrink.
     pub(crate) fn collection_bytes_max(&self) -> usize {
-        self.bytes().len().max(self.value_bytes_max as usize)
+        self.value_bytes().max(self.value_bytes_max as usize)
     }
 
     /// The error for a collection above [`KeyState::collection_bytes_max`], which aborts the program.
@@ -135,24 +186,32 @@ impl KeyState {
         Ok(())
     }
 
-    /// Pads the value with zeros to `bytes_min`, and edits it. Of several edits in a row only the first copies it.
-    ///
-    /// After [`CommandError::ReservedPrefix`] the value is gone, and [`KeyState::run_all`] restores it.
-    pub(crate) fn edit(
-        &mut self,
-        bytes_min: usize,
-        edit: impl FnOnce(&mut [u8]),
-    ) -> Result<(), CommandError> {
-        let bytes = bytes_min.max(self.bytes().len());
+    /// Writes `part` at `offset`, after padding the value with zeros. Of several such edits in a row only the first copies it.
+    pub(crate) fn overwrite(&mut self, offset: usize, part: &[u8]) -> Result<(), CommandError> {
+        let end = offset.saturating_add(part.len());
+        let bytes = end.max(self.bytes().len());
         self.check_size(bytes)?;
-        let mut value = BytesMut::from(self.value.take().unwrap_or_default());
-        value.resize(bytes, 0);
-        edit(&mut value);
-        if has_mark(&value) {
+        let new_byte = |at: usize| {
+            if (offset..end).contains(&at) { part.get(at - offset) } else { self.bytes().get(at) }
+        };
+        if (0..MARK.len()).all(|at| new_byte(at) == Some(&MARK[at])) {
             return Err(CommandError::ReservedPrefix);
         }
+        let mut value = BytesMut::from(self.value.take().unwrap_or_default());
+        value.resize(bytes, 0);
+        value[offset..end].copy_from_slice(part);
         self.write(Some(value.freeze()), ExpiryRequest::Keep);
         Ok(())
+    }
+
+    /// Writes the value again with another expiry.
+    pub(crate) fn expire(&mut self, expiry: ExpiryRequest) -> CommandResult {
+        let (value, chunks) = (self.value.take(), std::mem::take(&mut self.chunks));
+        let done = self.write(value, expiry);
+        if self.value.is_some() {
+            self.chunks = chunks;
+        }
+        done
     }
 
     /// Writes a value, or deletes the key if there is none or its expiry has passed.
@@ -161,6 +220,7 @@ impl KeyState {
         self.value = value.filter(|_| at_ms.is_none_or(|at| at > self.wall_ms));
         self.expires_at_ms = at_ms.filter(|_| self.value.is_some());
         (self.versions, self.is_written, self.is_validated) = (None, true, false);
+        self.chunks.take();
         CommandResult::Done
     }
 }

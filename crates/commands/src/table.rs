@@ -2,13 +2,14 @@
 
 use std::sync::LazyLock;
 
+use hashbrown::HashTable;
 use quorate_wire::Reply;
 
 use crate::args::{Args, wrong_arity};
 use crate::collections::{hashes, lists, sets, sort, sorted_sets};
-use crate::spec::Spec;
+use crate::spec::{Group, Spec};
 use crate::state::KeyState;
-use crate::statement::{Context, Parse};
+use crate::statement::{Context, Parse, Part, Read, Statement};
 use crate::{bits, echo, expiry, keys, numbers, strings};
 
 const FAMILIES: &[&[Spec<Parse>]] = &[
@@ -32,20 +33,59 @@ pub static COMMANDS: LazyLock<Vec<Spec<Parse>>> = LazyLock::new(|| {
     all
 });
 
+/// The commands by the hashes of their names. A script looks one up for each call.
+static BY_NAME: LazyLock<HashTable<&Spec<Parse>>> = LazyLock::new(|| {
+    let (mut table, hash) = (HashTable::new(), |command: &&Spec<Parse>| name_hash(command.name.as_bytes()));
+    for command in COMMANDS.iter() {
+        table.insert_unique(hash(&command), command, hash);
+    }
+    table
+});
+
+/// FNV-1a, without the bit in which upper and lower case differ.
+fn name_hash(name: &[u8]) -> u64 {
+    name.iter().take(32).fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(byte | 0x20)).wrapping_mul(0x100_0000_01b3)
+    })
+}
+
 /// The command of this name, in any case.
 pub fn find(name: &[u8]) -> Option<&'static Spec<Parse>> {
-    Spec::find(&COMMANDS, name)
+    BY_NAME.find(name_hash(name), |command| name.eq_ignore_ascii_case(command.name.as_bytes())).copied()
 }
 
 /// Runs a command on `key`. The caller has checked that it has a name, that it names no other key, and that it is permitted.
 pub fn call(args: &Args<'_>, key: &mut KeyState) -> Reply {
+    let reply = call_in_sequence(args, key);
+    key.end_sequence();
+    reply
+}
+
+/// Like [`call`], but leaves a collection in a form in which the next command is fast. Call [`KeyState::end_sequence`] after
+/// the last command, before you read the value.
+pub fn call_in_sequence(args: &Args<'_>, key: &mut KeyState) -> Reply {
+    match find(args.at(0)) {
+        Some(command) if command.takes(args.len()) => run(command, args, key),
+        Some(command) => Reply::Error(wrong_arity(command.name)),
+        None => Reply::Error(format!("ERR unknown command '{:.128}'", args.text(0))),
+    }
+}
+
+/// [`call_in_sequence`] for a `command` that takes `args`.
+pub(crate) fn run(command: &Spec<Parse>, args: &Args<'_>, key: &mut KeyState) -> Reply {
     let context = Context { wall_ms: key.wall_ms, value_bytes_max: key.value_bytes_max as usize };
-    let parsed = match find(args.at(0)) {
-        Some(command) if command.takes(args.len()) => (command.verb)(args, context),
-        Some(command) => Err(wrong_arity(command.name)),
-        None => Err(format!("ERR unknown command '{:.128}'", args.text(0))),
+    let statement = match (command.verb)(args, context) {
+        Ok(statement) => statement,
+        Err(error) => return Reply::Error(error),
     };
-    parsed.map_or_else(Reply::Error, |statement| statement.run(key))
+    if matches!(command.group, Group::Hash | Group::Set | Group::SortedSet | Group::List) {
+        // The collection has chunks only if an earlier command has used it, so a single command splits nothing.
+        key.chunks.get_mut().into_iter().for_each(|chunks| chunks.split_large());
+    } else if matches!(statement, Statement::Read(Read { part: Part::Value, .. })) && command.name != "type" {
+        // A command such as `DUMP` reads the encoded value.
+        key.end_sequence();
+    }
+    statement.run(key)
 }
 
 #[cfg(test)]

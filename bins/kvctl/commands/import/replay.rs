@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead};
 
 use bytes::Bytes;
-use quorate_commands::{Access, KeyState, OwnedArgs, Reply, call, find};
+use quorate_commands::{Access, KeyState, OwnedArgs, Reply, call_in_sequence, find};
 use quorate_interchange::aof::Commands;
 use quorate_interchange::rdb::{self, Item};
 use quorate_interchange::{Event, Sink, Value};
@@ -17,7 +17,9 @@ use quorate_interchange::{Event, Sink, Value};
 /// The most memory that the keys and values of a log may take.
 const REPLAY_BYTES_MAX: usize = 2 << 30;
 /// About what the map needs for each key.
-const KEY_OVERHEAD_BYTES: usize = 200;
+const KEY_OVERHEAD_BYTES: usize = 300;
+/// A smaller collection is encoded after each command, which saves memory and costs little time.
+const SMALL_VALUE_BYTES: usize = 4 << 10;
 const ADVICE: &str = "load it into Redis, and import that server or its snapshot";
 
 /// Commands that change no key.
@@ -29,8 +31,8 @@ const REFUSED: &str = "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpo
 
 /// A database and a key in it.
 type Place = (u64, Bytes);
-/// A value, or why it can't be imported.
-type Stored = Result<Value, String>;
+/// A key with a value, or why it can't be imported. The commands of the whole log are one sequence.
+type Stored = Result<KeyState, String>;
 
 pub(super) struct Replay {
     keys: BTreeMap<Place, Stored>,
@@ -73,7 +75,9 @@ impl Replay {
         if rdb::is_snapshot(start) {
             rdb::read_items(input, &mut |item| {
                 match item {
-                    Item::Key(database, key, stored) => self.put((database, key.into()), Some(stored)),
+                    Item::Key(database, key, stored) => {
+                        self.put((database, key.into()), Some(stored.map(state_of)))
+                    }
                     note => self.add_note(note),
                 }
                 self.check_memory()
@@ -100,7 +104,10 @@ impl Replay {
     /// Reports the keys that are left. [`Item::event`] says what `database` means.
     pub(super) fn finish(self, database: Option<u64>, sink: Sink<'_>) -> io::Result<()> {
         self.notes.into_iter().filter_map(|note| note.event(database)).try_for_each(|note| sink(0, note))?;
-        let items = self.keys.into_iter().map(|((found, key), stored)| Item::Key(found, key.into(), stored));
+        let items = self
+            .keys
+            .into_iter()
+            .map(|((found, key), stored)| Item::Key(found, key.into(), stored.map(value_of)));
         let mut events = items.filter_map(|item| item.event(database)).zip(1..);
         events.try_for_each(|(event, number): (Event, u64)| sink(number, event))
     }
@@ -194,21 +201,21 @@ impl Replay {
         if !replaces && self.keys.get(&place).is_some_and(Result::is_err) {
             return None;
         }
-        let before = self.take(&place).and_then(Result::ok);
         let mut state = KeyState {
-            expires_at_ms: before.as_ref().and_then(|value| value.expires_at_ms),
-            value: before.map(|value| value.bytes),
             wall_ms: if counts_from_now { self.now_ms } else { 0 },
             value_bytes_max: self.value_bytes_max as u32,
             is_validated: true,
-            ..KeyState::default()
+            ..self.take(&place).and_then(Result::ok).unwrap_or_default()
         };
-        let reply = call(&words.iter().collect::<OwnedArgs>().args(), &mut state);
+        let reply = call_in_sequence(&words.iter().collect::<OwnedArgs>().args(), &mut state);
+        if state.value_bytes() < SMALL_VALUE_BYTES {
+            state.end_sequence();
+        }
         if let Reply::Error(why) = reply {
             self.put(place, Some(Err(format!("the command \"{name}\" fails on it: {why}"))));
             return None;
         }
-        self.put(place, state.value.map(|bytes| Ok(Value::new(bytes, state.expires_at_ms))));
+        self.put(place, state.value.is_some().then_some(Ok(state)));
         Some(reply)
     }
 
@@ -278,8 +285,17 @@ impl Replay {
     }
 }
 
+fn state_of(value: Value) -> KeyState {
+    KeyState { value: Some(value.bytes), expires_at_ms: value.expires_at_ms, ..KeyState::default() }
+}
+
+fn value_of(mut state: KeyState) -> Value {
+    state.end_sequence();
+    Value::new(state.value.unwrap_or_default(), state.expires_at_ms)
+}
+
 fn memory((_, key): &Place, stored: &Stored) -> usize {
-    KEY_OVERHEAD_BYTES + key.len() + stored.as_ref().map_or_else(String::len, |value| value.bytes.len())
+    KEY_OVERHEAD_BYTES + key.len() + stored.as_ref().map_or_else(String::len, KeyState::value_bytes)
 }
 
 /// The argument that follows `option`.

@@ -38,12 +38,16 @@ pub(super) fn read(value: &[u8], field: BitField) -> Result<i64, CommandError> {
 
 /// As in Redis, the value grows to contain the field even if there is no number to write.
 fn write(key: &mut KeyState, field: BitField, number: Option<i64>) -> Result<(), CommandError> {
-    key.edit(field.end(), |value| {
-        let Some(number) = number else { return };
+    let first = field.offset as usize / 8;
+    // A field of 64 bits touches at most 9 bytes.
+    let mut bytes: [u8; 9] = std::array::from_fn(|at| key.bytes().get(first + at).copied().unwrap_or(0));
+    if let Some(number) = number {
         for (bit, (at, mask)) in places(field).rev().enumerate() {
-            value[at] = if number >> bit & 1 == 1 { value[at] | mask } else { value[at] & !mask };
+            let byte = &mut bytes[at - first];
+            *byte = if number >> bit & 1 == 1 { *byte | mask } else { *byte & !mask };
         }
-    })
+    }
+    key.overwrite(first, &bytes[..field.end() - first])
 }
 
 /// What is written for `number`.

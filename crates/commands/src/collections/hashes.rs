@@ -1,11 +1,11 @@
 //! Commands on hashes.
 
+use quorate_types::collection::Element;
 use quorate_types::collection::Kind::Hash;
-use quorate_types::collection::{Builder, Element};
 use quorate_wire::{CommandError, Reply};
 
 use super::{
-    Members, Outcome, find, length, may_fit, member, presence, random, read, removal, remove_members,
+    Members, Outcome, length, may_fit, member, presence, random, read, removal, remove_members,
     reply_for_each, scan, value, with_value, write,
 };
 use crate::apply::decimals;
@@ -67,7 +67,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
 
 /// The field that is named after the key.
 fn field<'a>(args: &Args<'_>, key: &'a KeyState) -> Result<Option<Element<'a>>, String> {
-    Ok(find(key.collection(Hash)?, args.at(2)))
+    Ok(key.collection(Hash)?.find(args.at(2)))
 }
 
 fn value_or_null(field: Option<Element<'_>>) -> Reply {
@@ -90,34 +90,19 @@ fn set(args: &Args<'_>, key: &mut KeyState) -> Outcome {
     if !args.len().is_multiple_of(2) {
         return Err(wrong_arity(&args.text(0).to_lowercase()));
     }
-    if args.len() == 4 {
-        return set_field(key, args.at(2), args.at(3));
-    }
-    let old = key.collection(Hash)?;
-    let fields = (2..args.len()).step_by(2).map(|at| Element::field(args.at(at), args.at(at + 1)));
-    let given = Members::to_write(key, fields).filter(|given| may_fit(key, given.elements().iter().copied()));
-    let Some(given) = given else { return Err(key.refuse_collection()) };
-    let mut unwritten: Vec<_> = given.elements().iter().map(Some).collect();
-    let mut new = Builder::replacing(old);
-    for field in old.iter() {
-        new.push(*given.position(field.member).and_then(|at| unwritten[at].take()).unwrap_or(&field));
-    }
-    let added = unwritten.iter().flatten().count();
-    new.extend(unwritten.into_iter().flatten().copied());
-    key.store(new)?;
-    Ok(Reply::count(added))
+    set_fields(key, (2..args.len()).step_by(2).map(|at| Element::field(args.at(at), args.at(at + 1))))
 }
 
-/// Replies with 1 if the field is new.
+/// Replies with the number of new fields.
+fn set_fields<'a>(key: &mut KeyState, fields: impl Iterator<Item = Element<'a>>) -> Outcome {
+    key.collection(Hash)?;
+    let given = Members::to_write(key, fields).filter(|given| may_fit(key, given.elements().iter().copied()));
+    let Some(given) = given else { return Err(key.refuse_collection()) };
+    key.change(Hash, |hash| hash.set_fields(&given)).map(Reply::count)
+}
+
 fn set_field(key: &mut KeyState, name: &[u8], value: &[u8]) -> Outcome {
-    let mut rest = key.collection(Hash)?;
-    let mut new = Builder::replacing(rest);
-    new.append(rest.take_while(|field| field.member != name));
-    let is_new = rest.pop_front().is_none();
-    new.push(Element::field(name, value));
-    new.append(rest);
-    key.store(new)?;
-    Ok(Reply::Integer(is_new.into()))
+    set_fields(key, std::iter::once(Element::field(name, value)))
 }
 
 fn set_if_absent(args: &Args<'_>, key: &mut KeyState) -> Outcome {

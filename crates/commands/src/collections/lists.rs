@@ -1,13 +1,13 @@
 //! Commands on lists.
 
+use quorate_types::collection::Element;
 use quorate_types::collection::Kind::List;
-use quorate_types::collection::{Builder, Element};
 use quorate_wire::Reply;
 
 use super::End::{self, Back, Front};
 use super::{
     Outcome, at_least, check_one_key, length, magnitude, may_fit, member, pop_count, pop_named, positions,
-    read, removal, remove_where, signed_count, slice, splice, write,
+    read, removal, signed_count, write,
 };
 use crate::args::{Args, SYNTAX_ERROR, wrong_arity};
 use crate::spec::Spec;
@@ -78,12 +78,12 @@ fn get(args: &Args<'_>, key: &KeyState) -> Outcome {
         return Ok(Reply::Null);
     }
     let index = args.number(2)?;
-    Ok(slice(list, positions(index, index, list.len())).pop_front().map_or(Reply::Null, member))
+    Ok(list.slice(positions(index, index, list.len())).next().map_or(Reply::Null, member))
 }
 
 fn range(args: &Args<'_>, key: &KeyState) -> Outcome {
     let (start, stop, list) = (args.number(2)?, args.number(3)?, key.collection(List)?);
-    Ok(Reply::Array(slice(list, positions(start, stop, list.len())).iter().map(member).collect()))
+    Ok(Reply::Array(list.slice(positions(start, stop, list.len())).map(member).collect()))
 }
 
 fn search(args: &Args<'_>, key: &KeyState) -> Outcome {
@@ -102,12 +102,13 @@ fn search(args: &Args<'_>, key: &KeyState) -> Outcome {
     }
     let (list, end) = (key.collection(List)?, if rank < 0 { Back } else { Front });
     let searched = end.locate(0..limit(compared, list.len()), list.len());
-    let elements = slice(list, searched.clone()).iter().zip(searched);
-    let found =
-        end.collect(elements.filter_map(|(element, at)| (element.member == args.at(2)).then_some(at)));
-    let mut found = found.into_iter().skip(magnitude(rank) - 1).map(Reply::count);
+    let elements = list.slice(searched.clone()).zip(searched);
+    let matches = elements.filter_map(|(element, at)| (element.member == args.at(2)).then_some(at));
+    let (skipped, wanted) = (magnitude(rank) - 1, limit(count.unwrap_or(1), list.len()));
+    let needed = if end == Front { skipped.saturating_add(wanted) } else { list.len() };
+    let mut found = end.collect(matches.take(needed)).into_iter().skip(skipped).map(Reply::count);
     Ok(match count {
-        Some(count) => Reply::Array(found.take(limit(count, list.len())).collect()),
+        Some(_) => Reply::Array(found.take(wanted).collect()),
         None => found.next().unwrap_or(Reply::Null),
     })
 }
@@ -118,14 +119,13 @@ fn limit(given: usize, available: usize) -> usize {
 }
 
 fn push(args: &Args<'_>, key: &mut KeyState, end: End) -> Outcome {
-    let (list, elements) = (key.collection(List)?, args.skip(2).iter().map(Element::new));
+    let (len, elements) = (key.collection(List)?.len(), args.skip(2).iter().map(Element::new));
     if !may_fit(key, elements.clone()) {
         return Err(key.refuse_collection());
     }
-    let len = list.len();
-    key.store(match end {
-        Front => splice(list, 0..0, elements.rev()),
-        Back => splice(list, len..len, elements),
+    key.change(List, |list| match end {
+        Front => list.splice(0..0, elements.rev()),
+        Back => list.splice(len..len, elements),
     })?;
     Ok(Reply::count(len + args.len() - 2))
 }
@@ -155,11 +155,17 @@ fn rotate(args: &Args<'_>, _: Context) -> Parsed {
     check_one_key(args, 1..3)?;
     Ok(Statement::removal(move |key| {
         let list = key.collection(List)?;
-        let (front, back) = list.split_at(if from == Front { 1 } else { list.len().saturating_sub(1) });
-        let (moved, others) = if from == Front { (front, back) } else { (back, front) };
-        let Some(reply) = moved.iter().next().map(member) else { return Ok(Reply::Null) };
-        key.store(splice(others, to.locate(0..0, others.len()), moved.iter()))?;
-        Ok(reply)
+        if list.is_empty() {
+            return Ok(Reply::Null);
+        }
+        let taken = from.locate(0..1, list.len());
+        let moved =
+            list.slice(taken.clone()).next().map(|element| element.member.to_vec()).unwrap_or_default();
+        key.change(List, |list| {
+            list.splice(taken, []);
+            list.splice(to.locate(0..0, list.len()), [Element::new(&moved)]);
+        })?;
+        Ok(Reply::Bulk(moved.into()))
     }))
 }
 
@@ -169,7 +175,7 @@ fn insert(args: &Args<'_>, key: &mut KeyState) -> Outcome {
         return Ok(Reply::Integer(if list.is_empty() { 0 } else { -1 }));
     };
     let (at, len) = (pivot + usize::from(side == Back), list.len() + 1);
-    key.store(splice(list, at..at, [Element::new(args.at(4))]))?;
+    key.change(List, |list| list.splice(at..at, [Element::new(args.at(4))]))?;
     Ok(Reply::count(len))
 }
 
@@ -183,27 +189,35 @@ fn set(args: &Args<'_>, key: &mut KeyState) -> Outcome {
     if replaced.is_empty() {
         return Err("ERR index out of range".into());
     }
-    key.store(splice(list, replaced, [Element::new(args.at(3))]))?;
+    key.change(List, |list| list.splice(replaced, [Element::new(args.at(3))]))?;
     Ok(Reply::OK)
 }
 
 fn trim(args: &Args<'_>, key: &mut KeyState) -> Outcome {
     let (start, stop, list) = (args.number(2)?, args.number(3)?, key.collection(List)?);
     if !list.is_empty() {
-        let kept = slice(list, positions(start, stop, list.len()));
-        let mut new = Builder::replacing(kept);
-        new.append(kept);
-        key.store(new)?;
+        let kept = positions(start, stop, list.len());
+        key.change(List, |list| {
+            if kept.start > 0 {
+                list.splice(0..kept.start, []);
+            }
+            // As in Redis, this is a write even if it removes nothing.
+            if kept.start == 0 || kept.len() < list.len() {
+                list.splice(kept.len()..list.len(), []);
+            }
+        })?;
     }
     Ok(Reply::OK)
 }
 
 fn remove(args: &Args<'_>, key: &mut KeyState) -> Outcome {
-    let (count, unwanted) = (args.number(2)?, args.at(3));
-    let occurrences = key.collection(List)?.iter().filter(|element| element.member == unwanted).count();
-    let end = if count < 0 { Back } else { Front };
-    let removed = end.locate(0..limit(magnitude(count), occurrences), occurrences);
-    let mut is_removed = (0..occurrences).map(|occurrence| removed.contains(&occurrence));
-    remove_where(key, List, |element| element.member == unwanted && is_removed.next() == Some(true))
-        .map(Reply::count)
+    let (count, list) = (args.number(2)?, key.collection(List)?);
+    let is_unwanted = |element: &Element<'_>| element.member == args.at(3);
+    let wanted = limit(magnitude(count), list.len());
+    let kept = if count < 0 { list.iter().filter(is_unwanted).count().saturating_sub(wanted) } else { 0 };
+    let mut skipped = 0..kept;
+    key.change(List, |list| {
+        list.remove_where(wanted, |element| is_unwanted(&element) && skipped.next().is_none())
+    })
+    .map(Reply::count)
 }

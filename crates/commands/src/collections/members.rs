@@ -4,9 +4,11 @@
 //! arguments: it is bounded by the collection, or by the largest value that could be written.
 
 use hashbrown::HashTable;
-use quorate_types::collection::{Collection, Element};
+use quorate_types::collection::Element;
+use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::Chunks;
 use crate::state::KeyState;
 
 /// Up to this many members, comparing with each is cheaper than hashing.
@@ -14,7 +16,7 @@ const COMPARED_MAX: usize = 8;
 
 /// Elements with distinct members, in the order in which those were first added.
 pub(super) struct Members<'a> {
-    elements: Vec<Element<'a>>,
+    elements: SmallVec<[Element<'a>; 2]>,
     /// The positions in `elements`, once there are more than [`COMPARED_MAX`].
     positions: HashTable<usize>,
     /// Differs between commands, so that a client can't prepare collisions. No result depends on it.
@@ -24,9 +26,9 @@ pub(super) struct Members<'a> {
 }
 
 impl<'a> Members<'a> {
-    fn of(key: &KeyState, elements: impl IntoIterator<Item = Element<'a>>) -> Members<'a> {
+    pub(super) fn of(key: &KeyState, elements: impl IntoIterator<Item = Element<'a>>) -> Members<'a> {
         let mut members =
-            Members { elements: Vec::new(), positions: HashTable::new(), seed: key.seed, bytes: 0 };
+            Members { elements: SmallVec::new(), positions: HashTable::new(), seed: key.seed, bytes: 0 };
         for element in elements {
             members.insert(element);
         }
@@ -51,7 +53,7 @@ impl<'a> Members<'a> {
     /// The `names` that `collection` has, and possibly others of them. They are no more than its elements.
     pub(super) fn candidates(
         key: &KeyState,
-        collection: Collection<'_>,
+        collection: &Chunks,
         names: impl ExactSizeIterator<Item = &'a [u8]>,
     ) -> Members<'a> {
         let existing = (names.len() > collection.len()).then(|| Members::of(key, collection.iter()));
@@ -62,11 +64,12 @@ impl<'a> Members<'a> {
     /// The elements of `collection` that have one of `names`.
     pub(super) fn found<'n>(
         key: &KeyState,
-        collection: Collection<'a>,
+        collection: &'a Chunks,
         names: impl ExactSizeIterator<Item = &'n [u8]>,
     ) -> Members<'a> {
         let candidates = Members::candidates(key, collection, names);
-        Members::of(key, collection.iter().filter(|element| candidates.contains(element.member)))
+        let found = collection.near(candidates.names()).filter(|element| candidates.contains(element.member));
+        Members::of(key, found.take(candidates.elements.len()))
     }
 
     /// Adds `element`, or puts it in the place of the one with its member.
@@ -106,9 +109,13 @@ impl<'a> Members<'a> {
         &self.elements
     }
 
+    pub(super) fn names(&self) -> impl Iterator<Item = &'a [u8]> {
+        self.elements.iter().map(|element| element.member)
+    }
+
     /// The elements in the order of a set or sorted set.
-    pub(super) fn sorted(&self) -> Vec<Element<'a>> {
-        let mut sorted = self.elements.clone();
+    pub(super) fn into_sorted(self) -> SmallVec<[Element<'a>; 2]> {
+        let mut sorted = self.elements;
         sorted.sort_unstable_by(Element::order);
         sorted
     }
@@ -147,7 +154,7 @@ mod tests {
         let (key, names) = (KeyState::default(), names(1_000));
         for (stored, named) in [(20, 1_000), (1_000, 20)] {
             let value = encode(Kind::Set, names[..stored].iter().map(|name| Element::new(name))).unwrap();
-            let set = Collection::parse(&value).unwrap().unwrap();
+            let set = &Chunks::new(Kind::Set, stored, value, 0);
             let named = names[..named].iter().map(|name| &name[..]);
             assert_eq!(Members::candidates(&key, set, named.clone()).elements().len(), 20);
             assert_eq!(Members::found(&key, set, named).elements(), set.iter().take(20).collect::<Vec<_>>());

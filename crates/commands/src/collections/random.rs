@@ -1,11 +1,13 @@
 //! Chooses random elements of a collection.
 
-use quorate_types::collection::{Collection, Element, Kind};
+use std::ops::Range;
+
+use quorate_types::collection::{Element, Kind};
 use quorate_wire::Reply;
 
 use super::{
-    Outcome, REPLY_BYTES_MAX, REPLY_ELEMENT_BYTES, REPLY_TOO_LARGE, check_reply_size, magnitude, member,
-    signed_count, with_score, with_value,
+    Chunks, Outcome, REPLY_BYTES_MAX, REPLY_ELEMENT_BYTES, REPLY_TOO_LARGE, check_reply_size, magnitude,
+    member, signed_count, with_score, with_value,
 };
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::state::KeyState;
@@ -13,7 +15,8 @@ use crate::state::KeyState;
 /// `HRANDFIELD`, `SRANDMEMBER` and `ZRANDMEMBER`.
 pub(super) fn members(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
     if args.len() == 2 {
-        return Ok(distinct(key, 1, key.collection(kind)?).pop().map_or(Reply::Null, member));
+        let collection = key.collection(kind)?;
+        return Ok(collection.slice(one(key, collection.len())).next().map_or(Reply::Null, member));
     }
     let wants_pairs = args.len() > 3;
     if wants_pairs && kind == Kind::Set {
@@ -46,7 +49,7 @@ pub(super) fn members(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
 fn repeating<'a>(
     key: &KeyState,
     count: usize,
-    collection: Collection<'a>,
+    collection: &'a Chunks,
 ) -> Result<Vec<Element<'a>>, &'static str> {
     let all: Vec<_> = collection.iter().collect();
     if all.is_empty() {
@@ -58,9 +61,18 @@ fn repeating<'a>(
     Ok((0..count).map(|_| all[below(key, all.len())]).collect())
 }
 
-fn distinct<'a>(key: &KeyState, count: usize, collection: Collection<'a>) -> Vec<Element<'a>> {
+fn distinct<'a>(key: &KeyState, count: usize, collection: &'a Chunks) -> Vec<Element<'a>> {
     let chosen = collection.iter().zip(subset(key, count, collection.len()));
     chosen.filter_map(|(element, is_chosen)| is_chosen.then_some(element)).collect()
+}
+
+/// One random position among `len`, or none if there are none.
+pub(super) fn one(key: &KeyState, len: usize) -> Range<usize> {
+    if len == 0 {
+        return 0..0;
+    }
+    let at = below(key, len);
+    at..at + 1
 }
 
 /// Whether each of `len` positions is among `count` random ones. Each subset is equally likely (Floyd's algorithm).

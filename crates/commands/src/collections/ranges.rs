@@ -2,11 +2,11 @@
 
 use std::ops::Range;
 
+use quorate_types::collection::Element;
 use quorate_types::collection::Kind::SortedSet;
-use quorate_types::collection::{Collection, Element};
 use quorate_wire::Reply;
 
-use super::{End, Outcome, member, positions, slice, splice, with_score};
+use super::{Chunks, End, Outcome, member, positions, with_score};
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::state::KeyState;
 
@@ -73,7 +73,7 @@ fn locate<'a>(
     key: &'a KeyState,
     by: By,
     from: End,
-) -> Result<(Collection<'a>, Range<usize>), String> {
+) -> Result<(&'a Chunks, Range<usize>), String> {
     if by == By::Rank {
         let (start, stop, set) = (args.number(2)?, args.number(3)?, key.collection(SortedSet)?);
         return Ok((set, from.locate(positions(start, stop, set.len()), set.len())));
@@ -81,9 +81,7 @@ fn locate<'a>(
     let (min, max) = if from == End::Front { (args.at(2), args.at(3)) } else { (args.at(3), args.at(2)) };
     let (min, max) = (Bound::parse(min, by, End::Front)?, Bound::parse(max, by, End::Back)?);
     let set = key.collection(SortedSet)?;
-    let mut rest = set;
-    let start = rest.take_while(|element| min.is_after(element)).len();
-    Ok((set, start..start + rest.take_while(|element| max.is_after(element)).len()))
+    Ok((set, set.between(|element| min.is_after(element), |element| max.is_after(element))))
 }
 
 pub(super) fn count(args: &Args<'_>, key: &KeyState, by: By) -> Outcome {
@@ -91,10 +89,10 @@ pub(super) fn count(args: &Args<'_>, key: &KeyState, by: By) -> Outcome {
 }
 
 pub(super) fn remove(args: &Args<'_>, key: &mut KeyState, by: By) -> Outcome {
-    let (set, positions) = locate(args, key, by, End::Front)?;
+    let (_, positions) = locate(args, key, by, End::Front)?;
     let removed = positions.len();
     if removed > 0 {
-        key.store(splice(set, positions, []))?;
+        key.change(SortedSet, |set| set.splice(positions, []))?;
     }
     Ok(Reply::count(removed))
 }
@@ -129,15 +127,16 @@ pub(super) fn get(args: &Args<'_>, key: &KeyState, implied: Option<(By, End)>) -
     if by == By::Member && wants_scores {
         return Err(format!("{SYNTAX_ERROR}, WITHSCORES not supported in combination with BYLEX"));
     }
-    let (set, positions) = locate(args, key, by, from)?;
-    let mut found = slice(set, positions);
+    let (set, mut positions) = locate(args, key, by, from)?;
     if by != By::Rank {
-        found = slice(found, from.locate(page(offset, count, found.len()), found.len()));
+        let page = from.locate(page(offset, count, positions.len()), positions.len());
+        positions = positions.start + page.start..positions.start + page.end;
     }
+    let found = set.slice(positions);
     Ok(if wants_scores {
-        Reply::Pairs(from.collect(found.iter().map(with_score)))
+        Reply::Pairs(from.collect(found.map(with_score)))
     } else {
-        Reply::Array(from.collect(found.iter().map(member)))
+        Reply::Array(from.collect(found.map(member)))
     })
 }
 

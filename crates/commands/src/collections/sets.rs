@@ -1,12 +1,12 @@
 //! Commands on sets.
 
+use quorate_types::collection::Element;
 use quorate_types::collection::Kind::Set;
-use quorate_types::collection::{Builder, Element};
 use quorate_wire::Reply;
 
 use super::{
-    Members, Outcome, check_one_key, find, length, member, pop_count, presence, random, read, removal,
-    remove_members, remove_where, reply_for_each, scan, write,
+    Members, Outcome, check_one_key, length, member, pop_count, presence, random, read, removal,
+    remove_members, reply_for_each, scan, write,
 };
 use crate::args::Args;
 use crate::spec::Spec;
@@ -63,7 +63,7 @@ fn members(args: &Args<'_>, _: Context) -> Parsed {
 }
 
 fn contains(args: &Args<'_>, key: &KeyState) -> Outcome {
-    Ok(presence(find(key.collection(Set)?, args.at(2))))
+    Ok(presence(key.collection(Set)?.find(args.at(2))))
 }
 
 fn contains_each(args: &Args<'_>, key: &KeyState) -> Outcome {
@@ -71,34 +71,28 @@ fn contains_each(args: &Args<'_>, key: &KeyState) -> Outcome {
 }
 
 fn add(args: &Args<'_>, key: &mut KeyState) -> Outcome {
-    let mut rest = key.collection(Set)?;
+    key.collection(Set)?;
     let Some(given) = Members::to_write(key, args.skip(2).iter().map(Element::new)) else {
         return Err(key.refuse_collection());
     };
-    let (mut new, mut added) = (Builder::replacing(rest), 0);
-    for Element { member, .. } in given.sorted() {
-        new.append(rest.take_while(|element| element.member < member));
-        if rest.iter().next().is_none_or(|next| next.member != member) {
-            new.push(Element::new(member));
-            added += 1;
-        }
-    }
-    if added > 0 {
-        new.append(rest);
-        key.store(new)?;
-    }
-    Ok(Reply::Integer(added))
+    key.change(Set, |set| set.merge(&given.into_sorted())).map(Reply::count)
 }
 
 fn pop(args: &Args<'_>, key: &mut KeyState) -> Outcome {
-    let count = pop_count(args)?;
-    let set = key.collection(Set)?;
-    let mut is_chosen = random::subset(key, count.unwrap_or(1), set.len()).into_iter();
+    let (count, len) = (pop_count(args)?, key.collection(Set)?.len());
     let mut popped = Vec::new();
-    remove_where(key, Set, |element| {
-        let is_popped = is_chosen.next() == Some(true);
-        popped.extend(is_popped.then(|| member(element)));
-        is_popped
-    })?;
+    if count.unwrap_or(1) == 1 && len > 0 {
+        let chosen = random::one(key, len);
+        popped.extend(key.collection(Set)?.slice(chosen.clone()).map(member));
+        key.change(Set, |set| set.splice(chosen, []))?;
+    } else if let Some(count) = count {
+        let mut is_chosen = random::subset(key, count, len).into_iter();
+        let is_popped = |element: Element<'_>| {
+            let is_popped = is_chosen.next() == Some(true);
+            popped.extend(is_popped.then(|| member(element)));
+            is_popped
+        };
+        key.change(Set, |set| set.remove_where(count, is_popped))?;
+    }
     Ok(if count.is_some() { Reply::Set(popped) } else { popped.pop().unwrap_or(Reply::Null) })
 }

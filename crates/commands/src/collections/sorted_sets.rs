@@ -1,14 +1,15 @@
 //! Commands on sorted sets.
 
 use quorate_types::collection::Kind::SortedSet;
-use quorate_types::collection::{Builder, Collection, Element, parse_score};
+use quorate_types::collection::{Element, parse_score};
 use quorate_wire::Reply;
+use smallvec::SmallVec;
 
 use super::End::{self, Back, Front};
 use super::ranges::{self, By};
 use super::{
-    Members, Outcome, copy_except, find, length, member, pop_count, pop_named, random, read, removal,
-    remove_members, reply_for_each, scan, score, with_score, write,
+    Members, Outcome, length, member, pop_count, pop_named, random, read, removal, remove_members,
+    reply_for_each, scan, score, with_score, write,
 };
 use crate::args::{Args, SYNTAX_ERROR, wrong_arity};
 use crate::spec::Spec;
@@ -107,7 +108,7 @@ fn score_or_null(element: Option<Element<'_>>) -> Reply {
 }
 
 fn score_of(args: &Args<'_>, key: &KeyState) -> Outcome {
-    Ok(score_or_null(find(key.collection(SortedSet)?, args.at(2))))
+    Ok(score_or_null(key.collection(SortedSet)?.find(args.at(2))))
 }
 
 fn score_of_each(args: &Args<'_>, key: &KeyState) -> Outcome {
@@ -121,12 +122,11 @@ fn rank(args: &Args<'_>, key: &KeyState, from: End) -> Outcome {
         4 => return Err(SYNTAX_ERROR.into()),
         _ => return Err(wrong_arity(&args.text(0).to_lowercase())),
     };
-    let mut rest = key.collection(SortedSet)?;
-    let lower = rest.take_while(|element| element.member != args.at(2));
-    let Some(found) = rest.pop_front() else {
+    let set = key.collection(SortedSet)?;
+    let Some((lower, found)) = set.rank(args.at(2)) else {
         return Ok(if wants_score { Reply::NullArray } else { Reply::Null });
     };
-    let rank = Reply::count(if from == Front { lower.len() } else { rest.len() });
+    let rank = Reply::count(if from == Front { lower } else { set.len() - 1 - lower });
     Ok(if wants_score { Reply::Array(vec![rank, score(found)]) } else { rank })
 }
 
@@ -189,41 +189,30 @@ fn add(args: &Args<'_>, key: &mut KeyState) -> Outcome {
     let (options, first) = AddOptions::parse(args)?;
     // Adding zero turns -0 into 0, as Redis does in a small sorted set.
     let parse = |at| Some(Element::scored(args.at(at + 1), parse_score(args.at(at))? + 0.0));
-    let given: Option<Vec<_>> = (first..args.len()).step_by(2).map(parse).collect();
+    let given: Option<SmallVec<[_; 2]>> = (first..args.len()).step_by(2).map(parse).collect();
     let given = given.ok_or("ERR value is not a valid float")?;
-    let set = key.collection(SortedSet)?;
-    let mut named = Members::found(key, set, given.iter().map(|element| element.member));
-    let (mut added, mut changed, mut last) = (0, 0, None);
+    let old = Members::found(key, key.collection(SortedSet)?, given.iter().map(|element| element.member));
+    let (mut new, mut added, mut changed, mut last) = (Members::of(key, []), 0, 0, None);
     for Element { member, score, .. } in given {
-        let current = named.get(member);
+        let current = new.get(member).or_else(|| old.get(member));
         last = options.apply(current.map(|old| old.score), score)?.map(|new| Element::scored(member, new));
-        if let Some(new) = last.filter(|_| last != current) {
-            added += i64::from(current.is_none());
+        if let Some(element) = last.filter(|_| last != current) {
+            added += usize::from(current.is_none());
             changed += 1;
-            named.insert(new);
+            new.insert(element);
         }
-        if !named.may_fit(key) {
+        if !new.may_fit(key) {
+            drop(old);
             return Err(key.refuse_collection());
         }
     }
+    drop(old);
+    key.change(SortedSet, |set| {
+        if new.elements().len() > added {
+            set.remove_members(&new);
+        }
+        set.merge(&new.into_sorted());
+    })?;
     let count = if options.counts_changed { changed } else { added };
-    let reply = if options.increments { score_or_null(last) } else { Reply::Integer(count) };
-    if changed > 0 {
-        key.store(merge(set, &named))?;
-    }
-    Ok(reply)
-}
-
-/// The sorted set `rest`, with the elements in `named` instead of those that have the same members.
-fn merge(mut rest: Collection<'_>, named: &Members<'_>) -> Builder {
-    let mut new = Builder::replacing(rest);
-    for next in named.sorted().into_iter().map(Some).chain([None]) {
-        let lower = match next {
-            Some(next) => rest.take_while(|element| element.order(&next).is_lt()),
-            None => rest,
-        };
-        copy_except(&mut new, lower, |element| named.contains(element.member));
-        new.extend(next);
-    }
-    new
+    Ok(if options.increments { score_or_null(last) } else { Reply::count(count) })
 }

@@ -23,6 +23,11 @@ pub fn encode<'a>(kind: Kind, elements: impl IntoIterator<Item = Element<'a>>) -
     Ok(value)
 }
 
+/// The bytes before the elements in a collection of `len` elements. An empty collection has no bytes at all.
+pub fn header_bytes(len: usize) -> usize {
+    len.checked_ilog2().map_or(0, |bits| MARK.len() + 2 + bits as usize / 7 + 1)
+}
+
 /// A collection that is written from front to back. The caller keeps the order of its kind, and adds no duplicates.
 #[derive(Debug)]
 pub struct Builder {
@@ -35,9 +40,19 @@ pub struct Builder {
 impl Builder {
     /// An empty collection of the same kind as `old`, with capacity for its elements.
     pub fn replacing(old: Collection<'_>) -> Builder {
-        let mut bytes = Vec::with_capacity(HEADER_BYTES_MAX + old.bytes.len() + SPARE_BYTES);
+        Builder::with_capacity(old.kind, old.bytes.len() + SPARE_BYTES)
+    }
+
+    /// An empty collection with capacity for `element_bytes` of encoded elements.
+    pub fn with_capacity(kind: Kind, element_bytes: usize) -> Builder {
+        let mut bytes = Vec::with_capacity(HEADER_BYTES_MAX + element_bytes);
         bytes.resize(HEADER_BYTES_MAX, 0);
-        Builder { kind: old.kind, len: 0, bytes }
+        Builder { kind, len: 0, bytes }
+    }
+
+    /// The number of elements so far.
+    pub fn count(&self) -> usize {
+        self.len
     }
 
     /// Adds an element at the end.
@@ -61,8 +76,7 @@ impl Builder {
 
     /// The value, or `None` if there are no elements.
     pub fn finish(mut self) -> Option<Bytes> {
-        let count_bytes = self.len.checked_ilog2()? as usize / 7 + 1;
-        let start = VARINT_BYTES_MAX - count_bytes;
+        let start = (self.len > 0).then(|| HEADER_BYTES_MAX - header_bytes(self.len))?;
         let mut header = &mut self.bytes[start..];
         header.put_slice(&MARK);
         header.put_slice(&[self.kind as u8, FORMAT]);
