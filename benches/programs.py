@@ -3,6 +3,8 @@
 
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack
+from statistics import median
+from time import perf_counter
 
 from bursts import Bursts, Options, in_turn, print_table, run
 from servers import Peer, Quorate, Server
@@ -10,6 +12,22 @@ from servers import Peer, Quorate, Server
 RANDOM = "__rand_int__"
 EXTEND_LOCK = """if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("PEXPIRE", KEYS[1], ARGV[2]) end
 return redis.error_reply("ERR the lock is not held")"""
+LOOP_CALLS = 5000
+# The arguments after the key in each loop, and the loop that fills the key before it.
+LOOPS = {
+    "INCR": ("", None),
+    "APPEND": (", 'twelve-bytes'", None),
+    "SETRANGE": (", i * 12, 'twelve-bytes'", None),
+    "HSET": (", 'field:' .. i, i", None),
+    "HGET": (", 'field:' .. i", "HSET"),
+    "SADD": (", 'member:' .. i", None),
+    "ZADD": (", i * 7919 % 5003, 'member:' .. i", None),
+    "ZSCORE": (", 'member:' .. i", "ZADD"),
+    "ZREM": (", 'member:' .. i", "ZADD"),
+    "RPUSH": (", 'element:' .. i", None),
+    "LPUSH": (", 'element:' .. i", None),
+    "LPOP": ("", "RPUSH"),
+}
 
 
 def start(options: Options, stack: ExitStack) -> list[Server]:
@@ -71,5 +89,24 @@ def sizes(options: Options, stack: ExitStack) -> None:
     print_table("Median latency in ms", ["", "fields", "Quorate", "Redis"], rows)
 
 
+def loop_of(command: str) -> str:
+    return f"for i = 1, {LOOP_CALLS} do redis.call('{command}', KEYS[1]{LOOPS[command][0]}) end return 1"
+
+
+def loops(options: Options, stack: ExitStack) -> None:
+    """latency of a script that calls one command 5,000 times"""
+    servers, rows = start(options, stack), []
+    for command, (_, filler) in LOOPS.items():
+        times_ms: dict[Server, list[float]] = {server: [] for server in servers}
+        for server in in_turn(options, servers):
+            with server.connect() as connection:
+                connection.require([("DEL", "loop"), ("EVAL", loop_of(filler) if filler else "return 1", "1", "loop")])
+                began = perf_counter()
+                connection.require([("EVAL", loop_of(command), "1", "loop")])
+                times_ms[server].append((perf_counter() - began) * 1000)
+        rows.append([command, *(f"{median(times):.1f}" for times in times_ms.values())])
+    print_table(f"Median latency of {LOOP_CALLS:,} calls in ms", ["", "Quorate", "Redis"], rows)
+
+
 if __name__ == "__main__":
-    run(__doc__, [commands, sizes], rounds=7, writes=5000, clients=64)
+    run(__doc__, [commands, sizes, loops], rounds=7, writes=5000, clients=64)

@@ -31,6 +31,7 @@
 //! - Protection from bugs in Luau, which is written in C++ and runs in this process.
 
 mod bit;
+mod call;
 mod clock;
 mod compiler;
 mod errors;

@@ -1,12 +1,11 @@
 //! The library `redis`.
 
-use mlua::{BorrowedBytes, Lua, LuaString, MultiValue, Result, Table, Value};
-use quorate_commands::{OwnedArgs, Reply};
+use mlua::{Lua, LuaString, Result, Table, Value};
 
-use crate::errors::{note_refusal, one_line, with_code};
-use crate::limits::Stop;
-use crate::replies::{double_text, tagged, to_lua};
-use crate::running::{USES_RESP3, check_time, stop, with_host};
+use crate::call;
+use crate::errors::{one_line, with_code};
+use crate::replies::tagged;
+use crate::running::{USES_RESP3, check_time};
 
 const CONSTANTS: [(&str, i32); 10] = [
     ("LOG_DEBUG", 0),
@@ -24,8 +23,8 @@ const CONSTANTS: [(&str, i32); 10] = [
 pub(crate) fn library(lua: &Lua) -> Result<Table> {
     let redis = lua.create_table_from(CONSTANTS)?;
     redis.set("REDIS_VERSION", "7.2.0")?;
-    redis.set("call", lua.create_function(|lua, args| call(lua, &args))?)?;
-    redis.set("pcall", lua.create_function(|lua, args| to_lua(lua, run_command(&args)?))?)?;
+    redis.set("call", call::raising(lua)?)?;
+    redis.set("pcall", call::protected(lua)?)?;
     redis.set("status_reply", lua.create_function(|lua, text: LuaString| tagged(lua, "ok", text))?)?;
     redis.set("error_reply", lua.create_function(|lua, text| error_reply(lua, &text))?)?;
     redis.set("sha1hex", lua.create_function(|_, text| sha1hex(&text))?)?;
@@ -36,45 +35,6 @@ pub(crate) fn library(lua: &Lua) -> Result<Table> {
         redis.set(ignored, lua.create_function(|_, ()| Ok(()))?)?;
     }
     Ok(redis)
-}
-
-fn call(lua: &Lua, args: &MultiValue) -> Result<Value> {
-    match run_command(args)? {
-        Reply::Error(error) => Err(with_code(format!("{error:.1024}"))),
-        reply => to_lua(lua, reply),
-    }
-}
-
-/// An argument of a command.
-enum Word {
-    String(BorrowedBytes),
-    Number(String),
-}
-
-impl AsRef<[u8]> for Word {
-    fn as_ref(&self) -> &[u8] {
-        match self {
-            Word::String(bytes) => bytes,
-            Word::Number(text) => text.as_bytes(),
-        }
-    }
-}
-
-fn run_command(args: &MultiValue) -> Result<Reply> {
-    let word = |value: &Value| match value {
-        Value::String(text) => Some(Word::String(text.as_bytes())),
-        Value::Integer(integer) => Some(Word::Number(integer.to_string())),
-        Value::Number(number) => Some(Word::Number(double_text(*number))),
-        _ => None,
-    };
-    let Some(words) = args.iter().map(word).collect::<Option<OwnedArgs>>() else {
-        return Ok(Reply::Error("ERR Lua redis lib command arguments must be strings or integers".into()));
-    };
-    let reply = with_host(|host| host.call(&words.args())).map_err(|aborted| stop(Stop::Aborted(aborted)))?;
-    if let Reply::Error(error) = &reply {
-        note_refusal(error);
-    }
-    Ok(reply)
 }
 
 /// As in Redis, the first of several words is the code, and a single word gets the code `ERR`.

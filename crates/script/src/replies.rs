@@ -1,60 +1,18 @@
-//! Converts between replies and Lua's values, by the rules of Redis.
+//! Converts the result of a script to a reply, by the rules of Redis.
 
 use bytes::Bytes;
 use mlua::{IntoLua, Lua, Result, Table, Value};
 use quorate_commands::Reply;
-use quorate_types::collection::{parse_score, score_text};
+use quorate_types::collection::score_text;
 
 use crate::errors::one_line;
 use crate::library::as_number;
 use crate::limits::{DEPTH_MAX, Limit, Stop};
-use crate::running::{USES_RESP3, check_limits, check_time, stop};
+use crate::running::{USES_RESP3, check_limits, stop};
 
 /// A table with one field, whose name gives the type of a reply.
 pub(crate) fn tagged(lua: &Lua, tag: &str, value: impl IntoLua) -> Result<Value> {
     lua.create_table_from([(tag, value)]).map(Value::Table)
-}
-
-/// The reply of a command as the script gets it.
-pub(crate) fn to_lua(lua: &Lua, reply: Reply) -> Result<Value> {
-    check_time()?;
-    let resp3 = USES_RESP3.get();
-    match reply {
-        Reply::Null | Reply::NullArray if resp3 => Ok(Value::Nil),
-        Reply::Boolean(flag) if resp3 => Ok(Value::Boolean(flag)),
-        Reply::Double(text) if resp3 => tagged(lua, "double", parse_score(&text)),
-        Reply::Set(members) if resp3 => {
-            map(lua, "set", members.into_iter().map(|member| (member, Reply::Boolean(true))))
-        }
-        Reply::Map(pairs) if resp3 => map(lua, "map", pairs),
-        Reply::Pairs(pairs) if resp3 => {
-            sequence(lua, pairs.into_iter().map(|(a, b)| Reply::Array(vec![a, b])))
-        }
-        Reply::Null | Reply::NullArray => Ok(Value::Boolean(false)),
-        Reply::Boolean(flag) => Ok(Value::Integer(flag.into())),
-        Reply::Integer(integer) => Ok(Value::Number(integer as f64)),
-        Reply::Double(bytes) | Reply::Bulk(bytes) => lua.create_string(bytes).map(Value::String),
-        Reply::Status(text) => tagged(lua, "ok", &*text),
-        Reply::Error(text) => tagged(lua, "err", text),
-        Reply::Array(items) | Reply::Set(items) => sequence(lua, items),
-        Reply::Map(pairs) | Reply::Pairs(pairs) => sequence(lua, pairs.into_iter().flat_map(|(a, b)| [a, b])),
-    }
-}
-
-fn sequence(lua: &Lua, items: impl IntoIterator<Item = Reply>) -> Result<Value> {
-    let table = lua.create_table()?;
-    for (index, item) in (1..).zip(items) {
-        table.raw_seti(index, to_lua(lua, item)?)?;
-    }
-    Ok(Value::Table(table))
-}
-
-fn map(lua: &Lua, tag: &str, pairs: impl IntoIterator<Item = (Reply, Reply)>) -> Result<Value> {
-    let table = lua.create_table()?;
-    for (key, value) in pairs {
-        table.raw_set(to_lua(lua, key)?, to_lua(lua, value)?)?;
-    }
-    tagged(lua, tag, table)
 }
 
 /// The result of a script as its client gets it.

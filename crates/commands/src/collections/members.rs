@@ -101,8 +101,10 @@ impl<'a> Members<'a> {
         self.position(member).map(|at| self.elements[at])
     }
 
+    #[inline]
     pub(super) fn contains(&self, member: &[u8]) -> bool {
-        self.position(member).is_some()
+        // Most commands name one member, and ask this for every element.
+        if let [only] = &self.elements[..] { only.member == member } else { self.position(member).is_some() }
     }
 
     pub(super) fn elements(&self) -> &[Element<'a>] {

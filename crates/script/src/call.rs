@@ -1,0 +1,223 @@
+//! `redis.call` and `redis.pcall`: passes Lua's values to a command, and its reply back, by the rules of Redis.
+//!
+//! Scripts spend most of their time here, so this uses Luau's C interface: mlua's conversions take longer than most commands.
+//! Luau raises errors as C++ exceptions, which pass through these functions and drop their variables.
+
+use std::ffi::{CStr, c_int};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use bytes::Bytes;
+use mlua::ffi::{self, lua_State};
+use mlua::{Function, Lua, LuaString, Result};
+use quorate_commands::{Aborted, Args, Reply, Span};
+use quorate_types::collection::parse_score;
+use smallvec::SmallVec;
+
+use crate::errors::{note_refusal, with_code};
+use crate::limits::Stop;
+use crate::replies::double_text;
+use crate::running::{USES_RESP3, check_time, stop, with_host};
+
+/// The longest text of a number, unless it is a tiny fraction.
+const NUMBER_BYTES: usize = 24;
+/// Whole numbers below this size are passed without an exponent.
+const INTEGER_LIMIT: f64 = i64::MAX as f64;
+
+/// `redis.call`, which raises the error of a command.
+pub(crate) fn raising(lua: &Lua) -> Result<Function> {
+    let raise =
+        |_: &Lua, error: LuaString| Err::<(), _>(with_code(format!("{:.1024}", error.to_string_lossy())));
+    // SAFETY: mlua puts the function on the stack, where it becomes the one upvalue that `call` expects.
+    unsafe { lua.exec_raw(lua.create_function(raise)?, |state| ffi::lua_pushcclosure(state, call, 1)) }
+}
+
+/// `redis.pcall`, which returns the error of a command as a table.
+pub(crate) fn protected(lua: &Lua) -> Result<Function> {
+    // SAFETY: `pcall` follows the conventions of Luau for C functions.
+    unsafe { lua.create_c_function(pcall) }
+}
+
+unsafe extern "C-unwind" fn call(state: *mut lua_State) -> c_int {
+    // SAFETY: Luau calls this with its arguments on the stack and room for 20 more values. `raising` has set the upvalue.
+    unsafe {
+        match run_command(state) {
+            Reply::Error(error) => {
+                ffi::lua_pushvalue(state, ffi::lua_upvalueindex(1));
+                push_string(state, error.as_bytes());
+                ffi::lua_call(state, 1, 1);
+            }
+            reply => push(state, reply),
+        }
+    }
+    1
+}
+
+unsafe extern "C-unwind" fn pcall(state: *mut lua_State) -> c_int {
+    // SAFETY: Luau calls this with its arguments on the stack and room for 20 more values.
+    unsafe { push(state, run_command(state)) }
+    1
+}
+
+/// Runs the command whose words are on the stack. If that stops the script, the reply does not matter, because the next
+/// instruction fails.
+///
+/// # Safety
+///
+/// Luau must have called the caller with `state`.
+unsafe fn run_command(state: *mut lua_State) -> Reply {
+    // SAFETY: the caller guarantees the state.
+    let Some((frame, spans)) = (unsafe { words(state) }) else {
+        return Reply::Error("ERR Lua redis lib command arguments must be strings or integers".into());
+    };
+    // Luau can't clean up after a panic.
+    let run = AssertUnwindSafe(|| with_host(|host| host.call(&Args::new(&frame, 0, &spans))));
+    let panicked =
+        |_| Err(Aborted("ERR a command panicked; nothing was written. Please report this bug.".into()));
+    let reply = catch_unwind(run).unwrap_or_else(panicked).unwrap_or_else(|aborted| {
+        stop(Stop::Aborted(aborted));
+        Reply::Null
+    });
+    if let Reply::Error(error) = &reply {
+        note_refusal(error);
+    }
+    reply
+}
+
+/// The values on the stack as the arguments of a command, if all are strings or numbers.
+///
+/// # Safety
+///
+/// As for [`run_command`].
+unsafe fn words(state: *mut lua_State) -> Option<(Bytes, SmallVec<[Span; 8]>)> {
+    // SAFETY: the indexes are those of the arguments, and a string stays valid while it is on the stack.
+    unsafe {
+        let (count, mut bytes) = (ffi::lua_gettop(state), 0);
+        for index in 1..=count {
+            bytes += match ffi::lua_type(state, index) {
+                ffi::LUA_TSTRING => ffi::lua_objlen(state, index),
+                ffi::LUA_TNUMBER => NUMBER_BYTES,
+                _ => return None,
+            };
+        }
+        let (mut frame, mut spans) = (Vec::with_capacity(bytes), SmallVec::with_capacity(count as usize));
+        for index in 1..=count {
+            let from = frame.len() as u32;
+            if ffi::lua_type(state, index) == ffi::LUA_TNUMBER {
+                append_number(&mut frame, ffi::lua_tonumber(state, index));
+            } else {
+                let mut len = 0;
+                let start = ffi::lua_tolstring(state, index, &raw mut len);
+                frame.extend_from_slice(std::slice::from_raw_parts(start.cast(), len));
+            }
+            spans.push((from, frame.len() as u32));
+        }
+        Some((frame.into(), spans))
+    }
+}
+
+fn append_number(frame: &mut Vec<u8>, number: f64) {
+    let integer = number as i64;
+    if (integer as f64).to_bits() == number.to_bits() && number < INTEGER_LIMIT {
+        frame.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());
+    } else {
+        frame.extend_from_slice(double_text(number).as_bytes());
+    }
+}
+
+/// Pushes the reply of a command as the script gets it.
+///
+/// # Safety
+///
+/// As for [`run_command`]. The stack needs room for three values for each level of the reply, and no command has more than four.
+unsafe fn push(state: *mut lua_State, reply: Reply) {
+    let resp3 = USES_RESP3.get();
+    // SAFETY: the caller guarantees the state and the room on its stack.
+    unsafe {
+        match reply {
+            Reply::Null | Reply::NullArray if resp3 => ffi::lua_pushnil(state),
+            Reply::Boolean(flag) if resp3 => ffi::lua_pushboolean(state, flag.into()),
+            Reply::Double(text) if resp3 => {
+                ffi::lua_pushnumber(state, parse_score(&text).unwrap_or(f64::NAN));
+                tag(state, c"double");
+            }
+            Reply::Set(members) if resp3 => {
+                push_map(state, members.into_iter().map(|member| (member, Reply::Boolean(true))));
+                tag(state, c"set");
+            }
+            Reply::Map(pairs) if resp3 => {
+                push_map(state, pairs.into_iter());
+                tag(state, c"map");
+            }
+            Reply::Pairs(pairs) if resp3 => {
+                push_sequence(state, pairs.into_iter().map(|(a, b)| Reply::Array(vec![a, b])));
+            }
+            Reply::Null | Reply::NullArray => ffi::lua_pushboolean(state, 0),
+            Reply::Boolean(flag) => ffi::lua_pushnumber(state, u8::from(flag).into()),
+            Reply::Integer(integer) => ffi::lua_pushnumber(state, integer as f64),
+            Reply::Double(bytes) | Reply::Bulk(bytes) => push_string(state, &bytes),
+            Reply::Status(text) => {
+                push_string(state, text.as_bytes());
+                tag(state, c"ok");
+            }
+            Reply::Error(text) => {
+                push_string(state, text.as_bytes());
+                tag(state, c"err");
+            }
+            Reply::Array(items) | Reply::Set(items) => push_sequence(state, items.into_iter()),
+            Reply::Map(pairs) | Reply::Pairs(pairs) => {
+                push_sequence(state, pairs.into_iter().flat_map(|(a, b)| [a, b]));
+            }
+        }
+    }
+}
+
+/// # Safety
+///
+/// As for [`push`].
+unsafe fn push_string(state: *mut lua_State, bytes: &[u8]) {
+    // SAFETY: the caller guarantees the state, and Luau copies the bytes.
+    unsafe { ffi::lua_pushlstring_(state, bytes.as_ptr().cast(), bytes.len()) }
+}
+
+/// Replaces the value on top of the stack by a table that has it in the field `name`.
+///
+/// # Safety
+///
+/// As for [`push`], and there must be such a value.
+unsafe fn tag(state: *mut lua_State, name: &CStr) {
+    // SAFETY: the caller guarantees the state and the value.
+    unsafe {
+        ffi::lua_createtable(state, 0, 1);
+        ffi::lua_insert(state, -2);
+        ffi::lua_rawsetfield(state, -2, name.as_ptr());
+    }
+}
+
+/// # Safety
+///
+/// As for [`push`].
+unsafe fn push_sequence(state: *mut lua_State, items: impl Iterator<Item = Reply>) {
+    // SAFETY: the caller guarantees the state, and the table is below each item.
+    unsafe {
+        ffi::lua_createtable(state, c_int::try_from(items.size_hint().0).unwrap_or(0), 0);
+        for (index, item) in (1..).zip(items.take_while(|_| check_time().is_ok())) {
+            push(state, item);
+            ffi::lua_rawseti_(state, -2, index);
+        }
+    }
+}
+
+/// # Safety
+///
+/// As for [`push`].
+unsafe fn push_map(state: *mut lua_State, pairs: impl Iterator<Item = (Reply, Reply)>) {
+    // SAFETY: the caller guarantees the state, and the table is below each pair.
+    unsafe {
+        ffi::lua_createtable(state, 0, 0);
+        for (key, value) in pairs.take_while(|_| check_time().is_ok()) {
+            push(state, key);
+            push(state, value);
+            ffi::lua_rawset(state, -3);
+        }
+    }
+}
