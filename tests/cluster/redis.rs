@@ -2,6 +2,7 @@
 
 mod channels;
 mod databases;
+mod script_keys;
 mod transactions;
 
 use quorate_test_support::cluster::{Cluster, Spec};

@@ -186,7 +186,10 @@ fn a_script_reaches_no_file_and_no_other_key_and_leaves_nothing_behind() {
     for name in "buffer debug dofile getfenv io loadfile newproxy package print require setfenv".split(' ') {
         node.assert_replies("nonexistent global", &[&format!("return {name}")]);
     }
-    node.assert_replies("-UNSUPPORTED", &["return string.dump(type)", "pcall(redis.call, 'del', 'other')"]);
+    node.assert_replies(
+        "-UNSUPPORTED",
+        &["return string.dump(type)", "redis.call('get', 'k') pcall(redis.call, 'del', 'other')"],
+    );
     node.assert_replies("-UNSUPPORTED", &["redis.call('set', 'k', 1) redis.call('xlen', 'k')"]);
     assert_eq!(ask(&mut node.reader, "EXISTS k"), ":0");
     node.assert_replies("*0", &["return _G", "return setmetatable({}, {__index = redis.call})"]);
@@ -282,7 +285,6 @@ fn a_script_is_known_on_all_nodes_until_a_flush_or_a_restart() {
     let by_name = format!("EVALSHA {} 1 k", ask(first, &format!("SCRIPT LOAD {source}")).to_uppercase());
     assert_eq!(ask(second, &by_name), ":1");
     assert!(ask(first, "SCRIPT LOAD )").starts_with("-ERR Error compiling"));
-    assert!(ask(first, &format!("EVAL {source} 2 k other")).starts_with("-UNSUPPORTED"));
 
     assert_eq!(ask(first, "SCRIPT FLUSH"), "+OK");
     assert!(ask(second, &by_name).starts_with("-NOSCRIPT"));

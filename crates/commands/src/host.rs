@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::limits::VALUE_BYTES_MAX;
+use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_wire::{ChannelRequest, Program, Publication, Reply, Script};
 
 use crate::args::{Args, wrong_arity};
@@ -18,6 +18,21 @@ pub(crate) const RESULT_BYTES_MAX: usize = VALUE_BYTES_MAX;
 
 /// The limit `script_bytes_max`. It bounds the time and the memory of the compiler.
 pub const SCRIPT_BYTES_MAX: usize = 64 << 10;
+/// The error of a script that uses another key than that of its program.
+pub const SECOND_KEY: &str = "UNSUPPORTED a script can use only one key, as each key has its own replicas; nothing was written. \
+    Use one script for each key, and in a transaction the key of the other commands";
+/// How the error begins with which a program without a key names the first one that it uses. A character stands for each byte.
+const NEEDS_KEY: &str = "UNSUPPORTED the script must run on the key ";
+
+/// Whether `error` is [`SECOND_KEY`]. Only its beginning is the same on all nodes.
+pub fn is_second_key(error: &str) -> bool {
+    error.starts_with("UNSUPPORTED a script can use only one key")
+}
+
+/// The key that a program without one has used, if it was aborted with `error` for that reason.
+pub fn needed_key(error: &str) -> Option<Bytes> {
+    error.strip_prefix(NEEDS_KEY)?.chars().map(|byte| u8::try_from(byte).ok()).collect()
+}
 
 /// Runs scripts. The driver provides it, because it needs a clock to limit their time.
 pub trait Interpreter: Debug + Send {
@@ -90,12 +105,9 @@ impl<'a> Host<'a> {
             Some(command) if !command.takes(args.len()) => {
                 return error("ERR Wrong number of args calling Redis command from script");
             }
-            Some(command) if command.key_positions(args.len()).any(|at| Some(args.at(at)) != self.key) => {
-                return Err(Aborted(
-                    "UNSUPPORTED a script can use only one key, which it must declare in KEYS; nothing was written".into(),
-                ));
+            Some(command) => {
+                command.key_positions(args.len()).try_for_each(|at| self.check_key(args.at(at)))?
             }
-            Some(_) => {}
         }
         if self.is_read_only && (writes || args.is(0, "PUBLISH")) {
             return error("ERR Write commands are not allowed from read-only scripts.");
@@ -107,6 +119,19 @@ impl<'a> Host<'a> {
             Some(command) => self.run_on_key(|state| run(command, args, state)),
             None => self.run_command(args),
         }
+    }
+
+    fn check_key(&self, used: &[u8]) -> Result<(), Aborted> {
+        Err(Aborted(match self.key {
+            Some(key) if key == used => return Ok(()),
+            Some(_) => SECOND_KEY.into(),
+            None if used.len() > KEY_BYTES_MAX => {
+                format!(
+                    "UNSUPPORTED a key has at most {KEY_BYTES_MAX} bytes (key_bytes_max); nothing was written"
+                )
+            }
+            None => NEEDS_KEY.chars().chain(used.iter().copied().map(char::from)).collect(),
+        }))
     }
 
     /// Runs a command whose keys and permissions on them have been checked.

@@ -49,7 +49,7 @@ pub use args::{Args, NOT_A_NUMBER, OwnedArgs, SYNTAX_ERROR, Span, integer, unsup
 pub use collections::{REPLY_TOO_LARGE, check_reply_size};
 pub use expiry::expiry_option;
 pub use glob::PATTERN_TOO_SLOW;
-pub use host::{Aborted, Host, Interpreter, SCRIPT_BYTES_MAX};
+pub use host::{Aborted, Host, Interpreter, SCRIPT_BYTES_MAX, SECOND_KEY, is_second_key, needed_key};
 pub use program::{Environment, run_program};
 pub use quorate_wire::{Publication, Reply, Script};
 pub use spec::{Access, Group, Keys, Spec};

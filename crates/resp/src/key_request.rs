@@ -311,6 +311,12 @@ impl KeyRequest {
         &self.key
     }
 
+    /// Makes it an operation on another key, and returns the token of the old one.
+    pub(crate) fn move_to(&mut self, key: Bytes, token: u64) -> u64 {
+        self.key = key;
+        std::mem::replace(&mut self.token, token)
+    }
+
     /// Processes a response; returns the second request if one is needed.
     pub(crate) fn on_response(&mut self, mut body: ResponseBody) -> Option<RequestBody> {
         if let ResponseBody::Siblings(siblings) = &body

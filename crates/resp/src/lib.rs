@@ -64,6 +64,7 @@ mod info;
 mod input;
 mod join;
 mod key_request;
+mod key_search;
 mod kv_replies;
 mod limits;
 mod login;

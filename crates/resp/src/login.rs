@@ -84,6 +84,11 @@ impl Login {
         self.user.as_ref().filter(|_| self.may_write(keyspace)).filter(is_audited)
     }
 
+    /// The user, unless it has `rights` in the selected keyspace and uses them without an entry in the audit log.
+    pub(crate) fn audited_user(&self, rights: Rights) -> Option<&Principal> {
+        self.user.as_ref().filter(|_| !self.unaudited.contains(rights))
+    }
+
     /// The user, if it may create keyspaces.
     pub(crate) fn operator(&self) -> Option<Principal> {
         self.user.clone().filter(|user| user.rights(None).contains(Rights::OPERATE))

@@ -11,7 +11,10 @@ mod driver;
 mod multi_key;
 mod replies;
 mod ring;
+mod scripts;
 mod wait;
+
+use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 use quorate_types::collection::has_mark;
@@ -23,6 +26,7 @@ use crate::effects::Effects;
 use crate::encode::Writer;
 use crate::flow_control::FlowControl;
 use crate::key_request::{KeyRequest, Operation};
+use crate::key_search::KeySearch;
 use crate::limits::Limits;
 use crate::order::{JOINED, KeyOrder};
 use crate::pending::{Flush, Pending, PendingCommand, Work, command_and_request, number};
@@ -34,6 +38,8 @@ use crate::session::LastResults;
 pub(crate) struct Pipeline {
     pending: Pending,
     order: KeyOrder,
+    /// The scripts in progress, by the numbers of their requests.
+    key_searches: BTreeMap<u64, Box<KeySearch>>,
     flow: FlowControl,
     last: LastResults,
     output: BytesMut,
@@ -41,8 +47,8 @@ pub(crate) struct Pipeline {
 
 impl Pipeline {
     pub(crate) fn new(limits: &Limits) -> Pipeline {
-        let (pending, order, last, output) = Default::default();
-        Pipeline { pending, order, flow: FlowControl::new(limits), last, output }
+        let (pending, order, key_searches, last, output) = Default::default();
+        Pipeline { pending, order, key_searches, flow: FlowControl::new(limits), last, output }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -267,6 +273,7 @@ impl Pipeline {
     #[inline(never)]
     fn keep_response(&mut self, response: Response, context: &Context, effects: &mut Effects) {
         let Response { number: id, body, receipt } = response;
+        let Some(body) = self.continue_key_search(id, body, context, effects) else { return };
         let (position, request) = command_and_request(id);
         let cause =
             receipt.as_ref().and_then(|receipt| receipt.unavailable_datacenter().cloned().map(Box::new));

@@ -45,6 +45,14 @@ impl Step {
     }
 }
 
+impl From<Step> for Program {
+    fn from(step: Step) -> Program {
+        let mut program = Program::default();
+        step.append_to(&mut program);
+        program
+    }
+}
+
 /// The broadcast that delivers the message of a committed program to the channels of `keyspace`.
 pub fn broadcast_of(publication: &Publication, keyspace: KeyspaceId) -> Broadcast {
     let Publication { channel, message } = publication.clone();

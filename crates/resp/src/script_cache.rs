@@ -19,15 +19,38 @@ pub(crate) fn sha1(source: &[u8]) -> Sha1 {
     sha1_smol::Sha1::from(source).digest().bytes()
 }
 
+/// Which key the calls of a script have used on this node. It only ever changes to a later variant.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum KeyUse {
+    Unknown,
+    /// No other than the first in `KEYS`.
+    First,
+    /// At least one call has used another.
+    Other,
+}
+
+/// A script that the node knows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Cached {
+    pub(crate) source: Bytes,
+    pub(crate) key_use: KeyUse,
+}
+
+impl Cached {
+    pub(crate) fn new(source: Bytes) -> Cached {
+        Cached { source, key_use: KeyUse::Unknown }
+    }
+}
+
 /// A bounded cache of sources, which all connections of a node share.
 #[derive(Debug, Default)]
 pub struct ScriptCache(Mutex<Generations>);
 
 #[derive(Debug, Default)]
 struct Generations {
-    recent: BTreeMap<Sha1, Bytes>,
+    recent: BTreeMap<Sha1, Cached>,
     recent_bytes: usize,
-    older: BTreeMap<Sha1, Bytes>,
+    older: BTreeMap<Sha1, Cached>,
     evictions: u64,
 }
 
@@ -36,7 +59,7 @@ impl ScriptCache {
     pub fn insert(&self, source: &[u8]) -> Bytes {
         let (sha, source) = (sha1(source), Bytes::copy_from_slice(source));
         let mut generations = self.lock();
-        generations.source(sha).unwrap_or_else(|| generations.add(sha, source))
+        generations.script(sha).unwrap_or_else(|| generations.add(sha, Cached::new(source))).source
     }
 
     /// Forgets all sources.
@@ -50,8 +73,15 @@ impl ScriptCache {
         std::mem::take(&mut self.lock().evictions)
     }
 
-    pub(crate) fn source(&self, sha: Sha1) -> Option<Bytes> {
-        self.lock().source(sha)
+    pub(crate) fn script(&self, sha: Sha1) -> Option<Cached> {
+        self.lock().script(sha)
+    }
+
+    /// Notes which key a call of the script has used.
+    pub(crate) fn remember(&self, sha: Sha1, key_use: KeyUse) {
+        if let Some(cached) = self.lock().recent.get_mut(&sha) {
+            cached.key_use = cached.key_use.max(key_use);
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Generations> {
@@ -60,20 +90,20 @@ impl ScriptCache {
 }
 
 impl Generations {
-    fn source(&mut self, sha: Sha1) -> Option<Bytes> {
-        self.recent.get(&sha).cloned().or_else(|| self.older.remove(&sha).map(|source| self.add(sha, source)))
+    fn script(&mut self, sha: Sha1) -> Option<Cached> {
+        self.recent.get(&sha).cloned().or_else(|| self.older.remove(&sha).map(|script| self.add(sha, script)))
     }
 
-    fn add(&mut self, sha: Sha1, source: Bytes) -> Bytes {
-        let bytes = ENTRY_BYTES + source.len();
+    fn add(&mut self, sha: Sha1, script: Cached) -> Cached {
+        let bytes = ENTRY_BYTES + script.source.len();
         if self.recent_bytes + bytes > CACHE_BYTES_MAX / 2 {
             self.evictions += self.older.len() as u64;
             self.older = std::mem::take(&mut self.recent);
             self.recent_bytes = 0;
         }
         self.recent_bytes += bytes;
-        self.recent.insert(sha, source.clone());
-        source
+        self.recent.insert(sha, script.clone());
+        script
     }
 }
 
@@ -87,9 +117,9 @@ mod tests {
         cache.insert(b"used");
         cache.insert(b"unused");
         for name in 0..10 {
-            cache.lock().add([name; 20], large.clone());
-            assert_eq!(cache.source(sha1(b"used")), Some("used".into()));
+            cache.lock().add([name; 20], Cached::new(large.clone()));
+            assert_eq!(cache.script(sha1(b"used")), Some(Cached::new("used".into())));
         }
-        assert_eq!((cache.source(sha1(b"unused")), cache.take_evictions()), (None, 7));
+        assert_eq!((cache.script(sha1(b"unused")), cache.take_evictions()), (None, 7));
     }
 }

@@ -10,6 +10,7 @@ mod memory;
 mod node;
 mod ordering;
 mod rights;
+mod scripts;
 mod sessions;
 
 use bytes::Bytes;

@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use quorate_auth::Rights;
 use quorate_commands::{Args, Reply, Script, Statement};
-use quorate_wire::{Program, RequestBody, Writes};
+use quorate_wire::{Instruction, Program, RequestBody, Writes};
 
 use crate::call::{Call, Handled};
 use crate::key_request::Operation;
+use crate::key_search::{Declaration, KeySearch, rights_of};
 use crate::program::Step;
 use crate::transaction::{NotQueued, Transaction};
 
@@ -14,11 +15,25 @@ use crate::transaction::{NotQueued, Transaction};
 pub(super) fn run_command(call: &mut Call<'_>, statement: &Statement, args: &Args<'_>) -> Handled {
     let key_at =
         quorate_commands::find(args.at(0)).and_then(|command| command.key_positions(args.len()).next());
-    run(call, key_at.map(|at| args.bytes(at)), Step::command(statement, args))
+    begin(call, Operation::Program, key_at.map(|at| args.bytes(at)), Step::command(statement, args).into())
+}
+
+/// Compiles a script, or queues that in the open transaction.
+pub(super) fn compile_script(call: &mut Call<'_>, script: Script) -> Handled {
+    let step = Step::script(script, Writes::Never);
+    if call.context.session.transaction.is_none() {
+        return begin(call, Operation::Program, None, step.into());
+    }
+    queue(call, |open| open.add_step(None, step))
 }
 
 /// Runs a script, or queues it in the open transaction.
-pub(super) fn run_script(call: &mut Call<'_>, key: Option<Bytes>, mut script: Script) -> Handled {
+pub(super) fn run_script(
+    call: &mut Call<'_>,
+    key: Option<Bytes>,
+    mut script: Script,
+    declaration: Declaration,
+) -> Handled {
     let settings = &call.context.settings;
     let may_write = !script.is_read_only && call.login.may_write(settings.keyspace);
     if may_write && !call.login.unaudited().contains(Rights::WRITE) {
@@ -33,7 +48,7 @@ pub(super) fn run_script(call: &mut Call<'_>, key: Option<Bytes>, mut script: Sc
     }
     let writes = if may_write { Writes::Usually } else { Writes::Never };
     if call.context.session.transaction.is_none() {
-        return run(call, key, Step::script(script, writes));
+        return begin_search(call, key, Step::script(script, writes).into(), Some(declaration));
     }
     // A queued script must not keep the whole input buffer alive.
     for argument in &mut script.arguments {
@@ -67,18 +82,47 @@ pub(super) fn queue(
     call.reply(|w| w.status("QUEUED"))
 }
 
-fn run(call: &mut Call<'_>, key: Option<Bytes>, step: Step) -> Handled {
-    let mut program = Program::default();
-    step.append_to(&mut program);
-    begin(call, Operation::Program, key, program)
+/// Starts the only program of a transaction.
+pub(super) fn begin_transaction(call: &mut Call<'_>, key: Option<Bytes>, program: Program) -> Handled {
+    let names_key = |instruction: &Instruction| match instruction {
+        Instruction::Command(buffer, spans) => {
+            quorate_commands::find(Args::new(buffer, 0, spans).at(0)).is_some()
+        }
+        Instruction::Script(_) | Instruction::Reply(_) => false,
+    };
+    if !program.has_script() || program.watch.is_some() || program.instructions.iter().any(names_key) {
+        return begin(call, Operation::Transaction, key, program);
+    }
+    // The permission was checked when the scripts were queued, and the user may have lost it since.
+    if !call.login.rights_in(call.context.settings.keyspace).contains(Rights::READ) {
+        call.login.authorize("eval", Rights::READ, Vec::new(), &call.context.settings, call.effects)?;
+    }
+    begin_search(call, key, program, None)
 }
 
-pub(super) fn begin(
+/// Starts scripts that may turn out to use another key. Without a `declaration`, they are a transaction.
+fn begin_search(
     call: &mut Call<'_>,
-    operation: Operation,
     key: Option<Bytes>,
     program: Program,
+    declaration: Option<Declaration>,
 ) -> Handled {
+    let operation = if declaration.is_some() { Operation::Program } else { Operation::Transaction };
+    let body = request(call, key.clone(), program)?;
+    if let RequestBody::Program { keyspace, program, .. } = &body {
+        let audited = call.login.audited_user(rights_of(program)).cloned();
+        call.pipeline.search_key(KeySearch::new(
+            *keyspace,
+            key.clone(),
+            Program::clone(program),
+            declaration,
+            audited,
+        ));
+    }
+    call.begin(operation, key.unwrap_or_default(), call.context.request_options(), |_| body)
+}
+
+fn begin(call: &mut Call<'_>, operation: Operation, key: Option<Bytes>, program: Program) -> Handled {
     let body = request(call, key.clone(), program)?;
     call.begin(operation, key.unwrap_or_default(), call.context.request_options(), |_| body)
 }

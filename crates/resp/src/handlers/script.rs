@@ -9,23 +9,24 @@ use quorate_wire::Broadcast;
 use super::{introspection, program};
 use crate::call::Verb::{Handler, Subcommands, Unqueued};
 use crate::call::{Call, Command, Handled};
-use crate::script_cache::{Sha1, sha1};
+use crate::key_search::{Declaration, pass_keys_as_arguments};
+use crate::script_cache::{Cached, KeyUse, Sha1, sha1};
 
 /// The position of the first key, after the script and the number of keys.
 const FIRST_KEY: usize = 3;
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "eval" -3 Write READ NONE Scripting "2.6.0" Unqueued(eval);
-        "EVAL script numkeys [key] [arg ...]"
+        "EVAL script numkeys [key ...] [arg ...]"
         "Runs a Lua script atomically on at most one key. Its writes need the permission to write.";
     "eval_ro" -3 Read READ NONE Scripting "7.0.0" Unqueued(eval);
-        "EVAL_RO script numkeys [key] [arg ...]"
+        "EVAL_RO script numkeys [key ...] [arg ...]"
         "Runs a script that may only read.";
     "evalsha" -3 Write READ NONE Scripting "2.6.0" Unqueued(eval_sha);
-        "EVALSHA sha1 numkeys [key] [arg ...]"
+        "EVALSHA sha1 numkeys [key ...] [arg ...]"
         "Runs a script that was loaded or run before.";
     "evalsha_ro" -3 Read READ NONE Scripting "7.0.0" Unqueued(eval_sha);
-        "EVALSHA_RO sha1 numkeys [key] [arg ...]"
+        "EVALSHA_RO sha1 numkeys [key ...] [arg ...]"
         "Runs a script that was loaded or run before, and that may only read.";
     "script" -2 None LOGIN NONE Scripting "2.6.0" Subcommands, SCRIPT;
         "SCRIPT subcommand"
@@ -65,39 +66,42 @@ pub(super) fn key_positions(args: &Args<'_>) -> Result<std::ops::Range<usize>, &
 
 fn eval(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let sha = checked_sha(call, args.at(1))?;
-    let source = call.context.scripts.source(sha).unwrap_or_else(|| {
+    let cached = call.context.scripts.script(sha).unwrap_or_else(|| {
         let source = call.context.scripts.insert(args.at(1));
         call.effects.broadcasts.push(Broadcast::LoadScript(source.clone()));
-        source
+        Cached::new(source)
     });
-    run(call, args, parse_header(sha, source))
+    run(call, args, Some((sha, cached)))
 }
 
 fn eval_sha(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
-    let script = match cached(call, args.at(1)) {
-        Some((sha, source)) => parse_header(sha, source),
-        None => Err("NOSCRIPT No matching script. Please use EVAL.".into()),
-    };
-    run(call, args, script)
+    run(call, args, cached(call, args.at(1)))
 }
 
-fn run(call: &mut Call<'_>, args: &Args<'_>, script: Result<Script, String>) -> Handled {
-    let (keys, mut script) =
-        match key_positions(args).map_err(String::from).and_then(|keys| Ok((keys, script?))) {
-            Ok(both) => both,
-            Err(error) => return program::fail(call, error),
-        };
-    if keys.clone().any(|at| args.at(at) != args.at(FIRST_KEY)) {
-        call.effects.counts.refused += 1;
-        return Err(unsupported(
-            "a script on several keys",
-            "each key has its own replicas. Use one script for each key",
-        ));
-    }
-    script.keys = keys.len();
+fn run(call: &mut Call<'_>, args: &Args<'_>, cached: Option<(Sha1, Cached)>) -> Handled {
+    let parsed = key_positions(args).map_err(String::from).and_then(|keys| {
+        let (sha, cached) = cached.ok_or("NOSCRIPT No matching script. Please use EVAL.")?;
+        Ok((keys, parse_header(sha, cached.source)?, cached.key_use))
+    });
+    let (keys, mut script, key_use) = match parsed {
+        Ok(parsed) => parsed,
+        Err(error) => return program::fail(call, error),
+    };
     script.arguments = (keys.end..args.len()).map(|at| args.bytes(at)).collect();
     script.is_read_only |= args.is(0, "EVAL_RO") || args.is(0, "EVALSHA_RO");
-    program::run_script(call, (!keys.is_empty()).then(|| args.bytes(FIRST_KEY)), script)
+    let first_key = (!keys.is_empty()).then(|| args.bytes(FIRST_KEY));
+    let declares_one = keys.clone().all(|at| args.at(at) == args.at(FIRST_KEY));
+    let starts_on_first = call.context.session.transaction.is_some()
+        || key_use == KeyUse::First
+        || key_use == KeyUse::Unknown && declares_one;
+    let (key, declaration) =
+        (first_key.clone().filter(|_| starts_on_first), Declaration { sha: script.sha, first_key, key_use });
+    if declares_one && starts_on_first {
+        script.keys = keys.len();
+    } else {
+        pass_keys_as_arguments(&mut script, keys.map(|at| args.bytes(at)));
+    }
+    program::run_script(call, key, script, declaration)
 }
 
 fn load(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
@@ -108,7 +112,7 @@ fn load(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let muted = std::mem::replace(&mut call.context.muted, true);
     call.broadcast(Broadcast::LoadScript(source), Reply::OK)?;
     call.context.muted = muted;
-    program::run_script(call, None, script)
+    program::compile_script(call, script)
 }
 
 fn exists(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
@@ -134,10 +138,10 @@ fn checked_sha(call: &mut Call<'_>, source: &[u8]) -> Result<Sha1, String> {
     Ok(sha1(source))
 }
 
-fn cached(call: &Call<'_>, name: &[u8]) -> Option<(Sha1, Bytes)> {
+fn cached(call: &Call<'_>, name: &[u8]) -> Option<(Sha1, Cached)> {
     let hex = str::from_utf8(name).ok().filter(|hex| hex.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
     let sha = hex.parse::<sha1_smol::Digest>().ok()?.bytes();
-    Some((sha, call.context.scripts.source(sha)?))
+    Some((sha, call.context.scripts.script(sha)?))
 }
 
 /// A script without arguments. A first line such as `#!lua flags=no-writes` is applied and removed.

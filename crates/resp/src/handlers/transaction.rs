@@ -63,7 +63,7 @@ pub(super) fn exec(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         return call.reply(|w| w.reply(&Reply::NullArray));
     }
     program.needs_upgrade |= program.watch.is_some();
-    program::begin(call, Operation::Transaction, key, program)
+    program::begin_transaction(call, key, program)
 }
 
 fn known_reply(instruction: &Instruction) -> Option<Reply> {

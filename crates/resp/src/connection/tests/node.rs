@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Environment, KeyState, run_program};
+use quorate_commands::{KeyState, run_program};
 use quorate_types::{
     ClusterId, Consistency, Expiry, Generation, KeyspaceId, NodeId, Now, PageStart, PartitionId, ReadOutcome,
     Receipt, Record, Timestamp, Token, Version, WriteOutcome,
@@ -363,7 +363,8 @@ impl TestClient {
     /// Runs a program, whatever it watches.
     fn run(&mut self, key: Option<&Bytes>, program: &Program) -> ResponseBody {
         self.change(key.cloned(), |state| {
-            let output = run_program(program, key.map(|key| &key[..]), state, &mut Environment::default());
+            let output =
+                run_program(program, key.map(|key| &key[..]), state, &mut super::scripts::environment());
             ResponseBody::Executed(Box::new(Executed { output, is_written: state.is_written, version: None }))
         })
     }

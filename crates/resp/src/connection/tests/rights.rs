@@ -113,6 +113,14 @@ fn a_transaction_fails_if_its_right_was_taken_before_exec() {
 }
 
 #[test]
+fn a_transaction_does_not_look_for_its_key_once_the_right_to_read_was_taken() {
+    let mut client = client_with("read = \"*\"");
+    assert_eq!(client.call("MULTI\r\nEVAL s 0 k"), "+OK\r\n+QUEUED\r\n");
+    set_rights(&mut client, "write = \"*\"");
+    assert!(client.call("EXEC").starts_with("-NOPERM"));
+}
+
+#[test]
 fn acl_shows_users_without_hashes_and_info_hides_what_needs_observe() {
     let mut client = client_with("read = \"default\"\noperate = true");
     assert_eq!(client.call("ACL WHOAMI\r\nACL USERS"), "$1\r\nu\r\n*1\r\n$1\r\nu\r\n");

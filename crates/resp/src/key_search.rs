@@ -1,0 +1,175 @@
+//! Finds the key of a script that does not use the first one that it declares.
+//!
+//! A round needs its key beforehand. A script that runs without a key is aborted at its first command on one, and names it:
+//!
+//! ```text
+//! run on the declared key ─ it uses another ─► run without a key ─ it names one ─► run on that key
+//!                                                      ▲──────────── it uses another ──────┘
+//! ```
+//!
+//! An aborted run writes and publishes nothing, so only the last run takes effect. If the run without a key names the key
+//! that has just failed, the script uses two, and is refused.
+//!
+//! Later commands of the connection must not overtake a script on its key, so they wait while that is unknown. To spare the
+//! usual script this wait, the node remembers the [`KeyUse`] of each source.
+
+use bytes::Bytes;
+use quorate_auth::{Principal, Rights};
+use quorate_commands::{SECOND_KEY, Script, is_second_key, needed_key};
+use quorate_types::KeyspaceId;
+use quorate_wire::{Instruction, Output, Program, RequestBody};
+
+use crate::effects::{AccessEvent, Names};
+use crate::script_cache::{KeyUse, ScriptCache, Sha1, sha1};
+
+/// The most keys that are tried. A key that is computed from the time can change between two runs.
+const KEYS_TRIED_MAX: u8 = 4;
+const CHANGING_KEY: &str = "UNSUPPORTED the script uses another key in each run; nothing was written. Pass the key to it, \
+    instead of computing it from random numbers or the exact time";
+const OVERTAKEN: &str = "TRYAGAIN the script used another key than the first in KEYS, and later commands of the connection had \
+    already started; nothing was written. Send it again";
+
+/// Moves the first elements of `ARGV` to `KEYS`. The last one is their number. It has no line break, so errors keep their lines.
+const PRELUDE: &[u8] = b"do local last = #ARGV local keys = ARGV[last] + 0 for i = 1, last do \
+    if i <= keys then KEYS[i] = ARGV[i] end ARGV[i] = i + keys < last and ARGV[i + keys] or nil end end ";
+
+/// Makes `script` see `keys` in `KEYS`, whatever key it runs on. The result is an ordinary script, which every node can run.
+pub(crate) fn pass_keys_as_arguments(script: &mut Script, keys: impl ExactSizeIterator<Item = Bytes>) {
+    if keys.len() > 0 {
+        let count = Bytes::from(keys.len().to_string());
+        script.arguments = keys.chain(std::mem::take(&mut script.arguments)).chain([count]).collect();
+        script.source = [PRELUDE, &script.source].concat().into();
+        // The interpreter keeps compiled scripts by this name.
+        script.sha = sha1(&[&script.sha[..], b" with keys"].concat());
+        script.keys = 0;
+    }
+}
+
+/// A call of a script outside a transaction.
+#[derive(Debug)]
+pub(crate) struct Declaration {
+    pub(crate) sha: Sha1,
+    pub(crate) first_key: Option<Bytes>,
+    /// What the node knew of the script before this call.
+    pub(crate) key_use: KeyUse,
+}
+
+/// A program of scripts that is in progress.
+#[derive(Debug)]
+pub(crate) struct KeySearch {
+    /// It has the permissions that the user had at the start.
+    program: Program,
+    keyspace: KeyspaceId,
+    declaration: Option<Declaration>,
+    /// The user, if the audit log must get the key.
+    audited: Option<Principal>,
+    /// The key of the last run that had one.
+    key: Option<Bytes>,
+    keys_tried: u8,
+    is_running_without_key: bool,
+    /// Whether later commands wait for it.
+    pub(crate) is_barrier: bool,
+}
+
+/// What follows a run.
+pub(crate) enum Next {
+    /// Its output is the reply.
+    Reply,
+    Refuse(&'static str),
+    RunWithoutKey(RequestBody),
+    RunOn(Bytes, RequestBody),
+}
+
+/// Whether commands that follow the script on its connection have started.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LaterCommands {
+    Waiting,
+    Started,
+}
+
+impl KeySearch {
+    /// The search that begins with a run of `program` on `key`.
+    pub(crate) fn new(
+        keyspace: KeyspaceId,
+        key: Option<Bytes>,
+        program: Program,
+        declaration: Option<Declaration>,
+        audited: Option<Principal>,
+    ) -> KeySearch {
+        let is_barrier = declaration.as_ref().is_none_or(|declared| declared.key_use != KeyUse::First);
+        let is_running_without_key = key.is_none();
+        KeySearch {
+            program,
+            keyspace,
+            declaration,
+            audited,
+            key,
+            keys_tried: 0,
+            is_running_without_key,
+            is_barrier,
+        }
+    }
+
+    pub(crate) fn on_output(&mut self, output: &Output, later: LaterCommands, scripts: &ScriptCache) -> Next {
+        let error = if let Output::Aborted(error) = output { error } else { "" };
+        if !self.is_running_without_key && is_second_key(error) {
+            self.is_running_without_key = true;
+            self.detach_from_key();
+            return Next::RunWithoutKey(self.request(None));
+        }
+        let Some(key) = needed_key(error).filter(|_| self.is_running_without_key) else {
+            if self.declaration.as_ref().is_some_and(|declared| declared.first_key == self.key) {
+                self.remember(KeyUse::First, scripts);
+            }
+            return Next::Reply;
+        };
+        let is_first =
+            self.declaration.as_ref().is_some_and(|declared| declared.first_key.as_ref() == Some(&key));
+        self.remember(if is_first { KeyUse::First } else { KeyUse::Other }, scripts);
+        match later {
+            _ if self.key.as_ref() == Some(&key) => Next::Refuse(SECOND_KEY),
+            _ if self.keys_tried == KEYS_TRIED_MAX => Next::Refuse(CHANGING_KEY),
+            LaterCommands::Started => Next::Refuse(OVERTAKEN),
+            LaterCommands::Waiting => {
+                (self.key, self.is_running_without_key) = (Some(key.clone()), false);
+                self.keys_tried += 1;
+                Next::RunOn(key.clone(), self.request(Some(key)))
+            }
+        }
+    }
+
+    /// The entry of the audit log for a run on `key`.
+    pub(crate) fn access(&self, key: &Bytes) -> Option<AccessEvent> {
+        Some(AccessEvent::Command {
+            user: self.audited.clone()?,
+            name: "eval".into(),
+            needs: rights_of(&self.program),
+            keyspace: Some(self.keyspace),
+            names: Names::Keys(vec![key.clone()]),
+        })
+    }
+
+    /// Keeps `KEYS` of the scripts as it is when the program runs on another key.
+    fn detach_from_key(&mut self) {
+        for instruction in &mut self.program.instructions {
+            if let (Instruction::Script(script), Some(key)) = (instruction, &self.key) {
+                pass_keys_as_arguments(script, std::iter::repeat_n(key.clone(), script.keys));
+            }
+        }
+    }
+
+    fn request(&self, key: Option<Bytes>) -> RequestBody {
+        RequestBody::Program { keyspace: self.keyspace, key, program: Box::new(self.program.clone()) }
+    }
+
+    fn remember(&self, key_use: KeyUse, scripts: &ScriptCache) {
+        if let Some(declared) = self.declaration.as_ref().filter(|declared| declared.key_use < key_use) {
+            scripts.remember(declared.sha, key_use);
+        }
+    }
+}
+
+/// What a user needs for the scripts of `program`.
+pub(crate) fn rights_of(program: &Program) -> Rights {
+    if program.may_write { Rights::READ_WRITE } else { Rights::READ }
+}

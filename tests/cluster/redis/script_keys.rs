@@ -1,0 +1,73 @@
+//! A script that uses one key runs, however it declares it.
+
+use super::{Client, start, start_with_users};
+
+const INCR_ARGUMENT: &str = "EVAL return(redis.call('incr',ARGV[1]))";
+const INCR_COMPUTED: &str = "EVAL return{redis.call('incr',KEYS[1]..':x'),KEYS,ARGV}";
+
+#[test]
+fn a_script_finds_its_one_key_and_is_refused_on_two() {
+    let cluster = start(3, "");
+    let mut client = Client::at(&cluster, 1);
+    // The second call of each script starts from what the node has learnt in the first.
+    for count in 1..=2 {
+        for (script, key, reply) in [
+            ("EVAL return(redis.call('incrby',KEYS[1],KEYS[2])) 2 a 1", "a", ":#"),
+            ("EVAL return{redis.call('incr',KEYS[2]),KEYS,ARGV} 3 1 b  x", "b", "*[:# *[1 b ] *[x]]"),
+            (&format!("{INCR_ARGUMENT} 0 ç"), "ç", ":#"),
+            (&format!("{INCR_COMPUTED} 1 d y z"), "d:x", "*[:# *[d] *[y z]]"),
+            ("EVAL return(redis.call('incr','e')) 0", "e", ":#"),
+        ] {
+            client.check(
+                &format!("{script}; GET {key}"),
+                &format!("{reply}; #").replace('#', &count.to_string()),
+            );
+        }
+        for keys in ["0", "1 f", "1 g", "2 f g"] {
+            let script = "redis.call('set','f',1)pcall(redis.call,'set','g',1)";
+            client.check(
+                &format!("EVAL {script} {keys}; EXISTS f g"),
+                "-UNSUPPORTED a script can use only one key…; :0",
+            );
+        }
+    }
+    client.check("EVAL_RO return(redis.call('get',ARGV[1])) 0 a", "2");
+    client.check("EVAL_RO return(redis.call('del',ARGV[1])) 0 a; GET a", "-…read-only scripts…; 2");
+    client.check(&format!("{INCR_ARGUMENT} 0 {}", "k".repeat(40_000)), "-UNSUPPORTED …key_bytes_max…");
+    client.check("EVAL \n\nerror(KEYS[2]) 2 a b", "-ERR user_script:3: b…");
+}
+
+#[test]
+fn a_transaction_of_scripts_finds_its_key() {
+    let cluster = start(1, "");
+    let mut client = Client::at(&cluster, 1);
+    for (first, second, replies) in [
+        (format!("{INCR_ARGUMENT} 0 a"), format!("{INCR_ARGUMENT} 0 a"), "*[:1 :2]"),
+        (format!("{INCR_COMPUTED} 1 b"), format!("{INCR_ARGUMENT} 0 b:x"), "*[*[:1 *[b] *[]] :2]"),
+        ("INCR a".to_owned(), format!("{INCR_ARGUMENT} 2 a 7 a"), "*[:3 :4]"),
+        (format!("{INCR_ARGUMENT} 0 a"), format!("{INCR_ARGUMENT} 0 c"), "-EXECABORT…only one key…"),
+        ("INCR a".to_owned(), format!("{INCR_ARGUMENT} 0 c"), "-EXECABORT…only one key…"),
+    ] {
+        client
+            .check(&format!("MULTI; {first}; {second}; EXEC"), &format!("+OK; +QUEUED; +QUEUED; {replies}"));
+    }
+    client.check("MGET a b:x c", "*[4 2 $-1]");
+}
+
+#[test]
+fn the_key_that_a_script_finds_is_audited_and_needs_the_permission() {
+    let cluster = start_with_users(&["support --read default"]);
+    cluster.write("users.toml", &cluster.text("users.toml").replace("audit = \"none\"", "audit = \"all\""));
+    cluster.reload(1);
+    Client::logged_in(&cluster, "support").check(&format!("{INCR_ARGUMENT} 0 denied"), "-NOPERM…");
+    Client::logged_in(&cluster, "admin").check(&format!("{INCR_ARGUMENT} 0 found; EXISTS denied"), ":1; :0");
+    let is_audited = |user: &str, key: &str| {
+        cluster
+            .audit()
+            .iter()
+            .any(|line| line["user"] == user && line["verb"] == "eval" && line["key"] == key)
+    };
+    cluster.await_that("both keys are audited", || {
+        is_audited("support", "denied") && is_audited("admin", "found")
+    });
+}
