@@ -104,12 +104,11 @@ impl KeyState {
 
     /// The value as a collection of `kind`, which is empty if the key does not exist.
     pub(crate) fn collection(&self, kind: Kind) -> Result<&Chunks, String> {
-        let chunks = match self.chunks.get() {
-            Some(chunks) => chunks,
-            None => {
-                let chunks = self.decode(kind)?;
-                self.chunks.get_or_init(|| chunks)
-            }
+        let chunks = if let Some(chunks) = self.chunks.get() {
+            chunks
+        } else {
+            let chunks = self.decode(kind)?;
+            self.chunks.get_or_init(|| chunks)
         };
         if chunks.kind() == kind || chunks.is_empty() { Ok(chunks) } else { Err(WRONG_TYPE.into()) }
     }
