@@ -178,6 +178,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: A node lacks a value that is too large for its log. That partition can't be repaired, purged or moved."
           action: "Restart the node with the segment_bytes of the others."
+      - alert: QuorateValuesRefused
+        expr: "quorate_health_reason{reason=\"values-refused\"} == 1"
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A value was refused for its size within the last 15 minutes. Many cache libraries hide this error, and go on serving the older value."
+          action: "Split or compress the values. If the limit is below 8 MiB, `kvctl status` names the member or the setting that lowers it."
       - alert: QuorateCertificateExpired
         expr: "quorate_health_reason{reason=\"certificate-expired\"} == 1"
         for: 0m

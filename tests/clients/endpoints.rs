@@ -77,7 +77,7 @@ pub fn config(nodes: usize, resp: &str) -> String {
     let mut config = format!(
         "[cluster]\nname = \"clients\"\n\n[[keyspace]]\nname = \"default\"\nn = {}\nread = \"quorum\"\n\
          write = \"quorum\"\n\n[wal]\nsegment_bytes = \"4MiB\"\nsync = \"os\"\n\n[limits]\n\
-         request_deadline = \"1m\"\n\n[resp]\n{resp}\n\n",
+         request_deadline = \"1m\"\nvalue_bytes_max = \"1MiB\"\n\n[resp]\n{resp}\n\n",
         nodes.min(3)
     );
     for k in 1..=nodes {

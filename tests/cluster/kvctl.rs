@@ -184,7 +184,8 @@ fn a_scan_lists_each_key_of_its_prefix_once_page_by_page_and_no_other() {
 #[test]
 fn a_rejected_request_exits_with_2_and_was_not_applied() {
     let cluster = one_node();
-    let big = "v".repeat(1_048_577);
+    // What the small log segments of the tests allow.
+    let big = "v".repeat(2_056_193);
     std::fs::write(cluster.folder().join("big"), &big).expect("written");
     let big = format!("@{}", cluster.folder().join("big").display());
     let says = |args: &[&str], named: &str| {
@@ -195,7 +196,7 @@ fn a_rejected_request_exits_with_2_and_was_not_applied() {
     says(&["put", "k", "v", "-w", "two"], "the level needs 2 replicas, but the keyspace has n = 1");
     says(&["put", "k", "v", "-w", "most"], "unknown level \"most\"");
     says(&["put", "", "v"], "the key is empty; a key has 1 to 32768 bytes");
-    says(&["put", "k", &big], "more than value_bytes_max = 1048576");
+    says(&["put", "k", &big], "more than value_bytes_max = 2056192");
     says(&["put", "k", "v", "--coordinator", "n9"], "no node \"n9\"; the nodes are n1");
     says(&["put", "k", "v", "-k", "nope"], "no keyspace \"nope\"; the keyspaces are default");
     says(&["put", "k", "v", "--ttl", "0s"], "it must be above 0");

@@ -115,7 +115,9 @@ fn a_value_that_is_too_large_for_a_log_is_refused_on_every_path_and_arrives_once
         ("KV__HINTS__HINT_SEGMENT_BYTES", "1MiB"),
         ("KV__LIMITS__VALUE_BYTES_MAX", "64KiB"),
     ];
-    let mut cluster = Cluster::with_keys(&Spec { nodes: 3, more: QUICK_REPAIR, ..Spec::default() });
+    // With a limit of their own, the others don't follow that of n3.
+    let more = QUICK_REPAIR.replace("[limits]\n", "[limits]\nvalue_bytes_max = \"1MiB\"\n").leak();
+    let mut cluster = Cluster::with_keys(&Spec { nodes: 3, more, ..Spec::default() });
     let large = "x".repeat(900 << 10);
     cluster.put(1, "replayed", &large, Level::All).unwrap();
     cluster.kill(3);

@@ -307,7 +307,7 @@ const LIMITS_ADVICE: &str =
 fn refusal_advice(verb: &str, reason: &Refusal) -> &'static str {
     match reason {
         Refusal::ValueTooLarge { .. } => {
-            "a smaller value, or a larger value_bytes_max in the nodes' configuration"
+            "a smaller value; `kvctl status` says whether the limit can be raised"
         }
         many if many.is_too_many_siblings() => "`kvctl get` to see the siblings",
         Refusal::Unsupported { .. } => {
@@ -450,7 +450,7 @@ mod tests {
         assert!(answer.note.starts_with(
             "error: the value has 2000000 bytes, more than value_bytes_max = 1048576\n  \
              state: it was not applied and will not be\n  \
-             try:   a smaller value, or a larger value_bytes_max in the nodes' configuration\n"
+             try:   a smaller value; `kvctl status` says whether the limit can be raised\n"
         ));
     }
 

@@ -3,8 +3,6 @@
 use quorate_types::limits::KEY_BYTES_MAX;
 use quorate_types::{Record, Refusal};
 
-use crate::config::ShardConfig;
-
 pub(crate) fn check_key(bytes: usize) -> Result<(), Refusal> {
     if bytes == 0 || bytes > KEY_BYTES_MAX {
         return Err(Refusal::KeyLength { bytes: bytes as u64, bytes_max: KEY_BYTES_MAX as u64 });
@@ -12,8 +10,7 @@ pub(crate) fn check_key(bytes: usize) -> Result<(), Refusal> {
     Ok(())
 }
 
-pub(crate) fn check_value(config: &ShardConfig, bytes: usize) -> Result<(), Refusal> {
-    let bytes_max = config.limits.value_bytes_max;
+pub(crate) fn check_value(bytes: usize, bytes_max: u32) -> Result<(), Refusal> {
     if bytes > bytes_max as usize {
         return Err(Refusal::ValueTooLarge { bytes: bytes as u64, bytes_max: u64::from(bytes_max) });
     }

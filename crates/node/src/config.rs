@@ -44,7 +44,8 @@ pub struct ShardConfig {
 impl ShardConfig {
     /// The coordinator's settings, with those that follow from others.
     pub(crate) fn for_coordinator(&self) -> CoordinatorConfig {
-        let (value_bytes_max, repeat_within) = (self.limits.value_bytes_max, self.repair.purge_delay / 3);
+        let (value_bytes_max, repeat_within) =
+            (self.limits.client_value_bytes_max(), self.repair.purge_delay / 3);
         CoordinatorConfig { value_bytes_max, repeat_within, ..self.coordinator.clone() }
     }
 
@@ -98,6 +99,8 @@ impl Default for ClockConfig {
 pub struct ShardLimits {
     /// `value_bytes_max`: larger values are refused.
     pub value_bytes_max: u32,
+    /// The limit on the values of this shard's own clients, if another member allows less than `value_bytes_max`.
+    pub members_value_bytes_max: u32,
     /// The largest value that fits into the log. `sibling_bytes_max` is this divided by `n` + 1.
     pub record_bytes_max: usize,
     /// `peer_requests_max`: peers' writes that wait for the log.
@@ -122,10 +125,18 @@ pub struct ShardLimits {
     pub session_grace: Duration,
 }
 
+impl ShardLimits {
+    /// The largest value that a client of this shard may write.
+    pub(crate) fn client_value_bytes_max(&self) -> u32 {
+        self.value_bytes_max.min(self.members_value_bytes_max)
+    }
+}
+
 impl Default for ShardLimits {
     fn default() -> Self {
         ShardLimits {
             value_bytes_max: VALUE_BYTES_DEFAULT as u32,
+            members_value_bytes_max: u32::MAX,
             record_bytes_max: VALUE_BYTES_MAX,
             peer_requests_max: 65_536,
             peer_bytes_max: 256 << 20,

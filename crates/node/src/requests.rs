@@ -188,6 +188,10 @@ impl Requests {
         self.coordinator.set_interpreter(interpreter);
     }
 
+    pub(crate) fn set_value_bytes_max(&mut self, bytes: u32) {
+        self.coordinator.set_value_bytes_max(bytes);
+    }
+
     /// `node` has answered a ping.
     pub(crate) fn on_pong(&mut self, cx: &Context, node: NodeId) {
         self.coordinator.set_round_trip(node, cx.peers.round_trip(node).unwrap_or_default());

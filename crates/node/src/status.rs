@@ -56,7 +56,7 @@ pub struct ShardStatus {
 
 /// How often each limit of a shard was reached since its start. Compared after every tick, so it is small and has no names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LimitsReached([u64; 18]);
+pub struct LimitsReached([u64; 19]);
 
 // Named after the counter; the limit's own name is in the table of metrics.
 macro_rules! reached {
@@ -77,6 +77,7 @@ macro_rules! reached {
 reached! { |node, coordinator|
     coordinator.limit_requests,
     coordinator.limit_request_bytes,
+    node.limit_value_bytes,
     node.limit_hints_pending,
     node.limit_clock_parked,
     node.limit_peer_requests,

@@ -111,7 +111,8 @@ pub(crate) fn after_refused_set(value_bytes_max: usize, answer: &ResponseBody) -
 
 fn value_too_large(max: usize, result: &str) -> String {
     format!(
-        "UNSUPPORTED value is too large (limit {max}): {result}. Split it, or raise limits.value_bytes_max"
+        "UNSUPPORTED value is too large (limit {max}): {result}. Split or compress it. `kvctl status` says whether \
+         limits.value_bytes_max can be raised"
     )
 }
 

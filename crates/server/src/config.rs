@@ -42,6 +42,7 @@ mod suggest;
 mod table;
 mod topology;
 mod unsupported;
+pub(crate) mod value_limit;
 
 pub use address::is_listenable;
 pub use discovery::{NodeUnknown, SYSTEM_DATA_DIR, default_file};

@@ -29,6 +29,7 @@ use quorate_store::Store;
 use quorate_store::disk::{
     self, Catalog, Checkpoints, DiskSpace, FirstTopology, Manifest, OpenOptions, Opened, SpaceLimits,
 };
+use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_wal::Io;
 use tracing::{info, warn};
 
@@ -156,7 +157,8 @@ impl Replica {
         security.set_cluster(&cluster_name)?;
         let config = &mut config.clone();
         config.cluster.name = cluster_name;
-        let limits = SpaceLimits::new(config.wal.segment_bytes.0, config.limits.value_bytes_max.0);
+        // The room for a larger value is checked when it is written.
+        let limits = SpaceLimits::new(config.wal.segment_bytes.0, VALUE_BYTES_DEFAULT as u64);
         let space = Arc::new(DiskSpace::new(Arc::clone(io), &setup.data_dir, limits));
         let starter = Starter { config, setup, io, initial, space };
         let (mut opened, agreement) = attempts.retry(|| starter.open())?;
@@ -370,6 +372,7 @@ impl Starter<'_> {
         let driver =
             StoreDriver::new(Readers::start(state, &mut threads.others)?, checkpoints.clone(), state);
         let protocols = Arc::new(PeerProtocols::open(Arc::clone(self.io), &self.setup.data_dir));
+        state.follow_value_limits(&protocols);
         for (index, shard) in shards.into_iter().enumerate() {
             let (hints, topology) = (hints.clone(), topology.clone());
             let thread = ShardThread {

@@ -31,6 +31,7 @@ pub(crate) mod storage_queue;
 pub(crate) mod thread;
 pub(crate) mod topology_log;
 mod unacknowledged;
+mod value_limit;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, PoisonError};
@@ -71,6 +72,7 @@ use security::Security;
 use span_ids::SpanIds;
 use storage::Storage;
 use unacknowledged::Unacknowledged;
+use value_limit::ValueLimit;
 
 /// The names and numbers of a node.
 #[derive(Clone, Debug)]
@@ -92,6 +94,7 @@ pub(crate) struct NodeState {
     pub(crate) inboxes: Vec<Arc<Inbox>>,
     pub(crate) info: NodeInfo,
     pub(crate) storage: Storage,
+    pub(crate) value_limit: ValueLimit,
     pub(crate) peer_health: PeerHealth,
     pub(crate) first_dials: FirstDials,
     pub(crate) first_inbound_links: FirstInboundLinks,
@@ -139,8 +142,10 @@ impl NodeState {
             frame_bytes_max: info.config.limits.link_queue_bytes_max.0 as usize,
             batches_max: info.config.limits.shard_queue_max,
         };
+        let storage = Storage::new(&info.config, info.wal.clone(), shards);
         let state = NodeState {
-            storage: Storage::new(&info.config, info.wal.clone(), shards),
+            value_limit: ValueLimit::new(info.config.own_value_limit(storage.budget.bytes())),
+            storage,
             peer_health: PeerHealth::new(shards),
             first_dials: FirstDials::new(shards * peers_count),
             first_inbound_links: FirstInboundLinks::new(shards),
@@ -222,7 +227,7 @@ impl NodeState {
 
     /// The memory that all Redis clients may hold together.
     pub(crate) fn clients_bytes_max(&self) -> usize {
-        self.storage.budget.clients_bytes_max(self.info.config.limits.value_bytes_max.0)
+        self.storage.budget.clients_bytes_max(self.info.config.least_value_bytes_max())
     }
 
     pub(crate) fn send_to_all(&self, message: impl Fn() -> ShardMessage) {

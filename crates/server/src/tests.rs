@@ -7,6 +7,7 @@ mod disk_full;
 mod events;
 mod hint_logs;
 mod http;
+mod large_values;
 mod log_failure;
 mod metrics;
 mod readiness;

@@ -1,6 +1,7 @@
 //! The numbers of a keyspace's records, kept up to date by every change.
 
 use quorate_types::RecordRef;
+use quorate_types::limits::VALUE_BYTES_DEFAULT;
 
 use crate::expiries::Expiries;
 use crate::held::Held;
@@ -22,6 +23,8 @@ pub(crate) struct Counts {
     pub totals: Totals,
     /// Bytes of keys and values that stay in memory when all that can be evicted is.
     pub unevictable_bytes: u64,
+    /// Bytes of the values above [`VALUE_BYTES_DEFAULT`].
+    pub large_bytes: u64,
     /// The memory that compression saves.
     pub saved_bytes: usize,
     /// Records with a value that expire, or have.
@@ -34,7 +37,11 @@ impl Counts {
     pub fn add(&mut self, key: &[u8], held: Held<'_>) {
         let record = held.record;
         *self.count(record) += 1;
-        self.totals.bytes += bytes_of(key, held);
+        let value_bytes = held.value_bytes();
+        self.totals.bytes += (key.len() + value_bytes) as u64;
+        if value_bytes > VALUE_BYTES_DEFAULT {
+            self.large_bytes += value_bytes as u64;
+        }
         self.saved_bytes += held.saved_bytes();
         self.unevictable_bytes += (key.len() + held.unevictable_bytes()) as u64;
         if expires(record) {
@@ -46,7 +53,11 @@ impl Counts {
     pub fn subtract(&mut self, key: &[u8], held: Held<'_>) {
         let record = held.record;
         *self.count(record) -= 1;
-        self.totals.bytes -= bytes_of(key, held);
+        let value_bytes = held.value_bytes();
+        self.totals.bytes -= (key.len() + value_bytes) as u64;
+        if value_bytes > VALUE_BYTES_DEFAULT {
+            self.large_bytes -= value_bytes as u64;
+        }
         self.saved_bytes -= held.saved_bytes();
         self.unevictable_bytes -= (key.len() + held.unevictable_bytes()) as u64;
         if expires(record) {
@@ -62,8 +73,4 @@ impl Counts {
 
 fn expires(record: RecordRef<'_>) -> bool {
     !record.is_deleted() && record.expiry.at_ms.is_some()
-}
-
-fn bytes_of(key: &[u8], held: Held<'_>) -> u64 {
-    (key.len() + held.value_bytes()) as u64
 }

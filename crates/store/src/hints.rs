@@ -37,7 +37,8 @@ const NUMBERS_PER_LOG: u64 = 1 << 44;
 /// Limits of the hint logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HintOptions {
-    /// Bytes of each segment: 4 MiB by default. The largest hint is a little less than half of it.
+    /// Bytes of each segment: 4 MiB by default. A hint of up to 1 MiB must fit into half of it; a larger one gets larger
+    /// segments if it needs them.
     pub segment_bytes: u64,
     /// Bytes of hints that may wait for one target: 256 MiB by default.
     pub bytes_per_target_max: u64,

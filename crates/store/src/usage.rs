@@ -37,6 +37,12 @@ impl Store {
         plain.map(move |(id, bytes)| (id, (bytes as f64 * ratio) as u64))
     }
 
+    /// The total size of its values above 1 MiB. O(keyspaces).
+    #[doc(hidden)]
+    pub fn large_value_bytes(&self) -> u64 {
+        self.keyspaces.values().map(|keyspace| keyspace.counts.large_bytes).sum()
+    }
+
     /// The limits of its memory.
     pub fn limits(&self) -> MemoryLimits {
         self.cache.limits

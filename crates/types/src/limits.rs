@@ -2,9 +2,9 @@
 
 /// Longest key, bytes.
 pub const KEY_BYTES_MAX: usize = 32_768;
-/// Largest value that any configuration may allow, bytes (`value_bytes_max` defaults to [`VALUE_BYTES_DEFAULT`]).
+/// Largest value that any configuration may allow, bytes.
 pub const VALUE_BYTES_MAX: usize = 8 << 20;
-/// Default of `value_bytes_max`, bytes.
+/// The least that a node allows unless its `value_bytes_max` is set, bytes. A value above it is called *large*.
 pub const VALUE_BYTES_DEFAULT: usize = 1 << 20;
 /// Most replicas of a key in one data centre.
 pub const REPLICAS_MAX: usize = 7;

@@ -134,6 +134,7 @@ impl sealed::Body for PeerMessage {
             PeerMessage::Inventory(inventory) => out.put(inventory),
             PeerMessage::Room(room) => out.put(room),
             PeerMessage::Reasons(names) => out.put(names),
+            PeerMessage::ValueSizes { bytes_max, large_bytes } => out.put(&(bytes_max, large_bytes)),
             PeerMessage::Broadcast { id, request } => out.put(&(id, request)),
             PeerMessage::BroadcastReply { id, reply } => out.put(&(id, reply)),
             PeerMessage::Compare(compare) => out.put(compare),

@@ -51,6 +51,8 @@ pub const PROTOCOL_STARTS: u16 = 7;
 pub const PROTOCOL_LOCAL_READS: u16 = 7;
 /// The first protocol with keyspaces that [evict](crate::KeyspaceOptions::cache_bytes_max).
 pub const PROTOCOL_CACHES: u16 = 7;
+/// The first protocol in which nodes report their [limit on values](crate::PeerMessage::ValueSizes).
+pub(crate) const PROTOCOL_VALUE_SIZES: u16 = 7;
 /// The bit of its topology tag that such a read inverts.
 pub const LOCAL_READ_MARK: u64 = 1 << 63;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.

@@ -182,6 +182,13 @@ pub enum PeerMessage {
     /// The names of the sender's own reasons for attention, for the dashboard of the receiver. Sent each second while there
     /// are any, from [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER) on.
     Reasons(Vec<String>),
+    /// Sent to the dialler first on each link, and by the dialler each second while it holds large values. Needs protocol 7.
+    ValueSizes {
+        /// The largest value that the sender's own settings and memory allow.
+        bytes_max: u32,
+        /// The total size of the values above 1 MiB that it holds.
+        large_bytes: u64,
+    },
     /// A request to the whole node, sent on one link in either direction. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
     Broadcast {
         /// The id of the request.

@@ -42,7 +42,7 @@ impl Peer {
             ("--port", &PORT.to_string()),
             ("--save", ""),
             ("--appendonly", "no"),
-            // The default of `value_bytes_max`.
+            // The `value_bytes_max` of the nodes in these tests.
             ("--proto-max-bulk-len", "1mb"),
         ];
         let folder = tempfile::tempdir()?;

@@ -12,17 +12,17 @@ fn transactions_watch_one_key_or_are_split() {
     other.check("HINCRBY k f 1", ":2");
     client.check("MULTI; HSET k f 9; EXEC; HGET k f", "+OK; +QUEUED; *-1; 2");
 
-    let half = "v".repeat(600_000);
+    let half = "v".repeat(1_100_000);
     client.check(
         &format!("MULTI; HSET k f {half}; HSET k g {half}; EXEC; HGET k f"),
         "+OK; +QUEUED; +QUEUED; -EXECABORT…; 2",
     );
 
     client.check(
-        "MULTI; SET a 1; SETRANGE a 2000000 v; EXEC; EXISTS a",
+        "MULTI; SET a 1; SETRANGE a 3000000 v; EXEC; EXISTS a",
         "+OK; +QUEUED; +QUEUED; -EXECABORT…; :0",
     );
-    let above = "v".repeat((1 << 20) + 1);
+    let above = "v".repeat(2 << 20);
     client.check(
         &format!("MULTI; SET a 1; SET b {above}; EXEC; EXISTS a"),
         "+OK; +QUEUED; -UNSUPPORTED…; -EXECABORT…; :0",

@@ -97,6 +97,11 @@ impl Coordinator {
         self.shared.programs.interpreter = Some(interpreter);
     }
 
+    /// Sets how large a change may make a value.
+    pub fn set_value_bytes_max(&mut self, bytes: u32) {
+        self.shared.config.value_bytes_max = bytes;
+    }
+
     /// Sets which values the node's disk has room for. A program that writes another one is rejected.
     pub fn set_disk_takes(&mut self, values: DiskTakes) {
         self.shared.disk_takes = values;

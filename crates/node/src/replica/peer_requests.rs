@@ -393,7 +393,7 @@ fn check_size(config: &ShardConfig, mutation: &Mutation) -> Result<(), Refusal> 
     let bytes = mutation.write.record.value.as_ref().map_or(0, bytes::Bytes::len);
     match mutation.purpose {
         Purpose::Write | Purpose::StandIn if mutation.write.record.kind() == RecordKind::Plain => {
-            check_value(config, bytes)
+            check_value(bytes, config.limits.value_bytes_max)
         }
         _ if bytes > VALUE_BYTES_MAX => {
             Err(Refusal::ValueTooLarge { bytes: bytes as u64, bytes_max: VALUE_BYTES_MAX as u64 })

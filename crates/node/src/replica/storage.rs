@@ -2,12 +2,14 @@
 //!
 //! | record | refused |
 //! |---|---|
+//! | a value above 1 MiB | with less than four times its size free |
 //! | a value, unless a change has made it smaller or left it as it was | from [`SpaceLevel::Full`] on |
 //! | any other value, a deletion, an expiry, a promise, a seal, a purge | at [`SpaceLevel::Exhausted`] |
 //! | a truncation, the drop of a bucket, a clock ceiling | never: they are few and small, and they are the way out |
 
 use quorate_store::disk::{DiskRoom, Runs, SpaceLevel};
 use quorate_store::{Access, LostValue, MemoryLimits, Page, Store};
+use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_types::{BucketId, Mono, PageStart, PartitionId, Refusal, crash_point, mutant};
 
 use super::log_queue::LogQueue;
@@ -51,6 +53,17 @@ impl Storage {
         if self.store.exceeds_disk_room(self.log.bytes()) {
             counters.limit_disk_backlog += 1;
             return Err(overloaded("disk_backlog"));
+        }
+        Ok(())
+    }
+
+    /// Refuses a large value unless the disk has four times its size free. The margin of a full disk covers only small ones.
+    #[inline]
+    pub(crate) fn check_disk_for_value(&self, value: Option<&[u8]>) -> Result<(), Refusal> {
+        let bytes = value.map_or(0, <[u8]>::len);
+        // The limit of the backlog is an eighth of the free space.
+        if bytes > VALUE_BYTES_DEFAULT && bytes / 2 > self.store.disk_room().backlog_bytes_max {
+            return Err(Refusal::disk_full());
         }
         Ok(())
     }

@@ -161,6 +161,7 @@ impl Acceptor<'_> {
     fn check_fits(&self, cx: &mut Context, token: Token, proposal: &Proposal) -> Result<(), Refusal> {
         if let Some(ChainedRecord { record, chain }) = &proposal.accept {
             check_vote_size(cx.config, &proposal.key, record.as_ref(), chain.as_ref())?;
+            self.storage.check_disk_for_value(record.as_ref().and_then(|record| record.value.as_deref()))?;
         }
         let needs_space = |record: &Record| {
             let (held, value) =

@@ -61,6 +61,7 @@ impl LocalReplica {
             return Ok(false);
         }
         self.storage.check_disk(cx.counters, || has_value(&write.record))?;
+        self.storage.check_disk_for_value(write.record.value.as_deref())?;
         self.memory.check_fits_log(cx, &write)?;
         if chain.is_some() {
             check_vote_size(cx.config, &write.key, Some(&write.record), chain.as_ref())?;
@@ -106,6 +107,7 @@ impl LocalReplica {
         write: &KeyedRecord,
         purpose: Purpose,
     ) -> Result<bool, Refusal> {
+        self.storage.check_disk_for_value(write.record.value.as_deref())?;
         self.memory.check_fits_log(cx, write)?;
         self.memory.check_room(&self.storage.store, cx.counters, write)?;
         if purpose == Purpose::StandIn {

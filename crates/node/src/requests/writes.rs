@@ -81,6 +81,7 @@ impl Requests {
         mut pending: PendingWrite,
     ) -> Result<(), Refusal> {
         replica.storage.check_disk(cx.counters, || pending.write.value.is_some())?;
+        replica.storage.check_disk_for_value(pending.write.value.as_deref())?;
         if replica.backlog.hints() >= cx.config.limits.hints_pending_max || rarely!("write.overloaded") {
             cx.counters.limit_hints_pending += 1;
             return Err(overloaded("hints_pending_max"));
@@ -156,7 +157,7 @@ pub(super) fn write_level(cx: &Context, head: &Head) -> Consistency {
 
 /// Checks a value that a client writes. With the mark of a collection, as in an import, it must be a valid one.
 pub(super) fn check_new_value(cx: &Context, keyspace: KeyspaceId, value: &[u8]) -> Result<(), Refusal> {
-    check_value(cx.config, value.len())?;
+    check_value(value.len(), cx.config.limits.client_value_bytes_max())?;
     if !collection::has_mark(value) {
         return Ok(());
     }

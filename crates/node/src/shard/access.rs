@@ -240,6 +240,13 @@ impl Shard {
         self.cluster.on_log_durable(lsn);
     }
 
+    /// Sets the largest value that all members allow. It limits the writes of clients, and not those of peers.
+    pub fn set_members_value_bytes_max(&mut self, bytes: u32) {
+        let limits = &mut self.shared.config.limits;
+        limits.members_value_bytes_max = bytes;
+        self.requests.set_value_bytes_max(limits.client_value_bytes_max());
+    }
+
     /// Sets what the node's disk has room for.
     pub fn set_disk_room(&mut self, room: DiskRoom) {
         self.replica.storage.set_disk_room(room);

@@ -77,6 +77,7 @@ pub(super) fn queue(
         open.abort(Some(&why));
         call.effects.counts.refused += 1;
         call.effects.counts.transactions_too_large += u64::from(why == NotQueued::TooLarge);
+        call.effects.counts.arguments_too_large += u64::from(matches!(why, NotQueued::ValueTooLarge(_)));
         return Err(format!("UNSUPPORTED {why}."));
     }
     call.reply(|w| w.status("QUEUED"))

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_ring::MEMBERS_MAX;
-use quorate_types::limits::KEY_BYTES_MAX;
+use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_DEFAULT};
 use quorate_types::{ConflictPolicy, Level, is_name};
 use quorate_wire::KeyspaceSpec;
 
 use super::address::{Address, Host};
 use super::error::{Origin, Problem, ProblemKind};
-use super::setting::Setting;
+use super::setting::{ByteSize, Setting};
 use super::{Config, KeyspaceConfig, NodeConfig, datacenters, log_filter};
 
 /// The most bytes of a log record beside its key and value.
@@ -279,7 +279,7 @@ fn replication(config: &Config, keyspace: &KeyspaceConfig, spec: &KeyspaceSpec, 
 }
 
 fn contradictions(config: &Config, found: &mut Vec<Located>) {
-    let Config { wal, limits, liveness, clock, hints, resp, http, .. } = config;
+    let Config { wal, liveness, clock, hints, resp, http, .. } = config;
     // Reports `key` unless the rule holds. The other key is given in the same way, or as its name and value.
     macro_rules! rule {
     ($holds:expr, $section:ident.$key:ident, $of:ident.$other:ident, $rule:literal) => {
@@ -293,11 +293,14 @@ fn contradictions(config: &Config, found: &mut Vec<Located>) {
         }
     };
 }
-    let record = limits.value_bytes_max.0 + KEY_BYTES_MAX as u64 + RECORD_OVERHEAD_BYTES;
-    let fits = record * 2 <= wal.segment_bytes.0;
-    rule!(fits, wal.segment_bytes, limits.value_bytes_max, "a record must fit into half a segment");
-    let fits = record * 2 <= hints.hint_segment_bytes.0;
-    rule!(fits, hints.hint_segment_bytes, limits.value_bytes_max, "a hint must fit into half a segment");
+    let value_bytes_max = ByteSize(config.least_value_bytes_max());
+    let segment_for = |value: ByteSize| 2 * (value.0 + KEY_BYTES_MAX as u64 + RECORD_OVERHEAD_BYTES);
+    let fits = segment_for(value_bytes_max) <= wal.segment_bytes.0;
+    rule!(fits, wal.segment_bytes, "value_bytes_max" => value_bytes_max.to_toml(), "a record must fit into half a segment");
+    // Larger hints get segments of their own size.
+    let fits =
+        segment_for(value_bytes_max.min(ByteSize(VALUE_BYTES_DEFAULT as u64))) <= hints.hint_segment_bytes.0;
+    rule!(fits, hints.hint_segment_bytes, "value_bytes_max" => value_bytes_max.to_toml(), "a hint must fit into half a segment");
     let fits = wal.segment_bytes.0 * 2 <= wal.wal_bytes_max.0;
     rule!(fits, wal.wal_bytes_max, wal.segment_bytes, "the log needs space for two segments");
     let covers = liveness.ping_every.saturating_mul(2) <= liveness.silent_after;
@@ -309,8 +312,8 @@ fn contradictions(config: &Config, found: &mut Vec<Located>) {
     rule!(valid, resp.keyspace, "[[keyspace]] name" => names.join(", "), "add a [[keyspace]] entry for it");
     let valid = may_exist(&http.keyspace) || config.nodes.iter().all(|node| node.http_addr.is_empty());
     rule!(valid, http.keyspace, "[[keyspace]] name" => names.join(", "), "add a [[keyspace]] entry for it");
-    let fits = limits.value_bytes_max <= resp.output_bytes_max;
-    rule!(fits, resp.output_bytes_max, limits.value_bytes_max, "the largest value must fit a reply");
+    let fits = value_bytes_max <= resp.output_bytes_max;
+    rule!(fits, resp.output_bytes_max, "value_bytes_max" => value_bytes_max.to_toml(), "the largest value must fit a reply");
     let fits = http.body_bytes_max <= http.bodies_bytes_max;
     rule!(fits, http.bodies_bytes_max, http.body_bytes_max, "the largest body must fit");
     let is_first = clock.clock_skew_warn <= clock.clock_skew_max;

@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_types::limits::{REPLICAS_MAX, SHARDS_MAX, VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX};
+use quorate_types::limits::{REPLICAS_MAX, SHARDS_MAX, VALUE_BYTES_MAX};
 use quorate_types::{
     ConflictPolicy, Consistency, DEFAULT_DATACENTER, KeyspaceId, Level, NodeId, ReadRepairPolicy,
 };
@@ -243,8 +243,9 @@ section! {
     pub struct LimitsConfig = "limits" {
         /// Deadline of a request. A client can ask for a shorter one.
         request_deadline: Duration = secs(2), millis(1) => secs(600);
-        /// Maximum size of a value.
-        value_bytes_max: ByteSize = ByteSize(VALUE_BYTES_DEFAULT as u64), ByteSize(1) => ByteSize(VALUE_BYTES_MAX as u64);
+        /// Maximum size of a value. Unless it is set, it is the largest size up to 8 MiB that every member allows. A node
+        /// allows at least 1 MiB, and at most a 128th of `memory_bytes_max` and nearly half of `wal.segment_bytes`.
+        value_bytes_max: ByteSize = ByteSize(VALUE_BYTES_MAX as u64), ByteSize(1) => ByteSize(VALUE_BYTES_MAX as u64);
         /// Values of this size or more are logged as a warning.
         value_bytes_warn: ByteSize = kib(64), ByteSize(1) => ByteSize(VALUE_BYTES_MAX as u64);
         /// Maximum number of requests that this node coordinates at a time. Clients wait for their turn when half of them
@@ -254,7 +255,8 @@ section! {
         request_bytes_max: ByteSize = mib(256), mib(1) => ByteSize(64 << 30);
         /// Maximum number of requests in progress from other coordinators.
         peer_requests_max: usize = 16_384, 1 => 1_048_576;
-        /// Maximum size of the send queue of one connection.
+        /// Maximum size of the send queue of one connection. While it has values above 1 MiB, it may be up to eight
+        /// times as large, within an eighth of `memory_bytes_max`.
         link_queue_bytes_max: ByteSize = mib(32), mib(16) => ByteSize(4 << 30);
         /// Maximum number of connections from `kvctl` and the Rust client.
         connections_max: usize = 4_096, 1 => 1_000_000;
@@ -485,7 +487,7 @@ section! {
         /// Maximum number of hints that wait to be written to disk. Beyond that, writes are refused before anything is sent.
         /// As many again may wait for other data centres. Further ones for those are dropped, and no write is refused.
         hints_pending_max: usize = 16_384, 1 => 1_048_576;
-        /// Size of a hint file.
+        /// Size of a hint file. A hint above 1 MiB gets a larger file if it would take more than half of it.
         hint_segment_bytes: ByteSize = mib(4), kib(64) => mib(256);
         /// Bytes of hints in transit to one node, unless it grants fewer. A long link gets up to 12 times as many.
         hint_credit_bytes: ByteSize = mib(1), kib(64) => mib(16);

@@ -27,6 +27,7 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
     let mut figures = Vec::from(plain.map(|(name, value)| (name.to_owned(), value)));
     figures.extend(of_fullness(&state.storage.fullness()).map(|(name, value)| (name.to_owned(), value)));
     figures.extend(capacity(state).map(|(name, value)| (name.to_owned(), value)));
+    figures.extend(state.value_limit_figures());
     figures.extend(state.info.disk_space.free_inodes().map(|free| ("disk_free_inodes".to_owned(), free)));
     figures.extend(of_log(state.storage.log_wait()).map(|(name, value)| (name.to_owned(), value)));
     for (shard, idle) in state.heartbeats.idle_longer_than(now, UNREADY_AFTER) {
@@ -76,10 +77,7 @@ fn of_fullness(shards: &[Fullness]) -> [(&'static str, u64); 6] {
 fn capacity(state: &NodeState) -> impl Iterator<Item = (&'static str, u64)> {
     let free =
         state.storage.fullness().into_iter().map(|shard| shard.key_bytes_max.saturating_sub(shard.key_bytes));
-    let known = [
-        ("value_bytes_max", state.info.config.limits.value_bytes_max.0),
-        ("record_bytes_max", state.info.config.record_bytes_max() as u64),
-    ];
+    let known = [("record_bytes_max", state.info.config.record_bytes_max() as u64)];
     let is_measured = state.storage.fullness().iter().all(|shard| shard.key_bytes_max > 0);
     let memory = is_measured.then(|| ("keys_memory_free_bytes", free.fold(0, u64::saturating_add)));
     let disk = state.info.disk_room().available_bytes.map(|bytes| ("values_disk_free_bytes", bytes));

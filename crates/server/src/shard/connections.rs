@@ -10,8 +10,10 @@ use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_node::LinkId;
 use quorate_transport::{FrameSink, SendError};
+use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_types::{NodeId, Refusal};
 use quorate_wire::{
     AdminReply, CommandError, CommandResult, Encode, FrameWriter, PROTOCOL_CACHES, PROTOCOL_DATACENTERS,
@@ -60,6 +62,10 @@ struct OpenConnection {
     writer: FrameWriter,
     reader: AbortHandle,
     kind: ConnectionKind,
+    /// `link_queue_bytes_max`. The transport has the higher limit that holds while `has_large_value`.
+    queue_bytes_max: usize,
+    /// Whether a frame with a large value was sent since the queue was last empty.
+    has_large_value: bool,
 }
 
 impl OpenConnection {
@@ -93,11 +99,22 @@ impl OpenConnection {
         self.push(id, message, dirty, counters)
     }
 
+    fn try_send(&mut self, frame: Bytes) -> Result<(), SendError> {
+        let (queued_bytes, queue_bytes_max) = (self.sink.queued_bytes(), self.queue_bytes_max);
+        self.has_large_value = frame.len() > FRAME_BYTES_WANTED + VALUE_BYTES_DEFAULT
+            || self.has_large_value && queued_bytes > 0;
+        if !self.has_large_value && queued_bytes + frame.len() > queue_bytes_max {
+            return Err(SendError::Full { queued_bytes, queue_bytes_max });
+        }
+        self.sink.try_send(frame)
+    }
+
     fn flush(&mut self, id: u64, counters: &Counters) {
         if self.writer.is_empty() {
             return;
         }
-        match (self.sink.try_send(self.writer.finish()), &self.kind) {
+        let frame = self.writer.finish();
+        match (self.try_send(frame), &self.kind) {
             (Ok(()) | Err(SendError::Closed), _) => {}
             (Err(_), ConnectionKind::Link(..)) => counters.peer_frames_dropped.increment(),
             (Err(_), ConnectionKind::Client(..)) => {
@@ -117,12 +134,13 @@ pub(crate) struct ConnectionTable {
     open: HashMap<u64, OpenConnection, BuildHasherDefault<NumberHasher>>,
     /// Connections with a frame to send.
     dirty: Vec<u64>,
+    queue_bytes_max: usize,
     counters: Arc<Counters>,
 }
 
 impl ConnectionTable {
-    pub(crate) fn new(counters: Arc<Counters>) -> ConnectionTable {
-        ConnectionTable { open: HashMap::default(), dirty: Vec::new(), counters }
+    pub(crate) fn new(counters: Arc<Counters>, queue_bytes_max: usize) -> ConnectionTable {
+        ConnectionTable { open: HashMap::default(), dirty: Vec::new(), queue_bytes_max, counters }
     }
 
     pub(crate) fn add(
@@ -132,7 +150,17 @@ impl ConnectionTable {
         kind: ConnectionKind,
         reader: AbortHandle,
     ) {
-        self.open.insert(id.0, OpenConnection { sink, writer: FrameWriter::default(), reader, kind });
+        self.open.insert(
+            id.0,
+            OpenConnection {
+                sink,
+                writer: FrameWriter::default(),
+                reader,
+                kind,
+                queue_bytes_max: self.queue_bytes_max,
+                has_large_value: false,
+            },
+        );
     }
 
     /// Releases memory that is not needed any more.

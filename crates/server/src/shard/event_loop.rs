@@ -45,6 +45,7 @@ mod connecting;
 mod health;
 mod input;
 mod output;
+mod value_sizes;
 
 pub(crate) use input::shard_for;
 
@@ -84,6 +85,8 @@ pub(crate) struct ShardLoop {
     pub(crate) refused: Vec<Origin>,
     pub(crate) draining: Draining,
     pub(crate) meter: Meter,
+    /// The limit on values that the shard and its Redis clients were last given.
+    pub(crate) value_bytes_max: u32,
     pub(crate) slow_log: SlowLog,
     /// The time of this tick.
     pub(crate) now: Now,
@@ -110,7 +113,10 @@ impl ShardLoop {
         while self.state.run_state.may_run() {
             let now = self.update_clock();
             self.shard.set_disk_room(self.state.info.disk_room());
-            self.store_driver.measure(now.mono, &self.state, self.index, &mut self.shard);
+            if self.store_driver.measure(now.mono, &self.state, self.index, &mut self.shard) {
+                self.follow_large_values();
+            }
+            self.follow_value_limit();
             let has_more = self.take_messages(now);
             // Other shards work on their part of these requests while this one works on its own.
             self.flush_cross_shard();

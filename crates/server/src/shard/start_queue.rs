@@ -5,7 +5,8 @@
 //! - connections with waiting requests take turns, so a long pipeline gets no more than a short one;
 //! - a connection with nothing waiting may start one small request beside the budget, so a light client does not wait for the
 //!   others. At most [`EXTRA_REQUESTS_MAX`] are in progress;
-//! - the size of a value is unknown until it is read, so only as many reads start as the memory has room for the largest values;
+//! - the size of a value is unknown until it is read, so only as many reads start as the memory has room for the largest values
+//!   that are stored. The same holds for changes, if the large values together would not fit;
 //! - a request of a Redis client waits as long as it takes, since such a client can't repeat one command of a pipeline. Its
 //!   deadline begins when it starts. Any other request is refused if it would have less than half of its time left.
 
@@ -16,6 +17,7 @@ use std::time::Duration;
 
 use quorate_coordinator::{Origin, Tag};
 use quorate_node::Budget;
+use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{Mono, Trace};
 use quorate_wire::{Request, Verb};
 
@@ -26,6 +28,9 @@ use crate::shard::connections::NumberHasher;
 /// The work that a connection starts in one turn. Its replies then share a write.
 const TURN_WORK: u32 = 32;
 const EXTRA_REQUESTS_MAX: usize = 64;
+const READS_MIN: usize = 8;
+/// A change holds the old value and the new one.
+const COPIES_PER_CHANGE: u64 = 2;
 /// The least time between two searches for requests that have waited too long.
 const OVERDUE_CHECK_EVERY: Duration = Duration::from_millis(5);
 
@@ -77,13 +82,41 @@ impl Waiting {
     }
 }
 
+/// The memory of a node for the values of the reads that it has started.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ValueRoom {
+    pub(crate) bytes: u64,
+    pub(crate) shards: usize,
+    /// The size that a read counts for while no larger value is stored.
+    pub(crate) value_bytes_least: u64,
+}
+
+impl ValueRoom {
+    /// The reads that a shard may have started, if the values above 1 MiB have `large_bytes` together.
+    fn reads_max(self, large_bytes: u64) -> usize {
+        let largest = large_bytes.min(VALUE_BYTES_MAX as u64).max(self.value_bytes_least).max(1);
+        ((self.bytes / largest) as usize / self.shards).max(READS_MIN)
+    }
+
+    /// The same for changes. Those of one key share its value, so they need no limit while all large values fit.
+    fn changes_max(self, large_bytes: u64) -> usize {
+        if large_bytes.saturating_mul(COPIES_PER_CHANGE) <= self.bytes {
+            return usize::MAX;
+        }
+        (self.reads_max(large_bytes) / COPIES_PER_CHANGE as usize).max(READS_MIN)
+    }
+}
+
 /// The started work of a shard's connections, and their requests that wait.
 #[derive(Debug)]
 pub(crate) struct StartQueue {
     budget: Budget,
-    /// The started reads within the budget, and their limit.
+    value_room: ValueRoom,
+    /// The started reads and changes within the budget, and their limits.
     reads: usize,
     reads_max: usize,
+    changes: usize,
+    changes_max: usize,
     now: Mono,
     /// What started requests weigh above 1, by connection and number.
     large: NumberMap<(u64, u64), u32>,
@@ -102,11 +135,14 @@ pub(crate) struct StartQueue {
 }
 
 impl StartQueue {
-    pub(crate) fn new(budget: Budget, reads_max: usize, waiting_bytes_max: usize) -> StartQueue {
+    pub(crate) fn new(budget: Budget, value_room: ValueRoom, waiting_bytes_max: usize) -> StartQueue {
         StartQueue {
             budget,
+            value_room,
             reads: 0,
-            reads_max,
+            reads_max: value_room.reads_max(0),
+            changes: 0,
+            changes_max: usize::MAX,
             now: Mono(0),
             large: HashMap::default(),
             extra: HashMap::default(),
@@ -118,6 +154,12 @@ impl StartQueue {
             overdue_check: None,
             is_room_unused: false,
         }
+    }
+
+    /// Sets the total size of the stored values above 1 MiB.
+    pub(crate) fn set_large_bytes(&mut self, bytes: u64) {
+        (self.reads_max, self.changes_max) =
+            (self.value_room.reads_max(bytes), self.value_room.changes_max(bytes));
     }
 
     /// Sets the time of this tick.
@@ -142,7 +184,7 @@ impl StartQueue {
 
     #[inline]
     fn has_room(&self) -> bool {
-        self.budget.has_room() && self.reads < self.reads_max
+        self.budget.has_room() && self.reads < self.reads_max && self.changes < self.changes_max
     }
 
     /// The tick has started as many waiting requests as it will.
@@ -187,6 +229,7 @@ impl StartQueue {
     fn start(&mut self, origin: &Origin, weight: u32) {
         self.budget.start(weight);
         self.reads += usize::from(is_read(origin));
+        self.changes += usize::from(is_change(origin));
         if weight > 1 {
             self.note_large(origin, weight);
         }
@@ -202,7 +245,11 @@ impl StartQueue {
     fn try_start_extra(&mut self, origin: &Origin) -> bool {
         let may_start = !self.queues.contains_key(&origin.connection)
             && !self.extra.contains_key(&origin.connection)
-            && self.extra.len() < EXTRA_REQUESTS_MAX.min(self.budget.limit() as usize).min(self.reads_max);
+            && self.extra.len()
+                < EXTRA_REQUESTS_MAX
+                    .min(self.budget.limit() as usize)
+                    .min(self.reads_max)
+                    .min(self.changes_max);
         if may_start {
             self.extra.insert(origin.connection, origin.number);
         }
@@ -218,6 +265,7 @@ impl StartQueue {
         let are_all_small = self.extra.is_empty() && self.large.is_empty();
         let Some(weight) = (if are_all_small { Some(1) } else { self.take_weight(origin) }) else { return };
         self.reads -= usize::from(is_read(origin));
+        self.changes -= usize::from(is_change(origin));
         self.budget.finish(weight, origin.tag.elapsed_ns(self.now));
     }
 
@@ -323,6 +371,11 @@ fn takes_budget(origin: &Origin) -> bool {
 #[inline]
 fn is_read(origin: &Origin) -> bool {
     [Verb::Get as usize, Verb::Page as usize].contains(&Labels::of(origin.tag).verb())
+}
+
+#[inline]
+fn is_change(origin: &Origin) -> bool {
+    Labels::of(origin.tag).verb() == Verb::Change as usize
 }
 
 #[cfg(test)]

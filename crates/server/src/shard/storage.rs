@@ -46,11 +46,11 @@ impl StoreDriver {
         }
     }
 
-    /// At the beginning of a tick: sets the store's limits by what the process uses.
+    /// At the beginning of a tick: sets the store's limits by what the process uses. Returns whether that was due.
     #[inline]
-    pub(crate) fn measure(&mut self, now: Mono, state: &NodeState, index: usize, shard: &mut Shard) {
+    pub(crate) fn measure(&mut self, now: Mono, state: &NodeState, index: usize, shard: &mut Shard) -> bool {
         if now < self.measure_due {
-            return;
+            return false;
         }
         self.measure_due = now + MEASURE_EVERY;
         self.report(state, index, shard);
@@ -70,6 +70,7 @@ impl StoreDriver {
                  none does, see `kvctl lost list`, and write the keys again or run `kvctl lost give-up`"
             );
         }
+        true
     }
 
     /// At the end of a tick: starts the reads from disk, and requests a checkpoint if much has changed.
@@ -123,6 +124,7 @@ impl StoreDriver {
             has_changes: self.has_changes,
             partitions_loading: store.partitions_loading(),
             lost_values: store.lost_values().len(),
+            large_value_bytes: store.large_value_bytes() as usize,
         };
         state.storage.set_shard(index, storage);
     }

@@ -10,8 +10,10 @@ use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{KeyspaceId, NodeId};
 use quorate_wal as wal;
 
+use crate::config::value_limit::{OwnValueLimit, RECORD_OVERHEAD_BYTES};
 use crate::config::{ByteSize, Config, NodeConfig, RespListener, SplitPolicy, SyncPolicy};
 use crate::listen::bound::Bound;
+use crate::shard::start_queue::ValueRoom;
 use crate::state::memory_budget::MemoryBudget;
 use crate::state::{NodeIdentity, NodeState};
 
@@ -34,7 +36,7 @@ pub(crate) fn shard_config(
     config.clock.skew_max = clock.clock_skew_max;
     config.clock.skew_warn = clock.clock_skew_warn;
     config.clock.ahead = clock.clock_ahead;
-    config.limits.value_bytes_max = limits.value_bytes_max.0 as u32;
+    config.limits.value_bytes_max = own_value_limit(all).bytes;
     config.limits.record_bytes_max = all.record_bytes_max();
     config.limits.peer_requests_max = limits.peer_requests_max.div_ceil(shards);
     config.limits.hints_pending_max = hints.hints_pending_max.div_ceil(shards) as u64;
@@ -68,18 +70,25 @@ pub(crate) fn waiting_bytes_max(config: &Config) -> usize {
     within_memory(config, config.limits.request_bytes_max)
 }
 
-/// The reads that a shard starts at a time: so many of the largest values fit into half of `clients_bytes_max`.
-pub(crate) fn reads_max(config: &Config, shards: usize) -> usize {
-    const READS_MIN: usize = 8;
-    let values = within_memory(config, ByteSize(u64::MAX)) / config.limits.value_bytes_max.0.max(1) as usize;
-    (values / shards).max(READS_MIN)
+/// The memory for the values that the reads of a shard have in progress: its part of half of `clients_bytes_max`.
+pub(crate) fn value_room(config: &Config, shards: usize) -> ValueRoom {
+    ValueRoom {
+        bytes: within_memory(config, ByteSize(u64::MAX)) as u64,
+        shards,
+        value_bytes_least: config.least_value_bytes_max(),
+    }
+}
+
+/// The largest value that this node allows.
+fn own_value_limit(config: &Config) -> OwnValueLimit {
+    config.own_value_limit(MemoryBudget::of_this_machine(config.memory_bytes_max(), 1).bytes())
 }
 
 /// A configured limit on one kind of buffer, lowered to half of `clients_bytes_max`. The defaults suit a large machine, and
 /// each alone would exceed the memory of a small one.
 fn within_memory(config: &Config, limit: ByteSize) -> usize {
     let budget = MemoryBudget::of_this_machine(config.memory_bytes_max(), 1);
-    (limit.0 as usize).min(budget.clients_bytes_max(config.limits.value_bytes_max.0) / 2)
+    (limit.0 as usize).min(budget.clients_bytes_max(config.least_value_bytes_max()) / 2)
 }
 
 /// The owner that the data directory must have.
@@ -89,18 +98,6 @@ pub(crate) fn identity(config: &Config, node: NodeId, name: &str) -> Identity {
         cluster_name: config.cluster.name.clone(),
         node,
         node_name: name.to_owned(),
-    }
-}
-
-/// More than the bytes of a record beside its key and value.
-const RECORD_OVERHEAD_BYTES: usize = 4096;
-
-impl Config {
-    /// The most bytes of values that one record of the log can have.
-    pub(crate) fn record_bytes_max(&self) -> usize {
-        let fitting =
-            (self.wal.segment_bytes.0 as usize / 2).saturating_sub(KEY_BYTES_MAX + 2 * RECORD_OVERHEAD_BYTES);
-        fitting.min(VALUE_BYTES_MAX)
     }
 }
 
@@ -135,10 +132,8 @@ fn spare_segments_max(segment_bytes: u64) -> usize {
     wal::SPARE_SEGMENTS_MAX.max(wanted as usize)
 }
 
-/// Arguments may be this much larger than the largest value: keys and the payloads of `RESTORE` need that room.
-const ARGUMENT_SLACK_BYTES: u64 = 64 << 10;
-
-/// The settings of the listener for Redis clients at `port`, without what each shard adds from the topology.
+/// The settings of the listener for Redis clients at `port`, without what each shard adds from the topology and the
+/// limit on values.
 pub(crate) fn resp(state: &NodeState, listener: &RespListener, port: u16) -> Settings {
     let (config, identity) = (&state.info.config, &state.identity);
     Settings {
@@ -179,11 +174,9 @@ fn resp_limits(config: &Config) -> quorate_resp::Limits {
     let commands_bytes_max = within_memory(config, resp.commands_bytes_max);
     quorate_resp::Limits {
         arguments_max: resp.arguments_max,
-        argument_bytes_max: (config.limits.value_bytes_max.0 + ARGUMENT_SLACK_BYTES) as u32,
         // At most the limit of all commands together.
         command_bytes_max: resp.command_bytes_max.0.min(commands_bytes_max as u64) as u32,
         pipeline_max: resp.pipeline_max,
-        value_bytes_max: config.limits.value_bytes_max.0 as usize,
         split: match resp.split {
             SplitPolicy::None => quorate_resp::Split::None,
             SplitPolicy::Writes => quorate_resp::Split::Writes,

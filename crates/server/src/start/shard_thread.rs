@@ -62,8 +62,8 @@ impl ShardThread {
     /// Must be called on the shard's runtime, since the links begin to dial.
     fn into_loop(self, transport: &Arc<dyn Transport>) -> ShardLoop {
         let ShardThread { index, state, mut shard, hints, topology, protocols, store_driver } = self;
-        for (peer, protocol) in protocols.all() {
-            shard.restore_protocol(peer, protocol);
+        for (peer, known) in protocols.all() {
+            shard.restore_protocol(peer, known.protocol);
         }
         #[cfg(feature = "scripts")]
         let shard = super::scripts::with_interpreter(shard, &state);
@@ -81,16 +81,20 @@ impl ShardThread {
             hints,
             topology,
             protocols,
-            connections: ConnectionTable::new(Arc::clone(&state.counters)),
+            connections: ConnectionTable::new(
+                Arc::clone(&state.counters),
+                limits.link_queue_bytes_max.0 as usize,
+            ),
             broadcasts: Broadcasts::new(Arc::clone(&state)),
             http_requests: HttpRequests::default(),
             cross_shard: CrossShard::new(index, &state.inboxes, config.limits.requests_max),
             admission: Admission::new(config),
             start_queue: StartQueue::new(
                 budget,
-                settings::reads_max(config, shards),
+                settings::value_room(config, shards),
                 settings::waiting_bytes_max(config) / shards,
             ),
+            value_bytes_max: 0,
             slow_log: SlowLog::default(),
             store_driver,
             messages: VecDeque::new(),

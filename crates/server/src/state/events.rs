@@ -48,6 +48,11 @@ impl Events {
         *self.shard_hits.lock().entry(counter).or_default() += hits;
     }
 
+    /// The hits since the start of the limit that the shards count as `counter`.
+    pub(crate) fn shard_hits(&self, counter: &str) -> u64 {
+        self.shard_hits.lock().get(counter).copied().unwrap_or(0)
+    }
+
     /// The hits of each limit since the start, from `counters` and from the shards.
     pub(crate) fn limit_hits(&self, counters: &Counters) -> Vec<(&'static str, u64)> {
         let shard_hits = self.shard_hits.lock();

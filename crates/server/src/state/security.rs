@@ -31,6 +31,7 @@ use crate::metrics::request_labels::Protocol;
 use crate::mutex::Mutex;
 use crate::state::clock::Clock;
 use crate::state::counters::Counters;
+use crate::state::value_limit::large_link_queue_bytes_max;
 use audit::{Audit, Entry};
 use policy::{OwnNode, Policy};
 
@@ -69,7 +70,7 @@ pub(crate) struct Security {
 
 impl Security {
     pub(crate) fn new(policy: Policy, audit: Audit, counters: Arc<Counters>) -> Security {
-        let link_queue_bytes_max = policy.config.limits.link_queue_bytes_max.0 as usize;
+        let link_queue_bytes_max = large_link_queue_bytes_max(&policy.config);
         Security {
             policy: watch::Sender::new(Arc::new(policy)),
             counters,

@@ -35,6 +35,7 @@ pub(crate) struct ShardStorage {
     pub(crate) has_changes: bool,
     pub(crate) partitions_loading: usize,
     pub(crate) lost_values: usize,
+    pub(crate) large_value_bytes: usize,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -114,6 +115,11 @@ impl Storage {
     /// The memory of all stores.
     pub(crate) fn store_bytes(&self) -> u64 {
         self.sum(|it| it.memory.index_bytes + it.memory.cache_bytes + it.memory.changes_bytes)
+    }
+
+    /// The total size of the values above 1 MiB.
+    pub(crate) fn large_value_bytes(&self) -> u64 {
+        self.sum(|it| it.large_value_bytes)
     }
 
     /// Whether a shard has changes that no checkpoint has taken.

@@ -149,7 +149,7 @@ fn quit_closes_and_an_invalid_command_gets_an_error_and_closes() {
 
 #[test]
 fn a_value_of_a_megabyte_comes_and_goes_in_pieces_and_a_larger_one_is_refused_by_name() {
-    let cluster = Cluster::start(1, ONE);
+    let cluster = Cluster::start(1, &format!("{ONE}[limits]\nvalue_bytes_max = \"1MiB\"\n"));
     let mut client = Client::new(cluster.resp_addr("n1"));
     let value = "v".repeat(1 << 20);
     client.send(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{value}\r\n", value.len()).as_bytes());

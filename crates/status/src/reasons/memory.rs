@@ -2,9 +2,10 @@
 
 use quorate_wire::{MemberState, NodeStatus};
 
-use super::{Alert, Check, Reason, Severity, nonzero};
+use super::{Alert, Check, Reason, Severity, labelled, nonzero};
 use crate::cluster::{ClusterStatus, NodeSummary};
 use crate::moves;
+use crate::text::{bytes, counted};
 
 /// The share of their memory that keys may take without a warning.
 const KEYS_PERCENT_WARN: u64 = 80;
@@ -57,7 +58,34 @@ pub(super) const REASONS: &[Reason] = &[
         action: "Restart the node with the segment_bytes of the others.",
         check: Check::Node(moves::oversized_value),
     },
+    Reason {
+        name: "values-refused",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateValuesRefused", "0m"),
+        meaning: "A value was refused for its size within the last 15 minutes. Many cache libraries hide this error, and go on serving the older value.",
+        action: "Split or compress the values. If the limit is below 8 MiB, `kvctl status` names the member or the setting that lowers it.",
+        check: Check::Node(values_refused),
+    },
 ];
+
+fn values_refused(node: &NodeStatus) -> Option<String> {
+    let values = counted(nonzero(node, "values_too_large_recently")?, "value");
+    let (name, limit) = (&node.name, bytes(nonzero(node, "value_bytes_max")?));
+    let action = if let Some((peer, _)) = labelled(node, "value_limit_of_peer").next() {
+        format!(
+            "{peer} is not known to allow more: start or upgrade it, or raise its value_bytes_max, memory_bytes_max or \
+             segment_bytes"
+        )
+    } else if let Some((setting, _)) = labelled(node, "value_limit_of_setting").next() {
+        format!("Raise its {setting}, or split or compress the values")
+    } else {
+        "Split or compress the values".to_owned()
+    };
+    Some(format!(
+        "{name} has refused {values} above {limit}, which libraries may hide from their callers. {action}"
+    ))
+}
 
 fn memory_full(node: &NodeStatus) -> Option<String> {
     (nonzero(node, "keys_memory_percent")? >= 100).then(|| {

@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate_types::limits::{VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX};
 use quorate_types::{NodeId, crash_point, mutant};
 use quorate_wal::{Io, Lsn, Maintenance, Options, Recovery, Replay, SyncPolicy, TailState, Wal};
 
@@ -20,6 +21,10 @@ use crate::packed::read_u64;
 
 /// Recycled segments kept per target.
 const SPARE_SEGMENTS_MAX: usize = 1;
+/// More than the headers of a segment and of two records in it.
+const SEGMENT_OVERHEAD_BYTES: u64 = 512;
+/// Segments grow by multiples of this.
+const SEGMENT_STEP_BYTES: u64 = 2 << 20;
 
 type HintPage = Vec<(HintNumber, Hint)>;
 
@@ -102,15 +107,41 @@ impl TargetLog {
         if bytes + hint_bytes > bytes_max {
             return Err(DiskError::HintsFull { target: self.target, bytes, bytes_max, hint_bytes });
         }
+        let is_large = hint_bytes > VALUE_BYTES_DEFAULT as u64;
+        if is_large && 2 * hint_bytes + SEGMENT_OVERHEAD_BYTES > self.options.segment_bytes {
+            self.enlarge_segments(hint_bytes)?;
+        }
         self.buffer.clear();
         hint.encode(&mut self.buffer);
-        let lsn = self.log.as_ref().map_err(Clone::clone)?.wal.stage(KIND_HINT, &[&self.buffer])?;
+        let lsn = self.log.as_ref().map_err(Clone::clone)?.stage_hint(&self.buffer)?;
+        if is_large {
+            self.buffer = Vec::new();
+        }
         let number = HintNumber(lsn.get());
         self.pending.push(number, hint_bytes as usize, hint.created_wall_ms);
         self.recent.push(number, hint.clone());
         self.unsynced += 1;
         crash_point!("hint.staged");
         Ok(number)
+    }
+
+    /// Lets the next segments hold two hints of `hint_bytes`. Large segments for all would waste the disk of most nodes.
+    #[cold]
+    fn enlarge_segments(&mut self, hint_bytes: u64) -> Result<(), DiskError> {
+        // Reopening reads a segment, so a series of growing hints must not cause it each time.
+        self.options.segment_bytes =
+            (2 * hint_bytes + SEGMENT_OVERHEAD_BYTES).next_multiple_of(SEGMENT_STEP_BYTES);
+        self.reopen()
+    }
+
+    /// Syncs the log and opens it again, with the current options.
+    fn reopen(&mut self) -> Result<(), DiskError> {
+        let wal = &self.log.as_ref().map_err(Clone::clone)?.wal;
+        wal.close()?;
+        (self.unsynced, self.durable) = (0, wal.durable_lsn());
+        self.log = Log::open(&self.io, &self.dir, self.options, self.durable);
+        self.recent = Recent::above(self.log.as_ref().map_err(Clone::clone)?.last());
+        Ok(())
     }
 
     /// Syncs all hints; `None` if there was nothing to sync. An error if any since the last call may be lost.
@@ -156,12 +187,8 @@ impl TargetLog {
             return Ok(page);
         }
         // Hints written since the log was opened, too many to keep in memory: only a reopened log can read them.
-        log.wal.close()?;
-        (self.unsynced, self.durable) = (0, log.wal.durable_lsn());
-        self.log = Log::open(&self.io, &self.dir, self.options, self.durable);
-        let log = self.log.as_mut().map_err(|e| e.clone())?;
-        self.recent = Recent::above(log.last());
-        log.page(&self.dir, after, bytes_max)
+        self.reopen()?;
+        self.log.as_mut().map_err(|e| e.clone())?.page(&self.dir, after, bytes_max)
     }
 
     /// Logs that the target has all hints up to `through`, and recycles their segments. If the log fails, the progress is
@@ -234,6 +261,7 @@ impl Log {
     fn open(io: &Arc<dyn Io>, dir: &Path, options: HintOptions, durable: Lsn) -> Result<Log, DiskError> {
         let options = Options::new(dir)
             .segment_bytes(options.segment_bytes)
+            .record_bytes_max(2 * VALUE_BYTES_MAX as u64)
             .shrink_segments()
             .at_least(durable)
             .spare_segments_max(SPARE_SEGMENTS_MAX)
@@ -241,6 +269,17 @@ impl Log {
             .maintenance(Maintenance::Inline);
         let (wal, recovery) = Wal::open(&options, Arc::clone(io))?;
         Ok(Log { wal, recovery, cursor: None })
+    }
+
+    /// A few large hints fill the log's buffer before their batch ends.
+    fn stage_hint(&self, hint: &[u8]) -> Result<Lsn, quorate_wal::Error> {
+        match self.wal.stage(KIND_HINT, &[hint]) {
+            Err(quorate_wal::Error::Full { .. }) => {
+                self.wal.sync_to(self.wal.last_lsn())?;
+                self.wal.stage(KIND_HINT, &[hint])
+            }
+            staged => staged,
+        }
     }
 
     fn last(&self) -> HintNumber {

@@ -271,3 +271,16 @@ fn a_log_that_is_damaged_while_it_is_open_is_set_aside_and_later_hints_are_deliv
         assert_eq!(hints.status(), Vec::new());
     }
 }
+
+#[test]
+fn hints_above_a_segment_and_above_the_buffer_of_the_log_are_kept_in_order() {
+    let disk = Disk::real();
+    let sizes = [100, 1 << 20, 100, 8 << 20, 8 << 20, 8 << 20, 8 << 20, 100];
+    let taken: Vec<Hint> = (0..).zip(sizes).map(|(i, bytes)| hint_of(i, bytes)).collect();
+    let mut hints = open(&disk, OPTIONS);
+    take(&mut hints, taken.clone());
+    assert!(hints.sync().iter().all(|(_, synced)| synced.is_ok()));
+    assert_eq!(hints.status()[0].durable, 8);
+    drop(hints);
+    assert!(bare(all(&mut open(&disk, OPTIONS), HintNumber(0), 1)) == taken);
+}

@@ -48,19 +48,29 @@ impl ShardLoop {
                 } else {
                     self.state.first_inbound_links.on_link(peer, self.index);
                 }
+                if let Direction::InboundSpeaking { protocol } = direction {
+                    self.send_value_sizes(id, protocol);
+                }
                 self.broadcasts.on_link(id, peer, direction, &self.connections);
                 self.event(now, Event::LinkUp { link: LinkId(id.0), peer, direction });
             }
         }
     }
 
-    /// Saves the protocol of a peer if it has changed. The runtime waits for that task when it is dropped.
-    fn remember_protocol(&self, peer: NodeId, protocol: u16) {
+    /// Saves the protocol of a peer if it has changed.
+    fn remember_protocol(&mut self, peer: NodeId, protocol: u16) {
         let topology = &self.shard.active_topology().topology;
         if self.index == 0 && self.protocols.on_link(peer, protocol, |node| topology.member(node).is_some()) {
-            let protocols = Arc::clone(&self.protocols);
-            tokio::task::spawn_blocking(move || protocols.save());
+            self.on_peer_changed();
         }
+    }
+
+    /// Applies and saves what is known of the peers. The runtime waits for that task when it is dropped.
+    pub(super) fn on_peer_changed(&mut self) {
+        self.state.follow_value_limits(&self.protocols);
+        self.follow_value_limit();
+        let protocols = Arc::clone(&self.protocols);
+        tokio::task::spawn_blocking(move || protocols.save());
     }
 
     /// Closes the connections that the current policy does not admit: clients at once, links one after another.

@@ -15,6 +15,7 @@ impl ShardLoop {
     /// Runs each second in shard 0: checks the gossip table, and tells the peers what is wrong with this node.
     pub(super) fn share_health(&mut self, now: Now) {
         self.state.on_gossip_table(&self.shard.gossip_table(now.mono));
+        self.share_value_sizes();
         let own = status::merged(&self.state, &[]);
         let found = Reason::all().filter(|reason| reason.applies_to(&own));
         let names: Vec<String> = found.map(|reason| reason.name.to_owned()).collect();

@@ -242,6 +242,9 @@ impl ShardLoop {
                 }
                 PeerMessage::BroadcastReply { id, reply } => self.broadcasts.on_reply(link, id, *reply),
                 PeerMessage::Reasons(names) => self.on_peer_reasons(now, link, &names),
+                PeerMessage::ValueSizes { bytes_max, large_bytes } => {
+                    self.on_value_sizes(link, bytes_max, large_bytes);
+                }
                 message => self.event(now, Event::Peer { link: LinkId(link.0), message }),
             }
         }

@@ -107,6 +107,7 @@ impl ShardLoop {
         match &message {
             CrossShardMessage::Topology(active) => {
                 self.state.set_topology(active);
+                self.state.follow_value_limits(&self.protocols);
                 self.follow_topology(active);
             }
             CrossShardMessage::Truncation(PeerMessage::Resume { keyspace, mark, .. }) => {

@@ -1,4 +1,4 @@
-//! The settings of Redis listeners under the current topology.
+//! The settings of Redis listeners under the current topology and limit on values.
 
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use quorate_resp::{ClusterEndpoint, DatacenterSettings, Settings};
 use quorate_types::{KeyspaceId, KeyspacePolicy, PartitionId};
 use quorate_wire::{MemberState, TopologyMember};
 
+use crate::config::value_limit::REQUEST_SLACK_BYTES;
 use crate::config::{RespListeners, Setting as _};
 use crate::state::NodeState;
 
@@ -48,6 +49,9 @@ impl CurrentSettings {
 fn derived(listener: &Settings, name: &str, state: &NodeState, active: &ActiveTopology) -> Settings {
     let (mut settings, members) = (listener.clone(), active.topology.members());
     (settings.keyspace, settings.about.keyspace) = (KeyspaceId::of_name(name), name.to_owned());
+    let value_bytes_max = state.value_limit.bytes();
+    settings.limits.value_bytes_max = value_bytes_max as usize;
+    settings.limits.argument_bytes_max = value_bytes_max + REQUEST_SLACK_BYTES as u32;
     settings.about.names = members.iter().map(|member| (member.node, member.name.clone())).collect();
     let local = state.local_datacenter(&active.topology);
     if let Some(keyspace) = active.topology.keyspace(settings.keyspace) {

@@ -7,7 +7,18 @@ use super::*;
 
 /// A queue whose budget is `limit` small requests.
 fn queue(limit: usize) -> StartQueue {
-    StartQueue::new(Budget::new(2 * limit, Duration::from_secs(2), 1), usize::MAX, 1 << 20)
+    StartQueue::new(Budget::new(2 * limit, Duration::from_secs(2), 1), room_for(1 << 20), 1 << 20)
+}
+
+fn room_for(mib: u64) -> ValueRoom {
+    ValueRoom { bytes: mib << 20, shards: 1, value_bytes_least: 1 << 20 }
+}
+
+#[test]
+fn fewer_reads_start_only_while_large_values_are_stored_and_fewer_changes_only_if_these_would_not_fit() {
+    let (room, large) = (room_for(256), [0, 2, 100, 200].map(|mib: u64| mib << 20));
+    assert_eq!(large.map(|bytes| room.reads_max(bytes)), [256, 128, 32, 32]);
+    assert_eq!(large.map(|bytes| room.changes_max(bytes)), [usize::MAX, usize::MAX, usize::MAX, 16]);
 }
 
 fn at(ms: u64) -> Mono {
@@ -135,7 +146,8 @@ fn the_time_that_a_request_has_waited_counts_for_its_deadline_unless_it_is_from_
 
 #[test]
 fn no_more_reads_start_than_the_memory_has_room_for() {
-    let mut queue = StartQueue::new(Budget::new(2_000, Duration::from_secs(2), 1), 2, 1 << 20);
+    let mut queue = StartQueue::new(Budget::new(2_000, Duration::from_secs(2), 1), room_for(8), 1 << 20);
+    queue.reads_max = 2;
     let mut started = Vec::new();
     for (connection, number) in (1..=10).flat_map(|connection| [(connection, 0), (connection, 1)]) {
         let mut get = put(redis(connection), number, 0, at(0));

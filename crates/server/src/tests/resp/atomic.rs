@@ -30,7 +30,7 @@ fn locks_counters_and_key_counts_are_the_same_through_every_node() {
 
 #[test]
 fn a_change_above_a_limit_writes_nothing_and_is_counted() {
-    let cluster = Cluster::start(1, ONE);
+    let cluster = Cluster::start(1, &format!("{ONE}[limits]\nvalue_bytes_max = \"1MiB\"\n"));
     let mut client = Client::new(cluster.resp_addr("n1"));
     let too_large = "-UNSUPPORTED string exceeds maximum allowed size (value_bytes_max = 1048576)\r\n";
     for command in [
