@@ -36,10 +36,10 @@ fn a_cache_makes_room_while_a_node_is_down_and_that_node_brings_no_old_value_bac
 
     cluster.kill(2);
     cluster.spawn(3);
-    cluster.await_members(&[1, 3]);
+    cluster.await_that("n3 reads with n1", || cluster.get(3, "key-0", Level::Quorum).is_ok());
     assert_eq!(cluster.get(3, "page", Level::Quorum).unwrap(), None);
     assert_eq!(cluster.get(3, "key-499", Level::Quorum).unwrap(), Some(value));
-    assert_eq!([figure(&cluster, "hits"), figure(&cluster, "misses")], [Some(1); 2]);
+    assert_eq!([figure(&cluster, "hits"), figure(&cluster, "misses")], [Some(1), Some(2)]);
     let missing = cluster.kvctl(&["get", "page", "-o", "json"]).json();
     assert!(missing["result"] == "not_found" && missing["expired"] == false, "{missing}");
 }

@@ -99,6 +99,7 @@ fn a_full_disk_is_freed_although_new_runs_come_faster_than_they_are_merged() {
     let space = Arc::new(DiskSpace::new(Arc::new(node.sim.clone()), dir(), limits));
     node.merger = Merger::eager().with_space(Arc::clone(&space));
     assert_eq!(node.merger.step(&node.checkpoints, 1).unwrap(), MergeStep::Continued);
+    node.sim.tell_room();
     node.sim.set_capacity(Some(node.sim.used_bytes() + limits.reserve_bytes));
     space.measure(&node.wal, None);
     for ms in 20..80 {
