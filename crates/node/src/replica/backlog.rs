@@ -14,12 +14,20 @@ use crate::outcome::JobResult;
 use crate::peers::Peers;
 use crate::waiter::PeerWrite;
 
+/// This many bytes of hints may wait in a shard however small its memory is.
+const HINT_BYTES_LEAST: usize = 32 << 20;
+
 /// What was handed to the disk and is not done yet.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     peer_writes: usize,
     peer_bytes: usize,
     hints: u64,
+    hint_bytes: usize,
+    /// The size of each of `hints` by its target, oldest first.
+    hint_sizes: BTreeMap<NodeId, VecDeque<usize>>,
+    /// The shard's limit on changes that wait for a checkpoint, which also applies to hints.
+    changes_bytes_max: usize,
     /// The hints for nodes of other data centres, which are not among `hints`.
     remote_hints: BTreeMap<NodeId, RemoteHints>,
 }
@@ -38,9 +46,26 @@ impl Backlog {
     }
 
     /// The hints for this data centre. Only these make a node refuse writes.
-    pub(crate) fn hints(&self) -> u64 {
+    fn hints(&self) -> u64 {
         mutant!(datacenters::FarHintsRefuseWrites => return self.all_hints());
         self.hints
+    }
+
+    pub(crate) fn set_changes_bytes_max(&mut self, bytes: usize) {
+        self.changes_bytes_max = bytes;
+    }
+
+    fn hint_bytes_max(&self) -> usize {
+        self.changes_bytes_max.max(HINT_BYTES_LEAST)
+    }
+
+    /// Whether the number or the size of the hints for this data centre makes the node refuse writes.
+    pub(crate) fn is_full_of_hints(&self, config: &ShardConfig) -> bool {
+        self.hints() >= config.limits.hints_pending_max || self.hint_bytes >= self.hint_bytes_max()
+    }
+
+    pub(super) fn is_half_full_of_hints(&self, config: &ShardConfig) -> bool {
+        self.hints() > config.limits.hints_pending_max / 2 || self.hint_bytes > self.hint_bytes_max() / 2
     }
 
     pub(crate) fn all_hints(&self) -> u64 {
@@ -95,7 +120,10 @@ impl Backlog {
     /// Hands a hint to the disk. One for another data centre is dropped if too many of those wait already.
     pub(crate) fn append_hint(&mut self, cx: &mut Context, target: NodeId, hint: Hint) {
         if !cx.topology.is_remote(target) {
+            let size = hint.encoded_len();
             self.hints += 1;
+            self.hint_bytes += size;
+            self.hint_sizes.entry(target).or_default().push_back(size);
         } else if self.has_room_for_remote(cx.config, target) {
             let (pending, size) = (self.remote_hints.entry(target).or_default(), hint.encoded_len());
             pending.sizes.push_back(size);
@@ -115,7 +143,9 @@ impl Backlog {
     fn has_room_for_remote(&self, config: &ShardConfig, target: NodeId) -> bool {
         let bytes = self.remote_hints.get(&target).map_or(0, |pending| pending.bytes);
         bytes < config.limits.link_outstanding_bytes_max
-            || self.all_hints() - self.hints < config.limits.hints_pending_max
+            || (self.all_hints() - self.hints < config.limits.hints_pending_max
+                && self.remote_hints.values().map(|pending| pending.bytes).sum::<usize>()
+                    < self.hint_bytes_max())
     }
 
     pub(crate) fn on_hints_stored(&mut self, cx: &mut Context, target: NodeId, settled: u64, refused: u64) {
@@ -126,6 +156,12 @@ impl Backlog {
             self.remote_hints.insert(target, pending);
         }
         self.hints = self.hints.saturating_sub(settled - remote as u64);
+        let mut sizes = self.hint_sizes.remove(&target).unwrap_or_default();
+        let local = sizes.len().min(settled as usize - remote);
+        self.hint_bytes -= sizes.drain(..local).sum::<usize>();
+        if !sizes.is_empty() {
+            self.hint_sizes.insert(target, sizes);
+        }
         if refused > 0 {
             cx.counters.hints_refused += refused;
             cx.notify_jobs(JobResult::HintsDropped(target));

@@ -158,7 +158,7 @@ impl LocalReplica {
         if self.draining().is_some() {
             return Err(Refusal::ShuttingDown);
         }
-        if self.backlog.hints() > cx.config.limits.hints_pending_max / 2 {
+        if self.backlog.is_half_full_of_hints(cx.config) {
             cx.counters.limit_forward_hints += 1;
             return Err(overloaded("hints_pending_max"));
         }

@@ -2,7 +2,7 @@
 //!
 //! | record | refused |
 //! |---|---|
-//! | a value above 1 MiB | with less than four times its size free |
+//! | a value above 1 MiB, unless a change has made it smaller or left it as it was | with less than four times its size free |
 //! | a value, unless a change has made it smaller or left it as it was | from [`SpaceLevel::Full`] on |
 //! | any other value, a deletion, an expiry, a promise, a seal, a purge | at [`SpaceLevel::Exhausted`] |
 //! | a truncation, the drop of a bucket, a clock ceiling | never: they are few and small, and they are the way out |

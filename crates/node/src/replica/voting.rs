@@ -161,7 +161,6 @@ impl Acceptor<'_> {
     fn check_fits(&self, cx: &mut Context, token: Token, proposal: &Proposal) -> Result<(), Refusal> {
         if let Some(ChainedRecord { record, chain }) = &proposal.accept {
             check_vote_size(cx.config, &proposal.key, record.as_ref(), chain.as_ref())?;
-            self.storage.check_disk_for_value(record.as_ref().and_then(|record| record.value.as_deref()))?;
         }
         let needs_space = |record: &Record| {
             let (held, value) =
@@ -172,6 +171,13 @@ impl Acceptor<'_> {
                 && !(self.storage.store.disk_room().takes_smaller_values && held.is_some_and(frees_as_much))
         };
         let records = || proposal.accept.iter().flat_map(|accept| &accept.record);
+        for record in records() {
+            if let Err(why) = self.storage.check_disk_for_value(record.value.as_deref())
+                && needs_space(record)
+            {
+                return Err(why);
+            }
+        }
         self.storage.check_disk(cx.counters, || records().any(needs_space))
     }
 

@@ -47,6 +47,12 @@ impl Requests {
         if may_write_value(&commands) {
             replica.storage.check_disk(cx.counters, || true)?;
         }
+        for command in &commands {
+            if let Command::Set { value, .. } | Command::Append(value) | Command::SetRange(_, value) = command
+            {
+                replica.storage.check_disk_for_value(Some(value.as_ref()))?;
+            }
+        }
         check_hints(cx, replica)?;
         // The ballot must be above the id, so an invented one could put the key far into the future.
         if let Some(id) =
@@ -205,7 +211,7 @@ pub(super) fn check_program(cx: &Context, program: &Program) -> Result<(), Refus
 }
 
 fn check_hints(cx: &mut Context, replica: &LocalReplica) -> Result<(), Refusal> {
-    if replica.backlog.hints() >= cx.config.limits.hints_pending_max {
+    if replica.backlog.is_full_of_hints(cx.config) {
         cx.counters.limit_hints_pending += 1;
         return Err(overloaded("hints_pending_max"));
     }

@@ -82,7 +82,7 @@ impl Requests {
     ) -> Result<(), Refusal> {
         replica.storage.check_disk(cx.counters, || pending.write.value.is_some())?;
         replica.storage.check_disk_for_value(pending.write.value.as_deref())?;
-        if replica.backlog.hints() >= cx.config.limits.hints_pending_max || rarely!("write.overloaded") {
+        if replica.backlog.is_full_of_hints(cx.config) || rarely!("write.overloaded") {
             cx.counters.limit_hints_pending += 1;
             return Err(overloaded("hints_pending_max"));
         }

@@ -264,6 +264,7 @@ impl Shard {
 
     /// Sets the limits of the store's memory.
     pub fn set_memory_limits(&mut self, limits: MemoryLimits) {
+        self.replica.backlog.set_changes_bytes_max(limits.changes_bytes_max);
         self.replica.storage.set_memory_limits(limits);
     }
 

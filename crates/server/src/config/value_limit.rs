@@ -5,7 +5,7 @@ use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX}
 use super::{Config, Origin};
 
 /// More than the bytes of a record beside its key and value.
-pub(crate) const RECORD_OVERHEAD_BYTES: usize = 4096;
+pub(crate) const RECORD_SLACK_BYTES: usize = 4096;
 /// A request may be this much larger than its value: keys and the payloads of `RESTORE` need that room.
 pub(crate) const REQUEST_SLACK_BYTES: u64 = 64 << 10;
 /// The memory budget holds this many of the largest values. Under overload, the buffers of clients, links, log and checkpoints
@@ -53,7 +53,7 @@ impl Config {
     /// The most bytes of values that one record of the log can have.
     pub(crate) fn record_bytes_max(&self) -> usize {
         let fitting =
-            (self.wal.segment_bytes.0 as usize / 2).saturating_sub(KEY_BYTES_MAX + 2 * RECORD_OVERHEAD_BYTES);
+            (self.wal.segment_bytes.0 as usize / 2).saturating_sub(KEY_BYTES_MAX + 2 * RECORD_SLACK_BYTES);
         fitting.min(VALUE_BYTES_MAX)
     }
 }

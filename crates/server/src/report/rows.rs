@@ -165,7 +165,7 @@ metrics! {
     Limits Gauge "quorate_value_bytes_max" = Found(|s| bare(s.counter("value_bytes_max"))),
         "The largest value that a client of this node may write now.";
     Limits Counter "quorate_values_too_large" = Found(|s| bare(s.counter("values_too_large"))),
-        "Values, collections, arguments and HTTP bodies that were refused for their size.";
+        "Values, collections and arguments that were refused for their size.";
     Peers Gauge "quorate_peer_alive" ["peer"] = Found(|s| per_peer(s, |peer| u64::from(peer.alive))),
         "1 while requests are sent to the peer.";
     Peers Gauge "quorate_peer_rtt_seconds" ["peer"] = Found(|s| per_peer(s, |peer| micros(peer.rtt_us))),

@@ -19,6 +19,7 @@ use quorate_wire::{
     AdminReply, CommandError, CommandResult, Encode, FrameWriter, PROTOCOL_CACHES, PROTOCOL_DATACENTERS,
     PROTOCOL_PROGRAMS, PeerMessage, Response, ResponseBody, WireError,
 };
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
 use tracing::{error, warn};
 
@@ -66,6 +67,10 @@ struct OpenConnection {
     queue_bytes_max: usize,
     /// Whether a frame with a large value was sent since the queue was last empty.
     has_large_value: bool,
+    /// The bytes by which the queues of all clients of the node together may exceed their limit.
+    allowance: Arc<Semaphore>,
+    /// The part of `allowance` that this connection has taken.
+    excess: Option<OwnedSemaphorePermit>,
 }
 
 impl OpenConnection {
@@ -103,10 +108,22 @@ impl OpenConnection {
         let (queued_bytes, queue_bytes_max) = (self.sink.queued_bytes(), self.queue_bytes_max);
         self.has_large_value = frame.len() > FRAME_BYTES_WANTED + VALUE_BYTES_DEFAULT
             || self.has_large_value && queued_bytes > 0;
-        if !self.has_large_value && queued_bytes + frame.len() > queue_bytes_max {
+        let excess = (queued_bytes + frame.len()).saturating_sub(queue_bytes_max);
+        if excess > 0 && !(self.has_large_value && self.try_exceed(excess)) {
             return Err(SendError::Full { queued_bytes, queue_bytes_max });
         }
         self.sink.try_send(frame)
+    }
+
+    /// Whether the queue may exceed its limit by `bytes`. A client takes them from the allowance.
+    fn try_exceed(&mut self, bytes: usize) -> bool {
+        if matches!(self.kind, ConnectionKind::Link(..)) {
+            return true;
+        }
+        self.excess = None;
+        let take = |bytes| Arc::clone(&self.allowance).try_acquire_many_owned(bytes).ok();
+        self.excess = u32::try_from(bytes).ok().and_then(take);
+        self.excess.is_some()
     }
 
     fn flush(&mut self, id: u64, counters: &Counters) {
@@ -135,12 +152,17 @@ pub(crate) struct ConnectionTable {
     /// Connections with a frame to send.
     dirty: Vec<u64>,
     queue_bytes_max: usize,
+    allowance: Arc<Semaphore>,
     counters: Arc<Counters>,
 }
 
 impl ConnectionTable {
-    pub(crate) fn new(counters: Arc<Counters>, queue_bytes_max: usize) -> ConnectionTable {
-        ConnectionTable { open: HashMap::default(), dirty: Vec::new(), queue_bytes_max, counters }
+    pub(crate) fn new(
+        counters: Arc<Counters>,
+        queue_bytes_max: usize,
+        allowance: Arc<Semaphore>,
+    ) -> ConnectionTable {
+        ConnectionTable { open: HashMap::default(), dirty: Vec::new(), queue_bytes_max, allowance, counters }
     }
 
     pub(crate) fn add(
@@ -159,8 +181,17 @@ impl ConnectionTable {
                 kind,
                 queue_bytes_max: self.queue_bytes_max,
                 has_large_value: false,
+                allowance: Arc::clone(&self.allowance),
+                excess: None,
             },
         );
+    }
+
+    /// Returns the allowance of the clients whose queues are within their limit again.
+    pub(crate) fn release_allowance(&mut self) {
+        for open in self.open.values_mut() {
+            open.excess.take_if(|_| open.sink.queued_bytes() <= open.queue_bytes_max);
+        }
     }
 
     /// Releases memory that is not needed any more.

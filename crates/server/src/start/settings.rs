@@ -10,7 +10,7 @@ use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{KeyspaceId, NodeId};
 use quorate_wal as wal;
 
-use crate::config::value_limit::{OwnValueLimit, RECORD_OVERHEAD_BYTES};
+use crate::config::value_limit::{OwnValueLimit, RECORD_SLACK_BYTES};
 use crate::config::{ByteSize, Config, NodeConfig, RespListener, SplitPolicy, SyncPolicy};
 use crate::listen::bound::Bound;
 use crate::shard::start_queue::ValueRoom;
@@ -104,7 +104,7 @@ pub(crate) fn identity(config: &Config, node: NodeId, name: &str) -> Identity {
 /// The options of the log in `dir`. A record with the largest key and value fits.
 pub(crate) fn wal(config: &Config, dir: PathBuf) -> wal::Options {
     let record_bytes_max =
-        VALUE_BYTES_MAX + 2 * KEY_BYTES_MAX + quorate_wire::CHAIN_BYTES_MAX + RECORD_OVERHEAD_BYTES;
+        VALUE_BYTES_MAX + 2 * KEY_BYTES_MAX + quorate_wire::CHAIN_BYTES_MAX + RECORD_SLACK_BYTES;
     let policy = match config.wal.sync {
         SyncPolicy::Always => wal::SyncPolicy::Always,
         SyncPolicy::Interval => wal::SyncPolicy::Interval { every: config.wal.sync_interval },

@@ -84,6 +84,7 @@ impl ShardThread {
             connections: ConnectionTable::new(
                 Arc::clone(&state.counters),
                 limits.link_queue_bytes_max.0 as usize,
+                Arc::clone(&state.security.client_queue_allowance),
             ),
             broadcasts: Broadcasts::new(Arc::clone(&state)),
             http_requests: HttpRequests::default(),

@@ -22,6 +22,8 @@ use crate::mutex::Mutex;
 
 /// `status` warns for this long after a value was refused.
 const REFUSALS_SHOWN_FOR: Duration = Duration::from_mins(15);
+/// A member reports its large values each second. Without a report for this long, it counts as having none.
+const LARGE_BYTES_KEPT_FOR: Duration = Duration::from_secs(30);
 
 /// What a node knows about the sizes of values in its cluster.
 #[derive(Debug)]
@@ -30,8 +32,8 @@ pub(crate) struct ValueLimit {
     bytes: AtomicU32,
     /// The peer that allows less than this node, if there is one. It is locked while `bytes` is derived.
     limiting_peer: Mutex<Option<String>>,
-    /// The total size of the large values of each member that has any.
-    large_bytes: Mutex<BTreeMap<NodeId, u64>>,
+    /// The total size of the large values of each member that has any, and when it was reported.
+    large_bytes: Mutex<BTreeMap<NodeId, (u64, Mono)>>,
     refusals: Mutex<Refusals>,
 }
 
@@ -69,14 +71,17 @@ impl ValueLimit {
     }
 
     /// Sets the total size of the large values that `node` holds, and returns the previous one.
-    pub(crate) fn set_large_bytes(&self, node: NodeId, bytes: u64) -> u64 {
+    pub(crate) fn set_large_bytes(&self, now: Mono, node: NodeId, bytes: u64) -> u64 {
         let mut all = self.large_bytes.lock();
-        if bytes == 0 { all.remove(&node) } else { all.insert(node, bytes) }.unwrap_or(0)
+        if bytes == 0 { all.remove(&node) } else { all.insert(node, (bytes, now)) }
+            .map_or(0, |(before, _)| before)
     }
 
     /// The total size of the large values of the member that has the most.
-    pub(crate) fn large_bytes(&self) -> u64 {
-        self.large_bytes.lock().values().copied().max().unwrap_or(0)
+    pub(crate) fn large_bytes(&self, now: Mono) -> u64 {
+        let all = self.large_bytes.lock();
+        let recent = all.values().filter(|(_, reported)| now < *reported + LARGE_BYTES_KEPT_FOR);
+        recent.map(|(bytes, _)| *bytes).max().unwrap_or(0)
     }
 }
 
@@ -124,8 +129,7 @@ impl NodeState {
         let (limit, counters) = (&self.value_limit, &self.counters);
         let total = self.events.shard_hits("limit_value_bytes")
             + counters.changes_too_large.value()
-            + counters.resp_argument_bytes_max_hit.value()
-            + counters.http_body_bytes_max_hit.value();
+            + counters.resp_argument_bytes_max_hit.value();
         let mut figures = vec![
             ("value_bytes_max".to_owned(), limit.bytes().into()),
             ("values_too_large".to_owned(), total),
@@ -143,6 +147,13 @@ impl NodeState {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_large_values_of_a_member_are_forgotten_unless_it_reports_them_again() {
+        let limit = ValueLimit::new(OwnValueLimit { bytes: 8 << 20, setting: "value_bytes_max" });
+        limit.set_large_bytes(Mono(0), NodeId(1), 5);
+        assert_eq!([29, 30].map(|second| limit.large_bytes(Mono(second * 1_000_000_000))), [5, 0]);
+    }
 
     #[test]
     fn refusals_are_shown_until_none_has_followed_for_fifteen_minutes() {

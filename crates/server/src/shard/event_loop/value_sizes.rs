@@ -20,8 +20,13 @@ impl ShardLoop {
     }
 
     pub(super) fn follow_large_values(&mut self) {
-        let bytes = self.state.value_limit.large_bytes().max(self.state.storage.large_value_bytes());
+        let bytes = self
+            .state
+            .value_limit
+            .large_bytes(self.state.clock.mono())
+            .max(self.state.storage.large_value_bytes());
         self.start_queue.set_large_bytes(bytes);
+        self.connections.release_allowance();
     }
 
     /// A peer has dialled. It gets the limit before the first pong, so it knows that by the time it counts this node as up.
@@ -35,7 +40,8 @@ impl ShardLoop {
     /// Runs each second in shard 0. A full link drops messages, so the size is repeated for as long as there are large values.
     pub(super) fn share_value_sizes(&mut self) {
         let bytes = self.state.storage.large_value_bytes();
-        let before = self.state.value_limit.set_large_bytes(self.state.identity.node, bytes);
+        let before =
+            self.state.value_limit.set_large_bytes(self.state.clock.mono(), self.state.identity.node, bytes);
         if bytes > 0 || before > 0 {
             self.shard.send_to_peers(&self.value_sizes(bytes), &mut self.effects);
         }
@@ -47,7 +53,7 @@ impl ShardLoop {
 
     pub(super) fn on_value_sizes(&mut self, link: ConnectionId, bytes_max: u32, large_bytes: u64) {
         let Some(&ConnectionKind::Link(peer, ..)) = self.connections.kind(link) else { return };
-        self.state.value_limit.set_large_bytes(peer, large_bytes);
+        self.state.value_limit.set_large_bytes(self.state.clock.mono(), peer, large_bytes);
         if self.protocols.on_value_limit(peer, bytes_max) {
             self.on_peer_changed();
         }
