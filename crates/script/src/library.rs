@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mlua::chunk::ChunkMode;
-use mlua::{Error, Function, IntoLuaMulti, Lua, LuaString, MultiValue, Result, Table, Value};
+use mlua::{Error, Function, IntoLuaMulti, Lua, LuaString, MultiValue, Result, Table, Thread, Value};
 use quorate_commands::{Aborted, SCRIPT_BYTES_MAX, unsupported};
 
 use crate::clock::thread_time;
@@ -36,7 +36,7 @@ const CONVERTED: [(&str, &str, &str); 14] = [
     ("string", "byte", "spp"),
     ("string", "find", "ssp"),
     ("string", "format", "f"),
-    ("string", "gmatch", "ss"),
+    ("string", "gmatch", "ss-"),
     ("string", "gsub", "sssi"),
     ("string", "len", "s"),
     ("string", "lower", "s"),
@@ -97,6 +97,9 @@ type Replacement = fn(&Lua, &Function, MultiValue) -> Result<MultiValue>;
 pub(crate) fn restrict(lua: &Lua) -> Result<()> {
     let globals = lua.globals();
     let pack: Function = globals.get::<Table>("table")?.get("pack")?;
+    let coroutine: Table = globals.get("coroutine")?;
+    let (original, close) = (coroutine.get("resume")?, coroutine.get("close")?);
+    coroutine.set("resume", lua.create_function(move |lua, args| resume(lua, &original, &close, args))?)?;
     for (library, kept) in KEPT {
         let library: Table = globals.get(library)?;
         for (name, _) in entries(&library)? {
@@ -110,11 +113,10 @@ pub(crate) fn restrict(lua: &Lua) -> Result<()> {
     globals.set(TEXT, numbers::text_function(lua)?)?;
     // Scripts can't inspect the stack, so a handler may as well run after it was unwound.
     globals.set("xpcall", globals.get::<Function>("pcall")?)?;
-    let replacements: [(&str, &str, Replacement); 7] = [
+    let replacements: [(&str, &str, Replacement); 6] = [
         ("_G", "pcall", pcall),
         ("_G", "tostring", tostring),
         ("_G", "xpcall", xpcall),
-        ("coroutine", "resume", call_catching),
         ("string", "find", find),
         ("string", "gmatch", match_pattern),
         ("string", "match", match_pattern),
@@ -228,6 +230,16 @@ fn call_catching(lua: &Lua, original: &Function, args: MultiValue) -> Result<Mul
     Ok(results)
 }
 
+/// Resets a thread that died. It would keep mlua's error with its traceback, which is outside the limited memory.
+fn resume(lua: &Lua, original: &Function, close: &Function, args: MultiValue) -> Result<MultiValue> {
+    let thread = args.front().and_then(Value::as_thread).cloned();
+    let results = call_catching(lua, original, args)?;
+    if let Some(thread) = thread.filter(Thread::is_error) {
+        close.call::<()>(thread)?;
+    }
+    Ok(results)
+}
+
 /// As in Redis 7, `pcall` alone replaces a table by its field `err`.
 fn pcall(lua: &Lua, original: &Function, args: MultiValue) -> Result<MultiValue> {
     let mut results = call_catching(lua, original, args)?;
@@ -299,6 +311,8 @@ fn collectgarbage(lua: &Lua, option: Option<LuaString>) -> Result<Value> {
 /// The function of `source`, or nil and the syntax error. The compilation has the limits of the script's own.
 fn loadstring(lua: &Lua, source: &LuaString, name: Option<LuaString>) -> Result<MultiValue> {
     const NAME_BYTES_MAX: usize = 60;
+    /// The shard also waits for the compiler's thread to start, which no clock of processor time counts.
+    const CHARGE_MIN: Duration = Duration::from_millis(1);
     let source = source.as_bytes();
     if source.len() > SCRIPT_BYTES_MAX {
         let what = format!("a source of more than {SCRIPT_BYTES_MAX} bytes (script_bytes_max)");
@@ -309,7 +323,7 @@ fn loadstring(lua: &Lua, source: &LuaString, name: Option<LuaString>) -> Result<
     }
     let mut time_used = Duration::ZERO;
     let compiled = compiler::compile(source.to_vec().into(), &mut time_used, time_left());
-    charge(time_used);
+    charge(time_used.max(CHARGE_MIN));
     let name = name.map_or(source, |name| name.as_bytes());
     let name = errors::one_line(&name[..name.len().min(NAME_BYTES_MAX)]).replace('\0', " ");
     match compiled.map_err(stop)? {

@@ -82,7 +82,7 @@ impl Sandbox {
             (true, result) => replies::from_lua(&result),
             (false, error) => {
                 let (error, line) = (errors::uncaught(&error)?, LINE.get());
-                check_limits_of_luau(&error, script)?;
+                check_limits_of_luau(&error)?;
                 let sha = name(script);
                 Ok(Reply::Error(format!("{error} script: {sha}, on @user_script:{line}.")))
             }
@@ -99,10 +99,9 @@ impl Sandbox {
     }
 }
 
-/// Refuses a script that ended with the `error` of such a limit. If its source has the same words, the error is its own.
-fn check_limits_of_luau(error: &str, script: &Script) -> Result<()> {
-    let is_in_source = |words: &str| memchr::memmem::find(&script.source, words.as_bytes()).is_some();
-    match LIMITS_OF_LUAU.iter().find(|words| error.ends_with(**words) && !is_in_source(words)) {
+/// Refuses a script that ended with the `error` of such a limit. Its own error with the same words is refused too.
+fn check_limits_of_luau(error: &str) -> Result<()> {
+    match LIMITS_OF_LUAU.iter().find(|words| error.ends_with(**words)) {
         Some(words) => Err(stop(Stop::Aborted(Aborted(format!(
             "UNSUPPORTED the script reached a limit of the interpreter in line {}: {words}; nothing was written. \
              Use a loop instead of recursion, or a shorter pattern.",

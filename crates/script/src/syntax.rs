@@ -2,14 +2,14 @@
 //!
 //! | Lua 5.1 | Luau | why |
 //! |---|---|---|
-//! | `a + 1 .. 'x'` | `__text(a + 1) .. 'x'` | Lua 5.1 writes 14 digits of a number, and Luau all |
-//! | `function(...)` | `function(...) local arg = __pack(...);` | Luau has no table `arg` |
+//! | `a + 1 .. 'x'` | `TEXT(a + 1) .. 'x'` | Lua 5.1 writes 14 digits of a number, and Luau all |
+//! | `function(...)` | `function(...) local arg = PACK(...);` | Luau has no table `arg` |
 //! | `'\x41'` | `'x41'` | Lua 5.1 has no escapes `\x`, `\u` and `\z` |
 
 /// The global function that turns a number into text, and returns any other value unchanged.
-pub(crate) const TEXT: &str = "__text";
+pub(crate) const TEXT: &str = "__quorate_number_to_text";
 /// The global function that returns a table with its arguments and their number `n`.
-pub(crate) const PACK: &str = "__pack";
+pub(crate) const PACK: &str = "__quorate_pack_arguments";
 
 /// The keywords that can't be part of an operand of `..`, except within brackets.
 const KEYWORDS: [&[u8]; 17] = [
@@ -167,11 +167,13 @@ fn first_token(source: &[u8]) -> (Kind, usize) {
     match source {
         [] => (Kind::Separator, 0),
         [b'.', b'.', b'.', ..] => (Kind::Word, 3),
+        [b'.', b'.', b'=', ..] => (Kind::Separator, 3),
         [b'.', b'.', ..] => (Kind::Concat, 2),
         [b'"' | b'\'' | b'`', ..] => (Kind::Quoted, quoted_length(source)),
         [b'[', ..] => long_string_length(source).map_or((Kind::Open, 1), |length| (Kind::LongString, length)),
         [b'(' | b'{', ..] => (Kind::Open, 1),
         [b')' | b'}' | b']', ..] => (Kind::Close, 1),
+        [b'0', b'x' | b'X', ..] => (Kind::Word, name_length(source)),
         [b'0'..=b'9', ..] | [b'.', b'0'..=b'9', ..] => {
             let rest = source.windows(2).take_while(|pair| {
                 matches!(pair, [b'e' | b'E', b'+' | b'-'] | [_, b'.']) || is_in_name(pair[1])
@@ -179,13 +181,17 @@ fn first_token(source: &[u8]) -> (Kind, usize) {
             (Kind::Word, 1 + rest.count())
         }
         [b'+' | b'-' | b'*' | b'/' | b'%' | b'^' | b'#' | b'.' | b':', ..] => (Kind::Tight, 1),
-        _ => match &source[..source.iter().take_while(|byte| is_in_name(**byte)).count()] {
+        _ => match &source[..name_length(source)] {
             b"" => (Kind::Separator, 1),
             b"not" => (Kind::Tight, 3),
             word if KEYWORDS.contains(&word) => (Kind::Separator, word.len()),
             name => (Kind::Word, name.len()),
         },
     }
+}
+
+fn name_length(source: &[u8]) -> usize {
+    source.iter().take_while(|byte| is_in_name(**byte)).count()
 }
 
 fn is_in_name(byte: u8) -> bool {

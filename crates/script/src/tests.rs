@@ -9,6 +9,10 @@ use crate::{Limits, Luau};
 
 /// The reply to `source` on the missing key `k`, with the argument `a`.
 fn run_within(memory_bytes_max: usize, source: &str) -> String {
+    run_with_limits(Limits::new(Duration::from_mins(1), memory_bytes_max), source)
+}
+
+fn run_with_limits(limits: Limits, source: &str) -> String {
     let sha = sha1_smol::Sha1::from(source).digest().bytes();
     let script = Script {
         source: source.to_owned().into(),
@@ -19,7 +23,7 @@ fn run_within(memory_bytes_max: usize, source: &str) -> String {
     };
     let program =
         Program { instructions: vec![Instruction::Script(script)], may_write: true, ..Program::default() };
-    let interpreter = Luau::new(Limits::new(Duration::from_mins(1), memory_bytes_max), |_| {});
+    let interpreter = Luau::new(limits, |_| {});
     let mut environment = Environment::default();
     environment.interpreter = Some(Box::new(interpreter));
     let mut state = KeyState { value_bytes_max: 1 << 20, wall_ms: 1_500, ..KeyState::default() };
@@ -172,7 +176,10 @@ fn a_source_means_what_it_means_in_lua_5_1() {
         ),
         ("local function f(a, ...) return {arg.n, unpack(arg)} end return f(1, 2, 3)", "[:2 :2 :3]"),
         (r"return '\x41\u00e9\\x'", r"x41u00e9\x"),
-        ("local s = 'a' s ..= 1 return s", "a1"),
+        ("local s = 'a' s ..= 1 return s .. 1/3", "a10.33333333333333"),
+        ("local n = 0xFE--it's\nreturn n .. ' ' .. 1/3", "254 0.33333333333333"),
+        ("local __text, __pack return (function(...) return 'a' .. arg[1] end)(1)", "a1"),
+        ("return ('a'):gmatch('a', true)()", "a"),
         ("return loadstring('return ... .. 1/3')('a')", "a0.33333333333333"),
         ("return string.sub('hello', 2, 9999999999)", "ello"),
     ]);
@@ -200,6 +207,24 @@ fn the_libraries_of_redis_give_its_results() {
 }
 
 #[test]
+fn a_coroutine_that_died_keeps_nothing_on_its_stack() {
+    let source = "
+        local weak = setmetatable({}, {__mode = 'v'})
+        local thread = coroutine.create(function() local kept = {} weak[1] = kept cjson.decode('') end)
+        coroutine.resume(thread)
+        collectgarbage()
+        return {#weak, coroutine.status(thread), (coroutine.resume(thread))}";
+    assert_replies(&[(source, "[:0 dead Null]")]);
+}
+
+#[test]
+fn each_call_of_loadstring_counts_as_at_least_a_millisecond() {
+    let limits = Limits::new(Duration::from_millis(500), 32 << 20);
+    let output = run_with_limits(limits, "for i = 1, 501 do loadstring('') end");
+    assert!(output.contains("script_time_max"), "{output}");
+}
+
+#[test]
 fn only_what_cannot_run_is_refused() {
     for source in [
         "string.dump(type)",
@@ -208,6 +233,7 @@ fn only_what_cannot_run_is_refused() {
         "cjson.decode(('['):rep(129))",
         r"cmsgpack.unpack(('\145'):rep(129))",
         "local function f(n) if n > 0 then return f(n - 1) end end f(1e5)",
+        "local function f() f() end f() -- stack overflow",
         "pcall(loadstring, (' '):rep(1e5))",
     ] {
         let output = run_within(32 << 20, source);
@@ -216,7 +242,6 @@ fn only_what_cannot_run_is_refused() {
     assert_replies(&[
         ("return redis.error_reply('UNSUPPORTED currency')", "-UNSUPPORTED currency"),
         ("pcall(string.dump, type) return redis.error_reply('MY x')", "-MY x"),
-        ("error('stack overflow')", "-ERR user_script:1: stack overflow"),
     ]);
 }
 
