@@ -94,6 +94,11 @@ impl KeyState {
         self.chunks.get().map_or(self.bytes().len(), |chunks| chunks.value_bytes())
     }
 
+    /// An estimate of the memory of the value. Within a sequence, that includes the chunks and the index of a collection.
+    pub fn memory_bytes(&self) -> usize {
+        self.bytes().len() + self.chunks.get().map_or(0, |chunks| chunks.memory_bytes())
+    }
+
     /// Brings the value up to date after [`call_in_sequence`](crate::call_in_sequence).
     pub fn end_sequence(&mut self) {
         if let Some(chunks) = self.chunks.take() {

@@ -80,7 +80,7 @@ pub(crate) fn run(command: &Spec<Parse>, args: &Args<'_>, key: &mut KeyState) ->
     };
     if matches!(command.group, Group::Hash | Group::Set | Group::SortedSet | Group::List) {
         // The collection has chunks only if an earlier command has used it, so a single command splits nothing.
-        key.chunks.get_mut().into_iter().for_each(|chunks| chunks.split_large());
+        key.chunks.get_mut().into_iter().for_each(|chunks| chunks.prepare_for(command.access));
     } else if matches!(statement, Statement::Read(Read { part: Part::Value, .. })) && command.name != "type" {
         // A command such as `DUMP` reads the encoded value.
         key.end_sequence();

@@ -11,11 +11,12 @@
 //! that has just failed, the script uses two, and is refused.
 //!
 //! Later commands of the connection must not overtake a script on its key, so they wait while that is unknown. To spare the
-//! usual script this wait, the node remembers the [`KeyUse`] of each source.
+//! usual script this wait, the node remembers the [`KeyUse`] of each source, and expects a new one that declares one key
+//! and mentions `KEYS[1]` to use that.
 
 use bytes::Bytes;
 use quorate_auth::{Principal, Rights};
-use quorate_commands::{SECOND_KEY, Script, is_second_key, needed_key};
+use quorate_commands::{Reply, SECOND_KEY, Script, is_second_key, needed_key};
 use quorate_types::KeyspaceId;
 use quorate_wire::{Instruction, Output, Program, RequestBody};
 
@@ -45,13 +46,46 @@ pub(crate) fn pass_keys_as_arguments(script: &mut Script, keys: impl ExactSizeIt
     }
 }
 
-/// A call of a script outside a transaction.
+/// A call of a script.
 #[derive(Debug)]
 pub(crate) struct Declaration {
     pub(crate) sha: Sha1,
+    pub(crate) source: Bytes,
+    pub(crate) key_count: usize,
+    /// The first in `KEYS`, unless no key can have its length.
     pub(crate) first_key: Option<Bytes>,
     /// What the node knew of the script before this call.
     pub(crate) key_use: KeyUse,
+}
+
+impl Declaration {
+    /// Whether the call is expected to use no other key than its first.
+    fn is_predictable(&self) -> bool {
+        match self.key_use {
+            KeyUse::Unknown => self.key_count == 1 && self.first_key.is_some() && self.mentions_first_key(),
+            KeyUse::First => self.key_count == 0 || self.first_key.is_some(),
+            KeyUse::Other => false,
+        }
+    }
+
+    /// Whether the source has `KEYS[1]` other than in a concatenation, which computes another key.
+    fn mentions_first_key(&self) -> bool {
+        let source = String::from_utf8_lossy(&self.source);
+        source.match_indices("KEYS[1]").any(|(at, name)| {
+            !source[..at].trim_end().ends_with("..")
+                && !source[at + name.len()..].trim_start().starts_with("..")
+        })
+    }
+
+    fn mentions(&self, text: &[u8]) -> bool {
+        self.source.windows(text.len()).any(|part| part == text)
+    }
+
+    fn remember(&self, key_use: KeyUse, scripts: &ScriptCache) {
+        if self.key_use < key_use {
+            scripts.remember(self.sha, key_use);
+        }
+    }
 }
 
 /// A program of scripts that is in progress.
@@ -60,7 +94,7 @@ pub(crate) struct KeySearch {
     /// It has the permissions that the user had at the start.
     program: Program,
     keyspace: KeyspaceId,
-    declaration: Option<Declaration>,
+    declarations: Vec<Declaration>,
     /// The user, if the audit log must get the key.
     audited: Option<Principal>,
     /// The key of the last run that had one.
@@ -93,15 +127,15 @@ impl KeySearch {
         keyspace: KeyspaceId,
         key: Option<Bytes>,
         program: Program,
-        declaration: Option<Declaration>,
+        declarations: Vec<Declaration>,
         audited: Option<Principal>,
     ) -> KeySearch {
-        let is_barrier = declaration.as_ref().is_none_or(|declared| declared.key_use != KeyUse::First);
+        let is_barrier = !declarations.iter().all(Declaration::is_predictable);
         let is_running_without_key = key.is_none();
         KeySearch {
             program,
             keyspace,
-            declaration,
+            declarations,
             audited,
             key,
             keys_tried: 0,
@@ -118,14 +152,13 @@ impl KeySearch {
             return Next::RunWithoutKey(self.request(None));
         }
         let Some(key) = needed_key(error).filter(|_| self.is_running_without_key) else {
-            if self.declaration.as_ref().is_some_and(|declared| declared.first_key == self.key) {
-                self.remember(KeyUse::First, scripts);
-            }
+            self.learn_from(output, scripts);
             return Next::Reply;
         };
-        let is_first =
-            self.declaration.as_ref().is_some_and(|declared| declared.first_key.as_ref() == Some(&key));
-        self.remember(if is_first { KeyUse::First } else { KeyUse::Other }, scripts);
+        for declared in &self.declarations {
+            let is_first = declared.first_key.as_ref() == Some(&key);
+            declared.remember(if is_first { KeyUse::First } else { KeyUse::Other }, scripts);
+        }
         match later {
             _ if self.key.as_ref() == Some(&key) => Next::Refuse(SECOND_KEY),
             _ if self.keys_tried == KEYS_TRIED_MAX => Next::Refuse(CHANGING_KEY),
@@ -162,9 +195,20 @@ impl KeySearch {
         RequestBody::Program { keyspace: self.keyspace, key, program: Box::new(self.program.clone()) }
     }
 
-    fn remember(&self, key_use: KeyUse, scripts: &ScriptCache) {
-        if let Some(declared) = self.declaration.as_ref().filter(|declared| declared.key_use < key_use) {
-            scripts.remember(declared.sha, key_use);
+    /// Notes the scripts that needed no other key than their first. A run that failed, or had no key, may have ended early.
+    fn learn_from(&self, output: &Output, scripts: &ScriptCache) {
+        let Output::Finished { replies, .. } = output else { return };
+        if replies.iter().any(|reply| matches!(reply, Reply::Error(_))) {
+            return;
+        }
+        for declared in self.declarations.iter().filter(|declared| declared.key_use == KeyUse::Unknown) {
+            if declared
+                .first_key
+                .as_ref()
+                .map_or_else(|| !declared.mentions(b"call"), |first| self.key.as_ref() == Some(first))
+            {
+                declared.remember(KeyUse::First, scripts);
+            }
         }
     }
 }

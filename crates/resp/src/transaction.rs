@@ -10,6 +10,7 @@ use quorate_commands::{Access, Args, OwnedArgs, Reply, Spec, Statement};
 use quorate_types::KeyspaceId;
 use quorate_wire::Program;
 
+use crate::key_search::Declaration;
 use crate::limits::Split;
 use crate::program::Step;
 
@@ -39,6 +40,7 @@ pub(crate) struct Position {
 pub(crate) struct Block {
     pub(crate) programs: Vec<(Option<Bytes>, Program)>,
     pub(crate) commands: Vec<Vec<Position>>,
+    pub(crate) declarations: Vec<Declaration>,
 }
 
 /// The kind of all commands of a transaction, which decides whether it is split by default.
@@ -90,7 +92,7 @@ pub(crate) enum NotQueued {
 
 impl Transaction {
     pub(crate) fn new(split: Split) -> Transaction {
-        let block = Block { programs: vec![(None, Program::default())], commands: Vec::new() };
+        let block = Block { programs: vec![(None, Program::default())], ..Block::default() };
         Transaction { block, split, ..Transaction::default() }
     }
 
@@ -103,6 +105,16 @@ impl Transaction {
     /// Adds a command whose reply is already known.
     pub(crate) fn add_reply(&mut self, reply: Reply) -> Result<(), NotQueued> {
         self.add([(None, Step::reply(reply))])
+    }
+
+    /// Adds a call of a script to the program of its first key.
+    pub(crate) fn add_script(&mut self, mut declaration: Declaration, step: Step) -> Result<(), NotQueued> {
+        self.add_step(declaration.first_key.as_deref(), step)?;
+        // The program's copy of the key does not keep the input buffer alive.
+        declaration.first_key =
+            declaration.first_key.and_then(|key| Some(self.programs_by_key.get_key_value(&key)?.0.clone()));
+        self.block.declarations.push(declaration);
+        Ok(())
     }
 
     /// Adds a script, or a command without a key.

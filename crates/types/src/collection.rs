@@ -15,7 +15,9 @@ use std::cmp::Ordering;
 mod builder;
 mod score;
 
-pub use builder::{Builder, encode, header_bytes};
+#[doc(hidden)]
+pub use builder::header_bytes;
+pub use builder::{Builder, encode};
 pub use score::{parse_score, score_text};
 
 /// The first bytes of every collection. They are not valid UTF-8, so no text begins with them.

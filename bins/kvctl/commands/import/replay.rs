@@ -295,7 +295,7 @@ fn value_of(mut state: KeyState) -> Value {
 }
 
 fn memory((_, key): &Place, stored: &Stored) -> usize {
-    KEY_OVERHEAD_BYTES + key.len() + stored.as_ref().map_or_else(String::len, KeyState::value_bytes)
+    KEY_OVERHEAD_BYTES + key.len() + stored.as_ref().map_or_else(String::len, KeyState::memory_bytes)
 }
 
 /// The argument that follows `option`.

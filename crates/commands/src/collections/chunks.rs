@@ -1,7 +1,9 @@
 //! A collection while commands run on it, as a sequence of chunks that are each encoded like a whole collection.
 //!
-//! The first command sees the value as one chunk, and takes a few passes over it. Before each later command, large chunks are
-//! split, so that a write copies only the chunks that it changes. A position is found by adding up the lengths of the chunks,
+//! The first command sees the value as one chunk, and takes a few passes over it. Before each later write, and after several
+//! reads, large chunks are split, so that a write copies only the chunks that it changes.
+//!
+//! A position is found by adding up the lengths of the chunks,
 //! a score or a member of a set by binary search, and a field or a member of a sorted set through an [`Index`].
 //!
 //! Invariants:
@@ -19,6 +21,12 @@ use quorate_types::collection::{Builder, Collection, Element, Kind, header_bytes
 use smallvec::{SmallVec, smallvec};
 
 use self::index::Index;
+use crate::spec::Access;
+
+/// A split copies the whole collection, which does not pay for fewer reads than this.
+const READS_WITHOUT_SPLIT: u8 = 8;
+/// About what a chunk takes besides its elements: its slot, its header and its spare capacity.
+const CHUNK_OVERHEAD_BYTES: usize = 224;
 
 /// The position of a chunk in [`Chunks::slots`], which stays the same while other chunks come and go.
 type ChunkId = u32;
@@ -55,6 +63,8 @@ pub struct Chunks {
     /// The chunks that [`Chunks::split_large`] must look at.
     large: ChunkIds,
     index: Index,
+    /// The reads that [`Chunks::prepare_for`] has let pass without a split.
+    reads: u8,
     /// Whether it was written since [`Chunks::take_is_written`].
     is_written: bool,
     /// Whether the value of its key lacks some of these writes.
@@ -74,6 +84,7 @@ impl Chunks {
             unused: SmallVec::new(),
             large: smallvec![0],
             index: Index::new(seed),
+            reads: 0,
             is_written: false,
             is_value_outdated: false,
         }
@@ -99,6 +110,21 @@ impl Chunks {
     /// The size of the result of [`Chunks::encode`].
     pub(crate) fn value_bytes(&self) -> usize {
         header_bytes(self.len) + self.element_bytes
+    }
+
+    /// An estimate of its memory, without what it shares with the value of its key.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let copied = if self.slots.len() > 1 { self.element_bytes } else { 0 };
+        copied + self.slots.len() * CHUNK_OVERHEAD_BYTES + self.index.memory_bytes()
+    }
+
+    /// Splits large chunks before a command, unless it is one of the first reads.
+    pub(crate) fn prepare_for(&mut self, access: Access) {
+        if access != Access::Write && self.reads < READS_WITHOUT_SPLIT {
+            self.reads += 1;
+        } else {
+            self.split_large();
+        }
     }
 
     /// The collection as one value, or `None` if it is empty.

@@ -34,27 +34,44 @@ pub(super) fn run_script(
     mut script: Script,
     declaration: Declaration,
 ) -> Handled {
-    let settings = &call.context.settings;
-    let may_write = !script.is_read_only && call.login.may_write(settings.keyspace);
-    if may_write && !call.login.unaudited().contains(Rights::WRITE) {
-        // The command itself needs only the permission to read, so the audit log does not have it as a write yet.
-        call.login.authorize(
-            "eval",
-            Rights::READ_WRITE,
-            key.iter().cloned().collect(),
-            settings,
-            call.effects,
-        )?;
+    let may_write = !script.is_read_only && call.login.may_write(call.context.settings.keyspace);
+    if may_write {
+        audit_write(call, key.as_ref())?;
     }
     let writes = if may_write { Writes::Usually } else { Writes::Never };
     if call.context.session.transaction.is_none() {
-        return begin_search(call, key, Step::script(script, writes).into(), Some(declaration));
+        return begin_search(
+            call,
+            Operation::Program,
+            key,
+            Step::script(script, writes).into(),
+            vec![declaration],
+        );
     }
     // A queued script must not keep the whole input buffer alive.
     for argument in &mut script.arguments {
         *argument = Bytes::copy_from_slice(argument);
     }
-    queue(call, |open| open.add_step(key.as_deref(), Step::script(script, writes)))
+    queue(call, |open| open.add_script(declaration, Step::script(script, writes)))
+}
+
+/// Passes the key of a transaction's program to the audit log, if a script may write it and was not queued on it.
+pub(super) fn audit_scripts(call: &mut Call<'_>, key: Option<&Bytes>, program: &Program) -> Handled {
+    let writes_undeclared = |instruction: &Instruction| matches!(instruction, Instruction::Script(script) if !script.is_read_only && script.keys == 0);
+    let may_write = program.writes != Writes::Never && call.login.may_write(call.context.settings.keyspace);
+    if key.is_some() && may_write && program.instructions.iter().any(writes_undeclared) {
+        audit_write(call, key)?;
+    }
+    Ok(())
+}
+
+/// `EVAL` itself needs only the permission to read, so the audit log does not have it as a write yet.
+fn audit_write(call: &mut Call<'_>, key: Option<&Bytes>) -> Handled {
+    if call.login.unaudited().contains(Rights::WRITE) {
+        return Ok(());
+    }
+    let keys = key.into_iter().cloned().collect();
+    call.login.authorize("eval", Rights::READ_WRITE, keys, &call.context.settings, call.effects)
 }
 
 /// Replies with an error. In a transaction, it becomes an element of the reply to `EXEC`.
@@ -84,7 +101,12 @@ pub(super) fn queue(
 }
 
 /// Starts the only program of a transaction.
-pub(super) fn begin_transaction(call: &mut Call<'_>, key: Option<Bytes>, program: Program) -> Handled {
+pub(super) fn begin_transaction(
+    call: &mut Call<'_>,
+    key: Option<Bytes>,
+    program: Program,
+    declarations: Vec<Declaration>,
+) -> Handled {
     let names_key = |instruction: &Instruction| match instruction {
         Instruction::Command(buffer, spans) => {
             quorate_commands::find(Args::new(buffer, 0, spans).at(0)).is_some()
@@ -98,17 +120,17 @@ pub(super) fn begin_transaction(call: &mut Call<'_>, key: Option<Bytes>, program
     if !call.login.rights_in(call.context.settings.keyspace).contains(Rights::READ) {
         call.login.authorize("eval", Rights::READ, Vec::new(), &call.context.settings, call.effects)?;
     }
-    begin_search(call, key, program, None)
+    begin_search(call, Operation::Transaction, key, program, declarations)
 }
 
-/// Starts scripts that may turn out to use another key. Without a `declaration`, they are a transaction.
+/// Starts scripts that may turn out to use another key.
 fn begin_search(
     call: &mut Call<'_>,
+    operation: Operation,
     key: Option<Bytes>,
     program: Program,
-    declaration: Option<Declaration>,
+    declarations: Vec<Declaration>,
 ) -> Handled {
-    let operation = if declaration.is_some() { Operation::Program } else { Operation::Transaction };
     let body = request(call, key.clone(), program)?;
     if let RequestBody::Program { keyspace, program, .. } = &body {
         let audited = call.login.audited_user(rights_of(program)).cloned();
@@ -116,7 +138,7 @@ fn begin_search(
             *keyspace,
             key.clone(),
             Program::clone(program),
-            declaration,
+            declarations,
             audited,
         ));
     }

@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use quorate_commands::{Args, Reply, SCRIPT_BYTES_MAX, Script, commands, unsupported};
+use quorate_types::limits::KEY_BYTES_MAX;
 use quorate_wire::Broadcast;
 
 use super::{introspection, program};
@@ -89,14 +90,21 @@ fn run(call: &mut Call<'_>, args: &Args<'_>, cached: Option<(Sha1, Cached)>) -> 
     };
     script.arguments = (keys.end..args.len()).map(|at| args.bytes(at)).collect();
     script.is_read_only |= args.is(0, "EVAL_RO") || args.is(0, "EVALSHA_RO");
-    let first_key = (!keys.is_empty()).then(|| args.bytes(FIRST_KEY));
+    let first_key =
+        keys.clone().next().map(|at| args.bytes(at)).filter(|key| (1..=KEY_BYTES_MAX).contains(&key.len()));
     let declares_one = keys.clone().all(|at| args.at(at) == args.at(FIRST_KEY));
     let starts_on_first = call.context.session.transaction.is_some()
         || key_use == KeyUse::First
         || key_use == KeyUse::Unknown && declares_one;
-    let (key, declaration) =
-        (first_key.clone().filter(|_| starts_on_first), Declaration { sha: script.sha, first_key, key_use });
-    if declares_one && starts_on_first {
+    let key = first_key.clone().filter(|_| starts_on_first);
+    let declaration = Declaration {
+        sha: script.sha,
+        source: script.source.clone(),
+        key_count: keys.len(),
+        first_key,
+        key_use,
+    };
+    if declares_one && key.is_some() {
         script.keys = keys.len();
     } else {
         pass_keys_as_arguments(&mut script, keys.map(|at| args.bytes(at)));

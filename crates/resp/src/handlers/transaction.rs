@@ -46,6 +46,9 @@ pub(super) fn exec(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         );
     }
     let mut block = open.ok_or("ERR EXEC without MULTI")?.finish()?;
+    for (key, program) in &block.programs {
+        program::audit_scripts(call, key.as_ref(), program)?;
+    }
     if block.programs.len() > 1 {
         return split(call, block);
     }
@@ -63,14 +66,14 @@ pub(super) fn exec(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         return call.reply(|w| w.reply(&Reply::NullArray));
     }
     program.needs_upgrade |= program.watch.is_some();
-    program::begin_transaction(call, key, program)
+    program::begin_transaction(call, key, program, block.declarations)
 }
 
 fn known_reply(instruction: &Instruction) -> Option<Reply> {
     if let Instruction::Reply(reply) = instruction { Some(reply.clone()) } else { None }
 }
 
-fn split(call: &mut Call<'_>, Block { programs, commands }: Block) -> Handled {
+fn split(call: &mut Call<'_>, Block { programs, commands, .. }: Block) -> Handled {
     let requests = programs.into_iter().map(|(key, program)| program::request(call, key, program));
     let split = SplitTransaction::new(requests.collect::<Result<_, _>>()?, commands);
     call.effects.counts.splits += 1;

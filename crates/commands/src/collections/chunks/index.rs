@@ -46,6 +46,10 @@ impl Index {
         Index { entries: OnceCell::new(), searches: Cell::new(0), seed }
     }
 
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.entries.get().map_or(0, HashTable::allocation_size)
+    }
+
     /// Counts a search, and returns whether [`Index::chunks_of`] can answer it. `chunks` are all chunks of the collection.
     pub(super) fn prepare<'a>(
         &self,

@@ -11,7 +11,8 @@ struct Increment;
 
 impl Interpreter for Increment {
     fn run(&mut self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Aborted> {
-        let key = script.arguments.iter().rfind(|argument| argument[0].is_ascii_lowercase());
+        let key =
+            script.arguments.iter().rfind(|argument| argument.first().is_some_and(u8::is_ascii_lowercase));
         let Some(key) = key else { return Ok(Reply::Null) };
         let words: OwnedArgs = [&b"INCR"[..], key].into_iter().collect();
         host.call(&words.args())
@@ -58,4 +59,36 @@ fn a_script_that_was_overtaken_on_its_way_to_another_key_is_refused_once() {
     let replies = client.call("EVAL s 1 a b\r\nGET b");
     assert!(replies.starts_with("-TRYAGAIN ") && replies.ends_with("$-1\r\n"), "{replies}");
     assert_eq!(client.call("EVAL s 1 a b\r\nGET b"), ":1\r\n$1\r\n1\r\n");
+}
+
+#[test]
+fn new_scripts_that_mention_their_only_key_delay_nothing() {
+    let mut client = TestClient::new();
+    client.sends("EVAL s(KEYS[1]) 1 a a\r\nEVAL t(KEYS[1]) 1 b b\r\nGET c\r\n".into());
+    assert_eq!(waiting(&client), "abc");
+}
+
+#[test]
+fn transactions_of_known_scripts_overlap_until_one_uses_another_key() {
+    let transaction = |keys: &str| format!("MULTI\r\nEVAL s 1 {keys}\r\nEXEC\r\n");
+    let mut client = TestClient::new();
+    assert!(client.call(&transaction("a a")).ends_with(":1\r\n"));
+    client.sends((transaction("a a") + &transaction("b c") + "GET c\r\n").into());
+    assert_eq!(waiting(&client), "abc");
+    assert!(client.call("PING").contains("TRYAGAIN"));
+    assert!(client.call(&(transaction("b c") + "GET c")).ends_with(":1\r\n$1\r\n1\r\n"));
+}
+
+#[test]
+fn a_script_that_returned_before_its_first_command_still_delays_later_ones() {
+    let mut client = TestClient::new();
+    assert_eq!(client.call("EVAL call 0"), "$-1\r\n");
+    assert_eq!(client.call("EVAL call 0 b\r\nGET b"), ":1\r\n$1\r\n1\r\n");
+}
+
+#[test]
+fn a_script_whose_first_key_is_empty_starts_without_a_key() {
+    let mut client = TestClient::new();
+    client.sends("EVAL s 1 \"\" b\r\n".into());
+    assert_eq!(waiting(&client), "-");
 }
