@@ -13,16 +13,15 @@ use bytes::Bytes;
 use quorate_types::collection::{Element, Kind, score_text};
 use quorate_wire::Reply;
 
-use self::chunks::Chunks;
-use self::members::Members;
 use crate::args::{Args, SYNTAX_ERROR, unsupported};
+use crate::chunks::Chunks;
+use crate::members::Members;
 use crate::state::KeyState;
 use crate::statement::{Parsed, Part, Statement};
 
-pub(crate) mod chunks;
 pub(crate) mod hashes;
 pub(crate) mod lists;
-mod members;
+mod named;
 mod random;
 mod ranges;
 pub(crate) mod scan;

@@ -30,12 +30,14 @@
 mod apply;
 mod args;
 mod bits;
+mod chunks;
 mod collections;
 mod echo;
 mod expiry;
 pub mod glob;
 mod host;
 mod keys;
+mod members;
 mod numbers;
 mod program;
 mod spec;

@@ -7,7 +7,7 @@ use quorate_types::Version;
 use quorate_types::collection::{Collection, Kind, MARK, has_mark};
 use quorate_wire::{CommandError, CommandResult, Condition, ExpiryRequest};
 
-use crate::collections::chunks::Chunks;
+use crate::chunks::Chunks;
 
 /// The reply to a command on a key of another type.
 pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";

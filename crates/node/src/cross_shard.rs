@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::background::evictions::CachePart;
 use bytes::Bytes;
 use quorate_coordinator::{WatchRead, WatchReadResult, WriteResult};
 use quorate_membership::{Contacts, PartitionSet, Topology};
-use quorate_types::{KeyedRecord, KeyspaceId, NodeId, PartitionId, Timestamp, Token};
+use quorate_types::{KeyedRecord, KeyspaceId, NodeId, PartitionId, Timestamp, Token, TruncationMark};
 use quorate_wire::{ChangesAsk, ChangesReply, PeerMessage, PlaceId};
 
 /// The active topology, as shard 0 sends it to the other shards and to the driver.
@@ -84,6 +83,19 @@ pub enum CrossShardMessage {
     Truncation(PeerMessage),
     /// What the sender has of a cache, if that has changed.
     Cache(KeyspaceId, CachePart),
+}
+
+/// What a shard has of a cache.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CachePart {
+    /// The mark under which it was measured.
+    pub(crate) mark: Option<TruncationMark>,
+    pub(crate) bytes: u64,
+    /// The bytes that it would have without evictions.
+    pub(crate) added_bytes: u64,
+    /// The partitions that it holds, and those that it has not dropped yet.
+    pub(crate) held: usize,
+    pub(crate) surplus: usize,
 }
 
 /// A message between the shard that serves a watch and a shard that owns some of its keys.

@@ -102,14 +102,13 @@ mod topology;
 mod waiter;
 mod watches;
 
-pub use background::evictions::CachePart;
 pub use budget::Budget;
 pub use cluster::start::AgreementStart;
 pub use config::{
     ClockConfig, HandoffConfig, LivenessConfig, MembershipConfig, ShardConfig, ShardLimits, WatchLimits,
 };
 pub use counters::NodeCounters;
-pub use cross_shard::{ActiveTopology, CrossShardMessage, Recipient};
+pub use cross_shard::{ActiveTopology, CachePart, CrossShardMessage, Recipient};
 pub use effects::{DownReason, Effects, HintCommand, LogBuffer, LogRecord, PeerChange, TopologyState};
 pub use event::{
     DialFailure, Direction, Drain, Event, HintBacklog, LinkId, LinkLoss, LinkPeer, TracedRequest,

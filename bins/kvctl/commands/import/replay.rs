@@ -76,7 +76,7 @@ impl Replay {
             rdb::read_items(input, &mut |item| {
                 match item {
                     Item::Key(database, key, stored) => {
-                        self.put((database, key.into()), Some(stored.map(state_of)))
+                        self.put((database, key.into()), Some(stored.map(state_of)));
                     }
                     note => self.add_note(note),
                 }

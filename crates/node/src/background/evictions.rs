@@ -19,7 +19,7 @@ use quorate_types::{BucketId, KeyspaceId, Mono, PARTITIONS, Timestamp, Truncatio
 use super::Job;
 use crate::config::ShardConfig;
 use crate::context::Context;
-use crate::cross_shard::{CrossShardMessage, Recipient};
+use crate::cross_shard::{CachePart, CrossShardMessage, Recipient};
 use crate::outcome::JobResult;
 use crate::peers::Peers;
 use crate::replica::LocalReplica;
@@ -45,19 +45,6 @@ pub(crate) struct Evictions {
     caches: BTreeMap<KeyspaceId, Cache>,
     /// When the caches are measured next, if there are any.
     due: Option<Mono>,
-}
-
-/// What a shard has of a cache.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct CachePart {
-    /// The mark under which it was measured.
-    mark: Option<TruncationMark>,
-    bytes: u64,
-    /// The bytes that it would have without evictions.
-    added_bytes: u64,
-    /// The partitions that it holds, and those that it has not dropped yet.
-    held: usize,
-    surplus: usize,
 }
 
 #[derive(Debug, Default)]

@@ -243,9 +243,9 @@ section! {
     pub struct LimitsConfig = "limits" {
         /// Deadline of a request. A client can ask for a shorter one.
         request_deadline: Duration = secs(2), millis(1) => secs(600);
-        /// Maximum size of a value. Unless it is set, it is the largest size up to 8 MiB that every member allows. A node
+        /// Maximum size of a value. 0 means the largest size up to 8 MiB that every member allows. A node then
         /// allows at least 1 MiB, and at most a 128th of `memory_bytes_max` and nearly half of `wal.segment_bytes`.
-        value_bytes_max: ByteSize = ByteSize(VALUE_BYTES_MAX as u64), ByteSize(1) => ByteSize(VALUE_BYTES_MAX as u64);
+        value_bytes_max: ByteSize = ByteSize(0), ByteSize(0) => ByteSize(VALUE_BYTES_MAX as u64);
         /// Values of this size or more are logged as a warning.
         value_bytes_warn: ByteSize = kib(64), ByteSize(1) => ByteSize(VALUE_BYTES_MAX as u64);
         /// Maximum number of requests that this node coordinates at a time. Clients wait for their turn when half of them

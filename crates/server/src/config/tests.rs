@@ -110,7 +110,7 @@ fn impossible_values_are_refused_where_they_are_written() {
         ),
         (
             "[limits]\nvalue_bytes_max = \"1GiB\"",
-            "cluster.toml:2:19: `value_bytes_max` = \"1GiB\" is outside its range, \"1B\" to \"8MiB\"",
+            "cluster.toml:2:19: `value_bytes_max` = \"1GiB\" is outside its range, \"0B\" to \"8MiB\"",
         ),
         (
             "[wal]\nsync = \"never\"",

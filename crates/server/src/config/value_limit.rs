@@ -2,7 +2,7 @@
 
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX};
 
-use super::{Config, Origin};
+use super::Config;
 
 /// More than the bytes of a record beside its key and value.
 pub(crate) const RECORD_SLACK_BYTES: usize = 4096;
@@ -20,10 +20,9 @@ pub(crate) struct OwnValueLimit {
 }
 
 impl Config {
-    /// Whether `value_bytes_max` is set. A program may have changed the field, which leaves no origin.
+    /// Whether `value_bytes_max` is a fixed size.
     pub(crate) fn has_value_bytes_max(&self) -> bool {
-        self.limits.value_bytes_max.0 != VALUE_BYTES_MAX as u64
-            || self.origin("limits.value_bytes_max") != Origin::Default
+        self.limits.value_bytes_max.0 > 0
     }
 
     /// The size of the values that the other settings must have room for.
@@ -34,6 +33,9 @@ impl Config {
     /// What this node allows with a memory budget of `memory_bytes`.
     pub(crate) fn own_value_limit(&self, memory_bytes: u64) -> OwnValueLimit {
         let Config { limits, resp, .. } = self;
+        if self.has_value_bytes_max() {
+            return OwnValueLimit { bytes: limits.value_bytes_max.0 as u32, setting: "value_bytes_max" };
+        }
         let value_in = |request_bytes: u64| request_bytes.saturating_sub(REQUEST_SLACK_BYTES);
         let others = [
             (memory_bytes / VALUES_PER_BUDGET, "memory_bytes_max"),
@@ -43,11 +45,9 @@ impl Config {
             (value_in(resp.commands_bytes_max.0), "commands_bytes_max"),
             (resp.output_bytes_max.0, "output_bytes_max"),
         ];
-        let lower = others.into_iter().filter(|(bytes, _)| *bytes < limits.value_bytes_max.0).min();
-        let (bytes, setting) = lower
-            .filter(|_| !self.has_value_bytes_max())
-            .unwrap_or((limits.value_bytes_max.0, "value_bytes_max"));
-        OwnValueLimit { bytes: bytes.max(self.least_value_bytes_max()) as u32, setting }
+        let lower = others.into_iter().filter(|(bytes, _)| *bytes < VALUE_BYTES_MAX as u64).min();
+        let (bytes, setting) = lower.unwrap_or((VALUE_BYTES_MAX as u64, "value_bytes_max"));
+        OwnValueLimit { bytes: bytes.max(VALUE_BYTES_DEFAULT as u64) as u32, setting }
     }
 
     /// The most bytes of values that one record of the log can have.

@@ -6,7 +6,7 @@ use quorate_types::collection::{Builder, Collection, Element};
 use smallvec::SmallVec;
 
 use super::{Chunk, ChunkId, ChunkIds, Chunks, Index};
-use crate::collections::members::Members;
+use crate::members::Members;
 
 /// The size of the chunks that a split makes. A chunk is split when it has twice this size.
 const CHUNK_BYTES: usize = 384;
@@ -76,7 +76,7 @@ impl Chunks {
     }
 
     /// Adds the `sorted` elements that a set or sorted set does not have, and returns their number.
-    pub(in crate::collections) fn merge(&mut self, mut sorted: &[Element<'_>]) -> usize {
+    pub(crate) fn merge(&mut self, mut sorted: &[Element<'_>]) -> usize {
         let len = self.len;
         while let Some(last) = sorted.last() {
             let place = self.search(|first| first.order(last).is_le());
@@ -97,7 +97,7 @@ impl Chunks {
     }
 
     /// Writes the fields of a hash in their places, or else at the end. Returns how many are new.
-    pub(in crate::collections) fn set_fields(&mut self, fields: &Members<'_>) -> usize {
+    pub(crate) fn set_fields(&mut self, fields: &Members<'_>) -> usize {
         let (len, last) = (self.len, self.order[self.order.len() - 1]);
         let mut unwritten: SmallVec<[_; 4]> = fields.elements().iter().map(Some).collect();
         let mut left = unwritten.len();
@@ -123,7 +123,7 @@ impl Chunks {
     }
 
     /// Removes the elements with the members in `named`, and returns their number.
-    pub(in crate::collections) fn remove_members(&mut self, named: &Members<'_>) -> usize {
+    pub(crate) fn remove_members(&mut self, named: &Members<'_>) -> usize {
         let ids = self.holders(named.names());
         self.remove_from(&ids, named.elements().len(), |element| named.contains(element.member))
     }
