@@ -4,6 +4,7 @@
 import itertools
 import random
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
@@ -14,6 +15,8 @@ KEY_BYTES = 16
 # What a key takes in memory beside itself and its value. Redis counts its own such bytes against `maxmemory`.
 OVERHEAD_BYTES = 32
 PIPELINE = 16
+# Quorate keeps what was written in the last second, and Redis knows the time of a use to a second.
+TURNOVER_SECONDS = 8
 
 
 def observe(cluster: Quorate, is_done: threading.Event) -> tuple[float, float]:
@@ -67,17 +70,20 @@ def rates(options: Options, _: ExitStack) -> None:
     print_table(f"Sizes are multiples of {options.mib} MiB", head, rows)
 
 
-def share_of_misses(server: Server, keys: list[str], value: str) -> float:
-    """Reads the keys and writes each that is missing. The first half fills the cache."""
-    misses = []
+def share_of_misses(server: Server, names: list[str], exponent: float, value: str, held: int) -> float:
+    """Reads keys and writes each that is missing, until five times `held` were. The first two times fill the cache."""
+    weights = list(itertools.accumulate(rank**-exponent for rank in range(1, len(names) + 1)))
+    written, reads, missed, began = 0, 0, 0, time.monotonic()
     with server.connect() as connection:
-        for start in range(0, len(keys), 100):
-            batch = keys[start : start + 100]
-            missing = [key for key, found in zip(batch, connection.call("MGET", *batch)) if found is None]
+        while written < 5 * held:
+            batch = random.choices(names, cum_weights=weights, k=100)
+            missing = {key for key, found in zip(batch, connection.call("MGET", *batch)) if found is None}
             connection.require(("SET", key, value) for key in missing)
-            misses.append(len(missing) / len(batch))
-    measured = misses[len(misses) // 2 :]
-    return sum(measured) / len(measured)
+            written += len(missing)
+            if written > 2 * held:
+                reads, missed = reads + len(batch), missed + len(missing)
+            time.sleep(max(0, began + TURNOVER_SECONDS * written / held - time.monotonic()))
+    return missed / reads
 
 
 def misses(options: Options, _: ExitStack) -> None:
@@ -86,15 +92,13 @@ def misses(options: Options, _: ExitStack) -> None:
     held = memory // (KEY_BYTES + len(value) + OVERHEAD_BYTES)
     names = [f"key:{number:012}" for number in range(20 * held)]
     for exponent in (0.8, 1.0, 1.2):
-        weights = [rank**-exponent for rank in range(1, len(names) + 1)]
-        keys = random.choices(names, weights, k=150 * held)
         with ExitStack() as stack:
             size = held * (KEY_BYTES + len(value))
             cache = Quorate(stack, "Quorate", options.binaries, 1, f'cache_bytes_max = "{size}B"')
             redis = Peer(stack, "Redis", options.redis, "appendonly no\nmaxmemory-policy allkeys-lru")
             idle = int(redis.call("INFO", "memory").split(b"used_memory:")[1].split()[0])
             redis.call("CONFIG", "SET", "maxmemory", str(idle + memory))
-            ours, theirs = (share_of_misses(server, keys, value) for server in (cache, redis))
+            ours, theirs = (share_of_misses(server, names, exponent, value, held) for server in (cache, redis))
         rows.append([exponent, f"{ours:.1%}", f"{theirs:.1%}", f"{ours / theirs:.2f}"])
     print_table("Misses, with room for a twentieth of the keys", ["exponent", "Quorate", "Redis", "ratio"], rows)
 
