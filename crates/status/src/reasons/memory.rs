@@ -83,7 +83,7 @@ fn values_refused(node: &NodeStatus) -> Option<String> {
         "Split or compress the values".to_owned()
     };
     Some(format!(
-        "{name} has refused {values} above {limit}, which libraries may hide from their callers. {action}"
+        "{name} has refused {values} as too large, which libraries may hide. Its limit is {limit}. {action}"
     ))
 }
 
