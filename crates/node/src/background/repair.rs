@@ -43,6 +43,8 @@ use crate::waiter::{PendingRead, ReadKind, Waiter};
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
 /// The wait grows by this many round trips, in which a new TCP connection reaches its full speed.
 const ANSWER_WAIT_ROUND_TRIPS: u32 = 12;
+/// It grows by no more than this. A congested link looks like a long one, and a lost request stops the rounds for the whole wait.
+const ANSWER_WAIT_GROWTH_MAX: Duration = Duration::from_secs(3);
 /// Most pulls of peers that wait for this replica; each peer has up to 512 per shard.
 const WAITING_MAX: usize = 16_384;
 /// Most entries of one answer: keys with digests, or records.
@@ -335,7 +337,8 @@ impl Repair {
     fn apply_effect(&mut self, cx: &mut Context, replica: &mut LocalReplica, effect: Effect) {
         match effect {
             Effect::Ask { to, ticket, request, source } => {
-                let wait = ANSWER_WAIT + cx.peers.detector().distance(to) * ANSWER_WAIT_ROUND_TRIPS;
+                let growth = cx.peers.detector().distance(to) * ANSWER_WAIT_ROUND_TRIPS;
+                let wait = ANSWER_WAIT + growth.min(ANSWER_WAIT_GROWTH_MAX);
                 let sent = PendingRead { deadline: cx.now.mono + wait, kind: ReadKind::Repair(ticket) };
                 let if_behind = if source == Source::Any { IfBehind::Answer } else { IfBehind::Refuse };
                 let partition = request.bucket().partition;
