@@ -57,6 +57,8 @@ pub(super) struct Disks {
     ever_rotten: BTreeSet<usize>,
     /// Disk faults that are already taken into account.
     known_faults: BTreeMap<usize, Fired>,
+    /// Disks that returned old data to a start which then failed. That start may have cut the log.
+    stale_in_failed_start: BTreeSet<usize>,
     /// The lost values that the operator has given up.
     given_up: Vec<LostValue>,
 }
@@ -132,6 +134,7 @@ impl Disks {
     pub fn wipe(&mut self, cx: &mut Context<'_>, k: usize) {
         cx.cluster.wipe_disk(k);
         self.corrupt.remove(&k);
+        self.stale_in_failed_start.remove(&k);
         self.on_loss(cx, k, NodeEventKind::Wipe);
     }
 
@@ -168,6 +171,10 @@ impl Disks {
     pub fn lose_page_cache(&mut self, cx: &mut Context<'_>, k: usize) {
         self.note_faults(cx, k);
         self.corrupt.entry(k).and_modify(|corruption| *corruption = Corruption::Visible);
+    }
+
+    fn has_new_stale_reads(&self, cx: &Context<'_>, k: usize) -> bool {
+        cx.cluster.fired(k).reads_stale > self.known_faults.get(&k).map_or(0, |known| known.reads_stale)
     }
 
     fn is_visibly_corrupt(&self, k: usize) -> bool {
@@ -223,6 +230,9 @@ impl Disks {
     /// from wrong reads stays.
     pub fn on_failed_start(&mut self, cx: &mut Context<'_>, k: usize, error: &DiskError) {
         cx.count("recovery interrupted");
+        if self.has_new_stale_reads(cx, k) {
+            self.stale_in_failed_start.insert(k);
+        }
         if cx.cluster.take_crash_point(k).is_some() {
             cx.count("crashed at a point");
         }
@@ -246,8 +256,7 @@ impl Disks {
 
     /// Checks that the log of node `k`, which has started, has everything that was durable. `tail` is how it ended.
     fn check_log_end(&mut self, cx: &mut Context<'_>, k: usize, tail: TailState) {
-        let known = self.known_faults.get(&k).map_or(0, |known| known.reads_stale);
-        let had_stale_reads = cx.cluster.fired(k).reads_stale > known;
+        let had_stale_reads = self.stale_in_failed_start.remove(&k) || self.has_new_stale_reads(cx, k);
         let was_corrupt = self.is_visibly_corrupt(k);
         if was_corrupt {
             self.corrupt.remove(&k);
