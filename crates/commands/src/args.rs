@@ -19,6 +19,14 @@ pub fn unsupported(what: &str, why: &str) -> String {
     format!("UNSUPPORTED {what} is not offered: {why}.")
 }
 
+/// The reply to something that only a serial keyspace offers.
+pub fn needs_serial(what: &str) -> String {
+    format!(
+        "UNSUPPORTED {what} is not offered in this keyspace, where each key is one record with its own replicas; nothing was \
+         written. Use a serial keyspace (`kvctl keyspace create NAME --serial`)."
+    )
+}
+
 /// Start and end of an argument, relative to the command's first byte.
 pub type Span = (u32, u32);
 

@@ -1,4 +1,4 @@
-//! The interface between a script and its key.
+//! The interface between a script and its keys.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -8,9 +8,10 @@ use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_wire::{ChannelRequest, Program, Publication, Reply, Script};
 
 use crate::args::{Args, wrong_arity};
+use crate::database::Database;
 use crate::spec::Access;
 use crate::state::KeyState;
-use crate::table::{call_in_sequence, find, run};
+use crate::table::{call_in_sequence, command_of, find, run};
 use crate::{PATTERN_TOO_SLOW, REPLY_TOO_LARGE};
 
 /// The limit `change_result_bytes_max`, for the replies of a program and for its messages.
@@ -20,7 +21,7 @@ pub(crate) const RESULT_BYTES_MAX: usize = VALUE_BYTES_MAX;
 pub const SCRIPT_BYTES_MAX: usize = 64 << 10;
 /// The error of a script that uses another key than that of its program.
 pub const SECOND_KEY: &str = "UNSUPPORTED a script can use only one key, as each key has its own replicas; nothing was written. \
-    Use one script for each key, and in a transaction the key of the other commands";
+    Use a serial keyspace, or one script for each key, and in a transaction the key of the other commands";
 /// How the error begins with which a program without a key names the first one that it uses. A character stands for each byte.
 const NEEDS_KEY: &str = "UNSUPPORTED the script must run on the key ";
 
@@ -49,14 +50,22 @@ pub trait Interpreter: Debug + Send {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Aborted(pub String);
 
+/// The keys that a program may use.
+#[derive(Debug)]
+enum Scope<'a> {
+    /// The key of its round, if it has one.
+    One(Option<&'a [u8]>, &'a mut KeyState),
+    /// All keys of a serial keyspace.
+    All(&'a mut Database),
+}
+
 /// Everything that a running program can reach.
 #[derive(Debug)]
 pub struct Host<'a> {
     /// The time that the scripts of this program have taken. The interpreter adds to it, so that they share one limit.
     pub time_used: Duration,
     program: &'a Program,
-    key: Option<&'a [u8]>,
-    state: &'a mut KeyState,
+    scope: Scope<'a>,
     /// Whether the current script was called by `EVAL_RO` or `EVALSHA_RO`.
     is_read_only: bool,
     publications: Vec<Publication>,
@@ -65,11 +74,18 @@ pub struct Host<'a> {
 
 impl<'a> Host<'a> {
     pub(crate) fn new(program: &'a Program, key: Option<&'a [u8]>, state: &'a mut KeyState) -> Host<'a> {
+        Host::with_scope(program, Scope::One(key, state))
+    }
+
+    pub(crate) fn of_database(program: &'a Program, database: &'a mut Database) -> Host<'a> {
+        Host::with_scope(program, Scope::All(database))
+    }
+
+    fn with_scope(program: &'a Program, scope: Scope<'a>) -> Host<'a> {
         Host {
             time_used: Duration::ZERO,
             program,
-            key,
-            state,
+            scope,
             is_read_only: false,
             publications: Vec::new(),
             published_bytes: 0,
@@ -78,12 +94,36 @@ impl<'a> Host<'a> {
 
     /// The key of the program, or nothing if it has none.
     pub fn key(&self) -> &'a [u8] {
-        self.key.unwrap_or_default()
+        if let Scope::One(Some(key), _) = self.scope { key } else { &[] }
+    }
+
+    /// The elements of `KEYS` and of `ARGV`. In a serial keyspace, the arguments of a script begin with its keys.
+    pub fn keys_and_arguments<'s>(&self, script: &'s Script) -> (Vec<&'s [u8]>, &'s [Bytes])
+    where
+        'a: 's,
+    {
+        if !self.has_all_keys() {
+            return (vec![self.key(); script.keys], &script.arguments);
+        }
+        let (keys, arguments) = script.arguments.split_at(script.keys.min(script.arguments.len()));
+        (keys.iter().map(|key| &key[..]).collect(), arguments)
+    }
+
+    pub(crate) fn has_all_keys(&self) -> bool {
+        matches!(self.scope, Scope::All(_))
+    }
+
+    /// A state that has the time, the limits and the random numbers of the program.
+    fn state(&self) -> &KeyState {
+        match &self.scope {
+            Scope::One(_, state) => state,
+            Scope::All(database) => database.keyless(),
+        }
     }
 
     /// The next random number.
     pub fn random(&self) -> u64 {
-        self.state.random()
+        self.state().random()
     }
 
     /// Runs a command of a script, after the checks that a connection makes for the commands of a client.
@@ -116,13 +156,14 @@ impl<'a> Host<'a> {
             return Ok(no_permission(args));
         }
         match command {
-            Some(command) => self.run_on_key(|state| run(command, args, state)),
+            Some(command) => self.run_on(|state| run(command, args, state), |all| all.call(command, args)),
             None => self.run_command(args),
         }
     }
 
     fn check_key(&self, used: &[u8]) -> Result<(), Aborted> {
-        Err(Aborted(match self.key {
+        let Scope::One(key, _) = self.scope else { return Ok(()) };
+        Err(Aborted(match key {
             Some(key) if key == used => return Ok(()),
             Some(_) => SECOND_KEY.into(),
             None if used.len() > KEY_BYTES_MAX => {
@@ -142,13 +183,32 @@ impl<'a> Host<'a> {
         if args.is(0, "TIME") {
             return Ok(self.time(args));
         }
-        self.run_on_key(|state| call_in_sequence(args, state))
+        self.run_on(
+            |state| call_in_sequence(args, state),
+            |all| {
+                if args.is(0, "WATCH") { all.watch(args) } else { all.call(command_of(args)?, args) }
+            },
+        )
     }
 
-    fn run_on_key(&mut self, command: impl FnOnce(&mut KeyState) -> Reply) -> Result<Reply, Aborted> {
-        self.state.is_oversized = false;
-        match command(self.state) {
-            Reply::Error(error) if self.state.is_oversized => Err(Aborted(error)),
+    fn run_on(
+        &mut self,
+        on_one: impl FnOnce(&mut KeyState) -> Reply,
+        on_all: impl FnOnce(&mut Database) -> Result<Reply, String>,
+    ) -> Result<Reply, Aborted> {
+        let state = match &mut self.scope {
+            Scope::One(_, state) => state,
+            Scope::All(database) => {
+                return match on_all(database) {
+                    // To a client, this code means that nothing was written.
+                    Err(error) if error.starts_with("UNSUPPORTED ") => Err(Aborted(error)),
+                    result => Ok(result.unwrap_or_else(Reply::Error)),
+                };
+            }
+        };
+        state.is_oversized = false;
+        match on_one(state) {
+            Reply::Error(error) if state.is_oversized => Err(Aborted(error)),
             // It takes long to reach these limits, so a transaction must not do it with each of its commands.
             Reply::Error(error) if error == PATTERN_TOO_SLOW || error == REPLY_TOO_LARGE => {
                 Err(Aborted(error))
@@ -174,7 +234,7 @@ impl<'a> Host<'a> {
         if args.len() != 1 {
             return Reply::Error(wrong_arity("time"));
         }
-        let seconds_and_micros = [self.state.wall_ms / 1_000, self.state.wall_ms % 1_000 * 1_000];
+        let seconds_and_micros = [self.state().wall_ms / 1_000, self.state().wall_ms % 1_000 * 1_000];
         Reply::Array(seconds_and_micros.map(|number| Reply::Bulk(number.to_string().into())).into())
     }
 
@@ -188,7 +248,7 @@ impl<'a> Host<'a> {
         }
         let limits = [
             ("channel_bytes_max", ChannelRequest::NAME_BYTES_MAX),
-            ("value_bytes_max", self.state.value_bytes_max as usize),
+            ("value_bytes_max", self.state().value_bytes_max as usize),
         ];
         if let Some((_, (name, max))) = (1..).zip(limits).find(|(at, (_, max))| args.at(*at).len() > *max) {
             return Err(Aborted(format!("UNSUPPORTED PUBLISH exceeds {name} = {max}; nothing was written")));

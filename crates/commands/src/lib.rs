@@ -32,6 +32,7 @@ mod args;
 mod bits;
 mod chunks;
 mod collections;
+mod database;
 mod echo;
 mod expiry;
 pub mod glob;
@@ -47,8 +48,11 @@ mod strings;
 mod table;
 
 pub use apply::is_unconditional;
-pub use args::{Args, NOT_A_NUMBER, OwnedArgs, SYNTAX_ERROR, Span, integer, unsupported, wrong_arity};
+pub use args::{
+    Args, NOT_A_NUMBER, OwnedArgs, SYNTAX_ERROR, Span, integer, needs_serial, unsupported, wrong_arity,
+};
 pub use collections::{REPLY_TOO_LARGE, check_reply_size};
+pub use database::{Conditions, Database, Finished, Records, Stored, is_absent_token, transaction_start};
 pub use expiry::expiry_option;
 pub use glob::PATTERN_TOO_SLOW;
 pub use host::{Aborted, Host, Interpreter, SCRIPT_BYTES_MAX, SECOND_KEY, is_second_key, needed_key};
@@ -56,6 +60,6 @@ pub use program::{Environment, run_program};
 pub use quorate_wire::{Publication, Reply, Script};
 pub use spec::{Access, Group, Keys, Spec};
 pub use state::{KeyState, WRONG_TYPE};
-pub use statement::{Atomic, Context, Format, Parse, Part, Read, Statement, Write, failure};
+pub use statement::{Across, Atomic, Context, Format, Parse, Part, Read, Statement, Write, failure};
 pub use strings::string_argument;
 pub use table::{COMMANDS, call, call_in_sequence, find};

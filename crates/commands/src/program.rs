@@ -34,6 +34,7 @@ pub struct Environment {
     now: Mono,
     /// Whether a program has taken longer than [`BURST`] since then.
     owes_pause: bool,
+    time_used: Duration,
 }
 
 impl Environment {
@@ -52,6 +53,22 @@ impl Environment {
         }
         self.busy_until = self.busy_until.max(now);
         self.now = now;
+    }
+
+    /// When a program that may be slow can run without [`Environment::delay`].
+    pub fn free_at(&self) -> Mono {
+        Mono(self.busy_until.0.saturating_sub(BURST.as_nanos() as u64))
+    }
+
+    /// The time that programs have used so far.
+    pub fn time_used(&self) -> Duration {
+        self.time_used
+    }
+
+    pub(crate) fn charge(&mut self, time_used: Duration) {
+        self.busy_until = self.busy_until + time_used * 5 / 4;
+        self.owes_pause |= time_used > BURST;
+        self.time_used += time_used;
     }
 }
 
@@ -77,8 +94,7 @@ pub fn run_program(
     let mut host = Host::new(program, key, state);
     let replies = run_instructions(&program.instructions, &mut host, environment);
     if may_be_slow(program) {
-        environment.busy_until = environment.busy_until + host.time_used * 5 / 4;
-        environment.owes_pause |= host.time_used > BURST;
+        environment.charge(host.time_used);
     }
     let output = match replies {
         Ok(replies) => Output::Finished { replies, publications: host.into_publications() },
@@ -93,7 +109,7 @@ pub fn run_program(
     output
 }
 
-fn run_instructions(
+pub(crate) fn run_instructions(
     instructions: &[Instruction],
     host: &mut Host<'_>,
     environment: &mut Environment,
@@ -119,6 +135,15 @@ fn run_instructions(
                 host.run_script(script, environment.interpreter.as_deref_mut().ok_or_else(refused)?)?
             }
         };
+        if host.has_all_keys() {
+            // Its program is aborted beyond the limit, so no reply is omitted.
+            replies.push(reply);
+            returned += replies.last().map_or(0, Reply::bytes);
+            if returned > RESULT_BYTES_MAX {
+                break;
+            }
+            continue;
+        }
         let bytes = reply.bytes();
         // The reply to a single write is bounded by its value. Omitting that of a pop would lose the elements.
         let is_large = bytes > SMALL_REPLY_BYTES && !is_one_write(instructions);

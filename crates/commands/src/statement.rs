@@ -9,7 +9,8 @@ use quorate_wire::{
 };
 
 use crate::apply::is_unconditional;
-use crate::args::Args;
+use crate::args::{Args, needs_serial};
+use crate::database::Database;
 use crate::state::{KeyState, WRONG_TYPE};
 
 /// Parses arguments whose number the command's row allows. An error is the text of the reply.
@@ -39,6 +40,8 @@ pub enum Statement {
     Write(Write),
     /// Reads and writes the key in one step, with commands of the native protocol.
     Atomic(Atomic),
+    /// Uses several keys, blocks, or uses a stream. It runs only in a serial keyspace.
+    Across(Across),
     /// Returns the value.
     Get,
     /// Returns the value and sets its expiry.
@@ -84,6 +87,26 @@ impl Statement {
         Statement::Write(Write { writes: Writes::Sometimes, apply: Box::new(apply) })
     }
 
+    /// A command of a serial keyspace, which finds its keys itself. `what` names it in the refusal of other keyspaces.
+    #[expect(dead_code, reason = "for the commands on several keys")]
+    pub(crate) fn across(
+        what: &'static str,
+        writes: Writes,
+        apply: impl Fn(&mut Database) -> Result<Reply, String> + Send + Sync + 'static,
+    ) -> Statement {
+        Statement::Across(Across { what, writes, may_block: false, apply: Box::new(apply) })
+    }
+
+    /// The same for a command that may call [`Database::block`].
+    #[expect(dead_code, reason = "for the blocking commands")]
+    pub(crate) fn blocking(
+        what: &'static str,
+        writes: Writes,
+        apply: impl Fn(&mut Database) -> Result<Reply, String> + Send + Sync + 'static,
+    ) -> Statement {
+        Statement::Across(Across { what, writes, may_block: true, apply: Box::new(apply) })
+    }
+
     /// A command that runs `commands` in one step. Unless one of them fails, `reply` gets their results.
     pub(crate) fn atomic(
         commands: impl Into<Vec<Command>>,
@@ -112,6 +135,7 @@ impl Statement {
                 Writes::Usually
             }
             Statement::Write(write) => write.writes,
+            Statement::Across(across) => across.writes,
             Statement::Atomic(atomic) => atomic.commands.iter().map(of_command).max().unwrap_or_default(),
         }
     }
@@ -121,6 +145,7 @@ impl Statement {
         let (commands, reply): (_, Format) = match self {
             Statement::Reply(reply) => return reply,
             Statement::Read(read) => return read.reply(key),
+            Statement::Across(across) => return Reply::Error(across.refusal()),
             Statement::Write(write) => return (write.apply)(key).unwrap_or_else(Reply::Error),
             Statement::Atomic(atomic) => (atomic.commands, atomic.reply),
             Statement::Get => (vec![Command::Get], first),
@@ -188,6 +213,34 @@ pub struct Write {
 impl fmt::Debug for Write {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.writes.fmt(f)
+    }
+}
+
+type ApplyAcross = dyn Fn(&mut Database) -> Result<Reply, String> + Send + Sync;
+
+/// A command that only a serial keyspace offers.
+pub struct Across {
+    what: &'static str,
+    writes: Writes,
+    /// Whether it may wait for a write of another client.
+    pub may_block: bool,
+    apply: Box<ApplyAcross>,
+}
+
+impl Across {
+    /// Its error in other keyspaces.
+    pub fn refusal(&self) -> String {
+        needs_serial(self.what)
+    }
+
+    pub(crate) fn run(&self, database: &mut Database) -> Result<Reply, String> {
+        (self.apply)(database)
+    }
+}
+
+impl fmt::Debug for Across {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.what.fmt(f)
     }
 }
 

@@ -64,20 +64,28 @@ pub fn call(args: &Args<'_>, key: &mut KeyState) -> Reply {
 /// Like [`call`], but leaves a collection in a form in which the next command is fast. Call [`KeyState::end_sequence`] after
 /// the last command, before you read the value.
 pub fn call_in_sequence(args: &Args<'_>, key: &mut KeyState) -> Reply {
+    command_of(args).map_or_else(Reply::Error, |command| run(command, args, key))
+}
+
+/// The command that `args` name, if it takes that many arguments.
+pub(crate) fn command_of(args: &Args<'_>) -> Result<&'static Spec<Parse>, String> {
     match find(args.at(0)) {
-        Some(command) if command.takes(args.len()) => run(command, args, key),
-        Some(command) => Reply::Error(wrong_arity(command.name)),
-        None => Reply::Error(format!("ERR unknown command '{:.128}'", args.text(0))),
+        Some(command) if command.takes(args.len()) => Ok(command),
+        Some(command) => Err(wrong_arity(command.name)),
+        None => Err(format!("ERR unknown command '{:.128}'", args.text(0))),
     }
 }
 
 /// [`call_in_sequence`] for a `command` that takes `args`.
 pub(crate) fn run(command: &Spec<Parse>, args: &Args<'_>, key: &mut KeyState) -> Reply {
     let context = Context { wall_ms: key.wall_ms, value_bytes_max: key.value_bytes_max as usize };
-    let statement = match (command.verb)(args, context) {
-        Ok(statement) => statement,
-        Err(error) => return Reply::Error(error),
-    };
+    (command.verb)(args, context)
+        .map_or_else(Reply::Error, |statement| run_statement(command, statement, key))
+}
+
+/// Runs a `statement` that `command` has parsed.
+#[inline]
+pub(crate) fn run_statement(command: &Spec<Parse>, statement: Statement, key: &mut KeyState) -> Reply {
     if matches!(command.group, Group::Hash | Group::Set | Group::SortedSet | Group::List) {
         // The collection has chunks only if an earlier command has used it, so a single command splits nothing.
         key.chunks.get_mut().into_iter().for_each(|chunks| chunks.prepare_for(command.access));

@@ -90,6 +90,13 @@ pub(crate) enum NotQueued {
     TooLarge,
 }
 
+impl NotQueued {
+    /// The reason in an `error` with the code `UNSUPPORTED`.
+    pub(crate) fn refused(error: &str) -> NotQueued {
+        NotQueued::Refused(error.trim_start_matches("UNSUPPORTED ").trim_end_matches('.').to_owned())
+    }
+}
+
 impl Transaction {
     pub(crate) fn new(split: Split) -> Transaction {
         let block = Block { programs: vec![(None, Program::default())], ..Block::default() };

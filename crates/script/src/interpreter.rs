@@ -60,8 +60,9 @@ impl Luau {
         if script.is_compile_only {
             return Ok(Reply::Bulk(name(script).into()));
         }
-        let (key, deadline) = (host.key(), thread_time() + time_max.saturating_sub(host.time_used));
-        match running::enter(host, deadline, memory_bytes_max, || sandbox.run(script, key))?
+        let (keys, arguments) = host.keys_and_arguments(script);
+        let deadline = thread_time() + time_max.saturating_sub(host.time_used);
+        match running::enter(host, deadline, memory_bytes_max, || sandbox.run(script, &keys, arguments))?
             .map_err(failure)?
         {
             // To a client, the code of a refusal means that nothing was written.

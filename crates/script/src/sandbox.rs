@@ -63,9 +63,9 @@ impl Sandbox {
     }
 
     /// Runs a script that was loaded. It must be the running script of this thread.
-    pub(crate) fn run(&self, script: &Script, key: &[u8]) -> Result<Reply> {
-        let keys = self.strings(std::iter::repeat_n(key, script.keys))?;
-        let arguments = self.strings(script.arguments.iter())?;
+    pub(crate) fn run(&self, script: &Script, keys: &[&[u8]], arguments: &[bytes::Bytes]) -> Result<Reply> {
+        let keys = self.strings(keys.iter())?;
+        let arguments = self.strings(arguments.iter())?;
         self.globals.set_readonly(false);
         let assigned =
             self.globals.raw_set("KEYS", keys).and_then(|()| self.globals.raw_set("ARGV", arguments));

@@ -256,6 +256,44 @@ pub mod programs {
     }
 }
 
+/// Bugs in serial keyspaces.
+pub mod serial {
+    mutants! {
+        #[non_exhaustive]
+        CommitUnconditional: "a commit replaces the journal whatever it has become",
+        PutBeforeCommit: "the writes of a commit are put into their records before it has succeeded",
+        ReadsUnconfirmed: "batches that only read are answered without reading the journal again",
+        ErrorsUnconfirmed: "a batch whose programs all fail is answered without a commit",
+        VersionNotAboveTop: "the versions of a commit follow the runner's clock alone",
+        JournalIgnored: "a key is read from its record although the journal has a newer state",
+        KeysReadAtOne: "a key that is not in the journal is read from one replica",
+        CacheSurvivesConflict: "a runner keeps its cache when another one has committed",
+        WrongGuessKept: "a run is committed although a key exists that it took for absent",
+        OneAckCounts: "a write leaves the journal when one replica has acknowledged it",
+        OlderAckCounts: "a write leaves the journal when an older version of its key was acknowledged",
+        TakeoverDropsWrites: "a runner takes the writes in a journal that it has read for stored",
+        PutRestamped: "a put gets a new version in place of the committed one",
+        PutAsRepair: "a put is sent as a repair, which a replica may acknowledge without storing it",
+        RefusedPutNotRewritten: "a put that is below a seal is sent again with the same version for ever",
+        IdleJournalNotRead: "nobody reads the journal without a request, so the writes of a dead runner stay in it",
+        BatchRunsAgain: "a batch that the journal has recorded is run again",
+        OlderBatchRuns: "a batch is run although the journal has a later one of its node",
+        IdleBatchNotRecorded: "a batch that could have written is not recorded if it wrote nothing",
+        PageIdReused: "the pages of different commits get the same ids",
+        OverwriteLeaksPages: "the pages of a large collection stay when it is replaced",
+        ExpiryLeaksPages: "the pages of a large collection stay when it expires",
+        FreeingKeepsHead: "the pages of an expired collection are freed, but its head stays",
+        FreeingDeletesNewValue: "a key is deleted when the expiry of its earlier value is due",
+        FlushKeepsWrites: "a flush only truncates the records, and leaves the writes in the journal",
+        FlushIgnored: "records from before a flush count until they are truncated",
+        MarkBeforeCommit: "the records are truncated before the flush is committed",
+        RoundOnRecord: "a key that is not in the journal is read by a round, which gives it a new version",
+        SettledEarly: "a scan or a backup does not wait until earlier writes are in their records",
+        WriteUnnoticed: "a backup is not told of writes since it began",
+        WakeLost: "a waiter that was woken and has succeeded wakes no other, and nobody tries again",
+    }
+}
+
 /// Bugs in the order that a Redis connection sees.
 pub mod redis {
     mutants! {

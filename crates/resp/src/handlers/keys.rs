@@ -30,6 +30,10 @@ pub(super) fn start(call: &mut Call<'_>, statement: Statement, args: &Args<'_>, 
             call.begin(Operation::Expire, args.bytes(1), options, |key| options.expire(key, expiry))
         }
         Statement::Atomic(atomic) => begin_change(call, args.bytes(1), atomic),
+        Statement::Across(across) => {
+            call.effects.counts.refused += 1;
+            Err(across.refusal())
+        }
         Statement::Write(_) => super::program::run_command(call, &statement, args),
         Statement::GetEach(_) => on_each(call, ForEach::Get, args),
         Statement::PutEach(_) => on_each(call, ForEach::Set, args),

@@ -132,11 +132,10 @@ pub(super) fn queue(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> 
             {
                 Err(NotQueued::ValueTooLarge(context.value_bytes_max))
             }
+            Ok(Statement::Across(across)) => Err(NotQueued::refused(&across.refusal())),
             Ok(statement) => open.add_command(command, &statement, args),
             // Redis would run this command, and the later ones may rely on it, as a `DEL` does after `SORT … STORE`.
-            Err(ref error) if let Some(why) = error.strip_prefix("UNSUPPORTED ") => {
-                Err(NotQueued::Refused(why.trim_end_matches('.').to_owned()))
-            }
+            Err(error) if error.starts_with("UNSUPPORTED ") => Err(NotQueued::refused(&error)),
             // As in Redis, an invalid argument fails only its own command, in the reply to `EXEC`.
             Err(error) => open.add_reply(Reply::Error(error)),
         },

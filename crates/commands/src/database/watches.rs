@@ -1,0 +1,60 @@
+//! `WATCH` on any number of keys.
+//!
+//! A program `WATCH key ...` replies with a *token* for each key, which describes its state. A transaction begins with the
+//! instruction `MULTI key token ...`, and runs only if each key still has its token. Clients can send neither in a program,
+//! because their connection handles these two commands.
+
+use bytes::{BufMut, Bytes};
+use quorate_types::mutant;
+use quorate_wire::{Instruction, Reply};
+
+use super::Database;
+use crate::args::{Args, OwnedArgs};
+
+/// The first instruction of a transaction that depends on these keys, each with the token that `WATCH` has returned.
+pub fn transaction_start<'a>(watched: impl Iterator<Item = (&'a Bytes, &'a Bytes)>) -> Instruction {
+    let words = watched.flat_map(|(key, token)| [&key[..], token]);
+    let words: OwnedArgs = std::iter::once(&b"MULTI"[..]).chain(words).collect();
+    words.args().to_instruction()
+}
+
+/// Whether `token` is that of a key without a value. After a write, a deletion and a purge, that key has the same token again.
+pub fn is_absent_token(token: &[u8]) -> bool {
+    token.first() == Some(&0)
+}
+
+impl Database {
+    /// The reply to `WATCH`.
+    pub(crate) fn watch(&mut self, args: &Args<'_>) -> Result<Reply, String> {
+        let tokens = args.skip(1).iter().map(|name| self.token(name).map(Reply::Bulk));
+        tokens.collect::<Result<_, _>>().map(Reply::Array)
+    }
+
+    /// The instructions after the start of a transaction, or `None` if a watched key has changed.
+    pub(super) fn check_watches<'p>(&mut self, instructions: &'p [Instruction]) -> Option<&'p [Instruction]> {
+        let [Instruction::Command(buffer, spans), rest @ ..] = instructions else {
+            return Some(instructions);
+        };
+        let start = Args::new(buffer, 0, spans);
+        if !start.is(0, "MULTI") {
+            return Some(instructions);
+        }
+        mutant!(programs::WatchIgnored => return Some(rest));
+        // All keys are compared, so that one run finds all that must be read.
+        let is_changed = |at: &usize| !self.token(start.at(at - 1)).is_ok_and(|token| token == start.at(*at));
+        ((2..start.len()).step_by(2).filter(is_changed).count() == 0).then_some(rest)
+    }
+
+    fn token(&mut self, name: &[u8]) -> Result<Bytes, String> {
+        let flushed = self.conditions.flushed;
+        let key = self.key(name)?;
+        let mut token = vec![key.value.is_some().into()];
+        // A flush hides the versions, so it must change the token itself.
+        token.put_u64(flushed.0);
+        if let Some((_, version)) = key.versions {
+            token.put_u64(version.timestamp.0);
+            token.put_u32(version.node.0);
+        }
+        Ok(token.into())
+    }
+}
