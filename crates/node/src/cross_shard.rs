@@ -93,8 +93,9 @@ pub struct CachePart {
     pub(crate) bytes: u64,
     /// The bytes that it would have without evictions.
     pub(crate) added_bytes: u64,
-    /// The partitions that it holds, and those that it has not dropped yet.
+    /// The number of partitions of which it is a replica.
     pub(crate) held: usize,
+    /// The number of other partitions of which it still has records.
     pub(crate) surplus: usize,
 }
 

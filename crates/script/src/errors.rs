@@ -48,7 +48,8 @@ pub(crate) fn too_deep() -> Error {
     refusal(unsupported(&what, "check whether a table contains itself"))
 }
 
-/// The refusal that a script passes on if it ends with `error`, to which it may have added text or another code.
+/// The refusal to report, if a script got one and then ends with an `error` that contains its code. The script may have
+/// rewritten the text, so an error of its own with that code counts too.
 pub(crate) fn refusal_within(error: &str) -> Option<String> {
     let refusal = REFUSAL.take().filter(|_| error.contains(UNSUPPORTED))?;
     Some(if error.starts_with(UNSUPPORTED) { error.to_owned() } else { refusal })

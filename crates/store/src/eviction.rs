@@ -39,7 +39,7 @@ impl Store {
         self.keyspace(keyspace).raise_mark(mark)
     }
 
-    /// O(1).
+    /// The size of `keyspace` and what was evicted from it; all zero if it is unknown. O(1).
     #[doc(hidden)]
     pub fn cache_usage(&self, keyspace: KeyspaceId) -> CacheUsage {
         self.keyspaces.get(&keyspace).map_or_else(CacheUsage::default, |it| CacheUsage {

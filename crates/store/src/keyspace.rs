@@ -243,7 +243,7 @@ impl Keyspace {
         merge
     }
 
-    /// The same without resetting the counts.
+    /// Hides everything up to `mark`, and leaves the counts to the sweep.
     pub fn raise_mark(&mut self, mark: TruncationMark) -> Merge {
         if self.mark >= Some(mark) {
             return Merge::Unchanged;

@@ -253,7 +253,8 @@ impl Store {
     /// Frees records that a truncation has hidden, until about `records_max` were looked at (one partition at least);
     /// whether more may be left.
     ///
-    /// About 0.2 µs per record. Until it is done, [`Store::stats`] omits the surviving records of unswept buckets.
+    /// About 0.2 µs per record. Until it is done, [`Store::stats`] omits the surviving records of unswept buckets after a
+    /// truncation, and includes their hidden records after an eviction.
     pub fn sweep(&mut self, records_max: usize) -> bool {
         // Each keyspace gets a part, so that a cache does not wait for the sweep of a large truncation.
         let sweeping = self.keyspaces.values().filter(|keyspace| keyspace.is_sweeping()).count();

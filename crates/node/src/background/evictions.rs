@@ -5,8 +5,9 @@
 //! shards of all nodes as a mark.
 //!
 //! This is safe because a mark is a tombstone of every key, and is kept for good. Whatever it hides, it also hides every older
-//! version of that key, on whichever way that arrives. Any shard may choose any mark at any time, since the larger one wins. So
-//! only the size of the cache depends on the choices here. Source: docs/internals/adr/0027-a-cache-evicts-by-a-mark.md.
+//! version of that key, whether that arrives by a hint, a repair or a move. Any shard may choose any mark at any time, since the
+//! larger one wins. So only the size of the cache depends on the choices here.
+//! Source: docs/internals/adr/0027-a-cache-evicts-by-a-mark.md.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,16 +28,17 @@ use crate::replica::seals::before;
 use crate::replica::truncation::EVICTED_AGE_MIN;
 use crate::topology::ShardTopology;
 
-/// The records from which ages are estimated.
+/// The number of records from which ages are estimated.
 pub(crate) const SAMPLE_RECORDS: usize = 1_024;
 const MEASURE_EVERY: Duration = Duration::from_millis(100);
 /// Each mark is sent to all shards, and makes them pass over all keys of the cache.
 const MARK_EVERY_MIN: Duration = Duration::from_millis(250);
 /// The share of the memory for keys from which caches make room. Moves pause and new keys are refused at larger ones.
 const KEY_MEMORY_SHARE: f64 = 0.7;
-/// A cache keeps so much of that share, because evicting the rest would help the other keyspaces little.
+/// The part of that share which a cache always keeps, because evicting it would help the other keyspaces little.
 const KEY_MEMORY_KEPT: f64 = 0.1;
-/// While partitions move, a node counts at least so many. With fewer, a few large values would evict from the whole cache.
+/// While partitions move, a node's part of the size is at least that of this many partitions. Otherwise a few large values on a
+/// node that has just joined would evict from the whole cache.
 const MOVING_PARTITIONS_MIN: usize = 256;
 
 /// The job that evicts.
@@ -165,7 +167,8 @@ impl Cache {
         Some(all)
     }
 
-    /// What must go, if `all` that the node has is more than its part of `bytes_max`, or the keys of this shard take too much memory.
+    /// What must be evicted, if anything. The node's bytes in `all` are limited to its part of `bytes_max`, and the keys of this
+    /// shard to their share of its memory.
     fn excess(
         &self,
         cx: &Context,
@@ -202,7 +205,7 @@ fn share_to_evict(used: f64, allowed: f64, growth: f64) -> f64 {
 
 fn choose_mark(cx: &Context, store: &Store, cache: KeyspaceId, excess: Excess) -> Option<TruncationMark> {
     mutant!(cache::MarkIsNow => return Some(TruncationMark(before(cx.now, Duration::ZERO))));
-    // Its newest versions may be far ahead of those of the other nodes.
+    // A node whose clock is ahead could choose a mark that hides the newest writes of the other nodes.
     if cx.clock.refusal_if_ahead(cx.now, cx.peers).is_some() {
         return None;
     }

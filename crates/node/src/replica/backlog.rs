@@ -15,7 +15,7 @@ use crate::peers::Peers;
 use crate::waiter::PeerWrite;
 
 /// This many bytes of hints may wait in a shard however small its memory is.
-const HINT_BYTES_LEAST: usize = 32 << 20;
+const HINT_BYTES_MIN: usize = 32 << 20;
 
 /// What was handed to the disk and is not done yet.
 #[derive(Debug, Default)]
@@ -56,7 +56,7 @@ impl Backlog {
     }
 
     fn hint_bytes_max(&self) -> usize {
-        self.changes_bytes_max.max(HINT_BYTES_LEAST)
+        self.changes_bytes_max.max(HINT_BYTES_MIN)
     }
 
     /// Whether the number or the size of the hints for this data centre makes the node refuse writes.

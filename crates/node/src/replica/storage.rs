@@ -61,7 +61,7 @@ impl Storage {
     #[inline]
     pub(crate) fn check_disk_for_value(&self, value: Option<&[u8]>) -> Result<(), Refusal> {
         let bytes = value.map_or(0, <[u8]>::len);
-        // The limit of the backlog is an eighth of the free space.
+        // The limit of the backlog is an eighth of the free space, so this compares four times the size with that space.
         if bytes > VALUE_BYTES_DEFAULT && bytes / 2 > self.store.disk_room().backlog_bytes_max {
             return Err(Refusal::disk_full());
         }

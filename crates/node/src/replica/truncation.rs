@@ -100,7 +100,8 @@ impl Marks {
         mark: TruncationMark,
     ) -> Merge {
         self.pending.retain(|id, (pending, _)| *id != keyspace || *pending > mark);
-        // A wrong guess only makes the counts too high or too low until the sweep has ended.
+        // A mark does not say whether it is an eviction, so its age decides. A wrong guess only makes the counts too high or too
+        // low until the sweep has ended.
         let is_eviction = cx.topology.is_cache(keyspace) && mark.0 < before(cx.now, EVICTED_AGE_MIN / 2);
         let merge =
             if is_eviction { store.evict_through(keyspace, mark) } else { store.truncate(keyspace, mark) };

@@ -1,5 +1,6 @@
 //! Remembers over a restart which protocol each peer spoke, and which values it allowed. A member of an older release that is
-//! down must still block the commands whose values it would misread when it returns, and any other one must not block large values.
+//! down must still block the commands whose values it would misread when it returns. A current member that is down must keep
+//! the limit that it has reported, or large values would be refused until it returns.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

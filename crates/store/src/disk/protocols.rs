@@ -15,7 +15,7 @@ use crate::error::DiskError;
 const KIND: Kind = Kind { magic: *b"QRPROTO\n", version: 2, bytes_max: SMALL };
 const NAME: &str = "protocols";
 
-/// What a peer was last known to take.
+/// What this node last knew of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KnownPeer {
     /// The protocol of its last link.
