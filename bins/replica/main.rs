@@ -38,6 +38,9 @@ struct Args {
     /// With --single: be a cache that evicts its oldest keys above this size, such as 256MiB. Its data is in ~/.local/share/quorate-cache.
     #[arg(long, requires = "single", value_name = "SIZE")]
     cache: Option<String>,
+    /// With --single: make the keyspace serial, for job queues, streams and commands on any keys. Its data is in ~/.local/share/quorate-serial.
+    #[arg(long, requires = "single", conflicts_with = "cache")]
+    serial: bool,
     /// Configuration of the cluster. Else KV_CONFIG, ./cluster.toml, /etc/quorate/cluster.toml.
     #[arg(long, value_name = "FILE")]
     config: Option<OsString>,
@@ -202,6 +205,9 @@ fn overlay(args: &Args) -> Result<Overlay, Failure> {
     if let Some(size) = &args.cache {
         overlay = overlay.with_flag("--cache", "keyspace.default.cache_bytes_max", size);
     }
+    if args.serial {
+        overlay = overlay.with_flag("--serial", "keyspace.default.serial", "true");
+    }
     Ok(match args.log_format {
         None => overlay,
         Some(Format::Text) => overlay.with_flag("--log-format", "log.format", "text"),
@@ -240,6 +246,7 @@ fn data_dir(args: &Args, config: &Config, node: &NodeConfig) -> Result<PathBuf, 
         Some(dir) => Ok(dir.clone()),
         None if !data_dir::is_default(config, node) => Ok(node.data_dir.clone()),
         None if args.cache.is_some() => data_dir::of_user("quorate-cache"),
+        None if args.serial => data_dir::of_user("quorate-serial"),
         None if args.single => data_dir::of_user("quorate"),
         None => data_dir::check_user(&node.data_dir).map(|()| node.data_dir.clone()),
     }

@@ -222,6 +222,9 @@ pub struct KeyspaceChange {
     /// Evict the oldest keys above this size of one copy, such as 256MiB; only a new keyspace can become a cache
     #[arg(long, value_parser = size, value_name = "SIZE")]
     pub cache_bytes_max: Option<u64>,
+    /// Run all requests one after another, for job queues, streams and commands on any keys; fixed at creation
+    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
+    pub serial: Option<bool>,
     #[command(flatten)]
     pub how: ChangeArgs,
 }
@@ -246,6 +249,7 @@ impl KeyspaceChange {
         (edit.read_level, edit.write_level) = (self.read, self.write);
         (edit.copies, edit.home) = (self.copies.clone().unwrap_or_default(), self.home.clone());
         (edit.memory_compression, edit.cache_bytes_max) = (self.memory_compression, self.cache_bytes_max);
+        edit.serial = self.serial;
         edit
     }
 }

@@ -38,7 +38,8 @@ function copiesText(copies) {
 }
 
 /** @param {KeyspaceSettings} settings */
-function describe({ conflict, read_repair, hinted_handoff, sloppy, protect }) {
+function describe({ conflict, read_repair, hinted_handoff, sloppy, protect, serial }) {
+  if (serial) return protect ? "serial, protected" : "serial";
   const phrases = [
     conflict === "siblings" ? "siblings" : "last write wins",
     `${read_repair === "off" ? "no" : read_repair} read repair`,

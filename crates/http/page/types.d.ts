@@ -150,6 +150,7 @@ interface KeyspaceSettings {
   hinted_handoff: boolean;
   sloppy: boolean;
   protect: boolean;
+  serial?: boolean;
 }
 
 /** A value in a JSON answer. */

@@ -123,6 +123,8 @@ pub struct ShardLimits {
     pub session_slots_max: usize,
     /// `session_grace`: how long a session is remembered after its connection closed.
     pub session_grace: Duration,
+    /// `serial_page_bytes`: the size of the pages of large collections and streams in serial keyspaces.
+    pub serial_page_bytes: usize,
 }
 
 impl ShardLimits {
@@ -147,6 +149,7 @@ impl Default for ShardLimits {
             session_numbers: 1_024,
             session_slots_max: 1 << 18,
             session_grace: Duration::from_mins(1),
+            serial_page_bytes: 2_048,
         }
     }
 }

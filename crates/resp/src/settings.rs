@@ -59,6 +59,8 @@ pub struct ServerInfo {
     pub has_siblings: bool,
     /// The size of the keyspace, if it is a cache.
     pub cache_bytes_max: Option<u64>,
+    /// Whether the keyspace is serial.
+    pub is_serial: bool,
     /// Partitions of which the node holds a copy.
     pub partitions_held: usize,
     /// The sync policy as a value of Redis' `appendfsync`.

@@ -88,6 +88,7 @@ pub fn keyspaces(topology: &TopologyView) -> Vec<Value> {
         fields["home"] = json!(spec.options.home);
         fields["memory_compression"] = json!(spec.options.memory_compression.to_string());
         fields["cache_bytes_max"] = json!(spec.options.cache_bytes_max);
+        fields["serial"] = json!(spec.is_serial());
         fields
     };
     specs.into_iter().map(keyspace).collect()

@@ -107,7 +107,7 @@ impl Admin {
             Admin::Extended {
                 change: ClusterChange::CreateKeyspace { edit, .. } | ClusterChange::AlterKeyspace { edit, .. },
                 ..
-            } if edit.cache_bytes_max.is_some() => PROTOCOL_CACHES,
+            } if edit.cache_bytes_max.is_some() || edit.serial.is_some() => PROTOCOL_CACHES,
             Admin::Extended { .. } => PROTOCOL_DATACENTERS,
             Admin::DryRun(change) | Admin::Apply { change, .. } => {
                 let sets_conflict = matches!(change,

@@ -58,7 +58,8 @@ impl ClusterChange {
 
     /// All its fields as text, for logs and hashes. A change that older releases know has the same text there.
     pub fn details(&self) -> String {
-        let extended = || format!("{self:?}").replace(", cache_bytes_max: None", "");
+        let extended =
+            || format!("{self:?}").replace(", cache_bytes_max: None", "").replace(", serial: None", "");
         self.as_basic().map_or_else(extended, |basic| format!("{basic:?}"))
     }
 

@@ -49,7 +49,7 @@ pub const PROTOCOL_DELEGATE: u16 = 7;
 pub const PROTOCOL_STARTS: u16 = 7;
 /// The first protocol in which a read says that its level counts only the replica's data centre.
 pub const PROTOCOL_LOCAL_READS: u16 = 7;
-/// The first protocol with keyspaces that [evict](crate::KeyspaceOptions::cache_bytes_max).
+/// The first protocol with keyspaces that [evict](crate::KeyspaceOptions::cache_bytes_max), and with [serial](crate::KeyspaceOptions::serial) ones.
 pub const PROTOCOL_CACHES: u16 = 7;
 /// The first protocol in which nodes report their [limit on values](crate::PeerMessage::ValueSizes).
 pub(crate) const PROTOCOL_VALUE_SIZES: u16 = 7;

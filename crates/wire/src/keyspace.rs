@@ -43,6 +43,8 @@ pub struct KeyspaceOptions {
     pub memory_compression: Compression,
     /// If it is a cache, the size of one copy of its keys and values above which the oldest are evicted. Needs protocol 7.
     pub cache_bytes_max: Option<u64>,
+    /// Whether its requests run one after another, so that each may use any keys. Needs protocol 7.
+    pub serial: bool,
 }
 
 impl KeyspaceSpec {
@@ -63,14 +65,35 @@ impl KeyspaceSpec {
         self.options.cache_bytes_max.is_some()
     }
 
-    /// If it is a cache that can't work: the key of the setting that prevents it, and why.
-    pub fn cache_conflict(&self) -> Option<(&'static str, &'static str)> {
-        let bytes_max = self.options.cache_bytes_max?;
+    /// Whether its requests run one after another, so that each may use any keys.
+    #[inline]
+    pub fn is_serial(&self) -> bool {
+        self.options.serial
+    }
+
+    /// Whether it has any setting that needs protocol 7.
+    pub fn needs_protocol_7(&self) -> bool {
+        self.is_cache() || self.is_serial()
+    }
+
+    /// If it is a cache or a serial keyspace that can't work: the key of the setting that prevents it, and why.
+    pub fn conflicting_setting(&self) -> Option<(&'static str, &'static str)> {
+        let (is_cache, is_serial, policy) = (self.is_cache(), self.is_serial(), self.policy);
+        let is_tiny = self.options.cache_bytes_max.is_some_and(|bytes| bytes < CACHE_BYTES_MIN);
         let conflicts = [
-            (bytes_max < CACHE_BYTES_MIN, "cache_bytes_max", "a cache has at least 64KiB"),
-            (self.policy.has_siblings(), "conflict", "a cache can't have siblings"),
+            (is_serial && is_cache, "cache_bytes_max", "a serial keyspace can't be a cache"),
+            (is_serial && policy.has_siblings(), "conflict", "a serial keyspace can't have siblings"),
+            (is_serial && policy.sloppy, "sloppy", "a serial keyspace can't be sloppy"),
             (
-                self.policy.sloppy,
+                is_serial && (1..policy.n).contains(&self.counted_copies()),
+                "home",
+                "a serial keyspace with copies in several data centres needs home = none, because copies outside \
+                 its home could hold parts of transactions",
+            ),
+            (is_tiny, "cache_bytes_max", "a cache has at least 64KiB"),
+            (is_cache && policy.has_siblings(), "conflict", "a cache can't have siblings"),
+            (
+                is_cache && policy.sloppy,
                 "sloppy",
                 "a cache can't be sloppy, because it must not return replaced values",
             ),

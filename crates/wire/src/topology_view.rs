@@ -48,9 +48,9 @@ impl TopologyView {
             || self.specs().any(KeyspaceSpec::has_options)
     }
 
-    /// Whether it has keyspaces that evict, which peers before protocol 7 can't decode.
-    pub fn has_caches(&self) -> bool {
-        self.specs().any(KeyspaceSpec::is_cache)
+    /// Whether it has caches or serial keyspaces, which peers before protocol 7 can't decode.
+    pub fn needs_protocol_7(&self) -> bool {
+        self.specs().any(KeyspaceSpec::needs_protocol_7)
     }
 
     /// Its keyspaces, and those that an undo would bring back.
@@ -60,10 +60,12 @@ impl TopologyView {
     }
 
     /// Removes what a client before protocol 7 can't decode. The rest can be shown, but is no valid topology.
-    pub fn remove_caches(&mut self) {
-        if self.has_caches() {
+    pub fn remove_options_of_protocol_7(&mut self) {
+        if self.needs_protocol_7() {
             self.invalidate();
-            self.keyspaces.iter_mut().for_each(|entry| entry.spec.options.cache_bytes_max = None);
+            for entry in &mut self.keyspaces {
+                (entry.spec.options.cache_bytes_max, entry.spec.options.serial) = (None, false);
+            }
         }
     }
 

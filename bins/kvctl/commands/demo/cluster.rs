@@ -63,6 +63,13 @@ impl Cluster {
     pub fn start(dir: &Path, args: &Demo) -> Result<Cluster, String> {
         let file = dir.join("cluster.toml");
         let (mut text, addresses) = config_text(&file, args.node_count(), &args.datacenters())?;
+        check_serial(&file, args)?;
+        if args.serial {
+            let table = keyspace_table("default", args.node_count(), &args.datacenters());
+            // A serial keyspace has no home.
+            let lines = table.lines().filter(|line| !line.starts_with("home"));
+            text = text.replace(&table, &lines.chain(["serial = true\n"]).collect::<Vec<_>>().join("\n"));
+        }
         if args.has_samples() {
             text += &keyspace_table(samples::KEYSPACE, args.node_count(), &args.datacenters());
         }
@@ -307,6 +314,16 @@ fn config_text(file: &Path, count: u8, datacenters: &[(&str, u8)]) -> Result<(St
     let nodes = if datacenters.is_empty() { addresses.to_toml() } else { addresses.to_toml_in(datacenters) };
     let keyspace = keyspace_table("default", count, datacenters);
     Ok((format!("{CONFIG_START}{nodes}{keyspace}{CONFIG_END}"), addresses))
+}
+
+/// Refuses a kept directory whose keyspace is not of the kind that `args` asks for.
+fn check_serial(file: &Path, args: &Demo) -> Result<(), String> {
+    let Ok(earlier) = std::fs::read_to_string(file) else { return Ok(()) };
+    if earlier.contains("serial = true") == args.serial {
+        return Ok(());
+    }
+    let (was, change) = if args.serial { ("without", "leave out") } else { ("with", "add") };
+    Err(format!("{} is of a demo {was} --serial; take another --dir, or {change} --serial", file.display()))
 }
 
 /// The configuration of a keyspace with up to three copies in each data centre.

@@ -81,6 +81,9 @@ pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
     if topology.keyspaces.iter().any(|entry| entry.spec.is_cache()) {
         keys.push("cache_bytes_max");
     }
+    if topology.keyspaces.iter().any(|entry| entry.spec.is_serial()) {
+        keys.push("serial");
+    }
     let titles: Vec<String> = keys.iter().map(|key| key.to_uppercase()).collect();
     let columns: Vec<_> = titles.iter().map(|title| (title.as_str(), Left)).collect();
     let (mut table, rows) = (Table::new(&columns), admin_json::keyspaces(topology));

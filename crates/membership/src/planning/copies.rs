@@ -117,6 +117,12 @@ fn check_home(edit: &KeyspaceEdit, spec: &KeyspaceSpec, old: &Copies) -> Result<
             format!("keyspace {name} would have no copies in its home, {home}"),
             format!("give --home a data centre with copies, or use --home {NO_HOME}"),
         )),
+        (None, Some(_)) if edit.home.is_none() && spec.copies().0.len() > 1 && spec.is_serial() => {
+            Err(Conflict.because(
+                format!("the serial keyspace {name} gets copies in a second data centre"),
+                format!("add --home {NO_HOME}, so that each request waits for a majority of all copies"),
+            ))
+        }
         (None, Some(first)) if edit.home.is_none() && spec.copies().0.len() > 1 => Err(Conflict.because(
             format!("keyspace {name} gets copies in a second data centre, and has no home"),
             format!(

@@ -40,7 +40,7 @@ impl Planner<'_> {
         };
         self.check_copies(edit, &spec, &Copies::default())?;
         check_levels(&spec)?;
-        check_cache(&spec)?;
+        check_options(&spec)?;
         self.goal.keyspaces.push(spec);
         self.goal.keyspaces.sort_by_key(|spec| spec.id);
         Ok(format!("create keyspace {name} with {copies}"))
@@ -63,7 +63,14 @@ impl Planner<'_> {
                 format!("keyspace {name} is no cache, and can't become one, because it would lose keys");
             return Err(Conflict.because(problem, "create another keyspace with --cache-bytes-max"));
         }
-        check_cache(&spec)?;
+        if spec.is_serial() != old.is_serial() {
+            let problem = format!("keyspace {name} has serial = {}, which can't be changed", old.is_serial());
+            return Err(Conflict.because(
+                problem,
+                "create another keyspace, and copy the data with `kvctl export` and `import`",
+            ));
+        }
+        check_options(&spec)?;
         // With one data centre left, there is no other home to choose.
         if edit.home.is_none() && spec.counted_copies() == 0 && spec.copies().only_datacenter().is_some() {
             spec.options.home = None;
@@ -113,8 +120,8 @@ impl Planner<'_> {
     }
 }
 
-fn check_cache(spec: &KeyspaceSpec) -> Result<(), ChangeRefused> {
-    spec.cache_conflict().map_or(Ok(()), |(key, why)| Err(Invalid.because(why, format!("change {key}"))))
+fn check_options(spec: &KeyspaceSpec) -> Result<(), ChangeRefused> {
+    spec.conflicting_setting().map_or(Ok(()), |(key, why)| Err(Invalid.because(why, format!("change {key}"))))
 }
 
 /// Refuses default levels that the keyspace can never meet.

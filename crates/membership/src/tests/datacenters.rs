@@ -135,11 +135,24 @@ fn only_a_topology_that_uses_something_new_is_closed_to_older_releases() {
 }
 
 #[test]
-fn an_older_client_can_show_a_topology_with_a_cache_but_not_use_it() {
-    let mut shown = cluster(3).then("create a cache_bytes_max=1MiB memory_compression=lz4").view().clone();
-    assert!(shown.has_caches());
-    shown.remove_caches();
-    assert!(!shown.has_caches() && shown.is_extended() && Topology::of_view(shown, None).is_err());
+fn an_older_client_can_show_a_topology_with_a_cache_or_a_serial_keyspace_but_not_use_it() {
+    for option in ["cache_bytes_max=1MiB", "serial=true"] {
+        let mut shown = cluster(3).then(&format!("create a {option} memory_compression=lz4")).view().clone();
+        assert!(shown.needs_protocol_7());
+        shown.remove_options_of_protocol_7();
+        assert!(!shown.needs_protocol_7() && shown.is_extended() && Topology::of_view(shown, None).is_err());
+    }
+}
+
+#[test]
+fn a_serial_keyspace_has_no_copies_outside_a_home() {
+    let two =
+        founded(&[("eu", 2), ("us", 2)], "copies=eu=2").then("create a serial=true copies=eu=2 home=eu");
+    let planned = |command| two.plan(1, super::change(command), quorate_types::Timestamp(1)).map(drop);
+    for command in ["alter a copies=us=1", "create b serial=true copies=eu=2,us=1 home=eu"] {
+        assert!(planned(command).unwrap_err().problem.contains("needs home = none"), "{command}");
+    }
+    assert_eq!(planned("alter a copies=us=1 home=none"), Ok(()));
 }
 
 #[test]

@@ -100,6 +100,11 @@ fn a_change_of_keyspaces_is_refused_with_its_reason() {
         ("", "create a cache_bytes_max=256B", Invalid, "at least 64KiB"),
         ("", "create a cache_bytes_max=1GiB conflict=siblings", Invalid, "can't have siblings"),
         ("create a cache_bytes_max=1GiB", "alter a sloppy=true", Invalid, "can't be sloppy"),
+        ("", "alter default serial=true", Conflict, "serial = false, which can't be changed"),
+        ("create a serial=true", "alter a serial=false", Conflict, "serial = true, which can't be changed"),
+        ("create a serial=true", "alter a sloppy=true", Invalid, "a serial keyspace can't be sloppy"),
+        ("", "create a serial=true conflict=siblings", Invalid, "a serial keyspace can't have siblings"),
+        ("", "create a serial=true cache_bytes_max=1GiB", Invalid, "a serial keyspace can't be a cache"),
         ("", "drop default", Conflict, "default is the only keyspace"),
         ("create a protect=true", "drop a", Conflict, "keyspace a is protected"),
     ]);

@@ -245,8 +245,8 @@ pub(super) fn plan(
     };
     let time = newest.max(Timestamp::from_parts(cx.clock.fastest_ms(cx.now, cx.peers), 0));
     let (planned, next) = topology.plan(id, change, time)?;
-    if next.view().has_caches() && !topology.view().has_caches() {
-        check_all_upgraded(cx, topology, Feature::Caches, "caches")?;
+    if next.view().needs_protocol_7() && !topology.view().needs_protocol_7() {
+        check_all_upgraded(cx, topology, Feature::Caches, "caches and serial keyspaces")?;
     } else if next.view().is_extended() && !topology.view().is_extended() {
         check_all_upgraded(
             cx,

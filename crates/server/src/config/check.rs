@@ -250,8 +250,8 @@ fn replication(config: &Config, keyspace: &KeyspaceConfig, spec: &KeyspaceSpec, 
     found.extend(
         datacenters::check_copies(config, spec, keyspace.n).map(|(key, problem)| (path(key), problem)),
     );
-    if let Some((key, why)) = spec.cache_conflict() {
-        found.push((path(key), ProblemKind::NoCache { key, why }));
+    if let Some((key, why)) = spec.conflicting_setting() {
+        found.push((path(key), ProblemKind::ConflictingSetting { key, why }));
     }
     // A keyspace without copies in its home is reported above.
     let n = spec.counted_copies().max(1);

@@ -303,9 +303,9 @@ pub enum ProblemKind {
         /// What to do.
         advice: String,
     },
-    /// A keyspace has `cache_bytes_max` and a setting with which it can't be a cache.
+    /// A cache or a serial keyspace has a setting with which it can't work.
     #[error("{why}; change `{key}`")]
-    NoCache {
+    ConflictingSetting {
         /// The key of that setting.
         key: &'static str,
         /// What prevents it.

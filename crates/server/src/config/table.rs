@@ -212,6 +212,9 @@ section! {
         /// Makes the keyspace a cache, which evicts the keys that were written longest ago when one copy of its keys and values
         /// is larger than this. With "0B" it keeps every key. A keyspace is a cache from its creation on, or never.
         cache_bytes_max: ByteSize = ByteSize(0);
+        /// Runs all requests of the keyspace one after another, as Redis does. Commands, transactions and scripts may then use any
+        /// keys, and blocking commands, streams and large collections work. Fixed when the keyspace is created.
+        serial: bool = false;
     }
 }
 
@@ -276,12 +279,14 @@ section! {
 }
 
 section! {
-    /// Lua scripts of Redis clients; a part of `[limits]`.
+    /// Scripts and other programs of Redis clients; a part of `[limits]`.
     pub struct ScriptsConfig = "limits" {
         /// Processor time after which a script is stopped. All commands of a transaction share it. Their shard waits meanwhile.
         script_time_max: Duration = millis(100), millis(20) => secs(5);
         /// Maximum memory of the scripts of one shard, and maximum size of a script's reply.
         script_memory_max: ByteSize = mib(32), mib(4) => mib(256);
+        /// Size of the pages in which a serial keyspace keeps a large collection or a stream.
+        serial_page_bytes: ByteSize = kib(2), ByteSize(64) => kib(64);
     }
 }
 

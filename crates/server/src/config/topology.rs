@@ -137,6 +137,7 @@ impl KeyspaceConfig {
             conflict,
             memory_compression,
             cache_bytes_max,
+            serial,
             ..
         } = extras;
         let policy = KeyspacePolicy {
@@ -158,6 +159,7 @@ impl KeyspaceConfig {
         spec.options.home = Some(home).filter(|home| !home.is_empty() && home != NO_HOME);
         spec.options.memory_compression = memory_compression;
         spec.options.cache_bytes_max = Some(cache_bytes_max.0).filter(|bytes| *bytes > 0);
+        spec.options.serial = serial;
         spec
     }
 }

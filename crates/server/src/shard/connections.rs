@@ -266,7 +266,7 @@ impl ConnectionTable {
             && client.protocol < PROTOCOL_CACHES
             && let AdminReply::Cluster(report) = &mut **reply
         {
-            report.topology.remove_caches();
+            report.topology.remove_options_of_protocol_7();
             if client.protocol < PROTOCOL_DATACENTERS {
                 report.topology.remove_extensions();
             }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_node::Topology;
 use quorate_types::PartitionId;
-use quorate_wire::{KeyspaceEdit, MemberState};
+use quorate_wire::{KeyspaceEdit, KeyspaceSpec, MemberState};
 use tracing::warn;
 
 use crate::config::Config;
@@ -85,12 +85,7 @@ fn of_keyspaces(config: &Config, topology: &Topology) -> impl Iterator<Item = (S
         };
         let spec = spec.located_in(keyspace.spec().copies().only_datacenter());
         let actual = KeyspaceEdit::between(&spec, keyspace.spec());
-        if spec.is_cache() != keyspace.spec().is_cache() {
-            let what = if spec.is_cache() {
-                "keeps every key, and is no cache"
-            } else {
-                "is a cache, which evicts keys"
-            };
+        if let Some(what) = fixed_difference(&spec, keyspace.spec()) {
             let command = format!("kvctl keyspace create NEW {}", flags(&KeyspaceEdit::creating(&spec)));
             return Some((format!("keyspace {name} {what}"), command));
         }
@@ -103,6 +98,21 @@ fn of_keyspaces(config: &Config, topology: &Topology) -> impl Iterator<Item = (S
         (*keyspace.spec() != spec)
             .then(|| (format!("keyspace {name} has {actual}"), format!("kvctl keyspace {verb}")))
     })
+}
+
+/// How `actual` differs from `configured` in an option that only a new keyspace can get.
+fn fixed_difference(configured: &KeyspaceSpec, actual: &KeyspaceSpec) -> Option<&'static str> {
+    if configured.is_serial() != actual.is_serial() {
+        Some(if actual.is_serial() { "is serial" } else { "is not serial" })
+    } else if configured.is_cache() != actual.is_cache() {
+        Some(if actual.is_cache() {
+            "is a cache, which evicts keys"
+        } else {
+            "keeps every key, and is no cache"
+        })
+    } else {
+        None
+    }
 }
 
 /// Formats `settings` as the flags of `kvctl keyspace`.

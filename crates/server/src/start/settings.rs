@@ -38,6 +38,7 @@ pub(crate) fn shard_config(
     config.clock.ahead = clock.clock_ahead;
     config.limits.value_bytes_max = own_value_limit(all).bytes;
     config.limits.record_bytes_max = all.record_bytes_max();
+    config.limits.serial_page_bytes = all.scripts.serial_page_bytes.0 as usize;
     config.limits.peer_requests_max = limits.peer_requests_max.div_ceil(shards);
     config.limits.hints_pending_max = hints.hints_pending_max.div_ceil(shards) as u64;
     config.liveness.ping_every = liveness.ping_every;

@@ -40,7 +40,7 @@ impl Lineages {
         theirs: Option<&Lineage>,
         protocol: u16,
     ) -> Result<(), HandshakeRefusal> {
-        if protocol < PROTOCOL_CACHES && topology.view().has_caches() {
+        if protocol < PROTOCOL_CACHES && topology.view().needs_protocol_7() {
             let (ours_min, ours_max, theirs_min) = (PROTOCOL_CACHES, PROTOCOL_MAX, PROTOCOL_MIN);
             return Err(HandshakeRefusal::ProtocolMismatch {
                 ours_min,

@@ -31,6 +31,8 @@ pub struct KeyspaceEdit {
     pub memory_compression: Option<Compression>,
     /// The size of a cache. Only a new keyspace can become one.
     pub cache_bytes_max: Option<u64>,
+    /// Whether the keyspace is serial. This is fixed when it is created.
+    pub serial: Option<bool>,
 }
 
 impl KeyspaceEdit {
@@ -41,6 +43,7 @@ impl KeyspaceEdit {
             "home",
             "memory_compression",
             "cache_bytes_max",
+            "serial",
         ])
     }
 
@@ -56,6 +59,7 @@ impl KeyspaceEdit {
                 self.cache_bytes_max =
                     Some(size_from_text(text).ok_or_else(|| format!("it must be {SIZE_EXPECTED}"))?);
             }
+            "serial" => self.serial = Some(parse(text)?),
             _ => self.settings.set(key, text)?,
         }
         Ok(())
@@ -72,6 +76,7 @@ impl KeyspaceEdit {
                 "write" => write?.to_string(),
                 "memory_compression" => self.memory_compression?.to_string(),
                 "cache_bytes_max" => size_to_text(self.cache_bytes_max?),
+                "serial" => self.serial?.to_string(),
                 _ => self.settings.given().find(|(given, _)| *given == key)?.1,
             };
             Some((key, value))
@@ -98,6 +103,7 @@ impl KeyspaceEdit {
             write_level: options.write_level,
             memory_compression: changed(&Compression::None, options.memory_compression),
             cache_bytes_max: options.cache_bytes_max,
+            serial: changed(&false, options.serial),
         }
     }
 
@@ -123,6 +129,7 @@ impl KeyspaceEdit {
             write_level: changed(&old.write_level(), new.write_level()),
             memory_compression: changed(&old.options.memory_compression, new.options.memory_compression),
             cache_bytes_max: changed(&old.options.cache_bytes_max, new.options.cache_bytes_max).flatten(),
+            serial: changed(&old.options.serial, new.options.serial),
         }
     }
 
@@ -139,6 +146,7 @@ impl KeyspaceEdit {
             write_level: self.write_level.filter(|_| others.write_level.is_none()),
             memory_compression: self.memory_compression.filter(|_| others.memory_compression.is_none()),
             cache_bytes_max: self.cache_bytes_max.filter(|_| others.cache_bytes_max.is_none()),
+            serial: self.serial.filter(|_| others.serial.is_none()),
         }
     }
 
@@ -158,6 +166,7 @@ impl KeyspaceEdit {
         }
         spec.options.memory_compression = self.memory_compression.unwrap_or(old.options.memory_compression);
         spec.options.cache_bytes_max = self.cache_bytes_max.or(old.options.cache_bytes_max);
+        spec.options.serial = self.serial.unwrap_or(old.options.serial);
         spec
     }
 

@@ -57,6 +57,7 @@ fn derived(listener: &Settings, name: &str, state: &NodeState, active: &ActiveTo
     if let Some(keyspace) = active.topology.keyspace(settings.keyspace) {
         settings.about.has_siblings = keyspace.policy().has_siblings();
         settings.about.cache_bytes_max = keyspace.spec().options.cache_bytes_max;
+        settings.about.is_serial = keyspace.spec().is_serial();
         settings.about.replicas = keyspace.goal(PartitionId(0)).len();
         settings.about.datacenters = active.topology.has_datacenters().then(|| {
             let spec = keyspace.spec();
