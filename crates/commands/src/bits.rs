@@ -2,13 +2,15 @@
 
 use std::ops::Range;
 
-use quorate_wire::{BitField, Command, CommandError, Overflow, Reply};
+use quorate_types::collection::has_mark;
+use quorate_wire::{BitField, Command, CommandError, ExpiryRequest, Overflow, Reply, Writes};
 
 use crate::args::{Args, SYNTAX_ERROR, integer};
+use crate::budget::Budget;
 use crate::collections::{self, Outcome};
 use crate::spec::Spec;
 use crate::state::KeyState;
-use crate::statement::{Context, Parse, Parsed, Part, Statement, array, first};
+use crate::statement::{Context, Parse, Parsed, Part, Statement, array, error_text, first};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "bitcount" -2 Read READ ONE Bitmap "2.6.0" |args, _| collections::read(args, count);
@@ -20,6 +22,9 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "bitfield_ro" -2 Read READ ONE Bitmap "6.0.0" fields;
         "BITFIELD_RO key [GET type offset ...]"
         "Returns integers within a value, read from a majority.";
+    "bitop" -4 Write READ_WRITE ALL_BUT_FIRST Bitmap "2.6.0" combine;
+        "BITOP AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE destination key [key ...]"
+        "Combines the bits of values, stores the result, and returns its length. Needs a serial keyspace.";
     "bitpos" -3 Read READ ONE Bitmap "2.8.7" |args, _| collections::read(args, position);
         "BITPOS key 0|1 [start [end [BYTE | BIT]]]"
         "Returns the position of the first bit that is 0, or 1.";
@@ -107,6 +112,66 @@ fn masks(bits: Range<usize>) -> impl Iterator<Item = (usize, u8)> {
     (bits.start / 8..bits.end.div_ceil(8)).map(move |at| {
         let (before, after) = (bits.start.saturating_sub(at * 8), (at * 8 + 8).saturating_sub(bits.end));
         (at, (u8::MAX >> before) & (u8::MAX << after))
+    })
+}
+
+/// What the values after the first have in one byte.
+#[derive(Clone, Copy, Default)]
+struct Others {
+    in_any: u8,
+    in_several: u8,
+    in_odd_number: u8,
+    not_in_all: u8,
+}
+
+/// Computes a byte of the result of `BITOP` from that of the first value and those of the others.
+type Operator = fn(u8, Others) -> u8;
+
+const OPERATORS: [(&str, Operator); 8] = [
+    ("AND", |first, others| first & !others.not_in_all),
+    ("OR", |first, others| first | others.in_any),
+    ("XOR", |first, others| first ^ others.in_odd_number),
+    ("NOT", |first, _| !first),
+    ("DIFF", |first, others| first & !others.in_any),
+    ("DIFF1", |first, others| !first & others.in_any),
+    ("ANDOR", |first, others| first & others.in_any),
+    ("ONE", |first, others| (first ^ others.in_any) & !others.in_several),
+];
+
+/// `BITOP`. Shorter values count as padded with zeros.
+fn combine(args: &Args<'_>, _: Context) -> Parsed {
+    let (name, operator) = OPERATORS.into_iter().find(|(name, _)| args.is(1, name)).ok_or(SYNTAX_ERROR)?;
+    match (name, args.len() - 3) {
+        ("NOT", 2..) => return Err("ERR BITOP NOT must be called with a single source key.".into()),
+        ("DIFF" | "DIFF1" | "ANDOR", 1) => {
+            return Err(format!("ERR BITOP {name} must be called with at least two source keys."));
+        }
+        _ => {}
+    }
+    collections::serial(args, Writes::Usually, move |args, database| {
+        let keys = database.keys(args.skip(2).iter())?;
+        let values = keys[1..].iter().map(|key| key.string()).collect::<Result<Vec<_>, _>>()?;
+        let len = values.iter().map(|value| value.len()).max().unwrap_or(0);
+        Budget::new().spend(len.saturating_mul(values.len()))?;
+        let byte = |value: &[u8], at: usize| value.get(at).copied().unwrap_or(0);
+        let others = |at| {
+            values[1..].iter().map(|value| byte(value, at)).fold(Others::default(), |others, byte| Others {
+                in_any: others.in_any | byte,
+                in_several: others.in_several | others.in_any & byte,
+                in_odd_number: others.in_odd_number ^ byte,
+                not_in_all: others.not_in_all | !byte,
+            })
+        };
+        let result: Vec<_> = (0..len).map(|at| operator(byte(values[0], at), others(at))).collect();
+        if has_mark(&result) {
+            return Err(error_text(CommandError::ReservedPrefix));
+        }
+        let destination = database.key(args.at(2))?;
+        destination.check_size(len).map_err(error_text)?;
+        if len > 0 || destination.value.is_some() {
+            destination.write((len > 0).then(|| result.into()), ExpiryRequest::Never);
+        }
+        Ok(Reply::count(len))
     })
 }
 

@@ -10,18 +10,22 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use quorate_types::collection::{Element, Kind, score_text};
-use quorate_wire::Reply;
+use quorate_types::collection::{Builder, Element, Kind, score_text, type_name};
+use quorate_wire::{ExpiryRequest, Reply, Writes};
 
-use crate::args::{Args, SYNTAX_ERROR, unsupported};
+use crate::args::{Args, SYNTAX_ERROR};
 use crate::chunks::Chunks;
+use crate::database::Database;
 use crate::members::Members;
 use crate::state::KeyState;
 use crate::statement::{Parsed, Part, Statement};
+use crate::table::find;
 
+pub(crate) mod algebra;
 pub(crate) mod hashes;
 pub(crate) mod lists;
 mod named;
+pub(crate) mod pops;
 mod random;
 mod ranges;
 pub(crate) mod scan;
@@ -56,14 +60,67 @@ fn removal(args: &Args<'_>, run: fn(&Args<'_>, &mut KeyState) -> Outcome) -> Par
     Ok(Statement::removal(move |key| run(&args.args(), key)))
 }
 
-/// Refuses the command unless the arguments at `positions` all name the same key.
-fn check_one_key(args: &Args<'_>, mut positions: Range<usize>) -> Result<(), String> {
+/// A command that only a serial keyspace offers, whatever its keys are.
+pub(crate) fn serial(
+    args: &Args<'_>,
+    writes: Writes,
+    run: impl Fn(&Args<'_>, &mut Database) -> Outcome + Send + Sync + 'static,
+) -> Parsed {
+    let (name, args) = (name_of(args), args.owned());
+    Ok(Statement::across(name, writes, move |database| run(&args.args(), database)))
+}
+
+/// The name of the command in capitals.
+fn name_of(args: &Args<'_>) -> &'static str {
+    find(args.at(0)).and_then(|command| command.syntax.split(' ').next()).unwrap_or("this command")
+}
+
+/// Whether the arguments at `positions` all name the same key.
+fn is_one_key(args: &Args<'_>, mut positions: Range<usize>) -> bool {
     let first = args.at(positions.start);
-    if positions.all(|at| args.at(at) == first) {
-        return Ok(());
+    positions.all(|at| args.at(at) == first)
+}
+
+/// The kind of the collection in `key`, if it has one.
+fn kind_of(key: &KeyState) -> Option<Kind> {
+    Kind::from_name(type_name(key.bytes()))
+}
+
+/// A result that no longer borrows from the keys that it was computed from.
+enum Encoded {
+    Empty,
+    Collection { len: usize, value: Bytes },
+    TooLarge,
+}
+
+/// Encodes `elements`, which are in the order of `kind`. It stops reading them at `bytes_max`.
+fn encode_result<'a>(kind: Kind, elements: impl IntoIterator<Item = Element<'a>>, bytes_max: u32) -> Encoded {
+    let (mut builder, mut bytes_min) = (Builder::with_capacity(kind, 0), 0);
+    for element in elements {
+        bytes_min += 1 + element.member.len();
+        if bytes_min > bytes_max as usize {
+            return Encoded::TooLarge;
+        }
+        builder.push(element);
     }
-    let what = format!("{} on several keys", args.text(0).to_uppercase());
-    Err(unsupported(&what, "each key has its own replicas. Use one command for each key"))
+    match (builder.count(), builder.finish()) {
+        (_, None) => Encoded::Empty,
+        (len, Some(value)) if value.len() <= bytes_max as usize => Encoded::Collection { len, value },
+        _ => Encoded::TooLarge,
+    }
+}
+
+/// Replaces `key` by a result, and replies with its length. An empty result deletes the key.
+fn store(key: &mut KeyState, result: Encoded) -> Outcome {
+    let (len, value) = match result {
+        Encoded::TooLarge => return Err(key.refuse_collection()),
+        Encoded::Collection { len, value } => (len, Some(value)),
+        Encoded::Empty => (0, None),
+    };
+    if value.is_some() || key.value.is_some() {
+        key.write(value, ExpiryRequest::Never);
+    }
+    Ok(Reply::count(len))
 }
 
 fn length(kind: Kind) -> Parsed {
@@ -144,6 +201,27 @@ impl End {
     }
 }
 
+/// The `count` elements nearest to `end`, in windows of growing size, so that a search which ends early reads few pages.
+///
+/// Each item is the positions of a window and its elements, both from front to back.
+fn windows(
+    collection: &Chunks,
+    end: End,
+    count: usize,
+) -> impl Iterator<Item = (Range<usize>, impl Iterator<Item = Element<'_>>)> {
+    const FIRST_LEN: usize = 16;
+    const GROWTH: usize = 4;
+    let next = move |last: &Range<usize>| Some(last.end..count.min(last.end.saturating_mul(GROWTH)));
+    let all = std::iter::successors(Some(0..count.min(FIRST_LEN)), next);
+    all.map_while(move |window| {
+        let positions = end.locate(window, collection.len());
+        let elements = collection.slice(positions.clone());
+        // Elements are missing if a page has not been read. The search may end in it, so later pages are not asked for yet.
+        (!positions.is_empty() && elements.clone().count() == positions.len())
+            .then_some((positions, elements))
+    })
+}
+
 /// Removes up to `count` elements from `end`, and returns a reply for each.
 fn pop<Item>(
     key: &mut KeyState,
@@ -158,31 +236,6 @@ fn pop<Item>(
         key.change(kind, |collection| collection.splice(positions, []))?;
     }
     Ok(popped)
-}
-
-/// `LMPOP` and `ZMPOP`.
-fn pop_named(args: &Args<'_>, kind: Kind, ends: [&str; 2], reply: fn(Element<'_>) -> Reply) -> Parsed {
-    let keys = at_least(1, args, 1).ok_or("ERR numkeys should be greater than 0")?;
-    let at = keys.checked_add(2).filter(|at| *at < args.len()).ok_or(SYNTAX_ERROR)?;
-    let end = End::parse(args, at, ends)?;
-    let (count, used) = if args.len() > at + 2 && args.is(at + 1, "COUNT") {
-        (at_least(1, args, at + 2).ok_or("ERR count should be greater than 0")?, at + 3)
-    } else {
-        (1, at + 1)
-    };
-    if args.len() > used {
-        return Err(SYNTAX_ERROR.into());
-    }
-    check_one_key(args, 2..at)?;
-    let name = bulk(args.at(2));
-    Ok(Statement::removal(move |key| {
-        let popped = pop(key, kind, (end, count), reply)?;
-        Ok(if popped.is_empty() {
-            Reply::NullArray
-        } else {
-            Reply::Array(vec![name.clone(), Reply::Array(popped)])
-        })
-    }))
 }
 
 /// The optional count after the key of a pop.
@@ -228,6 +281,10 @@ fn score(element: Element<'_>) -> Reply {
     Reply::Double(score_text(element.score).into())
 }
 
+fn pair(element: Element<'_>) -> Reply {
+    Reply::Array(vec![member(element), score(element)])
+}
+
 fn with_value(element: Element<'_>) -> (Reply, Reply) {
     (member(element), value(element))
 }
@@ -240,5 +297,7 @@ fn presence(element: Option<Element<'_>>) -> Reply {
     Reply::Integer(element.is_some().into())
 }
 
+#[cfg(test)]
+mod several_keys_tests;
 #[cfg(test)]
 mod tests;

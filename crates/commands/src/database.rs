@@ -175,7 +175,6 @@ impl Database {
     }
 
     /// Several keys at once, for reading.
-    #[expect(dead_code, reason = "for the commands on several keys")]
     pub(crate) fn keys<'n>(
         &mut self,
         names: impl Iterator<Item = &'n [u8]> + Clone,
@@ -185,7 +184,6 @@ impl Database {
     }
 
     /// Notes that a blocking command has found nothing. In a transaction or a script, this has no effect.
-    #[expect(dead_code, reason = "for the blocking commands")]
     pub(crate) fn block(&mut self, blocked: Blocked) {
         self.blocked = Some(blocked);
     }
@@ -210,7 +208,7 @@ impl Database {
     pub(crate) fn call(&mut self, command: &Spec<Parse>, args: &Args<'_>) -> Result<Reply, String> {
         let Conditions { wall_ms, value_bytes_max, .. } = self.conditions;
         let statement = (command.verb)(args, Context { wall_ms, value_bytes_max: value_bytes_max as usize })?;
-        let mut names = command.key_positions(args.len()).map(|at| (at, args.at(at)));
+        let mut names = command.key_positions(args).map(|at| (at, args.at(at)));
         match statement {
             Statement::Reply(reply) => Ok(reply),
             Statement::Across(across) => across.run(self),

@@ -146,7 +146,7 @@ impl<'a> Host<'a> {
                 return error("ERR Wrong number of args calling Redis command from script");
             }
             Some(command) => {
-                command.key_positions(args.len()).try_for_each(|at| self.check_key(args.at(at)))?;
+                command.key_positions(args).try_for_each(|at| self.check_key(args.at(at)))?;
             }
         }
         if self.is_read_only && (writes || args.is(0, "PUBLISH")) {

@@ -30,6 +30,7 @@
 mod apply;
 mod args;
 mod bits;
+mod budget;
 mod chunks;
 mod collections;
 mod database;
@@ -45,6 +46,7 @@ mod spec;
 mod state;
 mod statement;
 mod strings;
+mod subsequence;
 mod table;
 
 pub use apply::is_unconditional;
@@ -58,7 +60,7 @@ pub use glob::PATTERN_TOO_SLOW;
 pub use host::{Aborted, Host, Interpreter, SCRIPT_BYTES_MAX, SECOND_KEY, is_second_key, needed_key};
 pub use program::{Environment, run_program};
 pub use quorate_wire::{Publication, Reply, Script};
-pub use spec::{Access, Group, Keys, Spec};
+pub use spec::{Access, Group, Keys, Movable, Spec};
 pub use state::{KeyState, WRONG_TYPE};
 pub use statement::{Across, Atomic, Context, Format, Parse, Part, Read, Statement, Write, failure};
 pub use strings::string_argument;

@@ -1,6 +1,11 @@
 //! A row of a table of commands, from which come dispatch, the checks of arity and permissions, `COMMAND` and the docs.
 
+use std::iter::StepBy;
+use std::ops::Range;
+
 use quorate_auth::Rights;
+
+use crate::args::Args;
 
 /// The group of a command in the docs and in `COMMAND DOCS`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,21 +67,93 @@ pub struct Keys {
     pub last: i8,
     /// The distance between two keys.
     pub step: i8,
+    /// The further keys, whose positions depend on the arguments.
+    pub movable: Option<Movable>,
+}
+
+/// How to find keys whose positions depend on the arguments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Movable {
+    /// Their number is at this position, and they follow it.
+    Counted(usize),
+    /// Their number is the first argument, and each is followed by a value.
+    CountedPairs,
+    /// One may follow the last `STORE` of `SORT`.
+    Store,
+    /// They are the first half of the arguments after `STREAMS`.
+    Streams,
+}
+
+impl Movable {
+    /// The positions of the keys, or `None` if the arguments are invalid.
+    pub fn positions(self, args: &Args<'_>) -> Option<StepBy<Range<usize>>> {
+        let counted = |at: usize, step: usize| {
+            let count = usize::try_from((at < args.len()).then(|| args.integer(at))??).ok()?;
+            (1..=(args.len() - at - 1) / step)
+                .contains(&count)
+                .then(|| (at + 1..at + 1 + count * step).step_by(step))
+        };
+        // The positions of the options from `first` on. Their operands are skipped, as those may look like options.
+        let options = |first: usize| {
+            let next = |at: &usize| {
+                let operands = [("BY", 1), ("GET", 1), ("STORE", 1), ("GROUP", 2)];
+                let found = operands.into_iter().find(|(word, _)| *at < args.len() && args.is(*at, word));
+                Some(at + 1 + found.map_or(0, |(_, count)| count))
+            };
+            std::iter::successors(Some(first), next).take_while(|at| at + 1 < args.len())
+        };
+        match self {
+            Movable::Counted(at) => counted(at, 1),
+            Movable::CountedPairs => counted(1, 2),
+            Movable::Store => {
+                let last = options(2).filter(|at| args.is(*at, "STORE")).last();
+                Some(last.map_or(0..0, |at| at + 1..at + 2).step_by(1))
+            }
+            Movable::Streams => {
+                let first = options(1).find(|at| args.is(*at, "STREAMS"))? + 1;
+                Some((first..first.midpoint(args.len())).step_by(1))
+            }
+        }
+    }
 }
 
 impl Keys {
     /// No keys.
-    pub const NONE: Keys = Keys { first: 0, last: 0, step: 0 };
+    pub const NONE: Keys = Keys::fixed(0, 0, 0);
     /// The first argument.
-    pub const ONE: Keys = Keys { first: 1, last: 1, step: 1 };
+    pub const ONE: Keys = Keys::fixed(1, 1, 1);
     /// The first two arguments.
-    pub const TWO: Keys = Keys { first: 1, last: 2, step: 1 };
-    /// The second argument, after a subcommand or the number of keys.
-    pub const SECOND: Keys = Keys { first: 2, last: 2, step: 1 };
+    pub const TWO: Keys = Keys::fixed(1, 2, 1);
+    /// The second argument, after a subcommand.
+    pub const SECOND: Keys = Keys::fixed(2, 2, 1);
     /// All arguments.
-    pub const ALL: Keys = Keys { first: 1, last: -1, step: 1 };
+    pub const ALL: Keys = Keys::fixed(1, -1, 1);
     /// Every second argument: key, value, key, value.
-    pub const PAIRS: Keys = Keys { first: 1, last: -1, step: 2 };
+    pub const PAIRS: Keys = Keys::fixed(1, -1, 2);
+    /// All arguments after an operator.
+    pub const ALL_BUT_FIRST: Keys = Keys::fixed(2, -1, 1);
+    /// All arguments before a timeout.
+    pub const ALL_BUT_LAST: Keys = Keys::fixed(1, -2, 1);
+    /// As many as the first argument says.
+    pub const COUNTED: Keys = Keys::NONE.and(Movable::Counted(1));
+    /// As many as the second argument says.
+    pub const COUNTED_BY_SECOND: Keys = Keys::NONE.and(Movable::Counted(2));
+    /// As many pairs of key and value as the first argument says.
+    pub const COUNTED_PAIRS: Keys = Keys::NONE.and(Movable::CountedPairs);
+    /// The first argument, and as many as the second says.
+    pub const ONE_AND_COUNTED: Keys = Keys::ONE.and(Movable::Counted(2));
+    /// The first argument, and the one after `STORE`.
+    pub const ONE_AND_STORE: Keys = Keys::ONE.and(Movable::Store);
+    /// The keys after `STREAMS`.
+    pub const STREAMS: Keys = Keys::NONE.and(Movable::Streams);
+
+    const fn fixed(first: i8, last: i8, step: i8) -> Keys {
+        Keys { first, last, step, movable: None }
+    }
+
+    const fn and(self, movable: Movable) -> Keys {
+        Keys { movable: Some(movable), ..self }
+    }
 }
 
 /// A supported command or subcommand.
@@ -124,15 +201,16 @@ impl<Verb> Spec<Verb> {
         if self.arity < 0 { arguments >= wanted } else { arguments == wanted }
     }
 
-    /// The positions of its keys among `arguments` arguments.
-    pub fn key_positions(&self, arguments: usize) -> impl Iterator<Item = usize> {
-        let Keys { first, last, step } = self.keys;
+    /// The positions of its keys among `args`.
+    pub fn key_positions(&self, args: &Args<'_>) -> impl Iterator<Item = usize> + use<Verb> {
+        let (Keys { first, last, step, movable }, arguments) = (self.keys, args.len());
+        let further = movable.and_then(|movable| movable.positions(args));
         let end = match last {
             ..0 => arguments.saturating_sub(usize::from(last.unsigned_abs()) - 1),
             last => arguments.min(last as usize + 1),
         };
         let from = if first == 0 { end } else { first as usize };
-        (from..end).step_by(usize::from(step.unsigned_abs()).max(1))
+        (from..end).step_by(usize::from(step.unsigned_abs()).max(1)).chain(further.into_iter().flatten())
     }
 }
 

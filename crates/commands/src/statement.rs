@@ -88,7 +88,6 @@ impl Statement {
     }
 
     /// A command of a serial keyspace, which finds its keys itself. `what` names it in the refusal of other keyspaces.
-    #[expect(dead_code, reason = "for the commands on several keys")]
     pub(crate) fn across(
         what: &'static str,
         writes: Writes,
@@ -98,7 +97,6 @@ impl Statement {
     }
 
     /// The same for a command that may call [`Database::block`].
-    #[expect(dead_code, reason = "for the blocking commands")]
     pub(crate) fn blocking(
         what: &'static str,
         writes: Writes,

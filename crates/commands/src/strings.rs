@@ -1,10 +1,13 @@
 //! Commands that read and write a value as a string of bytes.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use quorate_types::collection::has_mark;
-use quorate_wire::{Command, CommandError, Condition, ExpiryRequest, Reply};
+use quorate_wire::{Command, CommandError, Condition, ExpiryRequest, Reply, Writes};
 
 use crate::args::{Args, SYNTAX_ERROR, unsupported, wrong_arity};
+use crate::collections::serial;
 use crate::expiry::{EXPIRIES, MILLISECONDS, SECONDS, expiry_option, ttl};
 use crate::spec::Spec;
 use crate::statement::{Context, Parse, Parsed, Part, Statement, count, error_text, first};
@@ -33,10 +36,16 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "Sets the value of a key, and returns the old one.";
     "mget" -2 Read READ ALL String "1.0.0" |args, _| Ok(Statement::GetEach(args.len() - 1));
         "MGET key [key ...]"
-        "Returns the values of keys, each read on its own.";
+        "Returns the values of keys. Outside a serial keyspace, each is read on its own.";
     "mset" -3 Write WRITE PAIRS String "1.0.1" mset;
         "MSET key value [key value ...]"
-        "Sets several keys, each in a separate write. An error names the keys that were not written.";
+        "Sets several keys. Outside a serial keyspace, each is a separate write, and an error names the keys that were not written.";
+    "msetex" -4 Write READ_WRITE COUNTED_PAIRS String "8.4.0" mset_ex;
+        "MSETEX numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"
+        "Sets keys and their expiry if the condition holds for all, and returns 1 if it did. Needs a serial keyspace.";
+    "msetnx" -3 Write READ_WRITE PAIRS String "1.0.1" mset_nx;
+        "MSETNX key value [key value ...]"
+        "Sets keys if none of them has a value, and returns 1 if it did. Needs a serial keyspace.";
     "psetex" 4 Write WRITE ONE String "2.6.0" set_ex::<MILLISECONDS>;
         "PSETEX key milliseconds value"
         "Sets the value of a key and its expiry.";
@@ -78,9 +87,7 @@ fn set_with_options(args: &Args<'_>, context: Context) -> Parsed {
     while at < args.len() {
         let has_argument = EXPIRIES.iter().chain(&["IFEQ", "IFNE"]).any(|word| args.is(at, word));
         let end = at + 1 + usize::from(has_argument);
-        let flags = [("NX", Condition::Absent), ("XX", Condition::Exists)];
-        let flag = flags.into_iter().find_map(|(word, condition)| args.is(at, word).then_some(condition));
-        if let Some(new) = flag.or(comparison(args, at)?) {
+        if let Some(new) = existence(args, at).or(comparison(args, at)?) {
             if condition != Condition::Always
                 && std::mem::discriminant(&condition) != std::mem::discriminant(&new)
             {
@@ -103,6 +110,12 @@ fn set_with_options(args: &Args<'_>, context: Context) -> Parsed {
     }
     let set = Command::Set { value, expiry, condition };
     Ok(Statement::atomic(if returns_old { vec![Command::Get, set] } else { vec![set] }, first))
+}
+
+/// `NX` or `XX` as argument `at`.
+fn existence(args: &Args<'_>, at: usize) -> Option<Condition> {
+    let flags = [("NX", Condition::Absent), ("XX", Condition::Exists)];
+    flags.into_iter().find_map(|(word, condition)| args.is(at, word).then_some(condition))
 }
 
 /// `IFEQ value` or `IFNE value`, from argument `at` on.
@@ -139,6 +152,51 @@ fn mset(args: &Args<'_>, _: Context) -> Parsed {
         string_argument(args, at)?;
     }
     Ok(Statement::PutEach(args.bytes(args.len() - 1)))
+}
+
+fn mset_nx(args: &Args<'_>, _: Context) -> Parsed {
+    if args.len().is_multiple_of(2) {
+        return Err(wrong_arity("msetnx"));
+    }
+    set_all_if(args, 1..args.len(), Condition::Absent, ExpiryRequest::Never)
+}
+
+fn mset_ex(args: &Args<'_>, context: Context) -> Parsed {
+    let count = args.integer(1).filter(|count| (1..=i32::MAX.into()).contains(count));
+    let end = 2 + 2 * count.ok_or("ERR invalid numkeys value")? as usize;
+    if end > args.len() {
+        return Err("ERR wrong number of key-value pairs".into());
+    }
+    let (mut condition, mut taken, mut at) = (Condition::Always, Vec::new(), end);
+    while at < args.len() {
+        if let Some(new) = existence(args, at) {
+            if condition != Condition::Always && condition != new {
+                return Err(SYNTAX_ERROR.into());
+            }
+            condition = new;
+            taken.push(at);
+        }
+        at += 1 + usize::from(EXPIRIES.iter().any(|word| args.is(at, word)));
+    }
+    let expiry = expiry_option(&args.with(&args.spans_except(&taken)), end, context.wall_ms)?;
+    set_all_if(args, 2..end, condition, expiry.unwrap_or_default())
+}
+
+/// Writes the keys and values at `pairs` if all keys meet `condition`.
+fn set_all_if(args: &Args<'_>, pairs: Range<usize>, condition: Condition, expiry: ExpiryRequest) -> Parsed {
+    serial(args, Writes::Sometimes, move |args, database| {
+        let keys = pairs.clone().step_by(2);
+        if !database.keys(keys.clone().map(|at| args.at(at)))?.iter().all(|key| key.meets(&condition)) {
+            return Ok(Reply::Integer(0));
+        }
+        for at in keys {
+            // These errors abort the program, which undoes the writes of the earlier keys.
+            let (key, value) = (database.key(args.at(at))?, string_argument(args, at + 1)?);
+            key.check_size(value.len()).map_err(error_text)?;
+            key.write(Some(value), expiry);
+        }
+        Ok(Reply::Integer(1))
+    })
 }
 
 fn get_ex(args: &Args<'_>, context: Context) -> Parsed {

@@ -6,13 +6,14 @@ use hashbrown::HashTable;
 use quorate_wire::Reply;
 
 use crate::args::{Args, wrong_arity};
-use crate::collections::{hashes, lists, sets, sort, sorted_sets};
+use crate::collections::{algebra, hashes, lists, pops, sets, sort, sorted_sets};
 use crate::spec::{Group, Spec};
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Part, Read, Statement};
-use crate::{bits, echo, expiry, keys, numbers, strings};
+use crate::{bits, echo, expiry, keys, numbers, strings, subsequence};
 
 const FAMILIES: &[&[Spec<Parse>]] = &[
+    algebra::COMMANDS,
     bits::COMMANDS,
     echo::COMMANDS,
     expiry::COMMANDS,
@@ -20,10 +21,12 @@ const FAMILIES: &[&[Spec<Parse>]] = &[
     keys::COMMANDS,
     lists::COMMANDS,
     numbers::COMMANDS,
+    pops::COMMANDS,
     sets::COMMANDS,
     sort::COMMANDS,
     sorted_sets::COMMANDS,
     strings::COMMANDS,
+    subsequence::COMMANDS,
 ];
 
 /// All commands of this crate, sorted by name.

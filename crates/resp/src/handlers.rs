@@ -58,7 +58,7 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
             // A script uses one key. If that is not its first, the audit log gets it once it is found.
             script::key_positions(args).unwrap_or_default().take(1).map(|at| args.bytes(at)).collect()
         } else {
-            command.key_positions(args.len()).map(|at| args.bytes(at)).collect()
+            command.key_positions(args).map(|at| args.bytes(at)).collect()
         };
         let name = command.full_name(of);
         call.login.authorize(&name, command.needs, keys, &call.context.settings, call.effects)?;

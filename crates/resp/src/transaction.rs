@@ -146,7 +146,7 @@ impl Transaction {
         if self.content.replace(content).is_some_and(|earlier| earlier != content) {
             self.content = Some(Content::Other);
         }
-        let mut keys = command.key_positions(args.len()).map(|at| args.at(at));
+        let mut keys = command.key_positions(args).map(|at| args.at(at));
         let first = keys.next();
         if keys.all(|key| Some(key) == first) {
             return self.add([(first, Step::command(statement, args))]);
@@ -161,7 +161,7 @@ impl Transaction {
                 )));
             }
         };
-        self.add(command.key_positions(args.len()).map(|at| {
+        self.add(command.key_positions(args).map(|at| {
             let part: OwnedArgs =
                 std::iter::once(0).chain(at..at + words_per_key).map(|at| args.at(at)).collect();
             (Some(args.at(at)), Step::command(statement, &part.args()))

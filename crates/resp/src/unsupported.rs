@@ -17,8 +17,7 @@ pub(crate) struct Refused {
 pub(crate) const UNSUPPORTED: &[Refused] = &[
     Refused {
         parent: "",
-        names: "bitop copy msetex msetnx renamenx sdiffstore sintercard sinterstore smove sunionstore zdiff \
-            zdiffstore zinter zintercard zinterstore zrangestore zunion zunionstore",
+        names: "copy renamenx",
         why: "commands on several keys are not atomic, as each key has its own replicas. Use one command or MULTI per \
             key, or a plain pipeline (redis-py: pipeline(transaction=False))",
     },
@@ -36,11 +35,6 @@ pub(crate) const UNSUPPORTED: &[Refused] = &[
         parent: "",
         names: "_ft.* bf.* cf.* cms.* ft.* json.* search.* tdigest.* timeseries.* topk.* ts.*",
         why: "there are no modules, and the only types are strings, hashes, sets, sorted sets and lists",
-    },
-    Refused {
-        parent: "",
-        names: "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin",
-        why: "no command waits for an element. Poll with LPOP or ZPOPMIN, or use a message broker",
     },
     Refused {
         parent: "",
@@ -72,7 +66,7 @@ pub(crate) const UNSUPPORTED: &[Refused] = &[
     },
     Refused {
         parent: "",
-        names: "digest lcs",
+        names: "digest",
         why: "use GETRANGE for a part of a value, or GET and process it in the client",
     },
     Refused {

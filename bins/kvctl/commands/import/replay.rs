@@ -175,8 +175,9 @@ impl Replay {
             (_, arguments) => match (find(name.as_bytes()), after(arguments, "store"), arguments) {
                 (_, Some(key), _) if name == "sort" || name.starts_with("georadius") => self.lose(key, name),
                 (Some(command), ..) if command.access != Access::Write => {}
+                (_, _, [_, key, ..]) if ["bitop", "xgroup"].contains(&name) => self.lose(key, name),
+                (_, _, [key, ..]) if name.ends_with("store") && name != "restore" => self.lose(key, name),
                 (Some(command), _, [_, ..]) if command.keys.first == 1 => drop(self.run(name, words)),
-                (None, _, [_, key, ..]) if ["bitop", "xgroup"].contains(&name) => self.lose(key, name),
                 (None, _, [key, ..]) => self.lose(key, name),
                 _ => return None,
             },

@@ -6,13 +6,13 @@ use quorate_wire::Reply;
 
 use super::End::{self, Back, Front};
 use super::{
-    Outcome, at_least, check_one_key, length, magnitude, may_fit, member, pop_count, pop_named, positions,
-    read, removal, signed_count, write,
+    Chunks, Outcome, at_least, length, magnitude, may_fit, member, pop_count, positions, read, removal,
+    signed_count, windows, write,
 };
 use crate::args::{Args, SYNTAX_ERROR, wrong_arity};
 use crate::spec::Spec;
 use crate::state::KeyState;
-use crate::statement::{Context, Parse, Parsed, Statement};
+use crate::statement::Parse;
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "lindex" 3 Read READ ONE List "1.0.0" |args, _| read(args, get);
@@ -24,12 +24,6 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "llen" 2 Read READ ONE List "1.0.0" |_, _| length(List);
         "LLEN key"
         "Returns the number of elements.";
-    "lmove" 5 Write READ_WRITE TWO List "6.2.0" rotate;
-        "LMOVE key key LEFT|RIGHT LEFT|RIGHT"
-        "Moves an element between the ends of a list, and returns it. Both keys must be the same.";
-    "lmpop" -4 Write READ_WRITE SECOND List "7.0.0" |args, _| pop_named(args, List, ENDS, member);
-        "LMPOP 1 key LEFT|RIGHT [COUNT count]"
-        "Removes elements from one end, and returns them with the key. Other keys are refused.";
     "lpop" -2 Write READ_WRITE ONE List "1.0.0" |args, _| removal(args, |args, key| pop(args, key, Front));
         "LPOP key [count]"
         "Removes the first elements, and returns them.";
@@ -57,9 +51,6 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "rpop" -2 Write READ_WRITE ONE List "1.0.0" |args, _| removal(args, |args, key| pop(args, key, Back));
         "RPOP key [count]"
         "Removes the last elements, and returns them.";
-    "rpoplpush" 3 Write READ_WRITE TWO List "1.2.0" rotate;
-        "RPOPLPUSH key key"
-        "Moves the last element to the front, and returns it. Both keys must be the same.";
     "rpush" -3 Write READ_WRITE ONE List "1.0.0" |args, _| write(args, |args, key| push(args, key, Back));
         "RPUSH key element [element ...]"
         "Adds elements at the end, and returns the new length.";
@@ -68,7 +59,8 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "RPUSH, if the list exists.";
 };
 
-const ENDS: [&str; 2] = ["LEFT", "RIGHT"];
+/// Up to this many elements are removed one by one, and more in one pass over the list.
+const SPLICES_MAX: usize = 16;
 const RANK_IS_ZERO: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
     or use negative to start from the end of the list";
 
@@ -101,15 +93,21 @@ fn search(args: &Args<'_>, key: &KeyState) -> Outcome {
         }
     }
     let (list, end) = (key.collection(List)?, if rank < 0 { Back } else { Front });
-    let searched = end.locate(0..limit(compared, list.len()), list.len());
-    let elements = list.slice(searched.clone()).zip(searched);
-    let matches = elements.filter_map(|(element, at)| (element.member == args.at(2)).then_some(at));
-    let (skipped, wanted) = (magnitude(rank) - 1, limit(count.unwrap_or(1), list.len()));
-    let needed = if end == Front { skipped.saturating_add(wanted) } else { list.len() };
-    let mut found = end.collect(matches.take(needed)).into_iter().skip(skipped).map(Reply::count);
+    let found = occurrences(list, args.at(2), end, limit(compared, list.len()));
+    let (mut found, wanted) =
+        (found.skip(magnitude(rank) - 1).map(Reply::count), limit(count.unwrap_or(1), list.len()));
     Ok(match count {
         Some(_) => Reply::Array(found.take(wanted).collect()),
         None => found.next().unwrap_or(Reply::Null),
+    })
+}
+
+/// The positions of `wanted` among the `count` elements nearest to `end`, in their order from there.
+fn occurrences(list: &Chunks, wanted: &[u8], end: End, count: usize) -> impl Iterator<Item = usize> {
+    windows(list, end, count).flat_map(move |(positions, elements)| {
+        end.collect(
+            positions.zip(elements).filter_map(|(at, element)| (element.member == wanted).then_some(at)),
+        )
     })
 }
 
@@ -145,33 +143,9 @@ fn pop(args: &Args<'_>, key: &mut KeyState, end: End) -> Outcome {
     })
 }
 
-/// `LMOVE` and `RPOPLPUSH` within one list. It is one write, so a list of one element keeps its expiry.
-fn rotate(args: &Args<'_>, _: Context) -> Parsed {
-    let (from, to) = if args.len() == 3 {
-        (Back, Front)
-    } else {
-        (End::parse(args, 3, ENDS)?, End::parse(args, 4, ENDS)?)
-    };
-    check_one_key(args, 1..3)?;
-    Ok(Statement::removal(move |key| {
-        let list = key.collection(List)?;
-        if list.is_empty() {
-            return Ok(Reply::Null);
-        }
-        let taken = from.locate(0..1, list.len());
-        let moved =
-            list.slice(taken.clone()).next().map(|element| element.member.to_vec()).unwrap_or_default();
-        key.change(List, |list| {
-            list.splice(taken, []);
-            list.splice(to.locate(0..0, list.len()), [Element::new(&moved)]);
-        })?;
-        Ok(Reply::Bulk(moved.into()))
-    }))
-}
-
 fn insert(args: &Args<'_>, key: &mut KeyState) -> Outcome {
     let (side, list) = (End::parse(args, 2, ["BEFORE", "AFTER"])?, key.collection(List)?);
-    let Some(pivot) = list.iter().position(|element| element.member == args.at(3)) else {
+    let Some(pivot) = occurrences(list, args.at(3), Front, list.len()).next() else {
         return Ok(Reply::Integer(if list.is_empty() { 0 } else { -1 }));
     };
     let (at, len) = (pivot + usize::from(side == Back), list.len() + 1);
@@ -212,12 +186,18 @@ fn trim(args: &Args<'_>, key: &mut KeyState) -> Outcome {
 
 fn remove(args: &Args<'_>, key: &mut KeyState) -> Outcome {
     let (count, list) = (args.number(2)?, key.collection(List)?);
-    let is_unwanted = |element: &Element<'_>| element.member == args.at(3);
-    let wanted = limit(magnitude(count), list.len());
-    let kept = if count < 0 { list.iter().filter(is_unwanted).count().saturating_sub(wanted) } else { 0 };
-    let mut skipped = 0..kept;
+    let (end, wanted) = (if count < 0 { Back } else { Front }, limit(magnitude(count), list.len()));
+    let mut found: Vec<_> = occurrences(list, args.at(3), end, list.len()).take(wanted).collect();
+    found.sort_unstable();
     key.change(List, |list| {
-        list.remove_where(wanted, |element| is_unwanted(&element) && skipped.next().is_none())
-    })
-    .map(Reply::count)
+        if found.len() <= SPLICES_MAX {
+            found.iter().rev().for_each(|at| list.splice(*at..at + 1, []));
+        } else {
+            let mut skipped = 0..found[0];
+            list.remove_where(found.len(), |element| {
+                skipped.next().is_none() && element.member == args.at(3)
+            });
+        }
+    })?;
+    Ok(Reply::count(found.len()))
 }

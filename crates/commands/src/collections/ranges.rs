@@ -6,8 +6,9 @@ use quorate_types::collection::Element;
 use quorate_types::collection::Kind::SortedSet;
 use quorate_wire::Reply;
 
-use super::{Chunks, End, Outcome, member, positions, with_score};
+use super::{Chunks, End, Outcome, encode_result, member, positions, store, with_score};
 use crate::args::{Args, SYNTAX_ERROR};
+use crate::database::Database;
 use crate::state::KeyState;
 
 /// What the bounds of a range are compared with.
@@ -99,10 +100,42 @@ pub(super) fn remove(args: &Args<'_>, key: &mut KeyState, by: By) -> Outcome {
 
 /// `ZRANGE`, or one of its older forms, whose name implies the options in `implied`.
 pub(super) fn get(args: &Args<'_>, key: &KeyState, implied: Option<(By, End)>) -> Outcome {
+    let Selection { set, positions, from, wants_scores } = select(args, key, implied, Some("WITHSCORES"))?;
+    let found = set.slice(positions);
+    Ok(if wants_scores {
+        Reply::Pairs(from.collect(found.map(with_score)))
+    } else {
+        Reply::Array(from.collect(found.map(member)))
+    })
+}
+
+/// `ZRANGESTORE`.
+pub(super) fn copy(args: &Args<'_>, database: &mut Database) -> Outcome {
+    let source = database.keys(args.upto(3).skip(1).iter())?[1];
+    let Selection { set, positions, .. } = select(&args.skip(1), source, None, None)?;
+    let result = encode_result(SortedSet, set.slice(positions), source.value_bytes_max);
+    store(database.key(args.at(1))?, result)
+}
+
+/// The part of a sorted set that the arguments of `ZRANGE` select.
+struct Selection<'a> {
+    set: &'a Chunks,
+    positions: Range<usize>,
+    from: End,
+    wants_scores: bool,
+}
+
+/// `score_option` is the word that asks for scores, if the command has one.
+fn select<'a>(
+    args: &Args<'_>,
+    key: &'a KeyState,
+    implied: Option<(By, End)>,
+    score_option: Option<&str>,
+) -> Result<Selection<'a>, String> {
     let (mut by, mut from) = implied.unzip();
     let (mut wants_scores, mut offset, mut count, mut at) = (false, 0, -1, 4);
     while at < args.len() {
-        if args.is(at, "WITHSCORES") {
+        if score_option.is_some_and(|word| args.is(at, word)) {
             wants_scores = true;
         } else if args.is(at, "LIMIT") && at + 2 < args.len() {
             (offset, count) = (args.number(at + 1)?, args.number(at + 2)?);
@@ -132,12 +165,7 @@ pub(super) fn get(args: &Args<'_>, key: &KeyState, implied: Option<(By, End)>) -
         let page = from.locate(page(offset, count, positions.len()), positions.len());
         positions = positions.start + page.start..positions.start + page.end;
     }
-    let found = set.slice(positions);
-    Ok(if wants_scores {
-        Reply::Pairs(from.collect(found.map(with_score)))
-    } else {
-        Reply::Array(from.collect(found.map(member)))
-    })
+    Ok(Selection { set, positions, from, wants_scores })
 }
 
 /// The positions among `len` that `LIMIT offset count` selects. A negative number stands for all elements.

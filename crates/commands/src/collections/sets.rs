@@ -2,16 +2,17 @@
 
 use quorate_types::collection::Element;
 use quorate_types::collection::Kind::Set;
-use quorate_wire::Reply;
+use quorate_wire::{Reply, Writes};
 
 use super::{
-    Members, Outcome, check_one_key, length, member, pop_count, presence, random, read, removal,
-    remove_members, reply_for_each, scan, write,
+    Members, Outcome, length, member, pop_count, presence, random, read, removal, remove_members,
+    reply_for_each, scan, serial, write,
 };
 use crate::args::Args;
+use crate::database::Database;
 use crate::spec::Spec;
 use crate::state::KeyState;
-use crate::statement::{Context, Parse, Parsed, Part, Statement};
+use crate::statement::{Parse, Parsed, Part, Statement};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "sadd" -3 Write READ_WRITE ONE Set "1.0.0" |args, _| write(args, add);
@@ -20,21 +21,18 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "scard" 2 Read READ ONE Set "1.0.0" |_, _| length(Set);
         "SCARD key"
         "Returns the number of members.";
-    "sdiff" -2 Read READ ALL Set "1.0.0" members;
-        "SDIFF key"
-        "Returns all members. Other keys are refused.";
-    "sinter" -2 Read READ ALL Set "1.0.0" members;
-        "SINTER key"
-        "Returns all members. Other keys are refused.";
     "sismember" 3 Read READ ONE Set "1.0.0" |args, _| read(args, contains);
         "SISMEMBER key member"
         "Returns 1 if the set has the member.";
-    "smembers" 2 Read READ ONE Set "1.0.0" members;
+    "smembers" 2 Read READ ONE Set "1.0.0" |args, _| members(args);
         "SMEMBERS key"
         "Returns all members, in the order of their bytes.";
     "smismember" -3 Read READ ONE Set "6.2.0" |args, _| read(args, contains_each);
         "SMISMEMBER key member [member ...]"
         "Returns for each member whether the set has it.";
+    "smove" 4 Write READ_WRITE TWO Set "1.0.0" |args, _| serial(args, Writes::Sometimes, move_member);
+        "SMOVE source destination member"
+        "Moves a member to another set, and returns 1 if it existed. Needs a serial keyspace.";
     "spop" -2 Write READ_WRITE ONE Set "1.0.0" |args, _| removal(args, pop);
         "SPOP key [count]"
         "Removes random members, and returns them.";
@@ -47,14 +45,10 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "sscan" -3 Read READ ONE Set "2.8.0" |args, _| read(args, |args, key| scan::matching(args, key, Set));
         "SSCAN key cursor [MATCH pattern] [COUNT count]"
         "Returns all matching members in one call.";
-    "sunion" -2 Read READ ALL Set "1.0.0" members;
-        "SUNION key"
-        "Returns all members. Other keys are refused.";
 };
 
 /// `SMEMBERS`, and the union, intersection or difference of a set with itself.
-fn members(args: &Args<'_>, _: Context) -> Parsed {
-    check_one_key(args, 1..args.len())?;
+pub(super) fn members(args: &Args<'_>) -> Parsed {
     let subtracts_itself = args.len() > 2 && args.is(0, "SDIFF");
     Ok(Statement::read(Part::Value, move |key| {
         let set = key.collection(Set)?;
@@ -76,6 +70,22 @@ fn add(args: &Args<'_>, key: &mut KeyState) -> Outcome {
         return Err(key.refuse_collection());
     };
     key.change(Set, |set| set.merge(&given.into_sorted())).map(Reply::count)
+}
+
+fn move_member(args: &Args<'_>, database: &mut Database) -> Outcome {
+    let (keys, moved) = (database.keys(args.upto(3).skip(1).iter())?, Element::new(args.at(3)));
+    let source = keys[0].collection(Set)?;
+    if source.is_empty() {
+        return Ok(Reply::Integer(0));
+    }
+    keys[1].collection(Set)?;
+    let exists = source.find(moved.member).is_some();
+    if exists && args.at(1) != args.at(2) {
+        let named = Members::of(keys[0], [moved]);
+        database.key(args.at(1))?.change(Set, |set| set.remove_members(&named))?;
+        database.key(args.at(2))?.change(Set, |set| set.merge(&[moved]))?;
+    }
+    Ok(Reply::Integer(exists.into()))
 }
 
 fn pop(args: &Args<'_>, key: &mut KeyState) -> Outcome {

@@ -2,14 +2,14 @@
 
 use quorate_types::collection::Kind::SortedSet;
 use quorate_types::collection::{Element, parse_score};
-use quorate_wire::Reply;
+use quorate_wire::{Reply, Writes};
 use smallvec::SmallVec;
 
 use super::End::{self, Back, Front};
 use super::ranges::{self, By};
 use super::{
-    Members, Outcome, length, member, pop_count, pop_named, random, read, removal, remove_members,
-    reply_for_each, scan, score, with_score, write,
+    Members, Outcome, length, pair, pop_count, random, read, removal, remove_members, reply_for_each, scan,
+    score, serial, with_score, write,
 };
 use crate::args::{Args, SYNTAX_ERROR, wrong_arity};
 use crate::spec::Spec;
@@ -32,9 +32,6 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "zlexcount" 4 Read READ ONE SortedSet "2.8.9" |args, _| read(args, |args, key| ranges::count(args, key, By::Member));
         "ZLEXCOUNT key min max"
         "Counts the members between two strings. All scores must be equal.";
-    "zmpop" -4 Write READ_WRITE SECOND SortedSet "7.0.0" |args, _| pop_named(args, SortedSet, ["MIN", "MAX"], pair);
-        "ZMPOP 1 key MIN|MAX [COUNT count]"
-        "Removes the lowest or highest members, and returns them with the key. Other keys are refused.";
     "zmscore" -3 Read READ ONE SortedSet "6.2.0" |args, _| read(args, score_of_each);
         "ZMSCORE key member [member ...]"
         "Returns the scores of members.";
@@ -58,6 +55,9 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         |args, _| read(args, |args, key| ranges::get(args, key, Some((By::Score, Front))));
         "ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]"
         "ZRANGE with BYSCORE.";
+    "zrangestore" -5 Write READ_WRITE TWO SortedSet "6.2.0" |args, _| serial(args, Writes::Usually, ranges::copy);
+        "ZRANGESTORE destination source start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count]"
+        "Stores the result of ZRANGE, and returns its size. Needs a serial keyspace.";
     "zrank" -3 Read READ ONE SortedSet "2.0.0" |args, _| read(args, |args, key| rank(args, key, Front));
         "ZRANK key member [WITHSCORE]"
         "Returns the position of a member, counted from the lowest.";
@@ -98,10 +98,6 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "ZSCORE key member"
         "Returns the score of a member.";
 };
-
-fn pair(element: Element<'_>) -> Reply {
-    Reply::Array(vec![member(element), score(element)])
-}
 
 fn score_or_null(element: Option<Element<'_>>) -> Reply {
     element.map_or(Reply::Null, score)

@@ -125,13 +125,11 @@ fn invalid_arguments_are_refused_with_the_errors_of_redis_and_not_sent() {
 #[test]
 fn unsupported_commands_are_refused_with_a_reason() {
     let mut client = TestClient::new();
-    for said in ["MSETNX a 1 b 2", "SMOVE a b m", "RENAMENX a b", "COPY a b", "BITOP NOT a b"] {
+    for said in ["MSETNX a 1 b 2", "SMOVE a b m", "BITOP NOT a b", "LCS a b", "BLPOP a 0", "SUNION a b"] {
         let reply = client.call(said);
-        assert!(reply.starts_with("-UNSUPPORTED ") && reply.contains("MULTI per key"), "{said}: {reply}");
+        assert!(reply.starts_with("-UNSUPPORTED ") && reply.contains("--serial"), "{said}: {reply}");
     }
-    for said in ["LCS a b", "DIGEST k"] {
-        assert!(client.call(said).contains("GET and process it in the client"), "{said}");
-    }
+    assert!(client.call("DIGEST k").contains("GET and process it in the client"));
     assert!(
         client
             .call("CONFIG SET list-compress-depth 1 maxmemory 1")

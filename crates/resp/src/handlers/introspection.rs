@@ -89,7 +89,10 @@ pub(super) fn get_keys(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let keys: Vec<usize> = if script::is_eval(command) {
         script::key_positions(&args.skip(2))?.collect()
     } else {
-        command.key_positions(arguments).collect()
+        if command.keys.movable.is_some_and(|movable| movable.positions(&args.skip(2)).is_none()) {
+            return Err("ERR Invalid arguments specified for command".into());
+        }
+        command.key_positions(&args.skip(2)).collect()
     };
     if keys.is_empty() {
         return Err("ERR The command has no key arguments".into());
@@ -195,7 +198,7 @@ fn flags(command: &Command) -> Vec<&'static str> {
     if command.needs == Rights::NONE {
         flags.push("no_auth");
     }
-    if script::is_eval(command) {
+    if script::is_eval(command) || command.keys.movable.is_some() {
         flags.push("movablekeys");
     } else if command.keys == Keys::ONE || command.keys == Keys::NONE && command.name != "keys" {
         flags.push("fast");

@@ -13,8 +13,7 @@ use crate::transaction::{NotQueued, Transaction};
 
 /// Runs a command on one key outside a transaction.
 pub(super) fn run_command(call: &mut Call<'_>, statement: &Statement, args: &Args<'_>) -> Handled {
-    let key_at =
-        quorate_commands::find(args.at(0)).and_then(|command| command.key_positions(args.len()).next());
+    let key_at = quorate_commands::find(args.at(0)).and_then(|command| command.key_positions(args).next());
     begin(call, Operation::Program, key_at.map(|at| args.bytes(at)), Step::command(statement, args).into())
 }
 

@@ -316,12 +316,25 @@ mod tests {
 
     #[test]
     fn keys_are_where_the_table_says() {
-        let positions =
-            |name: &str, len| command(name.as_bytes()).unwrap().key_positions(len).collect::<Vec<_>>();
-        assert_eq!(positions("get", 2), [1]);
-        assert_eq!(positions("set", 5), [1]);
-        assert_eq!(positions("mset", 5), [1, 3]);
-        assert_eq!(positions("del", 4), [1, 2, 3]);
-        assert_eq!(positions("ping", 2), [0; 0]);
+        for (line, keys) in [
+            ("get a", "a"),
+            ("set a v EX 1", "a"),
+            ("mset a 1 b 2", "a b"),
+            ("del a b c", "a b c"),
+            ("ping x", ""),
+            ("blpop a b 0", "a b"),
+            ("bitop AND a b c", "a b c"),
+            ("lmpop 2 a b LEFT", "a b"),
+            ("lmpop 9 a b LEFT", ""),
+            ("blmpop 0 1 a LEFT", "a"),
+            ("zunionstore a 2 b c WEIGHTS 1 2", "a b c"),
+            ("msetex 2 a 1 b 2 NX", "a b"),
+            ("sort a STORE b GET store STORE c BY store ALPHA", "a c"),
+        ] {
+            let words: quorate_commands::OwnedArgs = line.split(' ').collect();
+            let args = words.args();
+            let found = command(args.at(0)).unwrap().key_positions(&args).map(|at| args.text(at));
+            assert_eq!(found.collect::<Vec<_>>().join(" "), keys, "{line}");
+        }
     }
 }

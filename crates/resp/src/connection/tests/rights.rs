@@ -14,12 +14,14 @@ const READ: &str = "bitcount bitfield_ro bitpos dbsize dump exists expiretime ge
     pubsub|shardnumsub scan scard sdiff sinter sismember smembers smismember sort_ro srandmember sscan \
     ssubscribe strlen subscribe substr sunion touch ttl type watch zcard zcount zlexcount zmscore zrandmember \
     zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore \
-    eval eval_ro evalsha evalsha_ro script|exists script|load";
+    eval eval_ro evalsha evalsha_ro script|exists script|load lcs sintercard zdiff zinter zintercard zunion";
 const WRITE: &str = "del expire expireat flushall flushdb kv.del kv.put mset persist pexpire pexpireat psetex set setex unlink publish spublish script|flush";
 const BOTH: &str = "append bitfield decr decrby delex getdel getex getset hdel hincrby hincrbyfloat hmset hset hsetnx incr \
     incrby incrbyfloat linsert lmove lmpop lpop lpush lpushx lrem lset ltrim rename restore restore-asking rpop \
     rpoplpush rpush rpushx sadd setbit setnx setrange sort spop srem zadd zincrby zmpop zpopmax zpopmin zrem \
-    zremrangebylex zremrangebyrank zremrangebyscore";
+    zremrangebylex zremrangebyrank zremrangebyscore \
+    bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin msetex msetnx sdiffstore sinterstore smove \
+    sunionstore zdiffstore zinterstore zrangestore zunionstore";
 const OBSERVE: &str = "client|list";
 const OPERATE: &str = "acl|getuser acl|list acl|users client|kill";
 
