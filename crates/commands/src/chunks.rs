@@ -1,176 +1,94 @@
-//! A collection while commands run on it, as a sequence of chunks that are each encoded like a whole collection.
-//!
-//! The first command sees the value as one chunk, and takes a few passes over it. Before each later write, and after several
-//! reads, large chunks are split, so that a write copies only the chunks that it changes.
-//!
-//! A position is found by adding up the lengths of the chunks,
-//! a score or a member of a set by binary search, and a field or a member of a sorted set through an [`Index`].
-//!
-//! Invariants:
-//! - there is at least one chunk, and an empty chunk is the only one;
-//! - no reply and no value depends on where the chunks end. Ranges of members whose scores differ are the exception, and
-//!   Redis leaves these unspecified too.
+//! A collection while commands run on it. They are written once, for both ways in which it may be stored.
 
-mod index;
-mod writes;
+mod flat;
 
 use std::ops::Range;
 
 use bytes::Bytes;
-use quorate_types::collection::{Builder, Collection, Element, Kind, header_bytes};
-use smallvec::{SmallVec, smallvec};
+use quorate_types::collection::{Collection, Element, Kind};
+use smallvec::SmallVec;
 
-use self::index::Index;
-use crate::spec::Access;
-
-/// A split copies the whole collection, which does not pay for fewer reads than this.
-const READS_WITHOUT_SPLIT: u8 = 8;
-/// About what a chunk takes besides its elements: its slot, its header and its spare capacity.
-const CHUNK_OVERHEAD_BYTES: usize = 224;
-
-/// The position of a chunk in [`Chunks::slots`], which stays the same while other chunks come and go.
-type ChunkId = u32;
-type ChunkIds = SmallVec<[ChunkId; 4]>;
-
-#[derive(Clone, Debug, Default)]
-struct Chunk {
-    len: usize,
-    /// A valid collection, or nothing if there are no elements.
-    value: Bytes,
-}
-
-impl Chunk {
-    fn elements(&self, kind: Kind) -> Collection<'_> {
-        Collection::parse_header(&self.value).ok().flatten().unwrap_or(Collection::empty(kind))
-    }
-
-    fn element_bytes(&self) -> usize {
-        self.value.len() - header_bytes(self.len)
-    }
-}
+pub(crate) use self::flat::Flat;
+use crate::members::Members;
+use crate::tree::{Large, READ_BYTES_MAX, Tree};
 
 /// The elements of a hash, set, sorted set or list.
 #[derive(Clone, Debug)]
-pub struct Chunks {
-    kind: Kind,
-    len: usize,
-    element_bytes: usize,
-    slots: SmallVec<[Chunk; 1]>,
-    /// The chunks in the order of their elements.
-    order: ChunkIds,
-    /// The slots without a chunk.
-    unused: ChunkIds,
-    /// The chunks that [`Chunks::split_large`] must look at.
-    large: ChunkIds,
-    index: Index,
-    /// The reads that [`Chunks::prepare_for`] has let pass without a split.
-    reads: u8,
-    /// Whether it was written since [`Chunks::take_is_written`].
-    is_written: bool,
-    /// Whether the value of its key lacks some of these writes.
-    pub(crate) is_value_outdated: bool,
+pub enum Chunks {
+    /// They are all in the value of the key.
+    Flat(Flat),
+    /// They are in pages. If one of those has not been read, results are incomplete and writes are skipped; see [`crate::tree`].
+    Large(Box<Large>),
 }
 
 impl Chunks {
     /// The `len` elements in `value`, which is a valid collection of `kind`, or empty.
     pub(crate) fn new(kind: Kind, len: usize, value: Bytes, seed: u64) -> Chunks {
-        let chunk = Chunk { len, value };
-        Chunks {
-            kind,
-            len,
-            element_bytes: chunk.element_bytes(),
-            slots: smallvec![chunk],
-            order: smallvec![0],
-            unused: SmallVec::new(),
-            large: smallvec![0],
-            index: Index::new(seed),
-            reads: 0,
-            is_written: false,
-            is_value_outdated: false,
-        }
+        Chunks::Flat(Flat::new(kind, len, value, seed))
     }
 
-    pub(crate) fn kind(&self) -> Kind {
-        self.kind
+    /// Its kind, or `None` for a stream.
+    pub(crate) fn kind(&self) -> Option<Kind> {
+        match self {
+            Chunks::Flat(flat) => Some(flat.kind()),
+            Chunks::Large(large) => large.kind,
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.len
+        match self {
+            Chunks::Flat(flat) => flat.len(),
+            Chunks::Large(large) => large.elements.len(),
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.len == 0
-    }
-
-    /// Whether [`Chunks::encode`] has to copy the elements.
-    pub(crate) fn is_split(&self) -> bool {
-        self.order.len() > 1
-    }
-
-    /// The size of the result of [`Chunks::encode`].
-    pub(crate) fn value_bytes(&self) -> usize {
-        header_bytes(self.len) + self.element_bytes
-    }
-
-    /// An estimate of its memory, without what it shares with the value of its key.
-    pub(crate) fn memory_bytes(&self) -> usize {
-        let copied = if self.slots.len() > 1 { self.element_bytes } else { 0 };
-        copied + self.slots.len() * CHUNK_OVERHEAD_BYTES + self.index.memory_bytes()
-    }
-
-    /// Splits large chunks before a command, unless it is one of the first reads.
-    pub(crate) fn prepare_for(&mut self, access: Access) {
-        if access != Access::Write && self.reads < READS_WITHOUT_SPLIT {
-            self.reads += 1;
-        } else {
-            self.split_large();
-        }
-    }
-
-    /// The collection as one value, or `None` if it is empty.
-    pub(crate) fn encode(&self) -> Option<Bytes> {
-        if !self.is_split() {
-            return (self.len > 0).then(|| self.slots[self.order[0] as usize].value.clone());
-        }
-        let mut whole = Builder::with_capacity(self.kind, self.element_bytes);
-        for id in &self.order {
-            whole.append(self.chunk(*id));
-        }
-        whole.finish()
+        self.len() == 0
     }
 
     /// The elements in order.
     pub(crate) fn iter(&self) -> Elements<'_> {
-        self.slice(0..self.len)
+        self.slice(0..self.len())
     }
 
     /// The elements at `positions`, which must exist.
     pub(crate) fn slice(&self, positions: Range<usize>) -> Elements<'_> {
-        let (place, skipped) = self.locate(positions.start);
-        let current = self.chunk(self.order[place]).split_at(skipped).1;
-        Elements { chunks: self, place, current, left: positions.len() }
+        match self {
+            Chunks::Flat(flat) => {
+                let (place, current) = flat.rest_of_chunk(positions.start);
+                Elements { source: Source::Flat(flat, place), current, left: positions.len() }
+            }
+            Chunks::Large(large) => large.elements.slice(positions),
+        }
     }
 
+    /// The element of a hash, set or sorted set with `member`.
     pub(crate) fn find(&self, member: &[u8]) -> Option<Element<'_>> {
-        let find_in = |id: &ChunkId| self.chunk(*id).iter().find(|element| element.member == member);
-        self.holders([member]).iter().find_map(find_in)
+        match self {
+            Chunks::Flat(flat) => flat.find(member),
+            Chunks::Large(large) => large.find(member),
+        }
     }
 
     /// The element with `member`, and its position.
     pub(crate) fn rank(&self, member: &[u8]) -> Option<(usize, Element<'_>)> {
-        self.holders([member]).into_iter().find_map(|id| {
-            let mut elements = self.chunk(id).iter().enumerate();
-            let (offset, element) = elements.find(|(_, element)| element.member == member)?;
-            Some((self.start_of(self.place_of(id)) + offset, element))
-        })
+        match self {
+            Chunks::Flat(flat) => flat.rank(member),
+            Chunks::Large(large) => large.rank(member),
+        }
     }
 
-    /// The elements with one of `members`, and others that are near them, in any order.
+    /// The elements with one of the distinct `members`, and others that are near them, in any order.
     pub(crate) fn near<'m, Names: IntoIterator<Item = &'m [u8]>>(
         &self,
         members: Names,
     ) -> impl Iterator<Item = Element<'_>> + use<'_, Names> {
-        self.holders(members).into_iter().flat_map(|id| self.chunk(id).iter())
+        match self {
+            Chunks::Flat(flat) => Near::Flat(flat.near(members)),
+            Chunks::Large(large) => Near::Large(
+                members.into_iter().filter_map(|member| large.find(member)).collect::<Vec<_>>().into_iter(),
+            ),
+        }
     }
 
     /// The positions of the elements that are before `end` but not before `start`. Each test must hold up to some position only.
@@ -179,83 +97,123 @@ impl Chunks {
         is_before_start: impl Fn(Element<'_>) -> bool,
         is_before_end: impl Fn(Element<'_>) -> bool,
     ) -> Range<usize> {
-        let first = self.search(&is_before_start);
-        let last = self.search(&is_before_end).max(first);
-        let mut rest = self.chunk(self.order[first]);
-        let start = self.start_of(first) + rest.take_while(is_before_start).len();
-        if last == first {
-            return start..start + rest.take_while(is_before_end).len();
+        match self {
+            Chunks::Flat(flat) => flat.between(is_before_start, is_before_end),
+            Chunks::Large(large) => large.between(is_before_start, is_before_end),
         }
-        start..self.start_of(last) + self.chunk(self.order[last]).take_while(is_before_end).len()
     }
 
-    fn chunk(&self, id: ChunkId) -> Collection<'_> {
-        self.slots[id as usize].elements(self.kind)
-    }
-
-    /// The place in [`Chunks::order`] of the last chunk whose first element `is_before` something, or else of the first chunk.
-    fn search(&self, is_before: impl Fn(Element<'_>) -> bool) -> usize {
-        self.order[1..].partition_point(|id| self.chunk(*id).pop_front().is_some_and(&is_before))
-    }
-
-    /// The chunks that may have one of `members`, each once.
-    fn holders<'m>(&self, members: impl IntoIterator<Item = &'m [u8]>) -> ChunkIds {
-        let mut ids = ChunkIds::new();
-        if self.is_split() && self.kind == Kind::Set {
-            let holder = |member: &[u8]| self.order[self.search(|first| first.member <= member)];
-            ids.extend(members.into_iter().map(holder));
-        } else if self.is_split() && self.index.prepare(self.order.iter().map(|id| (*id, self.chunk(*id)))) {
-            ids.extend(members.into_iter().flat_map(|member| self.index.chunks_of(member)));
-        } else {
-            return ChunkIds::from_slice(&self.order);
+    /// Puts `elements` in the place of those at `positions`, which must exist. This always counts as a write.
+    pub(crate) fn splice<'a>(
+        &mut self,
+        positions: Range<usize>,
+        elements: impl IntoIterator<Item = Element<'a>>,
+    ) {
+        match self {
+            Chunks::Flat(flat) => flat.splice(positions, elements),
+            Chunks::Large(large) => large.splice(positions, &SmallVec::<[_; 2]>::from_iter(elements)),
         }
-        ids.sort_unstable();
-        ids.dedup();
-        ids
     }
 
-    /// The place of a chunk in [`Chunks::order`].
-    fn place_of(&self, id: ChunkId) -> usize {
-        if self.order.last() == Some(&id) {
-            return self.order.len() - 1;
+    /// Adds the `sorted` elements that a set or sorted set does not have, and returns their number.
+    pub(crate) fn merge(&mut self, sorted: &[Element<'_>]) -> usize {
+        match self {
+            Chunks::Flat(flat) => flat.merge(sorted),
+            Chunks::Large(large) => large.merge(sorted),
         }
-        self.order.iter().position(|other| *other == id).expect("the chunk is in use")
     }
 
-    /// The position of the first element of the chunk at `place`.
-    fn start_of(&self, place: usize) -> usize {
-        let total = |ids: &[ChunkId]| ids.iter().map(|id| self.slots[*id as usize].len).sum::<usize>();
-        let (before, rest) = self.order.split_at(place);
-        if before.len() <= rest.len() { total(before) } else { self.len - total(rest) }
+    /// Writes the fields of a hash, and returns how many are new.
+    pub(crate) fn set_fields(&mut self, fields: &Members<'_>) -> usize {
+        match self {
+            Chunks::Flat(flat) => flat.set_fields(fields),
+            Chunks::Large(large) => large.set_fields(fields.elements()),
+        }
     }
 
-    /// The place of the chunk with the element at `position`, and the position within it. The end belongs to the last chunk.
-    fn locate(&self, position: usize) -> (usize, usize) {
-        let len_at = |place: usize| self.slots[self.order[place] as usize].len;
-        let last = self.order.len() - 1;
-        // Walking from the nearer end makes pushes and pops take constant time.
-        let (mut place, mut start) =
-            if position < self.len / 2 { (0, 0) } else { (last, self.len - len_at(last)) };
-        while start > position {
-            place -= 1;
-            start -= len_at(place);
+    /// Removes the elements with the members in `named`, and returns their number.
+    pub(crate) fn remove_members(&mut self, named: &Members<'_>) -> usize {
+        match self {
+            Chunks::Flat(flat) => flat.remove_members(named),
+            Chunks::Large(large) => named.names().filter(|member| large.remove(member)).count(),
         }
-        while place < last && start + len_at(place) <= position {
-            start += len_at(place);
-            place += 1;
+    }
+
+    /// Removes the first `count` elements that match, or fewer, and returns their number. `matches` sees each once, in order.
+    pub(crate) fn remove_where(&mut self, count: usize, matches: impl FnMut(Element<'_>) -> bool) -> usize {
+        match self {
+            Chunks::Flat(flat) => flat.remove_where(count, matches),
+            Chunks::Large(large) => large.remove_where(count, matches),
         }
-        (place, position - start)
     }
 }
 
-/// Consecutive elements of [`Chunks`].
+enum Near<OfFlat, OfLarge> {
+    Flat(OfFlat),
+    Large(OfLarge),
+}
+
+impl<OfFlat: Iterator, OfLarge: Iterator<Item = OfFlat::Item>> Iterator for Near<OfFlat, OfLarge> {
+    type Item = OfFlat::Item;
+
+    #[inline]
+    fn next(&mut self) -> Option<Self::Item> {
+        match self {
+            Near::Flat(elements) => elements.next(),
+            Near::Large(elements) => elements.next(),
+        }
+    }
+}
+
+/// Consecutive elements of [`Chunks`] or of a tree.
 #[derive(Clone)]
 pub(crate) struct Elements<'a> {
-    chunks: &'a Chunks,
-    /// The place of the current chunk, and its remaining elements.
-    place: usize,
+    source: Source<'a>,
+    /// The remaining elements of the current chunk or leaf.
     current: Collection<'a>,
     left: usize,
+}
+
+#[derive(Clone)]
+enum Source<'a> {
+    /// With the place of the current chunk.
+    Flat(&'a Flat, usize),
+    /// With the positions from the next leaf on, and the size of the leaves so far.
+    Tree(&'a Tree, Range<usize>, usize),
+}
+
+impl<'a> Elements<'a> {
+    pub(crate) fn of_tree(tree: &'a Tree, positions: Range<usize>) -> Elements<'a> {
+        Elements {
+            left: positions.len(),
+            source: Source::Tree(tree, positions, 0),
+            current: Collection::empty(Kind::List),
+        }
+    }
+
+    /// The next chunk or leaf, or `None` if a page is missing.
+    #[inline(never)]
+    fn next_part(&mut self) -> Option<Collection<'a>> {
+        let part = match &mut self.source {
+            Source::Flat(flat, place) => {
+                *place += 1;
+                flat.chunk_at(*place)
+            }
+            // The limit on reads ends each scan of a valid tree before this. One whose pages are shared could go on for ever.
+            Source::Tree(tree, _, bytes) if *bytes > 2 * READ_BYTES_MAX => {
+                tree.report_invalid();
+                None
+            }
+            Source::Tree(tree, rest, bytes) => tree.rest_of_leaf(rest.clone()).map(|(leaf, leaf_bytes)| {
+                (rest.start, *bytes) = (rest.start + leaf.len(), *bytes + leaf_bytes);
+                leaf
+            }),
+        };
+        if part.is_none() {
+            self.left = 0;
+        }
+        part
+    }
 }
 
 impl<'a> Iterator for Elements<'a> {
@@ -265,16 +223,14 @@ impl<'a> Iterator for Elements<'a> {
     fn next(&mut self) -> Option<Element<'a>> {
         self.left = self.left.checked_sub(1)?;
         if self.current.is_empty() {
-            self.place += 1;
-            self.current = self.chunks.chunk(*self.chunks.order.get(self.place)?);
+            self.current = self.next_part()?;
         }
         self.current.pop_front()
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        (self.left, Some(self.left))
+        let certain =
+            if let Source::Flat(..) = self.source { self.left } else { self.left.min(self.current.len()) };
+        (certain, Some(self.left))
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -4,6 +4,9 @@
 //! what has changed. It never waits for a record. One that the runner has not read is *guessed* to be absent, and the runner
 //! discards the run if that was wrong.
 
+mod due;
+mod finish;
+mod values;
 mod watches;
 
 use std::collections::BTreeMap;
@@ -11,18 +14,24 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_types::internal::Head;
 use quorate_types::limits::{KEY_BYTES_MAX, RESERVED_KEY_PREFIX};
 use quorate_types::{ReadOutcome, Record, Timestamp, Version};
 use quorate_wire::{Blocked, Changed, Command, Output, Program, Reply};
 
+use self::due::Cleanup;
+pub(crate) use self::due::Due;
+pub use self::due::is_due_key;
 pub use self::watches::{is_absent_token, transaction_start};
 use crate::args::Args;
+use crate::chunks::Chunks;
 use crate::host::{Aborted, Host, RESULT_BYTES_MAX};
 use crate::program::{Environment, run_instructions};
-use crate::spec::Spec;
+use crate::spec::{Access, Spec};
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Statement};
 use crate::table::run_statement;
+use crate::tree::{Large, Run, Tree};
 
 /// The committed state of a record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -65,9 +74,11 @@ pub struct Finished {
     pub guessed: Vec<Bytes>,
     /// How many ids it has used for new pages.
     pub new_pages: u32,
-    /// Whether it needs more room than it frees.
+    /// The highest timestamp in the id of a page that `KV.LOAD` has written. Later versions must be above it.
+    pub newest_page: Timestamp,
+    /// Whether it needs more room than it frees. This is never so for pops, removals and moves between collections.
     pub grows: bool,
-    /// If it has exceeded a limit: the error that replaces its result. It has no writes then.
+    /// If it has exceeded a limit or missed a page: the error that replaces its result. It has no writes then.
     pub refusal: Option<String>,
     /// What it waits for, if it is a blocking command that has found nothing.
     pub blocked: Option<Blocked>,
@@ -76,13 +87,17 @@ pub struct Finished {
 /// The keys that one request has used so far.
 #[derive(Debug)]
 pub struct Database {
-    records: Arc<dyn Records>,
-    conditions: Conditions,
+    run: Arc<Run>,
     keys: BTreeMap<Bytes, Box<KeyState>>,
     /// Stands for the key of commands that have none, and provides the random numbers of scripts.
     keyless: KeyState,
     guessed: Vec<Bytes>,
     blocked: Option<Blocked>,
+    cleanup: Cleanup,
+    /// The records that `KV.LOAD` has written.
+    loaded: BTreeMap<Bytes, Stored>,
+    /// Whether a command has run that can add data.
+    may_grow: bool,
 }
 
 impl Database {
@@ -91,7 +106,16 @@ impl Database {
         let Conditions { wall_ms, value_bytes_max, version, .. } = conditions;
         let seed = version.timestamp.0 ^ u64::from(version.node.0).rotate_left(40);
         let keyless = KeyState { wall_ms, value_bytes_max, seed, ..KeyState::default() };
-        Database { records, conditions, keys: BTreeMap::new(), keyless, guessed: Vec::new(), blocked: None }
+        Database {
+            run: Arc::new(Run::new(records, conditions)),
+            keys: BTreeMap::new(),
+            keyless,
+            guessed: Vec::new(),
+            blocked: None,
+            cleanup: Cleanup::default(),
+            loaded: BTreeMap::new(),
+            may_grow: false,
+        }
     }
 
     /// Runs a command, a script, or a transaction that begins with [`transaction_start`].
@@ -100,12 +124,14 @@ impl Database {
             return Output::WatchFailed;
         };
         let may_block = instructions.len() == program.instructions.len() && !program.has_script();
+        std::mem::swap(&mut environment.cursors, &mut self.run.progress().cursors);
         let mut host = Host::of_database(program, self);
         let replies = run_instructions(instructions, &mut host, environment);
         environment.charge(host.time_used);
         let publications = host.into_publications();
+        std::mem::swap(&mut environment.cursors, &mut self.run.progress().cursors);
         self.blocked.take_if(|_| !may_block);
-        match replies.and_then(check_result_size) {
+        match self.check_failure().map_err(Aborted).and(replies).and_then(check_result_size) {
             Ok(replies) => Output::Finished { replies, publications },
             Err(Aborted(error)) => {
                 self.discard_writes();
@@ -116,7 +142,8 @@ impl Database {
 
     /// Runs commands of the native protocol on the key `name`.
     pub fn run_commands(&mut self, name: &[u8], commands: &[Command]) -> Result<Changed, String> {
-        let written = self.conditions.version;
+        let written = self.run.conditions.version;
+        self.may_grow |= !commands.iter().all(|command| matches!(command, Command::Delete(_)));
         let key = self.key(name)?;
         let based_on = key.versions.map(|(_, last)| last);
         let results = key.run_all(commands);
@@ -128,38 +155,24 @@ impl Database {
     /// The key `name` as a read of the native protocol returns it.
     pub fn read(&mut self, name: &[u8]) -> Result<ReadOutcome, String> {
         let key = self.key(name)?;
-        Ok(match (key.value.clone(), key.versions) {
+        let (value, versions, expires_at_ms) = (key.whole_value(), key.versions, key.expires_at_ms);
+        self.check_failure()?;
+        Ok(match (value?, versions) {
             (Some(value), Some((_, version))) => {
-                ReadOutcome::Found { record: Record::put(version, value, key.expires_at_ms) }
+                ReadOutcome::Found { record: Record::put(version, value, expires_at_ms) }
             }
             (_, versions) => ReadOutcome::NotFound { expired: versions.map(|(_, version)| version) },
         })
     }
 
-    /// Frees some pages of deleted and expired collections. Returns when more are due, in milliseconds since 1970.
-    pub fn free_due(&mut self) -> Option<u64> {
-        None
-    }
-
-    /// Ends the run.
-    pub fn finish(self) -> Finished {
-        let mut finished = Finished { guessed: self.guessed, blocked: self.blocked, ..Finished::default() };
-        let (mut before, mut after) = (0, 0);
-        for (name, mut key) in self.keys.into_iter().filter(|(_, key)| key.is_written) {
-            key.end_sequence();
-            let bytes = |value: Option<&Bytes>| value.map_or(0, |value| name.len() + value.len());
-            before += bytes(self.records.get(&name).and_then(|old| old.value.as_ref()));
-            after += bytes(key.value.as_ref());
-            let version = Some(self.conditions.version);
-            finished
-                .writes
-                .push((name, Stored { value: key.value, expires_at_ms: key.expires_at_ms, version }));
-        }
-        Finished { grows: after > before, ..finished }
+    /// The error of a run that has missed a page or exceeded a limit. Its other results mean nothing.
+    fn check_failure(&self) -> Result<(), String> {
+        self.run.progress().failure().map_or(Ok(()), Err)
     }
 
     fn discard_writes(&mut self) {
         self.keys.clear();
+        self.loaded.clear();
         self.blocked = None;
     }
 
@@ -192,21 +205,40 @@ impl Database {
         &self.keyless
     }
 
+    /// The key `name` without a value.
+    fn blank_key(&self, name: &Bytes) -> KeyState {
+        let Conditions { wall_ms, value_bytes_max, .. } = self.run.conditions;
+        let blank = Some(Box::new(Tree::new(self.run.clone(), name.clone())));
+        KeyState { wall_ms, value_bytes_max, seed: self.keyless.random(), blank, ..KeyState::default() }
+    }
+
     fn load(&mut self, name: &Bytes) -> KeyState {
-        let Conditions { wall_ms, value_bytes_max, .. } = self.conditions;
-        let key = KeyState { wall_ms, value_bytes_max, seed: self.keyless.random(), ..KeyState::default() };
-        let Some(stored) = self.records.get(name) else {
+        let mut key = self.blank_key(name);
+        let Some(stored) = self.run.records.get(name) else {
             self.guessed.push(name.clone());
             return key;
         };
-        let value = stored.value.clone().filter(|_| stored.expires_at_ms.is_none_or(|at_ms| at_ms > wall_ms));
-        let expires_at_ms = stored.expires_at_ms.filter(|_| value.is_some());
-        KeyState { value, expires_at_ms, versions: stored.version.zip(stored.version), ..key }
+        key.versions = stored.version.zip(stored.version);
+        let Some(value) = &stored.value else { return key };
+        self.run.progress().count_read(name.len() + value.len());
+        let expires_at_ms = Head::parse(value).map_or(stored.expires_at_ms, |head| head.expires_at_ms);
+        if expires_at_ms.is_none_or(|at_ms| at_ms > key.wall_ms) {
+            (key.value, key.expires_at_ms) = (Some(value.clone()), expires_at_ms);
+            if let Some(large) = key.blank.as_ref().and_then(|blank| Large::open(blank, value)) {
+                key.chunks = Box::new(Chunks::Large(Box::new(large))).into();
+            }
+        }
+        key
     }
 
     /// Runs a command whose arity and permissions have been checked.
     pub(crate) fn call(&mut self, command: &Spec<Parse>, args: &Args<'_>) -> Result<Reply, String> {
-        let Conditions { wall_ms, value_bytes_max, .. } = self.conditions;
+        let Conditions { wall_ms, value_bytes_max, .. } = self.run.conditions;
+        if self.run.progress().is_stopped() {
+            // This code aborts the program, whose result is then replaced by the cause.
+            return Err("UNSUPPORTED the run has failed".into());
+        }
+        self.may_grow = self.may_grow || command.access == Access::Write && finish::may_grow(command.name);
         let statement = (command.verb)(args, Context { wall_ms, value_bytes_max: value_bytes_max as usize })?;
         let mut names = command.key_positions(args).map(|at| (at, args.at(at)));
         match statement {

@@ -183,10 +183,15 @@ impl<'a> Host<'a> {
         if args.is(0, "TIME") {
             return Ok(self.time(args));
         }
+        if self.has_all_keys() && args.is(0, "KV.LOAD") && !self.program.may_write {
+            return Ok(no_permission(args));
+        }
         self.run_on(
             |state| call_in_sequence(args, state),
-            |all| {
-                if args.is(0, "WATCH") { all.watch(args) } else { all.call(command_of(args)?, args) }
+            |all| match command_of(args) {
+                Err(_) if args.is(0, "WATCH") => all.watch(args),
+                Err(_) if args.is(0, "KV.LOAD") => all.load_record(args),
+                command => all.call(command?, args),
             },
         )
     }

@@ -1,7 +1,8 @@
 //! Commands on a key as a whole, whatever its value is.
 
 use quorate_interchange::rdb::{self, PayloadError};
-use quorate_types::collection::{has_mark, type_name};
+use quorate_types::collection::{Kind, has_mark, type_name};
+use quorate_types::internal::Head;
 use quorate_wire::{Command, CommandResult, Condition, ExpiryRequest, Reply};
 
 use crate::args::{Args, SYNTAX_ERROR, unsupported, wrong_arity};
@@ -64,9 +65,7 @@ fn object(args: &Args<'_>, _: Context) -> Parsed {
     };
     let subcommand = args.text(1).to_lowercase();
     match (subcommand.as_str(), args.len()) {
-        ("encoding", 3) => {
-            of_value(|value| Reply::Bulk(if has_mark(value) { "listpack" } else { "raw" }.into()))
-        }
+        ("encoding", 3) => of_value(|value| Reply::Bulk(encoding(value).into())),
         ("refcount", 3) => of_value(|_| Reply::Integer(1)),
         ("freq" | "idletime", 3) => {
             Err(unsupported(&format!("OBJECT {}", subcommand.to_uppercase()), "nodes do not record this"))
@@ -79,10 +78,22 @@ fn object(args: &Args<'_>, _: Context) -> Parsed {
     }
 }
 
+/// The name of the encoding of Redis that is most like that of `value`.
+fn encoding(value: &[u8]) -> &'static str {
+    match Head::parse(value).map(|head| head.kind) {
+        Some(Some(Kind::Hash | Kind::Set)) => "hashtable",
+        Some(Some(Kind::SortedSet)) => "skiplist",
+        Some(Some(Kind::List)) => "quicklist",
+        Some(None) => "stream",
+        None if has_mark(value) => "listpack",
+        None => "raw",
+    }
+}
+
 fn dump(_: &Args<'_>, _: Context) -> Parsed {
     Ok(Statement::read(Part::Value, |key| {
-        let Some(value) = &key.value else { return Ok(Reply::Null) };
-        Ok(Reply::Bulk(rdb::to_payload(value).map_err(|why| format!("ERR {why}"))?.into()))
+        let Some(value) = key.whole_value()? else { return Ok(Reply::Null) };
+        Ok(Reply::Bulk(rdb::to_payload(&value).map_err(|why| format!("ERR {why}"))?.into()))
     }))
 }
 

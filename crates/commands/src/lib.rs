@@ -48,13 +48,16 @@ mod statement;
 mod strings;
 mod subsequence;
 mod table;
+mod tree;
 
 pub use apply::is_unconditional;
 pub use args::{
     Args, NOT_A_NUMBER, OwnedArgs, SYNTAX_ERROR, Span, integer, needs_serial, unsupported, wrong_arity,
 };
 pub use collections::{REPLY_TOO_LARGE, check_reply_size};
-pub use database::{Conditions, Database, Finished, Records, Stored, is_absent_token, transaction_start};
+pub use database::{
+    Conditions, Database, Finished, Records, Stored, is_absent_token, is_due_key, transaction_start,
+};
 pub use expiry::expiry_option;
 pub use glob::PATTERN_TOO_SLOW;
 pub use host::{Aborted, Host, Interpreter, SCRIPT_BYTES_MAX, SECOND_KEY, is_second_key, needed_key};
@@ -65,3 +68,4 @@ pub use state::{KeyState, WRONG_TYPE};
 pub use statement::{Across, Atomic, Context, Format, Parse, Part, Read, Statement, Write, failure};
 pub use strings::string_argument;
 pub use table::{COMMANDS, call, call_in_sequence, find};
+pub use tree::check_pages;

@@ -13,6 +13,7 @@ use crate::host::{Aborted, Host, Interpreter, RESULT_BYTES_MAX};
 use crate::spec::Access;
 use crate::state::KeyState;
 use crate::table::find;
+use crate::tree::Cursors;
 
 /// Replies up to this size, such as `OK` and errors, are returned even beyond [`RESULT_BYTES_MAX`].
 const SMALL_REPLY_BYTES: usize = 256;
@@ -35,6 +36,7 @@ pub struct Environment {
     /// Whether a program has taken longer than [`BURST`] since then.
     owes_pause: bool,
     time_used: Duration,
+    pub(crate) cursors: Cursors,
 }
 
 impl Environment {

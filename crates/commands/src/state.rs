@@ -7,7 +7,9 @@ use quorate_types::Version;
 use quorate_types::collection::{Collection, Kind, MARK, has_mark};
 use quorate_wire::{CommandError, CommandResult, Condition, ExpiryRequest};
 
-use crate::chunks::Chunks;
+use crate::args::needs_serial;
+use crate::chunks::{Chunks, Flat};
+use crate::tree::{Large, SortedMap};
 
 /// The reply to a command on a key of another type.
 pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
@@ -19,8 +21,10 @@ pub struct KeyState {
     ///
     /// Until [`KeyState::end_sequence`], a collection may have older elements here than in `chunks`. Its type is always right.
     pub value: Option<Bytes>,
-    /// The collection in the value, once a command has used it.
+    /// The collection in the value, once a command has used it. A large collection or a stream is always here.
     pub chunks: OnceCell<Box<Chunks>>,
+    /// In a serial keyspace, an empty tree for this key, through which new trees reach the records.
+    pub blank: Option<Box<SortedMap>>,
     /// When the value expires, in milliseconds since 1970.
     pub expires_at_ms: Option<u64>,
     /// The first and the last version with this value; `None` if it was written in this round.
@@ -91,19 +95,91 @@ impl KeyState {
 
     /// The size of the value, also within a sequence of commands.
     pub fn value_bytes(&self) -> usize {
-        self.chunks.get().map_or(self.bytes().len(), |chunks| chunks.value_bytes())
+        self.flat().map_or(self.bytes().len(), Flat::value_bytes)
     }
 
     /// An estimate of the memory of the value. Within a sequence, that includes the chunks and the index of a collection.
     pub fn memory_bytes(&self) -> usize {
-        self.bytes().len() + self.chunks.get().map_or(0, |chunks| chunks.memory_bytes())
+        self.bytes().len() + self.flat().map_or(0, Flat::memory_bytes)
     }
 
     /// Brings the value up to date after [`call_in_sequence`](crate::call_in_sequence).
     pub fn end_sequence(&mut self) {
-        if let Some(chunks) = self.chunks.take() {
-            self.value = self.value.take().filter(|_| !chunks.is_value_outdated).or_else(|| chunks.encode());
+        if let Some(flat) = self.flat() {
+            if flat.is_value_outdated {
+                self.value = flat.encode();
+            }
+            self.chunks.take();
             self.is_validated = true;
+        }
+    }
+
+    fn flat(&self) -> Option<&Flat> {
+        if let Chunks::Flat(flat) = &**self.chunks.get()? { Some(flat) } else { None }
+    }
+
+    /// The large collection or the stream in this key, if it has one.
+    pub(crate) fn large(&self) -> Option<&Large> {
+        if let Chunks::Large(large) = &**self.chunks.get()? { Some(large) } else { None }
+    }
+
+    /// The value as an ordinary keyspace would store it, after [`KeyState::end_sequence`].
+    pub(crate) fn whole_value(&self) -> Result<Option<Bytes>, String> {
+        let Some(large) = self.large() else { return Ok(self.value.clone()) };
+        if large.kind.is_none() {
+            return Err("UNSUPPORTED a stream cannot be read as one value. Use XRANGE".into());
+        }
+        large.flatten(self.value_bytes_max as usize).map(Some).ok_or_else(|| {
+            format!(
+                "UNSUPPORTED the collection is too large to be read as one value (value_bytes_max = {}). Read it in ranges, \
+                 with LRANGE, ZRANGE, SSCAN or KV.RANGE",
+                self.value_bytes_max
+            )
+        })
+    }
+
+    /// The map that holds the stream in this key. It is empty if the key does not exist.
+    pub(crate) fn stream(&self) -> Result<&SortedMap, String> {
+        match self.large() {
+            Some(Large { kind: None, elements, .. }) => Ok(elements),
+            _ if self.value.is_some() => Err(WRONG_TYPE.into()),
+            _ => self.blank.as_deref().ok_or_else(|| needs_serial("A stream")),
+        }
+    }
+
+    /// Changes the map of the stream and keeps the expiry, or deletes the key if the map becomes empty.
+    pub(crate) fn change_stream<T>(&mut self, change: impl FnOnce(&mut SortedMap) -> T) -> Result<T, String> {
+        let map = self.stream()?;
+        if self.value.is_none() {
+            let mut stream = Large::new(map, None);
+            let result = change(&mut stream.elements);
+            if stream.take_is_written() {
+                self.write_large(stream, ExpiryRequest::Never);
+            }
+            return Ok(result);
+        }
+        let Some(Chunks::Large(stream)) = self.chunks.get_mut().map(Box::as_mut) else {
+            unreachable!("the key has a stream")
+        };
+        let result = change(&mut stream.elements);
+        if stream.take_is_written() {
+            self.note_write_of_large();
+        }
+        Ok(result)
+    }
+
+    /// Replaces the value by `large`, or deletes the key if that is empty.
+    pub(crate) fn write_large(&mut self, large: Large, expiry: ExpiryRequest) {
+        self.write((!large.elements.is_empty()).then(|| large.head(None)), expiry);
+        if self.value.is_some() {
+            self.chunks = Box::new(Chunks::Large(Box::new(large))).into();
+        }
+    }
+
+    fn note_write_of_large(&mut self) {
+        (self.versions, self.is_written) = (None, true);
+        if self.chunks.get().is_some_and(|chunks| chunks.is_empty()) {
+            self.write(None, ExpiryRequest::Never);
         }
     }
 
@@ -115,7 +191,7 @@ impl KeyState {
             let chunks = self.decode(kind)?;
             self.chunks.get_or_init(|| chunks)
         };
-        if chunks.kind() == kind || chunks.is_empty() { Ok(chunks) } else { Err(WRONG_TYPE.into()) }
+        if chunks.kind() == Some(kind) || chunks.is_empty() { Ok(chunks) } else { Err(WRONG_TYPE.into()) }
     }
 
     fn decode(&self, kind: Kind) -> Result<Box<Chunks>, String> {
@@ -147,12 +223,23 @@ impl KeyState {
         let bytes_max = self.collection_bytes_max();
         let mut chunks = self.chunks.take().expect("the collection was just decoded");
         let result = change(&mut chunks);
-        if chunks.take_is_written() {
-            if chunks.value_bytes() > bytes_max {
+        let flat = match &mut *chunks {
+            Chunks::Flat(flat) => flat,
+            Chunks::Large(large) => {
+                let is_written = large.take_is_written();
+                self.chunks = chunks.into();
+                if is_written {
+                    self.note_write_of_large();
+                }
+                return Ok(result);
+            }
+        };
+        if flat.take_is_written() {
+            if flat.value_bytes() > bytes_max {
                 return Err(self.refuse_collection());
             }
-            chunks.is_value_outdated = chunks.is_split();
-            let value = if chunks.is_split() { self.value.take() } else { chunks.encode() };
+            flat.is_value_outdated = flat.is_split();
+            let value = if flat.is_split() { self.value.take() } else { flat.encode() };
             self.write(value, ExpiryRequest::Keep);
         }
         if self.value.is_some() {

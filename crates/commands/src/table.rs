@@ -6,6 +6,7 @@ use hashbrown::HashTable;
 use quorate_wire::Reply;
 
 use crate::args::{Args, wrong_arity};
+use crate::chunks::Chunks;
 use crate::collections::{algebra, hashes, lists, pops, sets, sort, sorted_sets};
 use crate::spec::{Group, Spec};
 use crate::state::KeyState;
@@ -91,7 +92,9 @@ pub(crate) fn run(command: &Spec<Parse>, args: &Args<'_>, key: &mut KeyState) ->
 pub(crate) fn run_statement(command: &Spec<Parse>, statement: Statement, key: &mut KeyState) -> Reply {
     if matches!(command.group, Group::Hash | Group::Set | Group::SortedSet | Group::List) {
         // The collection has chunks only if an earlier command has used it, so a single command splits nothing.
-        key.chunks.get_mut().into_iter().for_each(|chunks| chunks.prepare_for(command.access));
+        if let Some(Chunks::Flat(flat)) = key.chunks.get_mut().map(Box::as_mut) {
+            flat.prepare_for(command.access);
+        }
     } else if matches!(statement, Statement::Read(Read { part: Part::Value, .. })) && command.name != "type" {
         // A command such as `DUMP` reads the encoded value.
         key.end_sequence();

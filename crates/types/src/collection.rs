@@ -13,6 +13,7 @@
 use std::cmp::Ordering;
 
 mod builder;
+pub(crate) mod head;
 mod score;
 
 #[doc(hidden)]
@@ -41,7 +42,10 @@ pub fn type_name(value: &[u8]) -> &'static str {
     if !has_mark(value) {
         return "string";
     }
-    value.get(MARK.len()).and_then(|code| Kind::from_code(*code)).map_or("unknown", Kind::name)
+    match value.get(MARK.len()) {
+        Some(&head::Head::STREAM) => "stream",
+        code => code.and_then(|code| Kind::from_code(*code)).map_or("unknown", Kind::name),
+    }
 }
 
 /// Checks that `value` may be stored: it is a string, or a valid collection without duplicates.

@@ -95,5 +95,6 @@ pub use vote::{EncodedChain, KeyVote};
 /// What only other crates of Quorate need. It may change with any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::collection::head::Head;
     pub use crate::units::{SIZE_EXPECTED, size_from_text, size_to_text};
 }

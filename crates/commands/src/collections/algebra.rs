@@ -193,7 +193,7 @@ impl<'a> Combination<'a> {
     }
 
     fn weighted_score(&self, input: &Input<'_>, element: Element<'_>) -> f64 {
-        let has_score = input.set.kind() == SortedSet && self.aggregate != Aggregate::Count;
+        let has_score = input.set.kind() == Some(SortedSet) && self.aggregate != Aggregate::Count;
         input.weight * if has_score { element.score } else { 1.0 }
     }
 

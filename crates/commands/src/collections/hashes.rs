@@ -1,15 +1,18 @@
 //! Commands on hashes.
 
+use std::ops::Range;
+
 use quorate_types::collection::Element;
 use quorate_types::collection::Kind::Hash;
 use quorate_wire::{CommandError, Reply};
 
+use super::ranges::{Bound, By};
 use super::{
-    Members, Outcome, length, may_fit, member, presence, random, read, removal, remove_members,
-    reply_for_each, scan, value, with_value, write,
+    Chunks, End, Members, Outcome, at_least, length, may_fit, member, presence, random, read, removal,
+    remove_members, reply_for_each, scan, value, with_value, write,
 };
 use crate::apply::decimals;
-use crate::args::{Args, integer, wrong_arity};
+use crate::args::{Args, SYNTAX_ERROR, integer, wrong_arity};
 use crate::spec::Spec;
 use crate::state::KeyState;
 use crate::statement::{Parse, error_text};
@@ -26,7 +29,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "Returns the value of a field.";
     "hgetall" 2 Read READ ONE Hash "2.0.0" |args, _| read(args, |_, key| all(key, with_value).map(Reply::Map));
         "HGETALL key"
-        "Returns all fields with their values, in the order in which they were added.";
+        "Returns all fields with their values, in the order in which they were added. A large hash of a serial keyspace is ordered by field.";
     "hincrby" 4 Write READ_WRITE ONE Hash "2.0.0" |args, _| write(args, increment);
         "HINCRBY key field increment"
         "Adds to the integer in a field, and returns the sum.";
@@ -63,6 +66,9 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "hvals" 2 Read READ ONE Hash "2.0.0" |args, _| read(args, |_, key| all(key, value).map(Reply::Array));
         "HVALS key"
         "Returns the values of all fields.";
+    "kv.range" -4 Read READ ONE Hash "0.4.0" |args, _| read(args, range);
+        "KV.RANGE key from to [REV] [LIMIT count]"
+        "Returns the fields of a hash between two bounds with their values, in the order of their bytes. The bounds are those of ZRANGE with BYLEX.";
 };
 
 /// The field that is named after the key.
@@ -84,6 +90,33 @@ fn get_each(args: &Args<'_>, key: &KeyState) -> Outcome {
 
 fn all<Item>(key: &KeyState, reply: fn(Element<'_>) -> Item) -> Result<Vec<Item>, String> {
     Ok(key.collection(Hash)?.iter().map(reply).collect())
+}
+
+/// `KV.RANGE`. With `REV`, the first bound is the upper one.
+fn range(args: &Args<'_>, key: &KeyState) -> Outcome {
+    let (mut from, mut limit, mut rest) = (End::Front, usize::MAX, 4..args.len());
+    while let Some(at) = rest.next() {
+        if args.is(at, "REV") {
+            from = End::Back;
+        } else {
+            let count = rest.next().filter(|_| args.is(at, "LIMIT")).ok_or(SYNTAX_ERROR)?;
+            limit = at_least(0, args, count).ok_or("ERR LIMIT must be an integer that is not negative")?;
+        }
+    }
+    let [min, max] = if from == End::Front { [2, 3] } else { [3, 2] }.map(|at| args.at(at));
+    let (min, max) = (Bound::parse(min, By::Member, End::Front)?, Bound::parse(max, By::Member, End::Back)?);
+    let limited = |len: usize| from.locate(0..limit.min(len), len);
+    let hash = key.collection(Hash)?;
+    if let Chunks::Large(_) = hash {
+        let all = hash.between(|field| min.is_after(field), |field| max.is_after(field));
+        let Range { start, end } = limited(all.len());
+        return Ok(Reply::Pairs(
+            from.collect(hash.slice(all.start + start..all.start + end).map(with_value)),
+        ));
+    }
+    let mut all: Vec<_> = hash.iter().filter(|field| !min.is_after(*field) && max.is_after(*field)).collect();
+    all.sort_unstable_by_key(|field| field.member);
+    Ok(Reply::Pairs(from.collect(all[limited(all.len())].iter().copied().map(with_value))))
 }
 
 fn set(args: &Args<'_>, key: &mut KeyState) -> Outcome {

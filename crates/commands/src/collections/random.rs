@@ -1,5 +1,6 @@
 //! Chooses random elements of a collection.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use quorate_types::collection::{Element, Kind};
@@ -11,6 +12,9 @@ use super::{
 };
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::state::KeyState;
+
+/// The most elements that a reply can have.
+const CHOSEN_MAX: usize = REPLY_BYTES_MAX / REPLY_ELEMENT_BYTES;
 
 /// `HRANDFIELD`, `SRANDMEMBER` and `ZRANDMEMBER`.
 pub(super) fn members(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
@@ -51,19 +55,50 @@ fn repeating<'a>(
     count: usize,
     collection: &'a Chunks,
 ) -> Result<Vec<Element<'a>>, &'static str> {
-    let all: Vec<_> = collection.iter().collect();
-    if all.is_empty() {
-        return Ok(all);
+    if collection.is_empty() {
+        return Ok(Vec::new());
     }
-    if count > REPLY_BYTES_MAX / REPLY_ELEMENT_BYTES {
+    if count > CHOSEN_MAX {
         return Err(REPLY_TOO_LARGE);
     }
-    Ok((0..count).map(|_| all[below(key, all.len())]).collect())
+    let positions = (0..count).map(|_| below(key, collection.len()));
+    if is_sparse(count, collection) {
+        return Ok(elements_at(collection, positions));
+    }
+    let all: Vec<_> = collection.iter().collect();
+    Ok(positions.filter_map(|at| all.get(at).copied()).collect())
 }
 
-fn distinct<'a>(key: &KeyState, count: usize, collection: &'a Chunks) -> Vec<Element<'a>> {
-    let chosen = collection.iter().zip(subset(key, count, collection.len()));
-    chosen.filter_map(|(element, is_chosen)| is_chosen.then_some(element)).collect()
+/// Up to `count` different elements, in their order.
+pub(super) fn distinct<'a>(key: &KeyState, count: usize, collection: &'a Chunks) -> Vec<Element<'a>> {
+    let len = collection.len();
+    if let Chunks::Large(large) = collection
+        && count.min(len) > CHOSEN_MAX
+    {
+        large.refuse(REPLY_TOO_LARGE);
+        return Vec::new();
+    }
+    if !is_sparse(count, collection) {
+        let chosen = collection.iter().zip(subset(key, count, len));
+        return chosen.filter_map(|(element, is_chosen)| is_chosen.then_some(element)).collect();
+    }
+    // This is the algorithm of `subset`, with memory for `count` positions only.
+    let mut chosen = BTreeSet::new();
+    for last in len - count..len {
+        if !chosen.insert(below(key, last + 1)) {
+            chosen.insert(last);
+        }
+    }
+    elements_at(collection, chosen.into_iter())
+}
+
+/// Whether searching for each of `count` elements is better than one pass over all.
+fn is_sparse(count: usize, collection: &Chunks) -> bool {
+    matches!(collection, Chunks::Large(_)) && count < collection.len() / 2
+}
+
+fn elements_at(collection: &Chunks, positions: impl Iterator<Item = usize>) -> Vec<Element<'_>> {
+    positions.filter_map(|at| collection.slice(at..at + 1).next()).collect()
 }
 
 /// One random position among `len`, or none if there are none.

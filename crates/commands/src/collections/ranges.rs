@@ -21,7 +21,7 @@ pub(super) enum By {
 
 /// A point between the elements of a sorted set.
 #[derive(Clone, Copy, Debug)]
-enum Bound<'a> {
+pub(super) enum Bound<'a> {
     BeforeAll,
     AfterAll,
     BeforeScore(f64),
@@ -32,7 +32,7 @@ enum Bound<'a> {
 
 impl<'a> Bound<'a> {
     /// Parses the bound at the `side` of a range of scores or members.
-    fn parse(text: &'a [u8], by: By, side: End) -> Result<Bound<'a>, &'static str> {
+    pub(super) fn parse(text: &'a [u8], by: By, side: End) -> Result<Bound<'a>, &'static str> {
         let exclusive = text.strip_prefix(b"(");
         let is_after = exclusive.is_some() == (side == End::Front);
         if by == By::Score {
@@ -48,7 +48,7 @@ impl<'a> Bound<'a> {
         }
     }
 
-    fn is_after(self, element: Element<'_>) -> bool {
+    pub(super) fn is_after(self, element: Element<'_>) -> bool {
         match self {
             Bound::BeforeAll => false,
             Bound::AfterAll => true,

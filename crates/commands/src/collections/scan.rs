@@ -1,12 +1,18 @@
-//! `HSCAN`, `SSCAN` and `ZSCAN`. They return everything in one call, as Redis does for small collections.
+//! `HSCAN`, `SSCAN` and `ZSCAN`.
+//!
+//! A collection that is one value is returned in one call, as a small one is in Redis. A large one is read in the order of its
+//! members, so that a scan never misses an element that is there all the time.
 
 use quorate_types::collection::{Kind, score_text};
 use quorate_wire::Reply;
 
-use super::{Outcome, bulk, member, value};
+use super::{Chunks, Outcome, bulk, magnitude, member, value};
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::glob::{self, PATTERN_TOO_SLOW};
 use crate::state::KeyState;
+
+/// How many elements of a large collection one call looks at without `COUNT`, as in Redis.
+const DEFAULT_COUNT: usize = 10;
 
 pub(super) fn matching(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
     // Like Redis 7.2, this accepts a negative or empty cursor: some clients send an empty one first.
@@ -14,10 +20,14 @@ pub(super) fn matching(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
         return Err("ERR invalid cursor".into());
     }
     let collection = key.collection(kind)?;
-    let Options { pattern, omits_values } =
+    let Options { pattern, omits_values, count } =
         if collection.is_empty() { Options::default() } else { Options::parse(args, kind)? };
     let (mut found, mut steps) = (Vec::new(), glob::STEPS_MAX);
-    for element in collection.iter() {
+    let (part, cursor) = match collection {
+        Chunks::Large(large) => large.scan(args.text(2).parse().unwrap_or(0), count.unwrap_or(DEFAULT_COUNT)),
+        Chunks::Flat(_) => (collection.iter().collect(), 0),
+    };
+    for element in part {
         if let Some(pattern) = pattern
             && !glob::matches_within(pattern, element.member, &mut steps).ok_or(PATTERN_TOO_SLOW)?
         {
@@ -30,7 +40,7 @@ pub(super) fn matching(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
             Kind::Hash | Kind::Set | Kind::List => {}
         }
     }
-    Ok(Reply::Array(vec![bulk(b"0"), Reply::Array(found)]))
+    Ok(Reply::Array(vec![bulk(cursor.to_string().as_bytes()), Reply::Array(found)]))
 }
 
 #[derive(Default)]
@@ -38,6 +48,7 @@ struct Options<'a> {
     /// The last pattern.
     pattern: Option<&'a [u8]>,
     omits_values: bool,
+    count: Option<usize>,
 }
 
 impl<'a> Options<'a> {
@@ -48,7 +59,10 @@ impl<'a> Options<'a> {
                 options.omits_values = true;
             } else if args.is(at, "MATCH") {
                 options.pattern = Some(args.at(rest.next().ok_or(SYNTAX_ERROR)?));
-            } else if !(args.is(at, "COUNT") && args.number(rest.next().ok_or(SYNTAX_ERROR)?)? > 0) {
+            } else if args.is(at, "COUNT") {
+                let count = args.number(rest.next().ok_or(SYNTAX_ERROR)?)?;
+                options.count = Some((count > 0).then(|| magnitude(count)).ok_or(SYNTAX_ERROR)?);
+            } else {
                 return Err(SYNTAX_ERROR);
             }
         }

@@ -46,7 +46,7 @@ impl Database {
     }
 
     fn token(&mut self, name: &[u8]) -> Result<Bytes, String> {
-        let flushed = self.conditions.flushed;
+        let flushed = self.run.conditions.flushed;
         let key = self.key(name)?;
         let mut token = vec![key.value.is_some().into()];
         // A flush hides the versions, so it must change the token itself.

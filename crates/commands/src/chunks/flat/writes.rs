@@ -1,11 +1,11 @@
-//! Changes [`Chunks`]. Each operation copies the chunks that it concerns, once.
+//! Changes [`Flat`]. Each operation copies the chunks that it concerns, once.
 
 use std::ops::Range;
 
 use quorate_types::collection::{Builder, Collection, Element};
 use smallvec::SmallVec;
 
-use super::{Chunk, ChunkId, ChunkIds, Chunks, Index};
+use super::{Chunk, ChunkId, ChunkIds, Flat, Index};
 use crate::members::Members;
 
 /// The size of the chunks that a split makes. A chunk is split when it has twice this size.
@@ -43,7 +43,7 @@ impl Rewrite<'_> {
     }
 }
 
-impl Chunks {
+impl Flat {
     /// Whether an operation has written since the last call.
     pub(crate) fn take_is_written(&mut self) -> bool {
         std::mem::take(&mut self.is_written)
@@ -183,7 +183,7 @@ impl Chunks {
         }
     }
 
-    /// Replaces a chunk by what `write` makes of its elements. If none are left, [`Chunks::drop_emptied`] must follow.
+    /// Replaces a chunk by what `write` makes of its elements. If none are left, [`Flat::drop_emptied`] must follow.
     fn rewrite(&mut self, id: ChunkId, write: impl FnOnce(Collection<'_>, &mut Rewrite<'_>)) {
         let chunk = &mut self.slots[id as usize];
         let old = chunk.elements(self.kind);

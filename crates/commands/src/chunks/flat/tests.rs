@@ -1,6 +1,7 @@
 //! A collection in many chunks behaves like one in a single chunk, which `tests/clients` compares with Redis.
 
 use super::*;
+use crate::chunks::Chunks;
 use crate::{KeyState, OwnedArgs, Reply, call, call_in_sequence};
 
 /// Commands in which `M` is a member, `V` a value, `N` a number and `I` an index. The first ones let the collection grow.
@@ -26,6 +27,10 @@ const COMMANDS: [(Kind, &str); 4] = [
          LTRIM k 2 -3;LMOVE k k LEFT RIGHT;RPOPLPUSH k k;LINDEX k I;LRANGE k I I;LPOS k M COUNT 2",
     ),
 ];
+
+fn flat(key: &KeyState) -> Option<&Flat> {
+    if let Chunks::Flat(flat) = &**key.chunks.get()? { Some(flat) } else { None }
+}
 
 fn words(template: &str, random: &KeyState) -> OwnedArgs {
     let below = |end: u64| random.random() % end;
@@ -59,7 +64,7 @@ fn commands_in_a_sequence_give_the_replies_and_the_value_of_single_ones() {
             let [a, b] = [&mut single, &mut sequence]
                 .map(|key| (std::mem::take(&mut key.is_written), key.value_bytes(), key.expires_at_ms));
             assert_eq!(a, b, "{words:?}");
-            chunks_max = chunks_max.max(sequence.chunks.get().map_or(0, |chunks| chunks.order.len()));
+            chunks_max = chunks_max.max(flat(&sequence).map_or(0, |chunks| chunks.order.len()));
         }
         sequence.end_sequence();
         assert_eq!(sequence.value, single.value);
@@ -81,9 +86,9 @@ fn a_write_in_a_loop_copies_one_small_chunk_and_a_search_reads_one() {
     for write in ["HSET k # v", "SADD k #", "ZADD k # #", "RPUSH k #", "LPUSH k #"] {
         let mut key = KeyState { value_bytes_max: 1 << 20, ..KeyState::default() };
         repeat(&mut key, write, 0..2_000);
-        let before = key.chunks.get().unwrap().clone();
+        let before = flat(&key).unwrap().clone();
         repeat(&mut key, write, 2_000..2_001);
-        let after = key.chunks.get().unwrap();
+        let after = flat(&key).unwrap();
         let is_new =
             |chunk: &&Chunk| before.slots.iter().all(|old| old.value.as_ptr() != chunk.value.as_ptr());
         assert!(

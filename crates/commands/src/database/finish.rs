@@ -1,0 +1,127 @@
+//! Turns the keys of a run into the records that it writes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use quorate_types::collection::Collection;
+use quorate_types::internal::Head;
+use quorate_types::mutant;
+
+use super::due::{due_key, is_due_key};
+use super::{Database, Finished, Stored};
+use crate::chunks::Chunks;
+use crate::state::KeyState;
+use crate::tree::{Large, PageId};
+
+/// A collection becomes a tree above the size of this many pages, and a plain value again at one. The distance keeps it from
+/// changing back and forth.
+const FLAT_PAGES_MAX: usize = 4;
+
+/// Commands that must work when disk or memory is full, because they empty queues. They may write a few more bytes than before.
+const DRAINING_COMMANDS: &str = "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin del getdel hdel lmove lmpop lpop \
+    lrem ltrim rpop rpoplpush smove spop srem unlink xack xautoclaim xclaim xdel xreadgroup xtrim zmpop zpopmax zpopmin zrem \
+    zremrangebylex zremrangebyrank zremrangebyscore";
+
+/// Whether the writing command `name` may be refused for lack of room.
+pub(super) fn may_grow(name: &str) -> bool {
+    !DRAINING_COMMANDS.split(' ').any(|draining| draining == name)
+}
+
+impl Database {
+    /// Ends the run.
+    pub fn finish(mut self) -> Finished {
+        let mut finished = Finished::default();
+        if self.run.progress().failure().is_none() {
+            self.collect_writes(&mut finished);
+        }
+        let progress = self.run.progress();
+        if let Some(error) = progress.failure() {
+            (finished, self.blocked) = (Finished { refusal: Some(error), ..Finished::default() }, None);
+        }
+        self.guessed.extend(progress.guessed.iter().map(|id| Bytes::copy_from_slice(&id.key())));
+        Finished { guessed: self.guessed, new_pages: progress.new_pages, blocked: self.blocked, ..finished }
+    }
+
+    fn collect_writes(&mut self, finished: &mut Finished) {
+        let (keys, mut writes) = (std::mem::take(&mut self.keys), BTreeMap::new());
+        let kept: BTreeSet<_> = keys.values().filter_map(|key| key.large()?.origin.clone()).collect();
+        for (name, mut key) in keys.into_iter().filter(|(_, key)| key.is_written) {
+            let stored = self.finish_key(&mut key);
+            self.list_due(&name, &stored, &kept);
+            writes.insert(name, stored);
+        }
+        if let Some(mut due) = self.update_due() {
+            writes.insert(due_key(), self.finish_key(&mut due));
+        }
+        let version = Some(self.run.conditions.version);
+        for (id, value) in std::mem::take(&mut self.cleanup.pages.written) {
+            if value.is_some() || !self.run.is_new(id) {
+                writes.insert(
+                    Bytes::copy_from_slice(&id.key()),
+                    Stored { value, expires_at_ms: None, version },
+                );
+            }
+        }
+        let loaded_pages = self.loaded.keys().filter_map(|name| PageId::from_key(name));
+        finished.newest_page = loaded_pages.map(|id| id.timestamp).max().unwrap_or_default();
+        writes.append(&mut self.loaded);
+        finished.writes = writes.into_iter().collect();
+        finished.grows = self.may_grow && self.needs_room(&finished.writes);
+    }
+
+    /// The record of a key that was written. Its pages are added to those of the run.
+    fn finish_key(&mut self, key: &mut KeyState) -> Stored {
+        key.end_sequence();
+        let large = match key.chunks.take().map(|chunks| *chunks) {
+            Some(Chunks::Large(large)) => Some(*large),
+            _ => self.divide(key),
+        };
+        let (mut value, mut expires_at_ms) = (key.value.take(), key.expires_at_ms);
+        if let Some(large) = large {
+            value = large.finish(expires_at_ms, &mut self.cleanup.pages);
+            // A record that expires is purged, and its pages would then stay for ever.
+            expires_at_ms.take_if(|_| value.as_deref().and_then(Head::parse).is_some());
+        } else if value.as_deref().and_then(Head::parse).is_some() {
+            // Only `KV.LOAD` may write a head as it is. Here it would share its pages with another key.
+            self.run.progress().refuse(
+                "ERR the value is not a valid collection; nothing was written. DEL still works".into(),
+            );
+        }
+        Stored { value, expires_at_ms, version: Some(self.run.conditions.version) }
+    }
+
+    /// The collection in `key` as a tree, if it has become too large for one value.
+    fn divide(&self, key: &KeyState) -> Option<Large> {
+        let bytes_max = self.run.conditions.page_bytes.saturating_mul(FLAT_PAGES_MAX);
+        let flat = Collection::parse(key.value.as_ref().filter(|value| value.len() > bytes_max)?).ok()??;
+        Some(Large::build(key.blank.as_ref().filter(|_| flat.len() > 1)?, Some(flat.kind()), flat))
+    }
+
+    /// Notes what must be freed, now or later, because the key `name` becomes `new`. `kept` are the keys whose stored pages are
+    /// still used, possibly under another name.
+    fn list_due(&mut self, name: &Bytes, new: &Stored, kept: &BTreeSet<Bytes>) {
+        let old = self.run.records.get(name).and_then(|old| Head::parse(old.value.as_ref()?));
+        let mut dropped = old.filter(|_| !kept.contains(name));
+        mutant!(serial::OverwriteLeaksPages if new.value.is_some() => dropped = None);
+        if let Some(head) = dropped {
+            self.cleanup.drop_pages(head);
+        }
+        mutant!(serial::ExpiryLeaksPages => return);
+        let listed_ms = old.and_then(|old| old.expires_at_ms);
+        let at_ms = new.value.as_deref().and_then(Head::parse).and_then(|new| new.expires_at_ms);
+        if let Some(at_ms) = at_ms.filter(|at_ms| listed_ms.is_none_or(|listed_ms| *at_ms < listed_ms)) {
+            self.cleanup.list_key(name, at_ms);
+        }
+    }
+
+    /// Whether `writes` are larger than the records that they replace. `due` does not count, since it only leads to deletions.
+    fn needs_room(&self, writes: &[(Bytes, Stored)]) -> bool {
+        let (mut before, mut after) = (0, 0);
+        for (name, new) in writes.iter().filter(|(name, _)| !is_due_key(name)) {
+            let bytes = |stored: &Stored| stored.value.as_ref().map_or(0, |value| name.len() + value.len());
+            before += self.run.records.get(name).map_or(0, bytes);
+            after += bytes(new);
+        }
+        after > before
+    }
+}

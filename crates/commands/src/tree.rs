@@ -1,0 +1,261 @@
+//! A B+ tree whose pages are records of a serial keyspace. Large collections and streams consist of such trees.
+//!
+//! A leaf is encoded like a small collection. An [`Inner`] page has the id, the number of elements and the lower bound of each
+//! child, so an element is found by its position or by its order. The root is part of the head, which is the value of the key.
+//!
+//! A [`Tree`] keeps the pages that it has written until its run ends. If its key is replaced before that, they are discarded
+//! with it, and the stored tree is freed as it was.
+//!
+//! An operation that needs a page which the runner has not read does not fail: a search finds nothing, an iterator ends early,
+//! and a write is skipped. The [`Run`] notes the page and ends without writes, so nobody sees these results. Going on lets one
+//! run discover many pages.
+//!
+//! Invariants:
+//! - all leaves have the same depth, and no page is empty;
+//! - each page belongs to exactly one head or one entry of `due`, and its id is never used again.
+
+mod check;
+mod cursors;
+mod inner;
+mod large;
+mod run;
+mod writes;
+
+use std::cell::Cell;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorate_types::collection::{Collection, Element, Kind, has_mark};
+
+pub use self::check::check_pages;
+pub(crate) use self::cursors::Cursors;
+pub(crate) use self::inner::{Inner, PageId, Subtree};
+pub(crate) use self::large::{Large, PageChanges};
+use self::run::Fault;
+pub(crate) use self::run::{READ_BYTES_MAX, Run};
+use crate::chunks::Elements;
+
+/// How much an iterator requests at least when it misses a page, if its range has that much.
+const READ_AHEAD_BYTES_MIN: usize = 32 << 10;
+/// A tree that has read no more pages than this in its run is not being scanned.
+const POINT_READ_PAGES_MAX: usize = 8;
+/// In a read-ahead, an unread inner page counts as one page for each so many bytes of a page. That is fewer than its children, so
+/// inner pages are known before their leaves are needed.
+const BYTES_PER_CHILD: usize = 64;
+
+/// A tree whose leaves are hashes: an ordered map of byte strings.
+pub(crate) type SortedMap = Tree;
+
+/// Elements in the order of their positions (lists), of their members (hashes and sets), or of their scores.
+#[derive(Clone, Debug)]
+pub struct Tree {
+    run: Arc<Run>,
+    /// The key, for error messages.
+    name: Bytes,
+    /// The kind of its leaves.
+    kind: Kind,
+    /// A valid page, or nothing if there are no elements.
+    root: Bytes,
+    len: usize,
+    changes: PageChanges,
+    /// The pages that it has read since it last read ahead.
+    reads: Cell<usize>,
+    /// Whether it has changed since [`Large::take_is_written`].
+    is_written: bool,
+}
+
+/// A page that has been checked against what its parent says about it.
+#[derive(Clone, Copy)]
+enum Node<'a> {
+    Leaf(Collection<'a>),
+    Inner(Inner<'a>),
+}
+
+impl<'a> Node<'a> {
+    /// The page in `bytes`, if it has `len` elements of `kind`. The elements of a leaf are not validated.
+    fn parse(bytes: &'a [u8], kind: Kind, len: usize) -> Option<Node<'a>> {
+        if !has_mark(bytes) {
+            return Inner::parse(bytes, len).map(Node::Inner);
+        }
+        let leaf = Collection::parse_header(bytes).ok()??;
+        (leaf.kind() == kind && leaf.len() == len).then_some(Node::Leaf(leaf))
+    }
+
+    fn height(self) -> u8 {
+        match self {
+            Node::Leaf(_) => 0,
+            Node::Inner(inner) => inner.height(),
+        }
+    }
+}
+
+impl Tree {
+    /// An empty map for the key `name`.
+    pub(crate) fn new(run: Arc<Run>, name: Bytes) -> SortedMap {
+        let (root, changes, reads) = (Bytes::new(), PageChanges::default(), Cell::new(0));
+        Tree { run, name, kind: Kind::Hash, root, len: 0, changes, reads, is_written: false }
+    }
+
+    /// An empty tree of `kind` for the same key.
+    fn empty(&self, kind: Kind) -> Tree {
+        Tree { kind, ..Tree::new(self.run.clone(), self.name.clone()) }
+    }
+
+    /// The stored tree of the same key with this `root`, if that is valid.
+    fn open(&self, kind: Kind, root: Bytes, len: usize) -> Option<Tree> {
+        let is_valid = Node::parse(&root, kind, len).is_some() && Collection::parse(&root).is_ok();
+        is_valid.then(|| Tree { root, len, ..self.empty(kind) })
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// The value of `member` in a map.
+    pub(crate) fn get(&self, member: &[u8]) -> Option<&[u8]> {
+        self.seek(Element::new(member))?.1.map(|found| found.value)
+    }
+
+    /// How many members of a map or set are smaller than `member`.
+    pub(crate) fn position(&self, member: &[u8]) -> usize {
+        self.count_before(|element| element.member < member)
+    }
+
+    /// The elements at `positions`, which must exist.
+    pub(crate) fn slice(&self, positions: Range<usize>) -> Elements<'_> {
+        Elements::of_tree(self, positions)
+    }
+
+    /// The number of elements for which `is_before` holds. It must hold up to some position only.
+    fn count_before(&self, is_before: impl Fn(Element<'_>) -> bool) -> usize {
+        match self.descend(|inner, _| inner.search(self.kind, &is_before)) {
+            Ok((start, mut leaf, _)) => start + leaf.take_while(is_before).len(),
+            Err(start) => start,
+        }
+    }
+
+    /// The position that belongs to `wanted` in a sorted tree, and the equal element if there is one. `None` if a page is missing.
+    fn seek(&self, wanted: Element<'_>) -> Option<(usize, Option<Element<'_>>)> {
+        let choose = |inner: Inner<'_>, _| inner.search(self.kind, |bound| bound.order(&wanted).is_le());
+        let (start, mut leaf, _) = self.descend(choose).ok()?;
+        let position = start + leaf.take_while(|element| element.order(&wanted).is_lt()).len();
+        Some((position, leaf.pop_front().filter(|next| next.order(&wanted).is_eq())))
+    }
+
+    /// The elements from the start of `positions` to the end of that leaf, and the leaf's size. `None` if a page is missing.
+    pub(crate) fn rest_of_leaf(&self, positions: Range<usize>) -> Option<(Collection<'_>, usize)> {
+        let found = self.descend(|inner, start| inner.locate(positions.start - start));
+        let Ok((start, leaf, bytes)) = found else {
+            let pages = READ_AHEAD_BYTES_MIN / self.run.conditions.page_bytes.max(1);
+            self.read_ahead(positions, Direction::Forward, pages);
+            return None;
+        };
+        Some((leaf.split_at(positions.start - start).1, bytes)).filter(|(rest, _)| !rest.is_empty())
+    }
+
+    /// Follows the children that `choose` picks, and returns the first position of the leaf, its elements and its size.
+    ///
+    /// `choose` gets a page and its first position. It returns the index of a child and the number of elements before it in that
+    /// page. The error is the first position of a page that is missing.
+    fn descend(
+        &self,
+        choose: impl Fn(Inner<'_>, usize) -> (usize, usize),
+    ) -> Result<(usize, Collection<'_>, usize), usize> {
+        let (mut page, mut node, mut start) = (&self.root, self.root(), 0);
+        loop {
+            let inner = match node {
+                Node::Leaf(leaf) => return Ok((start, leaf, page.len())),
+                Node::Inner(inner) => inner,
+            };
+            let (index, before) = choose(inner, start);
+            start += before;
+            let Some(child) = self.child(inner, index) else {
+                self.read_around(start);
+                return Err(start);
+            };
+            (page, node) = child;
+        }
+    }
+
+    fn root(&self) -> Node<'_> {
+        Node::parse(&self.root, self.kind, self.len).unwrap_or(Node::Leaf(Collection::empty(self.kind)))
+    }
+
+    /// The child of `parent` at `index`. If it is missing or invalid, the run will end with an error.
+    fn child(&self, parent: Inner<'_>, index: usize) -> Option<(&Bytes, Node<'_>)> {
+        let id = parent.id(index);
+        let bytes = match self.changes.written.get(&id) {
+            Some(written) => written.as_ref().ok_or(Fault::Missing),
+            None => self.run.read_page(id, &self.reads),
+        };
+        let child = bytes.and_then(|bytes| {
+            let node = Node::parse(bytes, self.kind, parent.len(index));
+            Ok((bytes, node.filter(|node| node.height() == parent.height() - 1).ok_or(Fault::Invalid)?))
+        });
+        child.map_err(|fault| self.run.report(fault, &self.name)).ok()
+    }
+
+    /// Requests as many pages on each side of `position` as were read before. Each run of a scan or of a loop in a script then
+    /// gets twice as far as the last.
+    fn read_around(&self, position: usize) {
+        if self.reads.get() > POINT_READ_PAGES_MAX {
+            let pages = self.reads.take();
+            self.read_ahead(position..self.len, Direction::Forward, pages);
+            self.read_ahead(0..position, Direction::Backward, pages);
+        }
+    }
+
+    /// Requests those of the first `pages` pages of `positions` that the runner has not read.
+    fn read_ahead(&self, positions: Range<usize>, direction: Direction, mut pages: usize) {
+        if let Node::Inner(root) = self.root() {
+            self.request_children(root, positions, direction, &mut pages);
+        }
+    }
+
+    fn request_children(
+        &self,
+        parent: Inner<'_>,
+        positions: Range<usize>,
+        direction: Direction,
+        pages: &mut usize,
+    ) {
+        let mut children: Vec<_> = parent.overlapping(positions).collect();
+        if direction == Direction::Backward {
+            children.reverse();
+        }
+        for (index, within) in children {
+            if *pages == 0 {
+                return;
+            }
+            *pages -= 1;
+            let is_known =
+                self.changes.written.contains_key(&parent.id(index)) || self.run.request(parent.id(index));
+            if parent.height() > 1 && !is_known {
+                *pages = pages.saturating_sub(self.run.conditions.page_bytes / BYTES_PER_CHILD);
+            } else if parent.height() > 1
+                && let Some((_, Node::Inner(child))) = self.child(parent, index)
+            {
+                self.request_children(child, within, direction, pages);
+            }
+        }
+    }
+
+    /// Ends the run with an error, because the pages of this tree contradict each other.
+    pub(crate) fn report_invalid(&self) {
+        self.run.report(Fault::Invalid, &self.name);
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Direction {
+    Forward,
+    Backward,
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,113 @@
+//! What requests on large collections read and write.
+
+use super::*;
+
+/// An element of 250 bytes.
+fn job() -> String {
+    format!("#{}", "j".repeat(243))
+}
+
+/// The average bytes that a push writes into a list of `len` elements, at its back and at its front.
+fn bytes_per_push(len: usize) -> [usize; 2] {
+    let mut keyspace = Keyspace::new(2_048);
+    keyspace.fill("RPUSH k", &job(), len);
+    assert!(keyspace.pages().len() < len / 8 + len / 500 + 3, "the pages are full");
+    ["RPUSH", "LPUSH"].map(|push| {
+        let mut push = |_| {
+            keyspace.fill(&format!("{push} k"), &job(), 1);
+            keyspace.written_bytes()
+        };
+        (0..200).map(&mut push).sum::<usize>() / 200
+    })
+}
+
+#[test]
+fn a_push_into_a_long_list_writes_at_most_twice_the_bytes_of_one_into_a_short_list() {
+    let len = option_env!("TREE_LIST_LEN").map_or(30_000, |len| len.parse().unwrap());
+    let (short, long) = (bytes_per_push(1_000), bytes_per_push(len));
+    println!("bytes per RPUSH and LPUSH: {short:?} with 1000 elements, {long:?} with {len}");
+    assert!(short.iter().zip(long).all(|(short, long)| long <= 2 * short && long < 2_500));
+}
+
+#[test]
+fn a_scan_of_unread_pages_needs_few_runs_and_ends_at_the_limit() {
+    let mut keyspace = Keyspace::new(2_048);
+    keyspace.fill("RPUSH k", &"#".repeat(290), 17_000);
+    keyspace.forget();
+    let error = error_of(keyspace.call("LPOS k absent"));
+    assert!(error.contains("serial_read_bytes_max") && keyspace.last.refusal == Some(error));
+    assert!(keyspace.runs <= 20, "{}", keyspace.runs);
+    assert!(keyspace.commit(|database, _| database.read(b"k")).unwrap_err().contains("Read it in ranges"));
+    assert!(error_of(keyspace.call("DUMP k")).contains("Read it in ranges"));
+    assert!(
+        keyspace
+            .commit(|database, _| database.copy_value(b"k", b"l"))
+            .unwrap_err()
+            .contains("serial_write_bytes_max")
+    );
+}
+
+#[test]
+fn a_series_of_pops_finds_its_pages_in_few_runs() {
+    for pop in ["LPOP k", "RPOP k"] {
+        let mut keyspace = Keyspace::new(2_048);
+        keyspace.fill("RPUSH k", &"#".repeat(290), 600);
+        keyspace.forget();
+        let replies = keyspace.transaction(&vec![pop.split(' ').collect(); 500]);
+        assert!(replies.iter().all(|reply| matches!(reply, Reply::Bulk(_))));
+        assert!(keyspace.runs <= 20, "{pop}: {}", keyspace.runs);
+    }
+}
+
+#[test]
+fn commands_on_a_few_elements_read_a_few_pages() {
+    let mut keyspace = Keyspace::new(256);
+    keyspace.fill("SADD s", "member:#", 6_000);
+    keyspace.fill("RPUSH l", "element:#", 6_000);
+    for line in [
+        "SRANDMEMBER s 3",
+        "SRANDMEMBER s -3",
+        "SSCAN s 0",
+        "SREM s member:0000007",
+        "LTRIM l 3000 3050",
+        "DEL s",
+    ] {
+        keyspace.forget();
+        keyspace.call(line);
+        let read = keyspace.cache.0.len() - keyspace.last.writes.len();
+        assert!(read < 40 && keyspace.last.writes.len() < 40, "{line}: {read}");
+    }
+    keyspace.commit(|database, _| database.free_due());
+    assert!((20..300).contains(&keyspace.last.writes.len()) && keyspace.pages().len() > 300);
+    keyspace.free();
+    assert!(keyspace.pages().len() < 10);
+}
+
+#[test]
+fn only_requests_that_add_data_need_room() {
+    let mut keyspace = Keyspace::new(64);
+    for line in ["RPUSH k", "LPUSH k"] {
+        keyspace.fill(line, "#", 500);
+        assert!(keyspace.last.grows, "{line}");
+    }
+    let removals = ["LTRIM k 100 -100", "LPOP k", "RPOP k 7", "LMOVE k k LEFT RIGHT", "PEXPIRE k 5000"];
+    for line in std::iter::repeat_n(removals, 3).flatten().chain(["SET k small", "DEL k"]) {
+        keyspace.call(line);
+        assert!(!keyspace.last.grows && !keyspace.last.writes.is_empty(), "{line}");
+        keyspace.free();
+    }
+}
+
+#[test]
+fn a_collection_is_one_value_again_when_it_fits_into_a_page() {
+    let mut keyspace = Keyspace::new(64);
+    keyspace.fill("ZADD k", "1 #", 100);
+    keyspace.call("PEXPIREAT k 5000");
+    assert_eq!(keyspace.call("OBJECT ENCODING k"), Reply::Bulk("skiplist".into()));
+    assert_eq!(keyspace.records[&b"k"[..]].expires_at_ms, None);
+    keyspace.call("ZPOPMIN k 99");
+    assert_eq!(keyspace.call("OBJECT ENCODING k"), Reply::Bulk("listpack".into()));
+    assert_eq!(keyspace.records[&b"k"[..]].expires_at_ms, Some(5_000));
+    keyspace.free();
+    assert_eq!(keyspace.pages(), [""; 0]);
+}
