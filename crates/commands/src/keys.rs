@@ -3,16 +3,22 @@
 use quorate_interchange::rdb::{self, PayloadError};
 use quorate_types::collection::{Kind, has_mark, type_name};
 use quorate_types::internal::Head;
-use quorate_wire::{Command, CommandResult, Condition, ExpiryRequest, Reply};
+use quorate_wire::{Command, CommandResult, Condition, ExpiryRequest, Reply, Writes};
 
 use crate::args::{Args, SYNTAX_ERROR, unsupported, wrong_arity};
+use crate::collections::{Outcome, serial};
+use crate::database::Database;
 use crate::expiry::{MILLISECONDS, ttl};
 use crate::spec::Spec;
 use crate::statement::{Context, Parse, Parsed, Part, Statement, first};
 
+const NO_SUCH_KEY: &str = "ERR no such key";
 const KEY_EXISTS: &str = "BUSYKEY Target key name already exists.";
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
+    "copy" -3 Write READ_WRITE TWO Generic "6.2.0" copy;
+        "COPY source destination [REPLACE]"
+        "Copies a key with its expiry, and returns 1 if it did. The option DB is refused. Needs a serial keyspace.";
     "del" -2 Write WRITE ALL Generic "1.0.0" |_, _| Ok(Statement::Delete);
         "DEL key [key ...]"
         "Deletes keys, and returns how many of them existed. From QUORUM up, only one of several clients counts a key.";
@@ -25,6 +31,12 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "object" -2 Read READ SECOND Generic "2.2.3" object;
         "OBJECT ENCODING key | REFCOUNT key | HELP"
         "ENCODING is raw for a string, and listpack for a collection of any size, which is one packed value. REFCOUNT is 1. FREQ and IDLETIME are refused.";
+    "rename" 3 Write READ_WRITE TWO Generic "1.0.0" |args, _| serial(args, Writes::Usually, rename);
+        "RENAME key newkey"
+        "Renames a key. Outside a serial keyspace it is not atomic, and is refused unless resp.split is all.";
+    "renamenx" 3 Write READ_WRITE TWO Generic "1.0.0" |args, _| serial(args, Writes::Sometimes, rename_if_free);
+        "RENAMENX key newkey"
+        "Renames a key unless the new one exists, and returns 1 if it did. Needs a serial keyspace.";
     "restore" -4 Write READ_WRITE ONE Generic "2.6.0" restore;
         "RESTORE key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME seconds | FREQ frequency]"
         "Sets a key to the value that DUMP returned. IDLETIME and FREQ have no effect.";
@@ -44,6 +56,52 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
 
 fn exists(args: &Args<'_>, _: Context) -> Parsed {
     Ok(Statement::CountExisting(args.len() - 1))
+}
+
+/// Whether the first key exists, and whether the second does.
+fn existence(args: &Args<'_>, database: &mut Database) -> Result<[bool; 2], String> {
+    Ok([database.key(args.at(1))?.value.is_some(), database.key(args.at(2))?.value.is_some()])
+}
+
+fn rename(args: &Args<'_>, database: &mut Database) -> Outcome {
+    let [true, _] = existence(args, database)? else { return Err(NO_SUCH_KEY.into()) };
+    if args.at(1) != args.at(2) {
+        database.move_value(args.at(1), args.at(2))?;
+    }
+    Ok(Reply::OK)
+}
+
+fn rename_if_free(args: &Args<'_>, database: &mut Database) -> Outcome {
+    match existence(args, database)? {
+        [false, _] => Err(NO_SUCH_KEY.into()),
+        [true, true] => Ok(Reply::Integer(0)),
+        [true, false] => database.move_value(args.at(1), args.at(2)).map(|()| Reply::Integer(1)),
+    }
+}
+
+fn copy(args: &Args<'_>, _: Context) -> Parsed {
+    if let Some(at) = (3..args.len()).find(|at| !args.is(*at, "REPLACE")) {
+        if !args.is(at, "DB") || at + 1 == args.len() {
+            return Err(SYNTAX_ERROR.into());
+        }
+        args.number(at + 1)?;
+        return Err(unsupported(
+            "COPY with DB",
+            "a command uses one keyspace. Omit DB, or use DUMP and RESTORE",
+        ));
+    }
+    let replaces = args.len() > 3;
+    serial(args, Writes::Sometimes, move |args, database| {
+        if args.at(1) == args.at(2) {
+            return Err("ERR source and destination objects are the same".into());
+        }
+        let [has_source, has_destination] = existence(args, database)?;
+        let copies = has_source && (replaces || !has_destination);
+        if copies {
+            database.copy_value(args.at(1), args.at(2))?;
+        }
+        Ok(Reply::Integer(copies.into()))
+    })
 }
 
 fn type_of(_: &Args<'_>, _: Context) -> Parsed {

@@ -15,12 +15,6 @@ pub(crate) struct Refused {
 }
 
 pub(crate) const UNSUPPORTED: &[Refused] = &[
-    Refused {
-        parent: "",
-        names: "copy renamenx",
-        why: "commands on several keys are not atomic, as each key has its own replicas. Use one command or MULTI per \
-            key, or a plain pipeline (redis-py: pipeline(transaction=False))",
-    },
     Refused { parent: "", names: "fcall fcall_ro function", why: "nodes do not store functions. Use EVAL" },
     Refused {
         parent: "",

@@ -83,9 +83,12 @@ pub const DIFFERENCES: &[Difference] = &[
     difference(&["SELECT"], "a word is the name of a keyspace", &["SELECT x"], |_, ours, theirs| {
         is_error(ours, "no keyspace") && is_error(theirs, "not an integer")
     }),
-    difference(&["RENAME"], "refused unless `resp.split` is `all`", &["RENAME nobody b"], |_, ours, _| {
-        is_error(ours, "resp.split")
-    }),
+    difference(
+        &["RENAME"],
+        "outside a serial keyspace, refused unless `resp.split` is `all`",
+        &["RENAME nobody b"],
+        |_, ours, _| is_error(ours, "resp.split"),
+    ),
     difference(
         &["DELEX"],
         "a condition on a collection gets `WRONGTYPE`",

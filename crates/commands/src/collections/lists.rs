@@ -59,7 +59,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "RPUSH, if the list exists.";
 };
 
-/// Up to this many elements are removed one by one, and more in one pass over the list.
+/// A splice copies a whole list that is one value, so more elements than this are removed from it in one pass.
 const SPLICES_MAX: usize = 16;
 const RANK_IS_ZERO: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
     or use negative to start from the end of the list";
@@ -190,8 +190,10 @@ fn remove(args: &Args<'_>, key: &mut KeyState) -> Outcome {
     let mut found: Vec<_> = occurrences(list, args.at(3), end, list.len()).take(wanted).collect();
     found.sort_unstable();
     key.change(List, |list| {
-        if found.len() <= SPLICES_MAX {
-            found.iter().rev().for_each(|at| list.splice(*at..at + 1, []));
+        if found.len() <= SPLICES_MAX || matches!(list, Chunks::Large(_)) {
+            for neighbours in found.chunk_by(|left, right| left + 1 == *right).rev() {
+                list.splice(neighbours[0]..neighbours[0] + neighbours.len(), []);
+            }
         } else {
             let mut skipped = 0..found[0];
             list.remove_where(found.len(), |element| {

@@ -111,7 +111,7 @@ pub(super) fn one(key: &KeyState, len: usize) -> Range<usize> {
 }
 
 /// Whether each of `len` positions is among `count` random ones. Each subset is equally likely (Floyd's algorithm).
-pub(super) fn subset(key: &KeyState, count: usize, len: usize) -> Vec<bool> {
+fn subset(key: &KeyState, count: usize, len: usize) -> Vec<bool> {
     let mut is_chosen = vec![false; len];
     for last in len.saturating_sub(count)..len {
         let drawn = below(key, last + 1);

@@ -1,5 +1,6 @@
 //! Commands on sets.
 
+use bytes::Bytes;
 use quorate_types::collection::Element;
 use quorate_types::collection::Kind::Set;
 use quorate_wire::{Reply, Writes};
@@ -89,20 +90,19 @@ fn move_member(args: &Args<'_>, database: &mut Database) -> Outcome {
 }
 
 fn pop(args: &Args<'_>, key: &mut KeyState) -> Outcome {
-    let (count, len) = (pop_count(args)?, key.collection(Set)?.len());
-    let mut popped = Vec::new();
-    if count.unwrap_or(1) == 1 && len > 0 {
-        let chosen = random::one(key, len);
-        popped.extend(key.collection(Set)?.slice(chosen.clone()).map(member));
+    let (count, set) = (pop_count(args)?, key.collection(Set)?);
+    let mut popped: Vec<Reply>;
+    if count.unwrap_or(1) == 1 && !set.is_empty() {
+        let chosen = random::one(key, set.len());
+        popped = set.slice(chosen.clone()).map(member).collect();
         key.change(Set, |set| set.splice(chosen, []))?;
-    } else if let Some(count) = count {
-        let mut is_chosen = random::subset(key, count, len).into_iter();
-        let is_popped = |element: Element<'_>| {
-            let is_popped = is_chosen.next() == Some(true);
-            popped.extend(is_popped.then(|| member(element)));
-            is_popped
-        };
-        key.change(Set, |set| set.remove_where(count, is_popped))?;
+    } else {
+        let chosen = random::distinct(key, count.unwrap_or(0), set).into_iter();
+        let chosen: Vec<_> = chosen.map(|element| Bytes::copy_from_slice(element.member)).collect();
+        let named = Members::of(key, chosen.iter().map(|member| Element::new(member)));
+        key.change(Set, |set| set.remove_members(&named))?;
+        drop(named);
+        popped = chosen.into_iter().map(Reply::Bulk).collect();
     }
     Ok(if count.is_some() { Reply::Set(popped) } else { popped.pop().unwrap_or(Reply::Null) })
 }

@@ -78,6 +78,8 @@ fn the_first_run_of_a_command_asks_for_all_its_keys() {
         "BLPOP a b 0",
         "LMOVE a b LEFT LEFT",
         "SMOVE a b m",
+        "RENAME a b",
+        "COPY a b",
         "SINTER a b",
         "SDIFFSTORE a b",
         "ZINTERSTORE a 1 b",

@@ -30,6 +30,7 @@ pub(super) fn start(call: &mut Call<'_>, statement: Statement, args: &Args<'_>, 
             call.begin(Operation::Expire, args.bytes(1), options, |key| options.expire(key, expiry))
         }
         Statement::Atomic(atomic) => begin_change(call, args.bytes(1), atomic),
+        Statement::Across(_) if args.is(0, "RENAME") => rename(call, args),
         Statement::Across(across) => {
             call.effects.counts.refused += 1;
             Err(across.refusal())
@@ -76,7 +77,7 @@ fn begin_change(call: &mut Call<'_>, key: Bytes, statement: Atomic) -> Handled {
 }
 
 /// Runs alone on its connection, because it must keep its order with the commands on two keys.
-pub(super) fn rename(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+fn rename(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if call.context.settings.limits.split != Split::All {
         call.effects.counts.refused += 1;
         let why = "it would not be atomic, as each key has its own replicas. With resp.split = \"all\", it copies and then deletes";

@@ -120,9 +120,6 @@ const OWN: &[Command] = commands! {
     "readwrite" 1 None LOGIN NONE Connection "3.0.0" Handler(|call, _| call.ok());
         "READWRITE"
         "Accepted without effect: every node takes writes.";
-    "rename" 3 Write READ_WRITE ALL Generic "1.0.0" Handler(keys::rename);
-        "RENAME key newkey"
-        "Copies a key and then deletes it, which is not atomic. It is refused unless resp.split is all.";
     "reset" 1 None NONE NONE Connection "6.2.0" Unqueued(client::reset);
         "RESET"
         "Resets the connection to its initial state.";

@@ -9,7 +9,7 @@ use crate::Effects;
 use crate::handlers::table::COMMANDS;
 
 const READ: &str = "bitcount bitfield_ro bitpos dbsize dump exists expiretime get getbit getrange hexists hget hgetall hkeys \
-    hlen hmget hrandfield hscan hstrlen hvals keys kv.explain kv.get lindex llen lpos lrange memory|usage \
+    hlen hmget hrandfield hscan hstrlen hvals keys kv.explain kv.get kv.range lindex llen lpos lrange memory|usage \
     mget object pexpiretime psubscribe pttl pubsub|channels pubsub|numpat pubsub|numsub pubsub|shardchannels \
     pubsub|shardnumsub scan scard sdiff sinter sismember smembers smismember sort_ro srandmember sscan \
     ssubscribe strlen subscribe substr sunion touch ttl type watch zcard zcount zlexcount zmscore zrandmember \
@@ -20,7 +20,7 @@ const BOTH: &str = "append bitfield decr decrby delex getdel getex getset hdel h
     incrby incrbyfloat linsert lmove lmpop lpop lpush lpushx lrem lset ltrim rename restore restore-asking rpop \
     rpoplpush rpush rpushx sadd setbit setnx setrange sort spop srem zadd zincrby zmpop zpopmax zpopmin zrem \
     zremrangebylex zremrangebyrank zremrangebyscore \
-    bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin msetex msetnx sdiffstore sinterstore smove \
+    bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin copy renamenx msetex msetnx sdiffstore sinterstore smove \
     sunionstore zdiffstore zinterstore zrangestore zunionstore";
 const OBSERVE: &str = "client|list";
 const OPERATE: &str = "acl|getuser acl|list acl|users client|kill";
