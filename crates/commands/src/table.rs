@@ -11,7 +11,7 @@ use crate::collections::{algebra, hashes, lists, pops, sets, sort, sorted_sets};
 use crate::spec::{Group, Spec};
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Part, Read, Statement};
-use crate::{bits, echo, expiry, keys, numbers, strings, subsequence};
+use crate::{bits, echo, expiry, keys, numbers, streams, strings, subsequence};
 
 const FAMILIES: &[&[Spec<Parse>]] = &[
     algebra::COMMANDS,
@@ -26,6 +26,7 @@ const FAMILIES: &[&[Spec<Parse>]] = &[
     sets::COMMANDS,
     sort::COMMANDS,
     sorted_sets::COMMANDS,
+    streams::COMMANDS,
     strings::COMMANDS,
     subsequence::COMMANDS,
 ];

@@ -3,7 +3,7 @@
 //! Invariant: keys and other input in a status or error can't end the line, as control characters are replaced.
 
 use bytes::BytesMut;
-use quorate_commands::Reply;
+use quorate_commands::{Reply, is_map_of_streams};
 
 /// The protocol version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +49,7 @@ impl<'a> Writer<'a> {
                 self.set(items.len());
                 self.replies(items);
             }
-            Reply::Pairs(pairs) if self.proto != Proto::Resp2 => {
+            Reply::Pairs(pairs) if (self.proto == Proto::Resp2) == is_map_of_streams(pairs) => {
                 self.array(pairs.len());
                 for (first, second) in pairs {
                     self.array(2);
@@ -233,6 +233,13 @@ mod tests {
                 (two.into(), three.into())
             );
         }
+    }
+
+    #[test]
+    fn the_streams_of_a_read_are_nested_arrays_in_resp2_and_a_map_in_resp3() {
+        let reply = Reply::Pairs(vec![(Reply::Bulk("s".into()), Reply::Array(Vec::new()))]);
+        assert_eq!(written(Proto::Resp2, |w| w.reply(&reply)), "*1\r\n*2\r\n$1\r\ns\r\n*0\r\n");
+        assert_eq!(written(Proto::Resp3, |w| w.reply(&reply)), "%1\r\n$1\r\ns\r\n*0\r\n");
     }
 
     #[test]

@@ -21,14 +21,23 @@ pub(crate) const UNSUPPORTED: &[Refused] = &[
         names: "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext \
             arop arring arscan arseek arset geoadd geodist geohash geopos georadius georadius_ro georadiusbymember \
             georadiusbymember_ro geosearch geosearchstore pfadd pfcount pfdebug pfmerge pfselftest vadd vcard vdim vemb \
-            vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xack xackdel xadd xautoclaim xcfgset \
-            xclaim xdel xdelex xgroup xidmprecord xinfo xlen xnack xpending xrange xread xreadgroup xrevrange xsetid xtrim",
-        why: "the only types are strings, hashes, sets, sorted sets and lists",
+            vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim",
+        why: "the only types are strings, hashes, sets, sorted sets, lists and streams",
+    },
+    Refused {
+        parent: "",
+        names: "xcfgset xidmprecord",
+        why: "streams do not track producers. Use a script with SET NX",
+    },
+    Refused {
+        parent: "",
+        names: "xnack",
+        why: "a pending entry always has a consumer. Use XCLAIM with IDLE",
     },
     Refused {
         parent: "",
         names: "_ft.* bf.* cf.* cms.* ft.* json.* search.* tdigest.* timeseries.* topk.* ts.*",
-        why: "there are no modules, and the only types are strings, hashes, sets, sorted sets and lists",
+        why: "there are no modules, and the only types are strings, hashes, sets, sorted sets, lists and streams",
     },
     Refused {
         parent: "",

@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use bytes::Bytes;
 use mlua::ffi::{self, lua_State};
 use mlua::{Function, Lua, LuaString, Result};
-use quorate_commands::{Aborted, Args, Reply, Span};
+use quorate_commands::{Aborted, Args, Reply, Span, is_map_of_streams};
 use quorate_types::collection::parse_score;
 use smallvec::SmallVec;
 
@@ -128,7 +128,8 @@ fn append_number(frame: &mut Vec<u8>, number: f64) {
 ///
 /// # Safety
 ///
-/// As for [`run_command`]. The stack needs room for three values for each level of the reply, and no command has more than four.
+/// As for [`run_command`]. The stack needs room for two values for each level of the reply and one more. The deepest reply, that
+/// of `XINFO STREAM FULL`, has seven levels.
 unsafe fn push(state: *mut lua_State, reply: Reply) {
     let resp3 = USES_RESP3.get();
     // SAFETY: the caller guarantees the state and the room on its stack.
@@ -144,12 +145,12 @@ unsafe fn push(state: *mut lua_State, reply: Reply) {
                 push_map(state, members.into_iter().map(|member| (member, Reply::Boolean(true))));
                 tag(state, c"set");
             }
-            Reply::Map(pairs) if resp3 => {
+            Reply::Pairs(pairs) if resp3 != is_map_of_streams(&pairs) => {
+                push_sequence(state, pairs.into_iter().map(|(a, b)| Reply::Array(vec![a, b])));
+            }
+            Reply::Map(pairs) | Reply::Pairs(pairs) if resp3 => {
                 push_map(state, pairs.into_iter());
                 tag(state, c"map");
-            }
-            Reply::Pairs(pairs) if resp3 => {
-                push_sequence(state, pairs.into_iter().map(|(a, b)| Reply::Array(vec![a, b])));
             }
             Reply::Null | Reply::NullArray => ffi::lua_pushboolean(state, 0),
             Reply::Boolean(flag) => ffi::lua_pushnumber(state, u8::from(flag).into()),

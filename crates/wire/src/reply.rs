@@ -31,7 +31,8 @@ pub enum Reply {
     Set(Vec<Reply>),
     /// Names and their values; one flat array in RESP2.
     Map(Vec<(Reply, Reply)>),
-    /// An array of arrays with two elements each; one flat array in RESP2.
+    /// An array of arrays with two elements each; one flat array in RESP2. If the second elements are arrays, as in the reply of
+    /// `XREAD`, it has the nested form in RESP2, and is a map in RESP3.
     Pairs(Vec<(Reply, Reply)>),
 }
 
