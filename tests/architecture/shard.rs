@@ -15,6 +15,7 @@ const PARTS: &[(&str, &str)] = &[
     ("forwards", "Forwards"),
     ("requests", "Requests"),
     ("watches", "Watches"),
+    ("serial", "Serial"),
     ("cluster", "Cluster"),
     ("status", "ShardStatus"),
     ("shard", "Shard"),

@@ -62,7 +62,7 @@ pub use database::{
 pub use expiry::expiry_option;
 pub use glob::PATTERN_TOO_SLOW;
 pub use host::{Aborted, Host, Interpreter, SCRIPT_BYTES_MAX, SECOND_KEY, is_second_key, needed_key};
-pub use program::{Environment, run_program};
+pub use program::{Environment, may_block, run_program};
 pub use quorate_wire::{Publication, Reply, Script};
 pub use spec::{Access, Group, Keys, Movable, Spec};
 pub use state::{KeyState, WRONG_TYPE};

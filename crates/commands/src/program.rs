@@ -12,7 +12,8 @@ use crate::args::Args;
 use crate::host::{Aborted, Host, Interpreter, RESULT_BYTES_MAX};
 use crate::spec::Access;
 use crate::state::KeyState;
-use crate::table::find;
+use crate::statement::{Context, Statement};
+use crate::table::{command_of, find};
 use crate::tree::Cursors;
 
 /// Replies up to this size, such as `OK` and errors, are returned even beyond [`RESULT_BYTES_MAX`].
@@ -72,6 +73,17 @@ impl Environment {
         self.owes_pause |= time_used > BURST;
         self.time_used += time_used;
     }
+}
+
+/// Whether `program` is a command that waits if it finds nothing, such as `BRPOP`.
+pub fn may_block(program: &Program) -> bool {
+    let [Instruction::Command(buffer, spans)] = &program.instructions[..] else { return false };
+    let (args, context) = (Args::new(buffer, 0, spans), Context { wall_ms: 0, value_bytes_max: 0 });
+    // The first letter saves parsing most commands twice.
+    matches!(args.at(0).first(), Some(b'b' | b'B' | b'x' | b'X'))
+        && command_of(&args).is_ok_and(|command| {
+            matches!((command.verb)(&args, context), Ok(Statement::Across(across)) if across.may_block)
+        })
 }
 
 fn may_be_slow(program: &Program) -> bool {

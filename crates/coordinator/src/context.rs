@@ -153,6 +153,7 @@ impl Context<'_> {
                 let decision = Decision::new(body, receipt, record.filter(|_| to.wants_record).cloned());
                 self.out.push(Effect::Decided { to, decision: Box::new(decision) });
             }
+            Owner::Runner(ticket) => self.out.push(Effect::Accessed { ticket, body: Box::new(body) }),
             Owner::Nobody => {}
             Owner::Write { .. } | Owner::Watch(_) => unreachable!("writes and watches own only reads"),
         }

@@ -2,11 +2,13 @@
 
 use bytes::Bytes;
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Token, Version};
-use quorate_wire::{CombinedProposal, Decision, Delegation, FullIf, Proposal, Purpose, Response, ScanScope};
+use quorate_wire::{
+    CombinedProposal, Decision, Delegation, FullIf, Proposal, Purpose, Response, ResponseBody, ScanScope,
+};
 
 use crate::answer::{ReadEnd, WatchReadResult};
 use crate::client_change::ClientChange;
-use crate::head::{Delegator, Head, Origin};
+use crate::head::{Delegator, Head, Origin, RunnerTicket};
 use crate::request::{PageHandle, ReadHandle, StampHandle, WriteHandle};
 use crate::slow::SlowRequest;
 
@@ -95,7 +97,7 @@ pub enum Effect {
         /// The newest version that replicas reported; `None`: none of them has the key.
         above: Option<Version>,
     },
-    /// Answer a client. Each request that has an owner ends with exactly one of this effect and the next three.
+    /// Answer a client. Each request that has an owner ends with exactly one of this effect and the next four.
     Answer {
         /// The client.
         origin: Origin,
@@ -122,6 +124,13 @@ pub enum Effect {
         to: Delegator,
         /// The answer.
         decision: Box<Decision>,
+    },
+    /// Answer the runner of a serial keyspace.
+    Accessed {
+        /// Its access.
+        ticket: RunnerTicket,
+        /// The answer.
+        body: Box<ResponseBody>,
     },
     /// A request is slow; its answer is the next effect.
     Slow(Box<SlowRequest>),

@@ -34,8 +34,21 @@ pub enum Owner {
     Watch(u64),
     /// A node outside the home that has delegated a change.
     Peer(Delegator),
+    /// The runner of a serial keyspace.
+    Runner(RunnerTicket),
     /// Nobody waits for a round that only repairs.
     Nobody,
+}
+
+/// One access of the runner of a serial keyspace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RunnerTicket {
+    /// The keyspace.
+    pub keyspace: KeyspaceId,
+    /// The shard that hosts the runner.
+    pub shard: usize,
+    /// The runner's number for the access.
+    pub number: u64,
 }
 
 /// The sender of a delegated change.
@@ -55,7 +68,7 @@ impl Owner {
     pub fn tag(&self) -> Option<Tag> {
         match *self {
             Owner::Client(Origin { tag, .. }) | Owner::Write { tag, .. } => Some(tag),
-            Owner::Watch(_) | Owner::Peer(_) | Owner::Nobody => None,
+            Owner::Watch(_) | Owner::Peer(_) | Owner::Runner(_) | Owner::Nobody => None,
         }
     }
 
@@ -65,6 +78,7 @@ impl Owner {
             Owner::Client(Origin { number, .. })
             | Owner::Write { number, .. }
             | Owner::Watch(number)
+            | Owner::Runner(RunnerTicket { number, .. })
             | Owner::Peer(Delegator { id: number, .. }) => number,
             Owner::Nobody => 0,
         }

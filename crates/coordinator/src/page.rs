@@ -293,6 +293,11 @@ impl PageTask {
             bytes_max: u64::from(self.ask.bytes_max),
             wall_ms: context.now.wall_ms,
             mark: context.shared.truncated.get(&self.ask.keyspace).copied(),
+            is_serial: context
+                .shared
+                .topology
+                .keyspace(self.ask.keyspace)
+                .is_some_and(|it| it.spec().is_serial()),
         };
         let (ring, asked) = (context.shared.topology.ring(), further_of(&self.ask));
         let (mut entries, next) = merge(ring, std::mem::take(&mut self.pages), &bounds);

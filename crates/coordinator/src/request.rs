@@ -104,13 +104,17 @@ pub enum WriteVersion {
     /// That of an earlier attempt, which may have been applied. The write is never answered `Rejected`, whichever replica
     /// refuses it.
     Repeated(Version),
+    /// That with which a serial keyspace has committed the write. It never gets another version, a round or a hint, and a
+    /// replica that has something newer does not count.
+    Committed(Version),
 }
 
 impl WriteVersion {
     /// The version itself.
     #[inline]
     pub fn get(self) -> Version {
-        let (WriteVersion::New(version) | WriteVersion::Repeated(version)) = self;
+        let (WriteVersion::New(version) | WriteVersion::Repeated(version) | WriteVersion::Committed(version)) =
+            self;
         version
     }
 }

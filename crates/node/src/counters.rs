@@ -167,6 +167,18 @@ counters! {
     limit_watch_sets_bytes,
     /// Requests for changed keys refused because `watch_streams_bytes_max` was reached.
     limit_watch_streams_bytes,
+    /// Commits of serial keyspaces that this node made as their runner.
+    serial_commits,
+    /// Runs in serial keyspaces that were discarded because another node had committed.
+    serial_conflicts,
+    /// Runs in serial keyspaces that were repeated in part, because a key that was not cached turned out to exist.
+    serial_reruns,
+    /// Requests refused because they would write more than `serial_write_bytes_max`.
+    limit_serial_write_bytes,
+    /// Requests refused because they found further keys after `serial_runs_max` runs.
+    limit_serial_runs,
+    /// Requests refused because `serial_queue_bytes_max` was reached.
+    limit_serial_queue_bytes,
     /// Peers that came up.
     peers_up,
     /// Peers that went down.

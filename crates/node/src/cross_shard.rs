@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_coordinator::{WatchRead, WatchReadResult, WriteResult};
+use quorate_coordinator::{Origin, RunnerTicket, WatchRead, WatchReadResult, WriteResult};
 use quorate_membership::{Contacts, PartitionSet, Topology};
-use quorate_types::{KeyedRecord, KeyspaceId, NodeId, PartitionId, Timestamp, Token, TruncationMark};
-use quorate_wire::{ChangesAsk, ChangesReply, PeerMessage, PlaceId};
+use quorate_serial::{Access, Accessed, Route};
+use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Timestamp, Token, TruncationMark};
+use quorate_wire::{ChangesAsk, ChangesReply, PeerMessage, PlaceId, Request, Work, WorkResult};
 
 /// The active topology, as shard 0 sends it to the other shards and to the driver.
 #[derive(Clone, Debug, PartialEq)]
@@ -81,6 +82,8 @@ pub enum CrossShardMessage {
     Watches(Vec<WatchMessage>),
     /// A step of a truncation, which the other shards take like those of other nodes.
     Truncation(PeerMessage),
+    /// Between the shard that hosts a serial keyspace, and those of its requests and records.
+    Serial(Vec<SerialStep>),
     /// What the sender has of a cache, if that has changed.
     Cache(KeyspaceId, CachePart),
 }
@@ -113,6 +116,41 @@ pub enum WatchMessage {
         result: WatchReadResult,
         digest: u64,
     },
+}
+
+/// A step of a serial keyspace that another shard takes.
+#[derive(Clone, Debug, PartialEq)]
+pub enum SerialStep {
+    /// To the host: a request.
+    Submit(Ticket, Work, Route),
+    /// From the host: its result.
+    Answer(Ticket, WorkResult),
+    /// From the host, to the shard of the record.
+    Access(RunnerTicket, Access),
+    /// To the host.
+    Accessed(RunnerTicket, Accessed),
+}
+
+/// Where the result of a request in a serial keyspace goes, and which form it gets.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Ticket {
+    /// The shard that has received the request.
+    pub(crate) shard: usize,
+    pub(crate) keyspace: KeyspaceId,
+    pub(crate) origin: Origin,
+    pub(crate) form: Form,
+}
+
+/// The kind of a request in a serial keyspace, as far as its answer depends on that.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Form {
+    Read,
+    /// A put, a deletion, a change of the expiry, or a truncation.
+    Write,
+    /// A change or a program.
+    Change,
+    /// This request for a page, which starts when the result arrives, unless this deadline has passed.
+    Page(Box<Request>, Mono),
 }
 
 /// One read of one watch.

@@ -215,6 +215,11 @@ impl LogBuffer {
         self.append(sequence, kind, encode).must_be_durable = true;
     }
 
+    /// Makes the last record count as logged only once it is synced.
+    pub(crate) fn require_sync(&mut self) {
+        self.marks.last_mut().expect("a record was just appended").must_be_durable = true;
+    }
+
     fn append(&mut self, sequence: u64, kind: u8, encode: impl FnOnce(&mut Vec<u8>)) -> &mut Mark {
         if self.marks.is_empty() {
             self.first = sequence;

@@ -128,6 +128,11 @@ pub enum Event {
         /// The session.
         session: SessionId,
     },
+    /// A client has left while a command of it may be blocked. Every shard gets this, after that command.
+    ConnectionClosed {
+        /// The driver's number of the connection.
+        connection: u64,
+    },
     /// A link is up: its handshake is done.
     LinkUp {
         /// The link.

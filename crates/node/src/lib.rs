@@ -93,6 +93,7 @@ mod peers;
 mod replica;
 mod report;
 mod requests;
+mod serial;
 mod shard;
 mod slow;
 mod span;

@@ -1,12 +1,14 @@
 //! The results that a part reports to the parts above it, which it can't call.
 
-use quorate_coordinator::{KeyId, Origin, PageReply, ReadHandle, ReadReply, WatchReadResult, WriteResult};
+use quorate_coordinator::{
+    KeyId, Origin, PageReply, ReadHandle, ReadReply, RunnerTicket, WatchReadResult, WriteResult,
+};
 use quorate_store::Ticket;
 use quorate_store::log::PartitionMark;
 use quorate_types::{
     BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark,
 };
-use quorate_wire::{Admin, ChangesReply, Promise, WatchRequest};
+use quorate_wire::{Admin, ChangesReply, Promise, Request, ResponseBody, WatchRequest};
 
 use crate::cross_shard::ActiveTopology;
 use crate::waiter::{PeerWrite, ReadKind, Waiter};
@@ -38,6 +40,10 @@ pub(crate) enum Outcome {
     Unwatch(Origin, (KeyspaceId, u64)),
     /// The read with this number, which a watch has asked for, has ended.
     WatchRead(u64, Box<WatchReadResult>),
+    /// A client's request for a serial keyspace has arrived.
+    Serial(Origin, Box<Request>),
+    /// An access of the runner of a serial keyspace has ended.
+    Accessed(RunnerTicket, Box<ResponseBody>),
     /// An incomplete partition was pulled from all its other replicas.
     Pulled(PartitionId),
     /// The last transfer ended, or the last surplus bucket was dropped.

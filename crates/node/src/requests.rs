@@ -12,6 +12,7 @@ mod direct_reads;
 mod pages;
 mod read_first;
 mod route;
+mod runner_accesses;
 mod sessions;
 mod siblings;
 mod stamping;
@@ -43,6 +44,7 @@ use self::siblings::SiblingWrites;
 use self::stamping::Stamps;
 use self::truncation::{TruncateRequest, Truncator};
 use self::truncation_tasks::Truncations;
+pub(crate) use self::writes::check_new_value;
 use crate::checks::overloaded;
 use crate::config::ShardConfig;
 use crate::context::Context;
@@ -226,6 +228,8 @@ impl Requests {
         let store = replica.store();
         let started = if replica.draining().is_some() {
             Err(Refusal::ShuttingDown)
+        } else if cx.topology.has_serial() && is_serial(cx, &request.body) {
+            return cx.emit(Outcome::Serial(origin, Box::new(request)));
         } else if store.is_loading()
             && cx.topology.partition_for(&request.body).is_some_and(|partition| !store.is_loaded(partition))
         {
@@ -239,6 +243,27 @@ impl Requests {
         }
     }
 
+    /// Starts the read of a page of a serial keyspace, whose earlier writes are in their records.
+    pub(crate) fn on_settled(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        origin: Origin,
+        request: Request,
+    ) {
+        let is_loaded = cx
+            .topology
+            .partition_for(&request.body)
+            .is_none_or(|it| !cx.topology.owns(it) || replica.storage.load_partition(it));
+        let started =
+            if is_loaded { self.begin(cx, replica, origin, request) } else { Err(overloaded("loading")) };
+        if let Err(refusal) = started {
+            self.sessions.refuse(cx, origin, refusal);
+        }
+    }
+
+    #[expect(clippy::inline_always, reason = "a call would copy each request")]
+    #[inline(always)]
     fn begin(
         &mut self,
         cx: &mut Context,
@@ -369,6 +394,13 @@ impl Requests {
             && self.coordinator.in_flight().is_idle()
             && self.truncations.len() == 0
     }
+}
+
+/// Whether a request goes through the journal of a serial keyspace. The others look at replicas, and change nothing.
+fn is_serial(cx: &Context, body: &RequestBody) -> bool {
+    use RequestBody::{Explain, Outline, Unwatch, Watch};
+    !matches!(body, Explain { .. } | Outline { .. } | Watch(_) | Unwatch { .. })
+        && body.keyspace().is_some_and(|keyspace| cx.topology.is_serial(keyspace))
 }
 
 /// The wait of a request that is slow before the shard starts it. Operators' requests are never reported as slow.

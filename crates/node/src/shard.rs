@@ -40,10 +40,14 @@ use crate::peers::outbound::Settled;
 use crate::replica::LocalReplica;
 use crate::report::Report;
 use crate::requests::Requests;
+use crate::serial::Serial;
 use crate::timers::earliest;
 use crate::topology::ShardTopology;
 use crate::waiter::{ReadKind, Waiter};
 use crate::watches::Watches;
+
+/// A long queue of reads could otherwise keep a tick from ending.
+const SERIAL_POLLS_MAX: usize = 16;
 
 /// One shard of one replica.
 pub struct Shard {
@@ -54,6 +58,7 @@ pub struct Shard {
     forwards: Forwards,
     requests: Requests,
     watches: Watches,
+    serial: Serial,
     cluster: Cluster,
     housekeeping_due: Mono,
     /// Buffers that are empty between calls, and kept for their memory.
@@ -130,6 +135,7 @@ impl Shard {
             jobs: Jobs::new(&config, &topology),
             forwards: Forwards::default(),
             watches: Watches::default(),
+            serial: Serial::default(),
             cluster: Cluster::default(),
             housekeeping_due: Mono(0),
             effects: Vec::new(),
@@ -176,6 +182,7 @@ impl Shard {
                 self.requests.sessions_mut().on_closed(now.mono, session);
                 self.watches.on_session_closed(cx, replica, session);
             }
+            Event::ConnectionClosed { connection } => self.serial.unblock(now.mono, Some(connection)),
             Event::LinkUp { link, peer, direction } => self.on_link_up(now, link, peer, direction, out),
             Event::LinkDown { link, why } => self.on_link_down(now, link, why, out),
             Event::DialFailed { peer, why } => cx.peers.detector_mut().on_dial_failed(now.mono, peer, why),
@@ -207,6 +214,7 @@ impl Shard {
             Event::Drain(drain) => {
                 replica.drain(drain);
                 self.watches.on_drain(cx, replica);
+                self.serial.unblock(now.mono, None);
             }
         }
         self.dispatch_effects(now, out);
@@ -273,6 +281,7 @@ impl Shard {
         // These writes start here, and `answer_reads` carries out their effects.
         self.requests.issue_unanswered_dots(&mut self.shared.context(now, out), &mut self.replica);
         self.answer_reads(now, out);
+        self.serve_serial_keyspaces(now, out);
         self.serve_watches(now, out);
         self.poll_jobs(now, Schedule::AfterReads, out);
         if !self.replica.store().is_loading() {
@@ -322,10 +331,24 @@ impl Shard {
             self.jobs.next_timer(&self.shared.topology, &self.shared.peers, &self.replica),
             self.deferred.next_timer(),
             self.watches.next_timer(),
+            self.serial.next_timer(),
             self.replica.next_timer(),
             // Only housekeeping expires sessions: an earlier tick would do nothing.
             self.requests.sessions().next_timer().map(|at| at.max(self.housekeeping_due)),
         ])
+    }
+
+    /// Lets the serial keyspaces go on as far as they can without the disk, other shards and other nodes.
+    #[inline]
+    fn serve_serial_keyspaces(&mut self, now: Now, out: &mut Effects) {
+        for _ in 0..SERIAL_POLLS_MAX {
+            let cx = &mut self.shared.context(now, out);
+            if !self.serial.is_due(cx) {
+                break;
+            }
+            self.serial.poll(cx, &mut self.replica, &mut self.requests);
+            self.answer_reads(now, out);
+        }
     }
 
     /// Lets the watches go as far as they can without other shards, so that a local change becomes an event in one tick.
@@ -369,6 +392,7 @@ impl Shard {
                 self.jobs.hints.handoff_mut().on_alive(now.mono, change.peer);
             } else {
                 self.shared.counters.peers_down += 1;
+                self.serial.on_link_lost(now.mono, change.peer);
                 self.requests.on_peer_down(&self.shared.context(now, out), change.peer);
             }
             self.watches.on_cluster_changed();
@@ -390,6 +414,7 @@ impl Shard {
             CrossShardMessage::HintResult(slot, result) => self.jobs.hints.on_hint_result(slot, &result),
             CrossShardMessage::Identical(as_of_ms) => self.jobs.lag.on_shard_identical(cx, from, as_of_ms),
             CrossShardMessage::Watches(messages) => self.watches.on_messages(cx, replica, from, messages),
+            CrossShardMessage::Serial(steps) => self.serial.on_steps(cx, replica, &mut self.requests, steps),
             CrossShardMessage::Cache(cache, part) => self.jobs.evictions.on_part(from, cache, part),
             CrossShardMessage::Truncation(message) => {
                 self.requests.truncator().on_other_shard(cx, replica, from, message);

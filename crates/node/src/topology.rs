@@ -33,6 +33,8 @@ pub(crate) struct ShardTopology {
     are_all_readable: bool,
     /// Whether any keyspace has siblings.
     has_siblings: bool,
+    /// Whether any keyspace is serial.
+    has_serial: bool,
     inventories: Inventories,
     /// No member holds an older write as a stand-in.
     handed_over: Timestamp,
@@ -49,6 +51,7 @@ impl ShardTopology {
             active: active.clone(),
             are_all_readable: false,
             has_siblings: false,
+            has_serial: false,
             handed_over: Timestamp(0),
             node,
             shard,
@@ -62,6 +65,7 @@ impl ShardTopology {
     pub(crate) fn replace(&mut self, active: ActiveTopology) -> ActiveTopology {
         self.are_all_readable = active.is_disk_verified && active.behind.is_empty();
         self.has_siblings = active.topology.keyspaces().any(|keyspace| keyspace.policy().has_siblings());
+        self.has_serial = active.topology.keyspaces().any(|keyspace| keyspace.spec().is_serial());
         if active.topology != self.active.topology {
             self.inventories = Inventories::new(&active.topology);
         }
@@ -185,6 +189,16 @@ impl ShardTopology {
     #[inline]
     pub(crate) fn has_siblings(&self, keyspace: KeyspaceId) -> bool {
         self.has_siblings && self.current().keyspace(keyspace).is_some_and(|it| it.policy().has_siblings())
+    }
+
+    #[inline]
+    pub(crate) fn has_serial(&self) -> bool {
+        self.has_serial
+    }
+
+    #[inline]
+    pub(crate) fn is_serial(&self, keyspace: KeyspaceId) -> bool {
+        self.has_serial && self.current().keyspace(keyspace).is_some_and(|it| it.spec().is_serial())
     }
 
     pub(crate) fn is_cache(&self, keyspace: KeyspaceId) -> bool {

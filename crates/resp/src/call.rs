@@ -101,7 +101,12 @@ impl Call<'_> {
         let kept = if is_needed { key.clone() } else { Bytes::new() };
         let token = Token::of(&key, *hash_seed).0;
         let body = body(key);
-        let request = KeyRequest::new(operation, token, kept, &body, options);
+        let mut request = KeyRequest::new(operation, token, kept, &body, options);
+        if about.is_serial {
+            // It takes another way to the keyspace's queue than the programs before and after it.
+            request.is_alone = true;
+            return self.start(Work::DeferredOne(Box::new((request, body))));
+        }
         self.pipeline.start_request(request, body, self.context, self.effects);
         Ok(())
     }

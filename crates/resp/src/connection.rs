@@ -358,6 +358,11 @@ impl Connection {
         self.pipeline.awaits_replicas()
     }
 
+    /// Whether a command may be waiting for an element. If the client leaves, the driver must tell the node.
+    pub fn is_blocked(&self) -> bool {
+        self.pipeline.is_blocked()
+    }
+
     /// The limits of the connection.
     pub fn limits(&self) -> &Limits {
         &self.context.settings.limits

@@ -84,7 +84,7 @@ impl FlowControl {
 
     #[inline]
     pub(crate) fn start(&mut self, request: &KeyRequest) {
-        self.barriers += usize::from(request.operation.is_barrier());
+        self.barriers += usize::from(request.is_barrier());
         self.reads += usize::from(request.reads());
         self.writes += usize::from(!request.reads());
         self.writing += request.sent_bytes as usize;
@@ -92,7 +92,7 @@ impl FlowControl {
 
     /// The operation has finished; its value is buffered.
     pub(crate) fn finish(&mut self, request: &KeyRequest, limits: &Limits) {
-        self.barriers -= usize::from(request.operation.is_barrier());
+        self.barriers -= usize::from(request.is_barrier());
         self.writing -= request.sent_bytes as usize;
         if !request.reads() {
             self.writes -= 1;

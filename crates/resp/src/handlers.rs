@@ -12,6 +12,7 @@ pub(crate) mod oversized;
 mod program;
 mod pubsub;
 pub(crate) mod script;
+mod serial;
 pub(crate) mod table;
 mod transaction;
 

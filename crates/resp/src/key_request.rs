@@ -53,8 +53,12 @@ pub(crate) enum Operation {
     Program,
     /// A program whose reply is an array.
     Transaction,
+    /// A command of a serial keyspace that may wait for an element.
+    Blocking,
     /// A read of the state that `EXEC` will compare.
     Watch,
+    /// The same for these keys of a serial keyspace.
+    WatchKeys(Box<[Bytes]>),
     /// A rename to the key of the request.
     Rename(Box<Rename>),
     GetMeta,
@@ -76,9 +80,11 @@ impl Operation {
         }
     }
 
-    /// Whether no later command may start until it has finished.
-    pub(crate) fn is_barrier(&self) -> bool {
-        matches!(self, Operation::Watch | Operation::Rename(_))
+    fn is_barrier(&self) -> bool {
+        matches!(
+            self,
+            Operation::Watch | Operation::WatchKeys(_) | Operation::Blocking | Operation::Rename(_)
+        )
     }
 
     /// Whether a second request on the key may follow.
@@ -179,6 +185,8 @@ pub(crate) struct KeyRequest {
     answer: Option<ResponseBody>,
     /// Whether it repeated a write, and the key had a newer version by then.
     pub(crate) is_superseded: bool,
+    /// Whether it must keep its order with the commands on all other keys.
+    pub(crate) is_alone: bool,
     /// If it has failed for lack of replicas: the data centre that lacks them, and what to do.
     pub(crate) cause: Option<Box<quorate_types::Refusal>>,
 }
@@ -200,6 +208,7 @@ impl KeyRequest {
             | Operation::Exists
             | Operation::GetMeta
             | Operation::Watch
+            | Operation::WatchKeys(_)
             | Operation::Explain
             | Operation::CountReplicas { .. } => Mode::Read,
             Operation::Set
@@ -211,6 +220,7 @@ impl KeyRequest {
             | Operation::Persist { .. }
             | Operation::Program
             | Operation::Transaction
+            | Operation::Blocking
             | Operation::Rename(_)
             | Operation::Change(_) => Mode::Write,
         };
@@ -228,6 +238,7 @@ impl KeyRequest {
             sent_bytes,
             answer: None,
             is_superseded: false,
+            is_alone: false,
             cause: None,
         }
     }
@@ -289,6 +300,24 @@ impl KeyRequest {
     /// The state of the key that it has read.
     pub(crate) fn watch(&self) -> Option<Watch> {
         if let Some(ResponseBody::Read(outcome)) = &self.answer { Watch::of(outcome) } else { None }
+    }
+
+    /// The keys that it has watched in a serial keyspace, each with its token, unless it has failed.
+    pub(crate) fn tokens(&self) -> Option<impl Iterator<Item = (&Bytes, &Bytes)>> {
+        let (Operation::WatchKeys(keys), [Reply::Array(tokens)]) =
+            (&self.operation, self.executed()?.replies())
+        else {
+            return None;
+        };
+        Some(keys.iter().zip(
+            tokens.iter().filter_map(|token| if let Reply::Bulk(token) = token { Some(token) } else { None }),
+        ))
+    }
+
+    /// Whether no later command may start until it has finished.
+    #[inline]
+    pub(crate) fn is_barrier(&self) -> bool {
+        self.is_alone || self.operation.is_barrier()
     }
 
     fn results(&self) -> &[CommandResult] {
@@ -392,14 +421,17 @@ impl KeyRequest {
             (&Operation::RefusedSet { value_bytes_max }, _) => {
                 Some(outcome::after_refused_set(value_bytes_max, answer))
             }
-            (Operation::Program, ResponseBody::Executed(executed)) => executed.errors().next().cloned(),
+            (
+                Operation::Program | Operation::Blocking | Operation::WatchKeys(_),
+                ResponseBody::Executed(executed),
+            ) => executed.errors().next().cloned(),
             (_, ResponseBody::Executed(executed)) => match &executed.output {
                 Output::Aborted(error) => {
                     Some(format!("EXECABORT Transaction discarded, nothing was written: {error}"))
                 }
                 _ => None,
             },
-            (Operation::Program | Operation::Transaction, _) => undecided(answer),
+            (Operation::Program | Operation::Blocking | Operation::Transaction, _) => undecided(answer),
             _ => outcome::error(answer),
         }
     }
@@ -496,7 +528,7 @@ impl KeyRequest {
             }
             Operation::Exists | Operation::Del(_) => w.integer(self.count()),
             Operation::Change(change) => change.reply(self.results(), w),
-            Operation::Program | Operation::Transaction => {
+            Operation::Program | Operation::Blocking | Operation::Transaction => {
                 match self.executed().map(|executed| &executed.output) {
                     Some(Output::Finished { replies, .. }) => {
                         if matches!(self.operation, Operation::Transaction) {
@@ -507,7 +539,11 @@ impl KeyRequest {
                     _ => w.reply(&Reply::NullArray),
                 }
             }
-            Operation::Set | Operation::RefusedSet { .. } | Operation::Watch | Operation::Rename(_) => {
+            Operation::Set
+            | Operation::RefusedSet { .. }
+            | Operation::Watch
+            | Operation::WatchKeys(_)
+            | Operation::Rename(_) => {
                 w.status("OK");
             }
             Operation::CountReplicas { .. } => w.count(self.acked().unwrap_or(0).into()),

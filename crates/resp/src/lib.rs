@@ -104,6 +104,7 @@ pub use parse::ProtocolError;
 pub use program::broadcast_of;
 pub use purges::PurgeHorizon;
 pub use push::Push;
+pub use quorate_commands::may_block;
 pub use script_cache::ScriptCache;
 pub use settings::{ClientInfo, DatacenterSettings, Peer, REDIS_VERSION, ServerInfo, Settings};
 pub use subscriptions::{Confirmation, SubscriptionChange, Subscriptions};

@@ -190,6 +190,10 @@ impl Pending {
         self.entries.front().map(|entry| (self.first, &entry.work))
     }
 
+    pub(crate) fn newest(&self) -> Option<&Work> {
+        self.entries.back().map(|entry| &entry.work)
+    }
+
     /// The oldest command, if it is finished.
     #[inline]
     pub(crate) fn oldest_done(&self) -> Option<&PendingCommand> {

@@ -16,7 +16,7 @@ mod wait;
 
 use std::collections::BTreeMap;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use quorate_types::collection::has_mark;
 use quorate_types::{Mono, ReadOutcome, Refusal, WriteOutcome};
 use quorate_wire::{Request, RequestBody, Response, ResponseBody, Watch};
@@ -72,6 +72,20 @@ impl Pipeline {
     /// What the last `WATCH` has read, unless it failed.
     pub(crate) fn watch(&self) -> Option<Watch> {
         self.last.watch
+    }
+
+    /// The watched keys of a serial keyspace with their tokens, unless a `WATCH` has failed.
+    pub(crate) fn watch_tokens(&self) -> Option<&BTreeMap<Bytes, Bytes>> {
+        self.last.tokens.as_ref()
+    }
+
+    pub(crate) fn begin_watching(&mut self) {
+        self.last.tokens = Some(BTreeMap::new());
+    }
+
+    /// Whether a command may be waiting for an element. It is a barrier, and so the last one.
+    pub(crate) fn is_blocked(&self) -> bool {
+        matches!(self.pending.newest(), Some(Work::One(last)) if matches!(last.operation, Operation::Blocking) && !last.is_done())
     }
 
     pub(crate) fn last_write(&mut self, now: Mono) -> Option<Mono> {
@@ -147,6 +161,18 @@ impl Pipeline {
         self.push(Work::One(request), context);
         let first = Request { number, want_receipt: context.session.receipts, time_left_ms: 0, body };
         self.order.admit(token, mode, first, &mut effects.asks);
+    }
+
+    /// Starts the current command, whose one request the node keeps in order.
+    pub(crate) fn start_unordered(
+        &mut self,
+        request: KeyRequest,
+        body: RequestBody,
+        context: &Context,
+        effects: &mut Effects,
+    ) {
+        context.submit(number(self.pending.next_position(), 0), body, effects);
+        self.push(Work::One(request), context);
     }
 
     /// Starts the oldest command if it is a [`Work::DeferredOne`].
@@ -290,9 +316,7 @@ impl Pipeline {
                 if let Some(body) = one.on_response(body) {
                     context.submit(id, body, effects);
                 } else {
-                    if matches!(one.operation, Operation::Watch) {
-                        self.last.watch = one.watch();
-                    }
+                    self.last.keep_watch(one);
                     self.flow.finish(one, &context.settings.limits);
                     self.last.writes.record(one, &context.settings.about);
                     let token = one.token;

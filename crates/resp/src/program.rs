@@ -34,8 +34,11 @@ impl Step {
         Step { instruction: Instruction::Script(script), writes, needs_upgrade: true }
     }
 
+    /// Its memory. The source of a script belongs to the cache of scripts.
     pub(crate) fn bytes(&self) -> usize {
-        self.instruction.bytes()
+        let shared =
+            if let Instruction::Script(script) = &self.instruction { script.source.len() } else { 0 };
+        self.instruction.bytes() - shared
     }
 
     pub(crate) fn append_to(self, program: &mut Program) {

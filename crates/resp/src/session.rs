@@ -1,12 +1,14 @@
 //! Settings of a connection that commands change. Changes apply to later commands only.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Bytes;
 use quorate_auth::Principal;
 use quorate_types::{Consistency, Mono, Receipt};
 use quorate_wire::Watch;
 
 use crate::Proto;
+use crate::key_request::{KeyRequest, Operation};
 use crate::seen::SeenKeys;
 use crate::transaction::{Transaction, Watched};
 use crate::unreplicated_writes::UnreplicatedWrites;
@@ -55,6 +57,8 @@ pub(crate) struct LastResults {
     pub(crate) written_at: Option<Mono>,
     pub(crate) seen: SeenKeys,
     pub(crate) watch: Option<Watch>,
+    /// The watched keys of a serial keyspace with their tokens; `None` after a `WATCH` has failed.
+    pub(crate) tokens: Option<BTreeMap<Bytes, Bytes>>,
     /// The position and the user of each pending script whose messages go to the audit log, in order.
     pub(crate) audited_scripts: VecDeque<(u64, Principal)>,
     /// The number of replies to operations on one key, which varies the seed of random choices.
@@ -65,6 +69,19 @@ pub(crate) struct LastResults {
 }
 
 impl LastResults {
+    /// Keeps what `request` has read, if it is a `WATCH`. A key that is watched already keeps its first token.
+    pub(crate) fn keep_watch(&mut self, request: &KeyRequest) {
+        match (&request.operation, &mut self.tokens) {
+            (Operation::Watch, _) => self.watch = request.watch(),
+            (Operation::WatchKeys(_), Some(kept)) => match request.tokens() {
+                Some(tokens) => tokens
+                    .for_each(|(key, token)| _ = kept.entry(key.clone()).or_insert_with(|| token.clone())),
+                None => self.tokens = None,
+            },
+            _ => {}
+        }
+    }
+
     /// Keeps the receipt of a response, if it has one. Returns whether it is that of a superseded write.
     pub(crate) fn keep_receipt(&mut self, receipt: Option<Box<Receipt>>) -> bool {
         // Such a receipt comes also while receipts are off, and must not be taken for that of a later request.

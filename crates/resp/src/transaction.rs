@@ -1,7 +1,7 @@
 //! The commands between `MULTI` and `EXEC`, sorted into one program for each key.
 //!
 //! A transaction on one key is atomic. One on several keys is *split* if `resp.split` allows it, and is refused otherwise.
-//! Commands without a key belong to the first program.
+//! Commands without a key belong to the first program. In a serial keyspace, all commands do.
 
 use std::collections::BTreeMap;
 
@@ -24,6 +24,8 @@ const PROGRAM_BYTES: usize = 512;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Watched {
     Key(KeyspaceId, Bytes),
+    /// Keys of a serial keyspace. The pipeline has their tokens.
+    Keys(KeyspaceId),
     /// Several keys. The next transaction must fail, since some clients do not await the reply to `WATCH`.
     Refused,
 }
@@ -61,6 +63,7 @@ pub(crate) struct Transaction {
     /// `None` until it has a command.
     content: Option<Content>,
     is_watched: bool,
+    takes_any_keys: bool,
     bytes: usize,
     /// The reply to `EXEC` after a command was refused.
     aborted: Option<String>,
@@ -71,10 +74,12 @@ pub(crate) struct Transaction {
 pub(crate) enum NotQueued {
     #[error(
         "this MULTI with more than one key is not offered: it would not be atomic, as each key has its own replicas. Use \
-         one MULTI per key or a plain pipeline (redis-py: pipeline(transaction=False)), or set resp.split = \"all\""
+         one MULTI per key or a plain pipeline (redis-py: pipeline(transaction=False)), set resp.split = \"all\", or use a serial keyspace"
     )]
     SecondKey,
-    #[error("WATCH and its transaction must all be on one key, as each key has its own replicas")]
+    #[error(
+        "WATCH and its transaction must all be on one key, as each key has its own replicas; a serial keyspace allows any keys"
+    )]
     NotWatchedKey,
     #[error("it follows a WATCH that failed")]
     WatchFailed,
@@ -101,6 +106,15 @@ impl Transaction {
     pub(crate) fn new(split: Split) -> Transaction {
         let block = Block { programs: vec![(None, Program::default())], ..Block::default() };
         Transaction { block, split, ..Transaction::default() }
+    }
+
+    /// A transaction of a serial keyspace.
+    pub(crate) fn on_any_keys() -> Transaction {
+        Transaction { takes_any_keys: true, ..Transaction::new(Split::None) }
+    }
+
+    pub(crate) fn takes_any_keys(&self) -> bool {
+        self.takes_any_keys
     }
 
     /// Restricts a new transaction to the watched key.
@@ -138,6 +152,9 @@ impl Transaction {
         args: &Args<'_>,
     ) -> Result<(), NotQueued> {
         use Statement::{CountExisting, Delete, Expire, GetEach, Put, PutEach, Unlink};
+        if self.takes_any_keys {
+            return self.add([(None, Step::command(statement, args))]);
+        }
         let content = match statement {
             Put(..) | PutEach(_) | Expire(_) | Delete | Unlink => Content::UnconditionalWrites,
             _ if command.access == Access::Read => Content::Reads,
@@ -179,7 +196,9 @@ impl Transaction {
             self.check_keys()?;
             let (_, program) = &mut self.block.programs[index];
             self.bytes += step.bytes();
-            if program.instructions.len() == COMMANDS_MAX || self.bytes > TRANSACTION_BYTES_MAX {
+            if program.instructions.len() == COMMANDS_MAX && !self.takes_any_keys
+                || self.bytes > TRANSACTION_BYTES_MAX
+            {
                 return Err(NotQueued::TooLarge);
             }
             positions.push(Position { program: index, instruction: program.instructions.len() });

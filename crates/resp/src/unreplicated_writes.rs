@@ -38,6 +38,10 @@ impl UnreplicatedWrites {
         let voters = about.datacenters.as_ref().map_or(about.replicas, |it| it.home_replicas);
         let acked = if request.is_decided() { voters as u8 / 2 + 1 } else { request.acked().unwrap_or(0) };
         self.record_acked(request, acked, about.replicas);
+        // A program does not tell which records it has written.
+        if about.is_serial {
+            self.forget_keys();
+        }
     }
 
     /// The same for a write that `acked` replicas have.

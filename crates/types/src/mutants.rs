@@ -273,7 +273,7 @@ pub mod serial {
         OlderAckCounts: "a write leaves the journal when an older version of its key was acknowledged",
         TakeoverDropsWrites: "a runner takes the writes in a journal that it has read for stored",
         PutRestamped: "a put gets a new version in place of the committed one",
-        PutAsRepair: "a put is sent as a repair, which a replica may acknowledge without storing it",
+        PutAsRepair: "a put is sent as a hint or repair, which a replica may acknowledge without storing it",
         RefusedPutNotRewritten: "a put that is below a seal is sent again with the same version for ever",
         IdleJournalNotRead: "nobody reads the journal without a request, so the writes of a dead runner stay in it",
         BatchRunsAgain: "a batch that the journal has recorded is run again",

@@ -153,6 +153,7 @@ impl sealed::Body for PeerMessage {
             PeerMessage::ReadsConfirmed { id, except } => out.put(&(id, except)),
             PeerMessage::Changes { stream, ask } => out.put(&(stream, ask)),
             PeerMessage::Changed(reply) => out.put(reply),
+            PeerMessage::Serial { number, message } => out.put(&(number, message)),
             PeerMessage::Delegate { id, delegation } => out.put(&(id, delegation)),
             PeerMessage::Decided { id, decision } => out.put(&(id, decision)),
             PeerMessage::IssueDot { id, request } => out.put(&(id, request)),

@@ -153,7 +153,7 @@ pub use response::{PageOutcome, Response, ResponseBody};
 pub use ring_view::{Capacity, RingKeyspace, RingNode, RingView};
 pub use room::Room;
 pub use scanner::{ScanQuery, ScanTicket, ScannedPage, Scanner};
-pub use serial::{Batch, BatchId, BatchReply, Blocked, Work, WorkResult};
+pub use serial::{Batch, BatchId, BatchReply, Blocked, SerialMessage, Work, WorkResult};
 pub use status::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, REPLICATION_LAG_PREFIX, WalStatus};
 pub use storage::{
     LostKey, READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageFailureKind, StorageReply,

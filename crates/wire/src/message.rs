@@ -112,6 +112,7 @@ kinds! {
     Resume = 80 like Truncate, Resumed = 81 like Truncated,
     Delegate = 82 like Propose, Decided = 83 like ProposeReply,
     ValueSizes = 84 like Room,
+    Serial = 85 like Propose,
 }
 
 impl PeerMessage {
@@ -142,6 +143,7 @@ impl PeerMessage {
             M::Changes { .. } | M::Changed(_) => handshake::PROTOCOL_WATCH,
             M::Resume { .. } | M::Resumed { .. } => handshake::PROTOCOL_PAUSE,
             M::Delegate { .. } | M::Decided { .. } => handshake::PROTOCOL_DELEGATE,
+            M::Serial { .. } => handshake::PROTOCOL_CACHES,
             M::ValueSizes { .. } => handshake::PROTOCOL_VALUE_SIZES,
         }
     }

@@ -242,6 +242,13 @@ pub enum PeerMessage {
         /// The outcome of the change.
         decision: Box<crate::Decision>,
     },
+    /// A message of a serial keyspace. Needs protocol 7.
+    Serial {
+        /// It rises on each link, so that no message is handled twice.
+        number: u64,
+        /// The message.
+        message: Box<crate::SerialMessage>,
+    },
     /// Asks for the dot of a write.
     IssueDot {
         /// The id of the request.

@@ -18,8 +18,9 @@ pub enum Work {
     Change(Bytes, Vec<Command>),
     /// Deletes all keys.
     Flush,
-    /// Waits until all earlier writes are in their records, and then holds later ones back for this many milliseconds.
-    Settle(u32),
+    /// Waits until all earlier writes are in their records, and then holds the later requests of its node back for this many
+    /// milliseconds. `None` leaves a pause as it is.
+    Settle(Option<u32>),
 }
 
 impl Work {
@@ -182,6 +183,38 @@ impl Batch {
     /// The batch with these parts.
     pub fn new(keyspace: KeyspaceId, id: BatchId, time_left_ms: u32, works: Vec<Work>) -> Batch {
         Batch { keyspace, id, time_left_ms, works }
+    }
+}
+
+/// What a sender and a runner tell each other. The sender has dialled the link.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum SerialMessage {
+    /// To a runner.
+    Batch(Batch),
+    /// To a sender.
+    Reply(KeyspaceId, BatchId, BatchReply),
+    /// To a sender: keys were written for which its clients wait.
+    Filled(KeyspaceId, Vec<Bytes>),
+}
+
+impl SerialMessage {
+    /// All instructions in it.
+    pub(crate) fn instructions(&self) -> Vec<&Instruction> {
+        match self {
+            SerialMessage::Batch(batch) => {
+                let programs = batch
+                    .works
+                    .iter()
+                    .filter_map(|it| if let Work::Program(it) = it { Some(it) } else { None });
+                programs.flat_map(|program| &program.instructions).collect()
+            }
+            SerialMessage::Reply(_, _, BatchReply::Ran(results)) => results
+                .iter()
+                .filter_map(|it| if let WorkResult::Blocked(it) = it { it.retry.as_ref() } else { None })
+                .collect(),
+            _ => Vec::new(),
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use crate::answer::{NotServed, ReadEnd};
 use crate::client_change::{ChangeKind, ClientChange, Work};
 use crate::context::Context;
 use crate::handover::{Handover, RoundEnd};
+use crate::head::Owner;
 use crate::load::Charge;
 use crate::request::WriteHandle;
 use crate::slab::Slot;
@@ -131,6 +132,8 @@ impl Waiter {
     pub(super) fn may_only_read(&self) -> bool {
         let may_write_nothing = match &self.change.work {
             Work::Program(program) => program.writes < Writes::Usually,
+            // A commit nearly always finds its condition true.
+            Work::Commands(_) if matches!(self.change.head.owner, Owner::Runner(_)) => false,
             Work::Commands(commands) => !commands.iter().any(is_unconditional),
             Work::Nothing | Work::Confirm(_) => self.change.kind == ChangeKind::Read,
         };

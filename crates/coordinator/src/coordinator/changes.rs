@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_commands::Interpreter;
+use quorate_commands::{Environment, Interpreter};
 use quorate_types::{Consistency, Now};
 use quorate_wire::{Decision, Proposal};
 
@@ -95,6 +95,11 @@ impl Coordinator {
     /// Sets the interpreter for the scripts of programs.
     pub fn set_interpreter(&mut self, interpreter: Box<dyn Interpreter>) {
         self.shared.programs.interpreter = Some(interpreter);
+    }
+
+    /// What runs the programs of this shard, also those of serial keyspaces.
+    pub fn environment(&mut self) -> &mut Environment {
+        &mut self.shared.programs
     }
 
     /// Sets how large a change may make a value.

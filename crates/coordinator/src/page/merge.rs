@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_ring::Ring;
+use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{Record, RecordKind, Token, TruncationMark};
 
 /// The page of one replica.
@@ -25,6 +26,8 @@ pub(super) struct Bounds {
     pub(super) wall_ms: u64,
     /// The truncation mark of the keyspace: replicas omit the records that it hides.
     pub(super) mark: Option<TruncationMark>,
+    /// Whether the keyspace is serial, so that its reserved keys are not those of clients.
+    pub(super) is_serial: bool,
 }
 
 /// Live records ordered by (token, key), and the key after which to continue.
@@ -62,7 +65,8 @@ fn cut(newest: BTreeMap<Place, Record>, end: Option<Bytes>, bounds: &Bounds) -> 
         } else if let Some(mark) = bounds.mark {
             record.merge(&mark.tombstone());
         }
-        let visible = record.value.is_some() && !record.is_expired(bounds.wall_ms);
+        let is_reserved = bounds.is_serial && key.starts_with(&RESERVED_KEY_PREFIX);
+        let visible = record.value.is_some() && !record.is_expired(bounds.wall_ms) && !is_reserved;
         let entry = (key.clone(), record);
         if visible {
             bytes += entry_bytes(&entry);
@@ -121,7 +125,7 @@ mod tests {
         let ring = ring();
         let behind = holdings(&ring, &[(1, 3, 3), (2, 5, 5)]);
         let mark = Some(TruncationMark(Timestamp(4)));
-        let bounds = Bounds { entries_max: 10, bytes_max: 1_000, wall_ms: 10, mark };
+        let bounds = Bounds { is_serial: false, entries_max: 10, bytes_max: 1_000, wall_ms: 10, mark };
         let pages = vec![page(&BTreeMap::new(), None, 10), page(&behind, None, 10)];
         let (entries, next) = merge(&ring, pages, &bounds);
         let keys: Vec<_> = entries.into_iter().map(|(key, _)| key).collect();
@@ -144,7 +148,7 @@ mod tests {
             let live = all.into_iter().filter(|(_, r)| r.value.is_some() && !r.is_expired(10));
             let wanted: Vec<_> = live.map(|((_, key), record)| (key, record)).collect();
 
-            let bounds = Bounds { entries_max: limit, bytes_max, wall_ms: 10, mark: None };
+            let bounds = Bounds { is_serial: false, entries_max: limit, bytes_max, wall_ms: 10, mark: None };
             let (mut seen, mut after, mut rounds) = (Vec::new(), None::<Bytes>, 0);
             loop {
                 let place = after.as_ref().map(|key| (ring.token(key), key.clone()));

@@ -40,6 +40,8 @@ pub(super) enum Stamp {
     Repeated,
     /// By an earlier request at LINEARIZABLE.
     RepeatedQueried,
+    /// By the commit of a serial keyspace.
+    Committed,
 }
 
 impl Stamp {
@@ -47,7 +49,7 @@ impl Stamp {
     /// a concurrent write, and counts as an acknowledgement.
     pub(super) fn is_checked(self) -> bool {
         mutant!(order::RetryCountsSuperseded if self == Stamp::Repeated => return true);
-        !matches!(self, Stamp::Clock | Stamp::Repeated)
+        !matches!(self, Stamp::Clock | Stamp::Repeated | Stamp::Committed)
     }
 
     pub(super) fn is_retry(self) -> bool {

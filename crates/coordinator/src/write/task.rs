@@ -74,6 +74,7 @@ impl WriteTask {
             (Consistency::Linearizable, WriteVersion::Repeated(_)) => Stamp::RepeatedQueried,
             (_, WriteVersion::New(_)) => Stamp::Clock,
             (_, WriteVersion::Repeated(_)) => Stamp::Repeated,
+            (_, WriteVersion::Committed(_)) => Stamp::Committed,
         };
         WriteTask {
             record: write.take_record(version.get()),
@@ -81,7 +82,8 @@ impl WriteTask {
             charge: Charge::default(),
             tracker,
             stamp: version.get(),
-            hinted_handoff: plan.policy.hinted_handoff,
+            // Hints would keep every version of a busy page.
+            hinted_handoff: plan.policy.hinted_handoff && chosen != Stamp::Committed,
             phase: Phase::Open,
             chosen,
             conflict: None,
@@ -219,7 +221,7 @@ impl WriteTask {
     pub(super) fn to_change(&self, write: Option<WriteHandle>) -> ClientChange {
         let earlier_max = match self.chosen {
             Stamp::Clock => Some(self.newest_reported()),
-            Stamp::Repeated => None,
+            Stamp::Repeated | Stamp::Committed => None,
             Stamp::Queried | Stamp::Restamped | Stamp::RepeatedQueried => Some(self.stamp),
         };
         let (is_retry, exceeds_majority) = (self.chosen.is_retry(), self.tracker.quorum.exceeds_majority());
@@ -319,8 +321,9 @@ impl WriteTask {
         self.missed = self.tracker.quorum.counted().without(alive);
         mutant!(NoHintForDown => self.missed = ReplicaMask::NONE);
         let (handle, time_left_ms) = (WriteHandle::from(slot), context.time_left_ms(self.head.deadline));
-        let write_to =
-            |to| Effect::Write { to, handle, write: self.keyed(), purpose: Purpose::Write, time_left_ms };
+        let mut purpose = Purpose::Write;
+        mutant!(serial::PutAsRepair if self.chosen == Stamp::Committed => purpose = Purpose::Hint);
+        let write_to = |to| Effect::Write { to, handle, write: self.keyed(), purpose, time_left_ms };
         context.out.extend(alive.iter().map(|member| write_to(replicas.node(member))));
         for member in stand_ins.iter() {
             let write = KeyedRecord { keyspace: self.head.keyspace.for_stand_ins(), ..self.keyed() };
@@ -373,7 +376,8 @@ impl WriteTask {
         context.counters().write_refusals += 1;
         let is_sealed = matches!(reason, Refusal::BelowSeal { .. });
         // What a seal may have purged of a retry is unknown to rounds too.
-        if let Some(version) = reported(&reason).filter(|_| !(is_sealed && self.chosen.is_retry())) {
+        let may_go_on = !(is_sealed && self.chosen.is_retry()) && self.chosen != Stamp::Committed;
+        if let Some(version) = reported(&reason).filter(|_| may_go_on) {
             let conflict = self.conflict.get_or_insert_with(|| Box::new(Conflict::new(self.stamp)));
             conflict.on_refusal(member, &reason, version);
         }

@@ -31,6 +31,11 @@ impl PeerRooms {
         self.full > 0
     }
 
+    /// Whether the disk of a peer has no room beyond its margin.
+    pub(crate) fn is_any_disk_full(&self) -> bool {
+        self.by_link.values().any(|(_, room)| room.disk_bytes == Some(0))
+    }
+
     pub(crate) fn is_full(&self, link: LinkId) -> bool {
         self.by_link.get(&link).is_some_and(|(_, room)| room.is_memory_full)
     }

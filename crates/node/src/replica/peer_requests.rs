@@ -23,8 +23,9 @@ use super::reads::{LocalPage, LocalRead};
 use super::truncation::{check_mark, newest_of};
 use super::voting::pauses::TruncationId;
 use super::voting::reply_vote;
+use super::writes::needs_space;
 use super::{LocalReplica, READ_AHEAD};
-use crate::checks::{check_key, check_value, has_value, overloaded, wrong_shard};
+use crate::checks::{check_key, check_value, overloaded, wrong_shard};
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::event::LinkId;
@@ -135,7 +136,7 @@ impl LocalReplica {
                     cx.report.begin_span(cx.now, SpanKey::Write(waiter), span);
                     let KeyedRecord { keyspace, key, record, .. } = &mutation.write;
                     mutant!(MemoryBeforeLog => self.storage.store.apply(*keyspace, token, key, record).ready());
-                    self.storage.log.append(mutation, &mut cx.out.log);
+                    self.append_write(cx, mutation);
                     crash_point!("peer.queued");
                     mutant!(AckBeforeDurable => acknowledge(cx.peers));
                 }
@@ -177,7 +178,7 @@ impl LocalReplica {
         time_left_ms: u32,
     ) -> Result<bool, Refusal> {
         let Mutation { write, purpose, .. } = mutation;
-        self.storage.check_disk(cx.counters, || has_value(&write.record))?;
+        self.storage.check_disk(cx.counters, || needs_space(cx.topology, write))?;
         cx.counters.peer_writes_expired += u64::from(time_left_ms == 0);
         self.check_peer_request(cx.topology, tag, write.keyspace, write.token.partition(), time_left_ms)?;
         check_key(write.key.len())?;

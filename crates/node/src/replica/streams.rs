@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_store::Store;
+use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{KeyspaceId, Mono, Refusal, Timestamp, mutant};
 use quorate_wire::{
     ChangedKeys, ChangesAsk, ChangesReply, ChangesRequest, NextPage, PeerMessage, Position, Since,
@@ -274,7 +275,10 @@ impl Streams {
     fn answer(&mut self, cx: &mut Context, store: &Store, id: StreamId) -> usize {
         let sequence = self.by_id[&id].request.sequence;
         let (result, work) = match self.next_page(cx, store, id) {
-            Ok((page, work)) => {
+            Ok((mut page, work)) => {
+                if cx.topology.is_serial(self.by_id[&id].request.keyspace) {
+                    page.keys.retain(|changed| !changed.key.starts_with(&RESERVED_KEY_PREFIX));
+                }
                 cx.counters.watch_keys_reported += page.keys.len() as u64;
                 self.awaiting_checkpoint.remove(&id);
                 self.schedule(id, cx.now.mono + IDLE_MAX);

@@ -81,14 +81,25 @@ impl Marks {
         mark: TruncationMark,
     ) {
         mutant!(cache::DroppedWithoutMark => return drop_buckets(cx, &mut storage.store, keyspace));
+        cx.counters.eviction_marks += u64::from(self.announce(cx, storage, keyspace, mark));
+    }
+
+    /// Logs a mark that needs no agreement, and sends it to all shards and nodes. Returns whether it is new.
+    pub(crate) fn announce(
+        &mut self,
+        cx: &mut Context,
+        storage: &mut Storage,
+        keyspace: KeyspaceId,
+        mark: TruncationMark,
+    ) -> bool {
         if Some(mark) <= self.logged(&storage.store, keyspace) || storage.log.has_failed() {
-            return;
+            return false;
         }
-        cx.counters.eviction_marks += 1;
         let message = PeerMessage::Truncate { keyspace, mark, time_left_ms: EVICTION_TIME_LEFT_MS };
         cx.peers.links().send_outbound(&message, cx.out);
         cx.out.send_truncation(message);
         self.append(storage, keyspace, mark, Missed::No, cx.out);
+        true
     }
 
     /// A mark is durable: applies it and sends it to all peers and shards.

@@ -168,6 +168,7 @@ impl Acceptor<'_> {
             let frees_as_much =
                 |held: Held<'_>| value_bytes(Some(record)) < held.value_bytes() || held.has_value(value);
             has_value(record)
+                && !cx.topology.is_serial(proposal.keyspace)
                 && !(self.storage.store.disk_room().takes_smaller_values && held.is_some_and(frees_as_much))
         };
         let records = || proposal.accept.iter().flat_map(|accept| &accept.record);

@@ -14,6 +14,7 @@ use super::voting::{check_vote_size, votes_purged};
 use crate::checks::has_value;
 use crate::context::Context;
 use crate::effects::Effects;
+use crate::topology::ShardTopology;
 use crate::waiter::{Mutation, Waiter};
 
 impl LocalReplica {
@@ -26,17 +27,28 @@ impl LocalReplica {
         let Mutation { write, purpose, .. } = &mutation;
         let mut promised = self.votes.check_promise(self.store(), write, *purpose);
         mutant!(OwnCopyIgnoresPromise => promised = Ok(()));
-        let has_room = self.storage.check_disk(cx.counters, || has_value(&write.record));
+        let has_room = self.storage.check_disk(cx.counters, || needs_space(cx.topology, write));
         let admitted = has_room.and(promised).and_then(|()| self.should_log(cx, write, *purpose));
         let should_log = check_order(cx, self.store(), write, *purpose, Sender::Current, admitted);
         match should_log {
             Ok(true) => {
-                self.storage.log.append(mutation, &mut cx.out.log);
+                self.append_write(cx, mutation);
                 crash_point!("write.queued");
                 None
             }
             Ok(false) => Some(WriteResult::Acked),
             Err(refusal) => Some(WriteResult::Refused(refusal)),
+        }
+    }
+
+    /// Appends a write that has passed all checks.
+    #[inline]
+    pub(super) fn append_write(&mut self, cx: &mut Context, mutation: Mutation) {
+        let is_serial = cx.topology.is_serial(mutation.write.keyspace);
+        self.storage.log.append(mutation, &mut cx.out.log);
+        // The write leaves the journal when it is acknowledged, and losing it then would tear its transaction.
+        if is_serial {
+            cx.out.log.require_sync();
         }
     }
 
@@ -107,9 +119,12 @@ impl LocalReplica {
         write: &KeyedRecord,
         purpose: Purpose,
     ) -> Result<bool, Refusal> {
+        let is_committed = cx.topology.is_serial(write.keyspace);
         self.storage.check_disk_for_value(write.record.value.as_deref())?;
         self.memory.check_fits_log(cx, write)?;
-        self.memory.check_room(&self.storage.store, cx.counters, write)?;
+        if !is_committed {
+            self.memory.check_room(&self.storage.store, cx.counters, write)?;
+        }
         if purpose == Purpose::StandIn {
             return self.seals.stand_in(cx, write, self.storage.log.next_sequence()).map(|()| true);
         }
@@ -124,4 +139,9 @@ impl LocalReplica {
             self.seals.append_purge(&mut self.storage, PartitionMark { keyspace, partition, through }, out);
         }
     }
+}
+
+/// Whether a full disk refuses `write`. One of a serial keyspace is committed, and its runner has judged the room before.
+pub(super) fn needs_space(topology: &ShardTopology, write: &KeyedRecord) -> bool {
+    has_value(&write.record) && !topology.is_serial(write.keyspace)
 }

@@ -178,7 +178,7 @@ impl Sessions {
     }
 
     /// Answers or drops a write that its session has seen before. Returns whether it is new, and must be executed.
-    pub(super) fn deduplicate(&mut self, cx: &mut Context, origin: Origin, version: Option<Version>) -> bool {
+    pub(crate) fn deduplicate(&mut self, cx: &mut Context, origin: Origin, version: Option<Version>) -> bool {
         mutant!(DuplicateRestamped => return true);
         let admission = match origin.session {
             SessionId::NONE => Admission::Execute,
@@ -214,7 +214,7 @@ impl Sessions {
     }
 
     /// Answers a write or truncation, and remembers the answer for duplicates.
-    pub(super) fn respond(&mut self, cx: &mut Context, origin: Origin, body: ResponseBody) {
+    pub(crate) fn respond(&mut self, cx: &mut Context, origin: Origin, body: ResponseBody) {
         self.send(cx, origin, Response { number: origin.number, body, receipt: None });
     }
 

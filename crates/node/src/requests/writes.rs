@@ -156,7 +156,7 @@ pub(super) fn write_level(cx: &Context, head: &Head) -> Consistency {
 }
 
 /// Checks a value that a client writes. With the mark of a collection, as in an import, it must be a valid one.
-pub(super) fn check_new_value(cx: &Context, keyspace: KeyspaceId, value: &[u8]) -> Result<(), Refusal> {
+pub(crate) fn check_new_value(cx: &Context, keyspace: KeyspaceId, value: &[u8]) -> Result<(), Refusal> {
     check_value(value.len(), cx.config.limits.client_value_bytes_max())?;
     if !collection::has_mark(value) {
         return Ok(());

@@ -47,6 +47,7 @@ impl Shard {
     pub fn quiescent(&self) -> bool {
         let clients_idle = self.requests.is_idle()
             && self.forwards.is_idle()
+            && self.serial.is_idle()
             && self.deferred.is_empty()
             && self.replica.backlog.all_hints() == 0;
         match self.replica.draining() {
@@ -145,6 +146,7 @@ impl Shard {
     /// Answers the waiting requests of all watches now, so that the driver sees and checks the next ones.
     pub fn answer_watches(&mut self, now: Now, out: &mut Effects) {
         self.watches.answer_all(&mut self.shared.context(now, out));
+        self.serial.unblock(now.mono, None);
     }
 
     /// Its counters, without those of the coordinator.

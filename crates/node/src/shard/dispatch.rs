@@ -92,6 +92,10 @@ impl Shard {
             Outcome::Watch(origin, request) => self.watches.on_request(cx, &self.replica, origin, &request),
             Outcome::Unwatch(origin, id) => self.watches.on_unwatch(cx, &self.replica, origin, id),
             Outcome::WatchRead(number, result) => self.watches.on_read(number, &result),
+            Outcome::Serial(origin, request) => {
+                self.serial.on_request(cx, &mut self.requests, origin, *request)
+            }
+            Outcome::Accessed(ticket, body) => self.serial.on_accessed(&self.replica, ticket, *body),
             Outcome::Pulled(partition) => self.on_pulled(partition, out),
             Outcome::Progressed => self.cluster.request_report(),
             Outcome::HandedOver(through) => {
@@ -146,6 +150,7 @@ impl Shard {
             cx.counters.clock_ceilings += 1;
             crash_point!("clock.ceiling_durable");
             self.requests.unpark(cx);
+            self.serial.on_ceiling();
         }
         self.apply_durable(now, out);
     }
@@ -256,11 +261,13 @@ impl Shard {
 
     pub(super) fn on_link_down(&mut self, now: Now, link: LinkId, why: LinkLoss, out: &mut Effects) {
         self.cluster.on_link_down(link);
+        self.serial.forget_link(link);
         self.replica.streams.on_link_down(link);
         let Some(gone) = self.shared.peers.remove_link(now, link, why) else { return };
         crash_point!("link.lost");
         let from = gone.node();
         self.watches.on_link_lost(&mut self.shared.context(now, out), &self.replica, from);
+        self.serial.on_link_lost(now.mono, from);
         let reads = gone.lose(now.mono, &mut self.settled);
         self.dispatch_settled(now, from, out);
         for read in reads {
@@ -363,6 +370,9 @@ impl Shard {
             PeerMessage::Truncated { .. } => {
                 self.requests.truncator().on_truncated(cx, replica, Some(peer), message);
             }
+            PeerMessage::Serial { number, message } if self.serial.is_new(link, number) => {
+                self.serial.on_message(cx, replica, link, peer.node, *message);
+            }
             PeerMessage::Changed(reply) => self.watches.on_reply(cx, replica, &reply),
             PeerMessage::Newest { id, newest } => self.requests.truncator().on_newest(peer, id, newest),
             PeerMessage::Resumed { id, arrival } => self.requests.truncator().on_resumed(peer, id, arrival),
@@ -421,6 +431,9 @@ impl Shard {
             PeerMessage::ProposeCombined { tag, proposals } => replica.on_combined(cx, link, tag, proposals),
             PeerMessage::Delegate { id, delegation } => {
                 self.requests.on_delegation(cx, replica, link, id, *delegation);
+            }
+            PeerMessage::Serial { number, message } if self.serial.is_new(link, number) => {
+                self.serial.on_message(cx, replica, link, peer, *message);
             }
             PeerMessage::IssueDot { id, request } => {
                 let result = Box::new(replica.dots.issue_dot(cx, &replica.storage, *request));

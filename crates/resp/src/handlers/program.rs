@@ -21,7 +21,8 @@ pub(super) fn run_command(call: &mut Call<'_>, statement: &Statement, args: &Arg
 pub(super) fn compile_script(call: &mut Call<'_>, script: Script) -> Handled {
     let step = Step::script(script, Writes::Never);
     if call.context.session.transaction.is_none() {
-        return begin(call, Operation::Program, None, step.into());
+        let begin = if call.context.settings.about.is_serial { super::serial::begin } else { begin_keyless };
+        return begin(call, Operation::Program, step.into());
     }
     queue(call, |open| open.add_step(None, step))
 }
@@ -35,7 +36,7 @@ pub(super) fn run_script(
 ) -> Handled {
     let may_write = !script.is_read_only && call.login.may_write(call.context.settings.keyspace);
     if may_write {
-        audit_write(call, key.as_ref())?;
+        audit_write(call, key.as_slice())?;
     }
     let writes = if may_write { Writes::Usually } else { Writes::Never };
     if call.context.session.transaction.is_none() {
@@ -54,23 +55,38 @@ pub(super) fn run_script(
     queue(call, |open| open.add_script(declaration, Step::script(script, writes)))
 }
 
+/// Runs or queues a script of a serial keyspace, whose arguments begin with its keys.
+pub(super) fn run_script_on_any_keys(call: &mut Call<'_>, mut script: Script) -> Handled {
+    let may_write = !script.is_read_only && call.login.may_write(call.context.settings.keyspace);
+    if may_write {
+        audit_write(call, &script.arguments[..script.keys])?;
+    }
+    let writes = if may_write { Writes::Usually } else { Writes::Never };
+    if call.context.session.transaction.is_none() {
+        return super::serial::begin(call, Operation::Program, Step::script(script, writes).into());
+    }
+    for argument in &mut script.arguments {
+        *argument = Bytes::copy_from_slice(argument);
+    }
+    queue(call, |open| open.add_step(None, Step::script(script, writes)))
+}
+
 /// Passes the key of a transaction's program to the audit log, if a script may write it and was not queued on it.
 pub(super) fn audit_scripts(call: &mut Call<'_>, key: Option<&Bytes>, program: &Program) -> Handled {
     let writes_undeclared = |instruction: &Instruction| matches!(instruction, Instruction::Script(script) if !script.is_read_only && script.keys == 0);
     let may_write = program.writes != Writes::Never && call.login.may_write(call.context.settings.keyspace);
     if key.is_some() && may_write && program.instructions.iter().any(writes_undeclared) {
-        audit_write(call, key)?;
+        audit_write(call, key.cloned().as_slice())?;
     }
     Ok(())
 }
 
 /// `EVAL` itself needs only the permission to read, so the audit log does not have it as a write yet.
-fn audit_write(call: &mut Call<'_>, key: Option<&Bytes>) -> Handled {
+fn audit_write(call: &mut Call<'_>, keys: &[Bytes]) -> Handled {
     if call.login.unaudited().contains(Rights::WRITE) {
         return Ok(());
     }
-    let keys = key.into_iter().cloned().collect();
-    call.login.authorize("eval", Rights::READ_WRITE, keys, &call.context.settings, call.effects)
+    call.login.authorize("eval", Rights::READ_WRITE, keys.to_vec(), &call.context.settings, call.effects)
 }
 
 /// Replies with an error. In a transaction, it becomes an element of the reply to `EXEC`.
@@ -142,6 +158,10 @@ fn begin_search(
         ));
     }
     call.begin(operation, key.unwrap_or_default(), call.context.request_options(), |_| body)
+}
+
+fn begin_keyless(call: &mut Call<'_>, operation: Operation, program: Program) -> Handled {
+    begin(call, operation, None, program)
 }
 
 fn begin(call: &mut Call<'_>, operation: Operation, key: Option<Bytes>, program: Program) -> Handled {

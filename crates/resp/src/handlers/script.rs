@@ -19,7 +19,7 @@ const FIRST_KEY: usize = 3;
 pub(super) const COMMANDS: &[Command] = commands! {
     "eval" -3 Write READ NONE Scripting "2.6.0" Unqueued(eval);
         "EVAL script numkeys [key ...] [arg ...]"
-        "Runs a Lua script atomically on at most one key. Its writes need the permission to write.";
+        "Runs a Lua script atomically, on any keys in a serial keyspace and otherwise on at most one. Its writes need the permission to write.";
     "eval_ro" -3 Read READ NONE Scripting "7.0.0" Unqueued(eval);
         "EVAL_RO script numkeys [key ...] [arg ...]"
         "Runs a script that may only read.";
@@ -88,8 +88,13 @@ fn run(call: &mut Call<'_>, args: &Args<'_>, cached: Option<(Sha1, Cached)>) -> 
         Ok(parsed) => parsed,
         Err(error) => return program::fail(call, error),
     };
-    script.arguments = (keys.end..args.len()).map(|at| args.bytes(at)).collect();
     script.is_read_only |= args.is(0, "EVAL_RO") || args.is(0, "EVALSHA_RO");
+    if call.context.settings.about.is_serial {
+        (script.keys, script.arguments) =
+            (keys.len(), (keys.start..args.len()).map(|at| args.bytes(at)).collect());
+        return program::run_script_on_any_keys(call, script);
+    }
+    script.arguments = (keys.end..args.len()).map(|at| args.bytes(at)).collect();
     let first_key =
         keys.clone().next().map(|at| args.bytes(at)).filter(|key| (1..=KEY_BYTES_MAX).contains(&key.len()));
     let declares_one = keys.clone().all(|at| args.at(at) == args.at(FIRST_KEY));

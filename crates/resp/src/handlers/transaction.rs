@@ -11,6 +11,7 @@ use crate::key_request::Operation;
 use crate::multi_key::MultiKey;
 use crate::pending::Work;
 use crate::program::Step;
+use crate::settings::Settings;
 use crate::split::SplitTransaction;
 use crate::transaction::{Block, NotQueued, Transaction, Watched};
 
@@ -18,13 +19,18 @@ pub(super) fn multi(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     if call.context.session.transaction.is_some() {
         return fail_without_abort(call, "ERR MULTI calls can not be nested");
     }
-    let mut open = Transaction::new(call.context.settings.limits.split);
+    let Settings { about, limits, keyspace, .. } = &*call.context.settings;
+    let mut open = if about.is_serial { Transaction::on_any_keys() } else { Transaction::new(limits.split) };
     match &call.context.session.watched {
         None => {}
         Some(Watched::Key(..)) if call.pipeline.watch().is_none() => {
             open.abort(Some(&NotQueued::WatchFailed));
         }
-        Some(Watched::Key(keyspace, key)) if *keyspace == call.context.settings.keyspace => open.watch(key),
+        Some(Watched::Keys(_)) if call.pipeline.watch_tokens().is_none() => {
+            open.abort(Some(&NotQueued::WatchFailed))
+        }
+        Some(Watched::Key(watched, key)) if watched == keyspace => open.watch(key),
+        Some(Watched::Keys(watched)) if watched == keyspace => {}
         Some(_) => open.abort(Some(&NotQueued::NotWatchedKey)),
     }
     call.context.session.transaction = Some(Box::new(open));
@@ -46,6 +52,9 @@ pub(super) fn exec(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         );
     }
     let mut block = open.ok_or("ERR EXEC without MULTI")?.finish()?;
+    if call.context.settings.about.is_serial {
+        return super::serial::exec(call, block.programs.remove(0).1, watched.as_ref());
+    }
     for (key, program) in &block.programs {
         program::audit_scripts(call, key.as_ref(), program)?;
     }
@@ -88,6 +97,9 @@ pub(super) fn discard(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if call.context.session.transaction.is_some() {
         return fail_without_abort(call, "ERR WATCH inside MULTI is not allowed");
+    }
+    if call.context.settings.about.is_serial {
+        return super::serial::watch(call, args);
     }
     let (keyspace, key) = (call.context.settings.keyspace, Bytes::copy_from_slice(args.at(1)));
     let wanted = Watched::Key(keyspace, key.clone());
@@ -132,7 +144,9 @@ pub(super) fn queue(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> 
             {
                 Err(NotQueued::ValueTooLarge(context.value_bytes_max))
             }
-            Ok(Statement::Across(across)) => Err(NotQueued::refused(&across.refusal())),
+            Ok(Statement::Across(across)) if !open.takes_any_keys() => {
+                Err(NotQueued::refused(&across.refusal()))
+            }
             Ok(statement) => open.add_command(command, &statement, args),
             // Redis would run this command, and the later ones may rely on it, as a `DEL` does after `SORT … STORE`.
             Err(error) if error.starts_with("UNSUPPORTED ") => Err(NotQueued::refused(&error)),

@@ -10,6 +10,7 @@
 
 use quorate_coordinator::{Origin, Tag};
 use quorate_status::Requests;
+use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{Consistency, KeyspaceId, Mono};
 use quorate_wire::{KeyspaceEntry, RequestBody, ResponseBody, Verb};
 
@@ -154,7 +155,12 @@ impl Meter {
             let (_, read, write) = self.keyspaces.iter().find(|(id, ..)| *id == keyspace)?;
             Some(if body.is_write() { *write } else { *read })
         });
-        Tag::new(now, Labels::new(verb, level).0)
+        match body {
+            RequestBody::Program { key: Some(key), program, .. } if key.starts_with(&RESERVED_KEY_PREFIX) => {
+                Tag::new(now, Labels::of_serial(program).0)
+            }
+            _ => Tag::new(now, Labels::new(verb, level).0),
+        }
     }
 
     /// Counts a response, and returns its latency in nanoseconds.

@@ -2,7 +2,7 @@
 
 use quorate_coordinator::Tag;
 use quorate_types::{Consistency, ReadOutcome, Refusal, WriteOutcome, labels};
-use quorate_wire::{PageOutcome, ResponseBody, Verb};
+use quorate_wire::{PageOutcome, Program, ResponseBody, Verb};
 
 use crate::connection_id::ConnectionId;
 
@@ -149,6 +149,18 @@ pub(crate) struct Labels(pub(crate) u8);
 const _: () = assert!(Verb::ALL.len() * LEVELS.len() <= 256, "`Labels` has one byte");
 
 impl Labels {
+    /// Those of a Redis command in a serial keyspace. One that may block waits on purpose, like the request of a watch.
+    pub(crate) fn of_serial(program: &Program) -> Labels {
+        let verb = if quorate_resp::may_block(program) { Verb::Watch } else { Verb::Change };
+        Labels::new(verb, Some(Consistency::Linearizable))
+    }
+
+    /// Whether they are those of [`Labels::of_serial`] for a command that does not block. No other change has a level.
+    #[inline]
+    pub(crate) fn is_serial(self) -> bool {
+        self.0 == Labels::new(Verb::Change, Some(Consistency::Linearizable)).0
+    }
+
     pub(crate) fn new(verb: Verb, level: Option<Consistency>) -> Labels {
         Labels(verb as u8 * LEVELS.len() as u8 + level_at(level))
     }

@@ -361,11 +361,13 @@ impl StartQueue {
 }
 
 /// Whether a request counts as work. Those of operators must get through under any load, and those of watches wait on purpose.
+/// The commands of a serial keyspace wait in its own queue, so that a busy one does not use up the budget of the others.
 #[inline]
 fn takes_budget(origin: &Origin) -> bool {
     use Verb::{Change, Delete, Expire, Get, Page, Put};
-    let verb = Labels::of(origin.tag).verb();
-    [Get, Put, Delete, Expire, Page, Change].iter().any(|counted| *counted as usize == verb)
+    let labels = Labels::of(origin.tag);
+    [Get, Put, Delete, Expire, Page, Change].iter().any(|counted| *counted as usize == labels.verb())
+        && !labels.is_serial()
 }
 
 #[inline]

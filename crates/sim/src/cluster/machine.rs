@@ -395,6 +395,7 @@ fn describe(event: &Event) -> (&'static str, [u64; 2]) {
         Event::Request { origin, .. } => ("request", [origin.session.0, origin.number]),
         Event::TracedRequest(traced) => ("traced request", [traced.origin.session.0, traced.origin.number]),
         Event::SessionClosed { session } => ("session closed", [session.0, 0]),
+        Event::ConnectionClosed { connection } => ("connection closed", [*connection, 0]),
         Event::LinkUp { link, peer, .. } => ("link up", [link.0, peer.generation.0]),
         Event::LinkDown { link, why } => ("link down", [link.0, hash_text(why)]),
         Event::DialFailed { peer, why } => ("dial failed", [u64::from(peer.0), hash_text(why)]),

@@ -67,6 +67,7 @@ impl<'a> Body<'a> {
             Later::Resumed => self.take().map(|(id, arrival)| PeerMessage::Resumed { id, arrival }),
             Later::Delegate => self.delegate(),
             Later::Decided => self.decided(),
+            Later::Serial => self.serial(),
             Later::ValueSizes => {
                 self.take().map(|(bytes_max, large_bytes)| PeerMessage::ValueSizes { bytes_max, large_bytes })
             }

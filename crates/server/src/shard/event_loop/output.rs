@@ -37,6 +37,12 @@ impl ShardLoop {
             self.finish_duplicate(origin);
         }
         self.flush_cross_shard();
+        // After the requests for other shards, so that no shard hears of a client's end before its last command.
+        for ConnectionId(connection) in self.redis.take_left() {
+            for inbox in &self.state.inboxes[..] {
+                inbox.push(ShardMessage::Event(Box::new(Event::ConnectionClosed { connection })));
+            }
+        }
         self.broadcasts.advance(self.now.mono, &mut self.redis, &mut self.connections);
         self.connections.flush();
         self.redis.flush();

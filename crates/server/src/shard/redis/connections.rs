@@ -70,6 +70,8 @@ pub(crate) struct RedisConnections {
     effects: Effects,
     requests: Vec<(Origin, Request)>,
     broadcasts: Vec<NewBroadcast>,
+    /// Clients that have left while a command of theirs may be blocked.
+    left: Vec<ConnectionId>,
     timeout_check: TimeoutCheck,
     /// For clients that wait for replicas (`WAIT`).
     replica_check: TimeoutCheck,
@@ -92,6 +94,7 @@ impl RedisConnections {
             effects: Effects::default(),
             requests: Vec::new(),
             broadcasts: Vec::new(),
+            left: Vec::new(),
             timeout_check: TimeoutCheck::default(),
             replica_check: TimeoutCheck::default(),
             is_draining: false,
@@ -127,7 +130,10 @@ impl RedisConnections {
 
     /// Whether something is left for the next tick.
     pub(crate) fn has_work(&self) -> bool {
-        !self.requests.is_empty() || !self.dirty.is_empty() || !self.broadcasts.is_empty()
+        !self.requests.is_empty()
+            || !self.dirty.is_empty()
+            || !self.broadcasts.is_empty()
+            || !self.left.is_empty()
     }
 
     /// When held replies must be sent.
@@ -143,6 +149,11 @@ impl RedisConnections {
     /// The requests of commands since the last call. Return the buffer with [`RedisConnections::reuse`].
     pub(crate) fn take_requests(&mut self) -> Vec<(Origin, Request)> {
         std::mem::take(&mut self.requests)
+    }
+
+    /// The clients that have left while blocked, once all their requests have been taken.
+    pub(crate) fn take_left(&mut self) -> Vec<ConnectionId> {
+        if self.requests.is_empty() { std::mem::take(&mut self.left) } else { Vec::new() }
     }
 
     pub(crate) fn reuse(&mut self, mut requests: Vec<(Origin, Request)>) {
@@ -218,6 +229,7 @@ impl RedisConnections {
     /// The client has closed its sending side.
     pub(crate) fn on_read_closed(&mut self, id: ConnectionId) {
         let Some(client) = self.open.get_mut(&id.0) else { return };
+        self.left.extend(client.machine.is_blocked().then_some(id));
         client.machine.on_eof(self.now, &mut self.effects);
         self.carry_out(id);
     }
@@ -443,6 +455,7 @@ impl RedisConnections {
     pub(crate) fn close(&mut self, id: ConnectionId) {
         if let Some(client) = self.open.remove(&id.0) {
             self.state.redis_clients.remove(id);
+            self.left.extend(client.machine.is_blocked().then_some(id));
             client.socket.shut_down();
             client.reader.abort();
             client.blocked.inspect(|blocked| blocked.task.abort());

@@ -1,0 +1,96 @@
+//! Reads, puts and changes records for the runner of a serial keyspace, as the coordinator does for a client.
+
+use std::time::Duration;
+
+use quorate_coordinator::machine::ClientWrite;
+use quorate_coordinator::{
+    ClientChange, Environment, Head, KeyId, Owner, RecordPart, RunnerTicket, WriteVersion,
+};
+use quorate_serial::{Access, journal_key};
+use quorate_types::{Consistency, KeyspaceId, NodeId, Refusal, Timestamp, TruncationMark, Version, mutant};
+use quorate_wire::{Command, Condition, ExpiryRequest, SENT_ONCE};
+
+use super::Requests;
+use crate::checks::overloaded;
+use crate::context::Context;
+use crate::peers::protocol::Feature;
+use crate::replica::LocalReplica;
+
+/// How long an access may take, besides its round trips.
+const TIMEOUT: Duration = Duration::from_secs(1);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Requests {
+    /// Starts an access whose key belongs to this shard. Unless it is refused, it ends with an `Outcome::Accessed`.
+    pub(crate) fn start_access(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        ticket: RunnerTicket,
+        access: Access,
+    ) -> Result<(), Refusal> {
+        let (key, mut level, timeout) = match &access {
+            Access::ReadJournal => (journal_key(ticket.keyspace), Consistency::Linearizable, TIMEOUT),
+            Access::Commit(..) => (journal_key(ticket.keyspace), Consistency::Linearizable, COMMIT_TIMEOUT),
+            Access::Read(key) | Access::Put(key, _) => (key.clone(), Consistency::Quorum, TIMEOUT),
+        };
+        mutant!(serial::KeysReadAtOne if matches!(access, Access::Read(_)) => level = Consistency::One);
+        mutant!(serial::OneAckCounts if matches!(access, Access::Put(..)) => level = Consistency::One);
+        let (token, deadline) =
+            (cx.topology.checked_key(&key)?, cx.now.mono + timeout + 3 * cx.peers.detector().distance_max());
+        if !replica.storage.load_partition(token.partition()) {
+            return Err(overloaded("loading"));
+        }
+        let (owner, keyspace, level) = (Owner::Runner(ticket), ticket.keyspace, Some(level));
+        let head = Head { owner, keyspace, key, token, level, deadline, want_receipt: false };
+        match access {
+            Access::ReadJournal | Access::Read(_) => {
+                mutant!(serial::RoundOnRecord => self.start_empty_round(cx, KeyId { keyspace, token, key: head.key.clone() }));
+                self.coordinator.start_read(cx.now, cx.peers, head, &mut self.effects);
+            }
+            Access::Commit(value, version) => {
+                cx.peers.check_members_have(Feature::Changes, cx.topology.current(), "serial keyspaces")?;
+                let mut condition = version.map_or(Condition::Absent, Condition::Version);
+                mutant!(serial::CommitUnconditional => condition = Condition::Always);
+                let commands = vec![Command::Set { value, expiry: ExpiryRequest::Never, condition }];
+                self.start_change(cx, replica, ClientChange::of_commands(head, commands, Some(SENT_ONCE)));
+            }
+            Access::Put(_, state) => {
+                let mut version = state.version.expect("a committed state has a version");
+                mutant!(serial::PutRestamped => version = self.stamps.issue(cx, Some(version))?.unwrap_or(version));
+                let write = ClientWrite {
+                    head,
+                    value: state.value,
+                    part: RecordPart::Both,
+                    expires_at_ms: state.expires_at_ms,
+                };
+                self.coordinator.start_write(
+                    cx.now,
+                    cx.peers,
+                    write,
+                    WriteVersion::Committed(version),
+                    &mut self.effects,
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// What runs programs, and a function that issues the timestamp of a commit.
+    pub(crate) fn environment_and_clock(
+        &mut self,
+    ) -> (&mut Environment, impl Fn(&mut Context, Timestamp) -> Result<Option<Timestamp>, Refusal>) {
+        let stamps = &self.stamps;
+        let issue = |cx: &mut Context, above| {
+            Ok(stamps
+                .issue(cx, Some(Version::new(above, NodeId(u32::MAX))))?
+                .map(|version| version.timestamp))
+        };
+        (self.coordinator.environment(), issue)
+    }
+
+    /// Lets the pages of a keyspace hide what a flush has deleted, even if their replicas lack the mark.
+    pub(crate) fn hide_flushed(&mut self, keyspace: KeyspaceId, mark: TruncationMark) {
+        self.coordinator.on_truncated(keyspace, mark);
+    }
+}

@@ -1,0 +1,309 @@
+//! Hosts the serial keyspaces (`quorate-serial`) whose journals belong to this shard, and serves those of the other shards.
+//!
+//! A request may arrive at any shard, and its records may belong to any. Take an HTTP put that arrives at shard 1, while shard 0
+//! owns the journal. Shard 1 passes it to the sender on shard 0. If this node is the runner, shard 0 then asks shard 1 to read the
+//! key, commits, returns the result to shard 1 for the client, and asks it to put the record.
+
+mod clients;
+mod hosted;
+
+use std::collections::BTreeMap;
+
+use quorate_coordinator::{Origin, RunnerTicket};
+use quorate_serial::{Accessed, Caller, Route, SenderEffect, journal_key};
+use quorate_types::{BucketId, Consistency, KeyspaceId, Mono, NodeId, Refusal, Timestamp, TruncationMark};
+use quorate_wire::{PeerMessage, Request, RequestBody, ResponseBody, SerialMessage, Work, WorkResult};
+
+use self::hosted::Hosted;
+use crate::context::Context;
+use crate::cross_shard::{CrossShardMessage, Form, Recipient, SerialStep, Ticket};
+use crate::event::LinkId;
+use crate::replica::LocalReplica;
+use crate::requests::Requests;
+use crate::timers::time_left_ms;
+
+/// The way from the hosted keyspaces to shards and to other nodes.
+#[derive(Default)]
+struct Steps {
+    /// The steps that wait for the end of the tick, by the shard that takes them. That may be this one.
+    by_shard: BTreeMap<usize, Vec<SerialStep>>,
+    /// That of the last message that was sent on any link.
+    number: u64,
+}
+
+impl Steps {
+    fn push(&mut self, shard: usize, step: SerialStep) {
+        self.by_shard.entry(shard).or_default().push(step);
+    }
+
+    fn send(&mut self, cx: &mut Context, link: LinkId, message: SerialMessage) {
+        self.number += 1;
+        cx.peers.links().send(
+            link,
+            PeerMessage::Serial { number: self.number, message: Box::new(message) },
+            cx.out,
+        );
+    }
+}
+
+/// The serial keyspaces, as far as this shard takes part in them.
+#[derive(Default)]
+pub(crate) struct Serial {
+    hosted: BTreeMap<KeyspaceId, Hosted>,
+    steps: Steps,
+    /// The number of the last message from each link.
+    received: BTreeMap<LinkId, u64>,
+    /// The epoch of the topology that `hosted` follows.
+    epoch: Option<u64>,
+    /// The requests that this shard has received and not answered.
+    unanswered: usize,
+}
+
+impl Serial {
+    pub(crate) fn on_request(
+        &mut self,
+        cx: &mut Context,
+        requests: &mut Requests,
+        origin: Origin,
+        request: Request,
+    ) {
+        if request.body.is_write() && !requests.sessions_mut().deduplicate(cx, origin, None) {
+            return;
+        }
+        match clients::work_of(cx, origin, request) {
+            Ok((ticket, work, route)) => {
+                self.unanswered += 1;
+                self.follow_topology(cx);
+                if self.hosted.contains_key(&ticket.keyspace) {
+                    self.submit(cx, ticket, work, route);
+                } else {
+                    self.steps.push(host_of(cx, ticket.keyspace), SerialStep::Submit(ticket, work, route));
+                }
+            }
+            Err(why) => requests.sessions_mut().refuse(cx, origin, why),
+        }
+    }
+
+    /// An access that this shard has coordinated has ended.
+    pub(crate) fn on_accessed(&mut self, replica: &LocalReplica, ticket: RunnerTicket, body: ResponseBody) {
+        self.steps.push(
+            ticket.shard,
+            SerialStep::Accessed(ticket, Accessed { body, sealed: replica.seals.latest() }),
+        );
+    }
+
+    pub(crate) fn on_steps(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        requests: &mut Requests,
+        steps: Vec<SerialStep>,
+    ) {
+        self.follow_topology(cx);
+        for step in steps {
+            match step {
+                SerialStep::Submit(ticket, work, route) => self.submit(cx, ticket, work, route),
+                SerialStep::Answer(ticket, result) => self.answer(cx, replica, requests, ticket, result),
+                SerialStep::Access(ticket, access) => {
+                    if let Err(why) = requests.start_access(cx, replica, ticket, access) {
+                        self.on_accessed(replica, ticket, ResponseBody::Refused(why));
+                    }
+                }
+                SerialStep::Accessed(ticket, accessed) => {
+                    if let Some(hosted) = self.touch(ticket.keyspace) {
+                        hosted.runner.on_accessed(cx.now, ticket.number, accessed, &mut hosted.of_runner);
+                    }
+                }
+            }
+        }
+    }
+
+    fn submit(&mut self, cx: &Context, ticket: Ticket, work: Work, route: Route) {
+        match self.touch(ticket.keyspace) {
+            Some(hosted) => hosted.sender.submit(cx.now.mono, ticket, work, route, &mut hosted.of_sender),
+            // The shards don't get a new topology at the same moment.
+            None => self
+                .steps
+                .push(ticket.shard, SerialStep::Answer(ticket, WorkResult::Refused(Refusal::Unreachable))),
+        }
+    }
+
+    fn answer(
+        &mut self,
+        cx: &mut Context,
+        replica: &mut LocalReplica,
+        requests: &mut Requests,
+        ticket: Ticket,
+        result: WorkResult,
+    ) {
+        let Ticket { keyspace, origin, form, .. } = ticket;
+        self.unanswered = self.unanswered.checked_sub(1).expect("each request is counted");
+        match (form, result) {
+            (Form::Page(mut request, deadline), WorkResult::Settled { flushed, .. }) => {
+                if flushed > Timestamp(0) {
+                    requests.hide_flushed(keyspace, TruncationMark(flushed));
+                }
+                if let RequestBody::Page { level, .. } | RequestBody::Scan { level, .. } = &mut request.body {
+                    *level = Some(Consistency::Quorum);
+                }
+                request.time_left_ms = time_left_ms(cx.now.mono, deadline);
+                requests.on_settled(cx, replica, origin, *request);
+            }
+            (form, result) => {
+                if let WorkResult::Refused(Refusal::Overloaded { limit }) = &result {
+                    cx.counters.limit_serial_queue_bytes += u64::from(limit == "serial_queue_bytes_max");
+                }
+                let copies =
+                    cx.topology.current().keyspace(keyspace).map_or(1, |it| it.spec().counted_copies());
+                requests.sessions_mut().respond(
+                    cx,
+                    origin,
+                    clients::body_of(&form, result, copies as u8 / 2 + 1),
+                );
+            }
+        }
+    }
+
+    /// Whether the message `number` must be handled. A sender counts the copies of its batch and their refusals, so neither may
+    /// arrive twice. A message that another has overtaken counts as lost.
+    pub(crate) fn is_new(&mut self, link: LinkId, number: u64) -> bool {
+        let last = self.received.entry(link).or_default();
+        std::mem::replace(last, number.max(*last)) < number
+    }
+
+    pub(crate) fn forget_link(&mut self, link: LinkId) {
+        self.received.remove(&link);
+    }
+
+    pub(crate) fn on_message(
+        &mut self,
+        cx: &mut Context,
+        replica: &LocalReplica,
+        link: LinkId,
+        peer: NodeId,
+        message: SerialMessage,
+    ) {
+        self.follow_topology(cx);
+        match message {
+            SerialMessage::Batch(batch) => {
+                if let Some(hosted) = self.touch(batch.keyspace) {
+                    hosted.on_batch(cx, replica, Caller { node: peer, link: Some(link.0) }, batch);
+                }
+            }
+            SerialMessage::Reply(keyspace, id, reply) => {
+                if let Some(hosted) = self.touch(keyspace) {
+                    hosted.sender.on_reply(cx.now.mono, peer, id, reply, &mut hosted.of_sender);
+                }
+            }
+            SerialMessage::Filled(keyspace, keys) => {
+                self.touch(keyspace).into_iter().for_each(|it| it.sender.on_filled(&keys))
+            }
+            _ => cx.counters.messages_unexpected += 1,
+        }
+    }
+
+    /// A link to `node` has ended, or the node is down.
+    pub(crate) fn on_link_lost(&mut self, now: Mono, node: NodeId) {
+        for hosted in self.hosted.values_mut() {
+            hosted.sender.on_link_lost(now, node);
+            hosted.due = Mono(0);
+        }
+    }
+
+    /// Ends the blocking commands of `connection`, or all.
+    pub(crate) fn unblock(&mut self, now: Mono, connection: Option<u64>) {
+        for hosted in self.hosted.values_mut() {
+            hosted.sender.unblock(now, connection, &mut hosted.of_sender);
+            hosted.due = Mono(0);
+        }
+    }
+
+    /// A ceiling of the clock is durable.
+    pub(crate) fn on_ceiling(&mut self) {
+        self.hosted.values_mut().filter(|hosted| hosted.awaits_log).for_each(|hosted| hosted.due = Mono(0));
+    }
+
+    /// Whether [`Serial::poll`] has anything to do.
+    #[inline]
+    pub(crate) fn is_due(&self, cx: &Context) -> bool {
+        let has_changed = || cx.topology.has_serial() || !self.hosted.is_empty();
+        self.next_timer().is_some_and(|due| due <= cx.now.mono)
+            || has_changed() && self.epoch != Some(cx.topology.current().epoch())
+    }
+
+    #[inline]
+    pub(crate) fn next_timer(&self) -> Option<Mono> {
+        if self.steps.by_shard.is_empty() {
+            self.hosted.values().map(|hosted| hosted.due).min()
+        } else {
+            Some(Mono(0))
+        }
+    }
+
+    pub(crate) fn poll(&mut self, cx: &mut Context, replica: &mut LocalReplica, requests: &mut Requests) {
+        self.follow_topology(cx);
+        self.take_steps(cx, replica, requests);
+        let now = cx.now.mono;
+        for hosted in self.hosted.values_mut().filter(|hosted| hosted.due <= now) {
+            hosted.poll(cx, replica, requests, &mut self.steps);
+        }
+        self.take_steps(cx, replica, requests);
+    }
+
+    /// Whether no client and no sender waits for this shard.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.unanswered == 0 && self.hosted.values().all(|hosted| hosted.runner.is_idle())
+    }
+
+    fn take_steps(&mut self, cx: &mut Context, replica: &mut LocalReplica, requests: &mut Requests) {
+        for (shard, steps) in std::mem::take(&mut self.steps.by_shard) {
+            if shard == cx.config.shard {
+                self.on_steps(cx, replica, requests, steps);
+            } else {
+                cx.out.cross_shard.push((Recipient::Shard(shard), CrossShardMessage::Serial(steps)));
+            }
+        }
+    }
+
+    /// The hosted keyspace, which is then polled in this tick.
+    fn touch(&mut self, keyspace: KeyspaceId) -> Option<&mut Hosted> {
+        let hosted = self.hosted.get_mut(&keyspace)?;
+        hosted.due = Mono(0);
+        Some(hosted)
+    }
+
+    /// Begins to host the keyspaces that were created, and ends those that were dropped.
+    fn follow_topology(&mut self, cx: &Context) {
+        let topology = cx.topology.current();
+        if self.epoch.replace(topology.epoch()) == Some(topology.epoch()) {
+            return;
+        }
+        let is_dropped = |id: &KeyspaceId, hosted: &mut Hosted| {
+            !topology
+                .keyspace(*id)
+                .is_some_and(|it| it.spec().is_serial() && it.entry.cleared == hosted.cleared)
+        };
+        for (_, Hosted { sender, mut of_sender, .. }) in self.hosted.extract_if(.., is_dropped) {
+            sender.close(cx.now.mono, &mut of_sender);
+            for effect in of_sender {
+                if let SenderEffect::Answer(ticket, result) = effect {
+                    self.steps.push(ticket.shard, SerialStep::Answer(ticket, result));
+                }
+            }
+        }
+        for keyspace in topology.keyspaces().filter(|keyspace| keyspace.spec().is_serial()) {
+            let partition = cx.topology.partition_of(&journal_key(keyspace.id()));
+            if cx.topology.owns(partition) {
+                let bucket = BucketId { keyspace: keyspace.id(), partition };
+                self.hosted
+                    .entry(keyspace.id())
+                    .or_insert_with(|| Hosted::new(cx, bucket, keyspace.entry.cleared));
+            }
+        }
+    }
+}
+
+/// The shard that hosts `keyspace`.
+fn host_of(cx: &Context, keyspace: KeyspaceId) -> usize {
+    cx.topology.partition_of(&journal_key(keyspace)).shard(cx.config.shards)
+}

@@ -1,0 +1,144 @@
+//! Turns the requests of clients into the work of a serial keyspace, and its results into their answers.
+
+use quorate_coordinator::Origin;
+use quorate_serial::Route;
+use quorate_types::{KeyspaceId, ReadOutcome, Refusal, TruncationMark, WriteOutcome};
+use quorate_wire::{
+    Changed, Command, CommandResult, Condition, Executed, Instruction, Output, PageOutcome, Program, Reply,
+    Request, RequestBody, ResponseBody, SENT_ONCE, Work, WorkResult,
+};
+
+use crate::checks::check_key;
+use crate::context::Context;
+use crate::cross_shard::{Form, Ticket};
+use crate::requests::check_new_value;
+
+/// The work for `request`, with what its sender needs to know.
+pub(super) fn work_of(
+    cx: &Context,
+    origin: Origin,
+    request: Request,
+) -> Result<(Ticket, Work, Route), Refusal> {
+    let keyspace = request.body.keyspace().ok_or(Refusal::UnknownKeyspace)?;
+    if request.body.first_attempt().is_some_and(|(version, _)| version != SENT_ONCE) {
+        let what = "repeating a write with its version in a serial keyspace, which assigns all versions; read the key to find \
+                    out whether the first attempt was applied";
+        return Err(Refusal::Unsupported { what: what.to_owned() });
+    }
+    request.body.key().map_or(Ok(()), |key| check_key(key.len()))?;
+    let route = Route { connection: origin.connection, time_left_ms: request.time_left_ms };
+    let set = |value, expiry| Command::Set { value, expiry, condition: Condition::Always };
+    let (form, work) = match request.body {
+        RequestBody::Get { key, .. } | RequestBody::CausalGet { key, .. } => (Form::Read, Work::Read(key)),
+        RequestBody::Put { key, value, expiry, .. } => {
+            (Form::Write, Work::Change(key, vec![set(value, expiry)]))
+        }
+        RequestBody::CausalWrite { key, value: Some(value), expiry, .. } => {
+            (Form::Write, Work::Change(key, vec![set(*value, expiry)]))
+        }
+        RequestBody::Delete { key, .. } | RequestBody::CausalWrite { key, .. } => {
+            (Form::Write, Work::Change(key, vec![Command::Delete(Condition::Always)]))
+        }
+        RequestBody::Expire { key, expiry, .. } => {
+            (Form::Write, Work::Change(key, vec![Command::Expire(expiry)]))
+        }
+        RequestBody::Change { key, commands, .. } => (Form::Change, Work::Change(key, commands)),
+        RequestBody::Program { program, .. } => (
+            Form::Change,
+            pause_ms(&program).map_or(Work::Program(program), |pause_ms| Work::Settle(Some(pause_ms))),
+        ),
+        RequestBody::Truncate { force, .. } => {
+            let is_protected = cx.topology.current().keyspace(keyspace).is_some_and(|it| it.policy().protect);
+            if is_protected && !force {
+                return Err(Refusal::Protected);
+            }
+            (Form::Write, Work::Flush)
+        }
+        _ => {
+            let deadline = cx.now.mono + std::time::Duration::from_millis(request.time_left_ms.into());
+            (Form::Page(Box::new(request), deadline), Work::Settle(None))
+        }
+    };
+    check_commands(cx, keyspace, &work)?;
+    Ok((Ticket { shard: cx.config.shard, keyspace, origin, form }, work, route))
+}
+
+fn check_commands(cx: &Context, keyspace: KeyspaceId, work: &Work) -> Result<(), Refusal> {
+    let Work::Change(_, commands) = work else { return Ok(()) };
+    if commands.len() > Command::PER_CHANGE_MAX {
+        let what =
+            format!("a change of more than {} commands (change_commands_max)", Command::PER_CHANGE_MAX);
+        return Err(Refusal::Unsupported { what });
+    }
+    commands.iter().try_for_each(|command| match command {
+        Command::Set { value, .. } => check_new_value(cx, keyspace, value),
+        _ => Ok(()),
+    })
+}
+
+/// The argument of `KV.SETTLE`, if that is the program. Only the tools for backups send it.
+fn pause_ms(program: &Program) -> Option<u32> {
+    let [Instruction::Command(buffer, spans)] = &program.instructions[..] else { return None };
+    let [name, pause_ms] =
+        <[_; 2]>::try_from(&spans[..]).ok()?.map(|(from, to)| &buffer[from as usize..to as usize]);
+    str::from_utf8(Some(pause_ms).filter(|_| name.eq_ignore_ascii_case(b"KV.SETTLE"))?).ok()?.parse().ok()
+}
+
+/// The answer to a request of this `form`. `majority` is the number of replicas that have a committed write.
+pub(super) fn body_of(form: &Form, result: WorkResult, majority: u8) -> ResponseBody {
+    let (acked, required) = (majority, majority);
+    let executed =
+        |output| ResponseBody::Executed(Box::new(Executed { output, is_written: false, version: None }));
+    match (result, form) {
+        (WorkResult::Read(outcome), _) => ResponseBody::Read(*outcome),
+        (WorkResult::Executed(executed), _) => ResponseBody::Executed(executed),
+        (WorkResult::Changed(changed), Form::Write) => written(&changed, majority),
+        (WorkResult::Changed(changed), _) => ResponseBody::Changed(changed),
+        (WorkResult::Settled { written, .. }, Form::Write) => {
+            let version = TruncationMark(written).version();
+            ResponseBody::Write(WriteOutcome::Written { version, expires_at_ms: None, acked, required })
+        }
+        (WorkResult::Settled { written, .. }, _) => {
+            let replies = vec![Reply::Integer(written.0.cast_signed())];
+            executed(Output::Finished { replies, publications: Vec::new() })
+        }
+        (WorkResult::Refused(why), _) => ResponseBody::Refused(why.for_older()),
+        (WorkResult::Unavailable { required, alive }, Form::Read) => {
+            ResponseBody::Read(ReadOutcome::Unavailable { required, alive })
+        }
+        (WorkResult::Unavailable { required, alive }, Form::Page(..)) => {
+            ResponseBody::Page(PageOutcome::Unavailable { required, alive })
+        }
+        (WorkResult::Unavailable { required, alive }, _) => {
+            ResponseBody::Write(WriteOutcome::Unavailable { required, alive })
+        }
+        (_, Form::Read) => ResponseBody::Read(ReadOutcome::TimedOut { answered: 0, required }),
+        (_, Form::Page(..)) => ResponseBody::Page(PageOutcome::TimedOut { answered: 0, required }),
+        (WorkResult::Forgotten { is_written: false }, _) => ResponseBody::Refused(Refusal::Unreachable),
+        _ => ResponseBody::Write(WriteOutcome::Indeterminate {
+            acked: 0,
+            required,
+            version: None,
+            expires_at_ms: None,
+        }),
+    }
+}
+
+/// The answer to a put, a deletion or a change of the expiry.
+fn written(changed: &Changed, majority: u8) -> ResponseBody {
+    match (&changed.results[..], changed.version.filter(|_| changed.is_written)) {
+        ([CommandResult::Failed(error)], _) => {
+            ResponseBody::Refused(Refusal::Unsupported { what: error.to_string() })
+        }
+        (_, Some(version)) => {
+            let expires_at_ms = changed.expires_at_ms;
+            ResponseBody::Write(WriteOutcome::Written {
+                version,
+                expires_at_ms,
+                acked: majority,
+                required: majority,
+            })
+        }
+        (_, None) => ResponseBody::Read(ReadOutcome::NotFound { expired: None }),
+    }
+}

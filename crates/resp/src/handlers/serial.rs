@@ -1,0 +1,82 @@
+//! Starts the commands of a serial keyspace. Each is a program, whatever keys it has.
+//!
+//! All programs of such a keyspace go to one queue of the node, which keeps their order. So none waits here for an earlier one.
+
+use bytes::Bytes;
+use quorate_commands::{Args, Reply, Statement, is_absent_token, transaction_start};
+use quorate_wire::{Program, RequestBody};
+
+use super::program;
+use crate::call::{Call, Handled};
+use crate::key_request::{KeyRequest, Operation};
+use crate::program::Step;
+use crate::transaction::Watched;
+
+/// `watched_bytes_max`: the keys that one connection watches, each with some overhead.
+const WATCHED_BYTES_MAX: usize = 1 << 20;
+const WATCHED_KEY_BYTES: usize = 128;
+
+/// Runs a command outside a transaction.
+pub(super) fn run_command(call: &mut Call<'_>, statement: &Statement, args: &Args<'_>) -> Handled {
+    let mut program = Program::from(Step::command(statement, args));
+    let operation = match statement {
+        Statement::Reply(reply) => return call.reply(|w| w.reply(reply)),
+        Statement::Across(across) if across.may_block && !call.context.eof => Operation::Blocking,
+        // Nobody would end the wait of a client that has left already. In a transaction, no command waits.
+        Statement::Across(across) if across.may_block => {
+            program.instructions.insert(0, transaction_start(std::iter::empty()));
+            Operation::Program
+        }
+        _ => Operation::Program,
+    };
+    begin(call, operation, program)
+}
+
+pub(super) fn begin(call: &mut Call<'_>, operation: Operation, program: Program) -> Handled {
+    let mut body = program::request(call, None, program)?;
+    if let RequestBody::Program { keyspace, key, .. } = &mut body {
+        // This takes the request straight to the shard that has the queue.
+        *key = Some(quorate_serial::journal_key(*keyspace));
+    }
+    let request = KeyRequest::new(operation, 0, Bytes::new(), &body, call.context.request_options());
+    call.pipeline.start_unordered(request, body, call.context, call.effects);
+    Ok(())
+}
+
+pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let wanted = Watched::Keys(call.context.settings.keyspace);
+    // A client that calls `WATCH` again after a failure has started over.
+    if call.context.session.watched.is_none() || call.pipeline.watch_tokens().is_none() {
+        call.pipeline.begin_watching();
+        (call.context.session.watched, call.context.session.watched_at) = (None, call.context.now.mono);
+    }
+    let keys: Box<[Bytes]> = (1..args.len()).map(|at| Bytes::copy_from_slice(args.at(at))).collect();
+    let earlier = call.pipeline.watch_tokens().into_iter().flat_map(|tokens| tokens.keys());
+    let is_too_large =
+        earlier.chain(&keys).map(|key| WATCHED_KEY_BYTES + key.len()).sum::<usize>() > WATCHED_BYTES_MAX;
+    if is_too_large
+        || *call.context.session.watched.get_or_insert(Watched::Keys(call.context.settings.keyspace))
+            != wanted
+    {
+        call.context.session.watched = Some(Watched::Refused);
+        call.effects.counts.refused += 1;
+        return Err(format!(
+            "UNSUPPORTED a connection watches at most {WATCHED_BYTES_MAX} bytes of keys (watched_bytes_max), all in one database. \
+             Send UNWATCH to start over."
+        ));
+    }
+    begin(call, Operation::WatchKeys(keys), Step::without_key(args).into())
+}
+
+/// Starts the `program` of a transaction, which depends on the keys that are `watched`.
+pub(super) fn exec(call: &mut Call<'_>, mut program: Program, watched: Option<&Watched>) -> Handled {
+    let tokens = watched.and(call.pipeline.watch_tokens()).into_iter().flatten();
+    // A key that was missing may have been written, deleted and purged since, and would look exactly as it did.
+    if tokens.clone().any(|(_, token)| is_absent_token(token))
+        && call.context.purges.has_passed(call.context.session.watched_at, call.context.now.mono)
+    {
+        return call.reply(|w| w.reply(&Reply::NullArray));
+    }
+    program.instructions.insert(0, transaction_start(tokens));
+    begin(call, Operation::Transaction, program)
+}

@@ -1,0 +1,64 @@
+//! What a runner asks its node to do with records.
+
+use bytes::Bytes;
+use quorate_commands::Stored;
+use quorate_types::{ReadOutcome, Refusal, Timestamp, Version, WriteOutcome};
+use quorate_wire::{ResponseBody, WorkResult};
+
+/// An operation on one record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Read the journal at `LINEARIZABLE`.
+    ReadJournal,
+    /// Replace the journal with this value, if it still has this version, or is still absent.
+    Commit(Bytes, Option<Version>),
+    /// Read a key at `QUORUM`.
+    Read(Bytes),
+    /// Put a committed state on a majority. It keeps its version, and only acknowledgements count.
+    Put(Bytes, Stored),
+}
+
+/// The end of an [`Access`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Accessed {
+    /// What a client would have got for the same request.
+    pub body: ResponseBody,
+    /// A put with a later timestamp is above all seals that the key's shard knows of.
+    pub sealed: Timestamp,
+}
+
+/// The state that a read has found, or why it has failed.
+pub(crate) fn stored(body: ResponseBody) -> Result<Stored, WorkResult> {
+    match body {
+        ResponseBody::Read(ReadOutcome::Found { record }) => Ok(Stored {
+            // A slice would keep a whole frame in the cache.
+            value: record.value.as_deref().map(Bytes::copy_from_slice),
+            expires_at_ms: record.expiry.at_ms,
+            version: Some(record.version),
+        }),
+        ResponseBody::Read(ReadOutcome::Deleted { version }) => {
+            Ok(Stored { version: Some(version), ..Stored::default() })
+        }
+        ResponseBody::Read(ReadOutcome::NotFound { expired }) => {
+            Ok(Stored { version: expired, ..Stored::default() })
+        }
+        other => Err(failure(other)),
+    }
+}
+
+/// What the requests get that depended on an access which has failed with `body`.
+pub(crate) fn failure(body: ResponseBody) -> WorkResult {
+    match body {
+        ResponseBody::Read(ReadOutcome::Unavailable { required, alive })
+        | ResponseBody::Write(WriteOutcome::Unavailable { required, alive }) => {
+            WorkResult::Unavailable { required, alive }
+        }
+        ResponseBody::Read(ReadOutcome::TimedOut { answered, required }) => {
+            WorkResult::Refused(Refusal::NewestUnknown { answered, required })
+        }
+        ResponseBody::Read(ReadOutcome::Rejected { reason })
+        | ResponseBody::Write(WriteOutcome::Rejected { reason })
+        | ResponseBody::Refused(reason) => WorkResult::Refused(reason),
+        _ => WorkResult::Unknown,
+    }
+}

@@ -1,0 +1,140 @@
+//! The batches that wait for a run, and the sources of their scripts.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_types::{Mono, Refusal, mutant};
+use quorate_wire::{Batch, BatchId, BatchReply, Work, WorkResult};
+
+use super::{Caller, RunnerEffect};
+use crate::journal::Batches;
+use crate::sender::scripts_of;
+
+/// Beyond this size the sources are forgotten, and senders are asked for them again.
+const SOURCES_BYTES_MAX: usize = 4 << 20;
+
+/// A batch at a runner.
+#[derive(Debug)]
+pub(super) struct Arrived {
+    pub(super) caller: Caller,
+    pub(super) id: BatchId,
+    pub(super) works: Vec<Work>,
+    pub(super) may_write: bool,
+    deadline: Mono,
+}
+
+impl Arrived {
+    pub(super) fn reply(&self, reply: BatchReply) -> RunnerEffect {
+        RunnerEffect::Reply(self.caller, self.id, reply)
+    }
+
+    /// Whether it waits for earlier writes. A sender puts such requests into batches of their own.
+    pub(super) fn settles(&self) -> bool {
+        matches!(self.works[0], Work::Settle(_))
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Inbox {
+    batches: VecDeque<Arrived>,
+    sources: BTreeMap<[u8; 20], Bytes>,
+    source_bytes: usize,
+}
+
+impl Inbox {
+    pub(super) fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    pub(super) fn may_write(&self) -> bool {
+        self.batches.iter().any(|batch| batch.may_write)
+    }
+
+    pub(super) fn begins_with_flush(&self) -> bool {
+        self.batches.front().is_some_and(|batch| batch.works[0] == Work::Flush)
+    }
+
+    pub(super) fn push(&mut self, now: Mono, caller: Caller, batch: Batch, out: &mut Vec<RunnerEffect>) {
+        let Batch { id, time_left_ms, mut works, .. } = batch;
+        if caller.link.is_some() && !self.restore_sources(&mut works) {
+            return out.push(RunnerEffect::Reply(caller, id, BatchReply::UnknownScript));
+        }
+        // A sender waits only for its last batch, and takes an answer to any copy of that. So this bounds the queue.
+        self.batches.retain(|other| other.caller.node != caller.node || other.id > id);
+        let (may_write, deadline) =
+            (works.iter().any(Work::may_write), now + Duration::from_millis(time_left_ms.into()));
+        self.batches.push_back(Arrived { caller, id, works, may_write, deadline });
+    }
+
+    /// Keeps the sources that `works` have, and adds those that they lack. Returns whether all are known.
+    fn restore_sources(&mut self, works: &mut [Work]) -> bool {
+        if self.source_bytes > SOURCES_BYTES_MAX {
+            (self.sources, self.source_bytes) = Default::default();
+        }
+        works.iter_mut().flat_map(scripts_of).all(|script| {
+            if let Some(source) = self.sources.get(&script.sha) {
+                script.source = source.clone();
+            } else if !script.source.is_empty() {
+                self.source_bytes += size_of::<(Bytes, [u8; 20])>() + script.source.len();
+                self.sources.insert(script.sha, script.source.clone());
+            }
+            !script.source.is_empty()
+        })
+    }
+
+    /// Puts batches back that were taken for a run.
+    pub(super) fn restore(&mut self, batches: Vec<Arrived>) {
+        batches.into_iter().rev().for_each(|batch| self.batches.push_front(batch));
+    }
+
+    /// Answers the batches that must not run, because the journal has `recorded` them or later ones of their nodes.
+    pub(super) fn answer_recorded(&mut self, recorded: &Batches, out: &mut Vec<RunnerEffect>) {
+        self.batches.retain(|batch| {
+            let Some(last) = recorded.get(&batch.caller.node).filter(|last| last.id >= batch.id) else {
+                return true;
+            };
+            mutant!(serial::BatchRunsAgain if last.id == batch.id => return true);
+            mutant!(serial::OlderBatchRuns if last.id > batch.id => return true);
+            out.push(batch.reply(match &last.results[..] {
+                _ if last.id > batch.id => BatchReply::Outdated(last.id),
+                [] => BatchReply::Ran(vec![WorkResult::Unknown; batch.works.len()]),
+                results => BatchReply::Ran(results.to_vec()),
+            }));
+            false
+        });
+    }
+
+    /// The batches for a run: one of each node, since the journal records no more.
+    pub(super) fn take(&mut self) -> Vec<Arrived> {
+        let mut taken: Vec<Arrived> = Vec::new();
+        for batch in std::mem::take(&mut self.batches) {
+            if taken.iter().any(|other| other.caller.node == batch.caller.node) {
+                self.batches.push_back(batch);
+            } else {
+                taken.push(batch);
+            }
+        }
+        taken
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Mono> {
+        self.batches.iter().map(|batch| batch.deadline).min()
+    }
+
+    /// Refuses the batches whose senders have stopped waiting.
+    pub(super) fn expire(&mut self, now: Mono, out: &mut Vec<RunnerEffect>) {
+        self.refuse(&WorkResult::Refused(Refusal::DeadlinePassed), |batch| batch.deadline <= now, out);
+    }
+
+    pub(super) fn refuse(
+        &mut self,
+        why: &WorkResult,
+        which: impl Fn(&Arrived) -> bool,
+        out: &mut Vec<RunnerEffect>,
+    ) {
+        let refused = self.batches.iter().filter(|batch| which(batch));
+        out.extend(refused.map(|batch| batch.reply(BatchReply::NotRun(why.clone()))));
+        self.batches.retain(|batch| !which(batch));
+    }
+}

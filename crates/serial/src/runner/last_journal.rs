@@ -1,0 +1,131 @@
+//! The journal as a runner has last read or committed it, without its writes, and the journal that follows it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_commands::Stored;
+use quorate_types::{Mono, NodeId, Refusal, Timestamp, Version, mutant};
+use quorate_wire::{BatchId, WorkResult};
+
+use super::run::Run;
+use super::view::View;
+use crate::journal::{Batches, Journal, Recorded, Times, encode};
+
+/// How long results stay in the journal unless their sender confirms them.
+const RESULTS_KEPT_FOR_MS: u64 = 30_000;
+/// A larger result is recorded only if its request has written. The others can be asked for again.
+const READ_RESULT_BYTES_MAX: usize = 1 << 10;
+/// A runner without requests waits this long before it commits only to shorten the journal.
+const CLEANUP_DELAY: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Default)]
+pub(super) struct LastJournal {
+    pub(super) times: Times,
+    pub(super) batches: Batches,
+    /// The version of its record; `None` if there is none yet.
+    pub(super) version: Option<Version>,
+    /// Whether the runner has no reason to think that it was replaced.
+    pub(super) is_current: bool,
+    /// Whether this runner has committed it, or has found it unchanged for a while. It then has to store and shorten it.
+    pub(super) is_own: bool,
+    /// When to commit, because the record has writes that are stored.
+    cleanup_at: Option<Mono>,
+}
+
+impl LastJournal {
+    /// Follows what a read has found. Returns whether it is another journal, whose writes are then in `view`.
+    pub(super) fn on_read(&mut self, record: Stored, view: &mut View) -> Result<bool, WorkResult> {
+        let journal = match &record.value {
+            Some(value) => Journal::decode(value).ok_or_else(|| {
+                let what =
+                    "this keyspace, whose journal a later release has written; upgrade this node".to_owned();
+                WorkResult::Refused(Refusal::Unsupported { what })
+            })?,
+            // A keyspace that has the name of a dropped one begins above the truncation of that.
+            None => {
+                let cleared = record.version.map_or(Timestamp(0), |version| version.timestamp);
+                Journal {
+                    times: Times { top: cleared, written: cleared, flushed: cleared },
+                    ..Journal::default()
+                }
+            }
+        };
+        (self.version, self.is_current) = (record.version.filter(|_| record.value.is_some()), true);
+        if journal.times.top == self.times.top {
+            return Ok(false);
+        }
+        (self.times, self.batches, self.is_own, self.cleanup_at) =
+            (journal.times, journal.batches, false, None);
+        view.replace(journal.writes);
+        Ok(true)
+    }
+
+    /// The value that commits `run`, and the batches that it records.
+    pub(super) fn next(&self, run: &Run, view: &View, value_bytes_max: usize) -> (Bytes, Batches) {
+        let (times, mut batches) = (run.times(), self.batches.clone());
+        for old in batches
+            .values_mut()
+            .filter(|old| old.committed.wall_ms() + RESULTS_KEPT_FOR_MS < times.top.wall_ms())
+        {
+            old.results.clear();
+        }
+        // A batch that wrote nothing here is recorded too: another runner may have a copy of it, and would find other data.
+        for (batch, results) in run.results().filter(|(batch, _)| batch.may_write) {
+            let results: Vec<_> = results.map(recorded).collect();
+            mutant!(serial::IdleBatchNotRecorded if !results.iter().any(WorkResult::is_written) => continue);
+            batches.insert(batch.caller.node, Recorded { id: batch.id, committed: times.top, results });
+        }
+        let mut keeps_writes = !run.is_flush;
+        mutant!(serial::FlushKeepsWrites => keeps_writes = true);
+        loop {
+            let value = encode(times, &batches, view.journal_writes().filter(|_| keeps_writes));
+            let bytes =
+                |recorded: &&mut Recorded| recorded.results.iter().map(WorkResult::bytes).sum::<usize>();
+            match batches.values_mut().max_by_key(bytes) {
+                Some(largest) if value.len() > value_bytes_max && !largest.results.is_empty() => {
+                    largest.results.clear()
+                }
+                _ => return (value, batches),
+            }
+        }
+    }
+
+    /// The commit that is on its way lacks the writes that were stored so far.
+    pub(super) fn on_commit_sent(&mut self) {
+        self.cleanup_at = None;
+    }
+
+    pub(super) fn on_committed(&mut self, times: Times, batches: Batches, version: Option<Version>) {
+        *self = LastJournal { times, batches, version, is_current: true, is_own: true, ..*self };
+    }
+
+    /// The sender `node` has the results of its batches before `id`.
+    pub(super) fn on_confirmed(&mut self, node: NodeId, id: BatchId) {
+        if let Some(recorded) = self.batches.get_mut(&node).filter(|recorded| recorded.id < id) {
+            recorded.results = Vec::new();
+        }
+    }
+
+    /// The record of the journal has, or may have, a write that is stored.
+    pub(super) fn clean_up_soon(&mut self, now: Mono) {
+        self.cleanup_at.get_or_insert(now + CLEANUP_DELAY);
+    }
+
+    pub(super) fn cleanup_at(&self) -> Option<Mono> {
+        self.cleanup_at
+    }
+
+    /// The timestamp up to which the records may be truncated. The journal itself must stay above it.
+    pub(super) fn mark(&self) -> Timestamp {
+        let is_above = self.version.is_some_and(|version| version.timestamp > self.times.flushed);
+        if is_above { self.times.flushed } else { Timestamp(0) }
+    }
+}
+
+fn recorded(result: &WorkResult) -> WorkResult {
+    if result.is_written() || result.bytes() <= READ_RESULT_BYTES_MAX {
+        result.clone()
+    } else {
+        WorkResult::Forgotten { is_written: false }
+    }
+}

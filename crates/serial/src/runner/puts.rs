@@ -1,0 +1,149 @@
+//! Puts the writes of the journal into their records, one pass at a time.
+//!
+//! A pass sends the newest state of each key that the journal had when it began. So a busy key is put once for several commits,
+//! and the end of a pass shows that all earlier writes are stored.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_types::{Mono, Timestamp, Version, WriteOutcome, mutant};
+use quorate_wire::{BatchReply, ResponseBody, WorkResult};
+
+use super::inbox::Arrived;
+use super::view::View;
+use super::{RunnerEffect, Tickets};
+use crate::access::{Access, Accessed, failure};
+
+const CONCURRENT_MAX: usize = 1_024;
+/// A pass waits this long for the next commit, so that the two share a sync.
+const DELAY: Duration = Duration::from_millis(2);
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+/// A batch with its results, which wait for the end of a pass.
+type Held = (Arrived, Vec<WorkResult>);
+
+/// How a pass has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    Stored,
+    Failed,
+}
+
+#[derive(Debug, Default)]
+struct Pass {
+    unsent: VecDeque<Bytes>,
+    sent: BTreeMap<u64, (Bytes, Option<Version>)>,
+    failure: Option<WorkResult>,
+    held: Vec<Held>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Puts {
+    pass: Option<Pass>,
+    /// When the next pass begins.
+    due: Option<Mono>,
+    /// No pass begins earlier, because the last one has failed.
+    retry_at: Mono,
+    held: Vec<Held>,
+    /// A put up to this timestamp has failed, and may be below a seal.
+    sealed: Option<Timestamp>,
+}
+
+impl Puts {
+    /// The journal has new writes.
+    pub(super) fn begin_soon(&mut self, now: Mono) {
+        self.due.get_or_insert(now + DELAY);
+    }
+
+    pub(super) fn begin_now(&mut self) {
+        self.due = Some(Mono(0));
+    }
+
+    /// Answers `batch` when all writes that are committed now are stored.
+    pub(super) fn hold(&mut self, batch: Arrived, results: Vec<WorkResult>) {
+        self.held.push((batch, results));
+        self.begin_now();
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Mono> {
+        self.due.filter(|_| self.pass.is_none()).map(|due| due.max(self.retry_at))
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.pass.is_none() && self.held.is_empty()
+    }
+
+    /// Writes up to this timestamp need a new version.
+    pub(super) fn sealed(&self) -> Option<Timestamp> {
+        mutant!(serial::RefusedPutNotRewritten => return None);
+        self.sealed
+    }
+
+    /// A commit has given new versions to the writes up to `sealed`.
+    pub(super) fn on_rewritten(&mut self, sealed: Timestamp) {
+        self.sealed.take_if(|it| *it <= sealed);
+    }
+
+    /// `mark` is that of the last flush.
+    pub(super) fn poll(
+        &mut self,
+        now: Mono,
+        (view, mark): (&View, Timestamp),
+        tickets: &mut Tickets,
+        out: &mut Vec<RunnerEffect>,
+    ) -> Option<End> {
+        if self.next_timer().is_some_and(|due| due <= now) {
+            let unsent = view.unstored.iter().map(|(key, _)| key.clone()).collect();
+            (self.pass, self.due) =
+                (Some(Pass { unsent, held: std::mem::take(&mut self.held), ..Pass::default() }), None);
+        }
+        let pass = self.pass.as_mut()?;
+        while pass.sent.len() < CONCURRENT_MAX
+            && let Some(key) = pass.unsent.pop_front()
+        {
+            // A key that has left the journal meanwhile is stored or flushed.
+            if let Some(state) = view.unstored.get(&key) {
+                pass.sent
+                    .insert(tickets.ask(Access::Put(key.clone(), state.clone()), out), (key, state.version));
+            }
+        }
+        let Pass { failure, held, .. } = self.pass.take_if(|pass| pass.sent.is_empty())?;
+        for (batch, mut results) in held {
+            // A flush during the pass has kept some of its writes from being put.
+            set_mark(&mut results, mark);
+            out.push(batch.reply(failure.clone().map_or(BatchReply::Ran(results), BatchReply::NotRun)));
+        }
+        if failure.is_none() {
+            return Some(End::Stored);
+        }
+        self.retry_at = now + RETRY_AFTER;
+        Some(End::Failed)
+    }
+
+    /// Returns whether a write has left the journal.
+    pub(super) fn on_put(&mut self, ticket: u64, accessed: Accessed, view: &mut View) -> bool {
+        let Some(pass) = &mut self.pass else { return false };
+        let Some((key, version)) = pass.sent.remove(&ticket) else { return false };
+        pass.failure = Some(match accessed.body {
+            ResponseBody::Write(WriteOutcome::Written { .. }) => return view.on_stored(&key, version),
+            ResponseBody::Write(WriteOutcome::Indeterminate { acked, required, .. }) => {
+                WorkResult::Unavailable { required, alive: acked }
+            }
+            other => failure(other),
+        });
+        if version.is_some_and(|version| version.timestamp <= accessed.sealed) {
+            self.sealed = self.sealed.max(Some(accessed.sealed));
+        }
+        false
+    }
+}
+
+/// Tells those who have waited for earlier writes up to which timestamp the records are flushed.
+pub(super) fn set_mark(results: &mut [WorkResult], mark: Timestamp) {
+    for result in results {
+        if let WorkResult::Settled { flushed, .. } = result {
+            *flushed = mark;
+        }
+    }
+}

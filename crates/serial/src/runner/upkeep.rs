@@ -1,0 +1,100 @@
+//! Decides when a runner works without a request: to look at the journal, to shorten it, and to free pages.
+
+use std::time::Duration;
+
+use quorate_types::{Mono, Now, mutant};
+
+use super::run::Run;
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// A runner without requests gives up its cache after this time.
+const CACHE_KEPT_FOR: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Default)]
+pub(super) struct Upkeep {
+    next_check: Mono,
+    last_request: Mono,
+    last_commit: Mono,
+    is_first: bool,
+    wants_journal: bool,
+    /// When pages are due to be freed, in milliseconds since 1970.
+    due_ms: Option<u64>,
+    /// Nothing is freed or committed without a request before these times: that of a backup's pause, and that after a failure.
+    paused_until: Mono,
+    retry_at: Mono,
+}
+
+impl Upkeep {
+    pub(super) fn on_request(&mut self, now: Mono) {
+        self.last_request = now;
+    }
+
+    pub(super) fn next_check(&self) -> Mono {
+        self.next_check
+    }
+
+    pub(super) fn is_check_due(&self, now: Mono) -> bool {
+        self.next_check <= now
+    }
+
+    /// Returns whether the cache is of no more use.
+    pub(super) fn on_check(&mut self, now: Mono, is_first: bool) -> bool {
+        (self.next_check, self.is_first) = (now + CHECK_EVERY, is_first);
+        // Nobody else would store the writes of a runner that has died.
+        self.wants_journal |= is_first && now.since(self.last_commit) >= CHECK_EVERY;
+        mutant!(serial::IdleJournalNotRead => self.wants_journal = false);
+        now.since(self.last_request) >= CACHE_KEPT_FOR
+    }
+
+    /// Whether this node was the first live replica of the journal at the last check.
+    pub(super) fn is_first(&self) -> bool {
+        self.is_first
+    }
+
+    pub(super) fn read_journal_soon(&mut self) {
+        self.wants_journal = true;
+    }
+
+    pub(super) fn take_journal_read(&mut self) -> bool {
+        std::mem::take(&mut self.wants_journal)
+    }
+
+    /// Another runner has committed, and may have listed anything to be freed.
+    pub(super) fn on_other_journal(&mut self) {
+        self.due_ms = Some(0);
+    }
+
+    pub(super) fn on_run(&mut self, now: Mono, run: &Run) {
+        if run.stamp.is_some() {
+            self.last_commit = now;
+        }
+        match run.next_due_ms {
+            Some(_) if run.has_failed_to_free() => self.on_failure(now),
+            Some(next) => self.due_ms = next,
+            None => {}
+        }
+        if run.adds_to_due() {
+            self.due_ms = Some(0);
+        }
+    }
+
+    pub(super) fn on_failure(&mut self, now: Mono) {
+        self.retry_at = now + RETRY_AFTER;
+    }
+
+    pub(super) fn pause(&mut self, until: Mono) {
+        self.paused_until = until;
+    }
+
+    pub(super) fn is_freeing_due(&self, now: Now) -> bool {
+        self.commit_at(now, None).is_some_and(|at| at <= now.mono)
+    }
+
+    /// When to commit without a request, if the journal needs that at `needed_at`.
+    pub(super) fn commit_at(&self, now: Now, needed_at: Option<Mono>) -> Option<Mono> {
+        let wait = |due_ms: u64| Duration::from_millis(due_ms.saturating_sub(now.wall_ms)).min(CHECK_EVERY);
+        let freeing_at = self.due_ms.map(|due_ms| now.mono + wait(due_ms));
+        Some(freeing_at.into_iter().chain(needed_at).min()?.max(self.paused_until).max(self.retry_at))
+    }
+}

@@ -1,0 +1,313 @@
+//! Queues the requests of one node, and brings them to a runner in batches.
+//!
+//! One batch is under way at a time, so requests take effect in their order, and all that arrive meanwhile share the next
+//! commit. A batch keeps its id and its content when it is sent to another runner, which finds it in the journal if it has
+//! run. So the death of a runner costs the clients of other nodes only time.
+//!
+//! Invariants:
+//! - each request gets exactly one result;
+//! - a result says that a request has not run only if each runner that got it has said so, or if it can't write;
+//! - a blocking command that was sent waits for its result for as long as its client does, since that result may be the only
+//!   copy of an element.
+
+mod flight;
+mod request;
+mod waiters;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_types::{Generation, KeyspaceId, Mono, NodeId, Now, Refusal};
+use quorate_wire::{Batch, BatchId, BatchReply, Work, WorkResult};
+
+use self::flight::{Flight, Runners};
+use self::request::Request;
+pub use self::request::Route;
+pub(crate) use self::request::scripts_of;
+use self::waiters::Waiters;
+
+/// A batch takes no further request beyond these sizes.
+const BATCH_BYTES: usize = 256 << 10;
+const BATCH_REQUESTS: usize = 512;
+/// `serial_request_bytes_max`: a batch must fit into a frame.
+const REQUEST_BYTES_MAX: usize = 12 << 20;
+/// `serial_queue_bytes_max`.
+const QUEUE_BYTES_MAX: usize = 64 << 20;
+/// Larger results are confirmed, so that later commits need not carry them.
+const CONFIRMED_BYTES_MIN: usize = 2 << 10;
+/// How often the queue is searched for requests that have waited too long.
+const EXPIRE_EVERY: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// An action for the node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SenderEffect<Ticket> {
+    /// Pass a batch to the runner on this node, which may be the own one. If that is impossible, call [`Sender::on_reply`]
+    /// with [`BatchReply::NotRun`].
+    Send(NodeId, Batch),
+    /// A request has ended.
+    Answer(Ticket, WorkResult),
+}
+
+/// The sender of one keyspace on one node. A `Ticket` tells the node where a result goes.
+#[derive(Debug)]
+pub struct Sender<Ticket> {
+    keyspace: KeyspaceId,
+    last_id: BatchId,
+    queue: VecDeque<Request<Ticket>>,
+    queue_bytes: usize,
+    /// The requests that wait for earlier writes. They are not held back by a pause, which one of them ends.
+    settling: VecDeque<Request<Ticket>>,
+    flight: Option<Flight<Ticket>>,
+    runners: Runners,
+    waiters: Waiters<Ticket>,
+    /// Until when the queue is held back for a backup, or else when a batch last had results.
+    moving_from: Mono,
+    expire_at: Mono,
+    /// Whether the last batch was of `settling`, so that the queue has its turn.
+    has_settled: bool,
+}
+
+impl<Ticket> Sender<Ticket> {
+    /// The sender of the process `generation` of `node`.
+    pub fn new(keyspace: KeyspaceId, node: NodeId, generation: Generation) -> Sender<Ticket> {
+        Sender {
+            keyspace,
+            last_id: BatchId::new(generation, 0),
+            queue: VecDeque::new(),
+            queue_bytes: 0,
+            settling: VecDeque::new(),
+            flight: None,
+            runners: Runners::new(node),
+            waiters: Waiters::default(),
+            moving_from: Mono(0),
+            expire_at: Mono(0),
+            has_settled: false,
+        }
+    }
+
+    /// Queues a request. [`Sender::poll`] sends it.
+    pub fn submit(
+        &mut self,
+        now: Mono,
+        ticket: Ticket,
+        work: Work,
+        route: Route,
+        out: &mut Vec<SenderEffect<Ticket>>,
+    ) {
+        let mut request = Request::new(now, ticket, work, route);
+        if request.bytes_with_sources(&mut BTreeSet::new()) > REQUEST_BYTES_MAX {
+            let what = format!(
+                "a request of more than {REQUEST_BYTES_MAX} bytes (serial_request_bytes_max); split it"
+            );
+            request.answer(WorkResult::Refused(Refusal::Unsupported { what }), out);
+        } else if self.queue_bytes >= QUEUE_BYTES_MAX {
+            request.answer(
+                WorkResult::Refused(Refusal::Overloaded { limit: "serial_queue_bytes_max".into() }),
+                out,
+            );
+        } else {
+            self.push(request);
+        }
+    }
+
+    fn push(&mut self, request: Request<Ticket>) {
+        self.queue_bytes += request.bytes;
+        if matches!(request.work, Work::Settle(_)) { &mut self.settling } else { &mut self.queue }
+            .push_back(request);
+    }
+
+    /// A runner has answered the batch `id`.
+    pub fn on_reply(
+        &mut self,
+        now: Mono,
+        from: NodeId,
+        id: BatchId,
+        reply: BatchReply,
+        out: &mut Vec<SenderEffect<Ticket>>,
+    ) {
+        let Some(mut flight) = self.flight.take_if(|flight| flight.id == id) else { return };
+        let results = match reply {
+            BatchReply::Ran(results) if !results.is_empty() => results,
+            // A process with another disk has counted differently. Its ids are of no use to anybody now.
+            BatchReply::Outdated(last) => {
+                self.last_id = self.last_id.max(last);
+                let unknown = if flight.may_have_run_elsewhere() { flight.requests.len() } else { 0 };
+                return self.finish(now, flight, vec![WorkResult::Unknown; unknown], out);
+            }
+            other => {
+                flight.on_failure(now, from, other, &mut self.runners);
+                self.flight = Some(flight);
+                return;
+            }
+        };
+        self.runners.on_results(now, from, &mut flight);
+        self.moving_from = self.moving_from.max(now);
+        let is_large = results.iter().map(WorkResult::bytes).sum::<usize>() >= CONFIRMED_BYTES_MIN;
+        let is_recorded = flight.requests.iter().any(|request| request.work.may_write());
+        self.finish(now, flight, results, out);
+        if is_large && is_recorded && !self.queue.front().is_some_and(|next| next.work.may_write()) {
+            self.last_id.number += 1;
+            out.push(SenderEffect::Send(from, Batch::new(self.keyspace, self.last_id, 0, Vec::new())));
+        }
+    }
+
+    /// Gives the first requests of a batch their `results`, and queues the others again.
+    fn finish(
+        &mut self,
+        now: Mono,
+        mut flight: Flight<Ticket>,
+        results: Vec<WorkResult>,
+        out: &mut Vec<SenderEffect<Ticket>>,
+    ) {
+        let rest = flight.requests.split_off(results.len().min(flight.requests.len()));
+        for request in rest.into_iter().rev().filter(Request::is_open) {
+            self.queue_bytes += request.bytes;
+            if matches!(request.work, Work::Settle(_)) { &mut self.settling } else { &mut self.queue }
+                .push_front(request);
+        }
+        let mut woken = Vec::new();
+        for (request, result) in flight.requests.into_iter().zip(results) {
+            if let (Work::Settle(Some(pause_ms)), WorkResult::Settled { .. }) = (&request.work, &result) {
+                self.moving_from = now + Duration::from_millis((*pause_ms).into()).min(PAUSE_MAX);
+            }
+            self.waiters.on_result(now, request, result, &mut woken, out);
+        }
+        woken.into_iter().for_each(|request| self.push(request));
+    }
+
+    /// A runner has announced that `keys` were written.
+    pub fn on_filled(&mut self, keys: &[Bytes]) {
+        let mut woken = Vec::new();
+        keys.iter().for_each(|key| self.waiters.wake(key, 1, &mut woken));
+        woken.into_iter().for_each(|request| self.push(request));
+    }
+
+    /// No answer will come from `node` to what was sent so far.
+    pub fn on_link_lost(&mut self, now: Mono, node: NodeId) {
+        if let Some(flight) = &mut self.flight {
+            flight.on_link_lost(now, node);
+        }
+    }
+
+    /// Ends the blocking commands of `connection`, or of all connections, as if their time were up.
+    pub fn unblock(&mut self, now: Mono, connection: Option<u64>, out: &mut Vec<SenderEffect<Ticket>>) {
+        let is_meant = |request: &Request<Ticket>| {
+            request.may_block() && connection.is_none_or(|it| it == request.connection)
+        };
+        self.waiters.unblock(connection, out);
+        let sent = self.flight.iter_mut().flat_map(|flight| &mut flight.requests);
+        sent.chain(&mut self.queue)
+            .filter(|request| is_meant(request))
+            .for_each(|request| request.stop_blocking(now));
+        // One that was woken must not take an element now, and another waiter is woken in its place.
+        self.end_queued(now, Request::is_abandoned, out);
+    }
+
+    /// Sends what can be sent, to one of the journal's live `replicas`, and ends what has waited too long.
+    pub fn poll(&mut self, now: Now, replicas: &[NodeId], out: &mut Vec<SenderEffect<Ticket>>) {
+        let mut woken = Vec::new();
+        self.waiters.poll(now.mono, &mut woken, out);
+        woken.into_iter().for_each(|request| self.push(request));
+        if self.expire_at <= now.mono {
+            self.expire(now.mono, out);
+        }
+        loop {
+            if self.flight.is_none() {
+                self.flight = self.next_batch(now);
+            }
+            let Some(flight) = &mut self.flight else { return };
+            let Some(failure) = flight.poll(now.mono, self.keyspace, replicas, &self.runners, out) else {
+                return;
+            };
+            let flight = self.flight.take().expect("it was just polled");
+            let results = vec![failure; flight.requests.len()];
+            self.finish(now.mono, flight, results, out);
+        }
+    }
+
+    /// Ends all requests, because the keyspace was dropped.
+    pub fn close(mut self, now: Mono, out: &mut Vec<SenderEffect<Ticket>>) {
+        self.unblock(now, None, out);
+        for mut request in self.flight.into_iter().flat_map(|flight| flight.requests) {
+            request.answer(WorkResult::Unknown, out);
+        }
+        for mut request in self.queue.into_iter().chain(self.settling) {
+            request.answer(WorkResult::Refused(Refusal::UnknownKeyspace), out);
+        }
+    }
+
+    /// When [`Sender::poll`] is due if nothing else happens.
+    pub fn next_timer(&self) -> Option<Mono> {
+        let paused = (self.flight.is_none() && !self.queue.is_empty()).then_some(self.moving_from);
+        let expiry = (!self.is_idle()).then_some(self.expire_at);
+        let timers =
+            [self.flight.as_ref().map(Flight::next_attempt), self.waiters.next_timer(), paused, expiry];
+        timers.into_iter().flatten().min()
+    }
+
+    /// Whether it has no request besides those that are blocked.
+    pub fn is_idle(&self) -> bool {
+        self.flight.is_none() && self.queue.is_empty() && self.settling.is_empty()
+    }
+
+    /// The number of clients that are blocked.
+    pub fn blocked(&self) -> usize {
+        self.waiters.len()
+    }
+
+    fn next_batch(&mut self, now: Now) -> Option<Flight<Ticket>> {
+        let may_move = !self.queue.is_empty() && self.moving_from <= now.mono;
+        let settles = !self.settling.is_empty() && !(may_move && self.has_settled);
+        let queue = if settles { &mut self.settling } else { Some(&mut self.queue).filter(|_| may_move)? };
+        let (mut requests, mut bytes, mut sources) = (Vec::new(), 0, BTreeSet::new());
+        while bytes < BATCH_BYTES
+            && requests.len() < BATCH_REQUESTS
+            && let Some(mut request) = queue.pop_front()
+        {
+            self.queue_bytes -= request.bytes;
+            bytes += request.bytes_with_sources(&mut sources);
+            request.on_sent(now.mono);
+            requests.push(request);
+        }
+        // The wall clock keeps the numbers of two processes apart even if a lost disk has given them one generation.
+        self.last_id.number = (self.last_id.number + 1).max(now.wall_ms << 16);
+        self.has_settled = settles;
+        Some(Flight::new(now.mono, self.last_id, requests))
+    }
+
+    fn expire(&mut self, now: Mono, out: &mut Vec<SenderEffect<Ticket>>) {
+        self.expire_at = now + EXPIRE_EVERY;
+        self.flight.take_if(|flight| !flight.expire(now, out));
+        let moving_from = self.moving_from;
+        self.end_queued(now, |request| request.has_waited_too_long(now, moving_from), out);
+    }
+
+    /// Ends queued requests without running them.
+    fn end_queued(
+        &mut self,
+        now: Mono,
+        is_meant: impl Fn(&Request<Ticket>) -> bool,
+        out: &mut Vec<SenderEffect<Ticket>>,
+    ) {
+        let mut woken = Vec::new();
+        for queue in
+            [&mut self.queue, &mut self.settling].into_iter().filter(|queue| queue.iter().any(&is_meant))
+        {
+            let ended: VecDeque<_>;
+            (ended, *queue) = queue.drain(..).partition(&is_meant);
+            for request in ended {
+                self.queue_bytes -= request.bytes;
+                self.waiters.on_result(
+                    now,
+                    request,
+                    WorkResult::Refused(Refusal::DeadlinePassed),
+                    &mut woken,
+                    out,
+                );
+            }
+        }
+        woken.into_iter().for_each(|request| self.push(request));
+    }
+}

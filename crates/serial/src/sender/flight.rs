@@ -1,0 +1,180 @@
+//! The batch that is under way, and the choice of the runner that gets it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_types::{KeyspaceId, Mono, NodeId, Refusal};
+use quorate_wire::{Batch, BatchId, BatchReply, WorkResult};
+
+use super::SenderEffect;
+use super::request::{Request, scripts_of};
+
+/// How long a runner may be silent before the next one gets the batch too. The time doubles with each such attempt.
+const PATIENCE_MIN: Duration = Duration::from_millis(250);
+const PATIENCE_MAX: Duration = Duration::from_secs(2);
+/// The pause after all runners have failed.
+const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// How long a runner that has taken over is asked first. By then a frozen node counts as down.
+const PREFERRED_FOR: Duration = Duration::from_secs(3);
+/// How long a runner keeps a batch whose requests have no deadline. The sender then sends it again.
+const TIME_LEFT_MAX: Duration = Duration::from_secs(10);
+const KNOWN_SCRIPTS_MAX: usize = 1_024;
+
+/// What a sender has learned about the runners.
+#[derive(Debug)]
+pub(super) struct Runners {
+    own: NodeId,
+    preferred: Option<(NodeId, Mono)>,
+    /// The smoothed time until a batch has results. A slow disk or a long link must not look like a dead runner.
+    latency: Duration,
+    /// The runner that answered last, and the scripts that it has got.
+    scripts: (NodeId, BTreeSet<[u8; 20]>),
+}
+
+impl Runners {
+    pub(super) fn new(own: NodeId) -> Runners {
+        Runners { own, preferred: None, latency: Duration::ZERO, scripts: (own, BTreeSet::new()) }
+    }
+
+    pub(super) fn on_results<Ticket>(&mut self, now: Mono, from: NodeId, flight: &mut Flight<Ticket>) {
+        self.latency = (3 * self.latency + now.since(flight.started).min(PATIENCE_MAX)) / 4;
+        if flight.first_runner != Some(from) {
+            self.preferred = Some((from, now + PREFERRED_FOR));
+        }
+        if self.scripts.0 != from || self.scripts.1.len() > KNOWN_SCRIPTS_MAX {
+            self.scripts = (from, BTreeSet::new());
+        }
+        let scripts = flight.requests.iter_mut().flat_map(|request| scripts_of(&mut request.work));
+        self.scripts.1.extend(scripts.map(|script| script.sha));
+    }
+
+    fn knows(&self, runner: NodeId, sha: &[u8; 20]) -> bool {
+        self.scripts.0 == runner && self.scripts.1.contains(sha)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Flight<Ticket> {
+    pub(super) id: BatchId,
+    pub(super) requests: Vec<Request<Ticket>>,
+    started: Mono,
+    first_runner: Option<NodeId>,
+    /// The runners that have got it in this pass over all of them.
+    tried: Vec<NodeId>,
+    /// The copies that were sent, less those of which a runner has said that they will never run.
+    copies: u32,
+    next_attempt: Mono,
+    silences: u32,
+    /// Why the last runner has not run it.
+    failure: Option<WorkResult>,
+}
+
+impl<Ticket> Flight<Ticket> {
+    pub(super) fn new(now: Mono, id: BatchId, requests: Vec<Request<Ticket>>) -> Flight<Ticket> {
+        let (tried, first_runner, failure) = Default::default();
+        Flight {
+            id,
+            requests,
+            started: now,
+            first_runner,
+            tried,
+            copies: 0,
+            next_attempt: now,
+            silences: 0,
+            failure,
+        }
+    }
+
+    pub(super) fn next_attempt(&self) -> Mono {
+        self.next_attempt
+    }
+
+    /// Whether a copy may have run besides the one that is being answered.
+    pub(super) fn may_have_run_elsewhere(&self) -> bool {
+        self.copies > 1
+    }
+
+    /// Sends it to the next runner if that is due. Returns the result of all its requests if no runner can run it.
+    pub(super) fn poll(
+        &mut self,
+        now: Mono,
+        keyspace: KeyspaceId,
+        replicas: &[NodeId],
+        runners: &Runners,
+        out: &mut Vec<SenderEffect<Ticket>>,
+    ) -> Option<WorkResult> {
+        let is_runner_down = self.tried.last().is_some_and(|runner| !replicas.contains(runner));
+        if now < self.next_attempt && !is_runner_down {
+            return None;
+        }
+        let preferred = runners.preferred.filter(|(node, until)| now < *until && replicas.contains(node));
+        let mut order = preferred.map(|(node, _)| node).into_iter().chain(replicas.iter().copied());
+        let Some(runner) = order.find(|runner| !self.tried.contains(runner)) else {
+            if self.copies == 0 {
+                return Some(
+                    self.failure.take().unwrap_or(WorkResult::Unavailable { required: 1, alive: 0 }),
+                );
+            }
+            self.tried.clear();
+            self.next_attempt = now + RETRY_AFTER;
+            return None;
+        };
+        self.first_runner.get_or_insert(runner);
+        self.tried.push(runner);
+        self.copies += 1;
+        let patience = PATIENCE_MIN.max(4 * runners.latency);
+        self.next_attempt = now + (patience * (1 << self.silences.min(3))).min(PATIENCE_MAX.max(patience));
+        self.silences += 1;
+        out.push(SenderEffect::Send(runner, self.batch(now, keyspace, runner, runners)));
+        None
+    }
+
+    /// The batch for `runner`, with each source at most once.
+    fn batch(&self, now: Mono, keyspace: KeyspaceId, runner: NodeId, runners: &Runners) -> Batch {
+        let mut works: Vec<_> = self.requests.iter().map(|request| request.work.clone()).collect();
+        let mut included = BTreeSet::new();
+        for script in works.iter_mut().flat_map(scripts_of).filter(|_| runner != runners.own) {
+            if runners.knows(runner, &script.sha) || !included.insert(script.sha) {
+                script.source = Bytes::new();
+            }
+        }
+        let time_left = |request: &Request<Ticket>| {
+            request.deadline_in_flight().map_or(TIME_LEFT_MAX, |at| at.since(now))
+        };
+        let time_left = self.requests.iter().map(time_left).max().unwrap_or_default().min(TIME_LEFT_MAX);
+        Batch::new(keyspace, self.id, time_left.as_millis() as u32, works)
+    }
+
+    /// `from` has answered without results.
+    pub(super) fn on_failure(&mut self, now: Mono, from: NodeId, reply: BatchReply, runners: &mut Runners) {
+        self.on_link_lost(now, from);
+        match reply {
+            BatchReply::NotRun(why) => self.failure = Some(why),
+            BatchReply::UnknownScript => {
+                runners.scripts.1.clear();
+                self.tried.retain(|runner| *runner != from);
+            }
+            _ => return,
+        }
+        self.copies = self.copies.saturating_sub(1);
+    }
+
+    pub(super) fn on_link_lost(&mut self, now: Mono, node: NodeId) {
+        if self.tried.last() == Some(&node) && self.next_attempt > now {
+            (self.next_attempt, self.silences) = (now, self.silences.saturating_sub(1));
+        }
+    }
+
+    /// Answers the requests whose deadlines have passed. Returns whether any is left.
+    pub(super) fn expire(&mut self, now: Mono, out: &mut Vec<SenderEffect<Ticket>>) -> bool {
+        for request in
+            self.requests.iter_mut().filter(|it| it.deadline_in_flight().is_some_and(|at| at <= now))
+        {
+            // The batch may be sent again for its other requests, so nothing is known of a write.
+            let timeout = WorkResult::Refused(Refusal::DeadlinePassed);
+            request.answer(if request.work.may_write() { WorkResult::Unknown } else { timeout }, out);
+        }
+        self.requests.iter().any(Request::is_open)
+    }
+}
