@@ -14,6 +14,7 @@ use crate::tree::{Large, READ_BYTES_MAX, Tree};
 
 /// The elements of a hash, set, sorted set or list.
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "a key boxes it, and most collections are flat")]
 pub enum Chunks {
     /// They are all in the value of the key.
     Flat(Flat),
@@ -163,6 +164,15 @@ impl<OfFlat: Iterator, OfLarge: Iterator<Item = OfFlat::Item>> Iterator for Near
             Near::Large(elements) => elements.next(),
         }
     }
+
+    /// A filter calls this, and then runs as one loop for each chunk.
+    #[inline]
+    fn find<Test: FnMut(&Self::Item) -> bool>(&mut self, test: Test) -> Option<Self::Item> {
+        match self {
+            Near::Flat(elements) => elements.find(test),
+            Near::Large(elements) => elements.find(test),
+        }
+    }
 }
 
 /// Consecutive elements of [`Chunks`] or of a tree.
@@ -174,45 +184,39 @@ pub(crate) struct Elements<'a> {
     left: usize,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Copy)]
 enum Source<'a> {
     /// With the place of the current chunk.
     Flat(&'a Flat, usize),
-    /// With the positions from the next leaf on, and the size of the leaves so far.
-    Tree(&'a Tree, Range<usize>, usize),
+    /// With the position of the next leaf, and the size of the leaves so far.
+    Tree(&'a Tree, usize, usize),
+}
+
+impl<'a> Source<'a> {
+    /// The next chunk or leaf, of which `wanted` elements are needed, and what follows it. `None` if a page is missing.
+    ///
+    /// It takes no reference to the iterator, which can therefore stay in registers.
+    #[inline(never)]
+    fn advance(self, wanted: usize) -> Option<(Collection<'a>, Source<'a>)> {
+        match self {
+            Source::Flat(flat, place) => Some((flat.chunk_at(place + 1)?, Source::Flat(flat, place + 1))),
+            // The limit on reads ends each scan of a valid tree before this. One whose pages are shared could go on for ever.
+            Source::Tree(tree, _, bytes) if bytes > 2 * READ_BYTES_MAX => {
+                tree.report_invalid();
+                None
+            }
+            Source::Tree(tree, position, bytes) => {
+                let (leaf, leaf_bytes) = tree.rest_of_leaf(position..position + wanted)?;
+                Some((leaf, Source::Tree(tree, position + leaf.len(), bytes + leaf_bytes)))
+            }
+        }
+    }
 }
 
 impl<'a> Elements<'a> {
     pub(crate) fn of_tree(tree: &'a Tree, positions: Range<usize>) -> Elements<'a> {
-        Elements {
-            left: positions.len(),
-            source: Source::Tree(tree, positions, 0),
-            current: Collection::empty(Kind::List),
-        }
-    }
-
-    /// The next chunk or leaf, or `None` if a page is missing.
-    #[inline(never)]
-    fn next_part(&mut self) -> Option<Collection<'a>> {
-        let part = match &mut self.source {
-            Source::Flat(flat, place) => {
-                *place += 1;
-                flat.chunk_at(*place)
-            }
-            // The limit on reads ends each scan of a valid tree before this. One whose pages are shared could go on for ever.
-            Source::Tree(tree, _, bytes) if *bytes > 2 * READ_BYTES_MAX => {
-                tree.report_invalid();
-                None
-            }
-            Source::Tree(tree, rest, bytes) => tree.rest_of_leaf(rest.clone()).map(|(leaf, leaf_bytes)| {
-                (rest.start, *bytes) = (rest.start + leaf.len(), *bytes + leaf_bytes);
-                leaf
-            }),
-        };
-        if part.is_none() {
-            self.left = 0;
-        }
-        part
+        let source = Source::Tree(tree, positions.start, 0);
+        Elements { source, current: Collection::empty(Kind::List), left: positions.len() }
     }
 }
 
@@ -221,10 +225,13 @@ impl<'a> Iterator for Elements<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<Element<'a>> {
-        self.left = self.left.checked_sub(1)?;
+        let left = self.left.checked_sub(1)?;
         if self.current.is_empty() {
-            self.current = self.next_part()?;
+            // If a page is missing, the iterator stays at its end.
+            let wanted = std::mem::take(&mut self.left);
+            (self.current, self.source) = self.source.advance(wanted)?;
         }
+        self.left = left;
         self.current.pop_front()
     }
 

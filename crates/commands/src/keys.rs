@@ -30,7 +30,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
         "Returns how many of the keys exist.";
     "object" -2 Read READ SECOND Generic "2.2.3" object;
         "OBJECT ENCODING key | REFCOUNT key | HELP"
-        "ENCODING is raw for a string, and listpack for a collection of any size, which is one packed value. REFCOUNT is 1. FREQ and IDLETIME are refused.";
+        "ENCODING is raw for a string, and listpack for a collection that is one packed value. Large collections of a serial keyspace are hashtable, skiplist or quicklist. REFCOUNT is 1. FREQ and IDLETIME are refused.";
     "rename" 3 Write READ_WRITE TWO Generic "1.0.0" |args, _| serial(args, Writes::Usually, rename);
         "RENAME key newkey"
         "Renames a key. Outside a serial keyspace it is not atomic, and is refused unless resp.split is all.";

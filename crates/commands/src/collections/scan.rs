@@ -23,11 +23,13 @@ pub(super) fn matching(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
     let Options { pattern, omits_values, count } =
         if collection.is_empty() { Options::default() } else { Options::parse(args, kind)? };
     let (mut found, mut steps) = (Vec::new(), glob::STEPS_MAX);
-    let (part, cursor) = match collection {
-        Chunks::Large(large) => large.scan(args.text(2).parse().unwrap_or(0), count.unwrap_or(DEFAULT_COUNT)),
-        Chunks::Flat(_) => (collection.iter().collect(), 0),
+    let ((part, cursor), flat_len) = match collection {
+        Chunks::Large(large) => {
+            (large.scan(args.text(2).parse().unwrap_or(0), count.unwrap_or(DEFAULT_COUNT)), 0)
+        }
+        Chunks::Flat(flat) => ((Vec::new(), 0), flat.len()),
     };
-    for element in part {
+    for element in collection.slice(0..flat_len).chain(part) {
         if let Some(pattern) = pattern
             && !glob::matches_within(pattern, element.member, &mut steps).ok_or(PATTERN_TOO_SLOW)?
         {

@@ -122,9 +122,9 @@ impl Database {
         for child in self.run.stored_page(id).into_iter().flat_map(|page| Inner::subtrees(page)) {
             deleted += 1;
             if child.height == 0 {
-                _ = pages.written.insert(child.id, None)
+                _ = pages.written.insert(child.id, None);
             } else {
-                pages.dropped.push(child)
+                pages.dropped.push(child);
             }
         }
         deleted.max(READ_WEIGHT)
@@ -132,23 +132,28 @@ impl Database {
 
     /// Deletes the key `name` if it has a head that has expired, and returns how much work that was.
     fn free_if_expired(&mut self, name: &[u8]) -> usize {
+        // Other values are not loaded, because a few large ones would exceed the limit on reads, each time again.
         let run = self.run.clone();
-        let head = run.records.get(name).and_then(|stored| Head::parse(stored.value.as_ref()?));
-        let mut has_expired = false;
-        match head.and_then(|head| Some((head, head.expires_at_ms?))) {
-            Some((_, at_ms)) if at_ms > run.conditions.wall_ms => self.cleanup.list_key(name, at_ms),
-            Some((head, _)) => {
-                has_expired = true;
-                mutant!(serial::FreeingKeepsHead => { self.cleanup.drop_pages(head); has_expired = false });
-            }
-            None => {}
+        let Some(stored) = run.records.get(name) else {
+            self.guessed.push(Bytes::copy_from_slice(name));
+            return READ_WEIGHT;
+        };
+        mutant!(serial::FreeingDeletesNewValue => _ = self.key(name).map(|key| key.write(None, ExpiryRequest::Never)));
+        let head = stored.value.as_deref().and_then(Head::parse);
+        let Some((head, at_ms)) = head.and_then(|head| Some((head, head.expires_at_ms?))) else {
+            return READ_WEIGHT;
+        };
+        if at_ms > run.conditions.wall_ms {
+            self.cleanup.list_key(name, at_ms);
+            return READ_WEIGHT;
         }
-        mutant!(serial::FreeingDeletesNewValue => has_expired = true);
-        // Loading the key also has it read, if it is unknown. The end of the run drops the pages of a head that is deleted.
-        if let Some(key) = self.key(name).ok().filter(|_| has_expired) {
+        mutant!(serial::FreeingKeepsHead => self.cleanup.drop_pages(head));
+        mutant!(serial::FreeingKeepsHead => return READ_WEIGHT);
+        // The end of the run drops the pages of a head that is deleted.
+        if let Ok(key) = self.key(name) {
             key.write(None, ExpiryRequest::Never);
         }
-        READ_WEIGHT
+        head.roots.into_iter().flat_map(Inner::subtrees).count().max(READ_WEIGHT)
     }
 
     /// The stored entries. An invalid value counts as empty.

@@ -40,3 +40,16 @@ impl Cursors {
         cursor
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_cursors_are_forgotten_and_recent_ones_are_not() {
+        let (mut cursors, member) = (Cursors::default(), |number| Bytes::from(format!("{number:020}")));
+        let added: Vec<_> = (0..30_000).map(|number| cursors.add(member(number))).collect();
+        assert_eq!(cursors.member(added[0]), None);
+        assert_eq!(cursors.member(added[18_000]), Some(member(18_000)));
+    }
+}

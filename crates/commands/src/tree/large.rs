@@ -154,7 +154,7 @@ impl Large {
         match &mut self.scores {
             Some(scores) if positions.len() == scores.len => scores.remove_range(positions.clone()),
             Some(scores) => {
-                self.elements.slice(positions.clone()).for_each(|old| _ = scores.remove(old.member))
+                self.elements.slice(positions.clone()).for_each(|old| _ = scores.remove(old.member));
             }
             None => {}
         }

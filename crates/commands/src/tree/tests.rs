@@ -79,7 +79,7 @@ impl Keyspace {
         match self.commit(|database, environment| database.run_program(&program, environment)) {
             Output::Finished { replies, .. } => replies,
             Output::Aborted(error) => vec![Reply::Error(error)],
-            other => panic!("{other:?}"),
+            Output::WatchFailed => unreachable!("no key is watched"),
         }
     }
 

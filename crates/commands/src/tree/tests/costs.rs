@@ -21,6 +21,7 @@ fn bytes_per_push(len: usize) -> [usize; 2] {
     })
 }
 
+/// `TREE_LIST_LEN` sets the length of the long list when this is compiled.
 #[test]
 fn a_push_into_a_long_list_writes_at_most_twice_the_bytes_of_one_into_a_short_list() {
     let len = option_env!("TREE_LIST_LEN").map_or(30_000, |len| len.parse().unwrap());

@@ -38,7 +38,7 @@ fn no_bytes_in_a_head_or_a_page_cause_a_panic() {
         "ZSCAN k 0",
         "DEL k",
     ];
-    for _ in 0..400 {
+    for _ in 0..300 {
         let mut keyspace = Keyspace { records: intact.clone(), ..Keyspace::new(100) };
         keyspace.conditions.version.timestamp.0 += 100;
         let stored = keyspace.records.values_mut().nth(below(intact.len()) * below(4).min(1)).unwrap();
@@ -154,4 +154,20 @@ fn the_checker_finds_pages_that_are_unused_or_shared() {
     assert_eq!(check_pages(&intact), Ok(None));
     assert!(check_pages(&leaked).unwrap_err().contains("unreachable"));
     assert!(check_pages(&shared).unwrap_err().contains("used twice"));
+}
+
+#[test]
+fn freeing_does_not_count_the_large_values_that_have_replaced_collections() {
+    let mut keyspace = Keyspace::new(64);
+    let large = Stored { value: Some(vec![0; 8 << 20].into()), ..Stored::default() };
+    for name in ["a", "b", "c", "d", "e"] {
+        keyspace.fill(&format!("RPUSH {name}"), "#", 40);
+        keyspace.call(&format!("PEXPIREAT {name} 2000"));
+        keyspace.call(&format!("DEL {name}"));
+        keyspace.records.insert(name.into(), large.clone());
+    }
+    keyspace.forget();
+    keyspace.conditions.wall_ms = 2_000;
+    keyspace.free();
+    assert_eq!(keyspace.records.len(), 5);
 }

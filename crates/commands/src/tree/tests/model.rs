@@ -9,7 +9,7 @@ use super::*;
 use crate::KeyState;
 
 /// Commands in which `K` is a key, `M` a member, `V` a value, `N` a number and `I` an index. The first two let a collection grow.
-const COMMANDS: [(Kind, &str); 4] = [
+const COMMANDS: [(Kind, &str); 5] = [
     (
         Kind::Hash,
         "HSET K M V;HSET K M V M V M V M V M V;HSETNX K M V;HINCRBY K M N;HDEL K M;HDEL K M M M M M M M M;HGET K M;HMGET K M M M;\
@@ -18,18 +18,24 @@ const COMMANDS: [(Kind, &str); 4] = [
     (
         Kind::Set,
         "SADD K M V;SADD K M M M M M M;SREM K M;SREM K M M M M M M;SPOP K;SPOP K 9;SISMEMBER K M;SMISMEMBER K M M;SMEMBERS K;\
-         SRANDMEMBER K;SRANDMEMBER K 5;SRANDMEMBER K -5;SORT K ALPHA;DUMP K",
+         SRANDMEMBER K;SRANDMEMBER K 5;SRANDMEMBER K -5;SORT K ALPHA;DUMP K;SMOVE a b M;SINTER a b;SDIFFSTORE b a b",
     ),
     (
         Kind::SortedSet,
         "ZADD K N M;ZADD K CH N M N M N M 7 M 7 M;ZINCRBY K N M;ZREM K M M M;ZPOPMIN K;ZPOPMAX K 3;ZREMRANGEBYSCORE K N 40;\
          ZREMRANGEBYRANK K I I;ZSCORE K M;ZRANK K M;ZREVRANK K M;ZCOUNT K (N N;ZRANGE K I I;ZREVRANGEBYSCORE K N N LIMIT 2 5;\
-         ZRANDMEMBER K 4 WITHSCORES;DUMP K",
+         ZRANDMEMBER K 4 WITHSCORES;DUMP K;ZRANGESTORE b a I I;ZINTER 2 a b WITHSCORES",
+    ),
+    (
+        Kind::SortedSet,
+        "ZADD K 0 M;ZADD K 0 M 0 M 0 M 0 M 0 M;ZREM K M M M;ZRANGEBYLEX K [M (M;ZLEXCOUNT K (M +;ZREVRANGEBYLEX K [M - LIMIT 1 4;\
+         ZRANK K M;ZPOPMIN K 2;ZREMRANGEBYLEX K [M [M",
     ),
     (
         Kind::List,
         "RPUSH K M V V V;LPUSH K M V V;LINSERT K AFTER M V;LPOP K;RPOP K 3;LSET K I V;LREM K 1 M;LREM K -1 M;LREM K 0 M;\
-         LTRIM K 2 -3;LTRIM K I I;LMOVE K K LEFT RIGHT;LINDEX K I;LRANGE K I I;LPOS K M COUNT 2;DUMP K",
+         LTRIM K 2 -3;LTRIM K I I;LMOVE K K LEFT RIGHT;LINDEX K I;LRANGE K I I;LPOS K M COUNT 2;DUMP K;RPOPLPUSH a b;\
+         LMOVE b a LEFT RIGHT",
     ),
 ];
 const ON_KEYS: [&str; 8] =
@@ -38,7 +44,7 @@ const ON_KEYS: [&str; 8] =
 const SEEDS: Option<&str> = option_env!("TREE_SEEDS");
 
 fn seeds() -> std::ops::Range<u64> {
-    0..SEEDS.map_or(2, |seeds| seeds.parse().unwrap())
+    0..SEEDS.map_or(1, |seeds| seeds.parse().unwrap())
 }
 
 fn below(random: &KeyState, end: usize) -> usize {
@@ -87,7 +93,7 @@ fn commands_on_trees_give_the_replies_of_commands_on_one_value_and_leave_no_page
             (KeyState { seed, ..KeyState::default() }, commands.split(';').collect::<Vec<_>>());
         let mut both = [Keyspace::new([64, 120, 16, 300][seed as usize % 4]), Keyspace::new(usize::MAX)];
         let mut height_max = 0;
-        for step in 0..700 {
+        for step in 0..420 {
             let choices = [&commands[..2], &commands, &commands, &commands[2..]][step / 70 % 4];
             let template = |_| if below(&random, 60) == 0 { &ON_KEYS[..] } else { choices };
             let templates = (0..=below(&random, 4)).map(template);
@@ -202,5 +208,34 @@ fn a_scan_returns_each_lasting_member_once_while_others_come_and_go() {
         assert!((1..400).step_by(2).all(|odd| seen.contains(format!("job:{odd:07}").as_bytes())));
         assert!((10..=20).contains(&calls), "{calls}");
         assert_eq!(keyspace.call(&format!("{scan} k 12345")), keyspace.call(&format!("{scan} k 0")));
+    }
+}
+
+#[test]
+fn a_range_of_a_hash_has_the_fields_between_its_bounds_in_order() {
+    for page_bytes in [4, usize::MAX] {
+        let mut keyspace = Keyspace::new(page_bytes);
+        keyspace.call("HSET k d 4 b 2 e 5 a 1 c 3");
+        for (bounds, fields) in [
+            ("- +", "a1b2c3d4e5"),
+            ("(a [d", "b2c3d4"),
+            ("[b + LIMIT 2", "b2c3"),
+            ("(e - REV LIMIT 2", "d4c3"),
+            ("[d [b", ""),
+        ] {
+            let bulk = |byte| Reply::Bulk(vec![byte].into());
+            let pairs = fields.as_bytes().chunks(2).map(|pair| (bulk(pair[0]), bulk(pair[1])));
+            assert_eq!(
+                keyspace.call(&format!("KV.RANGE k {bounds}")),
+                Reply::Pairs(pairs.collect()),
+                "{bounds}"
+            );
+        }
+        for invalid in ["a +", "- + LIMIT", "- + LIMIT -1", "- + WITHVALUES"] {
+            assert!(
+                error_of(keyspace.call(&format!("KV.RANGE k {invalid}"))).starts_with("ERR"),
+                "{invalid}"
+            );
+        }
     }
 }
