@@ -1,8 +1,12 @@
 //! The language and its libraries. `tests/cluster/scripts.rs` tests the limits on a real node.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_commands::{Environment, KeyState, Reply, Script, run_program};
+use quorate_commands::{
+    Conditions, Database, Environment, KeyState, Records, Reply, Script, Stored, run_program,
+};
+use quorate_types::{NodeId, Timestamp, Version};
 use quorate_wire::{Instruction, Output, Program};
 
 use crate::{Limits, Luau};
@@ -262,4 +266,34 @@ fn running_out_of_memory_at_any_point_aborts_the_script() {
         let reply = run_within(memory_bytes_max, source);
         assert!(reply.contains("script_memory_max"), "{memory_bytes_max}: {reply}");
     }
+}
+
+#[test]
+fn the_streams_of_a_read_are_nested_tables_in_resp2_and_a_map_in_resp3() {
+    #[derive(Debug)]
+    struct NoRecords;
+    impl Records for NoRecords {
+        fn get(&self, _: &[u8]) -> Option<&Stored> {
+            None
+        }
+    }
+    let source = "redis.call('xadd', 's', 1, 'a', 'b') local nested = redis.call('xread', 'streams', 's', 0) \
+        redis.setresp(3) return {nested, redis.call('xread', 'streams', 's', 0).map.s}";
+    let script = Script { source: source.into(), ..Script::default() };
+    let program =
+        Program { instructions: vec![Instruction::Script(script)], may_write: true, ..Program::default() };
+    let mut environment = Environment::default();
+    environment.interpreter =
+        Some(Box::new(Luau::new(Limits::new(Duration::from_mins(1), 32 << 20), |_| {})));
+    let version = Version { timestamp: Timestamp(1), node: NodeId(0) };
+    let conditions = Conditions {
+        wall_ms: 0,
+        value_bytes_max: 1 << 20,
+        page_bytes: 2_048,
+        version,
+        flushed: Timestamp(0),
+    };
+    let output = Database::new(Arc::new(NoRecords), conditions).run_program(&program, &mut environment);
+    let Output::Finished { replies, .. } = output else { panic!("{output:?}") };
+    assert_eq!(shown(&replies[0]), "[[[s [[1-0 [a b]]]]] [[1-0 [a b]]]]");
 }

@@ -109,9 +109,7 @@ impl Options {
             // Redis also drops its last node, which is not full, if none of its entries stays.
             count -= if count == len { 0 } else { count % TRIM_STEP };
         }
-        if count > 0 {
-            stream.remove_oldest(count);
-        }
+        stream.remove_oldest(count);
         count
     }
 }

@@ -150,15 +150,7 @@ fn create_consumer(args: &Args<'_>, database: &mut Database) -> Outcome {
 fn delete_consumer(args: &Args<'_>, database: &mut Database) -> Outcome {
     let consumer = name(args, 4)?;
     change_group(args, database, |stream, group| {
-        let (positions, mut budget) =
-            (stream.pending_positions(group, Some(consumer), Id::ALL), Budget::default());
-        let ids = stream.pending(group, positions).map(|(id, _)| budget.charge(group.len()).map(|()| id));
-        let ids = ids.collect::<Result<Vec<_>, _>>()?;
-        for id in &ids {
-            stream.remove_pending(group, *id);
-        }
-        stream.remove_consumer(group, consumer);
-        Ok(Reply::count(ids.len()))
+        stream.remove_consumer(group, consumer, &mut Budget::default()).map(Reply::count)
     })
 }
 

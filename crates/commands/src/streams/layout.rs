@@ -13,8 +13,8 @@ use bytes::{Buf, BufMut};
 use quorate_wire::Reply;
 use smallvec::SmallVec;
 
-use super::bulk;
 use super::id::Id;
+use super::{Budget, bulk};
 use crate::args::Args;
 use crate::tree::SortedMap;
 
@@ -345,10 +345,7 @@ impl Stream<&mut SortedMap> {
     /// Deletes a group with its consumers and pending entries. Returns whether it existed.
     pub fn remove_group(&mut self, group: &[u8]) -> bool {
         for tag in [CONSUMER, PENDING, PENDING_BY_CONSUMER] {
-            let positions = self.with_prefix(Member::new(tag, &[group]));
-            if !positions.is_empty() {
-                self.0.remove_range(positions);
-            }
+            self.0.remove_range(self.with_prefix(Member::new(tag, &[group])));
         }
         self.0.remove(&Member::new(GROUP, &[]).with(group).0)
     }
@@ -364,15 +361,34 @@ impl Stream<&mut SortedMap> {
         self.set_consumer(group, consumer, Consumer { seen_ms: now_ms, active_ms });
     }
 
-    /// Deletes a consumer that has no pending entries.
-    pub fn remove_consumer(&mut self, group: &[u8], consumer: &[u8]) {
-        self.0.remove(&Member::new(CONSUMER, &[group]).with(consumer).0);
+    /// Deletes a consumer with its pending entries, and returns their number.
+    pub fn remove_consumer(
+        &mut self,
+        group: &[u8],
+        consumer: &[u8],
+        budget: &mut Budget,
+    ) -> Result<usize, String> {
+        let index = self.with_prefix(Member::index(group, consumer));
+        let ids = self.0.slice(index.clone()).map(|element| budget.charge(0).map(|()| id_of(element.member)));
+        let ids = ids.collect::<Result<Vec<_>, _>>()?;
+        // If a page is unread, the run is discarded, so its writes would be wasted.
+        if ids.len() == index.len() {
+            self.0.remove_range(index);
+            for id in &ids {
+                self.0.remove(&Member::pending(group, *id).0);
+            }
+            self.0.remove(&Member::new(CONSUMER, &[group]).with(consumer).0);
+        }
+        Ok(ids.len())
     }
 
     /// Makes an entry pending for the consumer of `delivery`, and for no other.
     pub fn set_pending(&mut self, group: &[u8], id: Id, delivery: Delivery<'_>) {
-        if self.delivery(group, id).is_none_or(|old| old.consumer != delivery.consumer) {
+        let is_owner = self.delivery(group, id).map(|old| old.consumer == delivery.consumer);
+        if is_owner == Some(false) {
             self.remove_from_index(group, id);
+        }
+        if is_owner != Some(true) {
             self.0.set(&Member::index(group, delivery.consumer).with_id(id).0, &[]);
         }
         let value =

@@ -213,13 +213,16 @@ impl Reader<'_> {
     fn deliver_new(&mut self, stream: &mut Stream<&mut SortedMap>) -> Result<Vec<Reply>, String> {
         let Some(progress) = stream.group(self.group) else { return Ok(Vec::new()) };
         let positions = first(stream.entry_positions(progress.last_delivered_id.later()), self.options.count);
+        let count = positions.len();
         let entries =
             stream.entries(positions).map(|entry| Ok((entry.id, self.budget.admit(entry.reply())?)));
         let (ids, entries): (Vec<_>, Vec<_>) = entries.collect::<Result<_, String>>()?;
-        if !ids.is_empty() {
-            let counters = Counters::of(stream);
-            stream.set_group(self.group, ids.iter().fold(progress, |old, id| counters.advance(old, *id)));
+        // If a page is unread, the run is discarded, so its writes would be wasted.
+        if count == 0 || ids.len() < count {
+            return Ok(entries);
         }
+        let counters = Counters::of(stream);
+        stream.set_group(self.group, ids.iter().fold(progress, |old, id| counters.advance(old, *id)));
         if !self.options.skips_pending {
             ids.into_iter().try_for_each(|id| self.note_delivery(stream, id, 1))?;
         }
