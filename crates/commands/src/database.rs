@@ -6,6 +6,7 @@
 
 mod due;
 mod finish;
+mod listing;
 mod values;
 mod watches;
 
@@ -22,6 +23,7 @@ use quorate_wire::{Blocked, Changed, Command, Output, Program, Reply};
 use self::due::Cleanup;
 pub(crate) use self::due::Due;
 pub use self::due::is_due_key;
+pub use self::listing::{LISTED_KEYS_MAX, listed_prefix};
 pub use self::watches::{is_absent_token, transaction_start};
 use crate::args::Args;
 use crate::chunks::Chunks;
@@ -48,6 +50,11 @@ pub struct Stored {
 pub trait Records: Debug + Send + Sync {
     /// The state of `key`, or `None` if it has not been read.
     fn get(&self, key: &[u8]) -> Option<&Stored>;
+
+    /// All keys with `prefix` that exist, and possibly others; `None` if the records have not been scanned for them.
+    fn keys_with_prefix(&self, _prefix: &[u8]) -> Option<Vec<Bytes>> {
+        None
+    }
 }
 
 /// What a run depends on besides the records.

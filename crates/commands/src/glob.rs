@@ -39,6 +39,11 @@ pub fn matches_within(pattern: &[u8], text: &[u8], steps: &mut usize) -> Option<
     }
 }
 
+/// The bytes with which every text that matches `pattern` begins.
+pub fn literal_prefix(pattern: &[u8]) -> &[u8] {
+    pattern.split(|byte| b"*?[\\".contains(byte)).next().unwrap_or_default()
+}
+
 /// The length of the first element of `pattern`, and whether it matches `byte`.
 fn one(pattern: &[u8], byte: u8) -> (usize, bool) {
     match pattern {

@@ -135,7 +135,9 @@ impl<'a> Host<'a> {
         let command = find(args.at(0));
         let writes = command.is_some_and(|command| command.access == Access::Write);
         match command {
-            None if args.is(0, "TIME") || args.is(0, "PUBLISH") => {}
+            None if args.is(0, "TIME")
+                || args.is(0, "PUBLISH")
+                || args.is(0, "KEYS") && self.has_all_keys() => {}
             None => {
                 return error(&format!(
                     "UNSUPPORTED Unknown Redis command called from script: '{:.128}'",
@@ -190,6 +192,7 @@ impl<'a> Host<'a> {
             |state| call_in_sequence(args, state),
             |all| match command_of(args) {
                 Err(_) if args.is(0, "WATCH") => all.watch(args),
+                Err(_) if args.is(0, "KEYS") => all.list(args),
                 Err(_) if args.is(0, "KV.LOAD") => all.load_record(args),
                 command => all.call(command?, args),
             },

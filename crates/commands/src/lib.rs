@@ -57,7 +57,8 @@ pub use args::{
 };
 pub use collections::{REPLY_TOO_LARGE, check_reply_size};
 pub use database::{
-    Conditions, Database, Finished, Records, Stored, is_absent_token, is_due_key, transaction_start,
+    Conditions, Database, Finished, LISTED_KEYS_MAX, Records, Stored, is_absent_token, is_due_key,
+    listed_prefix, transaction_start,
 };
 pub use expiry::expiry_option;
 pub use glob::PATTERN_TOO_SLOW;

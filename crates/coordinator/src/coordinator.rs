@@ -355,7 +355,7 @@ impl Coordinator {
         match planned {
             Ok(plan) => self.pages.start(&mut context, live, page, &plan),
             Err(why) => {
-                let owner = Owner::Client(page.origin);
+                let owner = page.owner;
                 let Some((declined, receipt)) = context.decline(owner, why) else { return };
                 let outcome = match declined {
                     NotServed::Rejected(reason) => PageOutcome::Rejected { reason },
@@ -386,7 +386,7 @@ impl Coordinator {
             Kind::Write => self.writes.tasks.get(slot).map(|task| task.head.owner),
             Kind::Read => self.reads.get(slot).map(|task| task.head.owner),
             Kind::Explain => self.explains.get(slot).map(|task| task.head.owner),
-            Kind::Page => self.pages.get(slot).map(|task| Owner::Client(task.origin)),
+            Kind::Page => self.pages.get(slot).map(|task| task.owner),
             Kind::Change | Kind::DirectChange | Kind::ChangePhase | Kind::Delegation | Kind::Program => None,
             Kind::Query => self.queries.get(slot).map(|task| task.write.head.owner),
         }

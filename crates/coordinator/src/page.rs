@@ -18,7 +18,7 @@ use quorate_wire::{Entries, PageOutcome, PageResult, ResponseBody};
 use self::merge::{Bounds, ReplicaPage, entry_bytes, merge};
 use crate::context::Context;
 use crate::effect::{Effect, IfBehind, PageAsk};
-use crate::head::{Origin, Owner};
+use crate::head::Owner;
 use crate::latency::SILENT_AFTER_MIN;
 use crate::load::Charge;
 use crate::plan::Plan;
@@ -32,7 +32,7 @@ mod merge;
 
 #[derive(Debug)]
 pub(crate) struct PageTask {
-    pub(crate) origin: Origin,
+    pub(crate) owner: Owner,
     tracker: Tracker,
     ask: PageAsk,
     level: Consistency,
@@ -104,10 +104,10 @@ impl Pages {
         });
         let request = |mut task: PageTask| {
             context.load().withdraw(&mut task.charge);
-            report_if_slow(context, &task.tracker, task.origin, &task.ask);
+            report_if_slow(context, &task.tracker, task.owner, &task.ask);
             let PageAsk { keyspace, partition, start, scope, limit, deadline, .. } = task.ask;
             ClientPage {
-                origin: task.origin,
+                owner: task.owner,
                 keyspace,
                 partition,
                 start,
@@ -148,15 +148,15 @@ impl Pages {
             task.tracker.on_failure(context);
         }
         let receipt =
-            task.tracker.finish_with(|tracker| report_if_slow(context, tracker, task.origin, &task.ask));
-        context.answer(Owner::Client(task.origin), ResponseBody::Page(outcome), receipt);
+            task.tracker.finish_with(|tracker| report_if_slow(context, tracker, task.owner, &task.ask));
+        context.answer(task.owner, ResponseBody::Page(outcome), receipt);
     }
 }
 
-fn report_if_slow(context: &mut Context, tracker: &Tracker, origin: Origin, ask: &PageAsk) {
-    if context.is_slow(&Owner::Client(origin)) {
+fn report_if_slow(context: &mut Context, tracker: &Tracker, owner: Owner, ask: &PageAsk) {
+    if context.is_slow(&owner) {
         let target = RequestTarget::Page { partition: ask.partition, start: ask.start.clone() };
-        tracker.report(context, Owner::Client(origin), ask.keyspace, target);
+        tracker.report(context, owner, ask.keyspace, target);
     }
 }
 
@@ -201,7 +201,7 @@ impl PageTask {
         tracker.quorum.sort_by(|node| if is_silent(node) { u32::MAX } else { distance(node) });
         let (asked_at, check_at) = (PerReplica::default(), now + SILENT_AFTER_MIN);
         PageTask {
-            origin: page.origin,
+            owner: page.owner,
             tracker,
             ask,
             level: plan.level,

@@ -9,7 +9,7 @@ use quorate_types::{
 };
 use quorate_wire::{PageResult, Promise, ReadResult, ScanScope};
 
-use crate::head::{Head, Origin};
+use crate::head::{Head, Owner};
 use crate::slab::Slot;
 
 macro_rules! handle {
@@ -185,8 +185,8 @@ impl ClientWrite {
 /// A read of one page of one partition.
 #[derive(Clone, Debug)]
 pub struct ClientPage {
-    /// Where the answer goes.
-    pub origin: Origin,
+    /// Who gets the answer.
+    pub owner: Owner,
     /// The keyspace.
     pub keyspace: KeyspaceId,
     /// The partition.

@@ -271,7 +271,7 @@ impl Requests {
         origin: Origin,
         request: Request,
     ) -> Result<(), Refusal> {
-        let arrival @ Arrival { deadline, .. } = Arrival::new(cx.now, Owner::Client(origin), &request);
+        let arrival @ Arrival { owner, deadline, .. } = Arrival::new(cx.now, Owner::Client(origin), &request);
         match request.body {
             RequestBody::Get { keyspace, key, level } => {
                 self.begin_read(cx, arrival.head(cx, keyspace, key, level)?);
@@ -300,12 +300,12 @@ impl Requests {
             }
             RequestBody::Page { keyspace, partition, start, limit, level } => {
                 let page =
-                    ClientPage { origin, keyspace, partition, start, scope: None, limit, level, deadline };
+                    ClientPage { owner, keyspace, partition, start, scope: None, limit, level, deadline };
                 self.begin_page(cx, page)?;
             }
             RequestBody::Scan { keyspace, partition, start, limit, level, scope } => {
                 let scope = Some(scope);
-                let page = ClientPage { origin, keyspace, partition, start, scope, limit, level, deadline };
+                let page = ClientPage { owner, keyspace, partition, start, scope, limit, level, deadline };
                 self.begin_page(cx, page)?;
             }
             RequestBody::Explain { keyspace, key } => {

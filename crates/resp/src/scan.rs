@@ -105,7 +105,8 @@ impl Scan {
         // One more than requested: the last one may be dropped, see `take`.
         let page_entries = (wanted.count as u32).saturating_add(1).clamp(2, PAGE_ENTRIES_MAX);
         let mut query = ScanQuery::new(keyspace, level, page_entries);
-        query.prefix = wanted.pattern.as_ref().map(literal_prefix).unwrap_or_default();
+        query.prefix =
+            wanted.pattern.as_ref().map(|it| it.slice_ref(glob::literal_prefix(it))).unwrap_or_default();
         query.pages_ahead = (wanted.count / page_entries as usize).clamp(1, PAGES_AHEAD_MAX);
         // Nodes that return long cursors cover the whole ring.
         let is_long = wanted.cursor.is_some_and(|cursor| cursor.is_long);
@@ -288,9 +289,4 @@ impl Scan {
         counts.too_many_keys += u64::from(too_many);
         counts.errors += u64::from(too_many || failed);
     }
-}
-
-/// The part of a pattern before its first special character.
-fn literal_prefix(pattern: &Bytes) -> Bytes {
-    pattern.slice(..pattern.iter().take_while(|byte| !b"*?[\\".contains(byte)).count())
 }

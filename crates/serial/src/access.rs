@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use quorate_commands::Stored;
 use quorate_types::{ReadOutcome, Refusal, Timestamp, Version, WriteOutcome};
-use quorate_wire::{ResponseBody, WorkResult};
+use quorate_wire::{PageOutcome, RequestBody, ResponseBody, WorkResult};
 
-/// An operation on one record.
+/// An operation on records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Access {
     /// Read the journal at `LINEARIZABLE`.
@@ -14,6 +14,8 @@ pub enum Access {
     Commit(Bytes, Option<Version>),
     /// Read a key at `QUORUM`.
     Read(Bytes),
+    /// Read this page of a scan.
+    Scan(Box<RequestBody>),
     /// Put a committed state on a majority. It keeps its version, and only acknowledgements count.
     Put(Bytes, Stored),
 }
@@ -50,14 +52,17 @@ pub(crate) fn stored(body: ResponseBody) -> Result<Stored, WorkResult> {
 pub(crate) fn failure(body: ResponseBody) -> WorkResult {
     match body {
         ResponseBody::Read(ReadOutcome::Unavailable { required, alive })
+        | ResponseBody::Page(PageOutcome::Unavailable { required, alive })
         | ResponseBody::Write(WriteOutcome::Unavailable { required, alive }) => {
             WorkResult::Unavailable { required, alive }
         }
-        ResponseBody::Read(ReadOutcome::TimedOut { answered, required }) => {
+        ResponseBody::Read(ReadOutcome::TimedOut { answered, required })
+        | ResponseBody::Page(PageOutcome::TimedOut { answered, required }) => {
             WorkResult::Refused(Refusal::NewestUnknown { answered, required })
         }
         ResponseBody::Read(ReadOutcome::Rejected { reason })
         | ResponseBody::Write(WriteOutcome::Rejected { reason })
+        | ResponseBody::Page(PageOutcome::Rejected { reason })
         | ResponseBody::Refused(reason) => WorkResult::Refused(reason),
         _ => WorkResult::Unknown,
     }

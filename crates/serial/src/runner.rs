@@ -19,6 +19,7 @@
 mod announcements;
 mod inbox;
 mod last_journal;
+mod listing;
 mod puts;
 mod reads;
 mod run;
@@ -29,8 +30,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::Environment;
-use quorate_types::{Mono, NodeId, Now, Refusal, Timestamp, Version, mutant};
+use quorate_commands::{Environment, listed_prefix};
+use quorate_types::{KeyspaceId, Mono, NodeId, Now, Refusal, Timestamp, Version, mutant};
 use quorate_wire::{Batch, BatchId, BatchReply, CommandResult, ResponseBody, Work, WorkResult};
 
 use self::announcements::Announcements;
@@ -68,6 +69,8 @@ pub enum RunnerEffect {
 
 /// What a runner needs of its node for one call.
 pub struct Context<'a> {
+    /// The keyspace.
+    pub keyspace: KeyspaceId,
     /// The time.
     pub now: Now,
     /// The size of the largest value, and so of the journal.
@@ -307,7 +310,15 @@ impl Runner {
     }
 
     fn continue_reads(&mut self, cx: &mut Context, mut run: Box<Run>, out: &mut Vec<RunnerEffect>) {
-        if !self.reads.poll(cx.now.mono, &mut self.tickets, out) {
+        let have_ended = self.reads.poll(cx, &mut self.tickets, out);
+        match self.reads.take_listed() {
+            Some((key, Ok(keys))) => {
+                exclusive(&mut self.view).listings.extend(listed_prefix(&key).map(|it| (it, keys)))
+            }
+            Some((key, Err(why))) => drop(run.unreadable.insert(key, why)),
+            None => {}
+        }
+        if !have_ended {
             self.phase = Phase::ReadingKeys(run);
         } else if run.confirm_guesses(&self.view, self.reads.is_large()) {
             self.end_run(cx, run, out);

@@ -208,7 +208,7 @@ impl Harness {
     pub fn page(&mut self, level: impl Into<Consistency>, limit: u32) -> Vec<String> {
         let page = ClientPage {
             scope: None,
-            origin: self.origin(),
+            owner: quorate_coordinator::Owner::Client(self.origin()),
             keyspace: KEYSPACE,
             partition: self.token().partition(),
             start: PageStart::First,

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use quorate_coordinator::machine::ClientWrite;
 use quorate_coordinator::{
-    ClientChange, Environment, Head, KeyId, Owner, RecordPart, RunnerTicket, WriteVersion,
+    ClientChange, ClientPage, Environment, Head, KeyId, Owner, RecordPart, RunnerTicket, WriteVersion,
 };
 use quorate_serial::{Access, journal_key};
 use quorate_types::{Consistency, KeyspaceId, NodeId, Refusal, Timestamp, TruncationMark, Version, mutant};
-use quorate_wire::{Command, Condition, ExpiryRequest, SENT_ONCE};
+use quorate_wire::{Command, Condition, ExpiryRequest, RequestBody, SENT_ONCE};
 
 use super::Requests;
 use crate::checks::overloaded;
@@ -32,6 +32,7 @@ impl Requests {
         let (key, mut level, timeout) = match &access {
             Access::ReadJournal => (journal_key(ticket.keyspace), Consistency::Linearizable, TIMEOUT),
             Access::Commit(..) => (journal_key(ticket.keyspace), Consistency::Linearizable, COMMIT_TIMEOUT),
+            Access::Scan(scan) => return self.start_scan(cx, replica, ticket, (**scan).clone()),
             Access::Read(key) | Access::Put(key, _) => (key.clone(), Consistency::Quorum, TIMEOUT),
         };
         mutant!(serial::KeysReadAtOne if matches!(access, Access::Read(_)) => level = Consistency::One);
@@ -48,6 +49,7 @@ impl Requests {
                 mutant!(serial::RoundOnRecord => self.start_empty_round(cx, KeyId { keyspace, token, key: head.key.clone() }));
                 self.coordinator.start_read(cx.now, cx.peers, head, &mut self.effects);
             }
+            Access::Scan(_) => unreachable!("it has no key"),
             Access::Commit(value, version) => {
                 cx.peers.check_members_have(Feature::Changes, cx.topology.current(), "serial keyspaces")?;
                 let mut condition = version.map_or(Condition::Absent, Condition::Version);
@@ -74,6 +76,27 @@ impl Requests {
             }
         }
         Ok(())
+    }
+
+    fn start_scan(
+        &mut self,
+        cx: &Context,
+        replica: &mut LocalReplica,
+        ticket: RunnerTicket,
+        scan: RequestBody,
+    ) -> Result<(), Refusal> {
+        let RequestBody::Scan { keyspace, partition, start, limit, level, scope } = scan else {
+            unreachable!("a scanner sends only scans")
+        };
+        if !replica.storage.load_partition(partition) {
+            return Err(overloaded("loading"));
+        }
+        let (owner, deadline) =
+            (Owner::Runner(ticket), cx.now.mono + TIMEOUT + 3 * cx.peers.detector().distance_max());
+        self.begin_page(
+            cx,
+            ClientPage { owner, keyspace, partition, start, scope: Some(scope), limit, level, deadline },
+        )
     }
 
     /// What runs programs, and a function that issues the timestamp of a commit.

@@ -103,6 +103,7 @@ impl Hosted {
         let (value_bytes_max, page_bytes) = (limits.client_value_bytes_max(), limits.serial_page_bytes);
         self.runner.poll(
             &mut quorate_serial::Context {
+                keyspace: self.bucket.keyspace,
                 now,
                 value_bytes_max,
                 page_bytes,
@@ -171,6 +172,9 @@ impl Hosted {
                     let shard = match &access {
                         Access::Read(key) | Access::Put(key, _) => {
                             cx.topology.partition_of(key).shard(cx.config.shards)
+                        }
+                        Access::Scan(scan) => {
+                            cx.topology.partition_for(scan).map_or(0, |it| it.shard(cx.config.shards))
                         }
                         Access::ReadJournal | Access::Commit(..) => cx.config.shard,
                     };

@@ -154,7 +154,11 @@ pub(super) fn queue(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> 
             Err(error) => open.add_reply(Reply::Error(error)),
         },
         _ if has_no_effect => open.add_reply(Reply::OK),
-        _ if matches!(command.name, "publish" | "time") => open.add_step(None, Step::without_key(args)),
+        _ if matches!(command.name, "publish" | "time")
+            || command.name == "keys" && open.takes_any_keys() =>
+        {
+            open.add_step(None, Step::without_key(args))
+        }
         _ => Err(NotQueued::Unsupported(args.text(0).to_uppercase())),
     })
 }

@@ -31,7 +31,8 @@ impl Pipeline {
         };
         let (settings, taken_over) = (&context.settings, *taken_over);
         if let (StatusReply::DbSize, ResponseBody::Status(status)) = (reply, &body)
-            && (settings.cluster.is_some() || settings.about.partitions_held < RingSections::WHOLE.covered(0))
+            // A node also counts the reserved keys of a serial keyspace, and lacks what is only in its journal.
+            && (settings.cluster.is_some() || settings.about.is_serial || settings.about.partitions_held < RingSections::WHOLE.covered(0))
             && let (estimate @ ..=COUNTED_KEYS_MAX, _) = estimated_keys(settings, status, taken_over)
             && status
                 .keyspaces

@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::Stored;
+use quorate_commands::{Stored, listed_prefix};
 use quorate_types::{Mono, Refusal, Timestamp, mutant};
 use quorate_wire::{ResponseBody, WorkResult};
 
+use super::listing::Listing;
 use super::view::View;
-use super::{RunnerEffect, Tickets};
+use super::{Context, RunnerEffect, Tickets};
 use crate::access::{Access, stored};
 use crate::journal::write_bytes;
 
@@ -30,6 +31,9 @@ const RETRIES_MAX: u32 = 25;
 pub(super) struct Reads {
     unsent: VecDeque<Bytes>,
     sent: BTreeMap<u64, Bytes>,
+    /// The scan for a guess that stands for all keys with a prefix.
+    listing: Option<Listing>,
+    listed: Option<(Bytes, Result<Vec<Bytes>, WorkResult>)>,
     window: usize,
     /// What the current run has read, and what it had before these reads began.
     run_bytes: (usize, usize),
@@ -50,18 +54,37 @@ impl Reads {
     }
 
     /// Sends what the window allows. Returns whether the reads have ended.
-    pub(super) fn poll(&mut self, now: Mono, tickets: &mut Tickets, out: &mut Vec<RunnerEffect>) -> bool {
+    pub(super) fn poll(&mut self, cx: &Context, tickets: &mut Tickets, out: &mut Vec<RunnerEffect>) -> bool {
+        let now = cx.now.mono;
         self.retry_at.take_if(|at| *at <= now);
         if self.run_bytes.0 - self.run_bytes.1 > RUN_BYTES_MAX {
             self.unsent.clear();
         }
         while self.retry_at.is_none()
+            && self.listing.is_none()
             && self.sent.len() < self.window.max(WINDOW_MIN)
             && let Some(key) = self.unsent.pop_front()
         {
-            self.sent.insert(tickets.ask(Access::Read(key.clone()), out), key);
+            if let Some(prefix) = listed_prefix(&key) {
+                self.listing = Some(Listing::new(cx.keyspace, key, prefix));
+                // The run may find other keys once it has the list, so it goes on before anything else is read.
+                self.unsent.clear();
+            } else {
+                self.sent.insert(tickets.ask(Access::Read(key.clone()), out), key);
+            }
         }
-        self.unsent.is_empty() && self.sent.is_empty()
+        if let Some(listing) = &mut self.listing
+            && let Some(result) = listing.poll(tickets, out)
+        {
+            self.listed = Some((listing.key.clone(), result));
+            self.listing = None;
+        }
+        self.unsent.is_empty() && self.sent.is_empty() && self.listing.is_none()
+    }
+
+    /// The guess for which a scan has ended, and what that has found.
+    pub(super) fn take_listed(&mut self) -> Option<(Bytes, Result<Vec<Bytes>, WorkResult>)> {
+        self.listed.take()
     }
 
     pub(super) fn next_timer(&self) -> Option<Mono> {
@@ -73,7 +96,7 @@ impl Reads {
     }
 
     pub(super) fn has(&self, ticket: u64) -> bool {
-        self.sent.contains_key(&ticket)
+        self.sent.contains_key(&ticket) || self.listing.as_ref().is_some_and(|listing| listing.has(ticket))
     }
 
     /// Caches what a read has found, or returns its key and why it has failed.
@@ -84,7 +107,10 @@ impl Reads {
         view: &mut View,
         flushed: Timestamp,
     ) -> Option<(Bytes, WorkResult)> {
-        let key = self.sent.remove(&ticket)?;
+        let Some(key) = self.sent.remove(&ticket) else {
+            self.listing.as_mut()?.on_page(ticket, body);
+            return None;
+        };
         match stored(body) {
             Ok(state) => {
                 let bytes = write_bytes(&key, &state);

@@ -4,6 +4,7 @@
 //! for as long as no other runner commits, and each run ends with a proof that none has.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 use bytes::Bytes;
 use quorate_commands::{Records, Stored};
@@ -58,11 +59,26 @@ pub(super) struct View {
     /// States that a majority has. A key in `recent` may have an outdated state in `older`, but never the reverse.
     recent: States,
     older: States,
+    /// The keys that the current run has found in the records, by the prefix that it has looked for.
+    pub(super) listings: BTreeMap<Bytes, Vec<Bytes>>,
 }
 
 impl Records for View {
     fn get(&self, key: &[u8]) -> Option<&Stored> {
         self.uncommitted.get(key).or_else(|| self.committed(key))
+    }
+
+    fn keys_with_prefix(&self, prefix: &[u8]) -> Option<Vec<Bytes>> {
+        // A write that the scan has missed was in the journal when the run began, and is there or in the cache now.
+        let known =
+            [&self.uncommitted, &self.unstored, &self.recent, &self.older].into_iter().flat_map(|states| {
+                let following = states.by_key.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
+                following
+                    .take_while(|(key, _)| key.starts_with(prefix))
+                    .filter(|(_, state)| state.value.is_some())
+            });
+        let listed = self.listings.get(prefix)?;
+        Some(known.map(|(key, _)| key).chain(listed).cloned().collect())
     }
 }
 
@@ -115,6 +131,7 @@ impl View {
 
     /// Bounds the cache. It is called only between runs, so that a run never loses what it has read.
     pub(super) fn evict(&mut self) {
+        self.listings.clear();
         let bytes = self.recent.bytes + self.recent.by_key.len() * CACHE_OVERHEAD_BYTES;
         if bytes > 2 * GENERATION_BYTES {
             self.clear_cache();
