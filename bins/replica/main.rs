@@ -203,6 +203,8 @@ fn check(args: &Args, config: &Config) -> Result<ExitCode, Failure> {
 fn overlay(args: &Args) -> Result<Overlay, Failure> {
     let mut overlay = args.flags.over(Overlay::of_process(), &described_node(args)?.unwrap_or_default());
     if let Some(size) = &args.cache {
+        // In the configuration a size of zero means that the keyspace is no cache. Here it must fail as too small.
+        let size = if size.bytes().any(|byte| matches!(byte, b'1'..=b'9')) { size } else { "1B" };
         overlay = overlay.with_flag("--cache", "keyspace.default.cache_bytes_max", size);
     }
     if args.serial {

@@ -179,6 +179,16 @@ counters! {
     limit_serial_runs,
     /// Requests refused because `serial_queue_bytes_max` was reached.
     limit_serial_queue_bytes,
+    /// Requests refused because they would read more than `serial_read_bytes_max`.
+    limit_serial_read_bytes,
+    /// Requests refused because they are larger than `serial_request_bytes_max`.
+    limit_serial_request_bytes,
+    /// Scripts and transactions refused because `KEYS` would look at more than `serial_keys_listed_max` keys.
+    limit_serial_keys_listed,
+    /// Commands on several keys refused because they would process more than `command_work_bytes_max`.
+    limit_command_work_bytes,
+    /// Commands refused because a group or consumer has a name above `stream_name_bytes_max`.
+    limit_stream_name_bytes,
     /// Peers that came up.
     peers_up,
     /// Peers that went down.

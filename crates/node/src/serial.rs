@@ -150,9 +150,7 @@ impl Serial {
                 requests.on_settled(cx, replica, origin, *request);
             }
             (form, result) => {
-                if let WorkResult::Refused(Refusal::Overloaded { limit }) = &result {
-                    cx.counters.limit_serial_queue_bytes += u64::from(limit == "serial_queue_bytes_max");
-                }
+                clients::count_limit(cx.counters, &result);
                 let copies =
                     cx.topology.current().keyspace(keyspace).map_or(1, |it| it.spec().counted_copies());
                 requests.sessions_mut().respond(

@@ -104,10 +104,6 @@ pub struct RunnerCounters {
     pub conflicts: u64,
     /// Runs that were repeated after a wrong guess.
     pub wrong_guesses: u64,
-    /// Requests above `serial_write_bytes_max`.
-    pub limit_write_bytes: u64,
-    /// Requests above `serial_runs_max`.
-    pub limit_runs: u64,
 }
 
 /// Numbers the accesses.
@@ -301,7 +297,7 @@ impl Runner {
     }
 
     fn execute(&mut self, cx: &mut Context, mut run: Box<Run>, out: &mut Vec<RunnerEffect>) {
-        let guessed = run.execute(cx, &mut self.view, &mut self.counters);
+        let guessed = run.execute(cx, &mut self.view);
         if guessed.is_empty() {
             return self.end_run(cx, run, out);
         }

@@ -252,11 +252,6 @@ impl<Ticket> Sender<Ticket> {
         self.flight.is_none() && self.queue.is_empty() && self.settling.is_empty()
     }
 
-    /// The number of clients that are blocked.
-    pub fn blocked(&self) -> usize {
-        self.waiters.len()
-    }
-
     fn next_batch(&mut self, now: Now) -> Option<Flight<Ticket>> {
         let may_move = !self.queue.is_empty() && self.moving_from <= now.mono;
         let settles = !self.settling.is_empty() && !(may_move && self.has_settled);

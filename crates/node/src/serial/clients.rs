@@ -10,6 +10,7 @@ use quorate_wire::{
 
 use crate::checks::check_key;
 use crate::context::Context;
+use crate::counters::NodeCounters;
 use crate::cross_shard::{Form, Ticket};
 use crate::requests::check_new_value;
 
@@ -140,5 +141,28 @@ fn written(changed: &Changed, majority: u8) -> ResponseBody {
             })
         }
         (_, None) => ResponseBody::Read(ReadOutcome::NotFound { expired: None }),
+    }
+}
+
+/// Counts the limit that a request has exceeded, which its error names.
+pub(super) fn count_limit(counters: &mut NodeCounters, result: &WorkResult) {
+    let error = match result {
+        WorkResult::Refused(Refusal::Overloaded { limit: error } | Refusal::Unsupported { what: error }) => {
+            error
+        }
+        WorkResult::Executed(executed) if let Output::Aborted(error) = &executed.output => error,
+        _ => return,
+    };
+    for (name, counter) in [
+        ("serial_write_bytes_max", &mut counters.limit_serial_write_bytes),
+        ("serial_read_bytes_max", &mut counters.limit_serial_read_bytes),
+        ("serial_runs_max", &mut counters.limit_serial_runs),
+        ("serial_request_bytes_max", &mut counters.limit_serial_request_bytes),
+        ("serial_queue_bytes_max", &mut counters.limit_serial_queue_bytes),
+        ("serial_keys_listed_max", &mut counters.limit_serial_keys_listed),
+        ("command_work_bytes_max", &mut counters.limit_command_work_bytes),
+        ("stream_name_bytes_max", &mut counters.limit_stream_name_bytes),
+    ] {
+        *counter += u64::from(error.contains(name));
     }
 }

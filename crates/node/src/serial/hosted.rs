@@ -118,8 +118,6 @@ impl Hosted {
         cx.counters.serial_commits += counted.commits;
         cx.counters.serial_conflicts += counted.conflicts;
         cx.counters.serial_reruns += counted.wrong_guesses;
-        cx.counters.limit_serial_write_bytes += counted.limit_write_bytes;
-        cx.counters.limit_serial_runs += counted.limit_runs;
     }
 
     /// Returns whether a batch could not be sent.

@@ -12,7 +12,7 @@ use crate::key_request::{KeyRequest, Operation};
 use crate::program::Step;
 use crate::transaction::Watched;
 
-/// `watched_bytes_max`: the keys that one connection watches, each with some overhead.
+/// A part of `transaction_size_max`: the keys that one connection watches, each with some overhead.
 const WATCHED_BYTES_MAX: usize = 1 << 20;
 const WATCHED_KEY_BYTES: usize = 128;
 
@@ -60,8 +60,9 @@ pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     {
         call.context.session.watched = Some(Watched::Refused);
         call.effects.counts.refused += 1;
+        call.effects.counts.transactions_too_large += u64::from(is_too_large);
         return Err(format!(
-            "UNSUPPORTED a connection watches at most {WATCHED_BYTES_MAX} bytes of keys (watched_bytes_max), all in one database. \
+            "UNSUPPORTED a connection watches at most {WATCHED_BYTES_MAX} bytes of keys (transaction_size_max), all in one database. \
              Send UNWATCH to start over."
         ));
     }

@@ -13,9 +13,9 @@ use quorate_commands::{Conditions, Database, Finished, Records, Stored, is_due_k
 use quorate_types::{NodeId, Refusal, Timestamp, Version, mutant};
 use quorate_wire::{Blocked, Executed, Output, Work, WorkResult};
 
+use super::Context;
 use super::inbox::Arrived;
 use super::view::{States, View};
-use super::{Context, RunnerCounters};
 use crate::journal::{Times, write_bytes};
 
 /// A run takes no further request once it has this many bytes of writes and results, or has taken this long.
@@ -95,12 +95,7 @@ impl Run {
     }
 
     /// Runs the requests that have no result yet. Returns the keys that must be read to confirm the guesses.
-    pub(super) fn execute(
-        &mut self,
-        cx: &mut Context,
-        view: &mut Arc<View>,
-        counters: &mut RunnerCounters,
-    ) -> Vec<Bytes> {
+    pub(super) fn execute(&mut self, cx: &mut Context, view: &mut Arc<View>) -> Vec<Bytes> {
         let writes = self.rewritten.iter().chain(self.steps.iter().flat_map(|step| &step.writes));
         exclusive(view).uncommitted = States::default();
         writes.for_each(|(key, state)| exclusive(view).uncommitted.insert(key.clone(), state.clone()));
@@ -116,7 +111,7 @@ impl Run {
             if is_long || self.is_flush || is_flush && !self.steps.is_empty() {
                 break;
             }
-            let step = self.step(cx, view, work, counters);
+            let step = self.step(cx, view, work);
             let written: usize = step.writes.iter().map(|(key, state)| write_bytes(key, state)).sum();
             if written > 0
                 && view.unstored.bytes() + view.uncommitted.bytes() + written > cx.write_bytes_max()
@@ -133,13 +128,7 @@ impl Run {
         self.steps.iter().flat_map(|step| step.guessed.iter().cloned()).collect()
     }
 
-    fn step(
-        &mut self,
-        cx: &mut Context,
-        view: &Arc<View>,
-        work: Option<&Work>,
-        counters: &mut RunnerCounters,
-    ) -> Step {
+    fn step(&mut self, cx: &mut Context, view: &Arc<View>, work: Option<&Work>) -> Step {
         let id = self.steps.last().map_or(1, |step| step.next_id);
         let mut database = Database::new(
             Arc::clone(view) as Arc<dyn Records>,
@@ -171,10 +160,9 @@ impl Run {
             || self.attempts == (self.steps.len(), ATTEMPTS_MAX) && !finished.guessed.is_empty()
         {
             // This result does not depend on any guess.
-            counters.limit_runs += u64::from(failure.is_none());
             result = failure.unwrap_or_else(|| too_many_runs(work));
             finished = Finished::default();
-        } else if let Some(refusal) = refusal(cx, work, &mut finished, &result, counters) {
+        } else if let Some(refusal) = refusal(cx, work, &mut finished, &result) {
             (result, finished.writes) = (refusal, Vec::new());
         }
         self.newest_page = self.newest_page.max(finished.newest_page);
@@ -301,16 +289,13 @@ fn refusal(
     work: Option<&Work>,
     finished: &mut Finished,
     result: &WorkResult,
-    counters: &mut RunnerCounters,
 ) -> Option<WorkResult> {
     let written: usize = finished.writes.iter().map(|(key, state)| write_bytes(key, state)).sum();
-    let is_final = u64::from(finished.guessed.is_empty());
     let error = if let Some(error) = finished.refusal.take() {
         error
     } else if written > 0 && !work.is_none_or(Work::may_write) {
         "NOPERM the user may not write; nothing was written".into()
     } else if written > cx.write_bytes_max() {
-        counters.limit_write_bytes += is_final;
         format!(
             "UNSUPPORTED the request would write {written} bytes, and a serial keyspace allows {} (serial_write_bytes_max, three \
              quarters of value_bytes_max); nothing was written. Split it",

@@ -25,6 +25,7 @@ mod repair;
 mod room;
 mod scans;
 mod security;
+mod serial;
 mod siblings;
 mod storage;
 mod topology;
@@ -106,6 +107,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("changed_keys", changed_keys::all());
     add("pause", pauses().into_iter().map(Message::Peer).collect());
     add("delegation", delegation::all());
+    add("serial", serial::all());
     named
 }
 

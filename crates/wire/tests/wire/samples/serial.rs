@@ -1,0 +1,50 @@
+//! The batches of serial keyspaces, and their results.
+
+use quorate_types::{Generation, ReadOutcome, Refusal, Timestamp};
+use quorate_wire::{
+    Batch, BatchId, BatchReply, Blocked, Command, Executed, Instruction, Message, Output, PeerMessage,
+    Program, Reply, SerialMessage, Work, WorkResult,
+};
+
+use super::KS;
+
+pub fn all() -> Vec<Message> {
+    let id = BatchId::new(Generation(3), 4);
+    let ping = Instruction::Command("PING".into(), [(0, 4)].into());
+    let works = vec![
+        Work::Program(Box::new(Program { instructions: vec![ping.clone()], ..Program::default() })),
+        Work::Read("k".into()),
+        Work::Change("k".into(), vec![Command::Get]),
+        Work::Flush,
+        Work::Settle(Some(100)),
+    ];
+    let mut blocked = Blocked::pop(vec!["k".into()], 500, Reply::NullArray);
+    blocked.retry = Some(ping);
+    let results = vec![
+        WorkResult::Executed(Box::new(Executed {
+            output: Output::WatchFailed,
+            is_written: false,
+            version: None,
+        })),
+        WorkResult::Blocked(Box::new(blocked)),
+        WorkResult::Read(Box::new(ReadOutcome::NotFound { expired: None })),
+        WorkResult::Changed(Box::default()),
+        WorkResult::Settled { written: Timestamp(9), flushed: Timestamp(2) },
+        WorkResult::Refused(Refusal::DeadlinePassed),
+        WorkResult::Unavailable { required: 2, alive: 1 },
+        WorkResult::Forgotten { is_written: false },
+    ];
+    let replies = [
+        BatchReply::Ran(results),
+        BatchReply::NotRun(WorkResult::Unknown),
+        BatchReply::Unknown,
+        BatchReply::UnknownScript,
+        BatchReply::Outdated(id),
+    ];
+    let others =
+        [SerialMessage::Batch(Batch::new(KS, id, 2_000, works)), SerialMessage::Filled(KS, vec!["k".into()])];
+    let messages = others.into_iter().chain(replies.map(|reply| SerialMessage::Reply(KS, id, reply)));
+    messages
+        .map(|message| Message::Peer(PeerMessage::Serial { number: 7, message: Box::new(message) }))
+        .collect()
+}
