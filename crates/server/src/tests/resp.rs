@@ -5,6 +5,7 @@ mod bounds;
 mod deletion;
 mod overload;
 mod pipelines;
+mod serial;
 mod siblings;
 
 use std::fmt::Write as _;

@@ -1,0 +1,98 @@
+//! Serial keyspaces on real nodes: what depends on sockets, shards and the interpreter.
+
+use super::{Client, Cluster, Shutdown, poll};
+
+const NODES: [&str; 3] = ["n1", "n2", "n3"];
+
+fn three_nodes(limits: &str) -> Cluster {
+    let settings = format!(
+        "[server]\nshards = 2\n[[keyspace]]\nserial = true\n[limits]\nrequest_deadline = \"20s\"\n{limits}"
+    );
+    let cluster = Cluster::start(3, &settings);
+    cluster.wait_for_links();
+    poll("the cluster is founded", || {
+        NODES.iter().all(|node| Client::new(cluster.resp_addr(node)).ask("GETSET ready yes") == "yes")
+    });
+    cluster
+}
+
+fn commits(cluster: &Cluster) -> u64 {
+    NODES.iter().map(|node| cluster.client(node).counter("serial_commits")).sum()
+}
+
+#[test]
+fn transactions_scripts_and_pipelines_use_any_keys_through_every_node() {
+    let cluster = three_nodes("");
+    let mut clients = NODES.map(|node| Client::new(cluster.resp_addr(node)));
+    let steps = [
+        (0, "MSET a 1 b 2\r\nKV.PUT c 3\r\nRENAME c d\r\nKV.GET d", "+OK\r\n+OK\r\n+OK\r\n$1\r\n3\r\n"),
+        (1, "WATCH a b missing", "+OK\r\n"),
+        (2, "INCR b", ":3\r\n"),
+        (1, "WATCH b\r\nMULTI\r\nINCR a\r\nEXEC", "+OK\r\n+OK\r\n+QUEUED\r\n*-1\r\n"),
+        (
+            1,
+            "WATCH a b\r\nMULTI\r\nINCR a\r\nBLPOP none 0\r\nEXEC",
+            "+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:2\r\n*-1\r\n",
+        ),
+        (
+            2,
+            "EVAL \"redis.call('set', KEYS[1]..ARGV[1], 1) return #redis.call('keys', 'a*')\" 1 a b",
+            ":2\r\n",
+        ),
+        (0, "EVAL \"redis.call('del', 'a') return redis.call('keys', 'a*')\" 0", "*1\r\n$2\r\nab\r\n"),
+        (1, "EVAL '' 0\r\nDBSIZE\r\nFLUSHDB\r\nGET b\r\nKEYS *", "$-1\r\n:4\r\n+OK\r\n$-1\r\n*0\r\n"),
+        (2, "DBSIZE", ":0\r\n"),
+    ];
+    for (client, command, reply) in steps {
+        clients[client].assert_reply(command, reply);
+    }
+}
+
+#[test]
+fn a_blocked_client_that_leaves_takes_no_element() {
+    let cluster = three_nodes("");
+    let mut producer = Client::new(cluster.resp_addr("n1"));
+    for node in NODES {
+        let (mut leaving, mut staying) =
+            (Client::new(cluster.resp_addr(node)), Client::new(cluster.resp_addr(node)));
+        leaving.send(b"BRPOP jobs 0\r\n");
+        leaving.0.shutdown(Shutdown::Write).unwrap();
+        assert_eq!(leaving.rest(), "*-1\r\n");
+        let before = commits(&cluster);
+        staying.send(b"BRPOP other jobs 0\r\nPING\r\n");
+        poll("the command has been tried", || commits(&cluster) > before);
+        producer.assert_reply("LPUSH jobs x", ":1\r\n");
+        staying.expect("*2\r\n$4\r\njobs\r\n$1\r\nx\r\n+PONG\r\n");
+        staying.assert_reply("BLMOVE jobs taken LEFT LEFT 0.01", "*-1\r\n");
+    }
+}
+
+#[test]
+fn a_request_above_a_limit_writes_nothing_and_is_counted() {
+    let cluster = three_nodes("value_bytes_max = \"64KiB\"\nscript_time_max = \"5s\"\n");
+    let mut client = Client::new(cluster.resp_addr("n1"));
+    let mut refused = |script: &str, limit: &str| {
+        client.send(format!("EVAL \"redis.call('set', 'partial', 1) {script}\" 0\r\n").as_bytes());
+        let error = client.until("\r\n");
+        assert!(error.starts_with("-UNSUPPORTED") && error.contains(&format!("{limit}_max")), "{error}");
+        client.assert_reply("EXISTS partial", ":0\r\n");
+        assert_eq!(cluster.client("n1").counter(&format!("limit_{limit}")), 1);
+    };
+    refused("for i = 1, 3 do redis.call('set', i, string.rep('x', 20000)) end", "serial_write_bytes");
+    refused("redis.call('xgroup', 'create', 's', string.rep('g', 2000), 0, 'mkstream')", "stream_name_bytes");
+    // Together these exceed the journal, so each waits until earlier ones are in their records.
+    let value = "v".repeat(30_000);
+    let sets: Vec<_> = (0..8).map(|key| format!("SET {key} {value}")).collect();
+    client.assert_reply(&sets.join("\r\n"), &"+OK\r\n".repeat(8));
+}
+
+#[test]
+fn the_clients_of_other_nodes_see_no_error_when_the_runner_is_killed() {
+    let mut cluster = three_nodes("");
+    let runner = *NODES.iter().max_by_key(|node| cluster.client(node).counter("serial_commits")).unwrap();
+    let mut client = Client::new(cluster.resp_addr(NODES.iter().find(|node| **node != runner).unwrap()));
+    client.send("INCR count\r\n".repeat(500).as_bytes());
+    client.expect(":1\r\n");
+    cluster.kill(runner);
+    (2..=500).for_each(|count| client.expect(&format!(":{count}\r\n")));
+}
