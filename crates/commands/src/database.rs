@@ -7,6 +7,7 @@
 mod due;
 mod finish;
 mod listing;
+mod memory;
 mod values;
 mod watches;
 

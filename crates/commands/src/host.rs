@@ -135,9 +135,8 @@ impl<'a> Host<'a> {
         let command = find(args.at(0));
         let writes = command.is_some_and(|command| command.access == Access::Write);
         match command {
-            None if args.is(0, "TIME")
-                || args.is(0, "PUBLISH")
-                || args.is(0, "KEYS") && self.has_all_keys() => {}
+            None if args.is(0, "TIME") || args.is(0, "PUBLISH") => {}
+            None if self.has_all_keys() && (args.is(0, "KEYS") || args.is(0, "MEMORY")) => {}
             None => {
                 return error(&format!(
                     "UNSUPPORTED Unknown Redis command called from script: '{:.128}'",
@@ -193,6 +192,7 @@ impl<'a> Host<'a> {
             |all| match command_of(args) {
                 Err(_) if args.is(0, "WATCH") => all.watch(args),
                 Err(_) if args.is(0, "KEYS") => all.list(args),
+                Err(_) if args.is(0, "MEMORY") => all.memory_usage(args),
                 Err(_) if args.is(0, "KV.LOAD") => all.load_record(args),
                 command => all.call(command?, args),
             },

@@ -194,7 +194,9 @@ impl Serial {
                 }
             }
             SerialMessage::Filled(keyspace, keys) => {
-                self.touch(keyspace).into_iter().for_each(|it| it.sender.on_filled(&keys))
+                if let Some(hosted) = self.touch(keyspace) {
+                    hosted.sender.on_filled(&keys);
+                }
             }
             _ => cx.counters.messages_unexpected += 1,
         }

@@ -56,8 +56,9 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         return Err(database::NO_DATABASE.into());
     } else if needs_check {
         let keys = if script::is_eval(command) {
-            // A script uses one key. If that is not its first, the audit log gets it once it is found.
-            script::key_positions(args).unwrap_or_default().take(1).map(|at| args.bytes(at)).collect()
+            // Outside a serial keyspace a script uses one key. If that is not its first, the audit log gets it once it is found.
+            let count = if call.context.settings.about.is_serial { usize::MAX } else { 1 };
+            script::key_positions(args).unwrap_or_default().take(count).map(|at| args.bytes(at)).collect()
         } else {
             command.key_positions(args).map(|at| args.bytes(at)).collect()
         };

@@ -53,6 +53,8 @@ pub(crate) enum Operation {
     Program,
     /// A program whose reply is an array.
     Transaction,
+    /// A command of a serial keyspace whose reply is small, so that many may be in progress.
+    SmallReply,
     /// A command of a serial keyspace that may wait for an element.
     Blocking,
     /// A read of the state that `EXEC` will compare.
@@ -73,7 +75,11 @@ impl Operation {
     /// Whether it fetches a value, whose size is unknown.
     pub(crate) fn reads(&self) -> bool {
         match self {
-            Operation::Set | Operation::RefusedSet { .. } | Operation::PutMeta | Operation::Expire => false,
+            Operation::Set
+            | Operation::RefusedSet { .. }
+            | Operation::PutMeta
+            | Operation::Expire
+            | Operation::SmallReply => false,
             // A round holds the whole value, whatever it returns; that of a counter is small.
             Operation::Change(change) => !change.is_increment,
             _ => true,
@@ -220,6 +226,7 @@ impl KeyRequest {
             | Operation::Persist { .. }
             | Operation::Program
             | Operation::Transaction
+            | Operation::SmallReply
             | Operation::Blocking
             | Operation::Rename(_)
             | Operation::Change(_) => Mode::Write,
@@ -302,16 +309,14 @@ impl KeyRequest {
         if let Some(ResponseBody::Read(outcome)) = &self.answer { Watch::of(outcome) } else { None }
     }
 
-    /// The keys that it has watched in a serial keyspace, each with its token, unless it has failed.
-    pub(crate) fn tokens(&self) -> Option<impl Iterator<Item = (&Bytes, &Bytes)>> {
-        let (Operation::WatchKeys(keys), [Reply::Array(tokens)]) =
-            (&self.operation, self.executed()?.replies())
-        else {
-            return None;
+    /// The token of each key that it has watched in a serial keyspace, or none if it has failed.
+    pub(crate) fn tokens(&self) -> impl Iterator<Item = &Bytes> {
+        let tokens = if let Some([Reply::Array(tokens)]) = self.executed().map(Executed::replies) {
+            &tokens[..]
+        } else {
+            &[]
         };
-        Some(keys.iter().zip(
-            tokens.iter().filter_map(|token| if let Reply::Bulk(token) = token { Some(token) } else { None }),
-        ))
+        tokens.iter().filter_map(|token| if let Reply::Bulk(token) = token { Some(token) } else { None })
     }
 
     /// Whether no later command may start until it has finished.
@@ -422,7 +427,7 @@ impl KeyRequest {
                 Some(outcome::after_refused_set(value_bytes_max, answer))
             }
             (
-                Operation::Program | Operation::Blocking | Operation::WatchKeys(_),
+                Operation::Program | Operation::SmallReply | Operation::Blocking | Operation::WatchKeys(_),
                 ResponseBody::Executed(executed),
             ) => executed.errors().next().cloned(),
             (_, ResponseBody::Executed(executed)) => match &executed.output {
@@ -431,7 +436,10 @@ impl KeyRequest {
                 }
                 _ => None,
             },
-            (Operation::Program | Operation::Blocking | Operation::Transaction, _) => undecided(answer),
+            (
+                Operation::Program | Operation::SmallReply | Operation::Blocking | Operation::Transaction,
+                _,
+            ) => undecided(answer),
             _ => outcome::error(answer),
         }
     }
@@ -528,7 +536,7 @@ impl KeyRequest {
             }
             Operation::Exists | Operation::Del(_) => w.integer(self.count()),
             Operation::Change(change) => change.reply(self.results(), w),
-            Operation::Program | Operation::Blocking | Operation::Transaction => {
+            Operation::Program | Operation::SmallReply | Operation::Blocking | Operation::Transaction => {
                 match self.executed().map(|executed| &executed.output) {
                     Some(Output::Finished { replies, .. }) => {
                         if matches!(self.operation, Operation::Transaction) {

@@ -74,13 +74,13 @@ impl Pipeline {
         self.last.watch
     }
 
-    /// The watched keys of a serial keyspace with their tokens, unless a `WATCH` has failed.
-    pub(crate) fn watch_tokens(&self) -> Option<&BTreeMap<Bytes, Bytes>> {
-        self.last.tokens.as_ref()
+    /// The watched keys of a serial keyspace with their tokens.
+    pub(crate) fn watch_tokens(&self) -> &BTreeMap<Bytes, Bytes> {
+        &self.last.tokens
     }
 
     pub(crate) fn begin_watching(&mut self) {
-        self.last.tokens = Some(BTreeMap::new());
+        self.last.tokens.clear();
     }
 
     /// Whether a command may be waiting for an element. It is a barrier, and so the last one.

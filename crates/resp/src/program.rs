@@ -1,8 +1,12 @@
 //! Builds programs from commands and scripts, and broadcasts from their messages.
 
+use std::collections::BTreeSet;
+
 use quorate_commands::{Args, Group, Reply, Script, Statement, find};
 use quorate_types::KeyspaceId;
 use quorate_wire::{Broadcast, ChannelKind, ChannelRequest, Instruction, Program, Publication, Writes};
+
+use crate::script_cache::Sha1;
 
 /// An instruction, and what it means for the program that includes it.
 #[derive(Debug)]
@@ -34,11 +38,15 @@ impl Step {
         Step { instruction: Instruction::Script(script), writes, needs_upgrade: true }
     }
 
-    /// Its memory. The source of a script belongs to the cache of scripts.
-    pub(crate) fn bytes(&self) -> usize {
-        let shared =
-            if let Instruction::Script(script) = &self.instruction { script.source.len() } else { 0 };
-        self.instruction.bytes() - shared
+    /// Its memory in a transaction that has the sources of the scripts `included`, to which it adds its own.
+    pub(crate) fn bytes(&self, included: &mut BTreeSet<Sha1>) -> usize {
+        match &self.instruction {
+            // A script with keys as arguments has a source of its own.
+            Instruction::Script(script) if script.keys > 0 && !included.insert(script.sha) => {
+                self.instruction.bytes() - script.source.len()
+            }
+            instruction => instruction.bytes(),
+        }
     }
 
     pub(crate) fn append_to(self, program: &mut Program) {

@@ -57,8 +57,8 @@ pub(crate) struct LastResults {
     pub(crate) written_at: Option<Mono>,
     pub(crate) seen: SeenKeys,
     pub(crate) watch: Option<Watch>,
-    /// The watched keys of a serial keyspace with their tokens; `None` after a `WATCH` has failed.
-    pub(crate) tokens: Option<BTreeMap<Bytes, Bytes>>,
+    /// The watched keys of a serial keyspace with their tokens. One that could not be read has an empty token, which fails `EXEC`.
+    pub(crate) tokens: BTreeMap<Bytes, Bytes>,
     /// The position and the user of each pending script whose messages go to the audit log, in order.
     pub(crate) audited_scripts: VecDeque<(u64, Principal)>,
     /// The number of replies to operations on one key, which varies the seed of random choices.
@@ -71,13 +71,17 @@ pub(crate) struct LastResults {
 impl LastResults {
     /// Keeps what `request` has read, if it is a `WATCH`. A key that is watched already keeps its first token.
     pub(crate) fn keep_watch(&mut self, request: &KeyRequest) {
-        match (&request.operation, &mut self.tokens) {
-            (Operation::Watch, _) => self.watch = request.watch(),
-            (Operation::WatchKeys(_), Some(kept)) => match request.tokens() {
-                Some(tokens) => tokens
-                    .for_each(|(key, token)| _ = kept.entry(key.clone()).or_insert_with(|| token.clone())),
-                None => self.tokens = None,
-            },
+        match &request.operation {
+            Operation::Watch => self.watch = request.watch(),
+            Operation::WatchKeys(keys) => {
+                let mut tokens = request.tokens();
+                for key in keys {
+                    let (kept, token) = (self.tokens.entry(key.clone()).or_default(), tokens.next());
+                    if kept.is_empty() {
+                        *kept = token.cloned().unwrap_or_default();
+                    }
+                }
+            }
             _ => {}
         }
     }

@@ -3,7 +3,7 @@
 //! A transaction on one key is atomic. One on several keys is *split* if `resp.split` allows it, and is refused otherwise.
 //! Commands without a key belong to the first program. In a serial keyspace, all commands do.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_commands::{Access, Args, OwnedArgs, Reply, Spec, Statement};
@@ -13,6 +13,7 @@ use quorate_wire::Program;
 use crate::key_search::Declaration;
 use crate::limits::Split;
 use crate::program::Step;
+use crate::script_cache::Sha1;
 
 /// Bytes of the commands of a transaction.
 pub(crate) const TRANSACTION_BYTES_MAX: usize = 16 << 20;
@@ -65,6 +66,8 @@ pub(crate) struct Transaction {
     is_watched: bool,
     takes_any_keys: bool,
     bytes: usize,
+    /// The scripts whose sources `bytes` includes.
+    scripts: BTreeSet<Sha1>,
     /// The reply to `EXEC` after a command was refused.
     aborted: Option<String>,
 }
@@ -195,7 +198,7 @@ impl Transaction {
             let index = key.map_or(0, |key| self.program_of(key));
             self.check_keys()?;
             let (_, program) = &mut self.block.programs[index];
-            self.bytes += step.bytes();
+            self.bytes += step.bytes(&mut self.scripts);
             if program.instructions.len() == COMMANDS_MAX && !self.takes_any_keys
                 || self.bytes > TRANSACTION_BYTES_MAX
             {

@@ -55,6 +55,11 @@ pub(crate) struct Recorded {
 type EncodedWrite<B> = (B, Option<B>, Option<u64>, Option<Version>);
 
 impl Journal {
+    /// The timestamps of the journal in `value`, without the work of decoding the rest.
+    pub(crate) fn decode_times(value: &[u8]) -> Option<Times> {
+        postcard::from_bytes(value.strip_prefix(&[FORMAT])?).ok()
+    }
+
     /// The journal in `value`, or `None` if this release can't read it.
     pub fn decode(value: &[u8]) -> Option<Journal> {
         let (times, batches, writes): (_, _, Vec<EncodedWrite<Bytes>>) =
@@ -94,13 +99,13 @@ mod tests {
     #[test]
     fn a_journal_keeps_its_bytes() {
         let times = Times { top: Timestamp(9), written: Timestamp(8), flushed: Timestamp(2) };
-        let results = vec![WorkResult::Forgotten { is_written: true }];
+        let results = vec![WorkResult::Forgotten];
         let recorded = Recorded { id: BatchId::new(Generation(3), 4), committed: Timestamp(9), results };
         let version = Some(Version::new(Timestamp(8), NodeId(1)));
         let state = Stored { value: Some("v".into()), expires_at_ms: Some(7), version };
         let journal =
             Journal { times, writes: [("k".into(), state)].into(), batches: [(NodeId(5), recorded)].into() };
-        let bytes = [1, 9, 8, 2, 1, 5, 3, 4, 9, 1, 7, 1, 1, 1, b'k', 1, 1, b'v', 1, 7, 1, 8, 1];
+        let bytes = [1, 9, 8, 2, 1, 5, 3, 4, 9, 1, 7, 1, 1, b'k', 1, 1, b'v', 1, 7, 1, 8, 1];
         assert_eq!(encode(times, &journal.batches, journal.writes.iter()), bytes[..]);
         assert_eq!(Journal::decode(&bytes), Some(journal));
         assert!((0..bytes.len()).all(|end| Journal::decode(&bytes[..end]).is_none()));

@@ -30,7 +30,7 @@
 //! ```
 //!
 //! # Guaranteed
-//! - Requests are linearizable together, and those of one sender take effect in their order.
+//! - Requests are linearizable together, and those of one sender take effect in their order or never.
 //! - A request runs at most once, however often its batch is sent.
 //! - The committed state of a key is in the journal or on a majority of its replicas. No record gets any other state.
 //!

@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Environment, listed_prefix};
+use quorate_commands::Environment;
 use quorate_types::{KeyspaceId, Mono, NodeId, Now, Refusal, Timestamp, Version, mutant};
 use quorate_wire::{Batch, BatchId, BatchReply, CommandResult, ResponseBody, Work, WorkResult};
 
@@ -77,6 +77,8 @@ pub struct Context<'a> {
     pub value_bytes_max: u32,
     /// The size at which a page is split.
     pub page_bytes: usize,
+    /// Whether this shard stores any value above 1 MiB, so that reads may return such values too.
+    pub has_large_values: bool,
     /// Whether this node is the first live replica of the journal.
     pub is_first: bool,
     /// Why requests that need more room are refused.
@@ -245,7 +247,7 @@ impl Runner {
     /// What is done once a second.
     fn check(&mut self, cx: &Context) {
         self.announcements.expire(cx.now.mono);
-        if self.upkeep.on_check(cx.now.mono, cx.is_first) && matches!(self.phase, Phase::Idle) {
+        if self.upkeep.on_check(cx) && matches!(self.phase, Phase::Idle) {
             exclusive(&mut self.view).clear_cache();
         }
     }
@@ -264,7 +266,7 @@ impl Runner {
             self.phase = Phase::ReadingJournal(self.tickets.ask(Access::ReadJournal, out), None);
             return;
         }
-        self.inbox.answer_recorded(&self.journal.batches, out);
+        self.inbox.answer_recorded(&self.journal, out);
         if self.inbox.is_empty() && !needs_upkeep {
             return;
         }
@@ -287,12 +289,12 @@ impl Runner {
         };
         let frees = stamp.is_some() && self.upkeep.is_freeing_due(cx.now) && !self.inbox.begins_with_flush();
         let mut run = Box::new(Run::new(self.inbox.take(), self.journal.times, stamp));
-        run.next_due_ms = frees.then_some(None);
+        run.frees = frees;
         if let Some(sealed) = self.puts.sealed().filter(|_| stamp.is_some()) {
             run.rewrite(&self.view, sealed);
         }
         exclusive(&mut self.view).evict();
-        self.reads.on_new_run();
+        self.reads.on_new_run(now);
         self.execute(cx, run, out);
     }
 
@@ -301,27 +303,31 @@ impl Runner {
         if guessed.is_empty() {
             return self.end_run(cx, run, out);
         }
-        self.reads.begin(guessed);
+        self.reads.begin(cx.keyspace, guessed);
         self.continue_reads(cx, run, out);
     }
 
     fn continue_reads(&mut self, cx: &mut Context, mut run: Box<Run>, out: &mut Vec<RunnerEffect>) {
+        run.unreadable.extend(self.reads.poll_listing(&mut self.tickets, exclusive(&mut self.view), out));
         let have_ended = self.reads.poll(cx, &mut self.tickets, out);
-        match self.reads.take_listed() {
-            Some((key, Ok(keys))) => {
-                exclusive(&mut self.view).listings.extend(listed_prefix(&key).map(|it| (it, keys)))
-            }
-            Some((key, Err(why))) => drop(run.unreadable.insert(key, why)),
-            None => {}
+        if self.reads.is_notice_due(cx.now.mono) {
+            // Otherwise the senders would turn to other runners, whose commits would keep this run from ever succeeding.
+            out.extend(
+                run.batches.iter().chain(self.inbox.iter()).map(|batch| batch.reply(BatchReply::Working)),
+            );
         }
         if !have_ended {
             self.phase = Phase::ReadingKeys(run);
-        } else if run.confirm_guesses(&self.view, self.reads.is_large()) {
-            self.end_run(cx, run, out);
-        } else {
-            self.counters.wrong_guesses += 1;
-            self.execute(cx, run, out);
+            return;
         }
+        if run.confirm_guesses(&self.view) {
+            return self.end_run(cx, run, out);
+        }
+        if self.reads.is_large() {
+            run.take_no_further_request();
+        }
+        self.counters.wrong_guesses += 1;
+        self.execute(cx, run, out);
     }
 
     /// All guesses of `run` are confirmed. Finds out whether the journal that it has built on is still the last.
@@ -364,7 +370,7 @@ impl Runner {
         run: Option<Box<Run>>,
         out: &mut Vec<RunnerEffect>,
     ) {
-        let read = stored(body).and_then(|record| self.journal.on_read(record, exclusive(&mut self.view)));
+        let read = stored(body).and_then(|record| self.journal.on_read(&record, exclusive(&mut self.view)));
         match (read, run) {
             (Ok(false), Some(run)) => self.succeed(now, *run, out),
             (Ok(false), None) => {

@@ -38,7 +38,8 @@ const QUEUE_BYTES_MAX: usize = 64 << 20;
 const CONFIRMED_BYTES_MIN: usize = 2 << 10;
 /// How often the queue is searched for requests that have waited too long.
 const EXPIRE_EVERY: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// How long batches are fences after one was given up, unless one of them succeeds.
+const FENCE_FOR: Duration = Duration::from_mins(1);
 
 /// An action for the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,8 +63,12 @@ pub struct Sender<Ticket> {
     flight: Option<Flight<Ticket>>,
     runners: Runners,
     waiters: Waiters<Ticket>,
-    /// Until when the queue is held back for a backup, or else when a batch last had results.
-    moving_from: Mono,
+    /// Until when the queue is held back for a backup.
+    paused_until: Mono,
+    /// When a runner last showed progress.
+    last_progress: Mono,
+    /// A batch was given up, and may still run. A client that reads to find out must not be overtaken by it.
+    fence_until: Mono,
     expire_at: Mono,
     /// Whether the last batch was of `settling`, so that the queue has its turn.
     has_settled: bool,
@@ -81,7 +86,9 @@ impl<Ticket> Sender<Ticket> {
             flight: None,
             runners: Runners::new(node),
             waiters: Waiters::default(),
-            moving_from: Mono(0),
+            paused_until: Mono(0),
+            last_progress: Mono(0),
+            fence_until: Mono(0),
             expire_at: Mono(0),
             has_settled: false,
         }
@@ -112,6 +119,12 @@ impl<Ticket> Sender<Ticket> {
         }
     }
 
+    fn push_all(&mut self, requests: Vec<Request<Ticket>>) {
+        for request in requests {
+            self.push(request);
+        }
+    }
+
     fn push(&mut self, request: Request<Ticket>) {
         self.queue_bytes += request.bytes;
         if matches!(request.work, Work::Settle(_)) { &mut self.settling } else { &mut self.queue }
@@ -136,6 +149,11 @@ impl<Ticket> Sender<Ticket> {
                 let unknown = if flight.may_have_run_elsewhere() { flight.requests.len() } else { 0 };
                 return self.finish(now, flight, vec![WorkResult::Unknown; unknown], out);
             }
+            BatchReply::Working => {
+                flight.on_working(now);
+                (self.flight, self.last_progress) = (Some(flight), now);
+                return;
+            }
             other => {
                 flight.on_failure(now, from, other, &mut self.runners);
                 self.flight = Some(flight);
@@ -143,9 +161,9 @@ impl<Ticket> Sender<Ticket> {
             }
         };
         self.runners.on_results(now, from, &mut flight);
-        self.moving_from = self.moving_from.max(now);
+        (self.last_progress, self.fence_until) = (now, Mono(0));
         let is_large = results.iter().map(WorkResult::bytes).sum::<usize>() >= CONFIRMED_BYTES_MIN;
-        let is_recorded = flight.requests.iter().any(|request| request.work.may_write());
+        let is_recorded = flight.may_write();
         self.finish(now, flight, results, out);
         if is_large && is_recorded && !self.queue.front().is_some_and(|next| next.work.may_write()) {
             self.last_id.number += 1;
@@ -162,6 +180,7 @@ impl<Ticket> Sender<Ticket> {
         out: &mut Vec<SenderEffect<Ticket>>,
     ) {
         let rest = flight.requests.split_off(results.len().min(flight.requests.len()));
+        let has_abandoned = rest.iter().any(Request::is_abandoned);
         for request in rest.into_iter().rev().filter(Request::is_open) {
             self.queue_bytes += request.bytes;
             if matches!(request.work, Work::Settle(_)) { &mut self.settling } else { &mut self.queue }
@@ -170,18 +189,23 @@ impl<Ticket> Sender<Ticket> {
         let mut woken = Vec::new();
         for (request, result) in flight.requests.into_iter().zip(results) {
             if let (Work::Settle(Some(pause_ms)), WorkResult::Settled { .. }) = (&request.work, &result) {
-                self.moving_from = now + Duration::from_millis((*pause_ms).into()).min(PAUSE_MAX);
+                self.paused_until = now + Duration::from_millis((*pause_ms).into());
             }
             self.waiters.on_result(now, request, result, &mut woken, out);
         }
-        woken.into_iter().for_each(|request| self.push(request));
+        self.push_all(woken);
+        if has_abandoned {
+            self.end_queued(now, Request::is_abandoned, out);
+        }
     }
 
     /// A runner has announced that `keys` were written.
     pub fn on_filled(&mut self, keys: &[Bytes]) {
         let mut woken = Vec::new();
-        keys.iter().for_each(|key| self.waiters.wake(key, 1, &mut woken));
-        woken.into_iter().for_each(|request| self.push(request));
+        for key in keys {
+            self.waiters.wake(key, 1, &mut woken);
+        }
+        self.push_all(woken);
     }
 
     /// No answer will come from `node` to what was sent so far.
@@ -209,7 +233,7 @@ impl<Ticket> Sender<Ticket> {
     pub fn poll(&mut self, now: Now, replicas: &[NodeId], out: &mut Vec<SenderEffect<Ticket>>) {
         let mut woken = Vec::new();
         self.waiters.poll(now.mono, &mut woken, out);
-        woken.into_iter().for_each(|request| self.push(request));
+        self.push_all(woken);
         if self.expire_at <= now.mono {
             self.expire(now.mono, out);
         }
@@ -240,7 +264,7 @@ impl<Ticket> Sender<Ticket> {
 
     /// When [`Sender::poll`] is due if nothing else happens.
     pub fn next_timer(&self) -> Option<Mono> {
-        let paused = (self.flight.is_none() && !self.queue.is_empty()).then_some(self.moving_from);
+        let paused = (self.flight.is_none() && !self.queue.is_empty()).then_some(self.paused_until);
         let expiry = (!self.is_idle()).then_some(self.expire_at);
         let timers =
             [self.flight.as_ref().map(Flight::next_attempt), self.waiters.next_timer(), paused, expiry];
@@ -253,8 +277,9 @@ impl<Ticket> Sender<Ticket> {
     }
 
     fn next_batch(&mut self, now: Now) -> Option<Flight<Ticket>> {
-        let may_move = !self.queue.is_empty() && self.moving_from <= now.mono;
-        let settles = !self.settling.is_empty() && !(may_move && self.has_settled);
+        let may_move = !self.queue.is_empty() && self.paused_until <= now.mono;
+        let is_turn_of_queue = may_move && self.has_settled;
+        let settles = !self.settling.is_empty() && !is_turn_of_queue;
         let queue = if settles { &mut self.settling } else { Some(&mut self.queue).filter(|_| may_move)? };
         let (mut requests, mut bytes, mut sources) = (Vec::new(), 0, BTreeSet::new());
         while bytes < BATCH_BYTES
@@ -269,13 +294,15 @@ impl<Ticket> Sender<Ticket> {
         // The wall clock keeps the numbers of two processes apart even if a lost disk has given them one generation.
         self.last_id.number = (self.last_id.number + 1).max(now.wall_ms << 16);
         self.has_settled = settles;
-        Some(Flight::new(now.mono, self.last_id, requests))
+        Some(Flight::new(now.mono, self.last_id, requests, self.fence_until))
     }
 
     fn expire(&mut self, now: Mono, out: &mut Vec<SenderEffect<Ticket>>) {
         self.expire_at = now + EXPIRE_EVERY;
-        self.flight.take_if(|flight| !flight.expire(now, out));
-        let moving_from = self.moving_from;
+        if self.flight.take_if(|flight| !flight.expire(now, out)).is_some_and(|flight| flight.may_write()) {
+            self.fence_until = now + FENCE_FOR;
+        }
+        let moving_from = self.last_progress.max(self.paused_until);
         self.end_queued(now, |request| request.has_waited_too_long(now, moving_from), out);
     }
 
@@ -303,6 +330,6 @@ impl<Ticket> Sender<Ticket> {
                 );
             }
         }
-        woken.into_iter().for_each(|request| self.push(request));
+        self.push_all(woken);
     }
 }

@@ -85,9 +85,9 @@ pub struct Script {
     pub source: Bytes,
     /// The SHA-1 of that text.
     pub sha: [u8; 20],
-    /// The elements of `ARGV`.
+    /// The elements of `ARGV`. In a serial keyspace, those of `KEYS` come before them.
     pub arguments: Vec<Bytes>,
-    /// The length of `KEYS`. Each element is the key of the program.
+    /// The length of `KEYS`. Outside a serial keyspace, each element is the key of the program.
     pub keys: usize,
     /// Whether commands that write are refused.
     pub is_read_only: bool,

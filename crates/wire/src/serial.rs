@@ -76,11 +76,8 @@ pub enum WorkResult {
         /// Those that are alive.
         alive: u8,
     },
-    /// It was run, but its result was too large to be kept for a repetition of its batch.
-    Forgotten {
-        /// Whether it wrote.
-        is_written: bool,
-    },
+    /// It wrote nothing, and its result was too large to be kept for a repetition of its batch.
+    Forgotten,
     /// It may have been run.
     Unknown,
 }
@@ -113,7 +110,6 @@ impl WorkResult {
         match self {
             WorkResult::Executed(executed) => executed.is_written,
             WorkResult::Changed(changed) => changed.is_written,
-            WorkResult::Forgotten { is_written } => *is_written,
             _ => false,
         }
     }
@@ -177,12 +173,14 @@ pub struct Batch {
     /// The requests. A script that the runner should know has no source. An empty batch only says that the results of the
     /// last one have arrived.
     pub works: Vec<Work>,
+    /// Whether it must be recorded even if it only reads, so that no earlier batch of its node can run after it.
+    pub is_fence: bool,
 }
 
 impl Batch {
     /// The batch with these parts.
     pub fn new(keyspace: KeyspaceId, id: BatchId, time_left_ms: u32, works: Vec<Work>) -> Batch {
-        Batch { keyspace, id, time_left_ms, works }
+        Batch { keyspace, id, time_left_ms, works, is_fence: false }
     }
 }
 
@@ -232,4 +230,6 @@ pub enum BatchReply {
     UnknownScript,
     /// The journal has this later batch of the same node.
     Outdated(BatchId),
+    /// This runner is busy with it or with a batch before it, and another answer will follow.
+    Working,
 }

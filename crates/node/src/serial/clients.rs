@@ -14,6 +14,9 @@ use crate::counters::NodeCounters;
 use crate::cross_shard::{Form, Ticket};
 use crate::requests::check_new_value;
 
+/// The longest pause that a backup may ask for.
+const PAUSE_MS_MAX: u32 = 5_000;
+
 /// The work for `request`, with what its sender needs to know.
 pub(super) fn work_of(
     cx: &Context,
@@ -46,7 +49,8 @@ pub(super) fn work_of(
         RequestBody::Change { key, commands, .. } => (Form::Change, Work::Change(key, commands)),
         RequestBody::Program { program, .. } => (
             Form::Change,
-            pause_ms(&program).map_or(Work::Program(program), |pause_ms| Work::Settle(Some(pause_ms))),
+            pause_ms(&program)
+                .map_or(Work::Program(program), |pause_ms| Work::Settle(Some(pause_ms.min(PAUSE_MS_MAX)))),
         ),
         RequestBody::Truncate { force, .. } => {
             let is_protected = cx.topology.current().keyspace(keyspace).is_some_and(|it| it.policy().protect);
@@ -115,7 +119,7 @@ pub(super) fn body_of(form: &Form, result: WorkResult, majority: u8) -> Response
         }
         (_, Form::Read) => ResponseBody::Read(ReadOutcome::TimedOut { answered: 0, required }),
         (_, Form::Page(..)) => ResponseBody::Page(PageOutcome::TimedOut { answered: 0, required }),
-        (WorkResult::Forgotten { is_written: false }, _) => ResponseBody::Refused(Refusal::Unreachable),
+        (WorkResult::Forgotten, _) => ResponseBody::Refused(Refusal::Unreachable),
         _ => ResponseBody::Write(WriteOutcome::Indeterminate {
             acked: 0,
             required,

@@ -71,7 +71,7 @@ impl Hosted {
         self.carry_out_for_runner(cx, replica, steps);
         self.sender.poll(cx.now, &replicas, &mut self.of_sender);
         let has_failed = self.carry_out_for_sender(cx, replica, steps);
-        self.poll_runner(cx, replica, requests, replicas.first() == Some(&cx.config.node));
+        self.poll_runner(cx, replica, requests, &replicas);
         let has_news = self.carry_out_for_runner(cx, replica, steps) || has_failed;
         let timer = self.runner.next_timer(cx.now);
         self.due =
@@ -91,9 +91,10 @@ impl Hosted {
         cx: &mut Context,
         replica: &LocalReplica,
         requests: &mut Requests,
-        is_first: bool,
+        replicas: &[NodeId],
     ) {
         let (now, limits, shortage) = (cx.now, cx.config.limits, shortage(cx, replica));
+        let is_first = replicas.first() == Some(&cx.config.node);
         let (environment, issue) = requests.environment_and_clock();
         self.awaits_log = false;
         let stamp = &mut |above: Timestamp| {
@@ -103,6 +104,7 @@ impl Hosted {
         let (value_bytes_max, page_bytes) = (limits.client_value_bytes_max(), limits.serial_page_bytes);
         self.runner.poll(
             &mut quorate_serial::Context {
+                has_large_values: replica.store().large_value_bytes() > 0,
                 keyspace: self.bucket.keyspace,
                 now,
                 value_bytes_max,
@@ -189,7 +191,7 @@ impl Hosted {
                     has_news = true;
                 }
                 RunnerEffect::Filled(Some(link), keys) => {
-                    steps.send(cx, LinkId(link), SerialMessage::Filled(keyspace, keys))
+                    steps.send(cx, LinkId(link), SerialMessage::Filled(keyspace, keys));
                 }
                 RunnerEffect::Filled(None, keys) => {
                     self.sender.on_filled(&keys);

@@ -93,7 +93,7 @@ impl Shard {
             Outcome::Unwatch(origin, id) => self.watches.on_unwatch(cx, &self.replica, origin, id),
             Outcome::WatchRead(number, result) => self.watches.on_read(number, &result),
             Outcome::Serial(origin, request) => {
-                self.serial.on_request(cx, &mut self.requests, origin, *request)
+                self.serial.on_request(cx, &mut self.requests, origin, *request);
             }
             Outcome::Accessed(ticket, body) => self.serial.on_accessed(&self.replica, ticket, *body),
             Outcome::Pulled(partition) => self.on_pulled(partition, out),
@@ -336,8 +336,7 @@ impl Shard {
                 self.on_reply(now, link, id, Answer::Outlined(result), out);
             }
             PeerMessage::Inventory(inventory) => {
-                let id = inventory.id;
-                let answer = self.jobs.repair.on_inventory(cx, replica, *inventory);
+                let (id, answer) = (inventory.id, self.jobs.repair.on_inventory(cx, replica, *inventory));
                 self.on_reply(now, link, id, answer, out);
             }
             PeerMessage::ProposeReply { id, result } => {

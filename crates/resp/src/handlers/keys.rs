@@ -16,8 +16,7 @@ use crate::wait::Wait;
 
 /// Starts a parsed command outside a transaction.
 pub(super) fn start(call: &mut Call<'_>, statement: Statement, args: &Args<'_>, keys: Keys) -> Handled {
-    // `MEMORY USAGE` is a read of this crate, which no program can run.
-    if call.context.settings.about.is_serial && !args.is(0, "MEMORY") {
+    if call.context.settings.about.is_serial {
         return super::serial::run_command(call, &statement, args);
     }
     let options = call.context.request_options();

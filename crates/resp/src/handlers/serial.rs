@@ -3,8 +3,9 @@
 //! All programs of such a keyspace go to one queue of the node, which keeps their order. So none waits here for an earlier one.
 
 use bytes::Bytes;
+use quorate_auth::Rights;
 use quorate_commands::{Args, Reply, Statement, is_absent_token, transaction_start};
-use quorate_wire::{Program, RequestBody};
+use quorate_wire::{Program, RequestBody, Writes};
 
 use super::program;
 use crate::call::{Call, Handled};
@@ -27,6 +28,19 @@ pub(super) fn run_command(call: &mut Call<'_>, statement: &Statement, args: &Arg
             program.instructions.insert(0, transaction_start(std::iter::empty()));
             Operation::Program
         }
+        Statement::Atomic(atomic) => {
+            // An option such as that of `SET … GET` reads, although the command needs only the permission to write.
+            let change = call.context.request_options().change(args.bytes(1), atomic.commands.clone());
+            call.login.authorize_change(&args.bytes(1), &change, &call.context.settings, call.effects)?;
+            Operation::Program
+        }
+        // These reply with a status or a number. The writes that return elements are removals.
+        Statement::Put(..)
+        | Statement::PutEach(_)
+        | Statement::Expire(_)
+        | Statement::Delete
+        | Statement::Unlink => Operation::SmallReply,
+        Statement::Write(_) if statement.writes() == Writes::Usually => Operation::SmallReply,
         _ => Operation::Program,
     };
     begin(call, operation, program)
@@ -45,13 +59,12 @@ pub(super) fn begin(call: &mut Call<'_>, operation: Operation, program: Program)
 
 pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let wanted = Watched::Keys(call.context.settings.keyspace);
-    // A client that calls `WATCH` again after a failure has started over.
-    if call.context.session.watched.is_none() || call.pipeline.watch_tokens().is_none() {
+    if call.context.session.watched.is_none() {
         call.pipeline.begin_watching();
-        (call.context.session.watched, call.context.session.watched_at) = (None, call.context.now.mono);
+        call.context.session.watched_at = call.context.now.mono;
     }
     let keys: Box<[Bytes]> = (1..args.len()).map(|at| Bytes::copy_from_slice(args.at(at))).collect();
-    let earlier = call.pipeline.watch_tokens().into_iter().flat_map(|tokens| tokens.keys());
+    let earlier = call.pipeline.watch_tokens().keys();
     let is_too_large =
         earlier.chain(&keys).map(|key| WATCHED_KEY_BYTES + key.len()).sum::<usize>() > WATCHED_BYTES_MAX;
     if is_too_large
@@ -71,7 +84,12 @@ pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 
 /// Starts the `program` of a transaction, which depends on the keys that are `watched`.
 pub(super) fn exec(call: &mut Call<'_>, mut program: Program, watched: Option<&Watched>) -> Handled {
-    let tokens = watched.and(call.pipeline.watch_tokens()).into_iter().flatten();
+    // The replies of writes can reveal values, and the user may have lost a permission since the commands were queued.
+    let needs = if program.writes == Writes::Never { Rights::READ } else { Rights::READ_WRITE };
+    if !call.login.rights_in(call.context.settings.keyspace).contains(needs) {
+        call.login.authorize("exec", needs, Vec::new(), &call.context.settings, call.effects)?;
+    }
+    let tokens = watched.map(|_| call.pipeline.watch_tokens()).into_iter().flatten();
     // A key that was missing may have been written, deleted and purged since, and would look exactly as it did.
     if tokens.clone().any(|(_, token)| is_absent_token(token))
         && call.context.purges.has_passed(call.context.session.watched_at, call.context.now.mono)

@@ -26,9 +26,7 @@ pub(super) fn multi(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
         Some(Watched::Key(..)) if call.pipeline.watch().is_none() => {
             open.abort(Some(&NotQueued::WatchFailed));
         }
-        Some(Watched::Keys(_)) if call.pipeline.watch_tokens().is_none() => {
-            open.abort(Some(&NotQueued::WatchFailed))
-        }
+
         Some(Watched::Key(watched, key)) if watched == keyspace => open.watch(key),
         Some(Watched::Keys(watched)) if watched == keyspace => {}
         Some(_) => open.abort(Some(&NotQueued::NotWatchedKey)),
@@ -51,7 +49,11 @@ pub(super) fn exec(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
             "EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command".into(),
         );
     }
-    let mut block = open.ok_or("ERR EXEC without MULTI")?.finish()?;
+    let open = open.ok_or("ERR EXEC without MULTI")?;
+    if !open.is_aborted() && open.takes_any_keys() != call.context.settings.about.is_serial {
+        return Err("EXECABORT Transaction discarded, nothing was executed: its keyspace was dropped.".into());
+    }
+    let mut block = open.finish()?;
     if call.context.settings.about.is_serial {
         return super::serial::exec(call, block.programs.remove(0).1, watched.as_ref());
     }

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use quorate_types::{Mono, Refusal, mutant};
 use quorate_wire::{Batch, BatchId, BatchReply, Work, WorkResult};
 
+use super::last_journal::LastJournal;
+use super::puts::set_mark;
 use super::{Caller, RunnerEffect};
-use crate::journal::Batches;
 use crate::sender::scripts_of;
 
 /// Beyond this size the sources are forgotten, and senders are asked for them again.
@@ -20,6 +21,7 @@ pub(super) struct Arrived {
     pub(super) caller: Caller,
     pub(super) id: BatchId,
     pub(super) works: Vec<Work>,
+    /// Whether it needs a commit.
     pub(super) may_write: bool,
     deadline: Mono,
 }
@@ -47,6 +49,10 @@ impl Inbox {
         self.batches.is_empty()
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Arrived> {
+        self.batches.iter()
+    }
+
     pub(super) fn may_write(&self) -> bool {
         self.batches.iter().any(|batch| batch.may_write)
     }
@@ -56,14 +62,14 @@ impl Inbox {
     }
 
     pub(super) fn push(&mut self, now: Mono, caller: Caller, batch: Batch, out: &mut Vec<RunnerEffect>) {
-        let Batch { id, time_left_ms, mut works, .. } = batch;
+        let Batch { id, time_left_ms, mut works, is_fence, .. } = batch;
         if caller.link.is_some() && !self.restore_sources(&mut works) {
             return out.push(RunnerEffect::Reply(caller, id, BatchReply::UnknownScript));
         }
         // A sender waits only for its last batch, and takes an answer to any copy of that. So this bounds the queue.
         self.batches.retain(|other| other.caller.node != caller.node || other.id > id);
         let (may_write, deadline) =
-            (works.iter().any(Work::may_write), now + Duration::from_millis(time_left_ms.into()));
+            (is_fence || works.iter().any(Work::may_write), now + Duration::from_millis(time_left_ms.into()));
         self.batches.push_back(Arrived { caller, id, works, may_write, deadline });
     }
 
@@ -88,10 +94,11 @@ impl Inbox {
         batches.into_iter().rev().for_each(|batch| self.batches.push_front(batch));
     }
 
-    /// Answers the batches that must not run, because the journal has `recorded` them or later ones of their nodes.
-    pub(super) fn answer_recorded(&mut self, recorded: &Batches, out: &mut Vec<RunnerEffect>) {
+    /// Answers the batches that must not run, because the journal has recorded them or later ones of their nodes.
+    pub(super) fn answer_recorded(&mut self, journal: &LastJournal, out: &mut Vec<RunnerEffect>) {
         self.batches.retain(|batch| {
-            let Some(last) = recorded.get(&batch.caller.node).filter(|last| last.id >= batch.id) else {
+            let Some(last) = journal.batches.get(&batch.caller.node).filter(|last| last.id >= batch.id)
+            else {
                 return true;
             };
             mutant!(serial::BatchRunsAgain if last.id == batch.id => return true);
@@ -99,7 +106,11 @@ impl Inbox {
             out.push(batch.reply(match &last.results[..] {
                 _ if last.id > batch.id => BatchReply::Outdated(last.id),
                 [] => BatchReply::Ran(vec![WorkResult::Unknown; batch.works.len()]),
-                results => BatchReply::Ran(results.to_vec()),
+                results => {
+                    let mut results = results.to_vec();
+                    set_mark(&mut results, journal.mark());
+                    BatchReply::Ran(results)
+                }
             }));
             false
         });

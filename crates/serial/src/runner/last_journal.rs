@@ -34,24 +34,19 @@ pub(super) struct LastJournal {
 
 impl LastJournal {
     /// Follows what a read has found. Returns whether it is another journal, whose writes are then in `view`.
-    pub(super) fn on_read(&mut self, record: Stored, view: &mut View) -> Result<bool, WorkResult> {
+    pub(super) fn on_read(&mut self, record: &Stored, view: &mut View) -> Result<bool, WorkResult> {
+        // A keyspace that has the name of a dropped one begins above the truncation of that.
+        let cleared = record.version.map_or(Timestamp(0), |version| version.timestamp);
+        let first = Times { top: cleared, written: cleared, flushed: cleared };
+        let times =
+            record.value.as_deref().map_or(Some(first), Journal::decode_times).ok_or_else(unknown_format)?;
+        let is_same = times.top == self.times.top && record.value.is_some() == self.version.is_some();
         let journal = match &record.value {
-            Some(value) => Journal::decode(value).ok_or_else(|| {
-                let what =
-                    "this keyspace, whose journal a later release has written; upgrade this node".to_owned();
-                WorkResult::Refused(Refusal::Unsupported { what })
-            })?,
-            // A keyspace that has the name of a dropped one begins above the truncation of that.
-            None => {
-                let cleared = record.version.map_or(Timestamp(0), |version| version.timestamp);
-                Journal {
-                    times: Times { top: cleared, written: cleared, flushed: cleared },
-                    ..Journal::default()
-                }
-            }
+            Some(value) if !is_same => Journal::decode(value).ok_or_else(unknown_format)?,
+            _ => Journal { times, ..Journal::default() },
         };
         (self.version, self.is_current) = (record.version.filter(|_| record.value.is_some()), true);
-        if journal.times.top == self.times.top {
+        if is_same {
             return Ok(false);
         }
         (self.times, self.batches, self.is_own, self.cleanup_at) =
@@ -83,7 +78,7 @@ impl LastJournal {
                 |recorded: &&mut Recorded| recorded.results.iter().map(WorkResult::bytes).sum::<usize>();
             match batches.values_mut().max_by_key(bytes) {
                 Some(largest) if value.len() > value_bytes_max && !largest.results.is_empty() => {
-                    largest.results.clear()
+                    largest.results.clear();
                 }
                 _ => return (value, batches),
             }
@@ -126,6 +121,11 @@ fn recorded(result: &WorkResult) -> WorkResult {
     if result.is_written() || result.bytes() <= READ_RESULT_BYTES_MAX {
         result.clone()
     } else {
-        WorkResult::Forgotten { is_written: false }
+        WorkResult::Forgotten
     }
+}
+
+fn unknown_format() -> WorkResult {
+    let what = "this keyspace, whose journal a later release has written; upgrade this node".to_owned();
+    WorkResult::Refused(Refusal::Unsupported { what })
 }

@@ -1,34 +1,43 @@
-//! Scans the records for the keys with a prefix, when a script calls `KEYS`.
+//! Scans the records for the keys with some prefixes, when scripts call `KEYS`.
+//!
+//! A scan asks every partition, however few keys it finds. So one scan serves all prefixes that a run has guessed.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_commands::LISTED_KEYS_MAX;
-use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PageStart};
+use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PageStart, Refusal};
 use quorate_wire::{ResponseBody, ScanQuery, ScanTicket, Scanner, WorkResult};
 
 use super::{RunnerEffect, Tickets};
 use crate::access::{Access, failure};
 
+/// As much as one request may read.
+const FOUND_BYTES_MAX: usize = 32 << 20;
+
+/// The keys that begin with each prefix.
+pub(super) type Listed = BTreeMap<Bytes, Vec<Bytes>>;
+
 #[derive(Debug)]
 pub(super) struct Listing {
-    /// The key that stands for the listing among the guesses.
-    pub(super) key: Bytes,
+    /// The keys that stand for the prefixes among the guesses.
+    pub(super) guesses: Vec<Bytes>,
     scanner: Scanner<WorkResult>,
     sent: BTreeMap<u64, ScanTicket>,
-    found: Vec<Bytes>,
+    found: Listed,
+    found_bytes: usize,
 }
 
 impl Listing {
-    pub(super) fn new(keyspace: KeyspaceId, key: Bytes, prefix: Bytes) -> Listing {
+    /// The scan for `guesses`, each with its prefix, if there are any.
+    pub(super) fn new(keyspace: KeyspaceId, guesses: Vec<(Bytes, Bytes)>) -> Option<Listing> {
+        let (guesses, found): (_, Listed) =
+            guesses.into_iter().map(|(guess, prefix)| (guess, (prefix, Vec::new()))).unzip();
+        let (first, last) = (found.keys().next()?, found.keys().next_back()?);
         let mut query = ScanQuery::new(keyspace, Some(Consistency::Quorum), 1_000);
-        query.prefix = prefix;
-        Listing {
-            key,
-            scanner: Scanner::new(query, 0..PARTITIONS, PageStart::First),
-            sent: BTreeMap::new(),
-            found: Vec::new(),
-        }
+        query.prefix = first.slice(..first.iter().zip(last).take_while(|(a, b)| a == b).count());
+        let scanner = Scanner::new(query, 0..PARTITIONS, PageStart::First);
+        Some(Listing { guesses, scanner, sent: BTreeMap::new(), found, found_bytes: 0 })
     }
 
     pub(super) fn has(&self, ticket: u64) -> bool {
@@ -41,26 +50,36 @@ impl Listing {
         }
     }
 
-    /// Asks for further pages. Returns the keys at the end, or as soon as they are too many.
+    /// Asks for further pages. Returns the keys at the end, or as soon as they are too many for each prefix.
     pub(super) fn poll(
         &mut self,
         tickets: &mut Tickets,
         out: &mut Vec<RunnerEffect>,
-    ) -> Option<Result<Vec<Bytes>, WorkResult>> {
+    ) -> Option<Result<Listed, WorkResult>> {
         while let Some(page) = self.scanner.next_page() {
             match page {
-                Ok(page) => {
-                    self.found.extend(page.entries.iter().map(|(key, _)| Bytes::copy_from_slice(key)))
-                }
+                Ok(page) => page.entries.iter().for_each(|(key, _)| self.add(key)),
                 Err(why) => return Some(Err(why)),
             }
         }
-        if self.scanner.position().is_none() || self.found.len() > LISTED_KEYS_MAX {
+        if self.found_bytes > FOUND_BYTES_MAX {
+            let what = "KEYS in a script or transaction, if the keys are too large together (serial_read_bytes_max); use SCAN".into();
+            return Some(Err(WorkResult::Refused(Refusal::Unsupported { what })));
+        }
+        if self.scanner.position().is_none() || self.found.values().all(|keys| keys.len() > LISTED_KEYS_MAX) {
             return Some(Ok(std::mem::take(&mut self.found)));
         }
         while let Some((ticket, request)) = self.scanner.next_request() {
             self.sent.insert(tickets.ask(Access::Scan(Box::new(request)), out), ticket);
         }
         None
+    }
+
+    fn add(&mut self, key: &[u8]) {
+        let lists = self.found.iter_mut().filter(|(prefix, _)| key.starts_with(prefix));
+        for (_, keys) in lists.filter(|(_, keys)| keys.len() <= LISTED_KEYS_MAX) {
+            keys.push(Bytes::copy_from_slice(key));
+            self.found_bytes += key.len() + size_of::<Bytes>();
+        }
     }
 }

@@ -139,7 +139,7 @@ impl Puts {
     }
 }
 
-/// Tells those who have waited for earlier writes up to which timestamp the records are flushed.
+/// Tells the senders of flushes and scans up to which timestamp they may truncate the records.
 pub(super) fn set_mark(results: &mut [WorkResult], mark: Timestamp) {
     for result in results {
         if let WorkResult::Settled { flushed, .. } = result {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::{Stored, listed_prefix};
-use quorate_types::{Mono, Refusal, Timestamp, mutant};
+use quorate_types::{KeyspaceId, Mono, Refusal, Timestamp, mutant};
 use quorate_wire::{ResponseBody, WorkResult};
 
 use super::listing::Listing;
@@ -18,7 +18,7 @@ use crate::access::{Access, stored};
 use crate::journal::write_bytes;
 
 const WINDOW_MIN: usize = 4;
-const WINDOW_MAX: usize = 256;
+const WINDOW_MAX: usize = 128;
 /// The window aims at this many bytes in flight.
 const WINDOW_BYTES: usize = 4 << 20;
 /// A run that has read this much goes on with its first request alone. It is a little more than one request may read.
@@ -26,65 +26,87 @@ const RUN_BYTES_MAX: usize = 40 << 20;
 /// A read that an overloaded or starting shard has refused is tried again after this time, a limited number of times.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 const RETRIES_MAX: u32 = 25;
+/// The prefixes that one scan looks for. The others are guessed again.
+const PREFIXES_MAX: usize = 256;
+const NOTICE_EVERY: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Default)]
 pub(super) struct Reads {
     unsent: VecDeque<Bytes>,
     sent: BTreeMap<u64, Bytes>,
-    /// The scan for a guess that stands for all keys with a prefix.
+    /// The scan for the guesses that stand for all keys with a prefix.
     listing: Option<Listing>,
-    listed: Option<(Bytes, Result<Vec<Bytes>, WorkResult>)>,
     window: usize,
     /// What the current run has read, and what it had before these reads began.
     run_bytes: (usize, usize),
     retry_at: Option<Mono>,
     retries: u32,
+    /// When the senders last heard of the run, and whether a read has succeeded since.
+    noticed: Mono,
+    has_progressed: bool,
 }
 
 impl Reads {
-    pub(super) fn on_new_run(&mut self) {
-        (self.run_bytes, self.retries) = ((0, 0), 0);
+    pub(super) fn on_new_run(&mut self, now: Mono) {
+        (self.run_bytes, self.retries, self.noticed) = ((0, 0), 0, now);
+    }
+
+    /// Whether the senders must hear that the run goes on. They don't while no read succeeds, since another runner
+    /// may reach more replicas.
+    pub(super) fn is_notice_due(&mut self, now: Mono) -> bool {
+        let is_due = self.has_progressed && now.since(self.noticed) >= NOTICE_EVERY;
+        if is_due {
+            (self.noticed, self.has_progressed) = (now, false);
+        }
+        is_due
     }
 
     /// Begins to read `keys`, in their order, so that the first request is served first.
-    pub(super) fn begin(&mut self, keys: Vec<Bytes>) {
-        let mut seen = BTreeSet::new();
-        self.unsent = keys.into_iter().filter(|key| seen.insert(key.clone())).collect();
+    pub(super) fn begin(&mut self, keyspace: KeyspaceId, keys: Vec<Bytes>) {
+        let (mut seen, mut prefixes) = (BTreeSet::new(), Vec::new());
+        for key in keys.into_iter().filter(|key| seen.insert(key.clone())) {
+            match listed_prefix(&key) {
+                Some(prefix) if prefixes.len() < PREFIXES_MAX => prefixes.push((key, prefix)),
+                Some(_) => {}
+                None => self.unsent.push_back(key),
+            }
+        }
+        self.listing = Listing::new(keyspace, prefixes);
         self.run_bytes.1 = self.run_bytes.0;
     }
 
     /// Sends what the window allows. Returns whether the reads have ended.
     pub(super) fn poll(&mut self, cx: &Context, tickets: &mut Tickets, out: &mut Vec<RunnerEffect>) -> bool {
-        let now = cx.now.mono;
+        let (now, window_max) = (cx.now.mono, if cx.has_large_values { WINDOW_MAX / 16 } else { WINDOW_MAX });
         self.retry_at.take_if(|at| *at <= now);
         if self.run_bytes.0 - self.run_bytes.1 > RUN_BYTES_MAX {
             self.unsent.clear();
         }
         while self.retry_at.is_none()
-            && self.listing.is_none()
-            && self.sent.len() < self.window.max(WINDOW_MIN)
+            && self.sent.len() < self.window.clamp(WINDOW_MIN, window_max)
             && let Some(key) = self.unsent.pop_front()
         {
-            if let Some(prefix) = listed_prefix(&key) {
-                self.listing = Some(Listing::new(cx.keyspace, key, prefix));
-                // The run may find other keys once it has the list, so it goes on before anything else is read.
-                self.unsent.clear();
-            } else {
-                self.sent.insert(tickets.ask(Access::Read(key.clone()), out), key);
-            }
-        }
-        if let Some(listing) = &mut self.listing
-            && let Some(result) = listing.poll(tickets, out)
-        {
-            self.listed = Some((listing.key.clone(), result));
-            self.listing = None;
+            self.sent.insert(tickets.ask(Access::Read(key.clone()), out), key);
         }
         self.unsent.is_empty() && self.sent.is_empty() && self.listing.is_none()
     }
 
-    /// The guess for which a scan has ended, and what that has found.
-    pub(super) fn take_listed(&mut self) -> Option<(Bytes, Result<Vec<Bytes>, WorkResult>)> {
-        self.listed.take()
+    /// Continues the scan, and puts what it has found into `view` at its end. Returns the guesses for which it has failed.
+    pub(super) fn poll_listing(
+        &mut self,
+        tickets: &mut Tickets,
+        view: &mut View,
+        out: &mut Vec<RunnerEffect>,
+    ) -> Vec<(Bytes, WorkResult)> {
+        let Some(result) = self.listing.as_mut().and_then(|listing| listing.poll(tickets, out)) else {
+            return Vec::new();
+        };
+        let guesses = self.listing.take().into_iter().flat_map(|listing| listing.guesses);
+        match result {
+            Ok(listed) => view.listings.extend(listed),
+            Err(why) => return guesses.map(|guess| (guess, why.clone())).collect(),
+        }
+        Vec::new()
     }
 
     pub(super) fn next_timer(&self) -> Option<Mono> {
@@ -108,6 +130,7 @@ impl Reads {
         flushed: Timestamp,
     ) -> Option<(Bytes, WorkResult)> {
         let Some(key) = self.sent.remove(&ticket) else {
+            self.has_progressed = true;
             self.listing.as_mut()?.on_page(ticket, body);
             return None;
         };
@@ -116,6 +139,7 @@ impl Reads {
                 let bytes = write_bytes(&key, &state);
                 self.window = (self.window.max(WINDOW_MIN) + 1).min(WINDOW_MAX).min(WINDOW_BYTES / bytes);
                 self.run_bytes.0 += bytes;
+                self.has_progressed = true;
                 let mut is_flushed = state.version.is_some_and(|version| version.timestamp <= flushed);
                 mutant!(serial::FlushIgnored => is_flushed &= state.value.is_none());
                 view.cache(key, if is_flushed { Stored::default() } else { state });

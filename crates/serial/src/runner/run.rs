@@ -46,8 +46,9 @@ pub(super) struct Run {
     /// Those of the journal that it builds on, and the timestamp of its commit if it makes one.
     before: Times,
     pub(super) stamp: Option<Timestamp>,
-    /// If its first step frees pages: when more are due after that.
-    pub(super) next_due_ms: Option<Option<u64>>,
+    /// Whether its first step frees pages, and when more are due after that.
+    pub(super) frees: bool,
+    pub(super) next_due_ms: Option<u64>,
     /// Committed states that get a new version, because replicas refuse the old one.
     rewritten: Vec<(Bytes, Stored)>,
     rewritten_through: Option<Timestamp>,
@@ -69,6 +70,7 @@ impl Run {
             batches,
             before,
             stamp,
+            frees: false,
             next_due_ms: None,
             rewritten: Vec::new(),
             rewritten_through: None,
@@ -102,7 +104,7 @@ impl Run {
         let (began, mut bytes) =
             (cx.environment.time_used(), self.steps.iter().map(|step| step.bytes).sum::<usize>());
         let batches = std::mem::take(&mut self.batches);
-        let freeing = self.next_due_ms.map(|_| None);
+        let freeing = self.frees.then_some(None);
         let works = freeing.into_iter().chain(batches.iter().flat_map(|batch| &batch.works).map(Some));
         for work in works.take(self.end).skip(self.steps.len()) {
             // A flush is alone in its commit, so that one timestamp separates what it deletes from what follows.
@@ -182,7 +184,7 @@ impl Run {
             Some(Work::Flush) => Ok(WorkResult::Settled { written: self.stamp.unwrap_or(top), flushed: top }),
             Some(_) => Ok(WorkResult::Settled { written, flushed }),
             None => {
-                self.next_due_ms = Some(database.free_due());
+                self.next_due_ms = database.free_due();
                 Ok(WorkResult::Settled { written, flushed })
             }
         };
@@ -190,8 +192,8 @@ impl Run {
     }
 
     /// The guessed keys were read, as far as the limits allow. Returns whether all guesses were right; otherwise it must be
-    /// executed again. `is_large`: so much was read that only the first request may go on.
-    pub(super) fn confirm_guesses(&mut self, view: &View, is_large: bool) -> bool {
+    /// executed again.
+    pub(super) fn confirm_guesses(&mut self, view: &View) -> bool {
         let was_right = |key: &Bytes| view.committed(key) == Some(&Stored::default());
         let mut right = self.steps.iter().take_while(|step| step.guessed.iter().all(was_right)).count();
         mutant!(serial::WrongGuessKept => right = self.steps.len());
@@ -199,15 +201,17 @@ impl Run {
         self.steps.truncate(right);
         self.steps.iter_mut().for_each(|step| step.guessed.clear());
         self.attempts = (right, if self.attempts.0 == right { self.attempts.1 + 1 } else { 2 });
-        if is_large {
-            self.end = self.end.min(right.max(1));
-        }
         are_all_right
+    }
+
+    /// So much was read that the run ends after the requests that have results, or else after the first.
+    pub(super) fn take_no_further_request(&mut self) {
+        self.end = self.end.min(self.steps.len().max(1));
     }
 
     /// Whether the journal is too full for its first step.
     pub(super) fn is_stuck(&self) -> bool {
-        self.steps.is_empty() && (!self.batches.is_empty() || self.next_due_ms.is_some())
+        self.steps.is_empty() && (!self.batches.is_empty() || self.frees)
     }
 
     /// If it frees pages: whether that has failed.
@@ -266,7 +270,7 @@ impl Run {
 
     /// The batches that have started, with their results.
     pub(super) fn into_results(self) -> impl Iterator<Item = (Arrived, Vec<WorkResult>)> {
-        let mut steps = self.steps.into_iter().skip(self.next_due_ms.iter().len());
+        let mut steps = self.steps.into_iter().skip(self.frees.into());
         self.batches.into_iter().map(move |batch| {
             let results = steps.by_ref().take(batch.works.len()).map(|step| step.result).collect();
             (batch, results)
@@ -274,7 +278,7 @@ impl Run {
     }
 
     fn request_steps(&self) -> &[Step] {
-        self.steps.get(self.next_due_ms.iter().len()..).unwrap_or_default()
+        self.steps.get(self.frees.into()..).unwrap_or_default()
     }
 }
 

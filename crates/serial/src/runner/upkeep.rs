@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_types::{Mono, Now, mutant};
 
+use super::Context;
 use super::run::Run;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -39,7 +40,8 @@ impl Upkeep {
     }
 
     /// Returns whether the cache is of no more use.
-    pub(super) fn on_check(&mut self, now: Mono, is_first: bool) -> bool {
+    pub(super) fn on_check(&mut self, cx: &Context) -> bool {
+        let (now, is_first) = (cx.now.mono, cx.is_first);
         (self.next_check, self.is_first) = (now + CHECK_EVERY, is_first);
         // Nobody else would store the writes of a runner that has died.
         self.wants_journal |= is_first && now.since(self.last_commit) >= CHECK_EVERY;
@@ -69,10 +71,10 @@ impl Upkeep {
         if run.stamp.is_some() {
             self.last_commit = now;
         }
-        match run.next_due_ms {
-            Some(_) if run.has_failed_to_free() => self.on_failure(now),
-            Some(next) => self.due_ms = next,
-            None => {}
+        if run.frees && run.has_failed_to_free() {
+            self.on_failure(now);
+        } else if run.frees {
+            self.due_ms = run.next_due_ms;
         }
         if run.adds_to_due() {
             self.due_ms = Some(0);

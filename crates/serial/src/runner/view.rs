@@ -10,6 +10,7 @@ use bytes::Bytes;
 use quorate_commands::{Records, Stored};
 use quorate_types::{Version, mutant};
 
+use super::listing::Listed;
 use crate::journal::write_bytes;
 
 /// The size of each of the two generations of the cache.
@@ -60,7 +61,7 @@ pub(super) struct View {
     recent: States,
     older: States,
     /// The keys that the current run has found in the records, by the prefix that it has looked for.
-    pub(super) listings: BTreeMap<Bytes, Vec<Bytes>>,
+    pub(super) listings: Listed,
 }
 
 impl Records for View {

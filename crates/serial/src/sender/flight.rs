@@ -58,6 +58,7 @@ impl Runners {
 pub(super) struct Flight<Ticket> {
     pub(super) id: BatchId,
     pub(super) requests: Vec<Request<Ticket>>,
+    is_fence: bool,
     started: Mono,
     first_runner: Option<NodeId>,
     /// The runners that have got it in this pass over all of them.
@@ -71,11 +72,17 @@ pub(super) struct Flight<Ticket> {
 }
 
 impl<Ticket> Flight<Ticket> {
-    pub(super) fn new(now: Mono, id: BatchId, requests: Vec<Request<Ticket>>) -> Flight<Ticket> {
+    pub(super) fn new(
+        now: Mono,
+        id: BatchId,
+        requests: Vec<Request<Ticket>>,
+        fence_until: Mono,
+    ) -> Flight<Ticket> {
         let (tried, first_runner, failure) = Default::default();
         Flight {
             id,
             requests,
+            is_fence: now < fence_until,
             started: now,
             first_runner,
             tried,
@@ -88,6 +95,16 @@ impl<Ticket> Flight<Ticket> {
 
     pub(super) fn next_attempt(&self) -> Mono {
         self.next_attempt
+    }
+
+    pub(super) fn may_write(&self) -> bool {
+        self.requests.iter().any(|request| request.work.may_write())
+    }
+
+    /// A runner is making progress with it, so no other gets it yet, and its clients go on waiting.
+    pub(super) fn on_working(&mut self, now: Mono) {
+        self.next_attempt = self.next_attempt.max(now + 2 * PATIENCE_MIN);
+        self.requests.iter_mut().for_each(|request| request.on_sent(now));
     }
 
     /// Whether a copy may have run besides the one that is being answered.
@@ -143,7 +160,9 @@ impl<Ticket> Flight<Ticket> {
             request.deadline_in_flight().map_or(TIME_LEFT_MAX, |at| at.since(now))
         };
         let time_left = self.requests.iter().map(time_left).max().unwrap_or_default().min(TIME_LEFT_MAX);
-        Batch::new(keyspace, self.id, time_left.as_millis() as u32, works)
+        let mut batch = Batch::new(keyspace, self.id, time_left.as_millis() as u32, works);
+        batch.is_fence = self.is_fence;
+        batch
     }
 
     /// `from` has answered without results.

@@ -107,8 +107,11 @@ impl<Ticket> Request<Ticket> {
     }
 
     /// Whether it must leave the queue. A Redis client waits as long as the queue is moving, since it can't repeat one command
-    /// of a pipeline.
+    /// of a pipeline, and a waiter that was woken has only its own timeout.
     pub(super) fn has_waited_too_long(&self, now: Mono, moving_from: Mono) -> bool {
+        if let Some(wait) = &self.wait {
+            return wait.until.is_some_and(|until| until <= now);
+        }
         self.deadline <= now && (!matches!(self.work, Work::Program(_)) || moving_from + self.timeout <= now)
     }
 }

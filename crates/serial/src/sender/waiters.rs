@@ -75,18 +75,20 @@ impl<Ticket> Waiters<Ticket> {
             (WorkResult::Blocked(_), Some(_)) => true,
             // A waiter does not need to hear of a failure that only delays it.
             (WorkResult::Refused(why), Some(_)) if !why.is_disk_full() && !why.is_memory_full() => false,
-            (WorkResult::Unavailable { .. } | WorkResult::Forgotten { is_written: false }, Some(_)) => false,
+            (WorkResult::Unavailable { .. } | WorkResult::Forgotten, Some(_)) => false,
             (result, wait) => {
                 mutant!(serial::WakeLost => return request.answer(result, out));
-                wait.iter().for_each(|wait| self.wake_next(wait, 2, woken));
+                if let Some(wait) = wait {
+                    self.wake_next(wait, 2, woken);
+                }
                 return request.answer(result, out);
             }
         };
         if request.may_block() && request.is_open() {
             return self.insert(now, request);
         }
-        if !found_nothing {
-            request.wait.iter().for_each(|wait| self.wake_next(wait, 1, woken));
+        if !found_nothing && let Some(wait) = &request.wait {
+            self.wake_next(wait, 1, woken);
         }
         time_out(request, out);
     }

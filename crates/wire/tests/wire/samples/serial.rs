@@ -32,7 +32,7 @@ pub fn all() -> Vec<Message> {
         WorkResult::Settled { written: Timestamp(9), flushed: Timestamp(2) },
         WorkResult::Refused(Refusal::DeadlinePassed),
         WorkResult::Unavailable { required: 2, alive: 1 },
-        WorkResult::Forgotten { is_written: false },
+        WorkResult::Forgotten,
     ];
     let replies = [
         BatchReply::Ran(results),
@@ -40,6 +40,7 @@ pub fn all() -> Vec<Message> {
         BatchReply::Unknown,
         BatchReply::UnknownScript,
         BatchReply::Outdated(id),
+        BatchReply::Working,
     ];
     let others =
         [SerialMessage::Batch(Batch::new(KS, id, 2_000, works)), SerialMessage::Filled(KS, vec!["k".into()])];
