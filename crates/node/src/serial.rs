@@ -250,6 +250,11 @@ impl Serial {
         self.take_steps(cx, replica, requests);
     }
 
+    /// The blocking commands that wait for an element.
+    pub(crate) fn blocked(&self) -> usize {
+        self.hosted.values().map(|hosted| hosted.sender.blocked()).sum()
+    }
+
     /// Whether no client and no sender waits for this shard.
     pub(crate) fn is_idle(&self) -> bool {
         self.unanswered == 0 && self.hosted.values().all(|hosted| hosted.runner.is_idle())

@@ -38,6 +38,8 @@ pub struct ShardStatus {
     pub replication_lag: Vec<(String, Duration)>,
     /// Requests in flight at its coordinator.
     pub in_flight: InFlight,
+    /// Blocking commands that wait for an element.
+    pub blocked: u64,
     /// Log records that are not applied yet.
     pub log_pending: u64,
     /// Client sessions remembered.

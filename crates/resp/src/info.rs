@@ -123,6 +123,7 @@ impl View<'_> {
         vec![
             ("connected_clients", counter(self.status, "resp_connections").to_string()),
             ("maxclients", counter(self.status, "resp_connections_max").to_string()),
+            ("blocked_clients", counter(self.status, "requests_blocked").to_string()),
         ]
     }
 

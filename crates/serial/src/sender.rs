@@ -276,6 +276,11 @@ impl<Ticket> Sender<Ticket> {
         self.flight.is_none() && self.queue.is_empty() && self.settling.is_empty()
     }
 
+    /// The blocking commands that wait for an element.
+    pub fn blocked(&self) -> usize {
+        self.waiters.count()
+    }
+
     fn next_batch(&mut self, now: Now) -> Option<Flight<Ticket>> {
         let may_move = !self.queue.is_empty() && self.paused_until <= now.mono;
         let is_turn_of_queue = may_move && self.has_settled;

@@ -109,6 +109,7 @@ impl Shard {
             hints_pending: self.replica.backlog.all_hints(),
             replication_lag: self.replication_lag(now),
             in_flight: self.requests.coordinator().in_flight(),
+            blocked: self.serial.blocked() as u64,
             log_pending: self.replica.log().len() as u64,
             sessions: self.requests.sessions().len() as u64,
             watches: self.watch_load(),

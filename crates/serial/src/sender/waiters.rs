@@ -48,6 +48,10 @@ impl<Ticket> Default for Waiters<Ticket> {
 }
 
 impl<Ticket> Waiters<Ticket> {
+    pub(super) fn count(&self) -> usize {
+        self.by_place.len()
+    }
+
     pub(super) fn next_timer(&self) -> Option<Mono> {
         let retry = (!self.by_place.is_empty()).then_some(self.retry_at);
         retry.into_iter().chain(self.timeouts.first().map(|(at, _)| *at)).min()

@@ -156,6 +156,8 @@ metrics! {
         "Requests of clients that reached the shard of their key, duplicates included.";
     Requests Gauge "quorate_requests_in_flight" = Found(|s| bare(s.counter("requests_in_flight"))),
         "Requests in progress that this node coordinates.";
+    Requests Gauge "quorate_requests_blocked" = Found(|s| bare(s.counter("requests_blocked"))),
+        "Blocking commands that wait on this node for an element, such as those of idle workers.";
     Requests Gauge "quorate_connections_open" ["door"] = Found(connections),
         "Connections of clients.";
     Requests Gauge "quorate_sessions" = Found(|s| bare(s.counter("sessions"))),

@@ -141,6 +141,7 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
         for (name, value) in [
             ("hints_pending", part.hints_pending),
             ("requests_in_flight", in_flight.load.unanswered as u64),
+            ("requests_blocked", part.blocked),
             ("log_records_pending", part.log_pending),
             ("stand_in_records", part.stand_in_records),
             ("surplus_copies", part.surplus_buckets),

@@ -16,10 +16,6 @@ fn three_nodes(limits: &str) -> Cluster {
     cluster
 }
 
-fn commits(cluster: &Cluster) -> u64 {
-    NODES.iter().map(|node| cluster.client(node).counter("serial_commits")).sum()
-}
-
 #[test]
 fn transactions_scripts_and_pipelines_use_any_keys_through_every_node() {
     let cluster = three_nodes("");
@@ -40,6 +36,11 @@ fn transactions_scripts_and_pipelines_use_any_keys_through_every_node() {
             ":2\r\n",
         ),
         (0, "EVAL \"redis.call('del', 'a') return redis.call('keys', 'a*')\" 0", "*1\r\n$2\r\nab\r\n"),
+        (
+            2,
+            "EVAL \"local n = 0 for i = 1, 100 do n = n + #redis.call('keys', i..'*') end return n + #redis.call('keys', 'a*')\" 0",
+            ":1\r\n",
+        ),
         (1, "EVAL '' 0\r\nDBSIZE\r\nFLUSHDB\r\nGET b\r\nKEYS *", "$-1\r\n:4\r\n+OK\r\n$-1\r\n*0\r\n"),
         (2, "DBSIZE", ":0\r\n"),
     ];
@@ -58,9 +59,8 @@ fn a_blocked_client_that_leaves_takes_no_element() {
         leaving.send(b"BRPOP jobs 0\r\n");
         leaving.0.shutdown(Shutdown::Write).unwrap();
         assert_eq!(leaving.rest(), "*-1\r\n");
-        let before = commits(&cluster);
         staying.send(b"BRPOP other jobs 0\r\nPING\r\n");
-        poll("the command has been tried", || commits(&cluster) > before);
+        poll("the command waits", || cluster.client(node).counter("requests_blocked") == 1);
         producer.assert_reply("LPUSH jobs x", ":1\r\n");
         staying.expect("*2\r\n$4\r\njobs\r\n$1\r\nx\r\n+PONG\r\n");
         staying.assert_reply("BLMOVE jobs taken LEFT LEFT 0.01", "*-1\r\n");
