@@ -41,6 +41,8 @@ pub(super) struct Reads {
     run_bytes: (usize, usize),
     retry_at: Option<Mono>,
     retries: u32,
+    /// The keys whose reads have timed out once in this run.
+    timed_out: BTreeSet<Bytes>,
     /// When the senders last heard of the run, and whether a read has succeeded since.
     noticed: Mono,
     has_progressed: bool,
@@ -49,6 +51,7 @@ pub(super) struct Reads {
 impl Reads {
     pub(super) fn on_new_run(&mut self, now: Mono) {
         (self.run_bytes, self.retries, self.noticed) = ((0, 0), 0, now);
+        self.timed_out.clear();
     }
 
     /// Whether the senders must hear that the run goes on. They don't while no read succeeds, since another runner
@@ -146,6 +149,10 @@ impl Reads {
             }
             Err(WorkResult::Refused(Refusal::Overloaded { .. })) if self.retries < RETRIES_MAX => {
                 self.retries += u32::from(self.retry_at.replace(now + RETRY_AFTER).is_none());
+                self.unsent.push_front(key);
+            }
+            // One stall of a disk or a process should not fail a command in the middle of a pipeline.
+            Err(WorkResult::Refused(Refusal::NewestUnknown { .. })) if self.timed_out.insert(key.clone()) => {
                 self.unsent.push_front(key);
             }
             Err(why) => return Some((key, why)),
