@@ -40,9 +40,9 @@ use crate::chunks::Elements;
 const READ_AHEAD_BYTES_MIN: usize = 32 << 10;
 /// A tree that has read no more pages than this in its run is not being scanned.
 const POINT_READ_PAGES_MAX: usize = 8;
-/// In a read-ahead, an unread inner page counts as one page for each so many bytes of a page. That is fewer than its children, so
-/// inner pages are known before their leaves are needed.
-const BYTES_PER_CHILD: usize = 64;
+/// In a read-ahead, an unread inner page counts as one page for each so many bytes of a page, or fewer if separators are long. That
+/// is fewer than its children, so inner pages are known before their leaves are needed.
+const BYTES_PER_CHILD_MIN: usize = 64;
 
 /// A tree whose leaves are hashes: an ordered map of byte strings.
 pub(crate) type SortedMap = Tree;
@@ -236,7 +236,8 @@ impl Tree {
             let is_known =
                 self.changes.written.contains_key(&parent.id(index)) || self.run.request(parent.id(index));
             if parent.height() > 1 && !is_known {
-                *pages = pages.saturating_sub(self.run.conditions.page_bytes / BYTES_PER_CHILD);
+                let bytes_per_child = BYTES_PER_CHILD_MIN.max(2 * parent.bytes_per_child());
+                *pages = pages.saturating_sub(self.run.conditions.page_bytes / bytes_per_child);
             } else if parent.height() > 1
                 && let Some((_, Node::Inner(child))) = self.child(parent, index)
             {

@@ -146,6 +146,10 @@ impl<'a> Inner<'a> {
         self.entries.len()
     }
 
+    pub(super) fn bytes_per_child(self) -> usize {
+        self.bytes.len() / self.children()
+    }
+
     pub(super) fn id(self, index: usize) -> PageId {
         PageId::from_bytes(&self.entries[index][..ID_BYTES]).expect("it has the size of an id")
     }

@@ -49,6 +49,15 @@ fn a_scan_of_unread_pages_needs_few_runs_and_ends_at_the_limit() {
 }
 
 #[test]
+fn a_scan_needs_few_runs_if_members_differ_only_at_their_ends() {
+    let mut keyspace = Keyspace::new(2_048);
+    keyspace.fill("SADD k", &format!("{}#", "j".repeat(500)), 4_000);
+    keyspace.forget();
+    keyspace.call("SMEMBERS k");
+    assert!(keyspace.last.refusal.is_none() && keyspace.runs <= 30, "{}", keyspace.runs);
+}
+
+#[test]
 fn a_series_of_pops_finds_its_pages_in_few_runs() {
     for pop in ["LPOP k", "RPOP k"] {
         let mut keyspace = Keyspace::new(2_048);
