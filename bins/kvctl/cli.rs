@@ -27,7 +27,9 @@ use quorate_types::{Consistency, ReadRepairPolicy, bare_value};
 
 pub use self::bench::{Bench, Check, Preset};
 pub use self::command_line::CommandLine;
-pub use self::data::{Create, Del, Entry, Expire, Get, Incr, Put, Resolve, Scan, Truncate, Update, Watch};
+pub use self::data::{
+    Create, Del, Entry, Expire, Get, GetValue, Incr, Put, Resolve, Scan, Truncate, Update, Watch,
+};
 pub use self::demo::Demo;
 pub use self::sim::{SimReplay, SimRun, SimShape, SimShrink, SimVerb};
 use self::wal::WalVerb;
@@ -221,7 +223,7 @@ pub enum Verb {
 #[derive(Subcommand, Debug)]
 pub enum Request {
     /// Prints the value of a key
-    Get(Get),
+    Get(GetValue),
     /// Sets the value of a key
     #[command(visible_alias = "set")]
     Put(Put),
@@ -475,7 +477,7 @@ mod tests {
     #[test]
     fn a_level_for_both_gives_way_to_the_one_for_this_request() {
         let cli = Cli::parse_from(["kvctl", "get", "k", "-c", "all", "-r", "one"]);
-        let Verb::Request(Request::Get(get)) = cli.verb else { panic!("a get") };
+        let Verb::Request(Request::Get(GetValue { read: get, .. })) = cli.verb else { panic!("a get") };
         assert_eq!(
             (get.request.read_level(), get.request.write_level()),
             (Some(Consistency::One), Some(Consistency::All))

@@ -6,3 +6,4 @@ mod connecting;
 pub mod endpoints;
 pub mod repair_status;
 pub mod session;
+pub mod transactions;

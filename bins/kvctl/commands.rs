@@ -15,6 +15,7 @@ mod export;
 mod import;
 mod man;
 mod nodes;
+mod range;
 mod repair;
 mod request;
 mod scan;

@@ -31,6 +31,7 @@ const SINGLE_CONFIG: &str = include_str!("../../packaging/cluster.toml");
 /// One node of a Quorate cluster.
 #[derive(Debug, Parser)]
 #[command(name = "replica", version, about, after_help = SIGNALS_AND_EXIT_CODES)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 struct Args {
     /// Run one node on 127.0.0.1 without a configuration file, with its data in ~/.local/share/quorate.
     #[arg(long, conflicts_with_all = ["config", "node"])]

@@ -28,6 +28,7 @@ mod rolling;
 mod room;
 mod scripts;
 mod security;
+mod serial;
 mod service;
 mod storage;
 mod topology_manual;

@@ -4,18 +4,53 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use quorate_commands::Selection;
 use quorate_types::{CausalContext, Consistency, Version};
 
 use super::{RequestArgs, level, positive_duration};
 use crate::cli::key::Key;
 
-/// `get`, `ttl` and `explain`
+/// A key to read.
 #[derive(Args, Debug)]
 pub struct Get {
     /// The key, as text or as kvctl prints it: '\xac\xed', '{"base64":"rO0="}'
     pub key: Key,
     #[command(flatten)]
     pub request: RequestArgs,
+}
+
+/// `get`
+#[derive(Args, Debug)]
+pub struct GetValue {
+    #[command(flatten)]
+    pub read: Get,
+    /// Print at most this many elements of a collection or stream in a serial keyspace; the next four flags imply 100
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=i64::from(Selection::LIMIT_MAX)), value_name = "N")]
+    limit: Option<u32>,
+    /// Skip this many elements of a collection
+    #[arg(long, conflicts_with_all = ["from", "to", "reverse"], value_name = "N")]
+    offset: Option<u32>,
+    /// The lowest field of a hash or id of a stream
+    #[arg(long, value_name = "FIELD")]
+    from: Option<Key>,
+    /// The highest field or id
+    #[arg(long, value_name = "FIELD")]
+    to: Option<Key>,
+    /// Begin with the highest field or id
+    #[arg(long)]
+    reverse: bool,
+}
+
+impl GetValue {
+    /// The elements to print, unless it is the whole value.
+    pub fn selection(&self) -> Option<Selection> {
+        let is_range =
+            self.limit.or(self.offset).is_some() || self.from.is_some() || self.to.is_some() || self.reverse;
+        let [from, to] =
+            [&self.from, &self.to].map(|bound| bound.clone().map(|key| key.0).unwrap_or_default());
+        let (offset, limit) = (self.offset.unwrap_or(0), self.limit.unwrap_or(Selection::LIMIT_DEFAULT));
+        is_range.then_some(Selection { offset, limit, from, to, is_reversed: self.reverse })
+    }
 }
 
 /// A value to write.

@@ -6,6 +6,7 @@ use std::ffi::OsString;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::builder::{OsStringValueParser, TypedValueParser as _, ValueParser, ValueParserFactory};
+use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{key_from_text, key_to_text};
 use serde_json::{Map, Value};
 
@@ -44,6 +45,11 @@ pub fn quoted_key(key: &[u8]) -> String {
     let changes_in_quotes =
         text.contains(['"', '$', '`', '!']) || text.contains("\\\\") || text.ends_with('\\');
     if changes_in_quotes && !text.contains('\'') { format!("'{text}'") } else { format!("\"{text}\"") }
+}
+
+/// What follows `key` in listings of stored records, which include those that a serial keyspace keeps for itself.
+pub fn remark(key: &[u8]) -> &'static str {
+    if key.starts_with(&RESERVED_KEY_PREFIX) { " (internal)" } else { "" }
 }
 
 /// `{"utf8": …}` and `{"base64": …}` of answers, `{"hex": …}` of histories.

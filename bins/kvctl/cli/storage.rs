@@ -50,7 +50,7 @@ pub struct GiveUp {
 #[derive(Subcommand, Debug)]
 pub enum SnapshotVerb {
     /// Keeps the current data of each node under a name; nothing is copied
-    Create(Named),
+    Create(Create),
     /// Lists the snapshots
     #[command(alias = "ls")]
     List(Nodes),
@@ -81,6 +81,23 @@ pub struct Named {
     pub name: String,
     #[command(flatten)]
     pub nodes: Nodes,
+}
+
+/// `snapshot create`
+#[derive(Args, Debug)]
+pub struct Create {
+    #[command(flatten)]
+    pub named: Named,
+    #[command(flatten)]
+    pub pause: PauseArgs,
+}
+
+/// How snapshots treat serial keyspaces.
+#[derive(Args, Debug)]
+pub struct PauseArgs {
+    /// Do not hold back the writes of serial keyspaces; their copies may then have parts of transactions and collections
+    #[arg(long)]
+    pub no_pause: bool,
 }
 
 /// `snapshot dump`
@@ -114,6 +131,8 @@ pub struct Backup {
     /// Copy at most this much each second from all nodes together, such as 20MiB
     #[arg(long, value_parser = rate, value_name = "RATE")]
     pub limit: Option<u64>,
+    #[command(flatten)]
+    pub pause: PauseArgs,
 }
 
 /// `restore`

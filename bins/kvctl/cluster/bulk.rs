@@ -35,8 +35,13 @@ pub struct Patience {
 impl Patience {
     /// Pauses if `error` may pass by itself, and returns it if it will not or has lasted too long.
     pub async fn wait(&mut self, error: ClientError) -> Result<(), ClientError> {
-        let may_pass =
-            matches!(failure::exit(&error), Exit::NotConnected | Exit::Unavailable | Exit::Unknown);
+        // A serial keyspace refuses a request that has waited too long for its turn, and one whose large reply was lost.
+        let is_late = matches!(
+            error,
+            ClientError::Rejected { reason: Refusal::DeadlinePassed | Refusal::Unreachable, .. }
+        );
+        let may_pass = is_late
+            || matches!(failure::exit(&error), Exit::NotConnected | Exit::Unavailable | Exit::Unknown);
         if !may_pass || self.first_failure.get_or_insert_with(Instant::now).elapsed() > PATIENCE {
             return Err(error);
         }

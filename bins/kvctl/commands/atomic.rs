@@ -102,7 +102,9 @@ impl Change<'_> {
             ClientError::Indeterminate { version: Some(id), .. } => {
                 format!("the same command with --id {id}, which makes it once; or {read}")
             }
-            ClientError::Unheard { .. } => format!("{read}; if you repeat it, it may be made twice"),
+            ClientError::Unheard { .. } | ClientError::Indeterminate { .. } => {
+                format!("{read}; if you repeat it, it may be made twice")
+            }
             ClientError::Unavailable { .. } => "again when a majority is up: `kvctl status`".to_owned(),
             _ => return session.failed(request, error).await,
         };

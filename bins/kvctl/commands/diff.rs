@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::cli::Diff;
-use crate::cli::key::quoted_key;
+use crate::cli::key::{quoted_key, remark};
 use crate::cluster::cluster_status::gather;
 use crate::cluster::session::{Session, rejected};
 use crate::commands::explain::{copy_json, copy_text};
@@ -242,7 +242,7 @@ fn text([first, second]: [&String; 2], names: &Names, found: &Found) -> String {
     let width = first.chars().count().max(second.chars().count());
     for Differing { bucket, key, copies } in &found.keys {
         let keyspace = names.keyspace(bucket.keyspace);
-        let _ = writeln!(text, "{keyspace} {}  {}", bucket.partition, quoted_key(key));
+        let _ = writeln!(text, "{keyspace} {}  {}{}", bucket.partition, quoted_key(key), remark(key));
         for (node, copy) in [first, second].into_iter().zip(copies) {
             let _ = writeln!(text, "  {node:width$}  {}", copy_text(copy, names));
         }

@@ -1,5 +1,7 @@
 //! `export`: writes the keys of a keyspace to a file, which appears under its name only when it is complete.
 
+mod parts;
+
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
@@ -8,15 +10,19 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures_util::future::try_join_all;
-use quorate_client::{CausalContext, Client, ClientError, Options, ScanOptions};
+use quorate_client::{CausalContext, Client, ClientError, Options, Read, ScanOptions};
 use quorate_interchange::{Entry, csv, json};
 use quorate_types::PARTITIONS;
+use quorate_types::internal::Head;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
+use self::parts::Parts;
 use crate::cli::interchange::{Export, FileFormat, is_gzip};
+use crate::cli::key::quoted_key;
 use crate::cluster::bulk::{Patience, entry_of};
 use crate::cluster::session::{Session, rejected};
+use crate::cluster::transactions::Transactions;
 use crate::output::answer::{Abort, Answer, Ended, Screen};
 use crate::output::exit::Exit;
 use crate::output::failure::RequestInfo;
@@ -26,6 +32,32 @@ use crate::output::text::counted;
 
 /// The keys of a page whose siblings are read at the same time.
 const CONCURRENT_READS: usize = 32;
+/// A large collection with no more elements is first read as one value, which any keyspace can import.
+const WHOLE_ELEMENTS_MAX: usize = 100_000;
+
+/// What an export has written.
+#[derive(Default)]
+struct Exported {
+    keys: u64,
+    /// How many keys changed while their parts were read, and the first of them.
+    changed: Option<(u64, Bytes)>,
+}
+
+impl Exported {
+    fn answer(self) -> Answer {
+        let changed = self.changed.as_ref().map_or(0, |(count, _)| *count);
+        let fields = json!({ "verb": "export", "result": "exported", "keys": self.keys, "changed": changed });
+        let answer = Answer::new(Exit::Ok, format!("{} exported\n", counted(self.keys, "key")), fields);
+        let Some((_, first)) = self.changed else { return answer };
+        let note = format!(
+            "error: {} changed while being read in parts, and may lack or repeat elements; the first is {}\n  \
+             try:   again while no client writes, or `kvctl backup`, which has one exact state\n",
+            counted(changed, "key"),
+            quoted_key(&first)
+        );
+        Answer { exit: Exit::Partial, ..answer.with_note(note) }
+    }
+}
 
 /// Writes the file that `args` ask for.
 pub async fn export(session: &Session, args: &Export, screen: &mut Screen<'_>) -> Ended {
@@ -40,10 +72,7 @@ pub async fn export(session: &Session, args: &Export, screen: &mut Screen<'_>) -
     let (exporter, is_piped) = (Exporter { session, args, delimiter }, args.file == Path::new("-"));
     let written = if is_piped { exporter.write(screen.out).await } else { exporter.replace_file().await };
     let answer = match written {
-        Ok(keys) => {
-            let fields = json!({ "verb": "export", "result": "exported", "keys": keys });
-            Answer::new(Exit::Ok, format!("{} exported\n", counted(keys, "key")), fields)
-        }
+        Ok(exported) => exported.answer(),
         Err(Abort::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
             files::refused(&error.to_string(), "--format jsonl")
         }
@@ -69,7 +98,7 @@ struct Exporter<'a> {
 }
 
 impl Exporter<'_> {
-    async fn replace_file(&self) -> Result<u64, Abort> {
+    async fn replace_file(&self) -> Result<Exported, Abort> {
         let path = &self.args.file;
         // A pipe or a device can't be replaced.
         if path.metadata().is_ok_and(|found| !found.is_file()) {
@@ -81,24 +110,23 @@ impl Exporter<'_> {
             name.file_name().unwrap_or_default(),
             path.parent().unwrap_or(&path),
         )?;
-        let keys = self.write_file(file.as_file()).await?;
+        let exported = self.write_file(file.as_file()).await?;
         file.as_file().sync_all()?;
         file.persist(path).map_err(io::Error::from)?;
-        Ok(keys)
+        Ok(exported)
     }
 
-    async fn write_file(&self, mut file: &File) -> Result<u64, Abort> {
+    async fn write_file(&self, mut file: &File) -> Result<Exported, Abort> {
         if !is_gzip(&self.args.file) {
             return self.write(&mut file).await;
         }
         let mut gzip = GzEncoder::new(file, Compression::fast());
-        let keys = self.write(&mut gzip).await?;
+        let exported = self.write(&mut gzip).await?;
         gzip.finish()?;
-        Ok(keys)
+        Ok(exported)
     }
 
-    /// Returns the number of keys.
-    async fn write(&self, out: &mut dyn Write) -> Result<u64, Abort> {
+    async fn write(&self, out: &mut dyn Write) -> Result<Exported, Abort> {
         let Exporter { session, args, delimiter } = *self;
         let request = RequestInfo { verb: "export", key: None, level: args.request.read_level() };
         let options = session.options(&args.request, request.level)?;
@@ -106,7 +134,8 @@ impl Exporter<'_> {
         let mut out = BufWriter::with_capacity(64 << 10, out);
         delimiter.map_or(Ok(()), |delimiter| csv::write_header(&mut out, delimiter))?;
         let mut scan = session.client.scan_prefix(args.prefix.0.clone(), ScanOptions::default(), &options);
-        let (mut keys, mut progress, mut patience) = (0, KeyProgress::new(), Patience::default());
+        let (mut exported, mut progress, mut patience) =
+            (Exported::default(), KeyProgress::new(), Patience::default());
         while let Some(page) = scan.next().await {
             let page = match page {
                 Ok(page) => page,
@@ -124,17 +153,47 @@ impl Exporter<'_> {
                     part.iter().map(|(key, record)| entry_of(key, [record])).collect()
                 };
                 for entry in entries.iter().filter(|entry| !entry.values.is_empty()) {
-                    match delimiter {
-                        Some(delimiter) => csv::write(&mut out, delimiter, entry)?,
-                        None => json::write(&mut out, entry)?,
+                    let mut write = |entry: &Entry| {
+                        exported.keys += u64::from(!entry.values[0].is_continued());
+                        Ok(match delimiter {
+                            Some(delimiter) => csv::write(&mut out, delimiter, entry),
+                            None => json::write(&mut out, entry),
+                        }?)
+                    };
+                    match Head::parse(&entry.values[0].bytes) {
+                        None => write(entry)?,
+                        Some(head) => {
+                            if self.write_large(&entry.key, head, &options, &mut write).await? {
+                                exported.changed.get_or_insert_with(|| (0, entry.key.clone())).0 += 1;
+                            }
+                        }
                     }
-                    keys += 1;
                 }
             }
-            progress.show(keys, page.next.map(|next| f64::from(next.partition.0) / PARTITIONS as f64));
+            progress
+                .show(exported.keys, page.next.map(|next| f64::from(next.partition.0) / PARTITIONS as f64));
         }
         out.flush()?;
-        Ok(keys)
+        Ok(exported)
+    }
+
+    /// Writes a key of which a scan has only the `head`. Returns whether it changed between its parts.
+    async fn write_large(
+        &self,
+        key: &Bytes,
+        head: Head<'_>,
+        options: &Options,
+        write: &mut dyn FnMut(&Entry) -> Result<(), Abort>,
+    ) -> Result<bool, Abort> {
+        let client = &self.session.client;
+        if head.kind.is_some()
+            && head.len <= WHOLE_ELEMENTS_MAX
+            && let Ok(Read::Found(record)) = client.get(key.clone(), options).await.map(|reply| reply.value)
+        {
+            return write(&entry_of(key, [&record])).map(|()| false);
+        }
+        let transactions = Transactions::new(client, self.args.request.keyspace.as_deref(), options.clone());
+        Parts::new(self.session, &transactions, key, head.kind, write).export().await
     }
 }
 

@@ -6,11 +6,13 @@
 mod caveats;
 mod duplicates;
 mod manifest;
+mod parts;
 mod reasons;
 mod redis;
 mod rejects;
 mod replay;
 mod source;
+mod upload;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,20 +20,22 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_client::{ClientError, Options, Refusal};
-use quorate_interchange::{Entry, Event};
+use quorate_interchange::{Collections, Entry, Event, is_about_size_or_stream};
 use quorate_types::KeyspaceId;
 use quorate_types::collection::has_mark;
-use quorate_types::limits::{SIBLINGS_MAX, VALUE_BYTES_MAX};
+use quorate_types::limits::{RESERVED_KEY_PREFIX, SIBLINGS_MAX, VALUE_BYTES_MAX};
 use serde_json::json;
 
 use self::duplicates::Duplicates;
 use self::reasons::{Reasons, harmless};
 use self::redis::Url;
 use self::rejects::Rejects;
+use self::upload::Upload;
 use crate::cli::interchange::Import;
 use crate::cli::key;
 use crate::cluster::bulk::{Destination, Finished, Stored, Writes};
 use crate::cluster::session::{Session, rejected};
+use crate::cluster::transactions::Transactions;
 use crate::commands::storage::Problem;
 use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::exit::Exit;
@@ -40,10 +44,13 @@ use crate::output::failure::RequestInfo;
 use crate::output::progress::KeyProgress;
 use crate::output::text::{count, counted, wall_ms};
 
+const SERIAL_ADVICE: &str = "a serial keyspace takes streams, and collections of any size";
+
 /// Imports what `args` name.
 pub async fn import(session: &Session, args: &Import, screen: &mut Screen<'_>) -> Ended {
     let request = RequestInfo { verb: "import", key: None, level: args.request.write_level() };
     let options = session.options(&args.request, request.level)?;
+    let transactions = Transactions::new(&session.client, args.request.keyspace.as_deref(), options.clone());
     let destination = Arc::new(Destination {
         client: session.client.clone(),
         options: args.ttl.into_iter().fold(options, Options::ttl),
@@ -55,6 +62,8 @@ pub async fn import(session: &Session, args: &Import, screen: &mut Screen<'_>) -
     let mut importer = Importer {
         args,
         destination,
+        serial: session.call(request, transactions.is_serial()).await?.then_some(transactions),
+        open: None,
         value_bytes_max: value_bytes_max(session).await,
         writes: Writes::default(),
         counts: Counts::default(),
@@ -113,6 +122,9 @@ struct Counts {
 struct Importer<'a> {
     args: &'a Import,
     destination: Arc<Destination>,
+    /// The same keyspace, if it is serial.
+    serial: Option<Transactions>,
+    open: Option<parts::Open>,
     value_bytes_max: usize,
     /// Each with its line.
     writes: Writes<u64>,
@@ -124,8 +136,12 @@ struct Importer<'a> {
 
 impl Importer<'_> {
     async fn run(&mut self, screen: &mut Screen<'_>) -> Result<(), Problem> {
-        let (mut batches, reader) = source::start(self.args.clone(), self.value_bytes_max)
-            .map_err(|error| self.unreadable(&error))?;
+        let collections = if self.serial.is_some() { Collections::InParts } else { Collections::Whole };
+        let (mut batches, reader) = source::start(
+            self.args.clone(),
+            source::Limits { value_bytes_max: self.value_bytes_max, collections },
+        )
+        .map_err(|error| self.unreadable(&error))?;
         let mut progress = KeyProgress::new();
         loop {
             tokio::select! {
@@ -140,6 +156,7 @@ impl Importer<'_> {
                 else => break,
             }
         }
+        self.abandon_open().await?;
         reader
             .join()
             .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
@@ -149,9 +166,13 @@ impl Importer<'_> {
     async fn on_events(&mut self, events: Vec<(u64, Event)>, screen: &mut Screen<'_>) -> Result<(), Problem> {
         let now_ms = wall_ms();
         for (line, event) in events {
+            let Some(event) = self.continue_open(event).await? else { continue };
             match event {
                 Event::Entry(entry) => self.on_entry(line, entry, now_ms, screen).await?,
-                Event::Rejected { key, reason, text } => {
+                Event::Rejected { key, mut reason, text } => {
+                    if self.serial.is_none() && is_about_size_or_stream(&reason) {
+                        reason.extend(["; ", SERIAL_ADVICE]);
+                    }
                     self.reject(line, key.map(|key| self.prefixed(key)).as_deref(), &reason, &text)?;
                 }
                 // The import goes on without standard error.
@@ -170,23 +191,20 @@ impl Importer<'_> {
         now_ms: u64,
         screen: &mut Screen<'_>,
     ) -> Result<(), Problem> {
-        entry.values.retain(|value| value.expires_at_ms.is_none_or(|at_ms| at_ms > now_ms));
-        if entry.values.is_empty() {
-            self.counts.expired += 1;
+        if self.serial.is_some() {
+            entry.values.iter_mut().for_each(parts::split_if_large);
+        }
+        if let [first] = &entry.values[..]
+            && first.part.is_some()
+        {
+            let (key, first) = (entry.key.clone(), first.clone());
+            let is_admitted = self.admit(line, &mut entry, now_ms, screen)?;
+            let upload = self.serial.clone().filter(|_| is_admitted).map(Upload::new);
+            return Box::pin(self.begin(line, key, &first, upload)).await;
+        }
+        if !self.admit(line, &mut entry, now_ms, screen)? {
             return Ok(());
         }
-        entry.key = self.prefixed(entry.key);
-        if let Err(reason) = self.check(&entry) {
-            return self.reject(line, Some(&entry.key), &reason, &key::to_text(&entry.key));
-        }
-        if let Some(caveat) = caveats::of(&entry) {
-            self.caveats.add(line, Some(&entry.key), caveat);
-            if self.args.dry_run {
-                let record = reasons::record(line, Some(&entry.key));
-                drop(writeln!(screen.err, "warning: {record} would be imported, but {caveat}"));
-            }
-        }
-        self.duplicates.add(&entry.key);
         if self.args.dry_run {
             self.counts.imported += 1;
             return Ok(());
@@ -197,6 +215,34 @@ impl Importer<'_> {
         self.counts.sent += 1;
         self.writes.start(&self.destination, line, entry);
         Ok(())
+    }
+
+    /// Makes `entry` ready to be written, or counts it and returns false.
+    fn admit(
+        &mut self,
+        line: u64,
+        entry: &mut Entry,
+        now_ms: u64,
+        screen: &mut Screen<'_>,
+    ) -> Result<bool, Problem> {
+        entry.values.retain(|value| value.expires_at_ms.is_none_or(|at_ms| at_ms > now_ms));
+        if entry.values.is_empty() {
+            self.counts.expired += 1;
+            return Ok(false);
+        }
+        entry.key = self.prefixed(std::mem::take(&mut entry.key));
+        if let Err(reason) = self.check(entry) {
+            return self.reject(line, Some(&entry.key), &reason, &key::to_text(&entry.key)).map(|()| false);
+        }
+        if let Some(caveat) = caveats::of(entry) {
+            self.caveats.add(line, Some(&entry.key), caveat);
+            if self.args.dry_run {
+                let record = reasons::record(line, Some(&entry.key));
+                drop(writeln!(screen.err, "warning: {record} would be imported, but {caveat}"));
+            }
+        }
+        self.duplicates.add(&entry.key);
+        Ok(true)
     }
 
     /// An empty key stays empty, and is rejected.
@@ -210,8 +256,18 @@ impl Importer<'_> {
         quorate_types::Key::new(entry.key.clone()).map_err(|why| why.to_string())?;
         let (bytes, siblings, bytes_max) =
             (entry.bytes() - entry.key.len(), entry.values.len(), self.value_bytes_max);
-        if bytes > bytes_max {
-            Err(format!("its value is larger than value_bytes_max = {bytes_max}: it has {bytes} bytes"))
+        let (is_serial, is_part) =
+            (self.serial.is_some(), entry.values.iter().any(|value| value.part.is_some()));
+        if is_part && !is_serial {
+            Err(format!("it is a stream or a collection in parts; {SERIAL_ADVICE}"))
+        } else if is_serial && entry.key.starts_with(&RESERVED_KEY_PREFIX) {
+            Err("its key begins with the bytes c1517e9b03e85ad4, which a serial keyspace reserves".to_owned())
+        } else if bytes > bytes_max && !is_part {
+            let advice =
+                if has_mark(&entry.values[0].bytes) { format!("; {SERIAL_ADVICE}") } else { String::new() };
+            Err(format!(
+                "its value is larger than value_bytes_max = {bytes_max}: it has {bytes} bytes{advice}"
+            ))
         } else if siblings > 1 && !self.destination.has_siblings {
             Err("it has siblings; import it into a keyspace with conflict = \"siblings\"".to_owned())
         } else if self.destination.has_siblings && entry.values.iter().any(|value| has_mark(&value.bytes)) {
@@ -228,7 +284,9 @@ impl Importer<'_> {
             Ok(Stored::Written) => self.counts.imported += 1,
             Ok(Stored::ExistingKept) => self.counts.existing += 1,
             Err(ClientError::Rejected { reason, .. })
-                if matches!(reason, Refusal::ValueTooLarge { .. }) || reason.is_too_many_siblings() =>
+                if matches!(reason, Refusal::ValueTooLarge { .. })
+                    || reason.is_too_many_siblings()
+                    || (self.serial.is_some() && matches!(reason, Refusal::Unsupported { .. })) =>
             {
                 self.reject(line, Some(&entry.key), &reason.to_string(), &key::to_text(&entry.key))?;
             }

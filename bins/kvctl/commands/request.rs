@@ -5,8 +5,8 @@ use std::path::Path;
 use crate::cli::{Cli, Request, Status};
 use crate::cluster::session::{Session, runtime};
 use crate::commands::{
-    atomic, data, diff, explain, export, import, nodes, repair, scan, siblings, status, topology, truncate,
-    watch,
+    atomic, data, diff, explain, export, import, nodes, range, repair, scan, siblings, status, topology,
+    truncate, watch,
 };
 use crate::output::answer::{Ended, Screen};
 use crate::output::exit::Exit;
@@ -45,7 +45,10 @@ async fn perform_until_ctrl_c(session: &Session, request: &Request, screen: &mut
 pub async fn perform(session: &Session, request: &Request, screen: &mut Screen<'_>) -> Ended {
     let terminal = screen.terminal();
     let answer = match request {
-        Request::Get(args) => data::get(session, args).await,
+        Request::Get(args) => match args.selection() {
+            None => data::get(session, &args.read).await,
+            Some(selection) => range::range(session, &args.read, &selection).await,
+        },
         Request::Ttl(args) => data::ttl(session, args).await,
         Request::Expire(args) => atomic::expire(session, args).await,
         Request::Put(args) => data::put(session, args).await,

@@ -15,7 +15,7 @@ use crate::output::answer::{Answer, Ended, SCHEMA, Screen};
 use crate::output::exit::Exit;
 use crate::output::failure::RequestInfo;
 use crate::output::terminal::{Terminal, begin, width};
-use crate::output::text::{Names, bytes, json_bytes, json_value, plain_value, time};
+use crate::output::text::{Names, bytes, json_bytes, json_value, plain_value, raw_value, time};
 
 /// `-o json` is one object. It is written entry by entry, so that `--all` needs no more memory than a page.
 const JSON_START: &str = "{\n  \"entries\": [";
@@ -126,7 +126,7 @@ impl<'a> Listing<'a> {
                 }
             },
             Format::Raw => {
-                screen.out.write_all(if self.args.keys_only { key } else { value })?;
+                screen.out.write_all(&if self.args.keys_only { key.into() } else { raw_value(value) })?;
                 screen.out.write_all(b"\n")
             }
             Format::Ndjson => writeln!(screen.out, "{}", self.entry_json(key, record)),

@@ -9,6 +9,7 @@ mod info;
 mod link;
 mod load;
 mod lost;
+mod pause;
 mod problem;
 mod rate;
 mod records;
@@ -20,12 +21,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_client::Options;
+use quorate_types::NodeId;
+use tokio::runtime::Runtime;
 
 use self::link::Link;
+use self::pause::Pause;
 pub use self::problem::Problem;
 pub use self::rate::RateLimit;
 use crate::cli::Cli;
-use crate::cli::storage::{LostVerb, Nodes, SnapshotVerb, StorageVerb};
+use crate::cli::storage::{LostVerb, Nodes, PauseArgs, SnapshotVerb, StorageVerb};
 use crate::cluster::session::{Session, rejected, runtime};
 use crate::output::answer::{Abort, Ended, Screen};
 use crate::output::text::Names;
@@ -38,7 +42,8 @@ pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) 
             info::info(&links(&Nodes { only: vec![node.clone()], skip: Vec::new() })?[0])
         }
         StorageVerb::Snapshot(SnapshotVerb::Create(args)) => {
-            snapshot::create(&links(&args.nodes)?, &args.name)
+            let (links, pause) = connect_pausing(cli, here, &args.named.nodes, &args.pause)?;
+            snapshot::create(&links, pause.as_ref(), &args.named.name)
         }
         StorageVerb::Snapshot(SnapshotVerb::List(nodes)) => Ok(snapshot::list(&links(nodes)?)),
         StorageVerb::Snapshot(SnapshotVerb::Verify(args)) => {
@@ -52,7 +57,9 @@ pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) 
             return dump::dump(&links, args, screen);
         }
         StorageVerb::Backup(args) => {
-            backup::backup(&links(&Nodes { only: Vec::new(), skip: args.skip.clone() })?, args)
+            let nodes = Nodes { only: Vec::new(), skip: args.skip.clone() };
+            let (links, pause) = connect_pausing(cli, here, &nodes, &args.pause)?;
+            backup::backup(&links, pause.as_ref(), args)
         }
         StorageVerb::Lost(LostVerb::List(nodes)) => {
             let (links, names) = connect(cli, here, nodes)?;
@@ -73,8 +80,31 @@ pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) 
 /// The selected nodes, by name; at least one. Members that are lost or were never started only if they are named.
 /// Also returns the names of nodes and keyspaces.
 fn connect(cli: &Cli, here: &Path, nodes: &Nodes) -> Result<(Vec<Arc<Link>>, Names), Abort> {
+    connect_on(&runtime()?, cli, here, nodes).map(|(links, session)| (links, session.names))
+}
+
+/// The same nodes, with the means to pause serial keyspaces unless `args` forbid that.
+fn connect_pausing(
+    cli: &Cli,
+    here: &Path,
+    nodes: &Nodes,
+    args: &PauseArgs,
+) -> Result<(Vec<Arc<Link>>, Option<Pause>), Abort> {
+    let runtime = runtime()?;
+    let (links, session) = connect_on(&runtime, cli, here, nodes)?;
+    let nodes = links.iter().map(|link| NodeId::of_name(&link.node)).collect();
+    let pause = (!args.no_pause).then(|| Pause::new(runtime, session, nodes)).transpose();
+    Ok((links, pause.map_err(|problem| problem.answer("connect", "nothing was changed"))?))
+}
+
+fn connect_on(
+    runtime: &Runtime,
+    cli: &Cli,
+    here: &Path,
+    nodes: &Nodes,
+) -> Result<(Vec<Arc<Link>>, Session), Abort> {
     let timeout = cli.global.timeout;
-    runtime()?.block_on(async {
+    runtime.block_on(async {
         let session = Session::open(&cli.global, here).await?;
         let options = Options::default().deadline(timeout);
         let request = crate::output::failure::RequestInfo { verb: "connect", key: None, level: None };
@@ -102,11 +132,7 @@ fn connect(cli: &Cli, here: &Path, nodes: &Nodes) -> Result<(Vec<Arc<Link>>, Nam
             }
         }
         links.sort_by(|a, b| a.node.cmp(&b.node));
-        if links.is_empty() {
-            Err(rejected("--skip leaves no node").into())
-        } else {
-            Ok((links, session.names))
-        }
+        if links.is_empty() { Err(rejected("--skip leaves no node").into()) } else { Ok((links, session)) }
     })
 }
 

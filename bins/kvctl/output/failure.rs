@@ -310,6 +310,9 @@ fn refusal_advice(verb: &str, reason: &Refusal) -> &'static str {
             "a smaller value; `kvctl status` says whether the limit can be raised"
         }
         many if many.is_too_many_siblings() => "`kvctl get` to see the siblings",
+        _ if quorate_commands::needs_ranges(reason) => {
+            "`kvctl get KEY --limit 100` reads a range, and `kvctl export` all of it"
+        }
         Refusal::Unsupported { .. } => {
             "`kvctl keyspace` shows the settings of the keyspace, `kvctl status` the nodes"
         }

@@ -1,5 +1,6 @@
 //! Formats numbers, times, keys and versions as text and JSON.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -8,6 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_interchange::json::JsonCollection;
 use quorate_server::config::Config;
 pub use quorate_status::text::{age, bytes, count, counted};
+use quorate_types::internal::Head;
 use quorate_types::{KeyspaceId, NodeId, TruncationMark, Version};
 use quorate_wire::{Datacenters, RingView};
 use serde_json::{Value, json};
@@ -75,6 +77,11 @@ pub fn json_bytes(bytes: &[u8]) -> Value {
 /// A stored value as one line of text. A collection is shown as JSON.
 pub fn plain_value(value: &[u8]) -> String {
     JsonCollection::of(value).map_or_else(|| plain(value), |collection| collection.to_string())
+}
+
+/// A stored value for `-o raw`. The head of a large collection is of no use outside the cluster, so it is described.
+pub fn raw_value(value: &[u8]) -> Cow<'_, [u8]> {
+    if Head::parse(value).is_some() { plain_value(value).into_bytes().into() } else { value.into() }
 }
 
 /// A stored value in JSON: a collection with `type` and `elements`, or a string as in [`json_bytes`].

@@ -70,6 +70,12 @@ impl<Word: AsRef<[u8]>> FromIterator<Word> for OwnedArgs {
     }
 }
 
+/// The command with these words, as a part of a program.
+pub fn instruction(words: impl IntoIterator<Item: AsRef<[u8]>>) -> Instruction {
+    let OwnedArgs { frame, spans, .. } = words.into_iter().collect();
+    Instruction::Command(frame, spans)
+}
+
 impl<'a> Args<'a> {
     /// The arguments at `spans` of the command that starts at byte `base` of `frame`.
     pub fn new(frame: &'a Bytes, base: usize, spans: &'a [Span]) -> Args<'a> {

@@ -8,6 +8,7 @@ mod due;
 mod finish;
 mod listing;
 mod memory;
+mod slices;
 mod values;
 mod watches;
 
@@ -25,6 +26,7 @@ use self::due::Cleanup;
 pub(crate) use self::due::Due;
 pub use self::due::is_due_key;
 pub use self::listing::{LISTED_KEYS_MAX, listed_prefix};
+pub use self::slices::{Selection, Slice, needs_ranges};
 pub use self::watches::{is_absent_token, transaction_start};
 use crate::args::Args;
 use crate::chunks::Chunks;

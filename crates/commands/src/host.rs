@@ -194,6 +194,7 @@ impl<'a> Host<'a> {
                 Err(_) if args.is(0, "KEYS") => all.list(args),
                 Err(_) if args.is(0, "MEMORY") => all.memory_usage(args),
                 Err(_) if args.is(0, "KV.LOAD") => all.load_record(args),
+                Err(_) if args.is(0, "KV.SLICE") => all.slice(args),
                 command => all.call(command?, args),
             },
         )

@@ -53,12 +53,13 @@ mod tree;
 
 pub use apply::is_unconditional;
 pub use args::{
-    Args, NOT_A_NUMBER, OwnedArgs, SYNTAX_ERROR, Span, integer, needs_serial, unsupported, wrong_arity,
+    Args, NOT_A_NUMBER, OwnedArgs, SYNTAX_ERROR, Span, instruction, integer, needs_serial, unsupported,
+    wrong_arity,
 };
 pub use collections::{REPLY_TOO_LARGE, check_reply_size};
 pub use database::{
-    Conditions, Database, Finished, LISTED_KEYS_MAX, Records, Stored, is_absent_token, is_due_key,
-    listed_prefix, transaction_start,
+    Conditions, Database, Finished, LISTED_KEYS_MAX, Records, Selection, Slice, Stored, is_absent_token,
+    is_due_key, listed_prefix, needs_ranges, transaction_start,
 };
 pub use expiry::expiry_option;
 pub use glob::PATTERN_TOO_SLOW;

@@ -7,6 +7,7 @@ import { badge, byId, element, field, onButton, render } from "./dom.js";
 import { closeValue, editorContent, enableEditor, openValue, PREVIEW_LENGTH, updateEditor } from "./editor.js";
 import { messageOf, shorten, size } from "./format.js";
 import { enableListing, updateListedKey, updateListing } from "./listing.js";
+import { rangeAnswer } from "./ranges.js";
 import { decodeValue, preview } from "./values.js";
 
 /**
@@ -77,10 +78,19 @@ export function enableKeys(select) {
     // The answer is about the earlier input. One that is awaited or unknown still needs attention.
     if (!["waiting", "unknown"].includes(byId("answer").firstChild?.textContent ?? "")) render("answer");
   });
-  onButton("answer", () => {
+  onButton("answer", (start) => {
+    if (start.offset) return showRange(latest, start);
     byId("key").focus();
     send(latest, select);
   });
+}
+
+/** @param {Operation} operation @param {{offset?: string, from?: string}} start */
+async function showRange(operation, start) {
+  const answer = await rangeAnswer(operation.keyspace, operation.key, start).catch((error) =>
+    failure(operation, undefined, messageOf(error)),
+  );
+  if (latest === operation) render("answer", answer);
 }
 
 /** @param {Operation} operation @param {import("./selection.js").Select} select */
@@ -127,7 +137,10 @@ async function send(operation, select) {
     const problem = error instanceof RequestError ? error.problem : {};
     operation.version ??= problem.version;
     if (problem.expires_at_ms && expiry?.ttl) operation.expiry = { "expires-at-ms": `${problem.expires_at_ms}` };
-    if (latest === operation) render("answer", failure(operation, problem.outcome, messageOf(error)));
+    if (method === "GET" && messageOf(error).includes("/api/v1/range")) {
+      if (latest === operation && !isEdited) closeValue();
+      await showRange(operation, {});
+    } else if (latest === operation) render("answer", failure(operation, problem.outcome, messageOf(error)));
   }
   if (latest === operation) select(keyspace, key);
 }

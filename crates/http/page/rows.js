@@ -29,7 +29,8 @@ export const rowOf = (key, values, expiresAtMs) => ({
 /** @param {Value} value */
 function summaryOf({ bytes, collection }) {
   if (!collection) return { type: "", beginning: preview(bytes, VALUE_LENGTH_MAX), extent: size(bytes.length) };
-  const { type, elements } = collection;
+  const { type, elements, length } = collection;
+  if (!elements) return { type, beginning: "", extent: length ? plural(length, "element") : size(undefined) };
   const beginning = preview(utf8(JSON.stringify(elements)), VALUE_LENGTH_MAX);
   return { type, beginning, extent: plural(elements.length, "element") };
 }

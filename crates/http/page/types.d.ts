@@ -158,7 +158,9 @@ type JsonValue = { value: string; encoding?: "base64" } | { value: Collection; e
 
 interface Collection {
   type: string;
-  elements: unknown[];
+  /** A scan or a watch shows a large collection with its length and no elements, and a stream with neither. */
+  elements?: unknown[];
+  length?: number;
 }
 
 /** The value of a key. The bytes of a collection are its JSON. */

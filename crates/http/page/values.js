@@ -18,7 +18,7 @@ export function decodeValue({ value, encoding }) {
 }
 
 /** One line for each element. The server sends no numbers in a collection, so none is rounded. @param {Collection} collection */
-const collectionText = ({ type, elements }) =>
+const collectionText = ({ type, elements = [] }) =>
   `{"type": "${type}", "elements": [\n${elements.map((one) => `  ${JSON.stringify(one)}`).join(",\n")}\n]}`;
 
 /** Throws if the bytes do not have the form of a collection; the server checks the elements. @param {Bytes} bytes @returns {Collection} */

@@ -63,6 +63,7 @@ mod outcome;
 mod page;
 mod params;
 mod problem;
+mod range;
 mod read;
 mod recording;
 mod recovering;

@@ -78,9 +78,10 @@ pub(crate) fn unwritten(attempt: &RequestBody, body: &ResponseBody) -> Problem {
     else {
         return failure(body);
     };
+    let advice = if version.is_some() { "Repeat it with this version, or read" } else { "Read" };
     let detail = format!(
-        "{acked} of {required} required replicas acknowledged in time; the write may be applied. Repeat it with this \
-         version, or read the key before writing again"
+        "{acked} of {required} required replicas acknowledged in time; the write may be applied. {advice} the key before \
+         writing again"
     );
     let retry = version.map(|version| Retry::of(attempt, version, expires_at_ms).to_text());
     let problem = Problem::unknown("write-unacknowledged", detail)
@@ -171,7 +172,7 @@ fn unavailable(what: &str, required: u8, alive: u8) -> Problem {
         .retry_soon()
 }
 
-fn timed_out(answered: u8, required: u8) -> Problem {
+pub(crate) fn timed_out(answered: u8, required: u8) -> Problem {
     let detail = format!("{answered} of {required} required replicas answered in time; nothing was changed");
     Problem::failed(StatusCode::GATEWAY_TIMEOUT, "read-timeout", detail)
         .with("answers", answered)

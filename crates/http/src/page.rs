@@ -46,6 +46,7 @@ const FILES: &[(&str, &[u8])] = files![
     "playback.js",
     "player.js",
     "prefixes.js",
+    "ranges.js",
     "rates.js",
     "recording.js",
     "repair.js",

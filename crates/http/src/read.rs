@@ -4,7 +4,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use quorate_types::collection::{has_mark, type_name};
-use quorate_types::{CausalContext, Consistency, KeyspaceId, Record, Refusal};
+use quorate_types::{CausalContext, Consistency, KeyspaceId, ReadOutcome, Record, Refusal};
 use quorate_wire::{RequestBody, ResponseBody};
 
 use crate::accept::{self, Format};
@@ -66,6 +66,11 @@ impl KeyRead {
             ResponseBody::Siblings(found) => siblings::response(&found, self.format, &names),
             ResponseBody::Refused(why) if why == Refusal::behind_session() => {
                 return Err(stale(frontend, self).await);
+            }
+            ResponseBody::Refused(why) | ResponseBody::Read(ReadOutcome::Rejected { reason: why })
+                if quorate_commands::needs_ranges(&why) =>
+            {
+                return Err(outcome::refused(&why).with_advice("Over HTTP, GET /api/v1/range reads a range"));
             }
             body => {
                 let read = outcome::read(body)

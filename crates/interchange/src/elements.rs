@@ -5,6 +5,9 @@ use quorate_types::collection::{Builder, Collection, Element, Invalid, Kind, enc
 
 use crate::entry::too_large;
 
+/// A reader ends a part when it has this size.
+const PART_BYTES: usize = 256 << 10;
+
 /// The elements so far, in any order. After a rejection it ignores further ones, so that a reader can go on to their end.
 pub(crate) struct Elements {
     kind: Kind,
@@ -51,6 +54,15 @@ impl Elements {
     pub(crate) fn reject_as_too_large(&mut self) {
         let bytes_max = self.bytes_max;
         self.reject(|| too_large(bytes_max));
+    }
+
+    /// Removes and returns the elements so far, if they are enough for a part.
+    pub(crate) fn take_part(&mut self) -> Option<Bytes> {
+        if self.bytes < PART_BYTES || self.unsorted.is_err() {
+            return None;
+        }
+        let part = std::mem::replace(self, Elements::new(self.kind, self.bytes_max)).finish();
+        part.map_err(|why| self.reject(|| why)).ok()
     }
 
     /// The value to store, or why the collection is rejected.

@@ -3,8 +3,9 @@
 use std::io;
 
 use bytes::Bytes;
-use quorate_types::collection::{MARK_REFUSAL, has_mark};
+use quorate_types::collection::{Kind, MARK_REFUSAL, has_mark};
 use quorate_types::key_to_text;
+use quorate_types::limits::VALUE_BYTES_MAX;
 
 /// The longest line of a text file. It holds the largest value, even if every character needs an escape.
 pub const RECORD_BYTES_MAX: usize = 20 << 20;
@@ -41,13 +42,72 @@ pub struct Value {
     pub bytes: Bytes,
     /// Milliseconds since the Unix epoch.
     pub expires_at_ms: Option<u64>,
+    /// Set if `bytes` has only some elements of a large collection, or [rows](crate::stream) of a stream.
+    pub part: Option<Part>,
+}
+
+/// The place of some elements in a large collection or a stream. Its parts follow each other, each as an entry of the same key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Part {
+    /// The kind of the collection, or `None` for a stream.
+    pub kind: Option<Kind>,
+    /// How many parts come before it.
+    pub number: u64,
+    /// Whether it completes the value.
+    pub is_last: bool,
+}
+
+impl Part {
+    /// The first part of a value.
+    pub fn first(kind: Option<Kind>) -> Part {
+        Part { kind, number: 0, is_last: false }
+    }
+
+    /// This part with `elements`. It then moves on to the next.
+    pub fn fill(&mut self, elements: Bytes) -> Value {
+        let value = Value { bytes: elements, expires_at_ms: None, part: Some(*self) };
+        self.number += 1;
+        value
+    }
+
+    /// The last part, with `elements`. A collection that has no other is an ordinary value.
+    pub fn finish(self, elements: Bytes) -> Value {
+        let is_whole = self.number == 0 && self.kind.is_some();
+        Value {
+            bytes: elements,
+            expires_at_ms: None,
+            part: (!is_whole).then_some(Part { is_last: true, ..self }),
+        }
+    }
 }
 
 impl Value {
     /// A value with these fields.
     pub fn new(bytes: impl Into<Bytes>, expires_at_ms: Option<u64>) -> Value {
-        Value { bytes: bytes.into(), expires_at_ms }
+        Value { bytes: bytes.into(), expires_at_ms, part: None }
     }
+
+    /// The same value with this expiry.
+    #[must_use]
+    pub fn expiring(self, expires_at_ms: Option<u64>) -> Value {
+        Value { expires_at_ms, ..self }
+    }
+
+    /// Whether further parts of the same key follow.
+    pub fn is_continued(&self) -> bool {
+        self.part.is_some_and(|part| !part.is_last)
+    }
+}
+
+/// How a reader of Redis' data reports collections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Collections {
+    /// Each is one value. Larger ones, and streams, are rejected.
+    Whole,
+    /// Large ones, and streams, come in [parts](Part).
+    InParts,
 }
 
 /// What a reader has found.
@@ -107,6 +167,15 @@ pub(crate) fn checked_string(bytes: Vec<u8>) -> Result<Bytes, String> {
 
 pub(crate) fn too_large(bytes_max: usize) -> String {
     format!("its value has more than {bytes_max} bytes (value_bytes_max)")
+}
+
+/// Whether `reason` rejects a stream, or a value that would be read in parts if it is a collection.
+pub fn is_about_size_or_stream(reason: &str) -> bool {
+    reason == unsupported_type("stream") || reason == too_large(VALUE_BYTES_MAX)
+}
+
+pub(crate) fn unsupported_type(name: &str) -> String {
+    format!("its type is {name}, which is not supported")
 }
 
 pub(crate) fn record_too_long(line: u64) -> io::Error {

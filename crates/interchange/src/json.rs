@@ -45,7 +45,7 @@ fn write_value(out: &mut impl Write, value: &Value) -> io::Result<()> {
     out.write_all(b"\"value\":")?;
     if let Some(text) = printable(&value.bytes) {
         serde_json::to_writer(&mut *out, text)?;
-    } else if let Some(json) = collection::exported(&value.bytes) {
+    } else if let Some(json) = collection::exported(value) {
         write!(out, "{json},\"encoding\":\"collection\"")?;
     } else {
         write!(out, "\"{}\",\"encoding\":\"base64\"", BASE64_STANDARD.encode(&value.bytes))?;

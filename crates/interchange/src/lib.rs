@@ -9,6 +9,7 @@
 //! - A string never becomes a collection: one that begins with the mark of a collection is rejected.
 //! - Where a file can be read in two ways, the reader refuses it or says in a note which way it took.
 //! - Memory is proportional to the size of one record, whatever lengths the input claims. A line has at most [`RECORD_BYTES_MAX`].
+//!   A value that is read in parts takes the memory of one part, and a stream also that of the pending entries of one group.
 //! - An error of the kind `InvalidData` means that the rest of the input can't be read. Its text says why.
 
 #![forbid(unsafe_code)]
@@ -23,8 +24,9 @@ pub mod json;
 mod kinds;
 pub mod rdb;
 pub mod redis;
+pub mod stream;
 mod text;
 
-pub use entry::{Entry, Event, RECORD_BYTES_MAX, Sink, Value};
+pub use entry::{Collections, Entry, Event, Part, RECORD_BYTES_MAX, Sink, Value, is_about_size_or_stream};
 pub use expiry::Expiry;
 pub use text::{Encoding, TextOptions};

@@ -1,13 +1,14 @@
 //! The snapshots of Redis (`dump.rdb`), and the payloads of `DUMP` and `RESTORE`, which hold one value in the same format.
 //!
-//! Strings and collections are read, and every key of another type is reported as rejected. The checksum is at the end of a
-//! file, so a caller that must not act on damaged data reads the file twice.
+//! Strings, collections and streams are read, and every key of another type is reported as rejected. The checksum is at the end of
+//! a file, so a caller that must not act on damaged data reads the file twice.
 
 mod collections;
 mod input;
 mod layouts;
 mod packed;
 mod payload;
+mod streams;
 
 use std::io::{self, BufRead, Read as _};
 
@@ -16,8 +17,12 @@ use quorate_types::limits::VALUE_BYTES_MAX;
 use self::input::Input;
 use self::layouts::Part::{Bytes, FieldsOfModule, Numbers, Text};
 use self::layouts::{skip, skip_value};
+pub(crate) use self::payload::read_payload;
 pub use self::payload::{PayloadError, from_payload, to_payload};
-use crate::entry::{Event, Sink, Value, checked_string, invalid, too_large};
+use crate::entry::{Collections, Event, Sink, Value, checked_string, invalid, too_large, unsupported_type};
+
+/// Receives all parts of a value but the last.
+pub(crate) type PartSink<'a> = &'a mut dyn FnMut(Value) -> io::Result<()>;
 
 /// The first byte of each item in a file. Other bytes are the types of keys.
 const SLOT_SIZES: u8 = 244;
@@ -72,6 +77,7 @@ impl Item {
     pub fn event(self, database: Option<u64>) -> Option<Event> {
         match self {
             Item::Key(found, key, value) if found == database.unwrap_or(0) => Some(Event::of_key(key, value)),
+            Item::Key(.., Ok(value)) if value.is_continued() => None,
             Item::Key(found, key, _) => database.is_none().then(|| {
                 Event::of_key(key, Err(format!("it is in database {found}, which --db {found} imports")))
             }),
@@ -81,10 +87,18 @@ impl Item {
 }
 
 /// Reads a file that is a snapshot. [`Item::event`] says what `database` means.
-pub fn read(source: &mut dyn BufRead, database: Option<u64>, sink: Sink<'_>) -> io::Result<()> {
-    let mut number = 0;
-    read_items(source, &mut |item| {
-        number += u64::from(matches!(item, Item::Key(..)));
+pub fn read(
+    source: &mut dyn BufRead,
+    database: Option<u64>,
+    collections: Collections,
+    sink: Sink<'_>,
+) -> io::Result<()> {
+    let mut ended = 0;
+    read_items(source, collections, &mut |item| {
+        let number = ended + u64::from(matches!(item, Item::Key(..)));
+        if !matches!(&item, Item::Key(.., Ok(value)) if value.is_continued()) {
+            ended = number;
+        }
         item.event(database).map_or(Ok(()), |event| sink(number, event))
     })?;
     let mut rest = Vec::new();
@@ -99,6 +113,7 @@ pub fn read(source: &mut dyn BufRead, database: Option<u64>, sink: Sink<'_>) -> 
 /// Reads a snapshot, and leaves what follows it in `source`.
 pub fn read_items(
     source: &mut dyn BufRead,
+    collections: Collections,
     receive: &mut dyn FnMut(Item) -> io::Result<()>,
 ) -> io::Result<()> {
     let input = &mut Input::new(source);
@@ -127,8 +142,16 @@ pub fn read_items(
                 let key = input
                     .string(VALUE_BYTES_MAX)?
                     .ok_or_else(|| input.unexpected("a key of several megabytes"))?;
-                let (value, expiry) = (value(input, code, VALUE_BYTES_MAX)?, expiry.take());
-                receive(Item::Key(database, key, value.map(|value| Value::new(value, expiry))))?;
+                let expiry = expiry.take();
+                let parts: PartSink<'_> =
+                    &mut |part| receive(Item::Key(database, key.clone(), Ok(part.expiring(expiry))));
+                let value = value(
+                    input,
+                    code,
+                    VALUE_BYTES_MAX,
+                    (collections == Collections::InParts).then_some(parts),
+                )?;
+                receive(Item::Key(database, key, value.map(|value| value.expiring(expiry))))?;
             }
         }
     }
@@ -140,17 +163,22 @@ pub fn read_items(
     }
 }
 
-/// A value of the type `code`, or why it was skipped.
-fn value(input: &mut Input<'_>, code: u8, bytes_max: usize) -> io::Result<Result<bytes::Bytes, String>> {
+/// A value of the type `code`, or why it was skipped. With `parts`, it may be the last part of a value.
+fn value(
+    input: &mut Input<'_>,
+    code: u8,
+    bytes_max: usize,
+    parts: Option<PartSink<'_>>,
+) -> io::Result<Result<Value, String>> {
     if code == STRING {
-        return Ok(input.string(bytes_max)?.ok_or_else(|| too_large(bytes_max)).and_then(checked_string));
+        let string = input.string(bytes_max)?.ok_or_else(|| too_large(bytes_max)).and_then(checked_string);
+        return Ok(string.map(|string| Value::new(string, None)));
     }
-    Ok(match collections::read(input, code, bytes_max)? {
-        Some(value) => value,
-        None => Err(unsupported_type(skip_value(input, code)?)),
-    })
-}
-
-pub(crate) fn unsupported_type(name: &str) -> String {
-    format!("its type is {name}, which is not supported")
+    match parts {
+        Some(parts) if streams::TYPES.contains(&code) => streams::read(input, code, parts),
+        parts => match collections::read(input, code, bytes_max, parts)? {
+            Some(value) => Ok(value),
+            None => Ok(Err(unsupported_type(skip_value(input, code)?))),
+        },
+    }
 }

@@ -1,7 +1,8 @@
 //! Reads the keys of a running Redis with `SCAN`, which hosted services allow even where they forbid replication.
 //!
 //! That is not a snapshot: a key that changes meanwhile is read with any of its values, and `SCAN` may repeat a key.
-//! A collection is read with `DUMP`, which returns it whole and shows whether its fields expire.
+//! A collection is read with `DUMP`, which returns it whole and shows whether its fields expire. The reply is decoded as it
+//! arrives, so that it may have any size.
 //!
 //! Replies that wait to be read count as the server's memory, for which a cache evicts keys. So the size of each value is
 //! asked first, and values are requested in batches of at most 256 KiB. One that is larger, or whose size the
@@ -9,12 +10,13 @@
 
 use std::io::{self, BufRead, Read as _, Write};
 
-use bytes::Bytes;
 use quorate_types::collection::Kind;
 use quorate_types::limits::VALUE_BYTES_MAX;
 
-use crate::entry::{Event, RECORD_BYTES_MAX, Sink, Value, checked_string, invalid, too_large};
-use crate::rdb::{PayloadError, from_payload, unsupported_type};
+use crate::entry::{
+    Collections, Event, RECORD_BYTES_MAX, Sink, Value, checked_string, invalid, too_large, unsupported_type,
+};
+use crate::rdb::{PartSink, read_payload};
 
 /// The longest line of a reply, apart from the content of strings.
 const LINE_BYTES_MAX: u64 = 4096;
@@ -27,6 +29,7 @@ const MEMORY_FACTOR_MAX: usize = 32;
 pub struct Server<R, W> {
     replies: R,
     commands: W,
+    collections: Collections,
 }
 
 /// A key whose value is still to be read.
@@ -39,9 +42,21 @@ struct Wanted {
 /// Receives the event of each key.
 type Report<'a> = &'a mut dyn FnMut(Event) -> io::Result<()>;
 
+/// A command that returns the value of a key, and the method that reads its reply.
+type Fetch<Server> = (&'static str, fn(&mut Server, PartSink<'_>) -> io::Result<Fetched>);
+
+enum Fetched {
+    /// The value to store or its last part, or why the key is rejected.
+    Value(Result<Value, String>),
+    Gone,
+    OtherType,
+}
+
 enum Reply {
     /// A string of either kind, or the digits of an integer.
     Text(Vec<u8>),
+    /// The length of a string that has not been read yet.
+    Bulk(u64),
     TooLarge,
     Null,
     Error(String),
@@ -51,8 +66,8 @@ enum Reply {
 
 impl<R: BufRead, W: Write> Server<R, W> {
     /// A server behind the two halves of a connection, of which both should be buffered.
-    pub fn new(replies: R, commands: W) -> Server<R, W> {
-        Server { replies, commands }
+    pub fn new(replies: R, commands: W, collections: Collections) -> Server<R, W> {
+        Server { replies, commands, collections }
     }
 
     /// Runs a command whose reply is a string or an integer.
@@ -63,9 +78,12 @@ impl<R: BufRead, W: Write> Server<R, W> {
 
     /// Reads all keys of the selected database. `wall_ms` gives the time from which a time to live counts.
     pub fn read(&mut self, wall_ms: fn() -> u64, sink: Sink<'_>) -> io::Result<()> {
-        let (mut cursor, mut number, mut has_warned) = ("0".to_owned(), 0, false);
+        let (mut cursor, mut ended, mut has_warned) = ("0".to_owned(), 0, false);
         let mut report = |event| {
-            number += u64::from(!matches!(event, Event::Note(_)));
+            let number = ended + u64::from(!matches!(event, Event::Note(_)));
+            if !matches!(&event, Event::Entry(entry) if entry.values[0].is_continued()) {
+                ended = number;
+            }
             sink(number, event)
         };
         loop {
@@ -76,9 +94,9 @@ impl<R: BufRead, W: Write> Server<R, W> {
                 let note = "the server refuses STRLEN or MEMORY USAGE, so values are read one at a time, which is slow";
                 report(Event::Note(note.to_owned()))?;
             }
-            let replaced = self.read_strings(&strings, wall_ms, &mut report)?;
-            self.read_collections(&collections, wall_ms, &mut report)?;
-            self.read_collections(&replaced, wall_ms, &mut report)?;
+            let replaced = self.fetch(("GET", Self::string), &strings, wall_ms, &mut report)?;
+            self.fetch(("DUMP", Self::dumped), &collections, wall_ms, &mut report)?;
+            self.fetch(("DUMP", Self::dumped), &replaced, wall_ms, &mut report)?;
             if cursor == "0" {
                 return Ok(());
             }
@@ -88,10 +106,11 @@ impl<R: BufRead, W: Write> Server<R, W> {
     /// The strings and the collections among `keys`. Those that can't be imported are rejected without reading their values.
     fn measure(&mut self, keys: Vec<Vec<u8>>, report: Report<'_>) -> io::Result<(Vec<Wanted>, Vec<Wanted>)> {
         let (mut strings, mut unmeasured, mut collections) = (Vec::new(), Vec::new(), Vec::new());
+        let is_in_parts = self.collections == Collections::InParts;
         self.send_for_each(keys.iter(), &["TYPE", "STRLEN"])?;
         for key in keys {
             let (type_name, bytes) = (self.text()?, self.size()?);
-            if Kind::from_name(&type_name).is_some() {
+            if Kind::from_name(&type_name).is_some() || (is_in_parts && type_name == "stream") {
                 unmeasured.push(key);
             } else if !["string", "none"].contains(&&*type_name) {
                 report(Event::of_key(key, Err(unsupported_type(&type_name))))?;
@@ -105,7 +124,7 @@ impl<R: BufRead, W: Write> Server<R, W> {
         unmeasured.iter().try_for_each(|key| self.send(&[b"MEMORY", b"USAGE", key, b"SAMPLES", b"0"]))?;
         for key in unmeasured {
             match self.size()? {
-                Some(bytes) if bytes > MEMORY_FACTOR_MAX * VALUE_BYTES_MAX => {
+                Some(bytes) if !is_in_parts && bytes > MEMORY_FACTOR_MAX * VALUE_BYTES_MAX => {
                     report(Event::of_key(key, Err(too_large(VALUE_BYTES_MAX))))?;
                 }
                 bytes => collections.push(Wanted { key, bytes }),
@@ -114,59 +133,67 @@ impl<R: BufRead, W: Write> Server<R, W> {
         Ok((strings, collections))
     }
 
-    /// Returns the keys that have got another type since they were measured.
-    fn read_strings(
+    /// Reads the reply to `GET`.
+    fn string(&mut self, _: PartSink<'_>) -> io::Result<Fetched> {
+        Ok(match self.reply()? {
+            Reply::Null => Fetched::Gone,
+            Reply::Error(why) if why.starts_with("WRONGTYPE") => Fetched::OtherType,
+            Reply::Text(bytes) => Fetched::Value(checked_string(bytes).map(|bytes| Value::new(bytes, None))),
+            Reply::TooLarge => Fetched::Value(Err(too_large(VALUE_BYTES_MAX))),
+            other => return Err(unexpected(&other)),
+        })
+    }
+
+    /// Reads the reply to `DUMP`.
+    fn dumped(&mut self, parts: PartSink<'_>) -> io::Result<Fetched> {
+        let length = match self.start_of_reply()? {
+            Reply::Bulk(length) => length,
+            Reply::Null => return Ok(Fetched::Gone),
+            Reply::Error(why) => {
+                let why = format!("the server answers DUMP with {why:?}; allow it, or import a snapshot");
+                return Ok(Fetched::Value(Err(why)));
+            }
+            other => return Err(unexpected(&other)),
+        };
+        let mut payload = (&mut self.replies).take(length);
+        let value =
+            match read_payload(&mut payload, (self.collections == Collections::InParts).then_some(parts)) {
+                Ok(value) if payload.limit() == 0 => value,
+                Err(error) if error.kind() != io::ErrorKind::InvalidData => return Err(error),
+                _ => Err("its reply to DUMP is damaged or of a newer Redis than 8.8".to_owned()),
+            };
+        io::copy(&mut payload, &mut io::sink())?;
+        self.replies.read_exact(&mut [0; 2])?;
+        Ok(Fetched::Value(value))
+    }
+
+    /// Reports the value of each key, and returns the keys that have got another type since they were measured. A batch is sent
+    /// when the one before it has been read.
+    fn fetch(
         &mut self,
-        strings: &[Wanted],
+        (command, read): Fetch<Self>,
+        mut wanted: &[Wanted],
         wall_ms: fn() -> u64,
         report: Report<'_>,
     ) -> io::Result<Vec<Wanted>> {
         let mut replaced = Vec::new();
-        self.fetch("GET", strings, wall_ms, |key, reply, expiry| match reply {
-            Reply::Error(why) if why.starts_with("WRONGTYPE") => {
-                replaced.push(Wanted { key, bytes: None });
-                Ok(())
-            }
-            reply => report(event(key, value(reply, checked_string)?, expiry)),
-        })?;
-        Ok(replaced)
-    }
-
-    fn read_collections(
-        &mut self,
-        collections: &[Wanted],
-        wall_ms: fn() -> u64,
-        report: Report<'_>,
-    ) -> io::Result<()> {
-        self.fetch("DUMP", collections, wall_ms, |key, reply, expiry| {
-            let value = match reply {
-                Reply::Error(why) => {
-                    Some(Err(format!("the server answers DUMP with {why:?}; allow it, or import a snapshot")))
-                }
-                reply => value(reply, |payload| dumped(&payload))?,
-            };
-            report(event(key, value, expiry))
-        })
-    }
-
-    /// Runs `command` on each key, and passes its reply to `receive`. A batch is sent when the one before it has been read.
-    fn fetch(
-        &mut self,
-        command: &str,
-        mut wanted: &[Wanted],
-        wall_ms: fn() -> u64,
-        mut receive: impl FnMut(Vec<u8>, Reply, Expiry) -> io::Result<()>,
-    ) -> io::Result<()> {
         while let Some(batch) = wanted.split_off(..batch_len(wanted)) {
             self.send_for_each(batch.iter().map(|wanted| &wanted.key), &[command, "PTTL"])?;
             let asked_at_ms = wall_ms();
             for Wanted { key, .. } in batch {
-                let (reply, ttl) = (self.reply()?, self.text()?);
+                let fetched = read(self, &mut |part| report(Event::of_key(key.clone(), Ok(part))))?;
+                let ttl = self.text()?;
                 let at_ms = ttl.parse().ok().map(|ttl| asked_at_ms.saturating_add(ttl));
-                receive(key.clone(), reply, if ttl == "-2" { Expiry::KeyIsGone } else { Expiry::At(at_ms) })?;
+                match fetched {
+                    Fetched::OtherType => replaced.push(Wanted { key: key.clone(), bytes: None }),
+                    Fetched::Value(value) if ttl != "-2" => {
+                        report(Event::of_key(key.clone(), value.map(|value| value.expiring(at_ms))))?;
+                    }
+                    _ => report(Event::Deleted)?,
+                }
             }
         }
-        Ok(())
+        Ok(replaced)
     }
 
     fn send_for_each<'a>(
@@ -229,6 +256,22 @@ impl<R: BufRead, W: Write> Server<R, W> {
     }
 
     fn reply(&mut self) -> io::Result<Reply> {
+        Ok(match self.start_of_reply()? {
+            Reply::Bulk(length) if length > RECORD_BYTES_MAX as u64 => {
+                io::copy(&mut (&mut self.replies).take(length.saturating_add(2)), &mut io::sink())?;
+                Reply::TooLarge
+            }
+            Reply::Bulk(length) => {
+                let mut bytes = vec![0; length as usize];
+                self.replies.read_exact(&mut bytes)?;
+                self.replies.read_exact(&mut [0; 2])?;
+                Reply::Text(bytes)
+            }
+            other => other,
+        })
+    }
+
+    fn start_of_reply(&mut self) -> io::Result<Reply> {
         self.commands.flush()?;
         let mut line = Vec::new();
         (&mut self.replies).take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
@@ -237,16 +280,7 @@ impl<R: BufRead, W: Write> Server<R, W> {
             (b'+' | b':', _) => Reply::Text(text.to_vec()),
             (b'-', _) => Reply::Error(String::from_utf8_lossy(text).into_owned()),
             (b'*', Ok(count)) => Reply::Array(count),
-            (b'$', Ok(length)) if length > RECORD_BYTES_MAX as u64 => {
-                io::copy(&mut (&mut self.replies).take(length.saturating_add(2)), &mut io::sink())?;
-                Reply::TooLarge
-            }
-            (b'$', Ok(length)) => {
-                let mut bytes = vec![0; length as usize];
-                self.replies.read_exact(&mut bytes)?;
-                self.replies.read_exact(&mut [0; 2])?;
-                Reply::Text(bytes)
-            }
+            (b'$', Ok(length)) => Reply::Bulk(length),
             (b'$', _) if text == b"-1" => Reply::Null,
             _ => return Err(unexpected(&Reply::Null)),
         })
@@ -260,41 +294,6 @@ fn batch_len(wanted: &[Wanted]) -> usize {
         Some(*room)
     });
     rooms.count().max(1)
-}
-
-/// What `PTTL` says about a key.
-#[derive(Clone, Copy)]
-enum Expiry {
-    KeyIsGone,
-    /// Milliseconds since the Unix epoch, or never.
-    At(Option<u64>),
-}
-
-/// The value to store, or why the key is rejected.
-type Decoded = Result<Bytes, String>;
-
-/// Decodes the reply to `GET` or `DUMP`; `None` if the key is gone.
-fn value(reply: Reply, decode: fn(Vec<u8>) -> Decoded) -> io::Result<Option<Decoded>> {
-    match reply {
-        Reply::Null => Ok(None),
-        Reply::Text(bytes) => Ok(Some(decode(bytes))),
-        Reply::TooLarge => Ok(Some(Err(too_large(VALUE_BYTES_MAX)))),
-        other => Err(unexpected(&other)),
-    }
-}
-
-fn dumped(payload: &[u8]) -> Decoded {
-    from_payload(payload, VALUE_BYTES_MAX).map_err(|error| match error {
-        PayloadError::Rejected(why) => why,
-        _ => "its reply to DUMP is damaged or of a newer Redis than 8.8".to_owned(),
-    })
-}
-
-fn event(key: Vec<u8>, value: Option<Decoded>, expiry: Expiry) -> Event {
-    match (value, expiry) {
-        (Some(value), Expiry::At(at_ms)) => Event::of_key(key, value.map(|value| Value::new(value, at_ms))),
-        _ => Event::Deleted,
-    }
 }
 
 fn unexpected(reply: &Reply) -> io::Error {

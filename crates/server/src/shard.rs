@@ -19,6 +19,7 @@ pub(crate) mod event_loop;
 pub(crate) mod http_requests;
 mod in_flight;
 pub(crate) mod log;
+mod native_commands;
 pub(crate) mod peer_links;
 mod reader;
 pub(crate) mod redis;

@@ -5,9 +5,10 @@ use postcard::ser_flavors::Flavor;
 use quorate_types::Trace;
 use serde::Serialize;
 
+use crate::message::{COMMANDS_TYPE, REPLIES_TYPE};
 use crate::{
-    Hello, HelloReply, Kind, Login, Message, PeerMessage, Request, Response, StorageReply, StorageRequest,
-    Traced,
+    Hello, HelloReply, Instruction, Kind, Login, Message, PeerMessage, Request, RequestBody, Response,
+    ResponseBody, StorageReply, StorageRequest, Traced,
 };
 
 /// A message that can be pushed into a frame.
@@ -81,7 +82,44 @@ macro_rules! whole {
     )*};
 }
 
-whole!(Hello, HelloReply, Login, Request, Response, StorageRequest, StorageReply);
+whole!(Hello, HelloReply, Login, StorageRequest, StorageReply);
+
+impl sealed::Body for Request {
+    fn body_kind(&self) -> Kind {
+        Kind::Request
+    }
+
+    fn body_type(&self) -> u8 {
+        if matches!(self.body, RequestBody::Program { .. }) { COMMANDS_TYPE } else { Kind::Request as u8 }
+    }
+
+    /// Of a program, only the commands are sent, so that a client can't claim permissions.
+    fn body(&self, out: &mut BoundedBuffer<'_>) -> postcard::Result<()> {
+        let RequestBody::Program { keyspace, program, .. } = &self.body else { return out.put(self) };
+        out.put(&(self.number, self.time_left_ms, keyspace, program.instructions.len()))?;
+        program.instructions.iter().try_for_each(|instruction| match instruction {
+            Instruction::Command(buffer, spans) => out.put(&(buffer, spans)),
+            _ => Err(postcard::Error::SerdeSerCustom),
+        })
+    }
+}
+
+impl sealed::Body for Response {
+    fn body_kind(&self) -> Kind {
+        Kind::Response
+    }
+
+    fn body_type(&self) -> u8 {
+        if matches!(self.body, ResponseBody::Executed(_)) { REPLIES_TYPE } else { Kind::Response as u8 }
+    }
+
+    fn body(&self, out: &mut BoundedBuffer<'_>) -> postcard::Result<()> {
+        match &self.body {
+            ResponseBody::Executed(executed) => out.put(&(self.number, executed)),
+            _ => out.put(self),
+        }
+    }
+}
 
 impl sealed::Body for PeerMessage {
     fn body_type(&self) -> u8 {
@@ -179,7 +217,12 @@ fn traced_body(traced: &Traced, out: &mut BoundedBuffer<'_>) -> postcard::Result
 
 impl sealed::Body for Message {
     fn body_type(&self) -> u8 {
-        if let Message::Peer(message) = self { message.type_byte() } else { self.kind() as u8 }
+        match self {
+            Message::Peer(message) => message.type_byte(),
+            Message::Request(message) => message.body_type(),
+            Message::Response(message) => message.body_type(),
+            _ => self.kind() as u8,
+        }
     }
 
     fn body_kind(&self) -> Kind {

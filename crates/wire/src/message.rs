@@ -115,6 +115,11 @@ kinds! {
     Serial = 85 like Propose,
 }
 
+/// The type byte of a [`Request`] with a program, which [`RequestBody`](crate::RequestBody) can't encode.
+pub(crate) const COMMANDS_TYPE: u8 = 96;
+/// The type byte of a [`Response`] with the result of a program.
+pub(crate) const REPLIES_TYPE: u8 = 97;
+
 impl PeerMessage {
     /// The first protocol in which a node can decode it.
     #[inline]

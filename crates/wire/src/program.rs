@@ -1,8 +1,8 @@
 //! Programs: Redis commands and scripts that run atomically on one key.
 //!
 //! A program goes from the connection of a Redis client to a shard of the same node, which may [delegate](crate::Delegation)
-//! it to another node. Requests and responses can't encode these types. So a shard can trust the permissions in a program,
-//! because no client can send one.
+//! it to another node. A native client can send only the commands of a program, and its node checks them. So a shard can trust the
+//! permissions in a program.
 
 use bytes::Bytes;
 use quorate_types::{ReadOutcome, Version};

@@ -217,7 +217,7 @@ pub enum RequestBody<B = Bytes> {
         /// The id of the watch.
         id: u64,
     },
-    /// Runs a program atomically, at most once. It has no encoding, and must stay the last variant so that it takes no number.
+    /// Runs a program atomically, at most once. It has a message type of its own, and must stay the last variant so that it takes no number.
     #[serde(skip)]
     Program {
         /// The keyspace.

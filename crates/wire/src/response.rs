@@ -65,7 +65,7 @@ pub enum ResponseBody {
     Datacenters(Box<Datacenters>),
     /// The next events of a watch.
     Watched(Box<Watched>),
-    /// The result of a program. It has no encoding, and must stay the last variant so that it takes no number.
+    /// The result of a program. It has a message type of its own, and must stay the last variant so that it takes no number.
     #[serde(skip)]
     Executed(Box<Executed>),
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
 use quorate_interchange::redis::Server;
-use quorate_interchange::{Event, Sink};
+use quorate_interchange::{Collections, Event, Sink};
 
 use crate::output::text::wall_ms;
 
@@ -44,11 +44,12 @@ impl Url<'_> {
     pub(super) fn read(
         &self,
         database: Option<u64>,
+        collections: Collections,
         part: &Cell<Option<f64>>,
         sink: Sink<'_>,
     ) -> io::Result<()> {
         let stream = self.connect()?;
-        let mut server = Server::new(BufReader::new(&stream), BufWriter::new(&stream));
+        let mut server = Server::new(BufReader::new(&stream), BufWriter::new(&stream), collections);
         let (user, password) = self.credentials();
         if !password.is_empty() {
             server.call(

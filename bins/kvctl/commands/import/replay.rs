@@ -12,7 +12,7 @@ use bytes::Bytes;
 use quorate_commands::{Access, KeyState, OwnedArgs, Reply, call_in_sequence, find};
 use quorate_interchange::aof::Commands;
 use quorate_interchange::rdb::{self, Item};
-use quorate_interchange::{Event, Sink, Value};
+use quorate_interchange::{Collections, Event, Sink, Value, is_about_size_or_stream};
 
 /// The most memory that the keys and values of a log may take.
 const REPLAY_BYTES_MAX: usize = 2 << 30;
@@ -73,10 +73,13 @@ impl Replay {
     /// Applies a file that begins with `start`. It has a snapshot, commands, or one after the other.
     pub(super) fn apply(&mut self, start: &[u8], input: &mut dyn BufRead) -> io::Result<()> {
         if rdb::is_snapshot(start) {
-            rdb::read_items(input, &mut |item| {
+            rdb::read_items(input, Collections::Whole, &mut |item| {
                 match item {
                     Item::Key(database, key, stored) => {
-                        self.put((database, key.into()), Some(stored.map(state_of)));
+                        let advised = |why: String| {
+                            if is_about_size_or_stream(&why) { format!("{why}; {ADVICE}") } else { why }
+                        };
+                        self.put((database, key.into()), Some(stored.map(state_of).map_err(advised)));
                     }
                     note => self.add_note(note),
                 }
@@ -177,6 +180,9 @@ impl Replay {
                 (Some(command), ..) if command.access != Access::Write => {}
                 (_, _, [_, key, ..]) if ["bitop", "xgroup"].contains(&name) => self.lose(key, name),
                 (_, _, [key, ..]) if name.ends_with("store") && name != "restore" => self.lose(key, name),
+                (Some(command), _, [key, ..]) if command.keys.first == 1 && name.starts_with('x') => {
+                    self.lose(key, name);
+                }
                 (Some(command), _, [_, ..]) if command.keys.first == 1 => drop(self.run(name, words)),
                 (None, _, [key, ..]) => self.lose(key, name),
                 _ => return None,

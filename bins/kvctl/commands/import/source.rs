@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use flate2::read::MultiGzDecoder;
 use quorate_interchange::json::Shape;
-use quorate_interchange::{Event, Expiry, Sink, TextOptions, csv, json, rdb};
+use quorate_interchange::{Collections, Event, Expiry, Sink, TextOptions, csv, json, rdb};
 use tokio::sync::mpsc;
 
 use super::manifest;
@@ -34,19 +34,26 @@ pub(super) struct Batch {
     pub(super) part: Option<f64>,
 }
 
+/// What the keyspace can take.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    pub(super) value_bytes_max: usize,
+    pub(super) collections: Collections,
+}
+
 /// Starts to read. The thread ends with the source, or when the receiver is dropped.
 pub(super) fn start(
     args: Import,
-    value_bytes_max: usize,
+    limits: Limits,
 ) -> io::Result<(mpsc::Receiver<Batch>, JoinHandle<io::Result<()>>)> {
     let (sender, batches) = mpsc::channel(2);
     let thread = std::thread::Builder::new()
         .name("source".to_owned())
-        .spawn(move || send_batches(&args, value_bytes_max, &sender))?;
+        .spawn(move || send_batches(&args, limits, &sender))?;
     Ok((batches, thread))
 }
 
-fn send_batches(args: &Import, value_bytes_max: usize, sender: &mpsc::Sender<Batch>) -> io::Result<()> {
+fn send_batches(args: &Import, limits: Limits, sender: &mpsc::Sender<Batch>) -> io::Result<()> {
     let per_second =
         args.limit.filter(|_| !args.dry_run).map(|(Rate::Keys(amount) | Rate::Bytes(amount))| amount);
     let limit = per_second.map(RateLimit::new);
@@ -57,7 +64,7 @@ fn send_batches(args: &Import, value_bytes_max: usize, sender: &mpsc::Sender<Bat
             .blocking_send(Batch { events, part: part.get() })
             .map_err(|_| io::Error::other("the import has ended"))
     };
-    let ended = read(args, value_bytes_max, &part, &mut |line, event| {
+    let ended = read(args, limits, &part, &mut |line, event| {
         bytes += match &event {
             Event::Entry(entry) => entry.bytes(),
             Event::Rejected { text, .. } => text.len(),
@@ -77,12 +84,12 @@ fn send_batches(args: &Import, value_bytes_max: usize, sender: &mpsc::Sender<Bat
     ended.and(send(events))
 }
 
-fn read(args: &Import, value_bytes_max: usize, part: &Cell<Option<f64>>, sink: Sink<'_>) -> io::Result<()> {
+fn read(args: &Import, limits: Limits, part: &Cell<Option<f64>>, sink: Sink<'_>) -> io::Result<()> {
     if let Some(url) = Url::of(&args.source) {
         check_flags(args, FileFormat::Rdb)?;
-        return url.read(args.db, part, sink);
+        return url.read(args.db, limits.collections, part, sink);
     }
-    let mut replay = Replay::new(wall_ms(), value_bytes_max);
+    let mut replay = Replay::new(wall_ms(), limits.value_bytes_max);
     if let Some(manifest) = manifest::of_source(&args.source)? {
         check_flags(args, FileFormat::Aof)?;
         for (name, file) in manifest::open_files(&manifest)? {
@@ -108,14 +115,16 @@ fn read(args: &Import, value_bytes_max: usize, part: &Cell<Option<f64>>, sink: S
         FileFormat::Csv | FileFormat::Tsv => csv::read(&mut input, &text_options(args, format), sink),
         FileFormat::Aof => replay.apply(&start, &mut input).and_then(|()| replay.finish(args.db, sink)),
         // The reader refuses this after its first bytes.
-        FileFormat::Rdb if !rdb::is_snapshot(&start) => rdb::read(&mut input, args.db, sink),
+        FileFormat::Rdb if !rdb::is_snapshot(&start) => {
+            rdb::read(&mut input, args.db, limits.collections, sink)
+        }
         FileFormat::Rdb => {
             if let Some(file) = file.as_ref().filter(|file| size_of_file(file).is_some()) {
-                return read_snapshot(file, args.db, part, sink);
+                return read_snapshot(file, args.db, limits.collections, part, sink);
             }
             let mut copy = tempfile::tempfile()?;
             io::copy(&mut input, &mut copy)?;
-            read_snapshot(&copy, args.db, part, sink)
+            read_snapshot(&copy, args.db, limits.collections, part, sink)
         }
         _ => json::read(&mut input, &text_options(args, format), sink),
     }
@@ -144,13 +153,14 @@ fn text_options(args: &Import, format: FileFormat) -> TextOptions {
 fn read_snapshot(
     mut file: &File,
     database: Option<u64>,
+    collections: Collections,
     part: &Cell<Option<f64>>,
     sink: Sink<'_>,
 ) -> io::Result<()> {
     file.rewind()?;
-    rdb::read(&mut unpacked(file)?.1, database, &mut |_, _| Ok(()))?;
+    rdb::read(&mut unpacked(file)?.1, database, collections, &mut |_, _| Ok(()))?;
     file.rewind()?;
-    rdb::read(&mut followed(file, part)?.1, database, sink)
+    rdb::read(&mut followed(file, part)?.1, database, collections, sink)
 }
 
 /// Refuses a flag that would have no effect.

@@ -21,7 +21,7 @@ use super::problem::{OTHER_REPLICAS, of_io};
 use super::rate::RateLimit;
 use super::records::{Records, keyspaces};
 use super::source::{Source, has_data};
-use super::{Link, Problem, all, snapshot};
+use super::{Link, Pause, Problem, all, snapshot};
 use crate::cli::storage::Backup;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
@@ -49,7 +49,7 @@ struct Copied {
 }
 
 /// Backs up the nodes of `links`.
-pub fn backup(links: &[Arc<Link>], args: &Backup) -> Result<Answer, Answer> {
+pub fn backup(links: &[Arc<Link>], pause: Option<&Pause>, args: &Backup) -> Result<Answer, Answer> {
     let started = Instant::now();
     let mut next =
         NextBackup::begin(&args.to).map_err(|problem| problem.answer("backup", "nothing was written"))?;
@@ -64,7 +64,7 @@ pub fn backup(links: &[Arc<Link>], args: &Backup) -> Result<Answer, Answer> {
         }
         problem.answer("backup", &state)
     };
-    let (sources, copied) = copy_when_intact(links, args, &next).map_err(failed)?;
+    let (sources, copied) = copy_when_intact(links, pause, args, &next).map_err(failed)?;
     let may_lack_values = args.snapshot.is_some() || copied.iter().any(|copied| copied.may_lack_values);
     let (lost, lost_hash) =
         if may_lack_values { lost_keys(&sources, &next).map_err(failed)? } else { Default::default() };
@@ -106,6 +106,7 @@ fn destination_warnings(next: &NextBackup, copied: &[Copied], args: &Backup) -> 
 /// Copies the named snapshot, or else temporary ones until no node has a damaged run in its own.
 fn copy_when_intact(
     links: &[Arc<Link>],
+    pause: Option<&Pause>,
     args: &Backup,
     next: &NextBackup,
 ) -> Result<(Vec<Source>, Vec<Copied>), Problem> {
@@ -115,7 +116,7 @@ fn copy_when_intact(
     let mut attempts = 1;
     loop {
         let names: Vec<String> =
-            snapshot::create_on_all(links, None)?.into_iter().map(|created| created.name).collect();
+            snapshot::create_on_all(links, pause, None)?.into_iter().map(|created| created.name).collect();
         match copy_all(links, &names, args, next) {
             Err(problem) if problem.advice == OTHER_REPLICAS && attempts < ATTEMPTS => attempts += 1,
             result => return result,

@@ -13,7 +13,7 @@ use super::{Link, Problem, all};
 use crate::cli::storage::Dump;
 use crate::output::answer::{Ended, Screen};
 use crate::output::exit::Exit;
-use crate::output::text::{json_bytes, json_value, time};
+use crate::output::text::{counted, json_bytes, json_value, time};
 
 /// Prints the snapshot on `links`, or the directory that `args` name.
 pub fn dump(links: &[Arc<Link>], args: &Dump, screen: &mut Screen<'_>) -> Ended {
@@ -24,15 +24,26 @@ pub fn dump(links: &[Arc<Link>], args: &Dump, screen: &mut Screen<'_>) -> Ended 
     let keyspaces = keyspaces(&sources[0], args.keyspace.as_deref()).map_err(failed)?;
     let (wall_ms, sources) = (created_ms(&sources), sources.into_iter().map(Arc::new).collect::<Vec<_>>());
     let mut records = Records::of(&sources, &keyspaces, damage).map_err(failed)?;
-    let mut lost = Examples::default();
+    let (mut lost, mut heads) = (Examples::default(), 0);
     while let Some(entry) = records.next().map_err(failed)? {
         if entry.is_lost {
             lost.add(entry.name(&keyspaces));
             continue;
         }
+        if entry.is_internal(&keyspaces) {
+            continue;
+        }
+        heads += u64::from(entry.head().is_some());
         for line in lines(&entry, &keyspaces, wall_ms) {
             writeln!(screen.out, "{line}")?;
         }
+    }
+    if heads > 0 {
+        let keys = counted(heads, "key");
+        writeln!(
+            screen.err,
+            "kvctl: the elements of large collections and streams ({keys}) are not shown; restore and export them"
+        )?;
     }
     let damage = records.into_damage();
     write!(screen.err, "{}", damage.notes())?;

@@ -1,10 +1,12 @@
 //! `restore --into`: writes the keys of a backup into a running cluster, as a client does.
 //!
 //! Values keep their expiry and get new versions. Deleted keys are not written, and other keys of the cluster stay.
+//! A serial keyspace is copied by [`serial`] if it is serial in the cluster too.
 //!
 //! Invariant: a dry run and a real one make the same checks, and the real one writes nothing unless all of them pass.
 
 mod capacity;
+mod serial;
 mod target;
 
 use std::path::Path;
@@ -53,6 +55,7 @@ pub fn load(args: &Restore, cluster: &str, global: &Global, here: &Path, screen:
         .target
         .problems
         .iter()
+        .chain(&survey.refusal)
         .chain(survey.omissions.iter().chain(&survey.shortages).filter(|_| !args.partial));
     if let (_, Some(problem)) = partition::<()>(obstacles.cloned().map(Err).collect()) {
         return Err(unchanged(problem).into());
@@ -60,7 +63,12 @@ pub fn load(args: &Restore, cluster: &str, global: &Global, here: &Path, screen:
     let (keys, result, end) = if args.dry_run {
         (0, "verified", "nothing written".to_owned())
     } else {
-        let state = "some keys may be written; repeat the restore with --replace";
+        let state = match loader.target.serial[..] {
+            [] => "some keys may be written; repeat the restore with --replace",
+            _ => {
+                "some keys may be written; truncate the serial keyspaces, and repeat the restore with --replace"
+            }
+        };
         let keys = runtime
             .block_on(loader.write(&survey.damage))
             .map_err(|problem| problem.answer("restore", state))?;
@@ -97,6 +105,8 @@ struct Survey {
     damage: Damage,
     /// The keys whose values were lost before the backup was made.
     lost: Examples,
+    /// Set if large collections would go into a keyspace that is not serial.
+    refusal: Option<Problem>,
     /// What can't be restored. It stops the restore, unless `--partial` is given.
     omissions: Vec<Problem>,
     /// What the cluster has too little of. These are estimates, so `--partial` overrides them too.
@@ -111,12 +121,18 @@ impl Loader {
             }
         }
         let (capacity, mut need) = (&self.target.capacity, Need::default());
-        let (mut lost, mut too_large) = (Examples::default(), Examples::default());
+        let (mut lost, mut too_large, mut heads) = <(Examples, Examples, Examples)>::default();
         let mut records = Records::of(&self.sources, &self.keyspaces, damage)?;
         while let Some(entry) = records.next()? {
             let (values, spec) = (entry.values(wall_ms()), entry.spec(&self.keyspaces));
+            let is_copied = self.target.serial.contains(&spec.id);
+            if entry.is_internal(&self.keyspaces) && (!is_copied || serial::is_journal(&entry.key)) {
+                continue;
+            }
             if entry.is_lost {
                 lost.add(entry.name(&self.keyspaces));
+            } else if entry.head().is_some() && !is_copied && !values.is_empty() {
+                heads.add(entry.name(&self.keyspaces));
             } else if let Some(why) = capacity.too_large(spec, &values) {
                 too_large.add(format!("{} ({why})", entry.name(&self.keyspaces)));
             } else {
@@ -135,7 +151,17 @@ impl Loader {
                 "raise that limit on all nodes; or --partial, which restores the rest",
             ));
         }
-        Ok(Survey { damage, lost, omissions, shortages: capacity.shortages(&need, &self.sources) })
+        let refusal = (heads.count > 0).then(|| {
+            let why = format!(
+                "only a serial keyspace can hold the large collections and streams of {}: {heads}",
+                counted(heads.count, "key")
+            );
+            Problem::refused(
+                why,
+                "drop the keyspace in the cluster, so that the restore creates a serial one",
+            )
+        });
+        Ok(Survey { damage, lost, refusal, omissions, shortages: capacity.shortages(&need, &self.sources) })
     }
 
     /// Returns the number of keys written. `known` is the damage that the survey has found.
@@ -144,11 +170,19 @@ impl Loader {
         for change in &self.target.creations {
             self.session.client.change_cluster(change.clone(), &options).await.map_err(of_client)?;
         }
-        let mut records = Records::of(&self.sources, &self.keyspaces, Damage::default())?;
+        let (copied, others): (Vec<_>, Vec<_>) =
+            self.keyspaces.iter().cloned().partition(|spec| self.target.serial.contains(&spec.id));
         let (mut writes, mut keys) = (Writes::default(), 0);
+        for spec in &copied {
+            keys += self.copy_serial(spec, known).await?;
+        }
+        let mut records = Records::of(&self.sources, &others, Damage::default())?;
         while let Some(entry) = records.next()? {
             let (values, spec) = (entry.values(wall_ms()), entry.spec(&self.keyspaces));
-            if values.is_empty() || self.target.capacity.too_large(spec, &values).is_some() {
+            if values.is_empty()
+                || entry.is_internal(&others)
+                || self.target.capacity.too_large(spec, &values).is_some()
+            {
                 continue;
             }
             let (name, entry) = (entry.name(&self.keyspaces), entry_of(&entry.key, &values));
@@ -161,15 +195,19 @@ impl Loader {
         while let Some(finished) = writes.next().await {
             check_written(finished)?;
         }
-        if !known.includes(&records.into_damage()) {
-            return Err(Problem::new(
-                Exit::Corrupt,
-                "more of the backup became unreadable during the restore",
-                "check its disk, then again",
-            ));
-        }
-        Ok(keys)
+        check_no_new_damage(known, records).map(|()| keys)
     }
+}
+
+fn check_no_new_damage(known: &Damage, records: Records) -> Result<(), Problem> {
+    if known.includes(&records.into_damage()) {
+        return Ok(());
+    }
+    Err(Problem::new(
+        Exit::Corrupt,
+        "more of the backup became unreadable during the restore",
+        "check its disk, then again",
+    ))
 }
 
 fn options(session: &Session) -> Options {

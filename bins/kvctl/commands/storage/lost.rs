@@ -8,7 +8,7 @@ use quorate_wire::{LostKey, StorageReply, StorageRequest};
 use serde_json::json;
 
 use super::{Link, Problem, all};
-use crate::cli::key::to_text;
+use crate::cli::key::{remark, to_text};
 use crate::cli::storage::GiveUp;
 use crate::output::answer::{Abort, Answer, Screen};
 use crate::output::confirm::confirm;
@@ -131,7 +131,7 @@ fn render(verb: &str, keys: &[(&str, LostKey)], names: &Names, summary: &str) ->
     let mut table = Table::new(&["NODE", "KEYSPACE", "OTHER REPLICAS", "KEY"].map(|name| (name, Side::Left)));
     let (mut rows, mut raw) = (Vec::new(), String::new());
     for (node, LostKey { keyspace, key, is_only_copy, .. }) in keys {
-        let (keyspace, text) = (names.keyspace(*keyspace), to_text(key));
+        let (keyspace, text) = (names.keyspace(*keyspace), to_text(key) + remark(key));
         rows.push(
             json!({ "node": node, "keyspace": keyspace, "key": json_bytes(key), "only_copy": is_only_copy }),
         );

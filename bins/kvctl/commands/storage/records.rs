@@ -11,6 +11,8 @@ use std::sync::{Arc, mpsc};
 use bytes::Bytes;
 use quorate_store::DiskError;
 use quorate_store::disk::snapshot::{Stored, for_each_stored, is_damage};
+use quorate_types::internal::Head;
+use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{BucketId, KeyspaceId, Record, Sibling, Token, TruncationMark, Version, key_to_text};
 use quorate_wire::KeyspaceSpec;
 
@@ -55,7 +57,22 @@ impl Entry {
 
     /// `KEYSPACE/KEY`, for messages.
     pub fn name(&self, keyspaces: &[KeyspaceSpec]) -> String {
-        format!("{}/{}", self.spec(keyspaces).name, key_to_text(&self.key))
+        let keyspace = &self.spec(keyspaces).name;
+        if self.is_internal(keyspaces) {
+            format!("an internal record of {keyspace}")
+        } else {
+            format!("{keyspace}/{}", key_to_text(&self.key))
+        }
+    }
+
+    /// Whether it is no key of a client, but a page or another record that a serial keyspace keeps for itself.
+    pub fn is_internal(&self, keyspaces: &[KeyspaceSpec]) -> bool {
+        self.key.starts_with(&RESERVED_KEY_PREFIX) && self.spec(keyspaces).is_serial()
+    }
+
+    /// Its head, if it is a large collection or a stream.
+    pub fn head(&self) -> Option<Head<'_>> {
+        Head::parse(self.record.value.as_ref()?)
     }
 
     /// The values that a client would get at `wall_ms`, newest first.
@@ -63,9 +80,9 @@ impl Entry {
         if let Some(siblings) = self.record.view().siblings() {
             return siblings.visible(wall_ms, self.mark).values.iter().map(Sibling::to_record).collect();
         }
-        Vec::from_iter(
-            (self.record.value.is_some() && !self.record.is_expired(wall_ms)).then(|| self.record.clone()),
-        )
+        let mut record = self.record.clone();
+        record.expiry.at_ms = self.head().map_or(record.expiry.at_ms, |head| head.expires_at_ms);
+        Vec::from_iter((record.value.is_some() && !record.is_expired(wall_ms)).then_some(record))
     }
 }
 

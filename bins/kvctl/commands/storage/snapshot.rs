@@ -8,28 +8,29 @@ use quorate_wire::{SnapshotSummary, StorageRequest};
 use serde_json::{Value, json};
 
 use super::problem::partition;
-use super::{Link, Problem, all, each};
+use super::{Link, Pause, Problem, all, each};
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
 use crate::output::table::{Side, Table};
 use crate::output::text::{bytes, count, counted, elapsed, micros, time};
 
-/// How often all snapshots are taken until they have one topology, and the pause in between.
-const ATTEMPTS: usize = 5;
-const PAUSE: Duration = Duration::from_millis(300);
+/// All snapshots are taken again until they have one topology and one state of each serial keyspace. This is for how long each
+/// attempt may hold back the writes of those.
+const PAUSES_MS: [u32; 5] = [1_000, 2_000, 3_000, 5_000, 5_000];
+const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(300);
 
 /// A snapshot with the name of its node.
 type Row<'a> = (&'a str, SnapshotSummary);
 
 /// Creates `name` on all nodes or on none.
-pub fn create(links: &[Arc<Link>], name: &str) -> Result<Answer, Answer> {
+pub fn create(links: &[Arc<Link>], pause: Option<&Pause>, name: &str) -> Result<Answer, Answer> {
     let (verb, started) = ("snapshot create", Instant::now());
     let is_new = |link: &Arc<Link>| match link.list()?.iter().find(|one| one.name == name) {
         Some(_) => Err(Problem::of_node(&link.node, &Exists.because(format!("snapshot {name} exists")))),
         None => Ok(()),
     };
     all(links, is_new).map_err(|problem| problem.answer(verb, "nothing was changed"))?;
-    let created = create_on_all(links, Some(name)).map_err(|problem| {
+    let created = create_on_all(links, pause, Some(name)).map_err(|problem| {
         let state = match problem.exit {
             Exit::Unknown => {
                 format!("a node that did not answer may have it: `kvctl snapshot delete {name}`")
@@ -52,14 +53,31 @@ pub fn create(links: &[Arc<Link>], name: &str) -> Result<Answer, Answer> {
 }
 
 /// Creates snapshots of one topology on all nodes. After a failure, deletes those that it has created.
-pub fn create_on_all(links: &[Arc<Link>], name: Option<&str>) -> Result<Vec<SnapshotSummary>, Problem> {
-    let mut epochs = Vec::new();
-    for _ in 0..ATTEMPTS {
-        let results = each(links, |link| link.create(name));
+pub fn create_on_all(
+    links: &[Arc<Link>],
+    pause: Option<&Pause>,
+    name: Option<&str>,
+) -> Result<Vec<SnapshotSummary>, Problem> {
+    let mut last = None;
+    for pause_ms in PAUSES_MS {
+        if last.is_some() {
+            std::thread::sleep(BETWEEN_ATTEMPTS);
+        }
+        let create = || each(links, |link| link.create(name));
+        let (results, stood_still) =
+            match pause.map_or_else(|| Ok((create(), Ok(()))), |pause| pause.during(pause_ms, create)) {
+                Ok(done) => done,
+                Err(problem) if problem.exit == Exit::Usage => return Err(problem),
+                Err(problem) => {
+                    last = Some(problem);
+                    continue;
+                }
+            };
         let names: Vec<_> =
             results.iter().map(|result| result.as_ref().ok().map(|one| one.name.clone())).collect();
         let (created, problem) = partition(results);
-        if problem.is_none() && created.iter().all(|one| one.epoch == created[0].epoch) {
+        if problem.is_none() && stood_still.is_ok() && created.iter().all(|one| one.epoch == created[0].epoch)
+        {
             return Ok(created);
         }
         let delete = |(link, name): (&Arc<Link>, Option<String>)| {
@@ -70,11 +88,13 @@ pub fn create_on_all(links: &[Arc<Link>], name: Option<&str>) -> Result<Vec<Snap
         if let (_, Some(problem)) = partition::<()>(left.into_iter().chain(problem).map(Err).collect()) {
             return Err(problem);
         }
-        epochs =
+        let epochs: Vec<_> =
             links.iter().zip(&created).map(|(link, one)| format!("{} {}", link.node, one.epoch)).collect();
-        std::thread::sleep(PAUSE);
+        let changing =
+            Problem::of_node("the nodes have different epochs", &TopologyChanging.because(epochs.join(", ")));
+        last = Some(stood_still.err().unwrap_or(changing));
     }
-    Err(Problem::of_node("the nodes have different epochs", &TopologyChanging.because(epochs.join(", "))))
+    Err(last.expect("each attempt has failed"))
 }
 
 /// Lists the snapshots of the nodes that answer.

@@ -8,7 +8,7 @@ use quorate_wal::Record;
 use serde_json::{Value, json};
 
 use crate::cli::Format;
-use crate::cli::key::quoted_key;
+use crate::cli::key::{quoted_key, remark};
 use crate::cli::wal::Payloads;
 use crate::output::answer::Screen;
 use crate::output::text::{Names, bytes, counted, json_bytes, json_value, quoted, time};
@@ -54,7 +54,12 @@ fn node_text(record: &Record<'_>, names: &Names) -> String {
         }
         Ok(LogEntry::Vote { keyspace, key, vote, record: None }) => {
             let promise = names.version(KeyVote(vote).promise());
-            format!("promise  {}  {promise}  keyspace {}", quoted_key(key), names.keyspace(keyspace))
+            format!(
+                "promise  {}{}  {promise}  keyspace {}",
+                quoted_key(key),
+                remark(key),
+                names.keyspace(keyspace)
+            )
         }
         Ok(LogEntry::ClockCeiling(ceiling)) => format!("clock  ceiling {}", time(ceiling.wall_ms())),
         Ok(LogEntry::Seal(mark)) => format!("seal  {}", mark_text(mark, names)),
@@ -79,8 +84,9 @@ fn write_text(keyspace: KeyspaceId, key: &[u8], record: RecordRef<'_>, names: &N
     };
     let expires = record.expiry.at_ms.map_or_else(String::new, |at_ms| format!("  expires {}", time(at_ms)));
     format!(
-        "{}  {value}  {}  keyspace {}{expires}",
+        "{}{}  {value}  {}  keyspace {}{expires}",
         quoted_key(key),
+        remark(key),
         names.version(record.version),
         names.keyspace(keyspace)
     )

@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 use crate::cli::{Format, Watch, key};
 use crate::commands::siblings::sibling_json;
 use crate::output::answer::Screen;
-use crate::output::text::{Names, json_bytes, json_value, plain_value, time};
+use crate::output::text::{Names, json_bytes, json_value, plain_value, raw_value, time};
 
 /// Prints `event`, unless it is a cursor. The raw format has only values, so its other events go to standard error.
 pub fn print(event: &WatchEvent, args: &Watch, names: &Names, screen: &mut Screen<'_>) -> io::Result<()> {
     let text = || fields(event, args).map(|fields| fields.join("\t"));
     let (output, line) = match (screen.format, event) {
         (Format::Raw, WatchEvent::Put { key, value, .. }) => {
-            screen.out.write_all(if args.keys_only { key } else { value })?;
+            screen.out.write_all(&if args.keys_only { key[..].into() } else { raw_value(value) })?;
             return writeln!(screen.out);
         }
         (Format::Raw, _) => (&mut screen.err, text()),

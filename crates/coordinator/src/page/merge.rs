@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_ring::Ring;
+use quorate_types::internal::Head;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{Record, RecordKind, Token, TruncationMark};
 
@@ -64,6 +65,12 @@ fn cut(newest: BTreeMap<Place, Record>, end: Option<Bytes>, bounds: &Bounds) -> 
             record = record.into_plain(bounds.wall_ms, bounds.mark);
         } else if let Some(mark) = bounds.mark {
             record.merge(&mark.tombstone());
+        }
+        if bounds.is_serial
+            && let Some(head) = record.value.as_deref().and_then(Head::parse)
+        {
+            // The record of a large collection has no expiry, because it must stay until its pages are freed.
+            record.expiry.at_ms = head.expires_at_ms;
         }
         let is_reserved = bounds.is_serial && key.starts_with(&RESERVED_KEY_PREFIX);
         let visible = record.value.is_some() && !record.is_expired(bounds.wall_ms) && !is_reserved;

@@ -17,7 +17,7 @@ use super::dialect::Content;
 use super::rows::Row;
 use crate::entry::{Entry, Value, checked_string, invalid};
 use crate::expiry;
-use crate::json::collection::{exported, parse_collection};
+use crate::json::collection::{exported, parse_exported};
 use crate::text::{printable, quoted};
 
 pub(super) const COLUMNS: [&str; 4] = ["key", "value", "expires_at", "encoding"];
@@ -43,7 +43,7 @@ pub fn write(out: &mut impl Write, delimiter: char, entry: &Entry) -> io::Result
         )));
     };
     let base64 = |bytes: &[u8]| Cow::from(BASE64_STANDARD.encode(bytes));
-    let (cells, encoding) = match (printable(&entry.key), printable(&value.bytes), exported(&value.bytes)) {
+    let (cells, encoding) = match (printable(&entry.key), printable(&value.bytes), exported(value)) {
         (Some(key), _, Some(json)) => ([key.into(), json.into()], "collection"),
         (None, _, Some(json)) => ([base64(&entry.key), json.into()], "key64+collection"),
         (Some(key), Some(text), None) => ([key.into(), text.into()], "utf8"),
@@ -108,13 +108,13 @@ pub(super) fn key(cells: &[Content<'_>]) -> Result<Vec<u8>, String> {
 pub(super) fn entry(cells: &[Content<'_>]) -> Result<Entry, String> {
     let (encoding, value) = unguarded(cells, 1);
     let value = match &*encoding {
-        "base64" => checked_string(base64(&value)?)?,
-        "utf8" | "" => value.into(),
-        "collection" | "key64+collection" => parse_collection(&value)?,
+        "base64" => Value::new(checked_string(base64(&value)?)?, None),
+        "utf8" | "" => Value::new(value, None),
+        "collection" | "key64+collection" => parse_exported(&value)?,
         other => {
             return Err(format!("the encoding {} is unknown; use utf8, base64 or collection", quoted(other)));
         }
     };
     let expiry = expiry::from_cell(&String::from_utf8_lossy(cells[2].as_deref().unwrap_or_default()))?;
-    Ok(Entry::new(key(cells)?, [Value::new(value, expiry)]))
+    Ok(Entry::new(key(cells)?, [value.expiring(expiry)]))
 }

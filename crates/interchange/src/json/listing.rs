@@ -14,7 +14,7 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use bytes::Bytes;
 use quorate_types::limits::SIBLINGS_MAX;
 
-use super::collection::parse_collection;
+use super::collection::{parse_collection, parse_exported};
 use super::object::{Object, parse, text_of};
 use crate::entry::{Entry, Event, RECORD_BYTES_MAX, Sink, Value, checked_string, invalid};
 use crate::expiry;
@@ -132,12 +132,13 @@ fn entry(object: &Object<'_>) -> Result<Entry, String> {
     let value = |of: &Object<'_>| {
         let text = of.text("value")?;
         let value = match of.json("encoding") {
-            None | Some("\"utf8\"") if is_wrapped(object) => wrapped_value(&text)?,
-            None | Some("\"utf8\"") => text.into(),
-            Some("\"base64\"") => {
-                checked_string(BASE64_STANDARD.decode(text).map_err(|_| "the value is not base64")?)?
-            }
-            Some("\"collection\"") => parse_collection(&text)?,
+            None | Some("\"utf8\"") if is_wrapped(object) => Value::new(wrapped_value(&text)?, None),
+            None | Some("\"utf8\"") => Value::new(text, None),
+            Some("\"base64\"") => Value::new(
+                checked_string(BASE64_STANDARD.decode(text).map_err(|_| "the value is not base64")?)?,
+                None,
+            ),
+            Some("\"collection\"") => parse_exported(&text)?,
             Some(other) => {
                 return Err(format!(
                     "its encoding is unknown: {other:.80}; use \"base64\", \"collection\" or none"
@@ -149,7 +150,7 @@ fn entry(object: &Object<'_>) -> Result<Entry, String> {
             (None, Some(at)) => expiry::from_cell(&text_of(at)?)?,
             (None, None) => None,
         };
-        Ok(Value::new(value, expiry))
+        Ok(value.expiring(expiry))
     };
     let siblings: Vec<Object<'_>> = object.json("siblings").map(parse).transpose()?.unwrap_or_default();
     let holders = if siblings.is_empty() { std::slice::from_ref(object) } else { &siblings };

@@ -2,14 +2,14 @@
 
 use std::io;
 
-use bytes::Bytes;
 use quorate_types::collection::{Element, Kind, parse_score};
 
 use super::input::Input;
 use super::packed::Packing::{Intset, Listpack, Ziplist, Zipmap};
 use super::packed::{Items, Packing};
-use super::{HASH, LIST, SET, SORTED_SET};
+use super::{HASH, LIST, PartSink, SET, SORTED_SET};
 use crate::elements::Elements;
+use crate::entry::{Part, Value};
 
 /// Packed elements take at most this many times their stored size, and a header.
 const PACKED_GROWTH_MAX: usize = 4;
@@ -17,14 +17,15 @@ const PACKED_HEADER_BYTES_MAX: usize = 16;
 
 const EXPIRING_FIELDS: &str = "it is a hash with fields that expire, and here only a whole key can; remove their expiries with HPERSIST";
 
-type Step = fn(&mut Reader<'_, '_>) -> io::Result<()>;
+type Step = fn(&mut Reader<'_, '_, '_>) -> io::Result<()>;
 
 /// A value of the type `code`, or why it is rejected; `None` if that type is not a collection.
 pub(super) fn read(
     input: &mut Input<'_>,
     code: u8,
     bytes_max: usize,
-) -> io::Result<Option<Result<Bytes, String>>> {
+    parts: Option<PartSink<'_>>,
+) -> io::Result<Option<Result<Value, String>>> {
     let (kind, step): (_, Step) = match code {
         LIST => (Kind::List, |reader| reader.repeat(Reader::member)),
         10 => (Kind::List, |reader| reader.packed(Ziplist, packed_element)),
@@ -53,20 +54,30 @@ pub(super) fn read(
         }),
         _ => return Ok(None),
     };
-    let mut reader = Reader { input, elements: Elements::new(kind, bytes_max) };
+    let mut reader =
+        Reader { input, elements: Elements::new(kind, bytes_max), part: Part::first(Some(kind)), parts };
     step(&mut reader)?;
-    Ok(Some(reader.elements.finish()))
+    Ok(Some(reader.elements.finish().map(|elements| reader.part.finish(elements))))
 }
 
-struct Reader<'a, 'source> {
+struct Reader<'a, 'source, 'sink> {
     input: &'a mut Input<'source>,
     elements: Elements,
+    part: Part,
+    parts: Option<PartSink<'sink>>,
 }
 
-impl Reader<'_, '_> {
+impl Reader<'_, '_, '_> {
     /// Reads a count, and runs `step` that many times.
     fn repeat(&mut self, step: fn(&mut Self) -> io::Result<()>) -> io::Result<()> {
-        (0..self.input.number()?).try_for_each(|_| step(self))
+        (0..self.input.number()?).try_for_each(|_| {
+            if let Some(parts) = &mut self.parts
+                && let Some(elements) = self.elements.take_part()
+            {
+                parts(self.part.fill(elements))?;
+            }
+            step(self)
+        })
     }
 
     /// A string that does not fit rejects the collection, and is returned as empty.

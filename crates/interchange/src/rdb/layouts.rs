@@ -22,7 +22,7 @@ const IDS: Part = List(&[Bytes(16)]);
 const CONSUMERS_BEFORE_7_2: Part = List(&[Text, Bytes(8), IDS]);
 const CONSUMERS: Part = List(&[Text, Bytes(16), IDS]);
 const GROUPS: Part = List(&[Text, Numbers(3), PENDING, CONSUMERS]);
-const PRODUCERS: Part = List(&[Text, List(&[Text, Numbers(2)])]);
+pub(super) const PRODUCERS: Part = List(&[Text, List(&[Text, Numbers(2)])]);
 
 /// Skips a value of the type `code`, and returns the name of that type.
 pub(super) fn skip_value(input: &mut Input<'_>, code: u8) -> io::Result<&'static str> {

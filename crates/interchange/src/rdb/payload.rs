@@ -1,12 +1,15 @@
 //! The payloads of `DUMP` and `RESTORE`: a type and a value as in a snapshot, a version and a checksum.
 
 use std::fmt;
+use std::io::{self, BufRead};
 
 use bytes::Bytes;
 use quorate_types::collection::{Collection, Invalid, Kind};
+use quorate_types::limits::VALUE_BYTES_MAX;
 
 use super::input::{CRC, Input};
-use super::{HASH, LIST, SET, SORTED_SET, STRING, value};
+use super::{HASH, LIST, PartSink, SET, SORTED_SET, STRING, value};
+use crate::entry::{Value, invalid};
 
 /// The oldest version of payloads. Every Redis accepts it, and converts its plain encodings to its own.
 const VERSION: u16 = 6;
@@ -42,9 +45,25 @@ pub fn from_payload(payload: &[u8], bytes_max: usize) -> Result<Bytes, PayloadEr
         .filter(|(checked, stored)| CRC.checksum(checked).to_le_bytes() == **stored);
     let Some(([code, body @ .., _, _], _)) = checked else { return Err(PayloadError::Checksum) };
     let mut rest = body;
-    match value(&mut Input::new(&mut rest), *code, bytes_max) {
-        Ok(value) if rest.is_empty() => value.map_err(PayloadError::Rejected),
+    match value(&mut Input::new(&mut rest), *code, bytes_max, None) {
+        Ok(value) if rest.is_empty() => value.map(|value| value.bytes).map_err(PayloadError::Rejected),
         _ => Err(PayloadError::Format),
+    }
+}
+
+/// Reads a payload as it arrives. The value, which may be the last of `parts`, is returned only if the checksum is right.
+pub(crate) fn read_payload(
+    source: &mut dyn BufRead,
+    parts: Option<PartSink<'_>>,
+) -> io::Result<Result<Value, String>> {
+    let input = &mut Input::new(source);
+    let code = input.byte()?;
+    let value = value(input, code, VALUE_BYTES_MAX, parts)?;
+    input.skip(size_of_val(&VERSION) as u64)?;
+    if input.checksum().to_le_bytes() == input.array()? {
+        Ok(value)
+    } else {
+        Err(invalid("its checksum is wrong"))
     }
 }
 

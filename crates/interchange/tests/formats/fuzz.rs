@@ -5,6 +5,7 @@ use std::io;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
+use quorate_interchange::Collections::{InParts, Whole};
 use quorate_interchange::{Entry, Value, aof, csv, json, rdb, redis};
 use quorate_types::collection::{self, Element, Kind};
 
@@ -12,7 +13,7 @@ use crate::collections::{ENCODINGS, payload};
 use crate::snapshots::{RDB, REDIS_7, REDIS_8};
 use crate::{Reader, columns, read};
 
-pub const SERVER: Reader = |input, _, sink| redis::Server::new(input, io::sink()).read(|| 0, sink);
+pub const SERVER: Reader = |input, _, sink| redis::Server::new(input, io::sink(), Whole).read(|| 0, sink);
 
 const COMMANDS: Reader = |input, _, _| {
     let mut commands = aof::Commands::new(input);
@@ -20,12 +21,13 @@ const COMMANDS: Reader = |input, _, _| {
     Ok(())
 };
 
-const SAMPLES: [(Reader, &[u8]); 12] = [
+const SAMPLES: [(Reader, &[u8]); 13] = [
     (COMMANDS, b"*2\r\n$3\r\nDEL\r\n$1\r\na\r\nSET \"\\x41\" 'b'\n"),
     (json::read, br#"{"header":{"cluster_id":1},"kvs":[{"key":"YQ==","value":"YQ=="}],"more":true}"#),
     (json::read, br#"{"Items":[{"key":{"S":"a"},"b":{"L":[{"M":{"c":{"NS":["1"]}}}]}}],"Count":1}"#),
     (RDB, REDIS_7),
     (RDB, REDIS_8),
+    (|input, _, sink| rdb::read(input, None, InParts, sink), REDIS_8),
     (SERVER, b"*2\r\n$1\r\n0\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n+string\r\n:1\r\n+hash\r\n-WRONGTYPE\r\n:60\r\n$1\r\nv\r\n:5\r\n$-1\r\n:-2\r\n"),
     (csv::read, b"sep=,\nkey,value,expires_at,encoding\n\"'a\",\"b\"\"\",2030-01-01T00:00:00Z,utf8\nYQ==,,5,base64\n"),
     (csv::read, b"\xff\xfek\0e\0y\0;\0v\0\n\0a\0;\0b\0"),

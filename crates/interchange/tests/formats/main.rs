@@ -4,6 +4,7 @@
 
 mod collections;
 mod fuzz;
+mod parts;
 mod snapshots;
 mod stores;
 mod tables;

@@ -1,5 +1,6 @@
 //! The two files were saved by `redis-cli < snapshot.redis`, with Redis 7.0 and 8.8. The older one lacks some of the types.
 
+use quorate_interchange::Collections::{InParts, Whole};
 use quorate_interchange::{Entry, TextOptions, Value, rdb};
 use quorate_types::collection::{has_mark, type_name};
 
@@ -8,7 +9,7 @@ use crate::{Reader, entry, read};
 
 pub const REDIS_7: &[u8] = include_bytes!("redis-7.0.rdb");
 pub const REDIS_8: &[u8] = include_bytes!("redis-8.8.rdb");
-pub const RDB: Reader = |input, _, sink| rdb::read(input, None, sink);
+pub const RDB: Reader = |input, _, sink| rdb::read(input, None, Whole, sink);
 
 #[test]
 fn strings_and_collections_are_read_and_every_other_key_is_rejected_with_the_reason() {
@@ -51,7 +52,8 @@ fn strings_and_collections_are_read_and_every_other_key_is_rejected_with_the_rea
             assert!(reason.contains(cause), "{key}: {reason}");
         }
         let third =
-            read(|input, _, sink| rdb::read(input, Some(3), sink), file, &TextOptions::default()).unwrap();
+            read(|input, _, sink| rdb::read(input, Some(3), Whole, sink), file, &TextOptions::default())
+                .unwrap();
         assert_eq!((third.entries, third.rejected), (vec![entry("elsewhere", "there")], vec![]));
     }
 }
@@ -65,7 +67,11 @@ fn damaged(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
 #[test]
 fn a_snapshot_that_is_cut_or_changed_anywhere_is_refused() {
     for (index, file) in damaged(REDIS_8).enumerate() {
-        assert!(rdb::read(&mut &file[..], None, &mut |_, _| Ok(())).is_err(), "at byte {}", index / 2);
+        assert!(
+            rdb::read(&mut &file[..], None, InParts, &mut |_, _| Ok(())).is_err(),
+            "at byte {}",
+            index / 2
+        );
     }
 }
 

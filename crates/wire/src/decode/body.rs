@@ -9,7 +9,7 @@ use quorate_types::{Expiry, KeyspaceId, PageStart, PartitionId, ReadOutcome, Rec
 use serde::Deserialize;
 use serde_bytes::Bytes as Slice;
 
-use crate::message::Later;
+use crate::message::{COMMANDS_TYPE, Later, REPLIES_TYPE};
 use crate::{
     Acks, BatchRange, ChangesAsk, ChangesReply, CombinedProposal, Compare, CompareSum, ConfirmReads, FullIf,
     Inventory, Kind, LinkEpoch, Message, OutlineRequest, PageOutcome, PageResult, PeerMessage, ReadResult,
@@ -39,16 +39,18 @@ pub(super) struct Body<'a> {
 }
 
 impl<'a> Body<'a> {
-    pub(super) fn message(mut self, later: Option<Later>) -> Result<Message, WireError> {
+    pub(super) fn message(mut self, type_byte: u8) -> Result<Message, WireError> {
         let message = match self.kind {
             Kind::Hello => Message::Hello(self.take()?),
             Kind::HelloReply => Message::HelloReply(self.take()?),
             Kind::Login => Message::Login(self.take()?),
+            Kind::Request if type_byte == COMMANDS_TYPE => Message::Request(self.commands()?),
+            Kind::Response if type_byte == REPLIES_TYPE => Message::Response(self.replies()?),
             Kind::Request => Message::Request(self.request()?),
             Kind::Response => Message::Response(self.response()?),
             Kind::StorageRequest => Message::StorageRequest(self.take()?),
             Kind::StorageReply => Message::StorageReply(self.take()?),
-            _ => Message::Peer(match later {
+            _ => Message::Peer(match Later::of_byte(type_byte) {
                 Some(later) => self.later_message(later)?,
                 None => self.peer_message()?,
             }),
@@ -374,7 +376,7 @@ impl<'a> Body<'a> {
             RequestBody::Status => RequestBody::Status,
             RequestBody::Ring => RequestBody::Ring,
             RequestBody::Datacenters => RequestBody::Datacenters,
-            RequestBody::Program { .. } => unreachable!("a program has no encoding"),
+            RequestBody::Program { .. } => unreachable!("a program has a message type of its own"),
         })
     }
 

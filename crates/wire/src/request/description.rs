@@ -12,7 +12,7 @@ use super::RequestBody::{
     self, Admin, CausalGet, CausalWrite, Change, Datacenters, Delete, Expire, Explain, Get, Outline, Page,
     Program, Put, Repair, Ring, Scan, Status, Truncate, Unwatch, Watch,
 };
-use crate::{PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_MIN, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR};
+use crate::{PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_MIN, PROTOCOL_REPAIR};
 
 quorate_types::labels! {
     /// The name of a request in metrics and logs.
@@ -120,7 +120,7 @@ impl<B> RequestBody<B> {
             | Expire { .. } => PROTOCOL_MIN,
             Truncate { .. } | Repair { .. } | Outline { .. } => PROTOCOL_REPAIR,
             Change { .. } | CausalGet { .. } | CausalWrite { .. } => PROTOCOL_CHANGES,
-            Program { .. } => PROTOCOL_PROGRAMS,
+            Program { .. } => crate::handshake::PROTOCOL_COMMANDS,
             Scan { .. } => crate::PROTOCOL_ORDER,
             Datacenters => PROTOCOL_DATACENTERS,
             Watch(_) | Unwatch { .. } => crate::PROTOCOL_WATCH,

@@ -99,11 +99,9 @@ fn a_change_of_very_many_commands_is_refused_before_it_is_decoded() {
     assert!(matches!(decode(frame).next(), Some(Err(WireError::Body { .. }))));
 }
 
-/// A shard trusts the permissions in a program, so no client may be able to send one.
+/// A shard trusts the permissions in a program, so no client may be able to send those.
 #[test]
-fn a_program_can_be_neither_encoded_nor_decoded() {
-    let body = RequestBody::Program { keyspace: KeyspaceId(1), key: None, program: Box::default() };
-    assert!(frame_of(&Request { number: 1, time_left_ms: 1, want_receipt: false, body }).is_err());
+fn an_ordinary_request_cannot_carry_a_program() {
     let decoded = |body: &[u8]| {
         let mut request = message(Kind::Request, body);
         request[1] = Kind::Request.version();

@@ -236,3 +236,20 @@ fn a_message_at_the_wrong_place_is_named() {
     assert_eq!(refused.to_string(), "a Response message where a message between nodes was expected");
     assert_eq!(Request::try_from(Message::Request(get("k"))), Ok(get("k")));
 }
+
+#[test]
+fn a_client_can_send_neither_permissions_nor_words_that_are_out_of_place() {
+    use quorate_wire::{Instruction, Message, Program, Request, RequestBody};
+    let request = |spans: &[(u32, u32)], may_write| {
+        let instructions = vec![Instruction::Command("DELk".into(), spans.into())];
+        let program = Box::new(Program { instructions, may_write, ..Program::default() });
+        let body = RequestBody::Program { keyspace: quorate_types::KeyspaceId(1), key: None, program };
+        Message::Request(Request { number: 1, time_left_ms: 1, want_receipt: false, body })
+    };
+    let received =
+        |spans| decode(quorate_wire::frame_of(&request(spans, true)).unwrap()).next().unwrap().ok();
+    assert_eq!(received(&[(0, 3), (3, 4)]), Some(request(&[(0, 3), (3, 4)], false)));
+    for spans in [&[][..], &[(0, 5)], &[(3, 2)], &[(0, 3), (2, 4)]] {
+        assert_eq!(received(spans), None, "{spans:?}");
+    }
+}

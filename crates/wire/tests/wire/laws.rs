@@ -124,7 +124,7 @@ fn a_write_may_be_repeated_only_with_the_version_of_its_first_attempt() {
             assert_eq!(body.first_attempt(), Some((first, None)), "{name}");
             writes.insert(Verb::WORDS[body.verb_and_level(|| None).0 as usize]);
         }
-        assert!(body.is_repeatable(), "{name}");
+        assert_eq!(body.is_repeatable(), !name.starts_with("commands"), "{name}");
     }
     assert_eq!(Vec::from_iter(writes), ["change", "delete", "expire", "put", "truncate"]);
 }

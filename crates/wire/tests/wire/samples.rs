@@ -108,7 +108,21 @@ pub fn all() -> Vec<(String, Message)> {
     add("pause", pauses().into_iter().map(Message::Peer).collect());
     add("delegation", delegation::all());
     add("serial", serial::all());
+    add("commands", commands());
     named
+}
+
+fn commands() -> Vec<Message> {
+    use quorate_wire::{Executed, Instruction, Output, Program, Reply};
+    let get = Instruction::Command("GETk".into(), [(0, 3), (3, 4)].into());
+    let program = Box::new(Program { instructions: vec![get], ..Program::default() });
+    let body = RequestBody::Program { keyspace: KS, key: None, program };
+    let output = Output::Finished { replies: vec![Reply::Bulk("v".into())], publications: Vec::new() };
+    let executed = Box::new(Executed { output, is_written: false, version: None });
+    vec![
+        Message::Request(Request { number: 7, time_left_ms: 100, want_receipt: false, body }),
+        Message::Response(Response { number: 7, body: ResponseBody::Executed(executed), receipt: None }),
+    ]
 }
 
 fn pauses() -> Vec<PeerMessage> {

@@ -1,8 +1,9 @@
 //! Finds all that keeps a running cluster from taking the keyspaces of a backup. Changes nothing.
 
 use quorate_client::{ClientError, ScanOptions};
+use quorate_commands::instruction;
 use quorate_status::ClusterStatus;
-use quorate_types::ConflictPolicy;
+use quorate_types::{ConflictPolicy, KeyspaceId};
 use quorate_wire::{
     Change, ClusterChange, Copies, KeyspaceEdit, KeyspaceSettings, KeyspaceSpec, TopologyMember,
 };
@@ -12,14 +13,20 @@ use super::{destination, is_denied, of_client, options};
 use crate::cli::storage::Restore;
 use crate::cluster::cluster_status::gather;
 use crate::cluster::session::Session;
+use crate::cluster::transactions::Transactions;
 use crate::commands::storage::Problem;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
+
+pub const EMPTY_ADVICE: &str = "`kvctl truncate`: a serial keyspace is restored only as a whole";
+const REPLACE_ADVICE: &str = "--replace overwrites those that the backup has";
 
 /// The cluster that a backup is written into.
 pub struct Target {
     /// The changes that create the keyspaces which it lacks.
     pub creations: Vec<ClusterChange>,
+    /// The keyspaces that are serial both there and in the backup.
+    pub serial: Vec<KeyspaceId>,
     /// Why it can't take the keys.
     pub problems: Vec<Problem>,
     pub capacity: Capacity,
@@ -41,15 +48,29 @@ impl Target {
         }
         let report =
             session.client.topology(&options(session)).await.map_err(of_client).map_err(failed)?.value;
-        let (mut creations, mut problems) = (Vec::new(), Vec::new());
+        let (mut creations, mut problems, mut serial) = (Vec::new(), Vec::new(), Vec::new());
         for spec in keyspaces {
             problems.extend(
                 check_allowed(destination(session, spec).probe(spec.id, session.timeout).await).err(),
             );
-            if let Some(theirs) = report.topology.keyspaces.iter().find(|entry| entry.spec.id == spec.id) {
+            let theirs = report.topology.keyspaces.iter().find(|entry| entry.spec.id == spec.id);
+            let is_serial = spec.is_serial() && theirs.is_none_or(|theirs| theirs.spec.is_serial());
+            if is_serial {
+                serial.push(spec.id);
+                // Without arguments it writes nothing, but it needs the same permissions.
+                let probe =
+                    Transactions::new(&session.client, Some(&spec.name), options(session).without_retries());
+                problems.extend(check_allowed(probe.run_once(&[instruction(["KV.LOAD"])]).await).err());
+            }
+            if let Some(theirs) = theirs {
                 problems.extend(check_keeps_all(spec, &theirs.spec).err());
                 match check_available(&cluster, spec) {
-                    Ok(()) if !args.replace => problems.extend(check_empty(session, &spec.name).await.err()),
+                    Ok(()) if is_serial => {
+                        problems.extend(check_empty(session, &spec.name, EMPTY_ADVICE).await.err());
+                    }
+                    Ok(()) if !args.replace => {
+                        problems.extend(check_empty(session, &spec.name, REPLACE_ADVICE).await.err());
+                    }
                     available => problems.extend(available.err()),
                 }
             } else {
@@ -62,7 +83,7 @@ impl Target {
         if !creations.is_empty() {
             problems.extend(check_may_create(session).await.err());
         }
-        Ok(Target { creations, problems, capacity: Capacity::of(cluster) })
+        Ok(Target { creations, serial, problems, capacity: Capacity::of(cluster) })
     }
 }
 
@@ -112,14 +133,11 @@ fn check_available(cluster: &ClusterStatus, spec: &KeyspaceSpec) -> Result<(), P
     }
 }
 
-async fn check_empty(session: &Session, keyspace: &str) -> Result<(), Problem> {
+pub async fn check_empty(session: &Session, keyspace: &str, advice: &str) -> Result<(), Problem> {
     let mut scan = session.client.scan(ScanOptions::default(), &options(session).keyspace(keyspace));
     while let Some(page) = scan.next().await {
         if !page.map_err(of_client)?.entries.is_empty() {
-            return Err(Problem::refused(
-                format!("keyspace {keyspace} has keys"),
-                "--replace overwrites those that the backup has",
-            ));
+            return Err(Problem::refused(format!("keyspace {keyspace} has keys"), advice));
         }
     }
     Ok(())

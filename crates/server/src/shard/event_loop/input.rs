@@ -26,6 +26,7 @@ use crate::shard::event_loop::{
     Draining, SHARD_QUEUE_MAX, STATUS_REQUESTS_MAX, ShardLoop, TICK_BYTES_MAX, TICK_MESSAGES_MAX,
 };
 use crate::shard::in_flight::InFlightLimit;
+use crate::shard::native_commands;
 use crate::shard::start_queue::Waiting;
 use crate::state::NodeState;
 
@@ -261,12 +262,18 @@ impl ShardLoop {
     ) -> Result<usize, WireError> {
         let mut taken = 0;
         for message in frames.into_iter().flat_map(decode) {
-            let request = Request::try_from(message?)?;
+            let mut request = Request::try_from(message?)?;
             in_flight.add();
             let session = SessionId(connection.0);
             let origin =
                 Origin { connection: connection.0, session, number: request.number, tag: Tag::default() };
-            match authorize(&self.state, client, &request.body) {
+            let admitted = match &mut request.body {
+                RequestBody::Program { keyspace, program, .. } => {
+                    native_commands::admit(&self.state, client, *keyspace, program)
+                }
+                body => authorize(&self.state, client, body),
+            };
+            match admitted {
                 Ok(()) => taken += self.on_request(now, origin, request, None),
                 Err(denied) => {
                     taken += 1;

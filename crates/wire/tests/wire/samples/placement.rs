@@ -38,13 +38,14 @@ pub fn all() -> Vec<Message> {
         .into_iter()
         .map(|admin| request(RequestBody::Admin(Box::new(admin))))
         .chain([Message::Peer(whole)])
-        .chain(of_caches())
+        .chain(of_option("cache_bytes_max", "256MiB"))
+        .chain(of_option("serial", "true"))
         .collect()
 }
 
-fn of_caches() -> [Message; 2] {
+fn of_option(key: &str, value: &str) -> [Message; 2] {
     let (mut edit, mut view) = (KeyspaceEdit::default(), super::topology::view());
-    edit.set("cache_bytes_max", "256MiB").expect("it is valid");
+    edit.set(key, value).expect("it is valid");
     (view.keyspaces[0].spec, view.undo) = (edit.new_keyspace("ks"), None);
     let create = Admin::dry_run(ClusterChange::CreateKeyspace { name: "ks".to_owned(), edit });
     let whole = PeerMessage::Topology(Box::new(TopologyMessage::Whole(Box::new(view))));

@@ -1,0 +1,98 @@
+//! Copies the records of a serial keyspace as they are into an empty one, with the pages of its large collections.
+//!
+//! The pages come first, so that no client finds a head without them. The list of pages that are due to be freed comes last, because
+//! the cluster begins to work on it at once. The journal is left out: the backup was made when its writes were in their records.
+
+use quorate_client::Force;
+use quorate_commands::{instruction, is_due_key};
+use quorate_types::limits::RESERVED_KEY_PREFIX;
+use quorate_wire::{Instruction, KeyspaceSpec};
+
+use super::target::{EMPTY_ADVICE, check_empty};
+use super::{Loader, check_no_new_damage, of_client, options};
+use crate::cluster::transactions::{Transactions, replies};
+use crate::commands::storage::Problem;
+use crate::commands::storage::damage::Damage;
+use crate::commands::storage::records::{Entry, Records};
+use crate::output::text::wall_ms;
+
+/// The most records in one transaction, and their most bytes, unless one alone has more.
+const BATCH_RECORDS_MAX: usize = 512;
+const BATCH_BYTES_MAX: usize = 256 << 10;
+/// The byte after the reserved prefix in the key of the journal.
+const JOURNAL_TAG: u8 = b'j';
+
+impl Loader {
+    /// Returns the number of keys written. `known` is the damage that the survey has found.
+    pub(super) async fn copy_serial(&self, spec: &KeyspaceSpec, known: &Damage) -> Result<u64, Problem> {
+        let (options, only) = (options(&self.session).keyspace(&spec.name), std::slice::from_ref(spec));
+        // A keyspace without keys may still be freeing pages that have the same ids as those of the backup.
+        check_empty(&self.session, &spec.name, EMPTY_ADVICE).await?;
+        self.session.client.truncate(Force::Yes, &options).await.map_err(of_client)?;
+        let transactions = Transactions::new(&self.session.client, Some(&spec.name), options);
+        let (mut batch, mut keys, mut due) =
+            (Batch { transactions, commands: Vec::new(), bytes: 0 }, 0, None);
+        for are_internal in [true, false] {
+            let mut records = Records::of(&self.sources, only, Damage::default())?;
+            while let Some(entry) = records.next()? {
+                let values = entry.values(wall_ms());
+                // The pages of an expired head are freed only through that head.
+                let is_wanted =
+                    entry.is_internal(only) == are_internal && (!values.is_empty() || entry.head().is_some());
+                if !is_wanted
+                    || is_journal(&entry.key)
+                    || self.target.capacity.too_large(spec, &values).is_some()
+                {
+                    continue;
+                }
+                if is_due_key(&entry.key) {
+                    due = Some(load_command(&entry));
+                } else {
+                    keys += u64::from(!are_internal && !values.is_empty());
+                    batch.add(load_command(&entry)).await?;
+                }
+            }
+            batch.send().await?;
+            check_no_new_damage(known, records)?;
+        }
+        // It is not repeated, because the list may have changed by then.
+        let output = batch.transactions.run_once(due.as_slice()).await.map_err(of_client)?;
+        replies(output).map(|_| keys).map_err(refused)
+    }
+}
+
+pub(super) fn is_journal(key: &[u8]) -> bool {
+    matches!(key.strip_prefix(&RESERVED_KEY_PREFIX), Some([JOURNAL_TAG, ..]))
+}
+
+fn load_command(Entry { key, record, .. }: &Entry) -> Instruction {
+    let at_ms = record.expiry.at_ms.unwrap_or(0).to_string();
+    instruction([b"KV.LOAD", &key[..], record.value.as_deref().unwrap_or_default(), at_ms.as_bytes()])
+}
+
+fn refused(why: String) -> Problem {
+    Problem::refused(why, "correct that, then again")
+}
+
+struct Batch {
+    transactions: Transactions,
+    commands: Vec<Instruction>,
+    bytes: usize,
+}
+
+impl Batch {
+    async fn add(&mut self, command: Instruction) -> Result<(), Problem> {
+        if self.commands.len() == BATCH_RECORDS_MAX || self.bytes + command.bytes() > BATCH_BYTES_MAX {
+            self.send().await?;
+        }
+        self.bytes += command.bytes();
+        self.commands.push(command);
+        Ok(())
+    }
+
+    async fn send(&mut self) -> Result<(), Problem> {
+        let output = self.transactions.run(&self.commands).await.map_err(of_client)?;
+        (self.commands, self.bytes) = (Vec::new(), 0);
+        replies(output).map(drop).map_err(refused)
+    }
+}

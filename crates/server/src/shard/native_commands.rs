@@ -1,0 +1,80 @@
+//! Checks the Redis commands that `kvctl` sends to a serial keyspace over the native port, and makes them one transaction.
+
+use quorate_auth::{Action, Rights, Subject};
+use quorate_commands::{Args, find, transaction_start};
+use quorate_types::{KeyspaceId, Refusal};
+use quorate_wire::{Instruction, Program, Writes};
+
+use crate::inbox::new_connection::NativeClient;
+use crate::state::NodeState;
+
+/// The commands that are in no table. `KV.SETTLE` delays all writes, and `KV.LOAD` can write the pages of any collection.
+const INTERNAL: [(&str, Rights); 5] = [
+    ("kv.load", Rights::WRITE.with(Rights::OPERATE)),
+    ("kv.settle", Rights::OPERATE),
+    ("kv.slice", Rights::READ),
+    ("multi", Rights::READ),
+    ("watch", Rights::READ),
+];
+
+/// Gives `program` the permissions that its commands need, if the user of `client` has them.
+#[cold]
+pub(crate) fn admit(
+    state: &NodeState,
+    client: &NativeClient,
+    keyspace: KeyspaceId,
+    program: &mut Program,
+) -> Result<(), Refusal> {
+    let unsupported = |what: &str| Refusal::Unsupported { what: what.to_owned() };
+    let commands: Option<Vec<_>> = program.instructions.iter().map(name_and_rights).collect();
+    let commands = commands.ok_or_else(|| unsupported("an unknown Redis command"))?;
+    let needs = commands.iter().fold(Rights::LOGIN, |all, (_, needs)| all.with(*needs));
+    let verb = commands.last().map_or("multi", |(name, _)| name);
+    state.authorize(
+        &client.caller,
+        &client.user,
+        &Action { verb, needs, keyspace: Some(keyspace), subject: Subject::None },
+    )?;
+    if !state.info.topology().keyspace(keyspace).ok_or(Refusal::UnknownKeyspace)?.spec().is_serial() {
+        return Err(unsupported("this needs a serial keyspace"));
+    }
+    program.may_write = needs.contains(Rights::WRITE);
+    program.writes = if program.may_write { Writes::Usually } else { Writes::Never };
+    // In a transaction no command blocks. `KV.SETTLE` is recognised only if it stands alone.
+    if !matches!(commands[..], [("multi", _), ..] | [("kv.settle", _)]) {
+        program.instructions.insert(0, transaction_start(std::iter::empty()));
+    }
+    Ok(())
+}
+
+fn name_and_rights(instruction: &Instruction) -> Option<(&'static str, Rights)> {
+    let Instruction::Command(buffer, spans) = instruction else { return None };
+    let args = Args::new(buffer, 0, spans);
+    INTERNAL
+        .into_iter()
+        .find(|(name, _)| args.is(0, name))
+        .or_else(|| find(args.at(0)).map(|row| (row.name, row.needs)))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_commands::{Access, COMMANDS, instruction};
+
+    use super::*;
+
+    #[test]
+    fn a_command_needs_the_rights_of_its_row_and_an_unknown_one_is_refused() {
+        let needs = |line: &str| name_and_rights(&instruction(line.split(' '))).map(|(_, needs)| needs);
+        assert_eq!(needs("KV.LOAD k v 0"), Some(Rights::WRITE.with(Rights::OPERATE)));
+        assert_eq!(needs("lrange k 0 1"), Some(Rights::READ));
+        assert_eq!([needs("PUBLISH c m"), needs("EVAL s 0"), needs("FLUSHDB")], [None; 3]);
+        for row in COMMANDS.iter() {
+            assert!(
+                row.subcommands.is_empty(),
+                "the rights of the subcommands of {} are not checked",
+                row.name
+            );
+            assert!(row.access != Access::Write || row.needs.contains(Rights::WRITE), "{}", row.name);
+        }
+    }
+}
