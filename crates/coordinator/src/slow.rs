@@ -45,4 +45,6 @@ pub enum RequestTarget {
     },
     /// The truncation of the whole keyspace.
     Truncation,
+    /// Any keys of a serial keyspace.
+    Keyspace,
 }

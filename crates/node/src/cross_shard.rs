@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_coordinator::{Origin, RunnerTicket, WatchRead, WatchReadResult, WriteResult};
+use quorate_coordinator::{Origin, RequestTarget, RunnerTicket, WatchRead, WatchReadResult, WriteResult};
 use quorate_membership::{Contacts, PartitionSet, Topology};
 use quorate_serial::{Access, Accessed, Route};
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Timestamp, Token, TruncationMark};
@@ -139,6 +139,8 @@ pub struct Ticket {
     pub(crate) keyspace: KeyspaceId,
     pub(crate) origin: Origin,
     pub(crate) form: Form,
+    /// What to report if it is slow; `None` for a blocking command, which is meant to wait.
+    pub(crate) target: Option<RequestTarget>,
 }
 
 /// The kind of a request in a serial keyspace, as far as its answer depends on that.

@@ -29,6 +29,7 @@ use quorate_coordinator::{
     ClientChange, ClientPage, Head, Interpreter, Origin, Owner, RecordPart, RequestTarget, WatchRead,
 };
 use quorate_membership::Topology;
+use quorate_serial::journal_key;
 use quorate_store::Store;
 use quorate_types::{
     CausalContext, Consistency, Dot, KeyspaceId, Mono, NodeId, Now, Refusal, Sibling, Siblings, Version,
@@ -224,7 +225,9 @@ impl Requests {
         request: Request,
     ) {
         cx.counters.requests += 1;
-        cx.record_if_slow(origin, None, || wait_for_shard(&request.body));
+        cx.record_if_slow(origin, None, || {
+            Some((request.body.keyspace()?, target_of(&request.body)?, WaitedFor::Shard))
+        });
         let store = replica.store();
         let started = if replica.draining().is_some() {
             Err(Refusal::ShuttingDown)
@@ -403,9 +406,13 @@ fn is_serial(cx: &Context, body: &RequestBody) -> bool {
         && body.keyspace().is_some_and(|keyspace| cx.topology.is_serial(keyspace))
 }
 
-/// The wait of a request that is slow before the shard starts it. Operators' requests are never reported as slow.
-fn wait_for_shard(body: &RequestBody) -> Option<(KeyspaceId, RequestTarget, WaitedFor)> {
-    let target = match (body.target(), body) {
+/// What the report of a slow request names. Operators' requests are never reported as slow.
+pub(crate) fn target_of(body: &RequestBody) -> Option<RequestTarget> {
+    Some(match (body.target(), body) {
+        // The programs of a serial keyspace have the key of its journal.
+        (Target::Key(keyspace, key), RequestBody::Program { .. }) if *key == journal_key(keyspace) => {
+            RequestTarget::Keyspace
+        }
         (Target::Key(_, key), _) => RequestTarget::Key(key.clone()),
         (
             Target::Partition(_, partition),
@@ -413,6 +420,5 @@ fn wait_for_shard(body: &RequestBody) -> Option<(KeyspaceId, RequestTarget, Wait
         ) => RequestTarget::Page { partition, start: start.clone() },
         (_, RequestBody::Truncate { .. }) => RequestTarget::Truncation,
         _ => return None,
-    };
-    Some((body.keyspace()?, target, WaitedFor::Shard))
+    })
 }

@@ -20,6 +20,7 @@ use crate::cross_shard::{CrossShardMessage, Form, Recipient, SerialStep, Ticket}
 use crate::event::LinkId;
 use crate::replica::LocalReplica;
 use crate::requests::Requests;
+use crate::slow::WaitedFor;
 use crate::timers::time_left_ms;
 
 /// The way from the hosted keyspaces to shards and to other nodes.
@@ -136,7 +137,8 @@ impl Serial {
         ticket: Ticket,
         result: WorkResult,
     ) {
-        let Ticket { keyspace, origin, form, .. } = ticket;
+        let Ticket { keyspace, origin, form, target, .. } = ticket;
+        cx.record_if_slow(origin, None, || Some((keyspace, target?, WaitedFor::Runner)));
         self.unanswered = self.unanswered.checked_sub(1).expect("each request is counted");
         match (form, result) {
             (Form::Page(mut request, deadline), WorkResult::Settled { flushed, .. }) => {

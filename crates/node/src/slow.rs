@@ -38,6 +38,8 @@ pub enum WaitedFor {
     ReadFirst(Replies),
     /// The first phase of a LINEARIZABLE write, a dot, or anything above that ended before the request was slow.
     Earlier,
+    /// The runner of a serial keyspace, and the earlier requests of this node.
+    Runner,
     /// The replicas.
     Replicas(Replies),
 }

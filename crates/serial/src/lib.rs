@@ -50,4 +50,4 @@ mod sender;
 pub use access::{Access, Accessed};
 pub use journal::{Journal, journal_key};
 pub use runner::{Caller, Context, Runner, RunnerCounters, RunnerEffect};
-pub use sender::{Route, Sender, SenderEffect};
+pub use sender::{Route, Sender, SenderEffect, may_block};

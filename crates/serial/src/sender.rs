@@ -23,8 +23,8 @@ use quorate_wire::{Batch, BatchId, BatchReply, Work, WorkResult};
 
 use self::flight::{Flight, Runners};
 use self::request::Request;
-pub use self::request::Route;
 pub(crate) use self::request::scripts_of;
+pub use self::request::{Route, may_block};
 use self::waiters::Waiters;
 
 /// A batch takes no further request beyond these sizes.

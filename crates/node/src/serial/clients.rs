@@ -1,7 +1,7 @@
 //! Turns the requests of clients into the work of a serial keyspace, and its results into their answers.
 
 use quorate_coordinator::Origin;
-use quorate_serial::Route;
+use quorate_serial::{Route, may_block};
 use quorate_types::{KeyspaceId, ReadOutcome, Refusal, TruncationMark, WriteOutcome};
 use quorate_wire::{
     Changed, Command, CommandResult, Condition, Executed, Instruction, Output, PageOutcome, Program, Reply,
@@ -12,7 +12,7 @@ use crate::checks::check_key;
 use crate::context::Context;
 use crate::counters::NodeCounters;
 use crate::cross_shard::{Form, Ticket};
-use crate::requests::check_new_value;
+use crate::requests::{check_new_value, target_of};
 
 /// The longest pause that a backup may ask for.
 const PAUSE_MS_MAX: u32 = 5_000;
@@ -31,6 +31,7 @@ pub(super) fn work_of(
     }
     request.body.key().map_or(Ok(()), |key| check_key(key.len()))?;
     let route = Route { connection: origin.connection, time_left_ms: request.time_left_ms };
+    let target = target_of(&request.body);
     let set = |value, expiry| Command::Set { value, expiry, condition: Condition::Always };
     let (form, work) = match request.body {
         RequestBody::Get { key, .. } | RequestBody::CausalGet { key, .. } => (Form::Read, Work::Read(key)),
@@ -65,7 +66,8 @@ pub(super) fn work_of(
         }
     };
     check_commands(cx, keyspace, &work)?;
-    Ok((Ticket { shard: cx.config.shard, keyspace, origin, form }, work, route))
+    let target = target.filter(|_| !may_block(&work));
+    Ok((Ticket { shard: cx.config.shard, keyspace, origin, form, target }, work, route))
 }
 
 fn check_commands(cx: &Context, keyspace: KeyspaceId, work: &Work) -> Result<(), Refusal> {

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::may_block;
 use quorate_types::Mono;
 use quorate_wire::{Blocked, Instruction, Script, Work, WorkResult};
 
@@ -56,11 +55,7 @@ impl<Ticket> Request<Ticket> {
         scripts_of(&mut work)
             .filter(|script| script.source.is_empty())
             .for_each(|script| script.source = Bytes::from(" "));
-        let blocking = if matches!(&work, Work::Program(program) if may_block(program)) {
-            Blocking::Yes
-        } else {
-            Blocking::No
-        };
+        let blocking = if may_block(&work) { Blocking::Yes } else { Blocking::No };
         let (bytes, timeout) =
             (size_of::<Self>() + work.bytes(), Duration::from_millis(route.time_left_ms.into()));
         let (ticket, connection) = (Some(ticket), route.connection);
@@ -114,6 +109,11 @@ impl<Ticket> Request<Ticket> {
         }
         self.deadline <= now && (!matches!(self.work, Work::Program(_)) || moving_from + self.timeout <= now)
     }
+}
+
+/// Whether `work` waits if it finds nothing.
+pub fn may_block(work: &Work) -> bool {
+    matches!(work, Work::Program(program) if quorate_commands::may_block(program))
 }
 
 /// The calls of scripts in `work`.

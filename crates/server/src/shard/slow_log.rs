@@ -74,7 +74,7 @@ impl Target {
                 };
                 Target { key: None, partition: Some(partition.0), start: Some(start) }
             }
-            RequestTarget::Truncation => Target::default(),
+            RequestTarget::Truncation | RequestTarget::Keyspace => Target::default(),
         }
     }
 }
@@ -89,6 +89,7 @@ fn describe_waits(waits: &[Wait]) -> String {
             WaitedFor::ClockCeiling => "clock ceiling",
             WaitedFor::ReadFirst(_) => "read first",
             WaitedFor::Earlier => "earlier",
+            WaitedFor::Runner => "runner",
             WaitedFor::Replicas(_) => "replicas",
         };
         format!("{what} {:.1}ms", took.as_secs_f64() * 1e3)
@@ -110,6 +111,7 @@ impl Receipts {
             match &wait.what {
                 WaitedFor::ReadFirst(replies) => receipts.read_first = Some(describe_receipt(replies, &name)),
                 WaitedFor::Replicas(replies) => receipts.last = Some(describe_receipt(replies, &name)),
+                WaitedFor::Runner => receipts.last = Some("only the runner has asked replicas".to_owned()),
                 WaitedFor::Shard | WaitedFor::ClockCeiling | WaitedFor::Earlier => {}
             }
         }
