@@ -102,6 +102,7 @@ const CRATES: &[Crate] = &[
             "transport",
             "checker",
             "commands",
+            "serial",
             "resp",
         ],
     ),

@@ -60,6 +60,12 @@ impl Journal {
         postcard::from_bytes(value.strip_prefix(&[FORMAT])?).ok()
     }
 
+    /// The nodes whose batches its own commit has recorded, each with the results, unless those were too large.
+    pub fn newest_batches(&self) -> impl Iterator<Item = (NodeId, &[WorkResult])> {
+        let newest = self.batches.iter().filter(|(_, batch)| batch.committed == self.times.top);
+        newest.map(|(node, batch)| (*node, &batch.results[..]))
+    }
+
     /// The journal in `value`, or `None` if this release can't read it.
     pub fn decode(value: &[u8]) -> Option<Journal> {
         let (times, batches, writes): (_, _, Vec<EncodedWrite<Bytes>>) =

@@ -164,6 +164,7 @@ impl Cluster {
         faults: LinkFaults,
     ) -> Cluster {
         let streams = Streams::new(seed);
+        let serial = spec.keyspaces[0].is_serial().then(|| spec.keyspaces[0].id());
         let mut cluster = Cluster {
             membership,
             storage: Storage::default(),
@@ -176,7 +177,7 @@ impl Cluster {
             ),
             clients: Clients::default(),
             incidents: Incidents::default(),
-            invariants: Invariants::new(listed, Duration::from_millis(spec.tuning.purge_delay_ms)),
+            invariants: Invariants::new(listed, Duration::from_millis(spec.tuning.purge_delay_ms), serial),
             changes: None,
             probe: None,
             spec,

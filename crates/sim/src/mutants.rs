@@ -7,10 +7,10 @@
 use std::fmt;
 
 use quorate_types::mutants as cluster;
-use quorate_types::mutants::{cache, datacenters, load, programs, redis, watches};
+use quorate_types::mutants::{cache, datacenters, load, programs, redis, serial, watches};
 use quorate_wal::mutants as log;
 
-use crate::plan::{FIRST_CAPACITY_SEED, Plan, Shape};
+use crate::plan::{FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED, Plan, Shape};
 #[doc(hidden)]
 pub use crate::released::mutants::*;
 use crate::run::{Report, run};
@@ -37,6 +37,8 @@ pub enum Mutant {
     Redis(redis::Mutant),
     /// Of keyspaces that evict.
     Cache(cache::Mutant),
+    /// Of serial keyspaces.
+    Serial(serial::Mutant),
     /// Of the log.
     Log(log::Mutant),
 }
@@ -70,11 +72,13 @@ impl Mutant {
             .chain(load::Mutant::ALL.iter().copied().map(Mutant::Load))
             .chain(redis::Mutant::ALL.iter().copied().map(Mutant::Redis))
             .chain(cache::Mutant::ALL.iter().copied().map(Mutant::Cache))
+            .chain(serial::Mutant::ALL.iter().copied().map(Mutant::Serial))
             .chain(OF_THE_LOG.iter().copied().map(Mutant::Log))
             .collect()
     }
 
-    /// Whether it needs data centres, watchers, load, Redis clients or a cache. Few random plans have those, so a scenario must find it.
+    /// Whether it needs data centres, watchers, load, Redis clients, a cache or a serial keyspace.
+    /// Few random plans have those, so a scenario must find it.
     pub fn needs_scenario(self) -> bool {
         matches!(
             self,
@@ -83,6 +87,7 @@ impl Mutant {
                 | Mutant::Load(_)
                 | Mutant::Redis(_)
                 | Mutant::Cache(_)
+                | Mutant::Serial(_)
         )
     }
 
@@ -96,6 +101,7 @@ impl Mutant {
             Mutant::Load(mutant) => load::with(Some(mutant), || run(plan)),
             Mutant::Redis(mutant) => redis::with(Some(mutant), || run(plan)),
             Mutant::Cache(mutant) => cache::with(Some(mutant), || run(plan)),
+            Mutant::Serial(mutant) => serial::with(Some(mutant), || run(plan)),
             Mutant::Log(mutant) => log::with(Some(mutant), || run(plan)),
         }
     }
@@ -111,6 +117,7 @@ impl fmt::Display for Mutant {
             Mutant::Load(mutant) => write!(f, "{mutant:?}"),
             Mutant::Redis(mutant) => write!(f, "{mutant:?}"),
             Mutant::Cache(mutant) => write!(f, "{mutant:?}"),
+            Mutant::Serial(mutant) => write!(f, "{mutant:?}"),
             Mutant::Log(mutant) => write!(f, "wal::{mutant:?}"),
         }
     }
@@ -141,7 +148,11 @@ pub enum Search {
 /// Searches for `mutant` in the seeds of a range, in plans that have data centres, watchers or load only if it needs them.
 pub fn search(mutant: Mutant, range: u64, seeds_max: u64) -> Search {
     let draw = if mutant.needs_scenario() { Plan::draw } else { Plan::draw_basic };
-    let offset = if matches!(mutant, Mutant::Load(_)) { FIRST_CAPACITY_SEED } else { 0 };
+    let offset = match mutant {
+        Mutant::Load(_) => FIRST_CAPACITY_SEED,
+        Mutant::Serial(_) => FIRST_SERIAL_SEED,
+        _ => 0,
+    };
     let seeds = (offset + (range + 1) * RANGE..).filter(|seed| match mutant {
         Mutant::Datacenters(_) => Plan::draws_datacenters(*seed),
         Mutant::Watches(_) => Plan::draws_watchers(*seed),

@@ -7,8 +7,8 @@
 use std::sync::LazyLock;
 
 use Feature::{
-    Datacenters, Eviction, Expiry, Messages, Moves, Programs, Purges, Restores, Rounds, Sessions, Siblings,
-    Sloppy, Truncation, Watches,
+    Datacenters, Eviction, Expiry, Messages, Moves, Programs, Purges, Restores, Rounds, Serial, Sessions,
+    Siblings, Sloppy, Truncation, Watches,
 };
 
 /// What can happen to a key.
@@ -28,9 +28,10 @@ pub(crate) enum Feature {
     Watches,
     Messages,
     Eviction,
+    Serial,
 }
 
-const FEATURES: [Feature; 14] = [
+const FEATURES: [Feature; 15] = [
     Rounds,
     Programs,
     Expiry,
@@ -45,6 +46,7 @@ const FEATURES: [Feature; 14] = [
     Watches,
     Messages,
     Eviction,
+    Serial,
 ];
 
 /// Pairs that no run judges: a feature, those that it is paired with, and a page of the manual with its words about them.
@@ -72,6 +74,8 @@ const EXCEPTIONS: &[(Feature, &[Feature], &str, &str)] = &[
         "A cache can't have siblings, be sloppy or be watched.",
     ),
     (Eviction, &[Sessions], "cache", "can find a key missing that it has written"),
+    (Serial, &[Siblings, Sloppy, Eviction], "queues", "It can't be a cache, be sloppy or have siblings."),
+    (Serial, &[Sessions], "queues", "Writes that bring their own version, id or context are refused"),
 ];
 
 /// All other pairs, each with the name of its counter.
@@ -99,6 +103,6 @@ mod tests {
             assert!(text.contains(words), "docs/{page}.md does not say: {words}");
         }
         let excepted: usize = EXCEPTIONS.iter().map(|(_, others, ..)| others.len()).sum();
-        assert_eq!((all().count(), excepted), (75, 16));
+        assert_eq!((all().count(), excepted), (85, 20));
     }
 }

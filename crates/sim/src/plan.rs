@@ -24,6 +24,7 @@ mod redis;
 mod references;
 mod relays;
 mod restores;
+mod serial;
 mod sessions;
 mod storage;
 mod watches;
@@ -42,13 +43,14 @@ pub use crate::released::plan::*;
 pub use bursts::{Burst, BurstKind};
 pub use cache::CacheClients;
 pub use changes::Change;
-pub use draw::{FIRST_CAPACITY_SEED, Shape};
+pub use draw::{FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED, Shape};
 pub use expect::{Condition, Expect};
 pub use fault::{Fault, LinkConditions, Restart};
 pub use limits::{RUN_MS_MAX, STEPS_MAX, VALUE_BYTES_MAX};
 pub use load::{Grid, Load};
 pub use programs::ListProgram;
 pub use redis::RedisClients;
+pub use serial::{SerialClients, SerialKind};
 pub use sessions::SessionRequest;
 pub use watches::{WatchAction, WatchSpec};
 
@@ -152,6 +154,8 @@ pub enum Action {
     Redis(RedisClients),
     /// Clients begin to write more to a cache than it holds.
     Cache(CacheClients),
+    /// Clients begin to use a serial keyspace.
+    Serial(SerialClients),
     /// The request with this id is sent a second time.
     Again(u64),
     /// Waits until a condition holds. All later steps are delayed by that time.
@@ -441,7 +445,8 @@ mod tests {
 
     #[test]
     fn a_plan_is_the_same_after_it_was_written_to_a_file_and_read() {
-        for seed in (0..15).chain((100..200).step_by(5)).chain(FIRST_CAPACITY_SEED..FIRST_CAPACITY_SEED + 5) {
+        let late = [FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED].into_iter().flat_map(|first| first..first + 5);
+        for seed in (0..15).chain((100..200).step_by(5)).chain(late) {
             let plan = Plan::draw(seed, Shape::default());
             assert_eq!(Plan::parse(&plan.to_toml()).unwrap(), plan, "seed {seed}");
         }

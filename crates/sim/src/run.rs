@@ -32,6 +32,7 @@ mod relays;
 mod report;
 mod requests;
 mod retry;
+mod serial;
 mod sessions;
 mod watches;
 
@@ -62,6 +63,7 @@ use redis::Redis;
 use relays::Relays;
 pub use report::{Ending, Report, Tally, Violation};
 use requests::Requests;
+use serial::Serial;
 use sessions::Sessions;
 use watches::Watchers;
 
@@ -85,6 +87,7 @@ struct Run<'a> {
     bursts: Bursts,
     redis: Redis,
     caches: Caches,
+    serial: Serial,
 }
 
 /// Runs a plan.
@@ -157,6 +160,7 @@ impl<'a> Run<'a> {
             bursts: Bursts::default(),
             redis: Redis::default(),
             caches: Caches::default(),
+            serial: Serial::default(),
         }
     }
 
@@ -183,6 +187,7 @@ impl<'a> Run<'a> {
                 Action::Watch { watcher, what } => self.watchers.act(&mut self.cx, *watcher, what),
                 Action::Redis(clients) => self.redis.begin(&mut self.cx, clients),
                 Action::Cache(clients) => self.caches.begin(&self.cx, *clients),
+                Action::Serial(clients) => self.serial.begin(&self.cx, clients),
                 Action::Again(id) => self.requests.duplicate(&mut self.cx, *id),
                 Action::Until { wanted, within_ms } => later += self.wait_until(wanted, *within_ms),
                 Action::Throughout { wanted, for_ms } => later += self.check_throughout(wanted, *for_ms),
@@ -194,7 +199,11 @@ impl<'a> Run<'a> {
             self.run_for(CHECK_INTERVAL);
         }
         self.quiesce();
-        self.check();
+        if self.cx.plan.is_serial() {
+            self.check_with_serial_keyspace();
+        } else {
+            self.check();
+        }
     }
 
     /// Runs until a time, and handles everything that happens before.
@@ -206,6 +215,7 @@ impl<'a> Run<'a> {
                 .into_iter()
                 .chain(clients)
                 .chain([self.bursts.next_timer(), self.redis.next_timer(), self.caches.next_timer()])
+                .chain([self.serial.next_timer()])
                 .flatten()
                 .min();
             self.cx.cluster.run_until_event(next.map_or(until, |at| at.min(until)));
@@ -223,6 +233,7 @@ impl<'a> Run<'a> {
             self.bursts.advance(&mut self.cx);
             self.redis.advance(&mut self.cx);
             self.caches.advance(&mut self.cx);
+            self.serial.advance(&mut self.cx);
             self.cx.report_events();
         }
     }
@@ -258,6 +269,7 @@ impl<'a> Run<'a> {
             if self.bursts.on_answer(&mut self.cx, &answer)
                 || self.redis.on_answer(&mut self.cx, &answer)
                 || self.caches.on_answer(&self.cx, &answer)
+                || self.serial.on_answer(&mut self.cx, &answer)
             {
                 continue;
             }

@@ -9,7 +9,7 @@ use crate::plan::Fault;
 
 /// The names of all faults, recoveries, reachable limits and named points.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    [Fault::NAMES, COUNTERS, OF_DATACENTERS, OF_WATCHERS, OF_BURSTS, OF_REDIS, OF_CACHES]
+    [Fault::NAMES, COUNTERS, OF_DATACENTERS, OF_WATCHERS, OF_BURSTS, OF_REDIS, OF_CACHES, OF_SERIAL]
         .into_iter()
         .flatten()
         .copied()
@@ -28,6 +28,20 @@ pub const OF_REDIS: &[&str] =
 
 /// Counters of plans with a cache.
 pub const OF_CACHES: &[&str] = &["eviction_marks", "read of an evicted key checked"];
+
+/// Counters of plans with a serial keyspace.
+pub const OF_SERIAL: &[&str] = &[
+    "serial write checked",
+    "serial read checked",
+    "serial request not run",
+    "serial outcome unknown",
+    "serial write with an unknown outcome found",
+    "serial backup checked",
+    "serial backup restored",
+    "backup overtaken by a write",
+    "blocked client woken",
+    "blocked client disconnected",
+];
 
 /// Counters of plans with watchers.
 pub const OF_WATCHERS: &[&str] = &[

@@ -132,7 +132,7 @@ impl Cluster {
     pub fn send_traced(&mut self, session: u64, k: usize, request: Request, trace: Option<Trace>) {
         let shard = self.shard_of(k, &request.body);
         let origin = Origin {
-            connection: k as u64,
+            connection: session,
             session: SessionId(session),
             number: request.number,
             tag: Tag::new(self.kernel.now(), 0),
@@ -155,6 +155,11 @@ impl Cluster {
             let event = Event::SessionClosed { session: SessionId(session) };
             self.replicas[k].machine.feed(&mut self.kernel, shard, event);
         }
+    }
+
+    /// Tells replica `k`, which runs, that the Redis client with this session has disconnected.
+    pub(crate) fn close_connection(&mut self, session: u64, k: usize) {
+        self.in_process(k, |_, host| host.feed_all(&Event::ConnectionClosed { connection: session }));
     }
 
     /// Waits for the response to the request with this number.

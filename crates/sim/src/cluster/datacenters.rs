@@ -84,6 +84,7 @@ impl Datacenters {
         let keyspaces = founders.keyspaces.iter().map(|space| {
             let mut spec = KeyspaceSpec::new(&space.name, space.policy());
             spec.options.cache_bytes_max = space.is_cache().then_some(super::CACHE_BYTES_MAX);
+            spec.options.serial = space.is_serial();
             if !self.is_default() {
                 spec.set_copies(Copies(self.copies.clone()));
                 spec.options.home.clone_from(&self.home);

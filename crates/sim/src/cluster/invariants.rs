@@ -13,9 +13,11 @@
 //! | T5 | an incomplete copy only answers reads that ask every replica | [`requests`] |
 //! | C3 | a promise never falls, and no new write passes below it | [`promises`] |
 //! | C5 | a combined or direct change writes only what a full round could have written | [`single_steps`] |
+//! | J2 | a committed write of a serial keyspace is in its journal or on a majority; no record has another state | [`journals`] |
 //! | P1 | a bucket is purged only after all its replicas were sealed for `purge_delay`; no pull outlasts that | [`copies`] |
 
 mod copies;
+mod journals;
 mod levels;
 mod logged;
 mod promises;
@@ -39,6 +41,7 @@ use super::links::{Links, Route};
 use super::members::Topologies;
 use super::replica::Replicas;
 use super::tasks::ShardId;
+use journals::Journals;
 use logged::Logged;
 use promises::Promises;
 
@@ -54,6 +57,7 @@ const VIOLATIONS_MAX: usize = 16;
 pub(crate) struct Invariants {
     observed: Observed,
     copies: copies::Copies,
+    journals: Journals,
     promises: Promises,
     requests: requests::Requests,
     single_steps: single_steps::SingleSteps,
@@ -110,10 +114,11 @@ impl Context<'_> {
 }
 
 impl Invariants {
-    pub fn new(first: Topology, purge_delay: Duration) -> Invariants {
+    pub fn new(first: Topology, purge_delay: Duration, serial: Option<KeyspaceId>) -> Invariants {
         let (logged, violations, copies, promises, requests, single_steps, votes) = Default::default();
         let observed = Observed { topologies: Topologies::new(first), logged, purge_delay, violations };
-        Invariants { observed, copies, promises, requests, single_steps, votes, have_ended: false }
+        let journals = Journals::new(serial);
+        Invariants { observed, copies, journals, promises, requests, single_steps, votes, have_ended: false }
     }
 
     pub fn topologies(&self) -> &Topologies {
@@ -126,6 +131,10 @@ impl Invariants {
 
     pub fn violations(&self) -> &[String] {
         &self.observed.violations
+    }
+
+    pub fn journals(&self) -> &Journals {
+        &self.journals
     }
 
     pub fn promises(&self) -> &Promises {
@@ -155,7 +164,7 @@ impl Invariants {
     }
 
     pub fn check_slow_requests(&self, now: Mono, slow_after: Duration, out: &mut Effects) {
-        requests::check_slow_requests(now, slow_after, &self.requests.watches, out);
+        requests::check_slow_requests(now, slow_after, &self.requests, out);
     }
 
     pub fn on_durable(&mut self, shard: ShardId, through: u64) {
@@ -172,6 +181,7 @@ impl Invariants {
         if !self.have_ended {
             self.check_topology(now, replicas, k, replicas[k].shards()[0].active_topology());
         }
+        self.journals.on_started(&self.observed.context(now, replicas));
         self.single_steps.on_started(k);
         self.observed.logged.on_started(k);
     }
@@ -262,6 +272,7 @@ impl Invariants {
             if let Ok(entry) = &entry {
                 let through = out.log.last_sequence().unwrap_or(0);
                 self.single_steps.check_entry(cx, (shard, epoch), through, entry);
+                self.journals.check_entry(cx, k, entry);
                 self.observed.logged.on_entry(newest.ring(), shard, through, entry);
             }
         }
@@ -274,6 +285,7 @@ impl Invariants {
         let cx = &mut self.observed.context(now, replicas);
         if is_new {
             self.copies.check_moves(cx, topology);
+            self.journals.on_topology(cx);
         } else if cx.topologies[&epoch] != *topology {
             cx.violated(format!("n{k} has another topology of epoch {epoch} than other nodes"));
         }

@@ -3,7 +3,7 @@
 //! A batch is written at once and synced later. After a crash in between, the disk has all of it, a part, or nothing.
 //!
 //! Invariants:
-//! - a shard learns that a record is durable only after a successful sync;
+//! - a shard learns that a record is durable only after a successful sync, or after its write if the sync policy allows;
 //! - after a failed write or sync, the log accepts nothing more, and its shards are notified once;
 //! - a process without power has no effects.
 
@@ -23,6 +23,8 @@ pub(crate) struct LogWriter {
     outstanding: Vec<VecDeque<Appended>>,
     /// For each shard, the last sequence number that was reported as durable. It may not have handled that yet.
     reported: Vec<u64>,
+    /// The records that wait for a sync, with their shard. It may have applied them already.
+    unsynced: VecDeque<(usize, Appended)>,
     has_failed: bool,
 }
 
@@ -33,12 +35,13 @@ struct Appended {
     last: Lsn,
     /// The sequence number of the last record.
     through: u64,
+    must_sync: bool,
 }
 
 impl LogWriter {
     pub fn new(wal: Wal, shards: usize) -> LogWriter {
         let (outstanding, reported) = (vec![VecDeque::new(); shards], vec![0; shards]);
-        LogWriter { batch: None, wal, outstanding, reported, has_failed: false }
+        LogWriter { batch: None, wal, outstanding, reported, unsynced: VecDeque::new(), has_failed: false }
     }
 
     pub fn wal(&self) -> &Wal {
@@ -49,11 +52,15 @@ impl LogWriter {
         self.has_failed
     }
 
+    pub fn is_synced(&self) -> bool {
+        self.unsynced.is_empty()
+    }
+
     /// The LSN up to which the shard has applied everything that it appended. A checkpoint covers the log up to here;
     /// later records may not be in memory yet.
     pub fn applied_through(&self, shard: usize) -> Lsn {
         match self.outstanding[shard].front() {
-            Some(oldest) => Lsn::new(oldest.first.get() - 1),
+            Some(oldest) => Lsn::new(oldest.first.get() - 1).min(self.wal.durable_lsn()),
             None => self.wal.durable_lsn(),
         }
     }
@@ -65,17 +72,24 @@ impl LogWriter {
             last = self.wal.stage(record.kind, &[record.bytes])?;
             first = first.or(Some(last));
         }
-        self.outstanding[shard].push_back(Appended { first: first.unwrap_or(last), last, through });
+        let must_sync = out.log.records().any(|record| record.must_be_durable);
+        let appended = Appended { first: first.unwrap_or(last), last, through, must_sync };
+        self.outstanding[shard].push_back(appended);
+        self.unsynced.push_back((shard, appended));
         Ok(())
     }
 
-    /// The shard's last durable sequence number, if it was not reported yet.
-    fn newly_durable(&mut self, shard: usize) -> Option<u64> {
+    /// Tells each shard which records it may apply: the durable ones, and those up to `written` that need no sync.
+    fn report(&mut self, host: &mut Host<'_>, written: Lsn) {
         let durable = self.wal.durable_lsn();
-        let safe = self.outstanding[shard].iter().take_while(|appended| appended.last <= durable).last()?;
-        let is_new = safe.through > self.reported[shard];
-        self.reported[shard] = safe.through;
-        is_new.then_some(safe.through)
+        let is_safe = |it: &&Appended| it.last <= durable || it.last <= written && !it.must_sync;
+        for (shard, reported) in self.reported.iter_mut().enumerate() {
+            let safe = self.outstanding[shard].iter().take_while(is_safe).last();
+            if let Some(&Appended { through, .. }) = safe.filter(|safe| safe.through > *reported) {
+                *reported = through;
+                host.feed(shard, Event::Logged { through });
+            }
+        }
     }
 
     /// Forgets the records that the shard has applied. Durable ones may still wait.
@@ -118,13 +132,16 @@ impl LogWriter {
             Ok(true) => {
                 let takes = host.sync_time();
                 host.schedule(takes, Work::Synced);
+                if let Some(batch) = self.batch.as_ref().filter(|_| !host.storage.syncs_every_write) {
+                    self.report(host, batch.last_lsn());
+                }
             }
             Err(quorate_wal::Error::NoRoom { .. }) if host.storage.watches_space() => {}
             Err(_) => self.fail(host),
         }
     }
 
-    /// Ends the sync. Returns each shard that has new durable records, with the last sequence number of these.
+    /// Ends the sync. Returns the shard and the last sequence number of each tick whose records have become durable.
     pub fn end_batch(&mut self, host: &mut Host<'_>) -> Vec<(usize, u64)> {
         let Some(batch) = self.batch.take() else { return Vec::new() };
         let is_synced = batch.complete().is_ok();
@@ -132,11 +149,9 @@ impl LogWriter {
         if host.detect_power_loss() {
             return Vec::new();
         }
-        let logged: Vec<_> =
-            (0..self.reported.len()).filter_map(|shard| Some((shard, self.newly_durable(shard)?))).collect();
-        for &(shard, through) in &logged {
-            host.feed(shard, Event::Logged { through });
-        }
+        self.report(host, Lsn::ZERO);
+        let durable = self.unsynced.iter().take_while(|(_, it)| it.last <= self.wal.durable_lsn()).count();
+        let logged = self.unsynced.drain(..durable).map(|(shard, it)| (shard, it.through)).collect();
         if !is_synced {
             self.fail(host);
         } else if !host.machine.is_paused() {

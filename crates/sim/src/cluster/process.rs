@@ -279,7 +279,7 @@ impl Process {
 
     /// Whether no record waits for the log.
     pub(crate) fn is_log_idle(&self) -> bool {
-        self.shards.iter().all(Shard::has_applied_log)
+        self.shards.iter().all(Shard::has_applied_log) && self.log.is_synced()
     }
 
     /// Whether the stores have exactly what the log says.

@@ -198,13 +198,22 @@ impl KeyspaceSpec {
         self.name.starts_with("cache")
     }
 
+    /// Whether it is serial: if its name begins with `serial`. A name like `serial-64` also sets the size of its pages.
+    pub fn is_serial(&self) -> bool {
+        self.name.starts_with("serial")
+    }
+
+    fn page_bytes(&self) -> Option<usize> {
+        self.name.strip_prefix("serial-")?.parse().ok()
+    }
+
     pub(super) fn policy(&self) -> KeyspacePolicy {
         KeyspacePolicy {
             n: self.n,
             read_level: Level::Quorum,
             write_level: Level::Quorum,
             read_repair: self.read_repair,
-            hinted_handoff: self.hinted_handoff,
+            hinted_handoff: self.hinted_handoff && !self.is_serial(),
             conflict: if self.has_siblings() { ConflictPolicy::Siblings } else { ConflictPolicy::Lww },
             ..KeyspacePolicy::default()
         }
@@ -270,6 +279,7 @@ impl ClusterSpec {
         limits.peer_requests_max = tuning.peer_requests_max;
         limits.link_outstanding_batches_max = tuning.link_outstanding_batches_max;
         limits.link_outstanding_bytes_max = tuning.link_outstanding_bytes_max;
+        limits.serial_page_bytes = self.keyspaces[0].page_bytes().unwrap_or(limits.serial_page_bytes);
         config.watches.watch_bytes_max = WATCH_BYTES_MAX;
         config.watches.watch_set_bytes_max = CHANGED_KEYS_BYTES_MAX;
         config.watches.watch_idle = WATCH_IDLE;
@@ -301,6 +311,9 @@ impl ClusterSpec {
         let names: std::collections::BTreeSet<_> = self.keyspaces.iter().map(|space| &space.name).collect();
         if names.len() < self.keyspaces.len() {
             return Err("two keyspaces have the same name".to_owned());
+        }
+        if self.keyspaces[1..].iter().any(KeyspaceSpec::is_serial) {
+            return Err("only the first keyspace can be serial".to_owned());
         }
         for (what, bytes) in [
             ("wal_segment_bytes", self.tuning.wal_segment_bytes),

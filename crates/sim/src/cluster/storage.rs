@@ -23,6 +23,9 @@ pub struct Storage {
     pub read_us_most: u64,
     /// Whether a replica serves before its partitions are loaded, as in production. Runs are faster without.
     pub lazy_start: bool,
+    /// Whether `wal.sync` is `always`. Otherwise a shard applies a record once it is written, unless it has asked for a sync.
+    /// Only the checks of a serial keyspace allow for that.
+    pub syncs_every_write: bool,
     /// Replicas watch their disk space. At the end of a run, data fills their disks and is given up in this way.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub full_disks: Option<Remedy>,
@@ -43,6 +46,7 @@ impl Default for Storage {
             changes_bytes_max: None,
             read_us_most: 100,
             lazy_start: true,
+            syncs_every_write: true,
             full_disks: None,
             full_memory: None,
             rotten_hints: None,

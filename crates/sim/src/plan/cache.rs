@@ -39,7 +39,7 @@ impl Plan {
     }
 
     /// A deadline that the plan's `purge_delay` allows.
-    pub(crate) fn cache_deadline_ms(&self) -> u32 {
+    pub(crate) fn longest_deadline_ms(&self) -> u32 {
         let tuning = &self.cluster.tuning;
         (tuning.purge_delay_ms / 2).saturating_sub(tuning.clock_skew_max_ms).clamp(1, DEADLINE_MS_MAX) as u32
     }

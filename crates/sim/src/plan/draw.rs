@@ -6,7 +6,7 @@ use quorate_types::Consistency;
 
 use super::{
     Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart, Step, bursts, changes,
-    combinations, crash_points, datacenters, disks, inspections, relays, watches,
+    combinations, crash_points, datacenters, disks, inspections, relays, serial, watches,
 };
 use crate::clocks::ClockError;
 use crate::cluster::{ClusterSpec, KeyspaceSpec, ReadRepairPolicy, Tuning};
@@ -22,8 +22,11 @@ const KINDS: u64 = 18;
 /// The plans of this seed and all later ones, up to [`FIRST_CAPACITY_SEED`], have a cache.
 const FIRST_CACHE_SEED: u64 = 500_000_000;
 
-/// The plans of this seed and all later ones have a limited capacity and a burst.
+/// The plans of this seed and all later ones, up to [`FIRST_SERIAL_SEED`], have a limited capacity and a burst.
 pub const FIRST_CAPACITY_SEED: u64 = 1_000_000_000;
+
+/// The plans of this seed and all later ones have a serial keyspace.
+pub const FIRST_SERIAL_SEED: u64 = 2_000_000_000;
 
 /// The fixed parameters of a random plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -128,6 +131,18 @@ const CAPACITY_STAGES: &[(&str, Stage)] = &[
     ("plan: programs", super::programs::requests),
 ];
 
+/// The stages of a plan with a serial keyspace, which is its only one.
+const SERIAL_STAGES: &[(&str, Stage)] = &[
+    ("plan: serial keyspace", serial::keyspace),
+    ("plan: serial data centres", serial::datacenters),
+    ("plan: serial clients", serial::clients),
+    ("plan: serial watcher", serial::watcher),
+    ("plan: restores", super::restores::restores),
+    ("plan: serial moves", serial::moves),
+    ("plan: serial clocks", serial::clocks),
+    ("plan: serial faults", serial::faults),
+];
+
 impl Plan {
     /// Whether the plan of a seed has data centres, unless the number of nodes is given: every fifth from 100 on.
     pub fn draws_datacenters(seed: u64) -> bool {
@@ -151,6 +166,9 @@ impl Plan {
 
     /// The plan of a seed.
     pub fn draw(seed: u64, shape: Shape) -> Plan {
+        if seed >= FIRST_SERIAL_SEED {
+            return Plan::draw_stages(seed, shape, SERIAL_STAGES);
+        }
         if seed >= FIRST_CAPACITY_SEED {
             return Plan::draw_stages(seed, shape, CAPACITY_STAGES);
         }
@@ -333,7 +351,7 @@ pub(super) fn cut(draw: &mut Stream, nodes: usize, node: usize, to: usize) -> Cu
     }
 }
 
-fn weather(draw: &mut Stream) -> LinkConditions {
+pub(super) fn weather(draw: &mut Stream) -> LinkConditions {
     let more_us = pick(draw, &[1_000, 20_000, 150_000, 700_000]);
     let mut chance = || pick(draw, &[0, 0, 20_000, 150_000]);
     let (loss, duplication, reordering) = (chance(), chance(), chance());
@@ -349,7 +367,7 @@ fn weather(draw: &mut Stream) -> LinkConditions {
     }
 }
 
-fn clock(draw: &mut Stream, clocks: &[u64]) -> ClockError {
+pub(super) fn clock(draw: &mut Stream, clocks: &[u64]) -> ClockError {
     let most = pick(draw, clocks);
     let ms = draw.below(2 * most).cast_signed() - most.cast_signed();
     match draw.below(6) {

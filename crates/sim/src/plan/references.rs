@@ -35,6 +35,13 @@ impl Plan {
             if matches!(action, Action::Burst(_)) && self.capacity.event_us.is_none() {
                 return Err(wrong("a burst needs capacity.event_us".to_owned()));
             }
+            let has_other_clients = action.request().is_some()
+                || matches!(action, Action::Burst(_) | Action::Redis(_) | Action::Cache(_));
+            if self.is_serial() && (has_other_clients || !self.loads.is_empty()) {
+                return Err(wrong(
+                    "a plan with a serial keyspace has only watchers and the clients of `serial`".to_owned(),
+                ));
+            }
             if let Some(name) =
                 datacenter_of(action).filter(|name| self.datacenters.nodes_in(name).is_empty())
             {
@@ -109,6 +116,7 @@ impl EarlierRequests {
             Action::Burst(burst) => burst.by.clone(),
             Action::Redis(clients) => clients.readers.iter().copied().chain([clients.writer]).collect(),
             Action::Cache(clients) => clients.check(cluster).map(|()| Vec::new())?,
+            Action::Serial(clients) => clients.check(cluster)?,
             Action::Again(_) | Action::Say(_) => Vec::new(),
         };
         self.missing(action).map_or(Ok(()), Err)?;

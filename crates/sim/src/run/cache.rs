@@ -75,7 +75,7 @@ impl Caches {
                 let level = draw_level(draw, kind);
                 let body = body(cx, draw, &key, kind, level, operations.len());
                 cx.cluster.track(key.space, &key.name);
-                let sent = cx.send(CLIENT, by, cx.plan.cache_deadline_ms(), body);
+                let sent = cx.send(CLIENT, by, cx.plan.longest_deadline_ms(), body);
                 self.unanswered.insert(sent.request.number, (key, operations.len()));
                 operations.push(Operation { kind, level, sent: cx.now(), seen: None });
             }

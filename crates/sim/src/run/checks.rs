@@ -87,6 +87,21 @@ impl Run<'_> {
         }
     }
 
+    /// All checks of a plan with a serial keyspace. Its requests are not in the history.
+    pub(super) fn check_with_serial_keyspace(&mut self) {
+        self.cx.report_cluster_violations();
+        self.check_serial();
+        self.wait_for_repair();
+        self.check_watchers();
+        self.check_idle();
+        self.cx.report_cluster_violations();
+        count_at_end(&mut self.cx);
+        self.check_serial_restore();
+        if !self.cx.plan.is_scenario() && self.cx.has_passed() {
+            pairs::count(&mut self.cx);
+        }
+    }
+
     /// Restores a backup, or fills disks or memory and frees them again, if the plan says so and nothing has failed yet.
     fn check_recovery(&mut self) {
         // These checks need the replica that `check_overwrites` has left down.

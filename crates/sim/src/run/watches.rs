@@ -21,6 +21,7 @@ use super::context::Context;
 use super::datacenters::{has_hidden_faults, local_time_max, time_of_first};
 use super::recorder::Key;
 use super::retry::{is_read, repeat};
+use super::serial::Serial;
 use crate::cluster::{ClientResponse, WATCH_BYTES_MAX};
 use crate::plan::{Action, RequestKind, WatchAction};
 use client::Client;
@@ -96,7 +97,8 @@ impl Watchers {
     /// W1: compares the keys of each watcher with reads at ALL.
     pub fn check_keys(&self, cx: &mut Context<'_>) {
         let asked = cx.plan.steps.iter().filter_map(|step| step.act.request());
-        let keys: BTreeSet<Key> = asked.map(|ask| cx.key(ask.space, &ask.key)).collect();
+        let serial = Serial::strings().filter(|_| cx.plan.is_serial());
+        let keys: BTreeSet<Key> = asked.map(|ask| cx.key(ask.space, &ask.key)).chain(serial).collect();
         for key in keys {
             let views: Vec<_> =
                 self.0.values().map(Client::view).filter(|it| it.must_know(cx, &key)).collect();
@@ -130,7 +132,11 @@ pub(super) fn read_by(
 ) -> Result<Vec<Sibling>, String> {
     let space = &cx.plan.cluster.keyspaces[key.space];
     let (keyspace, key, level) = (space.id(), key.name.clone().into(), Some(Consistency::All));
-    let get = RequestBody::CausalGet { keyspace, key, level, context: Box::default() };
+    let get = if space.is_serial() {
+        RequestBody::Get { keyspace, key, level }
+    } else {
+        RequestBody::CausalGet { keyspace, key, level, context: Box::default() }
+    };
     let is_success = |body: &ResponseBody| is_read(body) || matches!(body, ResponseBody::Siblings(_));
     Ok(match repeat(&mut cx.cluster, by, &get, pause, is_success)? {
         ResponseBody::Siblings(siblings) => siblings.values,

@@ -3,14 +3,15 @@
 //! `CHAOS_SEED=17 cargo test -p quorate-sim --test sim chaos` runs one seed, `CHAOS_SEEDS=500` that many, from
 //! `CHAOS_FROM=1000` on. `CHAOS_FIRST=1` stops at the first failure, `CHAOS_MS=100000` sets the duration of each run.
 //! `CHAOS_DATACENTERS=1` runs only the seeds whose plans have data centres, and `CHAOS_WATCHES=1` those with watchers.
-//! `CHAOS_CAPACITY=1` runs the seeds whose plans have a limited capacity and a burst.
+//! `CHAOS_CAPACITY=1` runs the seeds whose plans have a limited capacity and a burst, and `CHAOS_SERIAL=1` those with a serial
+//! keyspace.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use quorate_sim::plan::{FIRST_CAPACITY_SEED, Fault, Plan, Shape};
+use quorate_sim::plan::{FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED, Fault, Plan, Shape};
 use quorate_sim::run::run;
-use quorate_sim::sometimes::{OF_BURSTS, OF_CACHES, OF_DATACENTERS, OF_REDIS, OF_WATCHERS};
+use quorate_sim::sometimes::{OF_BURSTS, OF_CACHES, OF_DATACENTERS, OF_REDIS, OF_SERIAL, OF_WATCHERS};
 use quorate_sim::sweep::Sweep;
 
 use crate::number;
@@ -44,6 +45,7 @@ fn sweep_from(next: &AtomicUsize, seeds: &[u64]) -> Sweep {
 fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_holds() {
     let one = number("CHAOS_SEED");
     let offset = number("CHAOS_CAPACITY").map_or(0, |_| FIRST_CAPACITY_SEED);
+    let offset = number("CHAOS_SERIAL").map_or(offset, |_| FIRST_SERIAL_SEED);
     let from = one.unwrap_or(offset + number("CHAOS_FROM").unwrap_or(1));
     let count = if one.is_some() { 1 } else { number("CHAOS_SEEDS").unwrap_or(SEEDS) };
     let only_datacenters = number("CHAOS_DATACENTERS").is_some();
@@ -66,8 +68,12 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
     }
     assert!(sweep.bad.is_empty(), "{} of {count} seeds: {:?}", sweep.bad.len(), sweep.bad);
     assert!(sweep.undecided.is_empty(), "undecided: {:?}", sweep.undecided);
-    if count >= SEEDS_FOR_ALL_PAIRS && from < FIRST_CAPACITY_SEED && !only_datacenters && !only_watchers {
-        assert_eq!(sweep.unjudged_pairs(), [""; 0], "these never happened");
+    let is_serial = from >= FIRST_SERIAL_SEED;
+    let has_all_kinds = from < FIRST_CAPACITY_SEED && !only_datacenters && !only_watchers;
+    if count >= SEEDS_FOR_ALL_PAIRS && (has_all_kinds || is_serial) {
+        let mut unjudged = sweep.unjudged_pairs();
+        unjudged.retain(|pair| pair.contains("serial") == is_serial);
+        assert_eq!(unjudged, [""; 0], "these never happened");
     }
     if one.is_none() && count >= SEEDS_FOR_ALL_EVENTS {
         let needs_datacenters = |name| {
@@ -77,6 +83,9 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
         let with_redis = seeds.iter().filter(|seed| Plan::draws_redis(**seed)).count() as u64;
         let with_cache = seeds.iter().filter(|seed| Plan::draws_cache(**seed)).count() as u64;
         let is_expected = |name| {
+            if is_serial || OF_SERIAL.contains(&name) {
+                return is_serial && OF_SERIAL.contains(&name);
+            }
             let needs_capacity = OF_BURSTS.contains(&name) || name == "disk slow";
             if needs_capacity || from >= FIRST_CAPACITY_SEED {
                 return needs_capacity && from >= FIRST_CAPACITY_SEED;

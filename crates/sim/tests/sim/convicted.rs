@@ -3,6 +3,7 @@
 //! `cargo test -p quorate-sim --features mutants --test sim convicted`
 
 use quorate_sim::mutants::Mutant;
+use quorate_sim::plan::Plan;
 use quorate_sim::run::run;
 use quorate_sim::scenarios::Scenario;
 
@@ -90,15 +91,41 @@ const BUGS: &[(&str, &str)] = &[
     ("watch-writes-in-listing", "PositionOfLastPage"),
 ];
 
+/// A scenario, and the planted bugs of serial keyspaces that it finds. Its clients are random, so it may need several seeds.
+const SERIAL_BUGS: &[(&str, &[&str])] = &[
+    ("serial-batch-twice", &["BatchRunsAgain", "OlderBatchRuns", "IdleBatchNotRecorded"]),
+    (
+        "serial-below-a-seal",
+        &["PutAsRepair", "RefusedPutNotRewritten", "TakeoverDropsWrites", "PurgeUnsealed"],
+    ),
+    ("serial-clocks-set-back", &["VersionNotAboveTop"]),
+    (
+        "serial-flush",
+        &["FlushKeepsWrites", "FlushIgnored", "MarkBeforeCommit", "SettledEarly", "WriteUnnoticed"],
+    ),
+    ("serial-flush", &["OneAckCounts", "OlderAckCounts"]),
+    ("serial-pages", &["PageIdReused", "OverwriteLeaksPages", "ExpiryLeaksPages", "FreeingKeepsHead"]),
+    ("serial-pages", &["FreeingDeletesNewValue", "PutBeforeCommit", "PutRestamped", "RoundOnRecord"]),
+    ("serial-pages", &["JournalIgnored", "WrongGuessKept", "IdleJournalNotRead", "WakeLost"]),
+    (
+        "serial-rivals",
+        &["CommitUnconditional", "ReadsUnconfirmed", "ErrorsUnconfirmed", "CacheSurvivesConflict"],
+    ),
+    ("serial-stale-runner", &["KeysReadAtOne"]),
+];
+const SERIAL_SEEDS_MAX: u64 = 30;
+
+fn planted(bug: &str) -> Mutant {
+    Mutant::all().into_iter().find(|mutant| mutant.to_string() == bug).expect("it is planted")
+}
+
 #[test]
 fn each_regression_fails_with_its_planted_bug_and_passes_without() {
     let mut missed = Vec::new();
     for (name, bug) in BUGS {
         let plan = Scenario::named(name).expect("it is shipped").plan().unwrap();
-        let mutant =
-            Mutant::all().into_iter().find(|mutant| mutant.to_string() == *bug).expect("it is planted");
         assert!(run(&plan).passed(), "{name} ends badly without any bug");
-        if mutant.run(&plan).passed() {
+        if planted(bug).run(&plan).passed() {
             missed.push((name, bug));
         }
     }
@@ -106,8 +133,28 @@ fn each_regression_fails_with_its_planted_bug_and_passes_without() {
 }
 
 #[test]
-fn each_bug_of_data_centres_watches_and_load_has_a_scenario() {
+fn each_bug_of_serial_keyspaces_fails_a_seed_of_its_scenario_that_passes_without() {
+    let mut missed = Vec::new();
+    for (name, bugs) in SERIAL_BUGS {
+        let plan = Scenario::named(name).expect("it is shipped").plan().unwrap();
+        for bug in *bugs {
+            let mut plans = (1..=SERIAL_SEEDS_MAX).map(|seed| Plan { seed, ..plan.clone() });
+            match plans.find(|plan| !planted(bug).run(plan).passed()) {
+                Some(plan) => {
+                    assert!(run(&plan).passed(), "{name} fails with seed {} without any bug", plan.seed);
+                }
+                None => missed.push((name, bug)),
+            }
+        }
+    }
+    assert!(missed.is_empty(), "not detected: {missed:?}");
+}
+
+#[test]
+fn each_bug_that_few_random_plans_can_find_has_a_scenario() {
+    let serial = SERIAL_BUGS.iter().flat_map(|(_, bugs)| *bugs);
+    let named: Vec<&str> = BUGS.iter().map(|(_, bug)| bug).chain(serial).copied().collect();
     for mutant in Mutant::all().into_iter().filter(|mutant| mutant.needs_scenario()) {
-        assert!(BUGS.iter().any(|(_, bug)| mutant.to_string() == *bug), "{mutant}");
+        assert!(named.contains(&mutant.to_string().as_str()), "{mutant}");
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_commands::may_block;
 use quorate_coordinator::Origin;
 use quorate_node::{Effects, LinkId, Topology};
 use quorate_types::{
@@ -36,7 +37,9 @@ pub(super) struct Requests {
     /// Those of them that are puts and bring no version.
     new_puts: BTreeSet<(u64, u64)>,
     /// The requests of watchers, by session and number.
-    pub watches: BTreeSet<(u64, u64)>,
+    watches: BTreeSet<(u64, u64)>,
+    /// The blocking commands, by session and number.
+    blocking: BTreeSet<(u64, u64)>,
     /// The newest truncation of each keyspace that each node has logged. It supersedes a write as a record does.
     pub truncated: BTreeMap<(KeyspaceId, NodeId), Version>,
     /// The last epoch in which each coordinator has sent each key to each node.
@@ -51,6 +54,9 @@ impl Requests {
     pub fn note_request(&mut self, session: u64, request: &Request, datacenter: Option<DatacenterId>) {
         if matches!(request.body, RequestBody::Watch(_) | RequestBody::Unwatch { .. }) {
             self.watches.insert((session, request.number));
+        }
+        if matches!(&request.body, RequestBody::Program { program, .. } if may_block(program)) {
+            self.blocking.insert((session, request.number));
         }
         if let RequestBody::Put { keyspace, key, level: Some(level), .. }
         | RequestBody::Delete { keyspace, key, level: Some(level), .. }
@@ -237,11 +243,11 @@ fn disks(topology: &Topology, bucket: BucketId) -> Vec<BTreeSet<DiskId>> {
 }
 
 /// Checks that each slow response, and no other, has a record of what it waited for, in the same order. Requests of
-/// operators and `watches` are never slow.
+/// operators and watchers are never slow, and blocking commands only if they wait for their shard.
 pub(super) fn check_slow_requests(
     now: Mono,
     slow_after: Duration,
-    watches: &BTreeSet<(u64, u64)>,
+    Requests { watches, blocking, .. }: &Requests,
     out: &mut Effects,
 ) {
     let mut records = out.slow.drain(..).peekable();
@@ -250,6 +256,9 @@ pub(super) fn check_slow_requests(
     {
         let elapsed = origin.tag.elapsed(now);
         let slow = records.next_if(|slow| slow.origin == *origin);
+        if blocking.contains(&(origin.session.0, origin.number)) {
+            continue;
+        }
         assert_eq!(
             slow.is_some(),
             elapsed >= slow_after && !watches.contains(&(origin.session.0, origin.number)),

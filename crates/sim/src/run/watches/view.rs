@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
+use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{Consistency, NodeId, Record, Sibling, Siblings, Version};
 use quorate_wire::{ResetReason, WatchEvent, WatchFilter};
 
@@ -147,7 +148,7 @@ impl View {
     ) {
         let (number, key) =
             (self.number, Key { space: self.space, name: String::from_utf8_lossy(name).into() });
-        if !self.filter.matches(name) {
+        if !self.filter.matches(name) || name.starts_with(&RESERVED_KEY_PREFIX) {
             cx.fail_key(&key, format!("watcher {number} gets a key that it does not follow"));
         }
         if let Some(version) = version {

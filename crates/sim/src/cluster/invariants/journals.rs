@@ -1,0 +1,185 @@
+//! J2: each committed write of a serial keyspace is in its journal or on a majority, and no record has any other state.
+//!
+//! A journal may be committed once a majority of each replica set has logged it under one version, in any topology so far. It is
+//! surely committed if they are a majority in the newest topology, and none of them stops before it is durable.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::identity;
+
+use bytes::Bytes;
+use quorate_serial::{Journal, journal_key};
+use quorate_store::log::LogEntry;
+use quorate_types::{BucketId, Consistency, KeyspaceId, NodeId, RecordRef, Timestamp, Version, value_hash};
+use quorate_wire::WorkResult;
+
+use super::{Context, counted_groups};
+use crate::cluster::node_id;
+
+/// The journal of the first keyspace, if that is serial.
+#[derive(Default)]
+pub(crate) struct Journals {
+    keyspace: Option<(KeyspaceId, Bytes)>,
+    /// Each journal that a node has logged, or `None` once it is surely committed.
+    proposed: BTreeMap<Version, Option<Proposed>>,
+    /// The newest journal that is surely committed, with its version.
+    newest: Option<(Version, Journal)>,
+    /// The version and the hash of each value of a key that may be committed.
+    committed: BTreeMap<Bytes, BTreeSet<(Version, Option<u64>)>>,
+    /// The timestamps of all committed flushes.
+    flushes: BTreeSet<Timestamp>,
+    /// How many requests of each node may have written in each commit.
+    requests: BTreeMap<(Timestamp, usize), usize>,
+}
+
+struct Proposed {
+    journal: Option<Journal>,
+    /// With the incarnation of each.
+    logged_by: BTreeMap<NodeId, u64>,
+}
+
+impl Journals {
+    pub fn new(keyspace: Option<KeyspaceId>) -> Journals {
+        Journals { keyspace: keyspace.map(|id| (id, journal_key(id))), ..Journals::default() }
+    }
+
+    /// All keys that were ever written.
+    pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.committed.keys()
+    }
+
+    pub fn requests(&self) -> &BTreeMap<(Timestamp, usize), usize> {
+        &self.requests
+    }
+
+    /// A node has started, and may have lost what was not durable.
+    pub fn on_started(&mut self, cx: &Context<'_>) {
+        let Some(id @ (keyspace, key)) = &self.keyspace else { return };
+        self.newest.take_if(|(version, _)| {
+            let is_durable = |node| cx.logged.newest_durable(node, id) >= Some(*version);
+            !majorities(cx, (*keyspace, key), is_durable).take(1).any(identity)
+        });
+    }
+
+    /// Checks an entry that node `k` logs.
+    pub fn check_entry(&mut self, cx: &mut Context<'_>, k: usize, entry: &LogEntry<'_>) {
+        let Some((serial, journal)) = &self.keyspace else { return };
+        match *entry {
+            LogEntry::Mutation { keyspace, key, record }
+            | LogEntry::Vote { keyspace, key, record: Some(record), .. }
+                if keyspace == *serial =>
+            {
+                if key == journal {
+                    return self.on_journal(cx, k, record);
+                }
+                let state = (record.version, record.value.map(value_hash));
+                // A read repair gives a replica that has missed a flush a tombstone with its mark.
+                let is_flushed = record.value.is_none() && self.flushes.contains(&record.version.timestamp);
+                if !is_flushed && !self.committed.get(key).is_some_and(|states| states.contains(&state)) {
+                    let (key, version) = (key.escape_ascii(), record.version);
+                    cx.violated(format!("n{k} stores {version} of {key}, which was not committed (J2)"));
+                }
+            }
+            LogEntry::Truncation { keyspace, mark }
+                if keyspace == *serial && !self.flushes.contains(&mark.0) =>
+            {
+                cx.violated(format!("n{k} truncates up to {}, which was not committed (J2)", mark.version()));
+            }
+            _ => {}
+        }
+    }
+
+    /// There is a new topology. A copy that a new replica has pulled may now complete a majority.
+    pub fn on_topology(&mut self, cx: &mut Context<'_>) {
+        let open = self.proposed.iter().filter(|(_, it)| it.is_some()).map(|(version, _)| *version);
+        open.collect::<Vec<_>>().into_iter().for_each(|version| self.check_proposed(cx, version));
+    }
+
+    fn on_journal(&mut self, cx: &mut Context<'_>, k: usize, record: RecordRef<'_>) {
+        let new = || Proposed { journal: record.value.and_then(Journal::decode), logged_by: BTreeMap::new() };
+        if let Some(proposed) = self.proposed.entry(record.version).or_insert_with(|| Some(new())) {
+            proposed.logged_by.insert(node_id(k), cx.replicas[k].machine.incarnation());
+            self.check_proposed(cx, record.version);
+        }
+    }
+
+    fn check_proposed(&mut self, cx: &mut Context<'_>, version: Version) {
+        let (Some((keyspace, key)), Some(Some(Proposed { journal, logged_by }))) =
+            (&self.keyspace, self.proposed.get(&version))
+        else {
+            return;
+        };
+        let Some(journal @ Journal { times, writes, .. }) = journal else {
+            return cx.violated(format!("the journal {version} is invalid (J2)"));
+        };
+        if !majorities(cx, (*keyspace, key), |node| logged_by.contains_key(&node)).any(identity) {
+            return;
+        }
+        self.flushes.insert(times.flushed);
+        for (node, results) in journal.newest_batches() {
+            let has_written = |it: &&WorkResult| it.is_written() || matches!(it, WorkResult::Settled { .. });
+            let count =
+                if results.is_empty() { usize::MAX } else { results.iter().filter(has_written).count() };
+            let known = self.requests.entry((times.top, cx.replicas.number_of(node))).or_default();
+            *known = count.max(*known);
+        }
+        for (key, write) in writes {
+            let Some(written) = write.version.filter(|it| it.timestamp > times.flushed) else {
+                return cx.violated(format!("the journal {version} has a write that was flushed (J2)"));
+            };
+            self.committed
+                .entry(key.clone())
+                .or_default()
+                .insert((written, write.value.as_deref().map(value_hash)));
+        }
+        let is_kept = |node| {
+            let replica = &cx.replicas[cx.replicas.number_of(node)];
+            replica.is_up() && logged_by.get(&node) == Some(&replica.machine.incarnation())
+        };
+        if majorities(cx, (*keyspace, key), is_kept).take(1).any(identity) {
+            let (keyspace, journal) = (*keyspace, journal.clone());
+            self.proposed.insert(version, None);
+            self.check_successor(cx, keyspace, version, journal);
+        }
+    }
+
+    /// Checks that each write of the newest journal is in the one that follows it, or on a majority, or flushed.
+    fn check_successor(
+        &mut self,
+        cx: &mut Context<'_>,
+        keyspace: KeyspaceId,
+        ballot: Version,
+        journal: Journal,
+    ) {
+        if self.newest.as_ref().is_some_and(|(newest, _)| *newest > ballot) {
+            return;
+        }
+        for (key, write) in self.newest.iter().flat_map(|(_, before)| &before.writes) {
+            let (id, version) = ((keyspace, key.clone()), write.version.expect("each write has a version"));
+            let is_kept = match journal.writes.get(key) {
+                Some(next) => next.version >= Some(version),
+                None => majorities(cx, (keyspace, key), |node| {
+                    cx.logged.newest_durable(node, &id) >= Some(version)
+                })
+                .any(identity),
+            };
+            if !is_kept && version.timestamp > journal.times.flushed {
+                let key = key.escape_ascii();
+                cx.violated(format!("{version} of {key} leaves the journal before a majority has it (J2)"));
+            }
+        }
+        self.newest = Some((ballot, journal));
+    }
+}
+
+/// For each topology, from the newest back, whether a majority of each replica set of a key `has` something.
+fn majorities(
+    cx: &Context<'_>,
+    (keyspace, key): (KeyspaceId, &[u8]),
+    has: impl Fn(NodeId) -> bool,
+) -> impl Iterator<Item = bool> {
+    let bucket = BucketId { keyspace, partition: cx.partition_of(key) };
+    cx.topologies.values().rev().map(move |topology| {
+        let groups = counted_groups(topology, bucket, Consistency::Quorum, None);
+        groups.iter().all(|group| 2 * group.iter().filter(|node| has(**node)).count() > group.len())
+    })
+}

@@ -1,0 +1,262 @@
+//! The clients of a serial keyspace, and the random plans that have them.
+
+use quorate_types::BucketId;
+use serde::{Deserialize, Serialize};
+
+use super::draw::{clock, cut, weather};
+use super::{Action, Change, Fault, LinkConditions, Plan, Restart, Step, WatchAction, WatchSpec};
+use crate::clocks::ClockError;
+use crate::cluster::{ClusterSpec, KeyspaceSpec, Tuning, node_id};
+use crate::random::{Stream, pick};
+
+/// Random requests for the first keyspace, which must be serial.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct SerialClients {
+    /// The mean time between two requests.
+    pub every_ms: u64,
+    /// How long they send requests.
+    pub for_ms: u64,
+    /// The nodes that receive them; all if it is empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub by: Vec<usize>,
+    /// What they send. A kind that is listed twice is sent twice as often.
+    pub what: Vec<SerialKind>,
+}
+
+/// A kind of request in a serial keyspace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum SerialKind {
+    /// Writes and deletions of strings, also of several at once.
+    Strings,
+    /// Pushes, pops and moves between lists.
+    Lists,
+    /// Writes of many elements to a list, a hash or a sorted set, and their deletion or replacement.
+    Large,
+    /// Commands that only read.
+    Reads,
+    /// Transactions of the commands of those four kinds.
+    Transactions,
+    /// Transactions after `WATCH`.
+    Watches,
+    /// Scripts that use undeclared keys, call `KEYS`, or are aborted after a write.
+    Scripts,
+    /// Blocking pops and moves. Some of their clients disconnect.
+    Blocking,
+    /// Commands on a key whose type changes, so that many fail.
+    Errors,
+    /// Large lists that expire or are replaced.
+    Expiry,
+    /// Gets, puts, deletions and changes of the native protocol.
+    Native,
+    /// Pages of a scan.
+    Scans,
+    /// Many transactions at once through one node.
+    Bursts,
+    /// Snapshots of all nodes between two `KV.SETTLE`.
+    Backups,
+    /// The deletion of all keys.
+    Flushes,
+}
+
+impl SerialClients {
+    /// Returns the nodes that it names.
+    pub(super) fn check(&self, cluster: &ClusterSpec) -> Result<Vec<usize>, String> {
+        if !cluster.keyspaces[0].is_serial() {
+            return Err("the first keyspace is not serial".to_owned());
+        }
+        if self.what.is_empty() {
+            return Err("`what` is empty".to_owned());
+        }
+        Ok(self.by.clone())
+    }
+}
+
+impl Plan {
+    /// Whether its first keyspace is serial. Then it has no other clients than [`SerialClients`] and watchers.
+    pub(crate) fn is_serial(&self) -> bool {
+        self.cluster.keyspaces[0].is_serial()
+    }
+
+    pub(super) fn flushes(&self) -> bool {
+        self.steps
+            .iter()
+            .any(|step| matches!(&step.act, Action::Serial(it) if it.what.contains(&SerialKind::Flushes)))
+    }
+
+    /// The first replicas of the journal, in the order in which they become its runner.
+    fn journal_replicas(&self) -> Vec<usize> {
+        let topology = self.first_topology().expect("a drawn cluster is valid");
+        let keyspace = self.cluster.keyspaces[0].id();
+        let partition = topology.ring().token(&quorate_serial::journal_key(keyspace)).partition();
+        let number = |node: &_| (1..=self.cluster.nodes).find(|k| node_id(*k) == *node);
+        topology.replicas(BucketId { keyspace, partition }).iter().filter_map(number).collect()
+    }
+}
+
+/// Replaces the keyspaces by a serial one. Most of these plans purge within seconds.
+pub(super) fn keyspace(draw: &mut Stream, plan: &mut Plan) {
+    let ClusterSpec { nodes, keyspaces, tuning, .. } = &mut plan.cluster;
+    let name = pick(draw, &["serial-64", "serial-64", "serial-128", "serial-256", "serial"]).to_owned();
+    let n = pick(draw, &[1, 2, 3, 3, 3, 3, 3, 3]).min(*nodes);
+    *keyspaces = vec![KeyspaceSpec { name, n, ..keyspaces[0].clone() }];
+    // This limits the journal to 31 KiB, which a burst can fill.
+    tuning.wal_segment_bytes = 256 << 10;
+    tuning.sync_us_most = tuning.sync_us_most.min(20_000);
+    tuning.rare_branches = draw.one_in(2);
+    tuning.session_numbers = Tuning::default().session_numbers;
+    tuning.repair_interval_ms = pick(draw, &[1_000, 2_000, 3_000]).max(plan.run_ms / 20);
+    if !draw.one_in(3) {
+        let (skew_ms, deadline_ms) = pick(draw, &[(100, 400), (500, 1_000)]);
+        (tuning.clock_skew_max_ms, tuning.purge_delay_ms) = (skew_ms, 2 * (skew_ms + deadline_ms));
+    }
+    let storage = &mut plan.storage;
+    (storage.lazy_start, storage.syncs_every_write) = (draw.one_in(4), !draw.one_in(3));
+    if draw.one_in(4) {
+        storage.checkpoint_interval_ms = Some(500.max(plan.run_ms / 300));
+        storage.memory_bytes_max = Some(0);
+        storage.read_us_most = pick(draw, &[100, 3_000]);
+    }
+}
+
+/// An eighth of the plans have one copy in each of three data centres, and no home.
+pub(super) fn datacenters(draw: &mut Stream, plan: &mut Plan) {
+    if !draw.one_in(8) || plan.cluster.nodes < 3 {
+        return;
+    }
+    for (first, name) in (1..).zip(["eu", "us", "asia"]) {
+        plan.datacenters.nodes.insert(name.to_owned(), (first..=plan.cluster.nodes).step_by(3).collect());
+        plan.datacenters.copies.insert(name.to_owned(), 1);
+    }
+    (plan.datacenters.rtt_ms, plan.cluster.keyspaces[0].n) = (pick(draw, &[4, 30]), 3);
+}
+
+/// An eighth of the plans have a watcher of all keys.
+pub(super) fn watcher(draw: &mut Stream, plan: &mut Plan) {
+    if draw.one_in(8) {
+        let what = WatchAction::Start(WatchSpec { by: plan.random_node(draw), ..WatchSpec::default() });
+        plan.steps.push(Step { at_ms: draw.below(plan.run_ms), act: Action::Watch { watcher: 1, what } });
+    }
+}
+
+/// Each plan leaves some kinds of request out.
+pub(super) fn clients(draw: &mut Stream, plan: &mut Plan) {
+    use SerialKind::{
+        Backups, Blocking, Bursts, Errors, Expiry, Flushes, Large, Lists, Native, Reads, Scans, Scripts,
+        Strings, Transactions, Watches,
+    };
+    let common =
+        [Strings, Lists, Large, Transactions, Watches, Scripts, Blocking, Errors, Expiry, Native, Scans];
+    let mut what = vec![Reads];
+    for kind in common {
+        what.extend(std::iter::repeat_n(kind, pick(draw, &[0, 1, 1, 3])));
+    }
+    let every_ms = pick(draw, &[20, 30, 60]);
+    let mut add = |every_ms, what| {
+        let clients = SerialClients { every_ms, for_ms: plan.run_ms, by: Vec::new(), what };
+        plan.steps.push(Step { at_ms: 0, act: Action::Serial(clients) });
+    };
+    add(every_ms, what);
+    for (kind, every_ms, one_in) in [(Bursts, 3_000, 2), (Backups, 700, 2), (Flushes, 1_500, 3)] {
+        if draw.one_in(one_in) {
+            add(every_ms, vec![kind]);
+        }
+    }
+}
+
+/// Up to a third of the plans move copies, and a quarter lose a disk. No plan loses two, which could be a majority.
+pub(super) fn moves(draw: &mut Stream, plan: &mut Plan) {
+    let (nodes, n) = (plan.cluster.nodes, plan.cluster.keyspaces[0].n);
+    let (moves, loses) =
+        (draw.one_in(3) && nodes > n && plan.datacenters.is_default(), draw.one_in(4) && n > 1);
+    if moves {
+        plan.membership.spares = 1;
+        plan.membership.moves_max = pick(draw, &[Some(1_024), Some(4_096)]);
+    }
+    let (at_ms, node) = (draw.below(plan.run_ms * 2 / 3), pick(draw, &plan.journal_replicas()));
+    let is_replaced = moves && draw.one_in(2);
+    if loses {
+        let at_ms = if is_replaced { at_ms.saturating_sub(100) } else { draw.below(plan.run_ms) };
+        plan.add_fault(at_ms, Fault::Wipe { node, back: restart(draw) });
+    }
+    if is_replaced {
+        plan.add_change(draw, at_ms, Change::Replace { node, with: nodes, lost: loses });
+    } else if moves {
+        let next = if draw.one_in(2) {
+            Change::Remove { node, lost: false }
+        } else {
+            Change::Alter { space: 0, n: Some(if n == 3 { 2 } else { n + 1 }), sloppy: None }
+        };
+        plan.add_change(draw, at_ms, Change::Add { node: nodes });
+        let next_ms = at_ms + 1 + draw.below(plan.run_ms / 3);
+        plan.add_change(draw, next_ms, next);
+    }
+}
+
+/// In half of the plans all clocks differ. In an eighth, all are far ahead for a while.
+pub(super) fn clocks(draw: &mut Stream, plan: &mut Plan) {
+    let (nodes, skew_ms) = (plan.cluster.nodes, plan.cluster.tuning.clock_skew_max_ms);
+    if draw.one_in(2) {
+        for node in 1..=nodes {
+            let ms = draw.below(skew_ms).cast_signed() - (skew_ms / 2).cast_signed();
+            plan.add_fault(0, Fault::Clock { node, error: ClockError::Step { ms } });
+        }
+    }
+    if draw.one_in(8) {
+        let ahead_ms = draw.below(plan.run_ms / 2);
+        let right_ms = ahead_ms + 1 + draw.below(plan.run_ms / 3);
+        for node in 1..=nodes {
+            plan.add_fault(ahead_ms, Fault::Clock { node, error: ClockError::Step { ms: 12_000 } });
+            plan.add_fault(right_ms, Fault::Clock { node, error: ClockError::None });
+        }
+    }
+}
+
+/// Half of the faults hit the first runner, and in a third of the plans it stops together with the clients.
+pub(super) fn faults(draw: &mut Stream, plan: &mut Plan) {
+    let (nodes, runner) = (plan.cluster.nodes, plan.journal_replicas()[0]);
+    let kinds: Vec<u64> = (0..12).filter(|_| !draw.one_in(3)).collect();
+    let (between, skew_ms) = (pick(draw, &[200, 500, 1_200]), plan.cluster.tuning.clock_skew_max_ms);
+    let clocks = [skew_ms / 2, pick(draw, &[skew_ms / 2, 3_000, 12_000])];
+    let mut at_ms = draw.below(2_000);
+    while at_ms < plan.run_ms && !kinds.is_empty() {
+        let node = if draw.one_in(2) { runner } else { plan.random_node(draw) };
+        let to = 1 + (node + draw.below(nodes.max(2) as u64 - 1) as usize) % nodes;
+        let (longest_ms, back) = (pick(draw, &[500, 1_000, 3_000]), restart(draw));
+        let ms = 50 + draw.below(longest_ms);
+        let fault = match pick(draw, &kinds) {
+            0 => Fault::Kill { node, back },
+            1 => Fault::CutPower { node, back },
+            2 => Fault::CutPowerAfter { node, operations: 1 + draw.below(30), back },
+            3 if draw.one_in(2) => Fault::CutPowerOfAll { back },
+            3 | 4 => Fault::Pause { node, ms },
+            5 | 6 => Fault::Cut { ways: cut(draw, nodes, node, to), ms, flap_ms: pick(draw, &[0, 0, 150]) },
+            7 if draw.one_in(2) => Fault::Clog { from: node, to, ms },
+            7 => Fault::Clog { from: to, to: node, ms },
+            8 => {
+                let mut conditions = weather(draw);
+                conditions.more_us = conditions.more_us.min(20_000);
+                plan.add_fault(plan.run_ms.min(at_ms + ms), Fault::Weather(LinkConditions::default()));
+                Fault::Weather(conditions)
+            }
+            9 => Fault::Stall { node, ms },
+            10 if draw.one_in(2) => Fault::MemoryFull { node, ms },
+            10 => Fault::FailSync { node, syncs: 1 + draw.below(20), back },
+            _ => Fault::Clock { node, error: clock(draw, &clocks) },
+        };
+        plan.add_fault(at_ms, fault);
+        at_ms += 1 + draw.below(2 * between);
+    }
+    if draw.one_in(3) {
+        plan.add_fault(plan.run_ms, Fault::CutPowerOfAll { back: restart(draw) });
+    }
+}
+
+fn restart(draw: &mut Stream) -> Restart {
+    let longest_ms = pick(draw, &[300, 1_000, 3_000]);
+    let (after_ms, shards) = (20 + draw.below(longest_ms), 1 + draw.below(2) as usize);
+    Restart { after_ms, shards, ..Restart::default() }
+}

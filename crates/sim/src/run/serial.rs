@@ -1,0 +1,293 @@
+//! The clients of a serial keyspace. They send random requests without waiting for each other, and [`history`] judges the replies.
+
+mod backups;
+mod end;
+mod history;
+mod model;
+mod records;
+mod restore;
+mod workload;
+
+use std::collections::BTreeMap;
+
+use quorate_types::limits::RESERVED_KEY_PREFIX;
+use quorate_types::{Mono, ReadOutcome, Record, WriteOutcome};
+use quorate_wire::{CommandResult, Output, PageOutcome, Reply, Response, ResponseBody};
+
+use self::backups::Backup;
+use self::history::{Moment, NEVER, Operation, Outcome};
+use self::model::describe;
+use self::workload::{Form, Program, STRINGS, draw_program};
+use super::context::{Context, Sent};
+use super::recorder::Key;
+use crate::cluster::ClientResponse;
+use crate::observe::RunEvent;
+use crate::plan::{SerialClients, SerialKind};
+use crate::random::{Stream, Streams, pick};
+
+/// The client of all requests that do not block. Each of the others has a client of its own, and so a connection.
+const CLIENT: u64 = 18;
+const FIRST_BLOCKING_CLIENT: u64 = 1_000_000;
+/// A node gets no new request while it owes so many answers. This bounds the outcomes that a fault leaves unknown.
+const UNANSWERED_MAX: usize = 4;
+const BLOCKED_MAX: usize = 5;
+const BURST_REQUESTS: usize = 40;
+
+/// The clients of all steps so far.
+#[derive(Default)]
+pub(super) struct Serial {
+    groups: Vec<Group>,
+    requests: Requests,
+    backup: Option<Backup>,
+}
+
+struct Group {
+    clients: SerialClients,
+    draw: Stream,
+    next: Option<Mono>,
+    until: Mono,
+}
+
+/// All requests so far. The id of each is its index.
+#[derive(Default)]
+struct Requests {
+    operations: Vec<Operation>,
+    /// By their numbers.
+    unanswered: BTreeMap<u64, Unanswered>,
+    /// The ids of those whose answers nobody reads, by their numbers.
+    abandoned: BTreeMap<u64, usize>,
+    events: u64,
+}
+
+struct Unanswered {
+    id: usize,
+    sent: Sent,
+    is_blocking: bool,
+    disconnects_at: Option<Mono>,
+}
+
+impl Serial {
+    /// The keys whose values are strings.
+    pub fn strings() -> impl Iterator<Item = Key> {
+        STRINGS.into_iter().map(|name| Key { space: 0, name: name.to_owned() })
+    }
+
+    pub fn begin(&mut self, cx: &Context<'_>, clients: &SerialClients) {
+        let draw = Streams::new(cx.plan.seed).stream("serial clients", &[self.groups.len() as u64]);
+        let (clients, until) = (clients.clone(), cx.after(clients.for_ms));
+        let mut group = Group { clients, draw, next: None, until };
+        group.schedule(cx);
+        self.groups.push(group);
+    }
+
+    pub fn next_timer(&self) -> Option<Mono> {
+        let disconnects = self.requests.unanswered.values().filter_map(|it| it.disconnects_at);
+        let snapshot = self.backup.as_ref().and_then(Backup::next_timer);
+        self.groups.iter().filter_map(|group| group.next).chain(disconnects).chain(snapshot).min()
+    }
+
+    /// Ends the requests that will get no answer, and sends those that are due.
+    pub fn advance(&mut self, cx: &mut Context<'_>) {
+        self.requests.end_abandoned(cx);
+        self.backup.take_if(|backup| !backup.advance(cx, &mut self.requests));
+        for group in &mut self.groups {
+            if group.next.is_none_or(|due| due > cx.now()) {
+                continue;
+            }
+            group.schedule(cx);
+            let Group { clients, draw, .. } = group;
+            let any = 1 + draw.below(cx.plan.cluster.nodes as u64) as usize;
+            let by = if clients.by.is_empty() { any } else { pick(draw, &clients.by) };
+            let kind = pick(draw, &clients.what);
+            if !cx.takes_requests(by) || !self.requests.has_room(by, kind) {
+                continue;
+            }
+            if kind == SerialKind::Backups {
+                self.backup.get_or_insert_with(|| Backup::begin(cx, &mut self.requests, draw, by));
+                continue;
+            }
+            for _ in 0..if kind == SerialKind::Bursts { BURST_REQUESTS } else { 1 } {
+                let program = draw_program(draw, kind, self.requests.next_id());
+                let disconnects = kind == SerialKind::Blocking && draw.one_in(2);
+                let patience_ms = pick(draw, &[1, 100, 1_500]);
+                let disconnects_at = disconnects.then(|| cx.after(draw.below(patience_ms)));
+                self.requests.send(cx, by, program, disconnects_at);
+            }
+        }
+    }
+
+    /// Takes an answer if it is for one of these clients. Returns whether it is.
+    pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) -> bool {
+        let Some(Response { body, .. }) = &answer.response else { return false };
+        let Some(Unanswered { id, .. }) = self.requests.unanswered.remove(&answer.number) else {
+            return self.requests.on_late_answer(cx, answer.number, body);
+        };
+        let ended = self.requests.moment(cx);
+        let operation = &mut self.requests.operations[id];
+        operation.ended = ended;
+        operation.outcome = outcome(&operation.program, body).unwrap_or_else(|why| {
+            cx.fail(format!("#{id}, `{:.100}`, {why}: {body:?}", operation.program.commands[0]));
+            Outcome::Unknown
+        });
+        cx.report(RunEvent::Text(&format!("#{id}: {:.300}", operation.outcome.text(body))));
+        end::check_answer(cx, operation, body);
+        let (by, draw) = (operation.by, &mut Streams::new(cx.plan.seed).stream("watch", &[id as u64]));
+        if let (Form::Watch, ResponseBody::Executed(executed)) = (operation.program.form, body)
+            && let [Reply::Array(tokens), reply] = executed.replies()
+            && let [Reply::Bulk(token)] = &tokens[..]
+            && cx.takes_requests(by)
+        {
+            let (next_id, watch) = (self.requests.next_id(), &self.requests.operations[id].program);
+            let program = Program::after_watch(draw, next_id, watch, describe(reply), token.clone());
+            self.requests.send(cx, by, program, None);
+        }
+        true
+    }
+}
+
+impl Group {
+    fn schedule(&mut self, cx: &Context<'_>) {
+        let next = cx.after(1 + self.draw.below(2 * self.clients.every_ms.max(1)));
+        self.next = (next < self.until && !cx.is_quiescent).then_some(next);
+    }
+}
+
+impl Requests {
+    fn next_id(&self) -> u64 {
+        self.operations.len() as u64
+    }
+
+    fn moment(&mut self, cx: &Context<'_>) -> Moment {
+        self.events += 1;
+        (cx.now(), self.events)
+    }
+
+    fn has_room(&self, by: usize, kind: SerialKind) -> bool {
+        let (blocked, others): (Vec<_>, Vec<_>) = self.unanswered.values().partition(|it| it.is_blocking);
+        others.iter().filter(|it| it.sent.by == by).count() < UNANSWERED_MAX
+            && (kind != SerialKind::Blocking || blocked.len() < BLOCKED_MAX)
+    }
+
+    /// Returns its id.
+    fn send(
+        &mut self,
+        cx: &mut Context<'_>,
+        by: usize,
+        program: Program,
+        disconnects_at: Option<Mono>,
+    ) -> usize {
+        let (id, is_blocking) = (self.operations.len(), !program.awaited_keys().is_empty());
+        let body = program.body(cx.cluster.keyspace(), |key| cx.cluster.partition_of(key));
+        let client = if is_blocking { FIRST_BLOCKING_CLIENT + id as u64 } else { CLIENT };
+        cx.report(RunEvent::Text(&format!("#{id} through n{by}: {:.300}", program.commands.join("; "))));
+        let sent = cx.send(client, by, cx.plan.longest_deadline_ms(), body);
+        self.unanswered.insert(sent.request.number, Unanswered { id, sent, is_blocking, disconnects_at });
+        let (sent, outcome) = (self.moment(cx), Outcome::Unknown);
+        self.operations.push(Operation { id: id as u64, by, program, sent, ended: NEVER, outcome });
+        id
+    }
+
+    /// Adds a backup to the history. It has read all keys at some time since `sent`, and has got `replies`.
+    fn add_backup(&mut self, cx: &Context<'_>, by: usize, sent: Moment, replies: Vec<String>) {
+        let (id, program, ended) = (self.next_id(), Program::read_all(), self.moment(cx));
+        self.operations.push(Operation {
+            id,
+            by,
+            program,
+            sent,
+            ended,
+            outcome: Outcome::Ran(replies, None),
+        });
+    }
+
+    /// Takes an answer if its client has disconnected. A pop that has written stays unknown, so that J1 judges when it ran.
+    fn on_late_answer(&mut self, cx: &mut Context<'_>, number: u64, body: &ResponseBody) -> bool {
+        let Some(id) = self.abandoned.remove(&number) else { return false };
+        cx.report(RunEvent::Text(&format!("#{id}, too late: {body:?}")));
+        let operation = &mut self.operations[id];
+        if matches!(outcome(&operation.program, body), Ok(Outcome::NotRun | Outcome::Ran(_, None))) {
+            operation.outcome = Outcome::NotRun;
+        }
+        true
+    }
+
+    /// Ends the requests whose process has stopped or whose client disconnects. Their outcome stays unknown.
+    fn end_abandoned(&mut self, cx: &mut Context<'_>) {
+        let is_running = |cx: &Context<'_>, sent: &Sent| {
+            cx.cluster.is_up(sent.by) && cx.cluster.incarnation(sent.by) == sent.incarnation
+        };
+        let is_over = |_: &u64, it: &mut Unanswered| {
+            !is_running(cx, &it.sent) || it.disconnects_at.is_some_and(|at| at <= cx.now())
+        };
+        for (number, Unanswered { id, sent, .. }) in
+            self.unanswered.extract_if(.., is_over).collect::<Vec<_>>()
+        {
+            self.operations[id].ended = self.moment(cx);
+            self.abandoned.insert(number, id);
+            cx.report(RunEvent::Text(&format!("#{id}: abandoned")));
+            if is_running(cx, &sent) {
+                cx.count("blocked client disconnected");
+                cx.cluster.close_connection(sent.session, sent.by);
+            }
+        }
+    }
+}
+
+impl Outcome {
+    /// For the trace. That of a failure has the response.
+    fn text(&self, body: &ResponseBody) -> String {
+        match self {
+            Outcome::Ran(replies, None) => replies.join("; "),
+            Outcome::Ran(replies, Some(version)) => format!("wrote {version}: {}", replies.join("; ")),
+            _ => format!("{body:?}"),
+        }
+    }
+}
+
+/// What a response says of `program`, or why it is invalid.
+fn outcome(program: &Program, body: &ResponseBody) -> Result<Outcome, &'static str> {
+    let value = |record: Option<&Record>| {
+        let reply = record.and_then(|record| record.value.clone()).map_or(Reply::Null, Reply::Bulk);
+        Outcome::Ran(vec![describe(&reply)], None)
+    };
+    Ok(match body {
+        ResponseBody::Executed(executed) => match &executed.output {
+            Output::Finished { replies, publications } => {
+                let messages = program.commands.iter().filter_map(|it| it.strip_prefix("PUBLISH channel "));
+                if !messages.eq(publications.iter().map(|it| String::from_utf8_lossy(&it.message))) {
+                    return Err("publishes other messages than its own");
+                }
+                let own = &replies[usize::from(program.form == Form::Watch).min(replies.len())..];
+                if own.len() != program.commands.len() || executed.is_written && executed.version.is_none() {
+                    return Err("lacks a reply or its version");
+                }
+                Outcome::Ran(
+                    own.iter().map(describe).collect(),
+                    executed.version.filter(|_| executed.is_written),
+                )
+            }
+            _ if executed.is_written => return Err("has written though it has not finished"),
+            _ => Outcome::NotRun,
+        },
+        ResponseBody::Changed(changed) => match changed.results[..] {
+            [CommandResult::Integer(length)] => Outcome::Ran(vec![length.to_string()], changed.version),
+            _ => return Err("has an invalid result"),
+        },
+        ResponseBody::Write(WriteOutcome::Written { version, .. }) => {
+            Outcome::Ran(vec![describe(&Reply::OK)], Some(*version))
+        }
+        ResponseBody::Write(WriteOutcome::Indeterminate { version: Some(_), .. }) => {
+            return Err("gets a version with which to retry");
+        }
+        ResponseBody::Write(WriteOutcome::Indeterminate { .. }) if program.may_write() => Outcome::Unknown,
+        ResponseBody::Read(ReadOutcome::Found { record }) => value(Some(record)),
+        ResponseBody::Read(ReadOutcome::NotFound { .. } | ReadOutcome::Deleted { .. }) => value(None),
+        ResponseBody::Page(PageOutcome::Page { entries, .. }) => {
+            if entries.iter().any(|(key, _)| key.starts_with(&RESERVED_KEY_PREFIX)) {
+                return Err("lists a reserved key");
+            }
+            value(entries.iter().find(|(key, _)| key == program.words()[1]).map(|(_, record)| record))
+        }
+        _ => Outcome::NotRun,
+    })
+}

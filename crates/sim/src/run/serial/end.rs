@@ -1,0 +1,176 @@
+//! The end of a run with a serial keyspace:
+//!
+//! - J3: each page belongs to exactly one collection, or is about to be freed, and all counts are right;
+//! - J4: after the faults, without further requests, the journal becomes empty and all that is due is freed;
+//! - every request is answered, and one fails only if there was a fault.
+
+use std::time::Duration;
+
+use quorate_serial::{Journal, journal_key};
+use quorate_types::Mono;
+use quorate_wire::{Output, ResponseBody};
+
+use super::history::{self, NEVER, Operation, Outcome, WAKE_WITHIN};
+use super::records::Records;
+use super::workload::{LAST_LIST, Program};
+use super::{Serial, restore};
+use crate::pairs::Feature;
+use crate::plan::{Action, Fault};
+use crate::run::Run;
+use crate::run::context::Context;
+use crate::run::datacenters::time_of_first;
+
+/// Longer than all expiries and errors of clocks in random plans.
+const DRAINED_WITHIN: Duration = Duration::from_mins(1);
+/// The clients that wait at one node for the last push.
+const LAST_WAITERS: usize = 3;
+
+impl Run<'_> {
+    /// Their order matters: the first checks must see what happens without requests.
+    pub(in crate::run) fn check_serial(&mut self) {
+        self.wait_for(DRAINED_WITHIN, 1_000, leftover);
+        let (calm_from, sent) = (self.cx.now(), self.serial.requests.moment(&self.cx));
+        self.serial.requests.add_backup(&self.cx, 1, sent, Records::of_cluster(&self.cx).read_all());
+        self.wake_and_read();
+        let requests = &mut self.serial.requests;
+        for unanswered in requests.unanswered.values_mut() {
+            let Operation { id, program, .. } = &requests.operations[unanswered.id];
+            if !unanswered.is_blocking || program.words().last() != Some(&"0") {
+                self.cx.fail(format!("#{id}, `{:.100}`, gets no answer", program.commands[0]));
+            }
+            unanswered.disconnects_at = Some(self.cx.now());
+        }
+        requests.end_abandoned(&mut self.cx);
+        let commits = self.cx.cluster.invariants().journals().requests();
+        match history::check(
+            &requests.operations,
+            commits,
+            &[Mono(0)..first_fault(&self.cx), calm_from..NEVER.0],
+        ) {
+            Ok(unknown) => self.cx.add("serial write with an unknown outcome found", unknown as u64),
+            Err(what) => self.cx.fail(what),
+        }
+        count(&mut self.cx, &requests.operations);
+    }
+
+    /// Restores a backup of all members, if the plan says so and nothing has failed yet.
+    pub(in crate::run) fn check_serial_restore(&mut self) {
+        if !self.cx.plan.ends_with_restore() || !self.cx.has_passed() {
+            return;
+        }
+        if let Err(what) = restore::back_up_and_restore(&mut self.cx) {
+            return self.cx.fail(format!("in the restore of a backup, {what}"));
+        }
+        self.cx.count("serial backup restored");
+        Serial::strings().for_each(|key| self.cx.judges(&key, &[Feature::Restores]));
+    }
+
+    /// Pushes elements for several blocked clients at once, and then reads all keys through each node.
+    fn wake_and_read(&mut self) {
+        let nodes = self.cx.plan.cluster.nodes;
+        let by = 1 + self.cx.plan.seed as usize % nodes;
+        let mut ids = Vec::new();
+        let mut send =
+            |run: &mut Self, by, program| ids.push(run.serial.requests.send(&mut run.cx, by, program, None));
+        for _ in 0..LAST_WAITERS {
+            send(self, by, Program::of([format!("BRPOP {LAST_LIST} 0")]));
+        }
+        self.run_for(Duration::from_millis(200));
+        send(
+            self,
+            1 + by % nodes,
+            Program::of([format!("RPUSH {LAST_LIST}{}", " last".repeat(LAST_WAITERS))]),
+        );
+        self.run_for(WAKE_WITHIN + Duration::from_millis(500));
+        self.cx.nodes().for_each(|by| send(self, by, Program::read_all()));
+        self.run_for(Duration::from_secs(2));
+        for Operation { id, by, program, outcome, .. } in
+            ids.iter().map(|id| &self.serial.requests.operations[*id])
+        {
+            if !matches!(outcome, Outcome::Ran(..)) {
+                let command = &program.commands[0];
+                self.cx.fail(format!(
+                    "after the faults, #{id}, `{command}`, does not succeed through n{by} (J5)"
+                ));
+            }
+        }
+    }
+}
+
+/// What keeps J3 or J4 from holding.
+fn leftover(cx: &Context<'_>) -> Option<String> {
+    let key = journal_key(cx.cluster.keyspace());
+    let replicas = cx.cluster.replicas_of(&key).into_iter().filter(|k| cx.cluster.is_up(*k));
+    let newest = replicas.filter_map(|k| cx.cluster.copy(k, &key)).max_by_key(|copy| copy.version);
+    let writes =
+        newest.and_then(|copy| Journal::decode(&copy.value?)).map_or(0, |journal| journal.writes.len());
+    if writes > 0 {
+        return Some(format!("the journal still has {writes} writes after {DRAINED_WITHIN:?} (J4)"));
+    }
+    match Records::of_cluster(cx).check_pages() {
+        Ok(due) => due.map(|_| format!("pages are still to be freed after {DRAINED_WITHIN:?} (J4)")),
+        Err(why) => Some(format!("after the faults, {why} (J3)")),
+    }
+}
+
+/// Checks that a request fails only after a fault, and that a blocking command waits for its whole timeout.
+pub(super) fn check_answer(cx: &mut Context<'_>, operation: &Operation, body: &ResponseBody) {
+    let Operation { id, program, sent, ended, outcome, .. } = operation;
+    let command = &program.commands[0];
+    let is_expected = match body {
+        ResponseBody::Executed(executed) if executed.output == Output::WatchFailed => {
+            program.watched.is_some()
+        }
+        _ => matches!(outcome, Outcome::Ran(..)) || program.is_aborted(),
+    };
+    if !is_expected && ended.0 < first_fault(cx) && !cx.plan.cluster.tuning.rare_branches {
+        cx.fail(format!("#{id}, `{command:.100}`, fails without any fault: {body:?}"));
+    }
+    if !program.awaited_keys().is_empty()
+        && matches!(outcome, Outcome::Ran(replies, None) if replies[..] == ["nil"])
+    {
+        let timeout =
+            program.words().last().and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs_f64);
+        if timeout.is_none_or(|timeout| timeout.is_zero() || ended.0.since(sent.0) < timeout) {
+            cx.fail(format!("#{id}, `{command}`, ends before its timeout"));
+        }
+    }
+}
+
+/// When the first fault or change happens. Small limits of links count as one.
+fn first_fault(cx: &Context<'_>) -> Mono {
+    if cx.plan.cluster.tuning.peer_requests_max < 100 {
+        return Mono(0);
+    }
+    let is_fault = |action: &Action| match action {
+        Action::Fault(Fault::Checkpoint { .. }) => false,
+        action => matches!(action, Action::Fault(_) | Action::Change { .. }),
+    };
+    Mono(cx.begin.0.saturating_add(time_of_first(cx, is_fault).0))
+}
+
+/// Counts what the requests have exercised.
+fn count(cx: &mut Context<'_>, operations: &[Operation]) {
+    let mut features = vec![Feature::Rounds, Feature::Programs];
+    for Operation { program, sent, ended, outcome, .. } in operations {
+        cx.count(match outcome {
+            Outcome::Ran(_, Some(_)) => "serial write checked",
+            Outcome::Ran(_, None) => "serial read checked",
+            Outcome::NotRun => "serial request not run",
+            Outcome::Unknown => "serial outcome unknown",
+        });
+        if matches!(outcome, Outcome::Ran(_, Some(_))) {
+            let has_waited =
+                !program.awaited_keys().is_empty() && ended.0.since(sent.0) > Duration::from_millis(200);
+            cx.add("blocked client woken", has_waited.into());
+            let has = |name| program.commands.iter().any(|command| command.starts_with(name));
+            features.extend(has("PEXPIRE ").then_some(Feature::Expiry));
+            features.extend(has("PUBLISH ").then_some(Feature::Messages));
+        }
+    }
+    // All keys are judged together, so any of them stands for the features of all.
+    for key in Serial::strings() {
+        cx.had(&key, &features);
+        cx.judges(&key, &[Feature::Serial]);
+    }
+}

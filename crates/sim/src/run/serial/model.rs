@@ -1,0 +1,215 @@
+//! What the commands of the simulated clients do in one Redis. It shares no code with the product.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+use quorate_wire::Reply;
+
+use crate::interpreter::{ROUTE, SORTED_KEYS, route_of};
+
+const NIL: &str = "nil";
+const OK: &str = "OK";
+const WRONG_TYPE: &str = "-WRONGTYPE";
+
+/// All keys. A clone shares the values, because the search keeps one for each write.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Model(BTreeMap<Rc<str>, Rc<Value>>);
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Value {
+    Text(String),
+    List(VecDeque<Rc<str>>),
+    /// A list with an expiry. That follows the clock of each runner, so any command may find the key missing.
+    Expiring(VecDeque<Rc<str>>),
+    /// A hash, or the members and scores of a sorted set.
+    Fields(BTreeMap<Rc<str>, u64>),
+}
+
+/// A reply, or an error that leaves the key unchanged.
+type Outcome = Result<String, &'static str>;
+
+impl Model {
+    /// Runs `command`. Returns its reply in the form of [`describe`], and another one if its key may have expired.
+    pub fn run(&mut self, command: &str) -> (String, Option<String>) {
+        let words: Vec<&str> = command.split(' ').collect();
+        let value = words.get(1).and_then(|key| self.get(key));
+        let expired = matches!(value, Some(Value::Expiring(_))).then(|| Model::default().run(command).0);
+        (self.apply(&words).unwrap_or_else(str::to_owned), expired)
+    }
+
+    pub fn has_elements(&self, key: &str) -> bool {
+        matches!(self.get(key), Some(Value::List(_)))
+    }
+
+    pub fn text_len(&self, key: &str) -> usize {
+        if let Some(Value::Text(text)) = self.get(key) { text.len() } else { 0 }
+    }
+
+    fn apply(&mut self, words: &[&str]) -> Outcome {
+        match *words {
+            ["FLUSHDB"] => self.0.clear(),
+            ["SET" | "MSET", ref pairs @ ..] => {
+                pairs.chunks(2).for_each(|pair| self.set(pair[0], Value::Text(pair[1].to_owned())));
+            }
+            ["RENAME", from, to] => {
+                let value = self.0.remove(from).ok_or("-ERR")?;
+                self.0.insert(to.into(), value);
+            }
+            // The native protocol does not say whether the key existed.
+            ["DELETE", key] => _ = self.0.remove(key),
+            ["DEL", key] => return Ok(u8::from(self.0.remove(key).is_some()).to_string()),
+            [SORTED_KEYS, "s*"] => return Ok(array(self.0.keys().filter(|key| key.starts_with('s')))),
+            ["PUBLISH", ..] => return Ok("0".to_owned()),
+            ["GET", key] => return Ok(self.text(key)?.unwrap_or(NIL).to_owned()),
+            ["MGET", ref keys @ ..] => {
+                return Ok(array(keys.iter().map(|key| self.text(key).ok().flatten().unwrap_or(NIL))));
+            }
+            ["APPEND", key, tail] => {
+                let text = [self.text(key)?.unwrap_or_default(), tail].concat();
+                self.set(key, Value::Text(text));
+                return Ok(self.text_len(key).to_string());
+            }
+            [name, key, ref rest @ ..] if name.starts_with(['H', 'Z']) => {
+                return Ok(self.apply_to_fields(name, key, rest));
+            }
+            _ => return self.apply_to_lists(words),
+        }
+        Ok(OK.to_owned())
+    }
+
+    fn apply_to_lists(&mut self, words: &[&str]) -> Outcome {
+        Ok(match *words {
+            ["LRANGE", key, "0", "-1"] => array(self.list(key)?.into_iter().flatten()),
+            ["LLEN", key] => self.list(key)?.map_or(0, VecDeque::len).to_string(),
+            ["RPUSH", key, ref elements @ ..] => self.change_list(key, |list| {
+                list.extend(elements.iter().map(|element| Rc::from(*element)));
+                list.len().to_string()
+            })?,
+            ["LPOP", key] => self.change_list(key, VecDeque::pop_front)?.as_deref().unwrap_or(NIL).to_owned(),
+            ["LTRIM", key, start, "-1"] => self.change_list(key, |list| {
+                list.drain(..list.len().saturating_sub(number(&start[1..]) as usize));
+                OK.to_owned()
+            })?,
+            ["BRPOP", ref keys @ .., _] => {
+                for key in keys {
+                    if let Some(element) = self.change_list(key, VecDeque::pop_back)? {
+                        return Ok(array([*key, &*element]));
+                    }
+                }
+                NIL.to_owned()
+            }
+            ["LMOVE" | "BLMOVE", from, to, "LEFT", "RIGHT", ..] => self.move_first(from, |_| to)?,
+            [ROUTE, from] => self.move_first(from, |element| route_of(element.as_bytes()))?,
+            ["PEXPIRE", key, _] => {
+                let list = self.list(key)?.expect("the same transaction has filled it").clone();
+                self.set(key, Value::Expiring(list));
+                "1".to_owned()
+            }
+            _ => unreachable!("no simulated client sends {words:?}"),
+        })
+    }
+
+    /// Hashes and sorted sets have keys of their own, and numbers as values.
+    fn apply_to_fields(&mut self, name: &str, key: &str, rest: &[&str]) -> String {
+        let mut fields = match self.get(key) {
+            Some(Value::Fields(fields)) => fields.clone(),
+            _ => BTreeMap::new(),
+        };
+        let before = fields.len();
+        match name {
+            "HGETALL" => return array(fields.iter().map(|(field, value)| format!("{field} {value}"))),
+            "ZRANGE" => {
+                let mut members: Vec<_> = fields.iter().map(|(member, score)| (score, member)).collect();
+                members.sort_unstable();
+                return array(members.into_iter().map(|(_, member)| member));
+            }
+            "HSET" => fields.extend(rest.chunks(2).map(|pair| (pair[0].into(), number(pair[1])))),
+            "ZADD" => fields.extend(rest.chunks(2).map(|pair| (pair[1].into(), number(pair[0])))),
+            "HDEL" | "ZREM" => fields.retain(|field, _| !rest.contains(&&**field)),
+            _ => unreachable!("no simulated client sends {name}"),
+        }
+        let changed = fields.len().abs_diff(before);
+        if fields.is_empty() {
+            self.0.remove(key);
+        } else {
+            self.set(key, Value::Fields(fields));
+        }
+        changed.to_string()
+    }
+
+    fn move_first<'k>(&mut self, from: &str, to: impl Fn(&str) -> &'k str) -> Outcome {
+        let Some(element) = self.list(from)?.and_then(VecDeque::front).cloned() else {
+            return Ok(NIL.to_owned());
+        };
+        self.change_list(to(&element), |list| list.push_back(Rc::clone(&element)))?;
+        self.change_list(from, VecDeque::pop_front)?;
+        Ok(element.to_string())
+    }
+
+    fn change_list<R>(
+        &mut self,
+        key: &str,
+        change: impl FnOnce(&mut VecDeque<Rc<str>>) -> R,
+    ) -> Result<R, &'static str> {
+        let mut list = self.list(key)?.cloned().unwrap_or_default();
+        let result = change(&mut list);
+        if list.is_empty() {
+            self.0.remove(key);
+        } else {
+            self.set(key, Value::List(list));
+        }
+        Ok(result)
+    }
+
+    fn list(&self, key: &str) -> Result<Option<&VecDeque<Rc<str>>>, &'static str> {
+        match self.get(key) {
+            None => Ok(None),
+            Some(Value::List(list) | Value::Expiring(list)) => Ok(Some(list)),
+            Some(_) => Err(WRONG_TYPE),
+        }
+    }
+
+    fn text(&self, key: &str) -> Result<Option<&str>, &'static str> {
+        match self.get(key) {
+            None => Ok(None),
+            Some(Value::Text(text)) => Ok(Some(text)),
+            Some(_) => Err(WRONG_TYPE),
+        }
+    }
+
+    fn get(&self, key: &str) -> Option<&Value> {
+        self.0.get(key).map(|value| &**value)
+    }
+
+    fn set(&mut self, key: &str, value: Value) {
+        self.0.insert(key.into(), Rc::new(value));
+    }
+}
+
+/// A reply as one line. Of an error, only the code remains. A large hash has no order, so fields are sorted.
+pub(super) fn describe(reply: &Reply) -> String {
+    match reply {
+        Reply::Null | Reply::NullArray => NIL.to_owned(),
+        Reply::Boolean(flag) => u8::from(*flag).to_string(),
+        Reply::Integer(number) => number.to_string(),
+        Reply::Status(text) => text.to_string(),
+        Reply::Error(error) if error.starts_with("WRONGTYPE ") => WRONG_TYPE.to_owned(),
+        Reply::Error(error) if error == "ERR no such key" => "-ERR".to_owned(),
+        Reply::Error(error) => format!("-{error}"),
+        Reply::Bulk(bytes) | Reply::Double(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+        Reply::Array(replies) | Reply::Set(replies) => array(replies.iter().map(describe)),
+        Reply::Map(pairs) | Reply::Pairs(pairs) => {
+            let mut pairs: Vec<_> = pairs.iter().map(|(a, b)| [describe(a), describe(b)]).collect();
+            pairs.sort_unstable();
+            array(pairs.iter().flatten())
+        }
+    }
+}
+
+fn array(items: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    items.into_iter().fold("[".to_owned(), |text, item| text + item.as_ref() + " ") + "]"
+}
+
+fn number(word: &str) -> u64 {
+    word.parse().expect("simulated clients send a number here")
+}

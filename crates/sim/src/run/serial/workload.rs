@@ -1,0 +1,286 @@
+//! Draws the requests of the clients. Every value and element contains the id of its request, so a reply shows who wrote it.
+
+use bytes::Bytes;
+use quorate_commands::{OwnedArgs, transaction_start};
+use quorate_serial::journal_key;
+use quorate_types::{KeyspaceId, PageStart, PartitionId};
+use quorate_wire::{Command, ExpiryRequest, Instruction, RequestBody, Script, Writes};
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::interpreter::{LISTS, ROUTE, ROUTE_AND_ABORT, SORTED_KEYS};
+use crate::plan::SerialKind;
+use crate::random::{Stream, pick};
+
+/// The key to which each transaction appends its id.
+pub(super) const ORDER: &str = "order";
+/// The list for which clients wait after the faults.
+pub(super) const LAST_LIST: &str = "last";
+/// The first of these are used often. The others are seldom in the journal or in the cache of a runner.
+pub(super) const STRINGS: [&str; 10] = ["s0", "s1", "s2", "s3", "s4", "s5", "s6", "s7", "s8", "s9"];
+const EXPIRING: [&str; 2] = ["e0", "e1"];
+/// A key that is in turn a string and a list.
+const MIXED: &str = "mixed";
+const BURST_LIST: &str = "burst";
+
+/// How a request reaches its node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Form {
+    /// As a program of a Redis connection.
+    #[default]
+    Redis,
+    /// As a program that begins with `WATCH` of the key that it reads.
+    Watch,
+    /// As the request of the native protocol that does the same.
+    Native,
+    /// As a scan of the partition of the key that it reads.
+    Page,
+}
+
+/// What a request does, as commands of the [`Model`](super::model::Model).
+#[derive(Clone, Debug, Default)]
+pub(super) struct Program {
+    pub commands: Vec<String>,
+    pub form: Form,
+    /// The read of a watched key and its reply, which must still be the same when the commands run.
+    pub watched: Option<(String, String)>,
+    /// What `WATCH` has returned.
+    pub token: Bytes,
+    pub is_burst: bool,
+}
+
+impl Program {
+    pub fn of(commands: impl IntoIterator<Item = String>) -> Program {
+        Program { commands: commands.into_iter().collect(), ..Program::default() }
+    }
+
+    /// A transaction that reads all keys.
+    pub fn read_all() -> Program {
+        let lists = LISTS.iter().chain(&EXPIRING).chain(&[MIXED, BURST_LIST, LAST_LIST]);
+        let strings = STRINGS.iter().chain(&EXPIRING).chain(&[MIXED, ORDER]).map(|key| format!("GET {key}"));
+        let others = ["HGETALL hash", "ZRANGE zset 0 -1"].map(str::to_owned);
+        Program::of(lists.map(|key| format!("LRANGE {key} 0 -1")).chain(strings).chain(others))
+    }
+
+    /// The transaction that follows a `WATCH`, whose read has got `reply`.
+    pub fn after_watch(draw: &mut Stream, id: u64, watch: &Program, reply: String, token: Bytes) -> Program {
+        Program { watched: Some((watch.commands[0].clone(), reply)), token, ..transaction(draw, id) }
+    }
+
+    pub fn is_flush(&self) -> bool {
+        self.commands[0] == "FLUSHDB"
+    }
+
+    /// Whether it is a script that hits a limit.
+    pub fn is_aborted(&self) -> bool {
+        self.commands[0].starts_with(ROUTE_AND_ABORT)
+    }
+
+    /// Whether it appends its id to [`ORDER`].
+    pub fn is_listed(&self) -> bool {
+        self.commands[0].strip_prefix("APPEND ").is_some_and(|rest| rest.starts_with(ORDER))
+    }
+
+    /// The keys on which it blocks.
+    pub fn awaited_keys(&self) -> Vec<&str> {
+        match self.words()[..] {
+            ["BRPOP", ref keys @ .., _] => keys.to_vec(),
+            ["BLMOVE", from, ..] => vec![from],
+            _ => Vec::new(),
+        }
+    }
+
+    /// The words of its first command.
+    pub fn words(&self) -> Vec<&str> {
+        self.commands[0].split(' ').collect()
+    }
+
+    pub fn may_write(&self) -> bool {
+        let reads = ["GET ", "MGET ", "LRANGE ", "LLEN ", "HGETALL ", "ZRANGE ", "KV.SETTLE "];
+        !self.commands.iter().all(|command| reads.iter().any(|name| command.starts_with(name)))
+    }
+
+    /// The request for it. `partition_of` gives the partition of a key.
+    pub fn body(&self, keyspace: KeyspaceId, partition_of: impl Fn(&[u8]) -> PartitionId) -> RequestBody {
+        let (words, level, version) = (self.words(), None, None);
+        let key = Bytes::copy_from_slice(words.get(1).map_or(&[][..], |key| key.as_bytes()));
+        let value = || Bytes::copy_from_slice(words[2].as_bytes());
+        match (self.form, words[0]) {
+            (Form::Redis | Form::Watch, _) => RequestBody::Program {
+                keyspace,
+                key: Some(journal_key(keyspace)),
+                program: Box::new(self.for_node()),
+            },
+            (Form::Page, _) => {
+                let (partition, start) = (partition_of(&key), PageStart::First);
+                RequestBody::Page { keyspace, partition, start, limit: 1_000, level }
+            }
+            (_, "GET") => RequestBody::Get { keyspace, key, level },
+            (_, "SET") => RequestBody::Put {
+                keyspace,
+                key,
+                value: value(),
+                level,
+                expiry: ExpiryRequest::Never,
+                version,
+            },
+            (_, "DELETE") => RequestBody::Delete { keyspace, key, level, version },
+            (_, "APPEND") => {
+                RequestBody::Change { keyspace, key, commands: vec![Command::Append(value())], id: None }
+            }
+            _ => RequestBody::Truncate { keyspace, level, version, force: false },
+        }
+    }
+
+    /// What a Redis connection makes of it.
+    pub fn for_node(&self) -> quorate_wire::Program {
+        let start = match &self.watched {
+            Some((read, _)) => {
+                let key = Bytes::from(read.split(' ').nth(1).expect("a read has a key").to_owned());
+                Some(transaction_start([(&key, &self.token)].into_iter()))
+            }
+            None if self.form == Form::Watch => Some(instruction(&format!("WATCH {}", self.words()[1]))),
+            None => (self.commands.len() > 1).then(|| transaction_start(std::iter::empty())),
+        };
+        quorate_wire::Program {
+            instructions: start.into_iter().chain(self.commands.iter().map(|it| instruction(it))).collect(),
+            writes: if self.may_write() { Writes::Usually } else { Writes::Never },
+            may_write: self.may_write(),
+            may_publish: true,
+            ..quorate_wire::Program::default()
+        }
+    }
+}
+
+fn instruction(command: &str) -> Instruction {
+    let Some((source @ (ROUTE | ROUTE_AND_ABORT | SORTED_KEYS), key)) = command.split_once(' ') else {
+        return command.split(' ').collect::<OwnedArgs>().args().to_instruction();
+    };
+    let mut sha = [0; 20];
+    sha[..16].copy_from_slice(&xxh3_128(source.as_bytes()).to_le_bytes());
+    let (source, arguments) = (source.to_owned().into(), vec![key.to_owned().into()]);
+    Instruction::Script(Script { source, sha, arguments, keys: 1, ..Script::default() })
+}
+
+/// A request of this kind. That of a burst is one of its transactions, and that of a backup its first `KV.SETTLE`.
+pub(super) fn draw_program(draw: &mut Stream, kind: SerialKind, id: u64) -> Program {
+    let (list, other, string) = (pick(draw, &LISTS), pick(draw, &LISTS), string(draw));
+    let in_form = |form, command: String| Program { form, ..Program::of([command]) };
+    let command = match kind {
+        SerialKind::Transactions => return transaction(draw, id),
+        SerialKind::Expiry => return expiry(draw, id),
+        SerialKind::Reads if draw.one_in(6) => return Program::read_all(),
+        SerialKind::Bursts => {
+            let bytes = pick(draw, &[1, 1, 600]);
+            let commands = [
+                format!("APPEND {ORDER} {id},"),
+                format!("RPUSH {BURST_LIST} {id:0bytes$}"),
+                format!("LTRIM {BURST_LIST} -12 -1"),
+            ];
+            return Program { is_burst: true, ..Program::of(commands) };
+        }
+        SerialKind::Watches if draw.one_in(2) => return in_form(Form::Watch, format!("GET {string}")),
+        SerialKind::Watches => return in_form(Form::Watch, format!("LRANGE {list} 0 -1")),
+        SerialKind::Scans => return in_form(Form::Page, format!("GET {string}")),
+        SerialKind::Flushes => return in_form(Form::Native, "FLUSHDB".to_owned()),
+        SerialKind::Native => {
+            let command = match pick(draw, &["GET", "GET", "SET", "DELETE", "APPEND"]) {
+                name @ ("SET" | "APPEND") => format!("{name} {string} {id}."),
+                name => format!("{name} {string}"),
+            };
+            return in_form(Form::Native, command);
+        }
+        // It scans all partitions, which takes long.
+        SerialKind::Scripts if draw.one_in(20) => format!("{SORTED_KEYS} s*"),
+        SerialKind::Scripts => format!("{} {list}", pick(draw, &[ROUTE, ROUTE, ROUTE_AND_ABORT])),
+        SerialKind::Backups => format!("KV.SETTLE {}", pick(draw, &[0, 30, 300])),
+        SerialKind::Blocking => {
+            let timeout = pick(draw, &["0", "0", "0.2", "3"]);
+            match draw.below(3) {
+                0 => format!("BLMOVE {list} {other} LEFT RIGHT {timeout}"),
+                1 => format!("BRPOP {list} {other} {timeout}"),
+                _ => format!("BRPOP {list} {timeout}"),
+            }
+        }
+        _ => command(draw, kind, &id.to_string()),
+    };
+    Program::of([command])
+}
+
+fn transaction(draw: &mut Stream, id: u64) -> Program {
+    use SerialKind::{Large, Lists, Reads, Strings};
+    let message = draw.one_in(4).then(|| format!("PUBLISH channel {id}"));
+    let own = (0..=draw.below(3)).map(|at| {
+        let kind = pick(draw, &[Strings, Strings, Lists, Lists, Large, Reads]);
+        command(draw, kind, &format!("{id}-{at}"))
+    });
+    Program::of(
+        [format!("APPEND {ORDER} {id},"), format!("GET {ORDER}")].into_iter().chain(own).chain(message),
+    )
+}
+
+/// These keys get only writes that replace them, because the model does not know whether they have expired.
+fn expiry(draw: &mut Stream, id: u64) -> Program {
+    let key = pick(draw, &EXPIRING);
+    match draw.below(4) {
+        0 => Program::of([format!("SET {key} {id}")]),
+        1 => Program::of([format!("LRANGE {key} 0 -1")]),
+        _ => Program::of([
+            format!("DEL {key}"),
+            format!("RPUSH {key} {}", many(draw, |_, at| format!("{id}.{at:04}"))),
+            format!("PEXPIRE {key} {}", pick(draw, &[5, 50, 400, 1_500])),
+        ]),
+    }
+}
+
+/// One command that writes `value`, or elements that begin with it, if it writes.
+fn command(draw: &mut Stream, kind: SerialKind, value: &str) -> String {
+    use SerialKind::{Errors, Large, Lists, Strings};
+    let (list, other, string, second) = (pick(draw, &LISTS), pick(draw, &LISTS), string(draw), string(draw));
+    let field = |draw: &mut Stream| format!("field-{:02}", draw.below(80));
+    match (kind, draw.below(10)) {
+        (Strings, 0..=3) => format!("SET {string} {value}"),
+        (Strings, 4 | 5) => format!("MSET {string} {value} {second} {value}+"),
+        (Strings, 6) => format!("APPEND {string} {value}."),
+        (Strings, _) => format!("DEL {string}"),
+        (Lists, 0..=3) => format!("RPUSH {list} {value}"),
+        (Lists, 4..=7) => format!("LPOP {list}"),
+        (Lists, _) => format!("LMOVE {list} {other} LEFT RIGHT"),
+        (Large, 0 | 1) => format!("RPUSH {list} {}", many(draw, |_, at| format!("{value}.{at:04}"))),
+        (Large, 2) => {
+            format!("HSET hash {}", many(draw, |draw, _| format!("{} {}", field(draw), draw.below(999))))
+        }
+        (Large, 3) => {
+            format!("ZADD zset {}", many(draw, |draw, _| format!("{} {}", draw.below(999), field(draw))))
+        }
+        (Large, 4) => {
+            format!("{} {}", pick(draw, &["HDEL hash", "ZREM zset"]), many(draw, |draw, _| field(draw)))
+        }
+        (Large, 5) => format!("LTRIM {list} -{} -1", 1 + draw.below(30)),
+        (Large, 6) => format!("RENAME {list} {other}"),
+        (Large, 7) => format!("DEL {}", pick(draw, &["hash", "zset"])),
+        (Large, _) => format!("DEL {list}"),
+        (Errors, 0 | 1) => format!("SET {MIXED} {value}"),
+        (Errors, 2 | 3) => format!("DEL {MIXED}"),
+        (Errors, 4 | 5) => format!("APPEND {MIXED} {value}."),
+        (Errors, 6) => format!("RPUSH {MIXED} {}", many(draw, |_, at| format!("{value}.{at:04}"))),
+        (Errors, 7) => format!("GET {MIXED}"),
+        (Errors, _) => format!("RPUSH {MIXED} {value}"),
+        (_, 0..=3) => format!("GET {string}"),
+        (_, 4 | 5) => format!("MGET {string} {second}"),
+        (_, 6) => format!("LLEN {list}"),
+        (_, 7) => format!("LRANGE {list} 0 -1"),
+        (_, 8) => "HGETALL hash".to_owned(),
+        _ => "ZRANGE zset 0 -1".to_owned(),
+    }
+}
+
+fn string(draw: &mut Stream) -> &'static str {
+    let keys = 1 + draw.below(STRINGS.len() as u64) as usize;
+    pick(draw, &STRINGS[..keys])
+}
+
+/// Often enough arguments to make a collection large, if pages are tiny.
+fn many(draw: &mut Stream, one: impl Fn(&mut Stream, u64) -> String) -> String {
+    let count = pick(draw, &[2, 10, 40]);
+    (0..count).map(|at| one(draw, at)).collect::<Vec<_>>().join(" ")
+}
