@@ -1,0 +1,45 @@
+// A producer and a worker of BullMQ, for benches/queues.py, which describes the arguments and the output.
+import { writeSync } from "node:fs";
+import { createRequire } from "node:module";
+import { createInterface } from "node:readline";
+import { setTimeout } from "node:timers/promises";
+
+// Unlike `import`, it searches NODE_PATH.
+const { Queue, Worker } = createRequire(import.meta.url)("bullmq");
+const { hostname: host, port } = new URL(process.env.URL);
+const connection = { host, port };
+const log = (error) => console.error(error.message);
+const queue = new Queue("jobs", { connection, defaultJobOptions: { removeOnComplete: true } }).on("error", log);
+
+function work(then) {
+  const run = async (job) => {
+    await then(job);
+    writeSync(1, `${job.data}\n`);
+  };
+  const recovery = { lockDuration: 15_000, stalledInterval: 5000, maxStalledCount: 10, runRetryDelay: 1000 };
+  const worker = new Worker("jobs", run, { connection, concurrency: Number(process.env.CONCURRENCY), ...recovery });
+  worker.on("error", log);
+  process.on("SIGTERM", () => worker.close().then(() => process.exit(0)));
+}
+
+const roles = {
+  work: () => work(() => {}),
+  cycle: () => work((job) => queue.add("job", job.data)),
+
+  async produce() {
+    for await (const line of createInterface(process.stdin)) {
+      const fail = (error) => (log(error), setTimeout(200, "failed"));
+      console.log(await queue.add("job", Number(line)).then(() => "ok", fail));
+    }
+    await queue.close();
+  },
+
+  async fill(count) {
+    for (let left = Number(count); left > 0; left -= 1000) {
+      await queue.addBulk(Array.from({ length: Math.min(left, 1000) }, (_, data) => ({ name: "job", data })));
+    }
+    await queue.close();
+  },
+};
+
+await roles[process.argv[3]](process.argv[4]);

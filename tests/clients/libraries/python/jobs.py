@@ -1,0 +1,110 @@
+"""Producers and workers of the Python queues, for benches/queues.py, which describes the arguments and the output.
+
+The function of each library returns one that enqueues a job and one that runs a worker.
+"""
+
+import os
+import sys
+import time
+import uuid
+
+import redis
+
+LIBRARY, ROLE = sys.argv[1:]
+URL, CONCURRENCY = os.environ["URL"], int(os.environ["CONCURRENCY"])
+RETRY_SECONDS = 0.2
+# How long a job stays with a worker that does not finish it. It must exceed a fault.
+ABANDONED_SECONDS = 15
+
+
+def run(number):
+    os.write(1, f"{number}\n".encode())
+
+
+def celery():
+    from celery import Celery
+
+    app = Celery(broker=URL)
+    recovery = {"visibility_timeout": ABANDONED_SECONDS, "unacked_mutex_expire": ABANDONED_SECONDS}
+    app.conf.update(worker_prefetch_multiplier=1, broker_transport_options=recovery)
+    work = ["--quiet", "worker", f"--concurrency={CONCURRENCY}", f"--hostname={uuid.uuid4()}", "--without-mingle"]
+    return app.task(run, name="run").delay, lambda: app.worker_main(work)
+
+
+def rq():
+    from rq import Queue, Retry, SimpleWorker
+
+    queue = Queue(connection=redis.from_url(URL))
+
+    def enqueue(number):
+        queue.enqueue("os.write", 1, f"{number}\n".encode(), retry=Retry(max=10), job_timeout=ABANDONED_SECONDS, result_ttl=0)
+
+    def work():
+        # An idle worker looks for abandoned jobs only when its BLMOVE ends, 15 s before its time to live.
+        worker = SimpleWorker([queue], connection=queue.connection, maintenance_interval=5, worker_ttl=20)
+        worker.work(logging_level="ERROR")
+
+    return enqueue, work
+
+
+def huey():
+    from huey import RedisHuey
+
+    queue = RedisHuey(url=URL)
+    return queue.task()(run), lambda: queue.create_consumer(workers=CONCURRENCY).run()
+
+
+def dramatiq():
+    import signal
+
+    from dramatiq import Worker, actor
+    from dramatiq.brokers.redis import RedisBroker
+
+    broker = RedisBroker(url=URL, heartbeat_timeout=ABANDONED_SECONDS * 1000, maintenance_chance=100_000)
+
+    def work():
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+        worker = Worker(broker, worker_threads=CONCURRENCY)
+        worker.start()
+        signal.sigwait([signal.SIGTERM])
+        worker.stop()
+
+    return actor(run, broker=broker).send, work
+
+
+def group():
+    client, name = redis.from_url(URL, decode_responses=True), str(uuid.uuid4())
+
+    def work_once():
+        if not client.exists("jobs") or not client.xinfo_groups("jobs"):
+            client.xgroup_create("jobs", "workers", "0", mkstream=True)
+        _, entries, _ = client.xautoclaim("jobs", "workers", name, ABANDONED_SECONDS * 1000, count=CONCURRENCY)
+        if not entries and (streams := client.xreadgroup("workers", name, {"jobs": ">"}, count=CONCURRENCY, block=1000)):
+            entries = streams[0][1]
+        for entry, fields in entries:
+            run(fields["number"])
+            client.pipeline().xack("jobs", "workers", entry).xdel("jobs", entry).execute()
+
+    def work():
+        while True:
+            succeeds(work_once)
+
+    return lambda number: client.xadd("jobs", {"number": number}), work
+
+
+def succeeds(function, *arguments):
+    try:
+        function(*arguments)
+    except Exception as error:
+        print(repr(error), file=sys.stderr)
+        time.sleep(RETRY_SECONDS)
+        return False
+    return True
+
+
+enqueue, work = globals()[LIBRARY]()
+if ROLE == "work":
+    work()
+else:
+    for line in sys.stdin:
+        print("ok" if succeeds(enqueue, int(line)) else "failed", flush=True)

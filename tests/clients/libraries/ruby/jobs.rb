@@ -1,0 +1,36 @@
+# A producer and a worker of Sidekiq, for benches/queues.py, which describes the arguments and the output.
+_, ROLE, COUNT = ARGV
+require "sidekiq/cli" if %w[work cycle].include?(ROLE)
+require "sidekiq"
+
+$stdout.sync = true
+Redis.silence_deprecations = true
+Sidekiq.logger = Logger.new($stderr, level: :warn)
+Sidekiq.options[:concurrency] = Integer(ENV.fetch("CONCURRENCY"))
+Sidekiq.redis = { url: ENV.fetch("URL") }
+
+class Job
+  include Sidekiq::Worker
+
+  def perform(number)
+    Job.perform_async(number) if ROLE == "cycle"
+    $stdout.write("#{number}\n")
+  end
+end
+
+case ROLE
+when "produce"
+  $stdin.each_line do |line|
+    Job.perform_async(Integer(line))
+    puts "ok"
+  rescue Redis::BaseError => error
+    warn error.message
+    sleep 0.2
+    puts "failed"
+  end
+when "fill"
+  (1..Integer(COUNT)).each_slice(1000) { |numbers| Sidekiq::Client.push_bulk("class" => Job, "args" => numbers.zip) }
+else
+  Sidekiq::CLI.instance.parse(["--require", __FILE__, "--concurrency", ENV.fetch("CONCURRENCY")])
+  Sidekiq::CLI.instance.run(boot_app: false)
+end
