@@ -1,4 +1,4 @@
-//! Checks each row of the table of libraries in docs/redis.md on four new nodes.
+//! Checks each row of the table of libraries in docs/redis.md on four new nodes: with an ordinary keyspace, and with a serial one.
 //!
 //! The program in `libraries/<language>` gets the name of a case, and two nodes in `URL` and `OTHER_URL`. It uses the library as
 //! an application would, and prints `ok`. It catches no errors, and its own assertions fail with the words `wrong result`.
@@ -9,6 +9,7 @@ pub mod faults;
 use std::process::{Command, Stdio};
 
 use libtest_mimic::Failed;
+use quorate_test_support::cluster::Cluster;
 
 use crate::deadline::{self, Finished};
 use crate::install::{self, Installations};
@@ -33,8 +34,10 @@ const DEFAULT_CASES: &[&str] = &[
     "socket_io_redis_adapter",
     "laravel_queue",
 ];
+/// The same for serial keyspaces. BullMQ uses most of what they add.
+const DEFAULT_SERIAL_CASES: &[&str] = &["bullmq", "laravel_queue"];
 
-/// A row of the table.
+/// What a row of the table says about one kind of keyspace.
 pub struct Library {
     /// The words of its name in lower case, joined by underscores.
     case: String,
@@ -49,20 +52,22 @@ enum Support {
     /// It works with this line in the section `[resp]`, and raises an error without it.
     WorksWith(&'static str),
     RaisesAnError,
+    WorksIfSerial,
 }
 
-/// The libraries that the manual lists.
+/// The libraries that the manual lists, each once for each kind of keyspace.
 pub fn table() -> Vec<Library> {
     let lines = include_str!("../../docs/redis.md").lines();
     let rows = lines.skip_while(|line| !line.starts_with("| use | library |")).skip(2);
-    rows.take_while(|line| line.starts_with('|')).filter_map(Library::parse).collect()
+    rows.take_while(|line| line.starts_with('|')).filter_map(Library::parse).flatten().collect()
 }
 
 /// Checks that every row was understood, and that it names the version that the tests install.
 pub fn check_table() -> Result<(), Failed> {
     let table = table();
-    assert_eq!(table.len(), ROWS);
-    assert_eq!(table.iter().filter(|library| library.runs_by_default()).count(), DEFAULT_CASES.len());
+    assert_eq!(table.len(), 2 * ROWS);
+    let by_default = table.iter().filter(|library| library.runs_by_default()).count();
+    assert_eq!(by_default, DEFAULT_CASES.len() + DEFAULT_SERIAL_CASES.len());
     for Library { case, version, language, .. } in table {
         let is_from_debian = matches!(language, Language::Php | Language::Ruby);
         if !is_from_debian && !install::wanted(&roster::libraries(language)).contains(version) {
@@ -73,9 +78,12 @@ pub fn check_table() -> Result<(), Failed> {
 }
 
 impl Library {
-    fn parse(row: &'static str) -> Option<Library> {
+    fn parse(row: &'static str) -> Option<[Library; 2]> {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
-        let [_, _, name, version, language, result, _] = cells[..] else { return None };
+        let [_, _, name, version, language, ordinary, serial, _] = cells[..] else { return None };
+        if serial.split(';').next() != Some("works") {
+            return None;
+        }
         let words: Vec<&str> =
             name.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty()).collect();
         let language = match language {
@@ -87,16 +95,18 @@ impl Library {
             "Ruby" => Language::Ruby,
             _ => return None,
         };
-        let support = match result.split([':', ';']).next()? {
+        let support = match ordinary.split([':', ';']).next()? {
             "works" => Support::Works,
             "does not work" => Support::RaisesAnError,
             other => Support::WorksWith(other.strip_prefix("works with `")?.strip_suffix('`')?),
         };
-        Some(Library { case: words.join("_").to_lowercase(), version, language, support })
+        let library = |support| Library { case: words.join("_").to_lowercase(), version, language, support };
+        Some([support, Support::WorksIfSerial].map(library))
     }
 
     pub fn runs_by_default(&self) -> bool {
-        DEFAULT_CASES.contains(&self.case.as_str())
+        let is_serial = matches!(self.support, Support::WorksIfSerial);
+        if is_serial { DEFAULT_SERIAL_CASES } else { DEFAULT_CASES }.contains(&self.case.as_str())
     }
 
     /// The name of its test.
@@ -105,6 +115,7 @@ impl Library {
             Support::Works => "works",
             Support::WorksWith(_) => "works_with_a_setting_and_raises_an_error_without_it",
             Support::RaisesAnError => "raises_an_error",
+            Support::WorksIfSerial => "works_in_a_serial_keyspace",
         };
         format!("libraries::{:?}::{}_{claim}", self.language, self.case).to_lowercase()
     }
@@ -116,26 +127,32 @@ impl Library {
             Err(missing) => return missing.into_result(),
         };
         command.arg(&self.case).stdin(Stdio::null());
+        let ordinary = |setting| endpoints::config(NODES, setting);
         match self.support {
-            Support::Works => run(&mut command, "", has_passed)?,
-            Support::RaisesAnError => run(&mut command, "", has_raised_a_refusal)?,
+            Support::Works => run(&mut command, &ordinary(""), has_passed)?,
+            Support::RaisesAnError => run(&mut command, &ordinary(""), has_raised_a_refusal)?,
             Support::WorksWith(setting) => {
-                run(&mut command, "", has_raised_a_refusal)?;
-                run(&mut command, setting, has_passed)?;
+                run(&mut command, &ordinary(""), has_raised_a_refusal)?;
+                run(&mut command, &ordinary(setting), has_passed)?;
+            }
+            Support::WorksIfSerial => {
+                let serial = ordinary("").replace("[[keyspace]]\n", "[[keyspace]]\nserial = true\n");
+                run(&mut command, &serial, has_passed)?;
             }
         }
         Ok(None)
     }
 }
 
-fn run(command: &mut Command, setting: &str, is_expected: fn(&Finished) -> bool) -> Result<(), Failed> {
-    let (cluster, _) = endpoints::start(NODES, setting);
+fn run(command: &mut Command, config: &str, is_expected: fn(&Finished) -> bool) -> Result<(), Failed> {
+    let cluster = Cluster::start_config(config, NODES);
     command.env("URL", endpoints::url_of(&cluster, 1)).env("OTHER_URL", endpoints::url_of(&cluster, NODES));
     let ran = deadline::run(command, runs::CASES_MAX)?;
     if is_expected(&ran) {
         return Ok(());
     }
-    Err(format!("exit code {:?} with the setting {setting:?}\n{}{}", ran.code, ran.stdout, ran.stderr).into())
+    Err(format!("exit code {:?}\n{}{}\nwith the configuration\n{config}", ran.code, ran.stdout, ran.stderr)
+        .into())
 }
 
 fn has_passed(ran: &Finished) -> bool {

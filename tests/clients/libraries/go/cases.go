@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/go-redis/redis_rate/v10"
@@ -53,9 +54,28 @@ func limit(first, second *redis.Client) {
 	expect(must(limiters[1].AllowAtMost(ctx, "ada", rate, 2)).Allowed, 2)
 }
 
-func enqueue(first, second *redis.Client) {
-	task := must(asynq.NewClientFromRedisClient(first).Enqueue(asynq.NewTask("add", nil)))
-	expect(must(asynq.NewInspectorFromRedisClient(second).GetTaskInfo(task.Queue, task.ID)).Type, "add")
+func work(first, second *redis.Client) {
+	client, ran := asynq.NewClientFromRedisClient(first), make(chan string)
+	must(client.Enqueue(asynq.NewTask("plain", nil), asynq.Unique(time.Hour)))
+	_, err := client.Enqueue(asynq.NewTask("plain", nil), asynq.Unique(time.Hour))
+	expect(errors.Is(err, asynq.ErrDuplicateTask), true)
+	must(client.Enqueue(asynq.NewTask("retried", nil)))
+	must(client.Enqueue(asynq.NewTask("scheduled", nil), asynq.ProcessIn(time.Second)))
+	server := asynq.NewServerFromRedisClient(second, asynq.Config{
+		DelayedTaskCheckInterval: 200 * time.Millisecond,
+		RetryDelayFunc:           func(int, error, *asynq.Task) time.Duration { return 0 },
+	})
+	expect(server.Start(asynq.HandlerFunc(func(ctx context.Context, task *asynq.Task) error {
+		if retries, _ := asynq.GetRetryCount(ctx); task.Type() == "retried" && retries == 0 {
+			return errors.New("the first attempt fails")
+		}
+		ran <- task.Type()
+		return nil
+	})), nil)
+	expect(fmt.Sprint(slices.Sorted(slices.Values([]string{<-ran, <-ran, <-ran}))), "[plain retried scheduled]")
+	server.Shutdown()
+	inspector := asynq.NewInspectorFromRedisClient(first)
+	expect(len(must(inspector.ListActiveTasks("default")))+len(must(inspector.ListRetryTasks("default"))), 0)
 }
 
 func connect(variable string) *redis.Client {
@@ -63,7 +83,7 @@ func connect(variable string) *redis.Client {
 }
 
 func main() {
-	cases := map[string]func(first, second *redis.Client){"redsync": lock, "redis_rate": limit, "asynq": enqueue}
+	cases := map[string]func(first, second *redis.Client){"redsync": lock, "redis_rate": limit, "asynq": work}
 	cases[os.Args[len(os.Args)-1]](connect("URL"), connect("OTHER_URL"))
 	fmt.Println("ok")
 }

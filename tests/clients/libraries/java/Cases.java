@@ -1,5 +1,6 @@
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.TimeUnit;
 import org.redisson.Redisson;
 import org.redisson.api.RLock;
 import org.redisson.config.Config;
@@ -60,8 +61,10 @@ public final class Cases {
     static void checkLock(RLock mine, RLock other) {
         mine.lock();
         expect(other.tryLock(), false);
+        var waiting = other.tryLockAsync(60, TimeUnit.SECONDS).toCompletableFuture();
         mine.unlock();
-        expect(other.tryLock(), true);
+        expect(waiting.join(), true);
+        expect(mine.tryLock(), false);
     }
 
     static void checkCache() {

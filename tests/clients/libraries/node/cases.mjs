@@ -92,11 +92,28 @@ const cases = {
   },
 
   async bullmq() {
-    const { Queue, Worker } = await import("bullmq");
-    const [mine, other] = await atBothNodes((url) => ioredis(url, { maxRetriesPerRequest: null }));
-    await new Queue("sums", { connection: mine }).add("add", 2);
-    const [, result] = await once(new Worker("sums", async (job) => job.data + 3, { connection: other }), "completed");
-    expect(result, 5);
+    const { FlowProducer, Queue, QueueEvents, Worker } = await import("bullmq");
+    const [mine, other] = await atBothNodes(async (url) => ({ connection: await ioredis(url, { maxRetriesPerRequest: null }) }));
+    const queue = new Queue("sums", mine);
+    const jobs = [
+      await queue.add("plain", 1),
+      await queue.add("retried", 2, { attempts: 2, backoff: 100 }),
+      await queue.add("scheduled", 3, { delay: 500 }),
+      await queue.add("prioritized", 4, { priority: 1 }),
+    ];
+    const children = [10, 20].map((data) => ({ name: "child", queueName: "sums", data }));
+    jobs.push((await new FlowProducer(mine).add({ name: "parent", queueName: "sums", data: 5, children })).job);
+    const events = new QueueEvents("sums", { ...mine, lastEventId: "0" });
+    const add = async (job) => {
+      if (job.name === "retried" && job.attemptsMade === 0) throw new Error("the first attempt fails");
+      return Object.values(await job.getChildrenValues()).reduce((sum, value) => sum + value, job.data);
+    };
+    new Worker("sums", add, { ...other, concurrency: 2 });
+    expect(await Promise.all(jobs.map((job) => job.waitUntilFinished(events))), [1, 2, 3, 4, 35]);
+    expect(await (await queue.add("for an idle worker", 6)).waitUntilFinished(events), 6);
+    expect(await queue.getJobCounts("completed", "failed", "active"), { completed: 8, failed: 0, active: 0 });
+    await queue.obliterate();
+    expect(await queue.getCompletedCount(), 0);
   },
 
   async socket_io_redis_adapter() {

@@ -71,10 +71,20 @@ function laravel_ratelimiter(): void
 
 function laravel_queue(): void
 {
-    $queue = new RedisQueue(connections(getenv('URL')));
-    $queue->setContainer(new Container());
-    $id = $queue->push('Add', [2, 3]);
-    expect($queue->pop()?->getJobId(), $id);
+    [$mine, $worker] = at_both_nodes(fn ($url) => new RedisQueue(connections($url), retryAfter: 600, blockFor: 1));
+    $mine->setContainer(new Container());
+    $worker->setContainer(new Container());
+    $id = $mine->push('Add', [2, 3]);
+    $worker->pop()->release();
+    $job = $worker->pop();
+    expect([$job->getJobId(), $job->attempts(), $job->payload()['data'], $mine->size()], [$id, 2, [2, 3], 1]);
+    $job->delete();
+    $id = $mine->later(1, 'Add');
+    do {
+        $job = $worker->pop();
+    } while ($job === null);
+    $job->delete();
+    expect([$job->getJobId(), $mine->size()], [$id, 0]);
 }
 
 function symfony_lock(): void

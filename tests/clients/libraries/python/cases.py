@@ -3,6 +3,10 @@
 import asyncio
 import os
 import sys
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+from multiprocessing import Process
+from queue import SimpleQueue
 
 import redis
 
@@ -28,8 +32,9 @@ def python_redis_lock():
 
     mine, other = (Lock(redis.from_url(url), "report", expire=600) for url in URLS)
     expect([mine.acquire(), other.acquire(blocking=False)], [True, False])
+    waiting = ThreadPoolExecutor().submit(other.acquire, timeout=10)
     mine.release()
-    expect(other.acquire(blocking=False), True)
+    expect([waiting.result(), mine.acquire(blocking=False)], [True, False])
 
 
 def flask_limiter():
@@ -152,38 +157,81 @@ def celery_result_backend():
 
 
 def celery_broker():
-    from celery import Celery
+    from celery import Celery, chord, shared_task
 
-    mine, worker = (Celery(broker=f"{url}/0") for url in URLS)
-    mine.send_task("add")
-    message = worker.connection().SimpleQueue("celery").get(timeout=60)
-    message.ack()
-    expect(message.headers["task"], "add")
+    @shared_task(name="retried", bind=True)
+    def retried(task):
+        return task.request.retries or task.retry(countdown=0.1)
+
+    @shared_task(name="sum")
+    def total(numbers):
+        return sum(numbers)
+
+    mine, worker = (Celery(broker=f"{url}/0", backend=f"{url}/0") for url in URLS)
+    # A worker would only log a refusal, so the first job is enqueued before it starts.
+    first = mine.send_task("sum", [[2, 3]])
+    Process(target=worker.worker_main, args=[["worker", "--pool=solo", "--without-mingle"]], daemon=True).start()
+    add = mine.signature("sum")
+    results = [first, mine.send_task("retried"), add.apply_async([[7]], countdown=1), chord([add.clone([[1, 2]]), add.clone([[6]])])(add)]
+    expect([result.get(timeout=60) for result in results], [5, 1, 7, 9])
+    expect(len(mine.control.ping(timeout=60, limit=1)), 1)
 
 
 def rq():
-    from rq import Queue, SimpleWorker
+    from rq import Queue, Retry, Worker
 
-    job = Queue(connection=redis.from_url(URL)).enqueue("operator.add", 2, 3)
-    SimpleWorker(["default"], connection=redis.from_url(OTHER_URL)).work(burst=True)
-    expect(job.return_value(), 5)
+    queue = Queue(connection=redis.from_url(URL))
+    first = queue.enqueue("operator.add", 2, 3)
+    dependent = queue.enqueue("operator.neg", 1, depends_on=first)
+    failing = queue.enqueue("operator.truediv", 1, 0, retry=Retry(max=1))
+    scheduled = queue.enqueue_in(timedelta(seconds=2), "operator.add", 3, 4)
+    Worker(["default"], connection=redis.from_url(OTHER_URL)).work(with_scheduler=True, max_jobs=5)
+    expect([job.return_value() for job in (first, dependent, scheduled)], [5, -1, 7])
+    expect([queue.failed_job_registry.get_job_ids(), queue.fetch_job(failing.id).retries_left, len(queue)], [[failing.id], 0, 0])
 
 
 def huey():
     from huey import RedisHuey
 
-    queue = RedisHuey(url=URL)
-    result = queue.task()(lambda: 5)()
-    queue.execute(queue.dequeue())
-    expect(result(), 5)
+    mine, worker = (RedisHuey(url=url, store_intermediate_errors=False) for url in URLS)
+    divisors = iter([1, 0, 2, 5])
+    divide, _ = (queue.task(name="divide", retries=1, retry_delay=1)(lambda: 10 // next(divisors)) for queue in (mine, worker))
+    # A consumer would only log a refusal, so the first job runs without one.
+    first = divide()
+    worker.execute(worker.dequeue())
+    expect(first(), 10)
+    worker.create_consumer(workers=2).start()
+    expect(divide().get(blocking=True, timeout=60), 5)
+    expect(divide.schedule(delay=1).get(blocking=True, timeout=60), 2)
+    expect([mine.pending_count(), mine.scheduled_count()], [0, 0])
 
 
 def dramatiq():
-    from dramatiq import actor
+    from dramatiq import Worker, actor
     from dramatiq.brokers.redis import RedisBroker
 
-    actor(lambda number: None, broker=RedisBroker(url=URL)).send(5)
-    expect(next(RedisBroker(url=OTHER_URL).consume("default")).args, (5,))
+    ran, failures = SimpleQueue(), {"retried": RuntimeError("the first attempt fails")}
+
+    def note(name):
+        if name in failures:
+            raise failures.pop(name)
+        ran.put(name)
+
+    mine = RedisBroker(url=URL)
+    # Each call of this broker looks for the jobs of dead workers.
+    other = RedisBroker(url=OTHER_URL, heartbeat_timeout=2000, maintenance_chance=1_000_000)
+    job, _ = (actor(note, broker=broker, min_backoff=100) for broker in (mine, other))
+    job.send("abandoned")
+    expect(next(RedisBroker(url=OTHER_URL).consume("default")).args, ("abandoned",))
+    Worker(other, worker_threads=2).start()
+    job.send("plain")
+    job.send("retried")
+    job.send_with_options(args=["scheduled"], delay=500)
+    wanted = {"abandoned", "plain", "retried", "scheduled"}
+    # A busy machine can make the worker count as dead, so that a job runs twice.
+    while wanted:
+        wanted.discard(ran.get(timeout=60))
+    mine.join("default", timeout=60_000)
 
 
 def channels_redis():

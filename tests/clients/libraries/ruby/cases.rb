@@ -57,11 +57,27 @@ def rollout
 end
 
 def sidekiq
-  require "sidekiq"
-  require "sidekiq/fetch"
-  Sidekiq.redis = { url: URLS.first }
-  id = Sidekiq::Client.push("class" => "Add", "args" => [2, 3])
-  expect(JSON.parse(Sidekiq::BasicFetch.new(queues: ["default"]).retrieve_work.job)["jid"], id)
+  require "sidekiq/cli"
+  require "sidekiq/api"
+  Sidekiq.redis = { url: URLS.last }
+  Sidekiq.logger = Logger.new($stderr)
+  Sidekiq.options.merge!(queues: %w[urgent default], concurrency: 2, poll_interval_average: 0.2)
+  ran, failing = Queue.new, ["retried"]
+  job = Object.const_set(:Note, Class.new { include Sidekiq::Worker })
+  job.define_method(:perform) { |name| failing.delete(name) ? raise("the first attempt fails") : ran << name }
+  job.sidekiq_options(pool: ConnectionPool.new { Redis.new(url: URLS.first) })
+  # A server would only log a refusal, so the first job is fetched without one.
+  id = job.perform_async("fetched")
+  expect(JSON.parse(Sidekiq::BasicFetch.new(Sidekiq.options).retrieve_work.job)["jid"], id)
+  Sidekiq::Launcher.new(Sidekiq.options).run
+  job.set(queue: "urgent").perform_async("plain")
+  job.perform_async("retried")
+  job.perform_in(1, "scheduled")
+  sleep 0.1 while Sidekiq::RetrySet.new.size.zero? && ran.size < 3
+  Sidekiq::RetrySet.new.retry_all
+  expect(Array.new(3) { ran.pop }.sort, %w[plain retried scheduled])
+  stats = Sidekiq::Stats.new
+  expect([stats.enqueued, stats.scheduled_size, stats.retry_size], [0, 0, 0])
 end
 
 send(ARGV.fetch(0))
