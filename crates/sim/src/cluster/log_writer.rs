@@ -59,8 +59,13 @@ impl LogWriter {
     /// The LSN up to which the shard has applied everything that it appended. A checkpoint covers the log up to here;
     /// later records may not be in memory yet.
     pub fn applied_through(&self, shard: usize) -> Lsn {
+        let is_reported = |(of, it): &(usize, Appended)| *of == shard && it.through <= self.reported[shard];
         match self.outstanding[shard].front() {
-            Some(oldest) => Lsn::new(oldest.first.get() - 1).min(self.wal.durable_lsn()),
+            // A server would sync the log before it publishes such a checkpoint.
+            Some(oldest) if self.unsynced.iter().any(is_reported) => {
+                Lsn::new(oldest.first.get() - 1).min(self.wal.durable_lsn())
+            }
+            Some(oldest) => Lsn::new(oldest.first.get() - 1),
             None => self.wal.durable_lsn(),
         }
     }
