@@ -42,7 +42,7 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "read-stabilised", "read-two-failed", "recover-merge-newer", "redis-far-message", "redis-pipeline",
     "replication-factor", "ring-add-remove",
     "rot-repaired", "rwn-grid", "secondary-promotes", "serial-batch-twice", "serial-below-a-seal",
-    "serial-clocks-set-back", "serial-flush", "serial-pages", "serial-rivals", "serial-stale-runner",
+    "serial-clocks-set-back", "serial-failure-twice", "serial-flush", "serial-pages", "serial-rivals", "serial-stale-runner",
     "session-after-purge", "session-at-one",
     "sloppy-then-permanent", "snapshot-plus-log", "stale-own-version", "three-of-four",
     "tombstone-not-revived", "truncation-in-a-cut", "truncation-under-changes",

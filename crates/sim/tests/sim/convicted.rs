@@ -93,7 +93,8 @@ const BUGS: &[(&str, &str)] = &[
 
 /// A scenario, and the planted bugs of serial keyspaces that it finds. Its clients are random, so it may need several seeds.
 const SERIAL_BUGS: &[(&str, &[&str])] = &[
-    ("serial-batch-twice", &["BatchRunsAgain", "OlderBatchRuns", "IdleBatchNotRecorded"]),
+    ("serial-batch-twice", &["BatchRunsAgain", "OlderBatchRuns"]),
+    ("serial-failure-twice", &["IdleBatchNotRecorded"]),
     (
         "serial-below-a-seal",
         &["PutAsRepair", "RefusedPutNotRewritten", "TakeoverDropsWrites", "PurgeUnsealed"],
