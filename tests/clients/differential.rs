@@ -7,6 +7,8 @@ pub mod documented;
 mod generator;
 mod peer;
 pub mod scripts;
+mod several_keys;
+mod streams;
 mod templates;
 
 use std::cell::{Cell, RefCell};
@@ -17,8 +19,10 @@ use libtest_mimic::Failed;
 use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRunner};
 
 use self::connection::{Command, Connection};
-use self::differences::{AS_IN_7_2, DIFFERENCES, Difference, LONG_NAME, OTHER_PRECISION, is_our_own, reason};
-use self::generator::{KEYS, Sequence, Step, called_by, generated, sequence};
+use self::differences::{
+    DIFFERENCES, Difference, LENIENT_NUMBERS, LONG_NAME, OTHER_PRECISION, applies_to, is_our_own, reason,
+};
+use self::generator::{KEYS, Keyspace, Sequence, Step, called_by, generated, sequence};
 use self::peer::{NOT_INSTALLED, Peer};
 use crate::reply::Reply;
 use crate::settings::Settings;
@@ -37,13 +41,35 @@ struct Tally {
 /// Random sequences to both; `Ok(Some)`: there is no Redis here, and why.
 pub fn sequences(endpoint: &str, settings: &Settings) -> Result<Option<String>, Failed> {
     let Some(peer) = Peer::start(1, &[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
+    compare_sequences(endpoint, &peer, Keyspace::Ordinary, settings).map(|()| None)
+}
+
+/// The same on a serial keyspace: half of the sequences with the usual pages, and half with tiny ones.
+pub fn serial_sequences(settings: &Settings) -> Result<Option<String>, Failed> {
+    let Some(peer) = Peer::start(10, &[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
+    let mut half = settings.clone();
+    half.sequences /= 2;
+    for page_bytes in ["2KiB", "64B"] {
+        let (_cluster, endpoint) = crate::endpoints::start_serial(page_bytes);
+        compare_sequences(&endpoint, &peer, Keyspace::Serial, &half)
+            .map_err(|why| format!("with pages of {page_bytes}: {}", why.message().unwrap_or_default()))?;
+    }
+    Ok(None)
+}
+
+fn compare_sequences(
+    endpoint: &str,
+    peer: &Peer,
+    keyspace: Keyspace,
+    settings: &Settings,
+) -> Result<(), Failed> {
     let tally = RefCell::new(Tally::default());
     let mut seed = [0; 32];
     seed[..8].copy_from_slice(&settings.seed.to_le_bytes());
     let config = Config { cases: settings.sequences, failure_persistence: None, ..Config::default() };
     let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &seed));
-    let ran = runner.run(&sequence(&peer), |sequence| {
-        let both = Both { endpoint, peer: &peer, tally: &tally, has_diverged: Cell::new(false) };
+    let ran = runner.run(&sequence(peer, keyspace), |sequence| {
+        let both = Both { endpoint, peer, keyspace, tally: &tally, has_diverged: Cell::new(false) };
         both.agree_on(&sequence).map_err(TestCaseError::fail)
     });
     ran.map_err(|why| format!("CLIENTS_SEED={}: {why}", settings.seed))?;
@@ -52,7 +78,7 @@ pub fn sequences(endpoint: &str, settings: &Settings) -> Result<Option<String>, 
         "  Redis {}: {} sequences; {same} replies the same, others by reason: {differing:?}",
         peer.version, settings.sequences
     );
-    Ok(None)
+    Ok(())
 }
 
 fn connection_error(whose: &str) -> impl Fn(io::Error) -> String {
@@ -63,6 +89,7 @@ fn connection_error(whose: &str) -> impl Fn(io::Error) -> String {
 struct Both<'a> {
     endpoint: &'a str,
     peer: &'a Peer,
+    keyspace: Keyspace,
     tally: &'a RefCell<Tally>,
     has_diverged: Cell<bool>,
 }
@@ -103,10 +130,11 @@ impl Both<'_> {
             self.tally.borrow_mut().same += 1;
             return Ok(());
         }
-        let found = reason(&called_by(command), ours, theirs).or_else(|| reason(command, ours, theirs));
-        match found.filter(|reason| !reason.ends_with(AS_IN_7_2) || self.peer.is_before(7, 2)) {
+        let found =
+            [&called_by(command), command].into_iter().find_map(|it| reason(self.peer, it, ours, theirs));
+        match found {
             Some(reason) => {
-                self.has_diverged.set(reason == OTHER_PRECISION);
+                self.has_diverged.set([OTHER_PRECISION, LENIENT_NUMBERS].contains(&reason));
                 *self.tally.borrow_mut().differing.entry(reason).or_default() += 1;
                 Ok(())
             }
@@ -131,6 +159,9 @@ impl Both<'_> {
         }
         let reads = ["GET", "HGETALL", "SMEMBERS", "ZRANGE 0 -1 WITHSCORES", "LRANGE 0 -1", "PEXPIRETIME"];
         let mut commands: Vec<_> = KEYS.iter().flat_map(|key| reads.map(|read| on_key(read, key))).collect();
+        if self.keyspace == Keyspace::Serial {
+            commands.extend(KEYS.map(|key| on_key("XRANGE - +", key)));
+        }
         commands.extend(sequence.quits.then(|| Command::of(&["QUIT"])));
         ours.send(&commands).map_err(connection_error(QUORATE))?;
         theirs.send(&commands).map_err(connection_error(REDIS))?;
@@ -266,7 +297,7 @@ pub fn every_difference_is_still_there() -> Result<Option<String>, Failed> {
     let is_shown = |difference: &&Difference| {
         !difference.shown_by.is_empty()
             && difference.shown_by.iter().all(|line| peer.knows(line))
-            && (!difference.reason.ends_with(AS_IN_7_2) || peer.is_before(7, 2))
+            && applies_to(&peer, difference.reason)
     };
     for Difference { reason: wanted, shown_by, .. } in DIFFERENCES.iter().filter(is_shown) {
         let (mut ours, mut theirs) = (Connection::new(&endpoint)?, Connection::new(&peer.addr)?);
@@ -275,7 +306,7 @@ pub fn every_difference_is_still_there() -> Result<Option<String>, Failed> {
             let line = line.replace(LONG_NAME, &"n".repeat(257));
             let command = Command::of(&line.split(' ').collect::<Vec<_>>());
             let (ours, theirs) = (ours.ask(&command)?, theirs.ask(&command)?);
-            let found = (ours != theirs).then(|| reason(&command, &ours, &theirs)).flatten();
+            let found = (ours != theirs).then(|| reason(&peer, &command, &ours, &theirs)).flatten();
             shown = if found == Some(*wanted) { Ok(()) } else { Err(format!("{ours}, {theirs}: {found:?}")) };
         }
         shown.map_err(|why| format!("{shown_by:?} does not show \"{wanted}\": {why}"))?;

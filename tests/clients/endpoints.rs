@@ -61,6 +61,16 @@ pub fn start(nodes: usize, resp: &str) -> (Cluster, String) {
     (cluster, endpoint)
 }
 
+/// One node whose keyspace is serial and has pages of `page_bytes`, and its address.
+pub fn start_serial(page_bytes: &str) -> (Cluster, String) {
+    let config = config(1, "")
+        .replace("[[keyspace]]\n", "[[keyspace]]\nserial = true\n")
+        .replace("[limits]\n", &format!("[limits]\nserial_page_bytes = \"{page_bytes}\"\n"));
+    let cluster = Cluster::start_config(&config, 1);
+    let endpoint = first_of(&cluster);
+    (cluster, endpoint)
+}
+
 /// The address of the first node's Redis listener.
 pub fn first_of(cluster: &Cluster) -> String {
     format!("{}.1:7501", cluster.subnet())

@@ -180,9 +180,16 @@ impl Suite {
         let endpoint = self.endpoints.own.clone();
         let settings = self.settings.clone();
         let scripts = move || differential::scripts::generated_scripts(&settings);
+        let settings = self.settings.clone();
+        let serial = move || differential::serial_sequences(&settings);
         let name = |case: &str| format!("differential::{case}");
         vec![
             self.trial("redis-server", name("random_commands_are_replied_to_as_by_redis"), sequences),
+            self.trial(
+                "redis-server",
+                name("a_serial_keyspace_replies_to_random_commands_as_redis_does"),
+                serial,
+            ),
             self.trial("redis-server", name("generated_scripts_run_as_in_redis"), scripts),
             self.trial(
                 "redis-server",

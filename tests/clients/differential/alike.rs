@@ -43,11 +43,24 @@ pub fn same_count(_: &Command, ours: &Reply, theirs: &Reply) -> bool {
 
 /// The same scores, printed with any number of digits.
 pub fn same_scores(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
-    command.word(0).starts_with('Z')
+    has_scores(command) && same_structure(ours, theirs, is_same_score)
+}
+
+/// The same scores, which differ only where Redis prints 16 digits or more.
+pub fn same_long_scores(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
+    has_scores(command)
         && same_structure(ours, theirs, |ours, theirs| {
-            let score = |reply: &Reply| reply.text()?.parse::<f64>().ok();
-            score(ours).is_some() && score(ours) == score(theirs)
+            is_same_score(ours, theirs) && theirs.text().is_some_and(|digits| digits.len() >= 16)
         })
+}
+
+fn has_scores(command: &Command) -> bool {
+    command.word(0).trim_start_matches('B').starts_with('Z')
+}
+
+fn is_same_score(ours: &Reply, theirs: &Reply) -> bool {
+    let score = |reply: &Reply| reply.text()?.parse::<f64>().ok();
+    score(ours).is_some() && score(ours) == score(theirs)
 }
 
 /// A cursor and a page.

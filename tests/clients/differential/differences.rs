@@ -4,10 +4,12 @@
 use crate::reply::Reply;
 
 use super::alike::{
-    same_client_info, same_commands, same_count, same_docs, same_members, same_memory, same_scores,
-    same_settings, same_shape, same_type,
+    same_client_info, same_commands, same_count, same_docs, same_long_scores, same_members, same_memory,
+    same_scores, same_settings, same_shape, same_type,
 };
 use super::connection::Command;
+use super::peer::Peer;
+use super::streams::same_but_for_times;
 
 /// Whether `reason` explains the difference between both replies to a command.
 type Explains = fn(&Command, &Reply, &Reply) -> bool;
@@ -45,13 +47,17 @@ const fn unlisted(
 }
 
 /// A reason that ends with this applies only in a comparison with a Redis before 7.2.
-pub const AS_IN_7_2: &str = "as in Redis 7.2, unlike older versions";
+const AS_IN_7_2: &str = "as in Redis 7.2, unlike older versions";
 
 const SCORES_AS_IN_7_2: &str = "scores have the fewest digits, as in Redis 7.2, unlike older versions";
 
 /// After this difference the servers have different values, so the rest of the sequence is not compared.
 pub const OTHER_PRECISION: &str =
     "exact to 17 decimal places below 10^21 and a 64-bit float above, without hexadecimal numbers";
+
+/// The same holds for this one, if the result is stored.
+pub const LENIENT_NUMBERS: &str =
+    "an empty string counts as 0 and blanks may precede a number, as in Redis 7";
 
 /// In `shown_by`: a name that is too long.
 pub const LONG_NAME: &str = "LONG-NAME";
@@ -70,6 +76,10 @@ pub const DIFFERENCES: &[Difference] = &[
         &[],
         same_members,
     ),
+    unlisted(&[], "times and the structures of a stream describe this server", &[], same_but_for_times),
+    difference(&["SORT", "SORT_RO"], LENIENT_NUMBERS, &["RPUSH empty ", "SORT empty"], |_, ours, theirs| {
+        !matches!(ours, Reply::Error(_)) && is_error(theirs, "can't be converted")
+    }),
     unlisted(&["HRANDFIELD", "SRANDMEMBER", "ZRANDMEMBER"], "the choice is random", &[], same_count),
     difference(
         &["EVAL", "EVAL_RO"],
@@ -96,6 +106,7 @@ pub const DIFFERENCES: &[Difference] = &[
         |_, ours, theirs| is_error(ours, "WRONGTYPE") && is_error(theirs, "should be of string type"),
     ),
     difference(&[], SCORES_AS_IN_7_2, &["ZINCRBY scores 0.1 m"], same_scores),
+    unlisted(&[], "Redis sometimes prints more digits of a score than are necessary", &[], same_long_scores),
     unlisted(
         &["HELLO"],
         "the version that is emulated, no modules, and the number of the connection",
@@ -197,6 +208,9 @@ pub const DIFFERENCES: &[Difference] = &[
                 && (is_error(theirs, "Invalid condition") || *theirs == Reply::Integer(0))
         },
     ),
+    difference(&["MEMORY USAGE"], "refused for a stream", &[], |_, ours, theirs| {
+        is_error(ours, "a stream cannot be read as one value") && matches!(theirs, Reply::Integer(_))
+    }),
     unlisted(
         &["MEMORY USAGE"],
         "the estimate is for Quorate's memory layout",
@@ -248,18 +262,30 @@ pub const DIFFERENCES: &[Difference] = &[
     ),
 ];
 
+/// Whether the difference with this `reason` exists in the version of `peer`.
+pub fn applies_to(peer: &Peer, reason: &str) -> bool {
+    if reason == LENIENT_NUMBERS {
+        return !peer.is_before(8, 0);
+    }
+    !reason.ends_with(AS_IN_7_2) || peer.is_before(7, 2)
+}
+
 /// Whether the command of this name is one of ours that Redis does not have.
 pub fn is_our_own(name: &str) -> bool {
     name.starts_with("KV.")
 }
 
 /// Why both replies may differ as they do.
-pub fn reason(command: &Command, ours: &Reply, theirs: &Reply) -> Option<&'static str> {
+pub fn reason(peer: &Peer, command: &Command, ours: &Reply, theirs: &Reply) -> Option<&'static str> {
     let name = command.name();
     let of_command = |difference: &&Difference| {
         difference.commands.is_empty() || difference.commands.contains(&name.as_str())
     };
-    let found = DIFFERENCES.iter().filter(of_command).find(|it| (it.explains)(command, ours, theirs));
+    let found = DIFFERENCES
+        .iter()
+        .filter(of_command)
+        .filter(|it| applies_to(peer, it.reason))
+        .find(|it| (it.explains)(command, ours, theirs));
     found.map(|difference| difference.reason)
 }
 
@@ -269,7 +295,7 @@ fn is_error(reply: &Reply, words: &str) -> bool {
 
 /// Whether both are the same error, except for a quoted argument with unprintable bytes.
 fn repeats_no_text(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
-    const COMMON_MIN: usize = "ERR Unsupported option ".len();
+    const COMMON_MIN: usize = "NOGROUP No such key 'k".len();
     let (Reply::Error(ours), Reply::Error(theirs)) = (ours, theirs) else { return false };
     let is_text = |word: &Vec<u8>| word.iter().all(|byte| (b' '..=b'~').contains(byte));
     let common = ours.chars().zip(theirs.chars()).take_while(|(ours, theirs)| ours == theirs).count();

@@ -1,7 +1,7 @@
 //! Builds calls of every command from the `COMMAND DOCS` of a real Redis, with every combination of its options.
 //!
 //! Each call goes to a node, and the first with each option also in a transaction and in a script. The node must run it or answer
-//! `UNSUPPORTED`. If it gives another error, Redis must refuse the call too. A command that the node does not know fails the test
+//! `UNSUPPORTED`; a command that only a serial keyspace offers goes to such a keyspace. If it gives another error, Redis must refuse the call too. A command that the node does not know fails the test
 //! without being sent to Redis, so Redis never gets one that would stop or block it, or make it connect to another server.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +25,7 @@ const SCRIPT_SHA1: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
 pub fn no_valid_command_gets_err() -> Result<Option<String>, Failed> {
     let Some(peer) = Peer::start(9, &[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
     let (_cluster, node) = crate::endpoints::start(1, "cluster = true");
+    let (_serial_cluster, serial) = crate::endpoints::start_serial("2KiB");
     let mut redis = Connection::new(&peer.addr)?;
     let samples = Samples::of(&mut redis)?;
     redis.ask(&Command::of(&["HELLO", "3"]))?;
@@ -33,11 +34,27 @@ pub fn no_valid_command_gets_err() -> Result<Option<String>, Failed> {
     let commands = commands(&docs);
     for (name, about) in &commands {
         let calls = product(name.split('|').map(Vec::from).collect(), field(about, "arguments"), &samples);
+        let calls: Vec<_> = calls.into_iter().map(|call| made_valid(name, call)).collect();
+        let refusals = errors(&node, "", &[Command(calls[0].clone())])?;
+        check.node = if refusals.iter().any(|error| error.contains("--serial")) { &serial } else { &node };
         check.command(name, text(about, "group"), &calls)?;
     }
     println!("  Redis {}: {} calls of {} commands", peer.version, check.calls, commands.len());
     assert!(commands.len() > 300 && check.calls > 3 * commands.len(), "COMMAND DOCS was not understood");
     if check.failures.is_empty() { Ok(None) } else { Err(check.failures.join("\n").into()) }
+}
+
+/// Mends a `call` of the command `name` whose arguments depend on each other in a way that `COMMAND DOCS` does not describe.
+fn made_valid(name: &str, mut call: Words) -> Words {
+    let has = |word: &str| call.iter().any(|other| other == word.as_bytes());
+    match name {
+        "bitop" if !has("NOT") => call.push("k".into()),
+        "zrangestore" if !has("BYLEX") => call[3..5].fill("1".into()),
+        // The group 1 exists.
+        "xgroup|create" => call[3] = "2".into(),
+        _ => {}
+    }
+    call
 }
 
 struct Check<'a> {
@@ -103,6 +120,11 @@ fn errors(addr: &str, group: &str, commands: &[Command]) -> io::Result<Vec<Strin
         "set" => on_new_key(&["SADD", "k", "1"]),
         "sorted-set" => on_new_key(&["ZADD", "k", "1", "1"]),
         "list" | "generic" => on_new_key(&["RPUSH", "k", "1"]),
+        "stream" => {
+            let group = ["XGROUP CREATE k 1 0", "XREADGROUP GROUP 1 1 STREAMS k >"];
+            let group = group.map(|line| Command(line.split(' ').map(Vec::from).collect()));
+            [on_new_key(&["XADD", "k", "0-1", "1", "1"]), group.into()].concat()
+        }
         "scripting" => vec![Command::of(&["SCRIPT", "LOAD", SCRIPT])],
         _ => vec![Command::of(&["UNLINK", "k"])],
     };

@@ -9,6 +9,7 @@ use proptest::strategy::Union;
 
 use super::connection::Command;
 use super::peer::Peer;
+use super::several_keys;
 use super::templates::{ANY_TYPE, FAMILIES, FIXED, FORWARDERS, SCRIPTS, SERIES, STRINGS, Weighted};
 
 /// Few keys, so that commands use the same ones.
@@ -65,12 +66,30 @@ pub struct Sequence {
     pub quits: bool,
 }
 
+/// The kind of keyspace for which a sequence is generated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keyspace {
+    /// Each transaction and script uses one key.
+    Ordinary,
+    Serial,
+}
+
+/// The templates from which the steps of a sequence come.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    peer: &'a Peer,
+    keyspace: Keyspace,
+    family: &'static [Weighted],
+}
+
 type Words = Vec<Vec<u8>>;
 
 /// Names of the generated commands, in capitals, with subcommands after a space.
 pub fn generated() -> Vec<String> {
     let fixed = fixed().into_iter().map(|command| command.name());
-    let weighted = FAMILIES.into_iter().flatten().chain(ANY_TYPE).map(|(_, line)| *line);
+    let families =
+        FAMILIES.into_iter().chain(several_keys::FAMILIES).chain([ANY_TYPE, several_keys::ANY_TYPE]);
+    let weighted = families.flatten().map(|(_, line)| *line);
     let names = weighted.chain(SERIES.iter().flat_map(|series| series.split("; "))).flat_map(|line| {
         let mut words = line.split(' ');
         let (names, second) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
@@ -107,6 +126,10 @@ fn word(template: &'static str) -> BoxedStrategy<Vec<u8>> {
         "B" => word("u1/u5/u8/u16/u63/i1/i4/i8/i33/i63/i64/u64/i0"),
         "O" => word("0/0/1/7/8/13/100/#0/#2/-1"),
         "C" => prop_oneof![6 => word("a"), 1 => word("K")].boxed(),
+        "D" => word("a/b/key:1"),
+        "W" => (0..60_u32).prop_map(|number| (1_000_000_000 + number).to_string().into_bytes()).boxed(),
+        "T" => word("/a/ab/abcabc/cbacab/xaxbxcx/~~~~~~~~~~~"),
+        "U" => word("0.001/0.001/0.001/1e-3/.002/-1/x/"),
         "M" => word("x/y/xy/X/1/10/-2.5/\u{e9}\r\n/"),
         "G" => word("*/x*/?/[0-9]*/[^x]/nope"),
         "J" => word("0/0/0/1/1/2/3/7/-1/-1/-1/-2/-3/-7/9223372036854775807/-9223372036854775807"),
@@ -135,72 +158,89 @@ fn words(template: &'static str) -> BoxedStrategy<Words> {
     template.split(' ').map(word).collect::<Vec<_>>().boxed()
 }
 
-/// A command on data, mostly of `family`.
-fn data(family: &'static [Weighted], is_wanted: impl Fn(&str) -> bool) -> BoxedStrategy<Words> {
+/// A command on data that Redis knows, mostly of the family of `source`.
+fn data(source: Source<'_>, is_wanted: impl Fn(&str) -> bool) -> BoxedStrategy<Words> {
     let one_of = |templates: &[Weighted]| {
-        let wanted = templates.iter().filter(|(_, line)| is_wanted(line));
+        let wanted = templates.iter().filter(|(_, line)| source.peer.knows(line) && is_wanted(line));
         Union::new_weighted(wanted.map(|(weight, line)| (*weight, words(line))).collect())
     };
-    prop_oneof![12 => one_of(family), 1 => one_of(ANY_TYPE), 1 => one_of(STRINGS)].boxed()
+    let mut choices = vec![(12, one_of(source.family)), (1, one_of(ANY_TYPE)), (1, one_of(STRINGS))];
+    choices.extend((source.keyspace == Keyspace::Serial).then(|| (1, one_of(several_keys::ANY_TYPE))));
+    Union::new_weighted(choices).boxed()
 }
 
 /// A command on data with something wrong: an argument less or more, or another one.
-fn mutated(family: &'static [Weighted]) -> impl Strategy<Value = Words> {
+fn mutated(source: Source<'_>) -> impl Strategy<Value = Words> + use<> {
     // The result would depend on Redis' limits, rounding or version, on chance, on a second key, or on unequal scores.
     const EXCLUDED: [&str; 15] = [
         "BIT", "FLOAT", "DELEX", " IF", "ZRANK", "LSET", "SCAN", "RAND", "SPOP", "SUNION", "SORT", "MPOP",
         " a a", "ZADD C 0", "ZADD K 0",
     ];
+    // These could get a long timeout, or another database.
+    let is_unsafe =
+        |line: &str| line.contains("BLOCK") || line.contains("DB") || line.split(' ').any(|word| word == "U");
     let other = prop_oneof![
         select(OPTIONS).prop_map(|option| option.as_bytes().to_vec()),
         number(),
         select(&KEYS[..]).prop_map(<[u8]>::to_vec),
     ];
-    (data(family, |line| !EXCLUDED.iter().any(|word| line.contains(word))), any::<Index>(), 0..3_u8, other)
-        .prop_map(|(mut words, at, how, other)| {
-            match how {
-                0 => drop(words.pop()),
-                1 => words.push(other),
-                _ => {
-                    let at = 1 + at.index(words.len() - 1);
-                    words[at] = other;
-                }
+    let valid = data(source, |line| !is_unsafe(line) && !EXCLUDED.iter().any(|word| line.contains(word)));
+    (valid, any::<Index>(), 0..3_u8, other).prop_map(|(mut words, at, how, other)| {
+        match how {
+            0 => drop(words.pop()),
+            1 => words.push(other),
+            _ => {
+                let at = 1 + at.index(words.len() - 1);
+                words[at] = other;
             }
-            words
-        })
-}
-
-/// Replaces each key in `words` by `key`.
-fn with_key(key: &[u8], words: Words) -> Words {
-    words.into_iter().map(|word| if KEYS.contains(&&word[..]) { key.to_vec() } else { word }).collect()
-}
-
-/// `EVAL` on one key, of a fixed script or of one that runs one of `commands`.
-fn script(commands: BoxedStrategy<Words>) -> BoxedStrategy<Words> {
-    let call = prop_oneof![(select(&FORWARDERS[..]), commands), (select(SCRIPTS), words("M I"))];
-    let eval = |(name, key, (source, arguments)): (_, Vec<u8>, (&str, Words))| {
-        [vec![name, source.into(), "1".into(), key.clone()], with_key(&key, arguments)].concat()
-    };
-    (word("EVAL/EVAL/EVAL/EVAL_RO"), word("C"), call).prop_map(eval).boxed()
-}
-
-/// `MULTI`, some of `commands` on one key, and `EXEC` or `DISCARD`. Sometimes `WATCH` and some of `watched` come first.
-fn transaction(commands: BoxedStrategy<Words>, watched: BoxedStrategy<Words>) -> impl Strategy<Value = Step> {
-    let commands = prop_oneof![
-        2 => script(commands.clone()),
-        15 => commands,
-        1 => select(vec!["PING", "ECHO V", "SELECT 0", "NOSUCH", "INCR", "UNWATCH"]).prop_flat_map(words),
-    ];
-    let watch = (words("WATCH K"), vec(watched, 0..3)).prop_map(|(watch, then)| [vec![watch], then].concat());
-    let parts =
-        (word("C"), proptest::option::of(watch), vec(commands, 0..6), words("EXEC/EXEC/EXEC/DISCARD"));
-    parts.prop_map(|(key, watch, queued, end)| {
-        let all = watch.into_iter().flatten().chain([vec!["MULTI".into()]]).chain(queued).chain([end]);
-        Step::of(all.map(|words| with_key(&key, words)))
+        }
+        words
     })
 }
 
-fn step(peer: &Peer, family: &'static [Weighted]) -> impl Strategy<Value = Step> + use<> {
+/// Replaces each key in `words` by `key`, unless `keyspace` allows several.
+fn with_key(keyspace: Keyspace, key: &[u8], words: Words) -> Words {
+    let is_replaced = |word: &[u8]| keyspace == Keyspace::Ordinary && KEYS.contains(&word);
+    words.into_iter().map(|word| if is_replaced(&word) { key.to_vec() } else { word }).collect()
+}
+
+/// `EVAL` of a fixed script, or of one that runs one of `commands`. In a serial keyspace, those use keys that are not declared.
+fn script(keyspace: Keyspace, commands: BoxedStrategy<Words>) -> BoxedStrategy<Words> {
+    let call = prop_oneof![(select(&FORWARDERS[..]), commands), (select(SCRIPTS), words("M I"))];
+    let eval = move |(name, key, (source, arguments)): (_, Vec<u8>, (&str, Words))| {
+        [vec![name, source.into(), "1".into(), key.clone()], with_key(keyspace, &key, arguments)].concat()
+    };
+    let on_one_key = (word("EVAL/EVAL/EVAL/EVAL_RO"), word("C"), call).prop_map(eval).boxed();
+    if keyspace == Keyspace::Ordinary {
+        return on_one_key;
+    }
+    let on_two_keys = (select(several_keys::SCRIPTS), words("2 D D M I"))
+        .prop_map(|(source, rest)| [vec!["EVAL".into(), source.into()], rest].concat());
+    prop_oneof![4 => on_one_key, 1 => on_two_keys].boxed()
+}
+
+/// `MULTI`, some of `commands`, and `EXEC` or `DISCARD`. Sometimes `WATCH` and some of `watched` come first.
+fn transaction(
+    keyspace: Keyspace,
+    commands: BoxedStrategy<Words>,
+    watched: BoxedStrategy<Words>,
+) -> impl Strategy<Value = Step> {
+    let commands = prop_oneof![
+        2 => script(keyspace, commands.clone()),
+        15 => commands,
+        1 => select(vec!["PING", "ECHO V", "SELECT 0", "NOSUCH", "INCR", "UNWATCH"]).prop_flat_map(words),
+    ];
+    let watch = words(if keyspace == Keyspace::Serial { "WATCH D K" } else { "WATCH K" });
+    let watch = (watch, vec(watched, 0..3)).prop_map(|(watch, then)| [vec![watch], then].concat());
+    let parts =
+        (word("C"), proptest::option::of(watch), vec(commands, 0..6), words("EXEC/EXEC/EXEC/DISCARD"));
+    parts.prop_map(move |(key, watch, queued, end)| {
+        let all = watch.into_iter().flatten().chain([vec!["MULTI".into()]]).chain(queued).chain([end]);
+        Step::of(all.map(|words| with_key(keyspace, &key, words)))
+    })
+}
+
+fn step(source: Source<'_>) -> impl Strategy<Value = Step> + use<> {
     let one = |commands: BoxedStrategy<Words>| commands.prop_map(|words| Step::of([words]));
     let fixed = select(fixed()).prop_map(|command| command.0).boxed();
     // Commands without a reply are still executed.
@@ -211,24 +251,24 @@ fn step(peer: &Peer, family: &'static [Weighted]) -> impl Strategy<Value = Step>
         Step { commands: vec![begin, Command(first), end], replies: 1 }
     });
     let series = Union::new(SERIES.iter().map(|series| series.split("; ").map(words).collect::<Vec<_>>()));
-    let in_program = data(family, |line| peer.knows(line) && !line.starts_with("MEMORY"));
+    let in_program = data(source, |line| !line.starts_with("MEMORY"));
     // These can write without changing the key. Redis does not abort a transaction for that, and Quorate does.
     let rewrites =
         |line: &str| ["SETBIT", "BITFIELD", "UNLINK", "XAT", "ABSTTL"].iter().any(|word| line.contains(word));
-    let watched = data(family, |line| peer.knows(line) && !rewrites(line));
+    let watched = data(source, |line| !rewrites(line));
     prop_oneof![
-        20 => one(data(family, |line| peer.knows(line))),
-        4 => one(mutated(family).boxed()),
+        20 => one(data(source, |_| true)),
+        4 => one(mutated(source).boxed()),
         5 => one(fixed),
         1 => silent,
         1 => series.prop_map(Step::of),
-        4 => one(script(in_program.clone())),
-        3 => transaction(in_program, watched),
+        4 => one(script(source.keyspace, in_program.clone())),
+        3 => transaction(source.keyspace, in_program, watched),
     ]
 }
 
 /// Generates a sequence of commands to send to both servers.
-pub fn sequence(peer: &Peer) -> impl Strategy<Value = Sequence> + use<> {
+pub fn sequence(peer: &Peer, keyspace: Keyspace) -> impl Strategy<Value = Sequence> + use<> {
     let patterns = vec!["*", "key:*", "KEY:?", "[a-b]", "[^a]*", "k*\\\n", "?", "key:[2-9]", "nope", ""];
     let scan = (
         select(patterns),
@@ -240,7 +280,12 @@ pub fn sequence(peer: &Peer) -> impl Strategy<Value = Sequence> + use<> {
         options.extend(if kind.is_empty() { vec![] } else { vec!["TYPE", kind] });
         options.into_iter().map(str::to_owned).collect()
     });
-    let steps = Union::new(FAMILIES.map(|family| vec(step(peer, family), 1..40)));
+    let mut families = FAMILIES.map(|family| (1, family)).to_vec();
+    if keyspace == Keyspace::Serial {
+        families.extend(several_keys::FAMILIES.map(|family| (3, family)));
+    }
+    let steps_of = |(weight, family)| (weight, vec(step(Source { peer, keyspace, family }), 1..40));
+    let steps = Union::new_weighted(families.into_iter().map(steps_of).collect());
     (words("HELLO 2/3"), steps, any::<bool>(), proptest::option::weighted(0.1, scan), any::<bool>()).prop_map(
         |(hello, mut steps, pipelined, scan, quits)| {
             steps.insert(0, Step::of([hello]));

@@ -42,6 +42,8 @@ impl Peer {
             ("--port", &PORT.to_string()),
             ("--save", ""),
             ("--appendonly", "no"),
+            // It looks for blocked commands whose time is up this often in a second.
+            ("--hz", "500"),
             // The `value_bytes_max` of the nodes in these tests.
             ("--proto-max-bulk-len", "1mb"),
         ];
@@ -75,9 +77,12 @@ impl Peer {
 impl Peer {
     /// Whether its version has the command and options in `line`.
     pub fn knows(&self, line: &str) -> bool {
-        let needs_8_4 = line.starts_with("DELEX") || line.contains(" IF");
+        let needs_8_4 = line.starts_with("DELEX") || line.starts_with("MSETEX") || line.contains(" IF");
         let needs_7_4 = line.contains("NOVALUES");
         !(needs_7_4 && self.is_before(7, 4)
+            || line.starts_with("BITOP DIFF") && self.is_before(8, 2)
+            || line.contains("AGGREGATE COUNT") && self.is_before(8, 8)
+            || !super::streams::is_known_to(self, line)
             || needs_8_4 && self.is_before(8, 4)
             || line.ends_with("WITHSCORE") && self.is_before(7, 2))
     }

@@ -105,7 +105,8 @@ fn without_times(reply: Reply) -> Reply {
             Reply::Array(items)
         }
         Reply::Map(pairs) => {
-            let mut pairs: Vec<_> = pairs.into_iter().map(|(name, value)| (name, without_times(value))).collect();
+            let mut pairs: Vec<_> =
+                pairs.into_iter().map(|(name, value)| (name, without_times(value))).collect();
             for (name, value) in &mut pairs {
                 mask(name, value);
             }

@@ -11,6 +11,8 @@
 //! | `I` | a small number | `J` | an index or count |
 //! | `B` | the type of a bit field | `R` | a bound of scores |
 //! | `O` | the offset of a bit field | `L` | a bound of members |
+//! | `D` | one of three keys | `W` | one of 60 members, which fill several small pages |
+//! | `T` | a short text | `U` | a timeout of about a millisecond, or an invalid one |
 //!
 //! Increments of `INCRBYFLOAT` are binary fractions, because the rounding of others by Redis depends on the processor.
 
@@ -44,6 +46,11 @@ pub const FIXED: &str = "PING|PING x|PING a b|ECHO x|ECHO|ECHO a b|SELECT 0|\
     COMMAND COUNT|COMMAND COUNT x|COMMAND BOGUS|COMMAND LIST|COMMAND LIST x|COMMAND LIST FILTERBY PATTERN ge*|\
     COMMAND INFO get|COMMAND INFO nope|COMMAND INFO mset nope del getrange memory¦usage|COMMAND HELP|COMMAND INFO client¦id|COMMAND DOCS nope|COMMAND DOCS get|COMMAND GETKEYS|\
     COMMAND GETKEYS GET k|COMMAND GETKEYS MSET a 1 b 2|COMMAND GETKEYS GET|COMMAND GETKEYS PING|COMMAND GETKEYS nope x|\
+    COMMAND GETKEYS LMPOP 2 a b LEFT|COMMAND GETKEYS BZMPOP 0 2 a b MIN|COMMAND GETKEYS ZUNIONSTORE a 2 b c WEIGHTS 1 2|\
+    COMMAND GETKEYS ZINTER 3 a b|COMMAND GETKEYS SORT a GET store STORE b|COMMAND GETKEYS BLPOP a b 0|COMMAND GETKEYS BITOP OR a b|\
+    COMMAND GETKEYS XREADGROUP GROUP streams c COUNT 1 STREAMS a b 0 0|COMMAND GETKEYS XREAD STREAMS a 0|\
+    COMMAND INFO bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin copy lcs lmove lmpop msetnx rename renamenx|\
+    COMMAND INFO sdiffstore sintercard smove sort zdiff zdiffstore zintercard zinterstore zmpop zrangestore zunion xadd xread|\
     COMMAND GETKEYS MEMORY USAGE k|COMMAND GETKEYS SET k v EX 10|COMMAND GETKEYS DEL a b c|\
     CONFIG|CONFIG BOGUS|CONFIG GET|CONFIG GET nope|CONFIG GET nope*|CONFIG GET databases|CONFIG GET save appendonly|CONFIG HELP|\
     CONFIG SET list-max-listpack-size 5|CONFIG SET list-compress-depth 0 x|RENAME nobody b|WATCH|UNWATCH|UNWATCH x|\

@@ -186,7 +186,9 @@ impl<'a> Combination<'a> {
         }
         let mut result = if self.operation == Union { self.union()? } else { self.filter()? };
         if self.kind == Set {
-            result.iter_mut().for_each(|element| element.score = 0.0);
+            for element in &mut result {
+                element.score = 0.0;
+            }
         }
         result.sort_unstable_by(Element::order);
         Ok(result)

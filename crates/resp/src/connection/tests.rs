@@ -165,7 +165,7 @@ fn what_redis_has_is_unsupported_and_what_it_lacks_is_an_error() {
         ("CONFIG RESETSTAT", "CONFIG RESETSTAT", "RESETSTAT"),
         ("MEMORY STATS", "MEMORY STATS", "MEMORY STAT"),
         ("ACL CAT string", "ACL CAT STRING", "ACL CAT strings"),
-        ("COMMAND GETKEYS XLEN k", "XLEN", "COMMAND GETKEYS NOSUCH k"),
+        ("COMMAND GETKEYS PFCOUNT k", "PFCOUNT", "COMMAND GETKEYS NOSUCH k"),
         ("COMMAND LIST FILTERBY MODULE m", "COMMAND LIST FILTERBY", "COMMAND LIST FILTERBY x m"),
         ("SET k v IFDEQ 0123456789abcdef", "IFDEQ", "SET k v IFDEQ"),
         ("DELEX k ifdne 0123456789abcdef", "IFDNE", "DELEX k IFD x"),

@@ -8,20 +8,21 @@ use super::node::TestClient;
 use crate::Effects;
 use crate::handlers::table::COMMANDS;
 
-const READ: &str = "bitcount bitfield_ro bitpos dbsize dump exists expiretime get getbit getrange hexists hget hgetall hkeys \
-    hlen hmget hrandfield hscan hstrlen hvals keys kv.explain kv.get kv.range lindex llen lpos lrange memory|usage \
-    mget object pexpiretime psubscribe pttl pubsub|channels pubsub|numpat pubsub|numsub pubsub|shardchannels \
-    pubsub|shardnumsub scan scard sdiff sinter sismember smembers smismember sort_ro srandmember sscan \
-    ssubscribe strlen subscribe substr sunion touch ttl type watch zcard zcount zlexcount zmscore zrandmember \
-    zrange zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore \
-    eval eval_ro evalsha evalsha_ro script|exists script|load lcs sintercard zdiff zinter zintercard zunion";
-const WRITE: &str = "del expire expireat flushall flushdb kv.del kv.put mset persist pexpire pexpireat psetex set setex unlink publish spublish script|flush";
-const BOTH: &str = "append bitfield decr decrby delex getdel getex getset hdel hincrby hincrbyfloat hmset hset hsetnx incr \
-    incrby incrbyfloat linsert lmove lmpop lpop lpush lpushx lrem lset ltrim rename restore restore-asking rpop \
-    rpoplpush rpush rpushx sadd setbit setnx setrange sort spop srem zadd zincrby zmpop zpopmax zpopmin zrem \
-    zremrangebylex zremrangebyrank zremrangebyscore \
-    bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin copy renamenx msetex msetnx sdiffstore sinterstore smove \
-    sunionstore zdiffstore zinterstore zrangestore zunionstore";
+const READ: &str = "bitcount bitfield_ro bitpos dbsize dump eval eval_ro evalsha evalsha_ro exists expiretime get getbit \
+    getrange hexists hget hgetall hkeys hlen hmget hrandfield hscan hstrlen hvals keys kv.explain kv.get kv.range lcs \
+    lindex llen lpos lrange memory|usage mget object pexpiretime psubscribe pttl pubsub|channels pubsub|numpat \
+    pubsub|numsub pubsub|shardchannels pubsub|shardnumsub scan scard script|exists script|load sdiff sinter sintercard \
+    sismember smembers smismember sort_ro srandmember sscan ssubscribe strlen subscribe substr sunion touch ttl type watch \
+    xinfo xlen xpending xrange xread xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore zrandmember zrange \
+    zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion";
+const WRITE: &str = "del expire expireat flushall flushdb kv.del kv.put mset persist pexpire pexpireat psetex publish \
+    script|flush set setex spublish unlink xack xackdel xadd xdel xdelex xgroup xsetid xtrim";
+const BOTH: &str = "append bitfield bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin copy decr decrby \
+    delex getdel getex getset hdel hincrby hincrbyfloat hmset hset hsetnx incr incrby incrbyfloat linsert lmove lmpop lpop \
+    lpush lpushx lrem lset ltrim msetex msetnx rename renamenx restore restore-asking rpop rpoplpush rpush rpushx sadd \
+    sdiffstore setbit setnx setrange sinterstore smove sort spop srem sunionstore xautoclaim xclaim xreadgroup zadd \
+    zdiffstore zincrby zinterstore zmpop zpopmax zpopmin zrangestore zrem zremrangebylex zremrangebyrank zremrangebyscore \
+    zunionstore";
 const OBSERVE: &str = "client|list";
 const OPERATE: &str = "acl|getuser acl|list acl|users client|kill";
 
