@@ -170,11 +170,12 @@ fn clients(tools: &Path) -> Result<(), Failed> {
         url: format!("http://{}:7380", node.host),
         examples: long.as_deref().unwrap_or("6"),
         phases: ALL_PHASES,
-        selection: &["--exclude-path-regex", "^/api/v1/(admin/|events$|watch$|scan|recording$)"],
+        // Ranges need a serial keyspace, which this node lacks.
+        selection: &["--exclude-path-regex", "^/api/v1/(admin/|events$|watch$|scan|recording$|range$)"],
         covers: |_, path| {
             !path.contains("/admin/")
                 && !path.starts_with("/api/v1/scan")
-                && !["/api/v1/events", "/api/v1/watch", "/api/v1/recording"].contains(&path)
+                && !["/api/v1/events", "/api/v1/watch", "/api/v1/recording", "/api/v1/range"].contains(&path)
         },
     };
     fuzz(tools, &run)?;

@@ -62,7 +62,7 @@ def before_call(ctx, case, kwargs):
         case.query.pop("keep-ttl", None)
     elif (case.method, case.path) == ("PUT", "/api/v1/expiry"):
         case.query["ttl"] = "1h"
-    if case.path.startswith(("/api/v1/store", "/api/v1/explain", "/api/v1/range", "/api/v1/increment", "/api/v1/expiry")):
+    if case.path.startswith(("/api/v1/store", "/api/v1/explain", "/api/v1/increment", "/api/v1/expiry")):
         key_once(case)
     if case.path == "/api/v1/increment" and "key" in case.query:
         case.query["key"] += "-count"  # Other keys have values that are no integers.

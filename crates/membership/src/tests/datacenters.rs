@@ -148,7 +148,7 @@ fn an_older_client_can_show_a_topology_with_a_cache_or_a_serial_keyspace_but_not
 fn a_serial_keyspace_has_no_copies_outside_a_home() {
     let two =
         founded(&[("eu", 2), ("us", 2)], "copies=eu=2").then("create a serial=true copies=eu=2 home=eu");
-    let planned = |command| two.plan(1, super::change(command), quorate_types::Timestamp(1)).map(drop);
+    let planned = |command| two.plan(1, change(command), quorate_types::Timestamp(1)).map(drop);
     for command in ["alter a copies=us=1", "create b serial=true copies=eu=2,us=1 home=eu"] {
         assert!(planned(command).unwrap_err().problem.contains("needs home = none"), "{command}");
     }
