@@ -22,7 +22,7 @@ fn prepare(nodes: usize, more: &'static str) -> Cluster {
 fn start(nodes: usize) -> Cluster {
     let mut cluster = prepare(nodes, TINY_PAGES);
     cluster.start_all();
-    cluster.await_members(&Vec::from_iter(1..=nodes));
+    cluster.await_members(&(1..=nodes).collect::<Vec<_>>());
     cluster
 }
 
@@ -126,7 +126,10 @@ fn a_stream_is_imported_whole_or_not_at_all_and_exported_with_its_groups() {
     *delivered = json!("1700000000000");
     assert_eq!(
         lines,
-        Vec::from_iter(stream_lines("log", &parts).lines().map(|line| line.parse::<Value>().expect("JSON")))
+        stream_lines("log", &parts)
+            .lines()
+            .map(|line| line.parse::<Value>().expect("JSON"))
+            .collect::<Vec<_>>()
     );
 
     cluster.run("keyspace create plain -n 1");

@@ -208,9 +208,6 @@ pub const DIFFERENCES: &[Difference] = &[
                 && (is_error(theirs, "Invalid condition") || *theirs == Reply::Integer(0))
         },
     ),
-    difference(&["MEMORY USAGE"], "refused for a stream", &[], |_, ours, theirs| {
-        is_error(ours, "a stream cannot be read as one value") && matches!(theirs, Reply::Integer(_))
-    }),
     unlisted(
         &["MEMORY USAGE"],
         "the estimate is for Quorate's memory layout",

@@ -411,7 +411,9 @@ impl Harness {
         assert_eq!(slow.keyspace, KEYSPACE);
         let target = match &slow.target {
             RequestTarget::Key(key) => key.escape_ascii().to_string(),
-            RequestTarget::Truncation => unreachable!("the node's, not the coordinator's"),
+            RequestTarget::Truncation | RequestTarget::Keyspace => {
+                unreachable!("the node's, not the coordinator's")
+            }
             RequestTarget::Page { partition, start } => {
                 assert_eq!(*partition, self.token().partition());
                 format!("page {start:?}")

@@ -11,6 +11,7 @@ use crate::key_request::{KeyRequest, Operation, RequestOptions};
 use crate::limits::Split;
 use crate::multi_key::{ForEach, MultiKey};
 use crate::pending::Work;
+use crate::program::Step;
 use crate::rename::Rename;
 use crate::wait::Wait;
 
@@ -100,6 +101,9 @@ pub(super) fn memory_usage(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     const HEADER_SLOT_ALLOCATION: usize = 13 + 2 + 18 + 16;
     if args.len() > 3 && (args.len() != 5 || !args.is(3, "SAMPLES") || args.number(4)? < 0) {
         return Err(SYNTAX_ERROR.into());
+    }
+    if call.context.settings.about.is_serial {
+        return super::serial::begin(call, Operation::SmallReply, Step::without_key(args).into());
     }
     let overhead = args.at(2).len() + HEADER_SLOT_ALLOCATION;
     let usage = Statement::read(Part::Value, move |key| {

@@ -76,6 +76,7 @@ func work(first, second *redis.Client) {
 	server.Shutdown()
 	inspector := asynq.NewInspectorFromRedisClient(first)
 	expect(len(must(inspector.ListActiveTasks("default")))+len(must(inspector.ListRetryTasks("default"))), 0)
+	expect(must(inspector.GetQueueInfo("default")).Size, 0)
 }
 
 func connect(variable string) *redis.Client {

@@ -43,6 +43,7 @@ fn transactions_scripts_and_pipelines_use_any_keys_through_every_node() {
         ),
         (1, "EVAL '' 0\r\nDBSIZE\r\nFLUSHDB\r\nGET b\r\nKEYS *", "$-1\r\n:4\r\n+OK\r\n$-1\r\n*0\r\n"),
         (2, "DBSIZE", ":0\r\n"),
+        (0, "MEMORY USAGE s\r\nSET s v\r\nMEMORY USAGE s", "$-1\r\n+OK\r\n:51\r\n"),
     ];
     for (client, command, reply) in steps {
         clients[client].assert_reply(command, reply);
