@@ -50,6 +50,7 @@ const CRATES: &[Crate] = &[
     entry("auth", Kind::Pure, &["types", "wire"]),
     entry("interchange", Kind::Pure, &["types"]),
     entry("commands", Kind::Pure, &["types", "wire", "auth", "interchange"]),
+    entry("serial", Kind::Pure, &["types", "wire", "commands"]),
     entry("resp", Kind::Pure, &["types", "wire", "auth", "commands", "serial"]),
     entry("script", Kind::Driver, &["types", "commands"]),
     entry("status", Kind::Pure, &["types", "ring", "wire", "membership"]),
@@ -57,7 +58,6 @@ const CRATES: &[Crate] = &[
     entry("http", Kind::Driver, &["types", "wire", "auth", "interchange", "commands", "status", "transport"]),
     entry("store", Kind::Disk, &["types", "wal"]),
     entry("coordinator", Kind::Pure, &["types", "ring", "wire", "membership", "commands"]),
-    entry("serial", Kind::Pure, &["types", "wire", "commands"]),
     entry("antientropy", Kind::Pure, &["types", "wire"]),
     entry(
         "node",

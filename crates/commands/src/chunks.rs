@@ -9,8 +9,9 @@ use quorate_types::collection::{Collection, Element, Kind};
 use smallvec::SmallVec;
 
 pub(crate) use self::flat::Flat;
+use crate::elements::{self, Parts};
 use crate::members::Members;
-use crate::tree::{Large, READ_BYTES_MAX, Tree};
+use crate::tree::{Large, Leaves};
 
 /// The elements of a hash, set, sorted set or list.
 #[derive(Clone, Debug)]
@@ -57,9 +58,13 @@ impl Chunks {
         match self {
             Chunks::Flat(flat) => {
                 let (place, current) = flat.rest_of_chunk(positions.start);
-                Elements { source: Source::Flat(flat, place), current, left: positions.len() }
+                Elements::new(current, Source::Flat(flat, place), positions.len())
             }
-            Chunks::Large(large) => large.elements.slice(positions),
+            Chunks::Large(large) => Elements::new(
+                Collection::empty(Kind::List),
+                Source::Tree(large.elements.leaves_from(positions.start)),
+                positions.len(),
+            ),
         }
     }
 
@@ -175,69 +180,26 @@ impl<OfFlat: Iterator, OfLarge: Iterator<Item = OfFlat::Item>> Iterator for Near
     }
 }
 
-/// Consecutive elements of [`Chunks`] or of a tree.
-#[derive(Clone)]
-pub(crate) struct Elements<'a> {
-    source: Source<'a>,
-    /// The remaining elements of the current chunk or leaf.
-    current: Collection<'a>,
-    left: usize,
-}
+/// Consecutive elements of [`Chunks`].
+pub(crate) type Elements<'a> = elements::Elements<'a, Source<'a>>;
 
 #[derive(Clone, Copy)]
-enum Source<'a> {
+pub(crate) enum Source<'a> {
     /// With the place of the current chunk.
     Flat(&'a Flat, usize),
-    /// With the position of the next leaf, and the size of the leaves so far.
-    Tree(&'a Tree, usize, usize),
+    Tree(Leaves<'a>),
 }
 
-impl<'a> Source<'a> {
-    /// The next chunk or leaf, of which `wanted` elements are needed, and what follows it. `None` if a page is missing.
-    ///
-    /// It takes no reference to the iterator, which can therefore stay in registers.
+impl<'a> Parts<'a> for Source<'a> {
     #[inline(never)]
     fn advance(self, wanted: usize) -> Option<(Collection<'a>, Source<'a>)> {
         match self {
             Source::Flat(flat, place) => Some((flat.chunk_at(place + 1)?, Source::Flat(flat, place + 1))),
-            // The limit on reads ends each scan of a valid tree before this. One whose pages are shared could go on for ever.
-            Source::Tree(tree, _, bytes) if bytes > 2 * READ_BYTES_MAX => {
-                tree.report_invalid();
-                None
-            }
-            Source::Tree(tree, position, bytes) => {
-                let (leaf, leaf_bytes) = tree.rest_of_leaf(position..position + wanted)?;
-                Some((leaf, Source::Tree(tree, position + leaf.len(), bytes + leaf_bytes)))
-            }
+            Source::Tree(leaves) => leaves.advance(wanted).map(|(leaf, leaves)| (leaf, Source::Tree(leaves))),
         }
     }
-}
 
-impl<'a> Elements<'a> {
-    pub(crate) fn of_tree(tree: &'a Tree, positions: Range<usize>) -> Elements<'a> {
-        let source = Source::Tree(tree, positions.start, 0);
-        Elements { source, current: Collection::empty(Kind::List), left: positions.len() }
-    }
-}
-
-impl<'a> Iterator for Elements<'a> {
-    type Item = Element<'a>;
-
-    #[inline]
-    fn next(&mut self) -> Option<Element<'a>> {
-        let left = self.left.checked_sub(1)?;
-        if self.current.is_empty() {
-            // If a page is missing, the iterator stays at its end.
-            let wanted = std::mem::take(&mut self.left);
-            (self.current, self.source) = self.source.advance(wanted)?;
-        }
-        self.left = left;
-        self.current.pop_front()
-    }
-
-    fn size_hint(&self) -> (usize, Option<usize>) {
-        let certain =
-            if let Source::Flat(..) = self.source { self.left } else { self.left.min(self.current.len()) };
-        (certain, Some(self.left))
+    fn is_complete(self) -> bool {
+        matches!(self, Source::Flat(..))
     }
 }

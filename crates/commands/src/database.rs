@@ -8,72 +8,25 @@ mod due;
 mod finish;
 mod listing;
 mod memory;
-mod slices;
 mod values;
 mod watches;
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_types::internal::Head;
 use quorate_types::limits::{KEY_BYTES_MAX, RESERVED_KEY_PREFIX};
-use quorate_types::{ReadOutcome, Record, Timestamp, Version};
-use quorate_wire::{Blocked, Changed, Command, Output, Program, Reply};
+use quorate_types::{ReadOutcome, Record, Timestamp};
+use quorate_wire::{Blocked, Changed, Command};
 
 use self::due::Cleanup;
-pub(crate) use self::due::Due;
-pub use self::due::is_due_key;
 pub use self::listing::{LISTED_KEYS_MAX, listed_prefix};
-pub use self::slices::{Selection, Slice, needs_ranges};
 pub use self::watches::{is_absent_token, transaction_start};
-use crate::args::Args;
 use crate::chunks::Chunks;
-use crate::host::{Aborted, Host, RESULT_BYTES_MAX};
-use crate::program::{Environment, run_instructions};
-use crate::spec::{Access, Spec};
+use crate::records::{Conditions, Records, Stored};
 use crate::state::KeyState;
-use crate::statement::{Context, Parse, Statement};
-use crate::table::run_statement;
 use crate::tree::{Large, Run, Tree};
-
-/// The committed state of a record.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Stored {
-    /// Its value, or `None` if it is absent or deleted.
-    pub value: Option<Bytes>,
-    /// When the value expires, in milliseconds since 1970.
-    pub expires_at_ms: Option<u64>,
-    /// The version of the value or the tombstone.
-    pub version: Option<Version>,
-}
-
-/// The records that a runner knows.
-pub trait Records: Debug + Send + Sync {
-    /// The state of `key`, or `None` if it has not been read.
-    fn get(&self, key: &[u8]) -> Option<&Stored>;
-
-    /// All keys with `prefix` that exist, and possibly others; `None` if the records have not been scanned for them.
-    fn keys_with_prefix(&self, _prefix: &[u8]) -> Option<Vec<Bytes>> {
-        None
-    }
-}
-
-/// What a run depends on besides the records.
-#[derive(Clone, Copy, Debug)]
-pub struct Conditions {
-    /// The current time, in milliseconds since 1970.
-    pub wall_ms: u64,
-    /// The size of the largest value that may be written.
-    pub value_bytes_max: u32,
-    /// The size at which a page of a large collection is split.
-    pub page_bytes: usize,
-    /// The version of its writes. The ids of its new pages have this timestamp, and count up from this node.
-    pub version: Version,
-    /// The time of the last flush.
-    pub flushed: Timestamp,
-}
 
 /// What a run has done.
 #[derive(Debug, Default)]
@@ -97,7 +50,7 @@ pub struct Finished {
 /// The keys that one request has used so far.
 #[derive(Debug)]
 pub struct Database {
-    run: Arc<Run>,
+    pub(crate) run: Arc<Run>,
     keys: BTreeMap<Bytes, Box<KeyState>>,
     /// Stands for the key of commands that have none, and provides the random numbers of scripts.
     keyless: KeyState,
@@ -128,28 +81,6 @@ impl Database {
         }
     }
 
-    /// Runs a command, a script, or a transaction that begins with [`transaction_start`].
-    pub fn run_program(&mut self, program: &Program, environment: &mut Environment) -> Output {
-        let Some(instructions) = self.check_watches(&program.instructions) else {
-            return Output::WatchFailed;
-        };
-        let may_block = instructions.len() == program.instructions.len() && !program.has_script();
-        std::mem::swap(&mut environment.cursors, &mut self.run.progress().cursors);
-        let mut host = Host::of_database(program, self);
-        let replies = run_instructions(instructions, &mut host, environment);
-        environment.charge(host.time_used);
-        let publications = host.into_publications();
-        std::mem::swap(&mut environment.cursors, &mut self.run.progress().cursors);
-        self.blocked.take_if(|_| !may_block);
-        match self.check_failure().map_err(Aborted).and(replies).and_then(check_result_size) {
-            Ok(replies) => Output::Finished { replies, publications },
-            Err(Aborted(error)) => {
-                self.discard_writes();
-                Output::Aborted(error)
-            }
-        }
-    }
-
     /// Runs commands of the native protocol on the key `name`.
     pub fn run_commands(&mut self, name: &[u8], commands: &[Command]) -> Result<Changed, String> {
         let written = self.run.conditions.version;
@@ -176,11 +107,11 @@ impl Database {
     }
 
     /// The error of a run that has missed a page or exceeded a limit. Its other results mean nothing.
-    fn check_failure(&self) -> Result<(), String> {
+    pub(crate) fn check_failure(&self) -> Result<(), String> {
         self.run.progress().failure().map_or(Ok(()), Err)
     }
 
-    fn discard_writes(&mut self) {
+    pub(crate) fn discard_writes(&mut self) {
         self.keys.clear();
         self.loaded.clear();
         self.blocked = None;
@@ -206,9 +137,19 @@ impl Database {
         Ok(names.map(|name| &*self.keys[name]).collect())
     }
 
-    /// Notes that a blocking command has found nothing. In a transaction or a script, this has no effect.
+    /// Notes that a blocking command has found nothing.
     pub(crate) fn block(&mut self, blocked: Blocked) {
         self.blocked = Some(blocked);
+    }
+
+    /// Forgets that, because no command waits in a transaction or a script.
+    pub(crate) fn unblock(&mut self) {
+        self.blocked = None;
+    }
+
+    /// Notes that the command `name`, which can write, is about to run.
+    pub(crate) fn on_write(&mut self, name: &str) {
+        self.may_grow = self.may_grow || finish::may_grow(name);
     }
 
     pub(crate) fn keyless(&self) -> &KeyState {
@@ -240,59 +181,13 @@ impl Database {
         }
         key
     }
-
-    /// Runs a command whose arity and permissions have been checked.
-    pub(crate) fn call(&mut self, command: &Spec<Parse>, args: &Args<'_>) -> Result<Reply, String> {
-        let Conditions { wall_ms, value_bytes_max, .. } = self.run.conditions;
-        if self.run.progress().is_stopped() {
-            // This code aborts the program, whose result is then replaced by the cause.
-            return Err("UNSUPPORTED the run has failed".into());
-        }
-        self.may_grow = self.may_grow || command.access == Access::Write && finish::may_grow(command.name);
-        let statement = (command.verb)(args, Context { wall_ms, value_bytes_max: value_bytes_max as usize })?;
-        let mut names = command.key_positions(args).map(|at| (at, args.at(at)));
-        match statement {
-            Statement::Reply(reply) => Ok(reply),
-            Statement::Across(across) => across.run(self),
-            Statement::GetEach(_) => {
-                let value = |key: &mut KeyState| key.value.clone().filter(|_| key.string().is_ok()).into();
-                names.map(|(_, name)| self.key(name).map(value)).collect::<Result<_, _>>().map(Reply::Array)
-            }
-            Statement::PutEach(_) => names.try_fold(Reply::OK, |_, (at, name)| {
-                self.run(command, Statement::PutEach(args.bytes(at + 1)), name)
-            }),
-            Statement::CountExisting(_) => self.count(command, names, || Statement::CountExisting(1)),
-            Statement::Delete | Statement::Unlink => self.count(command, names, || Statement::Delete),
-            _ => self.run(command, statement, names.next().expect("the other statements have a key").1),
-        }
-    }
-
-    /// Runs a statement on each key, and adds up the replies.
-    fn count<'n>(
-        &mut self,
-        command: &Spec<Parse>,
-        names: impl Iterator<Item = (usize, &'n [u8])>,
-        statement: fn() -> Statement,
-    ) -> Result<Reply, String> {
-        let mut count = 0;
-        for (_, name) in names {
-            count += i64::from(self.run(command, statement(), name)? == Reply::Integer(1));
-        }
-        Ok(Reply::Integer(count))
-    }
-
-    fn run(&mut self, command: &Spec<Parse>, statement: Statement, name: &[u8]) -> Result<Reply, String> {
-        match run_statement(command, statement, self.key(name)?) {
-            Reply::Error(error) => Err(error),
-            reply => Ok(reply),
-        }
-    }
 }
 
 fn check_name(name: &[u8]) -> Result<(), String> {
     if !(1..=KEY_BYTES_MAX).contains(&name.len()) {
         return Err(format!(
-            "UNSUPPORTED a key has 1 to {KEY_BYTES_MAX} bytes (key_bytes_max); nothing was written"
+            "UNSUPPORTED the key has {} bytes; a key has 1 to {KEY_BYTES_MAX} bytes (key_bytes_max); nothing was written",
+            name.len()
         ));
     }
     if name.starts_with(&RESERVED_KEY_PREFIX) {
@@ -301,15 +196,4 @@ fn check_name(name: &[u8]) -> Result<(), String> {
             .into());
     }
     Ok(())
-}
-
-/// The results travel between nodes, so they must fit into a frame.
-fn check_result_size(replies: Vec<Reply>) -> Result<Vec<Reply>, Aborted> {
-    if replies.iter().map(Reply::bytes).sum::<usize>() <= RESULT_BYTES_MAX {
-        return Ok(replies);
-    }
-    Err(Aborted(format!(
-        "UNSUPPORTED the reply would exceed {RESULT_BYTES_MAX} bytes (change_result_bytes_max); nothing was written. Request \
-         fewer elements"
-    )))
 }

@@ -35,6 +35,8 @@ mod chunks;
 mod collections;
 mod database;
 mod echo;
+mod elements;
+mod execution;
 mod expiry;
 pub mod glob;
 mod host;
@@ -42,6 +44,8 @@ mod keys;
 mod members;
 mod numbers;
 mod program;
+mod records;
+mod slices;
 mod spec;
 mod state;
 mod statement;
@@ -57,19 +61,18 @@ pub use args::{
     wrong_arity,
 };
 pub use collections::{REPLY_TOO_LARGE, check_reply_size};
-pub use database::{
-    Conditions, Database, Finished, LISTED_KEYS_MAX, Records, Selection, Slice, Stored, is_absent_token,
-    is_due_key, listed_prefix, needs_ranges, transaction_start,
-};
+pub use database::{Database, Finished, LISTED_KEYS_MAX, is_absent_token, listed_prefix, transaction_start};
 pub use expiry::expiry_option;
 pub use glob::PATTERN_TOO_SLOW;
 pub use host::{Aborted, Host, Interpreter, SCRIPT_BYTES_MAX, SECOND_KEY, is_second_key, needed_key};
 pub use program::{Environment, may_block, run_program};
 pub use quorate_wire::{Publication, Reply, Script};
+pub use records::{Conditions, Records, Stored};
+pub use slices::{Selection, Slice, needs_ranges};
 pub use spec::{Access, Group, Keys, Movable, Spec};
 pub use state::{KeyState, WRONG_TYPE};
 pub use statement::{Across, Atomic, Context, Format, Parse, Part, Read, Statement, Write, failure};
 pub use streams::is_map_of_streams;
 pub use strings::string_argument;
 pub use table::{COMMANDS, call, call_in_sequence, find};
-pub use tree::check_pages;
+pub use tree::{check_pages, is_due_key};

@@ -9,6 +9,7 @@ use quorate_types::{Mono, mutant};
 use quorate_wire::{CommandError, Instruction, Output, Program, Reply};
 
 use crate::args::Args;
+use crate::database::Database;
 use crate::host::{Aborted, Host, Interpreter, RESULT_BYTES_MAX};
 use crate::spec::Access;
 use crate::state::KeyState;
@@ -123,7 +124,7 @@ pub fn run_program(
     output
 }
 
-pub(crate) fn run_instructions(
+fn run_instructions(
     instructions: &[Instruction],
     host: &mut Host<'_>,
     environment: &mut Environment,
@@ -165,6 +166,43 @@ pub(crate) fn run_instructions(
         replies.push(if is_large && returned > RESULT_BYTES_MAX { omitted() } else { reply });
     }
     Ok(replies)
+}
+
+impl Database {
+    /// Runs a command, a script, or a transaction that begins with [`transaction_start`](crate::transaction_start).
+    pub fn run_program(&mut self, program: &Program, environment: &mut Environment) -> Output {
+        let Some(instructions) = self.check_watches(&program.instructions) else {
+            return Output::WatchFailed;
+        };
+        let may_block = instructions.len() == program.instructions.len() && !program.has_script();
+        std::mem::swap(&mut environment.cursors, &mut self.run.progress().cursors);
+        let mut host = Host::of_database(program, self);
+        let replies = run_instructions(instructions, &mut host, environment);
+        environment.charge(host.time_used);
+        let publications = host.into_publications();
+        std::mem::swap(&mut environment.cursors, &mut self.run.progress().cursors);
+        if !may_block {
+            self.unblock();
+        }
+        match self.check_failure().map_err(Aborted).and(replies).and_then(check_result_size) {
+            Ok(replies) => Output::Finished { replies, publications },
+            Err(Aborted(error)) => {
+                self.discard_writes();
+                Output::Aborted(error)
+            }
+        }
+    }
+}
+
+/// The results travel between nodes, so they must fit into a frame.
+fn check_result_size(replies: Vec<Reply>) -> Result<Vec<Reply>, Aborted> {
+    if replies.iter().map(Reply::bytes).sum::<usize>() <= RESULT_BYTES_MAX {
+        return Ok(replies);
+    }
+    Err(Aborted(format!(
+        "UNSUPPORTED the reply would exceed {RESULT_BYTES_MAX} bytes (change_result_bytes_max); nothing was written. Request \
+         fewer elements"
+    )))
 }
 
 #[cfg(test)]

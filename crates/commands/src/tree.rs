@@ -16,6 +16,7 @@
 
 mod check;
 mod cursors;
+mod due;
 mod inner;
 mod large;
 mod run;
@@ -30,11 +31,13 @@ use quorate_types::collection::{Collection, Element, Kind, has_mark};
 
 pub use self::check::check_pages;
 pub(crate) use self::cursors::Cursors;
+pub use self::due::is_due_key;
+pub(crate) use self::due::{Due, due_key};
 pub(crate) use self::inner::{Inner, PageId, Subtree};
 pub(crate) use self::large::{Large, PageChanges};
-use self::run::Fault;
-pub(crate) use self::run::{READ_BYTES_MAX, Run};
-use crate::chunks::Elements;
+pub(crate) use self::run::Run;
+use self::run::{Fault, READ_BYTES_MAX};
+use crate::elements::{Elements, Parts};
 
 /// How much an iterator requests at least when it misses a page, if its range has that much.
 const READ_AHEAD_BYTES_MIN: usize = 32 << 10;
@@ -127,8 +130,12 @@ impl Tree {
     }
 
     /// The elements at `positions`, which must exist.
-    pub(crate) fn slice(&self, positions: Range<usize>) -> Elements<'_> {
-        Elements::of_tree(self, positions)
+    pub(crate) fn slice(&self, positions: Range<usize>) -> Elements<'_, Leaves<'_>> {
+        Elements::new(Collection::empty(self.kind), self.leaves_from(positions.start), positions.len())
+    }
+
+    pub(crate) fn leaves_from(&self, position: usize) -> Leaves<'_> {
+        Leaves { tree: self, position, bytes: 0 }
     }
 
     /// The number of elements for which `is_before` holds. It must hold up to some position only.
@@ -148,7 +155,7 @@ impl Tree {
     }
 
     /// The elements from the start of `positions` to the end of that leaf, and the leaf's size. `None` if a page is missing.
-    pub(crate) fn rest_of_leaf(&self, positions: Range<usize>) -> Option<(Collection<'_>, usize)> {
+    fn rest_of_leaf(&self, positions: Range<usize>) -> Option<(Collection<'_>, usize)> {
         let found = self.descend(|inner, start| inner.locate(positions.start - start));
         let Ok((start, leaf, bytes)) = found else {
             let pages = READ_AHEAD_BYTES_MIN / self.run.conditions.page_bytes.max(1);
@@ -249,6 +256,32 @@ impl Tree {
     /// Ends the run with an error, because the pages of this tree contradict each other.
     pub(crate) fn report_invalid(&self) {
         self.run.report(Fault::Invalid, &self.name);
+    }
+}
+
+/// The leaves of a tree from a position on.
+#[derive(Clone, Copy)]
+pub(crate) struct Leaves<'a> {
+    tree: &'a Tree,
+    position: usize,
+    /// The size of the leaves so far.
+    bytes: usize,
+}
+
+impl<'a> Parts<'a> for Leaves<'a> {
+    fn advance(self, wanted: usize) -> Option<(Collection<'a>, Leaves<'a>)> {
+        let Leaves { tree, position, bytes } = self;
+        // The limit on reads ends each scan of a valid tree before this. One whose pages are shared could go on for ever.
+        if bytes > 2 * READ_BYTES_MAX {
+            tree.report_invalid();
+            return None;
+        }
+        let (leaf, leaf_bytes) = tree.rest_of_leaf(position..position + wanted)?;
+        Some((leaf, Leaves { tree, position: position + leaf.len(), bytes: bytes + leaf_bytes }))
+    }
+
+    fn is_complete(self) -> bool {
+        false
     }
 }
 

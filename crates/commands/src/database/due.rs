@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_types::collection::{Element, Kind};
 use quorate_types::internal::Head;
-use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::mutant;
 use quorate_wire::ExpiryRequest;
 
@@ -18,53 +17,14 @@ use super::Database;
 use crate::chunks::Chunks;
 use crate::members::Members;
 use crate::state::KeyState;
-use crate::tree::{Inner, PageChanges, PageId, Subtree};
+use crate::tree::{Due, Inner, PageChanges, Subtree, due_key};
 
-/// The byte after the prefix in the key of `due`.
-const DUE_TAG: u8 = b'd';
 /// About the most pages that one call of [`Database::free_due`] deletes.
 const FREED_PAGES_MAX: usize = 256;
 /// What an inner page or a key counts among those, at least. It is counted before the record is known.
 const READ_WEIGHT: usize = 16;
 /// A run that has dropped no more leaves than this deletes them itself.
 const DELETED_LEAVES_MAX: usize = 32;
-
-/// Whether `key` is that of the record which lists the work of [`Database::free_due`].
-pub fn is_due_key(key: &[u8]) -> bool {
-    key.strip_prefix(&RESERVED_KEY_PREFIX) == Some(&[DUE_TAG])
-}
-
-pub(super) fn due_key() -> Bytes {
-    [&RESERVED_KEY_PREFIX[..], &[DUE_TAG]].concat().into()
-}
-
-/// A member of `due`.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Due<'a> {
-    /// Pages that nothing else refers to. Lower ones come first, so that `due` stays small while a high tree is freed.
-    Pages(Subtree),
-    /// A key whose head may have expired.
-    Key(&'a [u8]),
-}
-
-impl Due<'_> {
-    pub(crate) fn parse(member: &[u8]) -> Option<Due<'_>> {
-        match member {
-            [b'p', height, id @ ..] => {
-                Some(Due::Pages(Subtree { height: *height, id: PageId::from_bytes(id)? }))
-            }
-            [b'k', name @ ..] => Some(Due::Key(name)),
-            _ => None,
-        }
-    }
-
-    fn member(self) -> Vec<u8> {
-        match self {
-            Due::Pages(Subtree { height, id }) => [&[b'p', height][..], &id.to_bytes()].concat(),
-            Due::Key(name) => [b"k", name].concat(),
-        }
-    }
-}
 
 /// What a run leaves for its end, besides the values of its keys.
 #[derive(Debug, Default)]

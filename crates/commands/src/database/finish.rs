@@ -7,11 +7,10 @@ use quorate_types::collection::Collection;
 use quorate_types::internal::Head;
 use quorate_types::mutant;
 
-use super::due::{due_key, is_due_key};
 use super::{Database, Finished, Stored};
 use crate::chunks::Chunks;
 use crate::state::KeyState;
-use crate::tree::{Large, PageId};
+use crate::tree::{Large, PageId, due_key, is_due_key};
 
 /// A collection becomes a tree above the size of this many pages, and a plain value again at one. The distance keeps it from
 /// changing back and forth.

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use quorate_types::collection::Collection;
 use quorate_wire::{ExpiryRequest, Reply};
 
-use super::{Database, Stored, check_name, is_due_key};
+use super::{Database, Stored, check_name};
 use crate::args::{Args, wrong_arity};
-use crate::tree::{Large, PageId};
+use crate::tree::{Large, PageId, is_due_key};
 
 /// How far the id of a loaded page may be ahead of the clock. All later versions must be above it.
 const PAGE_AHEAD_MS_MAX: u64 = 60_000;

@@ -31,7 +31,7 @@ impl Database {
     }
 
     /// The instructions after the start of a transaction, or `None` if a watched key has changed.
-    pub(super) fn check_watches<'p>(&mut self, instructions: &'p [Instruction]) -> Option<&'p [Instruction]> {
+    pub(crate) fn check_watches<'p>(&mut self, instructions: &'p [Instruction]) -> Option<&'p [Instruction]> {
         let [Instruction::Command(buffer, spans), rest @ ..] = instructions else {
             return Some(instructions);
         };

@@ -7,9 +7,10 @@ use quorate_types::collection::{Collection, Element, Kind};
 use quorate_types::internal::Head;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 
+use super::due::{Due, is_due_key};
 use super::large::scored;
 use super::{Inner, Node, PageId, Subtree};
-use crate::database::{Due, Stored, is_due_key};
+use crate::records::Stored;
 
 /// Checks the committed `records` of a serial keyspace, and returns when the first entry of `due` is due, in milliseconds since
 /// 1970.

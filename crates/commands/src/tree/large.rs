@@ -9,7 +9,6 @@ use quorate_types::internal::Head;
 
 use super::inner::separator;
 use super::{PageId, SortedMap, Subtree, Tree};
-use crate::chunks::Elements;
 
 /// What has happened to pages in a run.
 #[derive(Clone, Debug, Default)]
@@ -135,8 +134,7 @@ impl Large {
         let (tree, run) = (self.scores.as_ref().unwrap_or(&self.elements), &self.elements.run);
         let from = run.progress().cursors.member(cursor);
         let start = from.map_or(0, |member| tree.position(&member));
-        let mut rest: Elements<'_> =
-            tree.slice(start..tree.len.min(start.saturating_add(count).saturating_add(1)));
+        let mut rest = tree.slice(start..tree.len.min(start.saturating_add(count).saturating_add(1)));
         let found: Vec<_> = rest
             .by_ref()
             .take(count)

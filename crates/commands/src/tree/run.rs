@@ -9,7 +9,7 @@ use quorate_types::collection::Collection;
 use quorate_types::{Timestamp, mutant};
 
 use super::{Cursors, PageId};
-use crate::database::{Conditions, Records};
+use crate::records::{Conditions, Records};
 
 /// The limit `serial_read_bytes_max`, for the distinct records that one run reads.
 pub(crate) const READ_BYTES_MAX: usize = 32 << 20;

@@ -13,8 +13,8 @@ use quorate_types::Refusal;
 use quorate_types::collection::{Builder, Element, Kind, type_name};
 use quorate_wire::{Instruction, Reply};
 
-use super::Database;
 use crate::args::{Args, OwnedArgs, instruction, wrong_arity};
+use crate::database::Database;
 use crate::table::command_of;
 
 /// Which elements to read.

@@ -1,0 +1,62 @@
+//! Runs one command on the keys of a [`Database`].
+
+use quorate_wire::Reply;
+
+use crate::args::Args;
+use crate::database::Database;
+use crate::records::Conditions;
+use crate::spec::{Access, Spec};
+use crate::state::KeyState;
+use crate::statement::{Context, Parse, Statement};
+use crate::table::run_statement;
+
+impl Database {
+    /// Runs a command whose arity and permissions have been checked.
+    pub(crate) fn call(&mut self, command: &Spec<Parse>, args: &Args<'_>) -> Result<Reply, String> {
+        let Conditions { wall_ms, value_bytes_max, .. } = self.run.conditions;
+        if self.run.progress().is_stopped() {
+            // This code aborts the program, whose result is then replaced by the cause.
+            return Err("UNSUPPORTED the run has failed".into());
+        }
+        if command.access == Access::Write {
+            self.on_write(command.name);
+        }
+        let statement = (command.verb)(args, Context { wall_ms, value_bytes_max: value_bytes_max as usize })?;
+        let mut names = command.key_positions(args).map(|at| (at, args.at(at)));
+        match statement {
+            Statement::Reply(reply) => Ok(reply),
+            Statement::Across(across) => across.run(self),
+            Statement::GetEach(_) => {
+                let value = |key: &mut KeyState| key.value.clone().filter(|_| key.string().is_ok()).into();
+                names.map(|(_, name)| self.key(name).map(value)).collect::<Result<_, _>>().map(Reply::Array)
+            }
+            Statement::PutEach(_) => names.try_fold(Reply::OK, |_, (at, name)| {
+                self.run(command, Statement::PutEach(args.bytes(at + 1)), name)
+            }),
+            Statement::CountExisting(_) => self.count(command, names, || Statement::CountExisting(1)),
+            Statement::Delete | Statement::Unlink => self.count(command, names, || Statement::Delete),
+            _ => self.run(command, statement, names.next().expect("the other statements have a key").1),
+        }
+    }
+
+    /// Runs a statement on each key, and adds up the replies.
+    fn count<'n>(
+        &mut self,
+        command: &Spec<Parse>,
+        names: impl Iterator<Item = (usize, &'n [u8])>,
+        statement: fn() -> Statement,
+    ) -> Result<Reply, String> {
+        let mut count = 0;
+        for (_, name) in names {
+            count += i64::from(self.run(command, statement(), name)? == Reply::Integer(1));
+        }
+        Ok(Reply::Integer(count))
+    }
+
+    fn run(&mut self, command: &Spec<Parse>, statement: Statement, name: &[u8]) -> Result<Reply, String> {
+        match run_statement(command, statement, self.key(name)?) {
+            Reply::Error(error) => Err(error),
+            reply => Ok(reply),
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! What the runner of a serial keyspace gives to a request: the records that it knows, and the conditions of the run.
+
+use std::fmt::Debug;
+
+use bytes::Bytes;
+use quorate_types::{Timestamp, Version};
+
+/// The committed state of a record.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stored {
+    /// Its value, or `None` if it is absent or deleted.
+    pub value: Option<Bytes>,
+    /// When the value expires, in milliseconds since 1970.
+    pub expires_at_ms: Option<u64>,
+    /// The version of the value or the tombstone.
+    pub version: Option<Version>,
+}
+
+/// The records that a runner knows.
+pub trait Records: Debug + Send + Sync {
+    /// The state of `key`, or `None` if it has not been read.
+    fn get(&self, key: &[u8]) -> Option<&Stored>;
+
+    /// All keys with `prefix` that exist, and possibly others; `None` if the records have not been scanned for them.
+    fn keys_with_prefix(&self, _prefix: &[u8]) -> Option<Vec<Bytes>> {
+        None
+    }
+}
+
+/// What a run depends on besides the records.
+#[derive(Clone, Copy, Debug)]
+pub struct Conditions {
+    /// The current time, in milliseconds since 1970.
+    pub wall_ms: u64,
+    /// The size of the largest value that may be written.
+    pub value_bytes_max: u32,
+    /// The size at which a page of a large collection is split.
+    pub page_bytes: usize,
+    /// The version of its writes. The ids of its new pages have this timestamp, and count up from this node.
+    pub version: Version,
+    /// The time of the last flush.
+    pub flushed: Timestamp,
+}
