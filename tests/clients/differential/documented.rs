@@ -222,6 +222,7 @@ impl Samples {
             ("ifdeq-digest" | "ifdne-digest", _) => &["0123456789abcdef"],
             ("command", _) => &["GET", "XLEN"],
             ("encoding", _) => &["u8"],
+            ("operation", _) => &["AND"],
             ("parameter", _) => &["maxmemory-samples"],
             ("protover", _) => &["3"],
             ("script", _) => &[SCRIPT],

@@ -205,7 +205,7 @@ fn with_key(keyspace: Keyspace, key: &[u8], words: Words) -> Words {
 }
 
 /// `EVAL` of a fixed script, or of one that runs one of `commands`. In a serial keyspace, those use keys that are not declared.
-fn script(keyspace: Keyspace, commands: BoxedStrategy<Words>) -> BoxedStrategy<Words> {
+fn script(Source { peer, keyspace, .. }: Source<'_>, commands: BoxedStrategy<Words>) -> BoxedStrategy<Words> {
     let call = prop_oneof![(select(&FORWARDERS[..]), commands), (select(SCRIPTS), words("M I"))];
     let eval = move |(name, key, (source, arguments)): (_, Vec<u8>, (&str, Words))| {
         [vec![name, source.into(), "1".into(), key.clone()], with_key(keyspace, &key, arguments)].concat()
@@ -214,19 +214,21 @@ fn script(keyspace: Keyspace, commands: BoxedStrategy<Words>) -> BoxedStrategy<W
     if keyspace == Keyspace::Ordinary {
         return on_one_key;
     }
-    let on_two_keys = (select(several_keys::SCRIPTS), words("2 D D M I"))
+    let allowed = several_keys::SCRIPTS.iter().copied().filter(|source| peer.allows_in_script(source));
+    let on_two_keys = (select(allowed.collect::<Vec<_>>()), words("2 D D M I"))
         .prop_map(|(source, rest)| [vec!["EVAL".into(), source.into()], rest].concat());
     prop_oneof![4 => on_one_key, 1 => on_two_keys].boxed()
 }
 
 /// `MULTI`, some of `commands`, and `EXEC` or `DISCARD`. Sometimes `WATCH` and some of `watched` come first.
 fn transaction(
-    keyspace: Keyspace,
+    source: Source<'_>,
     commands: BoxedStrategy<Words>,
     watched: BoxedStrategy<Words>,
-) -> impl Strategy<Value = Step> {
+) -> impl Strategy<Value = Step> + use<> {
+    let keyspace = source.keyspace;
     let commands = prop_oneof![
-        2 => script(keyspace, commands.clone()),
+        2 => script(source, commands.clone()),
         15 => commands,
         1 => select(vec!["PING", "ECHO V", "SELECT 0", "NOSUCH", "INCR", "UNWATCH"]).prop_flat_map(words),
     ];
@@ -251,19 +253,20 @@ fn step(source: Source<'_>) -> impl Strategy<Value = Step> + use<> {
         Step { commands: vec![begin, Command(first), end], replies: 1 }
     });
     let series = Union::new(SERIES.iter().map(|series| series.split("; ").map(words).collect::<Vec<_>>()));
-    let in_program = data(source, |line| !line.starts_with("MEMORY"));
-    // These can write without changing the key. Redis does not abort a transaction for that, and Quorate does.
+    let in_program = data(source, |line| !line.starts_with("MEMORY") && source.peer.allows_in_script(line));
+    // These can write without changing the key, or change only its consumer groups. Redis does not abort a transaction for
+    // that, and Quorate does.
     let rewrites =
-        |line: &str| ["SETBIT", "BITFIELD", "UNLINK", "XAT", "ABSTTL"].iter().any(|word| line.contains(word));
-    let watched = data(source, |line| !rewrites(line));
+        ["SETBIT", "BITFIELD", "UNLINK", "XAT", "ABSTTL", "GROUP", "XACK", "CLAIM", "XSETID", "XDELEX"];
+    let watched = data(source, |line| !rewrites.iter().any(|word| line.contains(word)));
     prop_oneof![
         20 => one(data(source, |_| true)),
         4 => one(mutated(source).boxed()),
         5 => one(fixed),
         1 => silent,
         1 => series.prop_map(Step::of),
-        4 => one(script(source.keyspace, in_program.clone())),
-        3 => transaction(source.keyspace, in_program, watched),
+        4 => one(script(source, in_program.clone())),
+        3 => transaction(source, in_program, watched),
     ]
 }
 

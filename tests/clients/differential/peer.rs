@@ -87,6 +87,12 @@ impl Peer {
             || line.ends_with("WITHSCORE") && self.is_before(7, 2))
     }
 
+    /// Whether a script may call the commands in `text`. Before 7.2, those that can block are refused there.
+    pub fn allows_in_script(&self, text: &str) -> bool {
+        let blocking = ["BLPOP", "BRPOP", "BLM", "BZ", "BLOCK"];
+        !self.is_before(7, 2) || !blocking.iter().any(|word| text.contains(word))
+    }
+
     /// Whether its version is below `major.minor`.
     pub fn is_before(&self, major: u32, minor: u32) -> bool {
         let mut numbers = self.version.split('.').map(|number| number.parse().unwrap_or(0));
