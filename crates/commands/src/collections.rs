@@ -19,7 +19,6 @@ use crate::database::Database;
 use crate::members::Members;
 use crate::state::KeyState;
 use crate::statement::{Parsed, Part, Statement};
-use crate::table::find;
 
 pub(crate) mod algebra;
 pub(crate) mod hashes;
@@ -71,8 +70,8 @@ pub(crate) fn serial(
 }
 
 /// The name of the command in capitals.
-fn name_of(args: &Args<'_>) -> &'static str {
-    find(args.at(0)).and_then(|command| command.syntax.split(' ').next()).unwrap_or("this command")
+fn name_of(args: &Args<'_>) -> String {
+    args.text(0).to_ascii_uppercase()
 }
 
 /// Whether the arguments at `positions` all name the same key.

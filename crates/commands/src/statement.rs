@@ -1,5 +1,6 @@
 //! A parsed command: what it does with its key, and how its reply follows from that.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use bytes::Bytes;
@@ -89,20 +90,20 @@ impl Statement {
 
     /// A command of a serial keyspace, which finds its keys itself. `what` names it in the refusal of other keyspaces.
     pub(crate) fn across(
-        what: &'static str,
+        what: impl Into<Cow<'static, str>>,
         writes: Writes,
         apply: impl Fn(&mut Database) -> Result<Reply, String> + Send + Sync + 'static,
     ) -> Statement {
-        Statement::Across(Across { what, writes, may_block: false, apply: Box::new(apply) })
+        Statement::Across(Across { what: what.into(), writes, may_block: false, apply: Box::new(apply) })
     }
 
     /// The same for a command that may call [`Database::block`].
     pub(crate) fn blocking(
-        what: &'static str,
+        what: impl Into<Cow<'static, str>>,
         writes: Writes,
         apply: impl Fn(&mut Database) -> Result<Reply, String> + Send + Sync + 'static,
     ) -> Statement {
-        Statement::Across(Across { what, writes, may_block: true, apply: Box::new(apply) })
+        Statement::Across(Across { what: what.into(), writes, may_block: true, apply: Box::new(apply) })
     }
 
     /// A command that runs `commands` in one step. Unless one of them fails, `reply` gets their results.
@@ -218,7 +219,7 @@ type ApplyAcross = dyn Fn(&mut Database) -> Result<Reply, String> + Send + Sync;
 
 /// A command that only a serial keyspace offers.
 pub struct Across {
-    what: &'static str,
+    what: Cow<'static, str>,
     writes: Writes,
     /// Whether it may wait for a write of another client.
     pub may_block: bool,
@@ -228,7 +229,7 @@ pub struct Across {
 impl Across {
     /// Its error in other keyspaces.
     pub fn refusal(&self) -> String {
-        needs_serial(self.what)
+        needs_serial(&self.what)
     }
 
     pub(crate) fn run(&self, database: &mut Database) -> Result<Reply, String> {
