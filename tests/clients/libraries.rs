@@ -155,8 +155,9 @@ fn run(command: &mut Command, config: &str, is_expected: fn(&Finished) -> bool) 
         .into())
 }
 
+/// A worker that the program has started may still print lines after it.
 fn has_passed(ran: &Finished) -> bool {
-    ran.code == Some(0) && ran.stdout.lines().last() == Some("ok")
+    ran.code == Some(0) && ran.stdout.lines().any(|line| line == "ok")
 }
 
 /// Whether the program ended with a node's refusal, and not with a wrong result or by the timeout.
