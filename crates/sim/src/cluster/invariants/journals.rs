@@ -9,7 +9,9 @@ use std::convert::identity;
 use bytes::Bytes;
 use quorate_serial::{Journal, journal_key};
 use quorate_store::log::LogEntry;
-use quorate_types::{BucketId, Consistency, KeyspaceId, NodeId, RecordRef, Timestamp, Version, value_hash};
+use quorate_types::{
+    BucketId, Consistency, KeyspaceId, Mono, NodeId, RecordRef, Timestamp, Version, value_hash,
+};
 use quorate_wire::WorkResult;
 
 use super::{Context, counted_groups};
@@ -27,8 +29,10 @@ pub(crate) struct Journals {
     committed: BTreeMap<Bytes, BTreeSet<(Version, Option<u64>)>>,
     /// The timestamps of all committed flushes.
     flushes: BTreeSet<Timestamp>,
-    /// How many requests of each node may have written in each commit.
-    requests: BTreeMap<(Timestamp, usize), usize>,
+    /// When each journal was first logged, by the timestamp of its commit.
+    logged_at: BTreeMap<Timestamp, Mono>,
+    /// How many requests of each node may have written in each commit, and when that was first logged.
+    requests: BTreeMap<(Timestamp, usize), (usize, Mono)>,
 }
 
 struct Proposed {
@@ -47,7 +51,7 @@ impl Journals {
         self.committed.keys()
     }
 
-    pub fn requests(&self) -> &BTreeMap<(Timestamp, usize), usize> {
+    pub fn requests(&self) -> &BTreeMap<(Timestamp, usize), (usize, Mono)> {
         &self.requests
     }
 
@@ -97,6 +101,9 @@ impl Journals {
     fn on_journal(&mut self, cx: &mut Context<'_>, k: usize, record: RecordRef<'_>) {
         let new = || Proposed { journal: record.value.and_then(Journal::decode), logged_by: BTreeMap::new() };
         if let Some(proposed) = self.proposed.entry(record.version).or_insert_with(|| Some(new())) {
+            if let Some(journal) = &proposed.journal {
+                self.logged_at.entry(journal.times.top).or_insert(cx.now);
+            }
             proposed.logged_by.insert(node_id(k), cx.replicas[k].machine.incarnation());
             self.check_proposed(cx, record.version);
         }
@@ -119,7 +126,8 @@ impl Journals {
             let has_written = |it: &&WorkResult| it.is_written() || matches!(it, WorkResult::Settled { .. });
             let count =
                 if results.is_empty() { usize::MAX } else { results.iter().filter(has_written).count() };
-            let known = self.requests.entry((times.top, cx.replicas.number_of(node))).or_default();
+            let commit = (times.top, cx.replicas.number_of(node));
+            let (known, _) = self.requests.entry(commit).or_insert((0, self.logged_at[&times.top]));
             *known = count.max(*known);
         }
         for (key, write) in writes {

@@ -6,7 +6,7 @@
 //! Little must be searched. Acknowledged writes must be in the order of their versions, and a read takes the first place that
 //! explains it. Only a write with an unknown outcome has a choice, and it must not run after a later write through the same node.
 //! Two hints narrow that choice; a wrong one could report a violation, but never hide one. Each transaction appends its id to the key
-//! [`ORDER`], so later replies show where it has run. And the journals show which commits had requests of which node.
+//! [`ORDER`], so later replies show where it has run. And the journals show which commits had requests of which node, and when.
 //!
 //! Source: Lowe, Testing for Linearizability (2017).
 
@@ -25,6 +25,9 @@ use super::workload::{ORDER, Program};
 pub(super) const WAKE_WITHIN: Duration = Duration::from_secs(2);
 /// The search gives up after it has tried so many writes.
 const STEPS_MAX: usize = 200_000;
+/// How long after its end a write with an unknown outcome is looked for in commits. Each search that fails is repeated with the
+/// next time, because most such writes run at once or never, and the number of choices grows fast with this time.
+const DELAYS: [Duration; 3] = [Duration::from_millis(100), Duration::from_secs(2), Duration::MAX];
 /// Longer commands and replies are cut in reports.
 const TEXT_BYTES_MAX: usize = 160;
 
@@ -33,8 +36,8 @@ pub(super) type Moment = (Mono, u64);
 /// The end of a request that is never answered.
 pub(super) const NEVER: Moment = (Mono(u64::MAX), 0);
 
-/// How many requests may have written, by the timestamp of their commit and their node.
-pub(super) type Commits = BTreeMap<(Timestamp, usize), usize>;
+/// How many requests may have written and when a node first logged that, by the timestamp of their commit and their node.
+pub(super) type Commits = BTreeMap<(Timestamp, usize), (usize, Mono)>;
 
 /// A request, and what became of it.
 pub(super) struct Operation {
@@ -122,6 +125,8 @@ struct Search<'a> {
     uncertain: Vec<Uncertain<'a>>,
     /// The requests in commits that no acknowledged write accounts for.
     unexplained: Commits,
+    /// One of [`DELAYS`].
+    delay_max: Duration,
 }
 
 /// Checks J1, and J5 within the times that are `calm`. Returns how many writes with an unknown outcome have run.
@@ -130,8 +135,12 @@ pub(super) fn check(
     commits: &Commits,
     calm: &[Range<Mono>],
 ) -> Result<usize, String> {
-    let search = Search::new(operations, commits.clone());
-    let order = search.find_order()?;
+    let (mut search, mut order) = (Search::new(operations, commits.clone()), Err(String::new()));
+    for delay_max in DELAYS {
+        search.delay_max = delay_max;
+        order = order.or_else(|_| search.find_order());
+    }
+    let order = order?;
     let end = search.answered.last().map_or(Mono(0), |last| last.sent.0);
     // A state lasts from the acknowledgement of its last write to that of the next.
     let acknowledged =
@@ -169,9 +178,9 @@ impl<'a> Search<'a> {
             (0..answered.len()).filter(|at| answered[*at].version().is_some()).collect();
         writes.sort_by_key(|at| answered[*at].version());
         for commit in answered.iter().filter_map(|it| Some((it.version()?.timestamp, it.by))) {
-            unexplained.entry(commit).and_modify(|count| *count = count.saturating_sub(1));
+            unexplained.entry(commit).and_modify(|(count, _)| *count = count.saturating_sub(1));
         }
-        unexplained.retain(|_, count| *count > 0);
+        unexplained.retain(|_, (count, _)| *count > 0);
         let positions = positions_in_order(&answered);
         let may_flush = operations.iter().any(|it| it.program.is_flush() && it.outcome != Outcome::NotRun);
         let uncertain = operations
@@ -191,7 +200,7 @@ impl<'a> Search<'a> {
                     writes_max,
                 })
             });
-        Search { uncertain: uncertain.collect(), answered, writes, unexplained }
+        Search { uncertain: uncertain.collect(), answered, writes, unexplained, delay_max: Duration::MAX }
     }
 
     /// All prefixes of a valid order, or why the longest prefix can't be continued.
@@ -275,7 +284,7 @@ impl<'a> Search<'a> {
         {
             return None;
         }
-        let commit = self.next_commit(prefix, operation.by)?;
+        let commit = self.next_commit(prefix, operation)?;
         let mut next = prefix.clone();
         next.used.insert(index, commit);
         (operation.run(&mut next.model).is_ok() && next.model != prefix.model).then_some(next)
@@ -286,13 +295,19 @@ impl<'a> Search<'a> {
         Some(self.answered[*self.writes.get(place?)?].version()?.timestamp)
     }
 
-    /// The first commit between `prefix` and the next acknowledged write that has a further request of node `by`.
-    fn next_commit(&self, prefix: &Prefix, by: usize) -> Option<(Timestamp, usize)> {
+    /// The first commit between `prefix` and the next acknowledged write that has a further request which may be `operation`.
+    fn next_commit(&self, prefix: &Prefix, operation: &Operation) -> Option<(Timestamp, usize)> {
         let from = self.commit_time(prefix.writes.checked_sub(1)).unwrap_or_default();
         let until = self.commit_time(Some(prefix.writes)).unwrap_or(Timestamp(u64::MAX));
         let mut between = self.unexplained.range((from, 0)..=(until, usize::MAX));
         let taken = |commit| prefix.used.values().filter(|it| *it == commit).count();
-        between.find(|(commit, count)| commit.1 == by && taken(*commit) < **count).map(|(commit, _)| *commit)
+        let is_in_time =
+            |logged: Mono| operation.sent.0 <= logged && logged.since(operation.ended.0) <= self.delay_max;
+        between
+            .find(|(commit, (count, logged))| {
+                commit.1 == operation.by && taken(*commit) < *count && is_in_time(*logged)
+            })
+            .map(|(commit, _)| *commit)
     }
 
     /// Describes the request that ends first among those that can't follow `prefix`, and the next write.
@@ -349,7 +364,7 @@ mod tests {
     const ALWAYS: Range<Mono> = Mono(0)..Mono(u64::MAX);
 
     fn check(operations: &[Operation], calm: &[Range<Mono>]) -> Result<usize, String> {
-        super::check(operations, &[((Timestamp(9), 1), 1)].into(), calm)
+        super::check(operations, &[((Timestamp(9), 1), (1, Mono(3_500_000_000)))].into(), calm)
     }
 
     fn operation(by: usize, seconds: Range<u64>, command: &str, outcome: Outcome) -> Operation {
