@@ -130,7 +130,8 @@ impl Serial {
             Outcome::Unknown
         });
         cx.report(RunEvent::Text(&format!("#{id}: {:.300}", operation.outcome.text(body))));
-        end::check_answer(cx, operation, body);
+        let operation = &self.requests.operations[id];
+        end::check_answer(cx, operation, &self.requests.operations, body);
         let (by, draw) = (operation.by, &mut Streams::new(cx.plan.seed).stream("watch", &[id as u64]));
         if let (Form::Watch, ResponseBody::Executed(executed)) = (operation.program.form, body)
             && let [Reply::Array(tokens), reply] = executed.replies()

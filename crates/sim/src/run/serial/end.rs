@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use quorate_serial::{Journal, journal_key};
-use quorate_types::Mono;
+use quorate_types::{Mono, Refusal};
 use quorate_wire::{Output, ResponseBody};
 
 use super::history::{self, NEVER, Operation, Outcome, WAKE_WITHIN};
@@ -114,12 +114,21 @@ fn leftover(cx: &Context<'_>) -> Option<String> {
 }
 
 /// Checks that a request fails only after a fault, and that a blocking command waits for its whole timeout.
-pub(super) fn check_answer(cx: &mut Context<'_>, operation: &Operation, body: &ResponseBody) {
+pub(super) fn check_answer(
+    cx: &mut Context<'_>,
+    operation: &Operation,
+    all: &[Operation],
+    body: &ResponseBody,
+) {
     let Operation { id, program, sent, ended, outcome, .. } = operation;
     let command = &program.commands[0];
     let is_expected = match body {
         ResponseBody::Executed(executed) if executed.output == Output::WatchFailed => {
             program.watched.is_some()
+        }
+        // The manual: "`KEYS` in a script scans the whole keyspace while other commands wait."
+        ResponseBody::Refused(Refusal::DeadlinePassed) => {
+            all.iter().any(|other| other.program.lists_keys() && other.ended > *sent)
         }
         _ => matches!(outcome, Outcome::Ran(..)) || program.is_aborted(),
     };

@@ -75,6 +75,11 @@ impl Program {
         self.commands[0].starts_with(ROUTE_AND_ABORT)
     }
 
+    /// Whether it is a script that calls `KEYS`.
+    pub fn lists_keys(&self) -> bool {
+        self.commands[0].starts_with(SORTED_KEYS)
+    }
+
     /// Whether it appends its id to [`ORDER`].
     pub fn is_listed(&self) -> bool {
         self.commands[0].strip_prefix("APPEND ").is_some_and(|rest| rest.starts_with(ORDER))
