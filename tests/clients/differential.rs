@@ -46,10 +46,11 @@ pub fn sequences(endpoint: &str, settings: &Settings) -> Result<Option<String>, 
 
 /// The same on a serial keyspace: half of the sequences with the usual pages, and half with tiny ones.
 pub fn serial_sequences(settings: &Settings) -> Result<Option<String>, Failed> {
-    let Some(peer) = Peer::start(10, &[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
     let mut half = settings.clone();
     half.sequences /= 2;
     for page_bytes in ["2KiB", "64B"] {
+        // Both servers are new, because a command with shifted arguments can leave keys that `emptied` does not know.
+        let Some(peer) = Peer::start(10, &[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
         let (_cluster, endpoint) = crate::endpoints::start_serial(page_bytes);
         compare_sequences(&endpoint, &peer, Keyspace::Serial, &half)
             .map_err(|why| format!("with pages of {page_bytes}: {}", why.message().unwrap_or_default()))?;
