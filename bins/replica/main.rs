@@ -54,6 +54,9 @@ struct Args {
     /// Address to listen on, instead of the configured one, which other nodes still connect to.
     #[arg(long, value_parser = listenable, value_name = "HOST:PORT")]
     listen: Option<String>,
+    /// Move this member to this failure zone whenever it has another one. All members must have a zone. Empty: no effect.
+    #[arg(long, value_name = "ZONE")]
+    keep_zone: Option<String>,
     /// Check the configuration, and this node's certificates and users, and exit.
     #[arg(long)]
     check_config: bool,
@@ -166,6 +169,7 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
     };
     let node = node.id.clone();
     let config = if args.flags.bootstrap { config.with_bootstrap() } else { config };
+    let config = config.with_kept_zone(args.keep_zone.as_deref());
     let start = move || Replica::start(&config, &node, &options);
     let ready = |replica: &Replica| {
         ready::report(if args.single {

@@ -55,3 +55,15 @@ fn with_a_witness_a_lost_home_is_removed_and_refused_changes_leave_the_copies_al
 fn data_centres_are_added_restored_forced_out_and_removed_without_losing_a_counter() {
     replay("transcripts/placement_moves.md");
 }
+
+#[test]
+#[cfg_attr(not(all_tests), ignore = "takes several seconds: needs QUORATE_TESTS=all")]
+fn a_member_takes_its_zone_and_scaling_refuses_wrong_names_and_too_few_nodes() {
+    replay("transcripts/scaling_plans.md");
+}
+
+#[test]
+#[ignore = "very long: run by .ci/nightly"]
+fn scaling_down_succeeds_only_when_the_copies_have_moved() {
+    replay("transcripts/scaling.md");
+}

@@ -102,6 +102,11 @@ pub enum TopologyVerb {
         #[command(flatten)]
         how: ChangeArgs,
     },
+    /// Adds and removes members named NAME-NUMBER until they are NAME-0 to NAME-(COUNT-1)
+    #[command(
+        after_help = "It returns when the removed members have no copies left, and does not wait for new ones. Members with other names stay."
+    )]
+    Scale(Scale),
     /// Changes the capacity or zone of members
     Set {
         /// The members
@@ -145,6 +150,19 @@ pub enum TopologyVerb {
         #[arg(value_name = "NODE", value_delimiter = ',')]
         nodes: Vec<String>,
     },
+}
+
+/// `topology scale`
+#[derive(Args, Debug)]
+pub struct Scale {
+    /// The name of the nodes without their number, such as that of a StatefulSet
+    pub name: String,
+    /// The number of nodes
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
+    pub count: u16,
+    /// Failure domain of the nodes that are added
+    #[arg(long)]
+    pub zone: Option<String>,
 }
 
 /// What decides the copies of a node.

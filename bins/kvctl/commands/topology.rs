@@ -4,6 +4,7 @@
 mod advice;
 mod change;
 mod report;
+mod scale;
 mod tables;
 
 use std::slice::from_ref;
@@ -27,6 +28,9 @@ pub async fn topology(session: &Session, args: &Topology, screen: &mut Screen<'_
             screen.terminal(),
         ))?);
     };
+    if let TopologyVerb::Scale(args) = verb {
+        return admin.scale(args, screen).await;
+    }
     let Some((mut change, how)) = change_of(verb)? else {
         let joining = if let TopologyVerb::Wait { nodes } = verb { &nodes[..] } else { &[] };
         let settled = admin.wait(0, joining, screen).await?;
@@ -45,7 +49,7 @@ pub async fn topology(session: &Session, args: &Topology, screen: &mut Screen<'_
 /// The change that `verb` asks for, if any. A forced one still lacks the members of its data centres.
 fn change_of(verb: &TopologyVerb) -> Result<Option<(ClusterChange, &ChangeArgs)>, Answer> {
     Ok(Some(match verb {
-        TopologyVerb::Wait { .. } => return Ok(None),
+        TopologyVerb::Wait { .. } | TopologyVerb::Scale(_) => return Ok(None),
         TopologyVerb::Add { nodes, addr, datacenter, share, how } => {
             (ClusterChange::add(settings(nodes, addr, share)?, datacenter.as_deref()), how)
         }

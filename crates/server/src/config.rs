@@ -125,6 +125,7 @@ pub struct Config {
     /// Whether flags describe a node that is not in the file.
     has_unlisted_node: bool,
     pub(crate) may_bootstrap: bool,
+    pub(crate) kept_zone: Option<String>,
     faults: table::FaultsConfig,
     stop: table::StopConfig,
     memory: table::MemoryConfig,
@@ -364,6 +365,7 @@ macro_rules! singles {
                 Config {
                     $($field: Default::default(),)*
                     nodes, keyspaces, options, node_options, has_unlisted_node, may_bootstrap, file, origins,
+                    kept_zone: None,
                 }
             }
 

@@ -17,6 +17,7 @@ mod seed;
 mod settings;
 mod setup;
 pub(crate) mod shard_thread;
+mod zone;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -14,7 +14,7 @@ use crate::output::confirm::confirm;
 use crate::output::exit::Exit;
 
 /// The time for a decision without `--timeout`: it takes several syncs on a majority, and may compete with others.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl AdminSession<'_> {
     pub(super) async fn change(

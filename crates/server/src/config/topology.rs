@@ -34,6 +34,13 @@ impl Config {
         Config { may_bootstrap: true, ..self }
     }
 
+    /// The same for a node that moves itself to `zone` whenever it is a member in another one. An empty zone has no effect.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_kept_zone(self, zone: Option<&str>) -> Config {
+        Config { kept_zone: zone.filter(|zone| !zone.is_empty()).map(str::to_owned), ..self }
+    }
+
     /// The ring of these nodes and keyspaces; with several data centres, that of the first by name. Milliseconds of work: keep it.
     ///
     /// # Panics

@@ -65,7 +65,7 @@ fn of_members(config: &Config, topology: &Topology) -> Vec<(String, String)> {
             );
         }
         let zone = member.zone.as_deref().unwrap_or_default();
-        if is_given("zone") && zone != node.zone {
+        if is_given("zone") && config.kept_zone.is_none() && zone != node.zone {
             add(format!("{id} has zone '{zone}'"), format!("set {id} --zone '{}'", node.zone));
         }
     }

@@ -25,7 +25,7 @@ use crate::shard::slow_log::SlowLog;
 use crate::shard::standby::Task;
 use crate::shard::start_queue::StartQueue;
 use crate::shard::storage::StoreDriver;
-use crate::start::{differences, seed, settings};
+use crate::start::{differences, seed, settings, zone};
 use crate::state::NodeState;
 use crate::state::heartbeats::wake_regularly;
 use crate::state::peer_protocols::PeerProtocols;
@@ -51,6 +51,9 @@ impl ShardThread {
             tokio::spawn(report_pace(move |pace| inbox.push(ShardMessage::ReleaseMemory(pace))));
             if self.index == 0 {
                 tokio::spawn(differences::log_when_known(Arc::clone(&self.state)));
+                if let Some(zone) = self.state.info.config.kept_zone.clone() {
+                    tokio::spawn(zone::keep(Arc::clone(&self.state), zone));
+                }
                 if !self.state.info.config.has_member_list() {
                     tokio::spawn(seed::ask_without_majority(Arc::clone(&self.state), Arc::clone(&transport)));
                 }
