@@ -37,13 +37,13 @@ SHORT_BACKLOG = 1000
 STOP_SECONDS = 15
 # A queue counts as empty when its workers, which may just be starting, have run no job for this long.
 IDLE_SECONDS = 20
-# Each node has one producer and one worker. Redis gets as many.
+# Each node has its own producer and workers. Redis gets as many.
 NODES = 3
 
 
 @dataclass(frozen=True)
 class Library:
-    """How a library runs in the part `faults`, and what docs/queues.md allows when the connections of one worker break."""
+    """How a library runs in the part `faults`, and what docs/queues.md allows when the connections to one node break."""
 
     language: str
     concurrency: int
@@ -53,6 +53,8 @@ class Library:
     repeated_max: int
     # The time in which the library hands out an abandoned job again.
     recovery_seconds: int
+    # The workers of each node, for a library whose worker runs one job at a time.
+    processes: int = 1
 
 
 LIBRARIES = {
@@ -61,10 +63,10 @@ LIBRARIES = {
     "celery": Library("python", concurrency=2, lost_max=2, repeated_max=4, recovery_seconds=30),
     "huey": Library("python", concurrency=5, lost_max=5, repeated_max=0, recovery_seconds=5),
     "bullmq": Library("node", concurrency=5, lost_max=0, repeated_max=5, recovery_seconds=30),
-    "rq": Library("python", concurrency=1, lost_max=0, repeated_max=1, recovery_seconds=100),
+    "rq": Library("python", concurrency=1, lost_max=0, repeated_max=8, recovery_seconds=100, processes=8),
     "dramatiq": Library("python", concurrency=5, lost_max=0, repeated_max=10, recovery_seconds=30),
     "asynq": Library("go", concurrency=5, lost_max=0, repeated_max=5, recovery_seconds=130),
-    "laravel": Library("php", concurrency=1, lost_max=0, repeated_max=1, recovery_seconds=20),
+    "laravel": Library("php", concurrency=1, lost_max=0, repeated_max=5, recovery_seconds=20, processes=5),
     "group": Library("python", concurrency=5, lost_max=0, repeated_max=5, recovery_seconds=20),
 }
 
@@ -121,13 +123,16 @@ def kill_with_children(process: subprocess.Popen[bytes]) -> None:
         os.killpg(process.pid, signal.SIGKILL)
 
 
-def stop(worker: subprocess.Popen[bytes]) -> None:
-    worker.terminate()
-    # A library can wait for ever for a connection that has broken.
-    with suppress(subprocess.TimeoutExpired):
-        worker.wait(STOP_SECONDS)
-    kill_with_children(worker)
-    worker.wait()
+def stop(*workers: subprocess.Popen[bytes]) -> None:
+    for worker in workers:
+        worker.terminate()
+    deadline = time.monotonic() + STOP_SECONDS
+    for worker in workers:
+        # A library can wait for ever for a connection that has broken.
+        with suppress(subprocess.TimeoutExpired):
+            worker.wait(deadline - time.monotonic())
+        kill_with_children(worker)
+        worker.wait()
 
 
 def jobs_per_second(options: Options, clients: Clients, concurrency: int) -> float:
@@ -202,7 +207,8 @@ class Trial:
         self.clients = Clients(options, server, library)
         self.ports = server.ports if isinstance(server, Quorate) else [server.port] * NODES
         self.unsent, self.acknowledged, self.failed = deque[int](), set[int](), set[int]()
-        self.workers = [self.start_worker(port) for port in self.ports]
+        self.worker_ports = self.ports * self.library.processes
+        self.workers = [self.start_worker(port) for port in self.worker_ports]
         self.producers = [self.clients.start("produce", port) for port in self.ports]
         for producer in self.producers:
             Thread(target=self.feed, args=[producer], daemon=True).start()
@@ -229,7 +235,7 @@ class Trial:
         while time.monotonic() < end:
             if any(producer.poll() is not None for producer in self.producers):
                 raise self.clients.failure("a producer has ended")
-            self.workers = [it if it.poll() is None else self.start_worker(port) for it, port in zip(self.workers, self.ports)]
+            self.workers = [it if it.poll() is None else self.start_worker(port) for it, port in zip(self.workers, self.worker_ports)]
             self.clients.count_runs()
             yield
             time.sleep(0.05)
@@ -273,8 +279,7 @@ class Trial:
             raise self.clients.failure("a producer hangs")
         # Dramatiq frees the jobs of a worker only when that has ended, and an idle Celery looks for them only every 100 s.
         for seconds in (self.library.recovery_seconds, 0):
-            for worker in self.workers:
-                stop(worker)
+            stop(*self.workers)
             self.wait(seconds)
             self.await_runs(self.options.jobs, IDLE_SECONDS)
 
