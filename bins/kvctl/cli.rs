@@ -235,7 +235,7 @@ pub enum Request {
     Incr(Incr),
     /// Replaces the siblings of a key by one value
     Resolve(Resolve),
-    /// Deletes keys
+    /// Deletes keys, or all keys with a prefix
     #[command(visible_aliases = ["delete", "rm"])]
     Del(Del),
     /// Deletes all keys of a keyspace, on all nodes

@@ -8,6 +8,7 @@ pub mod completion;
 mod config;
 mod dashboard;
 mod data;
+mod delete_prefix;
 mod demo;
 mod diff;
 mod explain;

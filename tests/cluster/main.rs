@@ -9,6 +9,7 @@ mod clocks;
 mod concurrency;
 mod configs;
 mod dashboard;
+mod deleting;
 mod emptied;
 mod founding;
 mod health;

@@ -1,5 +1,6 @@
 //! The arguments of the verbs that read and write keys.
 
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -150,8 +151,20 @@ pub struct Resolve {
 #[derive(Args, Debug)]
 pub struct Del {
     /// The keys
-    #[arg(required = true)]
+    #[arg(required_unless_present = "prefix", conflicts_with_all = ["prefix", "dry_run", "yes", "rate"])]
     pub keys: Vec<Key>,
+    /// Delete all keys with this prefix, one by one; asks for confirmation
+    #[arg(long, conflicts_with_all = ["condition", "id", "context"], value_name = "TEXT")]
+    pub prefix: Option<Key>,
+    /// With --prefix: only count the keys
+    #[arg(long)]
+    pub dry_run: bool,
+    /// With --prefix: don't ask for confirmation
+    #[arg(long)]
+    pub yes: bool,
+    /// With --prefix: delete at most this many keys in a second
+    #[arg(long, value_name = "N")]
+    pub rate: Option<NonZeroU32>,
     /// Exit with 1 if the key has no value; atomic
     #[arg(long, group = "condition")]
     pub if_exists: bool,

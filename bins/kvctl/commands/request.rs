@@ -5,8 +5,8 @@ use std::path::Path;
 use crate::cli::{Cli, Request, Status};
 use crate::cluster::session::{Session, runtime};
 use crate::commands::{
-    atomic, data, diff, explain, export, import, nodes, range, repair, scan, siblings, status, topology,
-    truncate, watch,
+    atomic, data, delete_prefix, diff, explain, export, import, nodes, range, repair, scan, siblings, status,
+    topology, truncate, watch,
 };
 use crate::output::answer::{Ended, Screen};
 use crate::output::exit::Exit;
@@ -56,7 +56,10 @@ pub async fn perform(session: &Session, request: &Request, screen: &mut Screen<'
         Request::Update(args) => atomic::update(session, args).await,
         Request::Incr(args) => atomic::incr(session, args).await,
         Request::Resolve(args) => siblings::resolve(session, args).await,
-        Request::Del(args) => data::del(session, args).await,
+        Request::Del(args) => match &args.prefix {
+            None => data::del(session, args).await,
+            Some(prefix) => return delete_prefix::delete_prefix(session, args, prefix, screen).await,
+        },
         Request::Truncate(args) => return truncate::truncate(session, args, screen).await,
         Request::Scan(args) => return scan::scan(session, args, screen).await,
         Request::Watch(args) => return watch::watch(session, args, screen).await,

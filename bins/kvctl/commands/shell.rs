@@ -20,7 +20,7 @@ use serde_json::json;
 
 use self::lines::{Lines, Typed};
 use self::signals::{Background, CtrlC};
-use crate::cli::{self, Cli, CommandLine, Global, Request, Verb};
+use crate::cli::{self, Cli, CommandLine, Del, Global, Request, Verb};
 use crate::cluster::session::Session;
 use crate::commands::completion::{Known, with_names};
 use crate::commands::demo::cluster::Cluster;
@@ -244,9 +244,10 @@ impl<'a> Shell<'a> {
             Verb::Demo(_) | Verb::Shell { .. } => {
                 refuse("this is a shell already\n  try:   `quit` first", screen)
             }
-            // An import reads its source in a thread, which Ctrl-C could not end here.
+            // An import reads its source in a thread, which Ctrl-C could not end here. A deletion by prefix handles Ctrl-C itself.
             Verb::Request(request)
-                if !process::has_own_connection(line) && !matches!(request, Request::Import(_)) =>
+                if !process::has_own_connection(line)
+                    && !matches!(request, Request::Import(_) | Request::Del(Del { prefix: Some(_), .. })) =>
             {
                 self.session.wait_max = line.has("timeout").then_some(global.timeout);
                 self.session.timeout = self.session.wait_max.unwrap_or(self.global.timeout);

@@ -38,6 +38,7 @@ mod condition;
 mod connection;
 mod context;
 mod dashboard;
+mod delete_prefix;
 mod demo;
 mod entity_tags;
 mod error_rewriter;

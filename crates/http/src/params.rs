@@ -41,6 +41,8 @@ pub(crate) const WATCH: &[&str] =
     &["key", "key64", "prefix", "keyspace", "from", "cursor", "keys-only", "expiry"];
 pub(crate) const BATCH: &[&str] = &["level", "deadline", "keyspace"];
 pub(crate) const TRUNCATE: &[&str] = &["keyspace", "force", "level", "deadline", "version"];
+pub(crate) const DELETE_PREFIX: &[&str] =
+    &["prefix", "confirm", "dry-run", "rate", "cursor", "level", "deadline", "keyspace"];
 pub(crate) const ADMIN: &[&str] = &[];
 pub(crate) const DRAIN: &[&str] = &["confirm"];
 pub(crate) const SNAPSHOT: &[&str] = &["name"];

@@ -20,8 +20,8 @@ use crate::node::Counter;
 use crate::problem::{Problem, no_route};
 use crate::trace::{self, RequestTrace, TRACEPARENT};
 use crate::{
-    admin, batch, body, dashboard, events, expiry, fault, head, health, increment, page, range, repair,
-    reply, scan, snapshots, store, topology, truncate, views, watch,
+    admin, batch, body, dashboard, delete_prefix, events, expiry, fault, head, health, increment, page,
+    range, repair, reply, scan, snapshots, store, topology, truncate, views, watch,
 };
 
 /// The OpenAPI document; a test compares it with [`table`].
@@ -90,6 +90,7 @@ fn client_routes() -> Routes {
         ("/api/v1/expiry", Login, put(expiry::set).delete(expiry::remove)),
         ("/api/v1/scan.json", Login, get(scan::scan_json)),
         ("/api/v1/batch", Login, post(batch::batch)),
+        ("/api/v1/delete-prefix", Login, post(delete_prefix::delete_prefix)),
         ("/api/v1/truncate", Login, post(truncate::truncate)),
         ("/api/v1/repair", ObserveOrOperate, get(repair::repair).post(repair::start)),
         ("/api/v1/cluster", ObserveOrOperate, get(views::cluster)),

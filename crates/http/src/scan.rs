@@ -37,13 +37,13 @@ const PAGE_LIMIT: u64 = 1_000;
 /// Bytes after which an answer ends.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// Time after which an answer ends.
-const TIME_MAX: Duration = Duration::from_secs(2);
+pub(crate) const TIME_MAX: Duration = Duration::from_secs(2);
 
 /// A position between two records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Cursor {
-    partition: PartitionId,
-    after: Option<Bytes>,
+pub(crate) struct Cursor {
+    pub(crate) partition: PartitionId,
+    pub(crate) after: Option<Bytes>,
 }
 
 /// A scan in progress.
@@ -230,7 +230,7 @@ impl Cursor {
     const FIRST: Cursor = Cursor { partition: PartitionId(0), after: None };
 
     /// Opaque text: 2 bytes partition, then byte 1 and the key if there is one.
-    fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         let mut bytes = self.partition.0.to_be_bytes().to_vec();
         if let Some(after) = &self.after {
             bytes.push(1);
@@ -239,7 +239,7 @@ impl Cursor {
         BASE64URL.encode(bytes)
     }
 
-    fn from_text(text: &[u8]) -> Result<Cursor, Problem> {
+    pub(crate) fn from_text(text: &[u8]) -> Result<Cursor, Problem> {
         let invalid = || Problem::bad("bad-cursor", "invalid cursor: use one from a scan, or start without");
         let bytes = key::decoded(text, "cursor").map_err(|_| invalid())?;
         let (partition, rest) = bytes.split_first_chunk().ok_or_else(invalid)?;

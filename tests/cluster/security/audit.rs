@@ -21,6 +21,31 @@ fn await_lines(cluster: &Cluster, user: Option<&str>, expected: &[&str]) {
 }
 
 #[test]
+fn a_deletion_by_prefix_is_audited_for_each_key_and_denied_once() {
+    let mut cluster = secured(1, USERS);
+    cluster.add_user("shop --read default --write default --audit changes");
+    cluster.add_user("clerk --read default");
+    cluster.start_all();
+    for key in ["a1", "a2", "a3"] {
+        cluster.put(1, key, "v", quorate_client::Level::One).expect("written");
+    }
+    let delete =
+        |user| cluster.attempt(&format!("--user {user} --secret-file @{user}.secret del --prefix a --yes"));
+    assert_eq!([delete("clerk").code, delete("shop").code], [2, 0]);
+    let keys_of = |user, event| {
+        let lines = cluster.audit().into_iter().filter(|line| line["user"] == user && line["event"] == event);
+        let mut keys: Vec<_> =
+            lines.map(|line| format!("{} {}", line["verb"], line["key"]).replace('"', "")).collect();
+        keys.sort();
+        keys
+    };
+    cluster.await_that("each key has a line", || {
+        keys_of("shop", "allowed") == ["delete a1", "delete a2", "delete a3"]
+    });
+    assert_eq!(keys_of("clerk", "denied").len(), 1);
+}
+
+#[test]
 fn logins_refusals_orders_reloads_and_chosen_data_access_are_audited() {
     let mut cluster = secured(1, USERS);
     cluster.add_user("shop --read default --write default --audit changes");

@@ -86,6 +86,8 @@ const ROUTES: &[(&str, &str, &str)] = &[
     ("GET /api/v1/range?key=k", "", READ),
     ("POST /api/v1/batch", "{\"op\":\"get\",\"key\":\"k\"}\n", READ),
     ("POST /api/v1/batch", "{\"op\":\"put\",\"key\":\"k\",\"value\":\"v\"}\n", WRITE),
+    ("POST /api/v1/delete-prefix?prefix=k&dry-run=true", "", READ),
+    ("POST /api/v1/delete-prefix?prefix=k&confirm=k", "", BOTH),
     ("POST /api/v1/truncate?keyspace=default", "", WRITE),
     ("POST /api/v1/truncate?keyspace=default&force=true", "", ADMIN_ONLY),
     ("POST /api/v1/admin/checkpoint", "", OPERATE),
