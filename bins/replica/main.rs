@@ -108,7 +108,7 @@ enum Format {
 
 const SIGNALS_AND_EXIT_CODES: &str = "Signals:
   TERM, INT  shut down; a second signal, a second or more later, ends the process at once
-  HUP        reload log.filter, TLS, users and resp.password_file; open the audit log again
+  HUP        reload limits, timeouts, log.filter, TLS and users, and log what needs a restart; open the audit log again
 
 Exit codes:
   0   shut down
@@ -178,7 +178,11 @@ fn run(process: Process, args: &Args) -> Result<ExitCode, Failure> {
             ready::line(replica)
         });
     };
-    match process.run(start, ready, Some(&read)).map_err(|e| Failure::start(&e))? {
+    match process
+        .on_reload(ready::report_reload)
+        .run(start, ready, Some(&read))
+        .map_err(|e| Failure::start(&e))?
+    {
         Ended::AsAsked(_) => Ok(ExitCode::SUCCESS),
         Ended::AtOnce => Ok(ExitCode::from(130)),
         Ended::Failed(why) => Err(Failure::while_running(&why)),

@@ -1,4 +1,4 @@
-//! Reports that the node serves: on standard output, and to systemd.
+//! Reports that the node serves: on standard output, and to systemd. The latter also gets the result of each reload.
 
 use std::ffi::OsStr;
 use std::io::{self, Write as _};
@@ -6,6 +6,9 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::Path;
 
 use quorate_server::Replica;
+
+/// systemd ignores a message of more than 4,096 bytes.
+const STATUS_BYTES_MAX: usize = 4_000;
 
 /// The line for a node of a cluster.
 pub(crate) fn line(replica: &Replica) -> String {
@@ -37,11 +40,7 @@ fn addresses(replica: &Replica) -> String {
 
 /// Notifies systemd and prints `text`.
 pub(crate) fn report(text: String) {
-    if let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty())
-        && let Err(failure) = notify(&socket)
-    {
-        tracing::warn!(?socket, %failure, "the node serves, but can't notify the service manager; check NOTIFY_SOCKET");
-    }
+    notify("READY=1\n");
     let write = move || {
         let mut out = io::stdout().lock();
         // Standard output may be closed.
@@ -51,8 +50,21 @@ pub(crate) fn report(text: String) {
     let _ = std::thread::Builder::new().name("ready-line".to_owned()).spawn(write);
 }
 
+/// Makes `line` the status that `systemctl status` shows.
+pub(crate) fn report_reload(line: &str) {
+    notify(&format!("STATUS={}\n", &line[..line.floor_char_boundary(STATUS_BYTES_MAX)]));
+}
+
+fn notify(message: &str) {
+    if let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty())
+        && let Err(failure) = send(&socket, message)
+    {
+        tracing::warn!(?socket, %failure, "the node serves, but can't notify the service manager; check NOTIFY_SOCKET");
+    }
+}
+
 /// The protocol of sd_notify(3).
-fn notify(name: &OsStr) -> io::Result<()> {
+fn send(name: &OsStr, message: &str) -> io::Result<()> {
     let addr = match name.as_encoded_bytes() {
         #[cfg(target_os = "linux")]
         [b'@', name @ ..] => <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name)?,
@@ -61,5 +73,5 @@ fn notify(name: &OsStr) -> io::Result<()> {
     let socket = UnixDatagram::unbound()?;
     // This thread also handles the signals.
     socket.set_write_timeout(Some(std::time::Duration::from_secs(10)))?;
-    socket.send_to_addr(b"READY=1\n", &addr).map(drop)
+    socket.send_to_addr(message.as_bytes(), &addr).map(drop)
 }

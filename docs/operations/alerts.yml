@@ -216,8 +216,16 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }}: Certificates, users or their settings on disk can't be used. The older ones are in force, and a restart may fail."
+          summary: "{{ $labels.instance }}: The configuration, certificates or users on disk can't be used. The older ones are in force, and a restart may fail."
           action: "The log line \"reload failed\" names the file and its error."
+      - alert: QuorateRestartNeeded
+        expr: "quorate_health_reason{reason=\"restart-needed\"} == 1"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The last reload found changed settings that take effect only at a restart."
+          action: "Restart the nodes one at a time, or take the change back and reload."
       - alert: QuorateAuditLinesLost
         expr: "rate(quorate_audit_lines_lost_total[5m]) > 0"
         for: 1m

@@ -24,6 +24,7 @@ mod one_killed;
 mod process;
 mod redis;
 mod released;
+mod reloading;
 mod repairing;
 mod rolling;
 mod room;

@@ -240,7 +240,7 @@ fn at_sighup_a_node_goes_on_with_the_filter_and_the_password_of_its_configuratio
     edit(&cluster, "filter = \"info\"", "filter = \"info,quorate_wal=debug\"");
     std::fs::write(&password, "new\n").expect("written");
     cluster.signal(1, "HUP");
-    cluster.await_that("it is reloaded", || logged(&cluster, "reloaded log.filter and resp.password_file"));
+    cluster.await_that("it is reloaded", || logged(&cluster, "reloaded; changed log.filter"));
     assert!(logged(&cluster, "info,quorate_wal=debug"));
     assert!(say(&redis(&cluster), "AUTH old\r\n").1.starts_with("-WRONGPASS"));
     assert_eq!(say(&redis(&cluster), "AUTH new\r\n").1, "+OK\r\n");

@@ -19,6 +19,14 @@ impl Budget {
         Budget { bytes_per_second: bytes_per_second.max(1), paid: Mono(0) }
     }
 
+    /// Changes the rate, also for what was spent and is not paid for yet.
+    pub(crate) fn set_rate(&mut self, now: Mono, bytes_per_second: u64) {
+        let old = std::mem::replace(&mut self.bytes_per_second, bytes_per_second.max(1));
+        if self.paid > now {
+            self.paid = now + self.paid.since(now).mul_f64(old as f64 / self.bytes_per_second as f64);
+        }
+    }
+
     /// When the next request is allowed.
     pub(crate) fn next(&self) -> Mono {
         self.paid
@@ -45,5 +53,7 @@ mod tests {
         assert_eq!(budget.next(), second(12));
         budget.spend(second(10), 1_000);
         assert_eq!(budget.next(), second(13));
+        budget.set_rate(second(11), 2_000);
+        assert_eq!(budget.next(), second(12), "a new rate applies to what is left to pay");
     }
 }

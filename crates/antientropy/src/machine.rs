@@ -104,6 +104,14 @@ impl AntiEntropy {
         }
     }
 
+    /// Changes the time between rounds and the rate of pulls, also of those in progress.
+    pub fn set_pace(&mut self, now: Mono, interval: Duration, bytes_per_second: u64) {
+        (self.config.interval, self.config.bytes_per_second) = (interval, bytes_per_second);
+        self.rounds.start_round_by(now + interval);
+        self.sources.set_interval(interval);
+        self.pulls.set_rate(now, bytes_per_second);
+    }
+
     /// When [`AntiEntropy::poll`] is due if nothing else happens.
     pub fn next_timer(&self) -> Mono {
         if self.has_changed {

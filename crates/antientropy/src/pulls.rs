@@ -117,6 +117,10 @@ impl Pulls {
         }
     }
 
+    pub(crate) fn set_rate(&mut self, now: Mono, bytes_per_second: u64) {
+        self.budget.set_rate(now, bytes_per_second);
+    }
+
     /// The requests that the budget and the window allow, those of older pulls first.
     pub(crate) fn next_requests(&mut self, now: Mono) -> Vec<(PullRequest, Request)> {
         let mut requests = Vec::new();

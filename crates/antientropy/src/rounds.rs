@@ -135,6 +135,11 @@ impl Rounds {
         led.try_fold(began_ms, |oldest, led| Some(oldest.min(led.identical_ms?)))
     }
 
+    /// Starts the next round no later than at `latest`.
+    pub(crate) fn start_round_by(&mut self, latest: Mono) {
+        self.due = self.due.map(|due| due.min(latest));
+    }
+
     /// Starts a round now.
     pub(crate) fn start_round_now(&mut self) {
         self.due = Some(Mono(0));

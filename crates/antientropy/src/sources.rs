@@ -13,8 +13,8 @@ use crate::replica::Replica;
 #[derive(Debug)]
 pub(crate) struct Sources {
     node: NodeId,
-    /// How long this node waits for the first replica of its data centre.
-    wait: Duration,
+    /// The time between two rounds. This node waits one and a half times as long for the first replica of its data centre.
+    interval: Duration,
     /// Since when each bucket has differed from a replica in another data centre.
     differing: BTreeMap<BucketId, Mono>,
     /// When a pull from each node has last brought records.
@@ -22,9 +22,12 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
-    /// `interval` is the time between two rounds.
     pub(crate) fn new(node: NodeId, interval: Duration) -> Sources {
-        Sources { node, wait: interval * 3 / 2, differing: BTreeMap::new(), progress: BTreeMap::new() }
+        Sources { node, interval, differing: BTreeMap::new(), progress: BTreeMap::new() }
+    }
+
+    pub(crate) fn set_interval(&mut self, interval: Duration) {
+        self.interval = interval;
     }
 
     /// The replicas from which to pull `bucket`, which differs on `other`.
@@ -42,7 +45,7 @@ impl Sources {
         let Some(first) = first.filter(|_| replica.is_remote(other)) else { return vec![other] };
         let since = *self.differing.entry(bucket).or_insert(now);
         let since = since.max(self.progress.get(&first).copied().unwrap_or_default());
-        if now.since(since) < self.wait { vec![first] } else { vec![first, other] }
+        if now.since(since) < self.interval * 3 / 2 { vec![first] } else { vec![first, other] }
     }
 
     pub(crate) fn on_equal(&mut self, bucket: BucketId) {

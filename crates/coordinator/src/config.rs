@@ -87,6 +87,13 @@ impl CoordinatorConfig {
         }
     }
 
+    /// Takes the settings of `new` that may change while requests are in progress.
+    pub fn set_limits(&mut self, new: &CoordinatorConfig) {
+        (self.requests_max, self.request_bytes_max) = (new.requests_max, new.request_bytes_max);
+        (self.digest_above_bytes, self.hedge) = (new.digest_above_bytes, new.hedge);
+        self.slow_after = new.slow_after;
+    }
+
     /// Whether a request with this `tag` is slow if it is answered `now`.
     pub fn is_slow(&self, now: Mono, tag: Tag) -> bool {
         self.slow_after.is_some_and(|after| tag.elapsed(now) >= after)

@@ -7,16 +7,16 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
-use tokio::sync::OwnedSemaphorePermit;
 
 use crate::frontend::Frontend;
 use crate::node::Counter;
 use crate::problem::Problem;
+use crate::quota::Permit;
 
 /// A complete body; it counts towards its limit until it is dropped.
 pub(crate) struct BufferedBody {
     pub(crate) bytes: Bytes,
-    _permit: OwnedSemaphorePermit,
+    _permit: Permit,
 }
 
 impl AsRef<[u8]> for BufferedBody {
@@ -37,13 +37,14 @@ pub(crate) async fn count_until_sent(frontend: &Frontend, response: Response) ->
 
 /// Reads `body`. One of unknown length reserves `body_bytes_max`.
 pub(crate) async fn read(frontend: &Frontend, body: Body) -> Result<BufferedBody, Problem> {
-    let limit = frontend.limits.body_bytes_max;
+    let limit = frontend.limits.body_bytes_max();
     let length = body.size_hint().exact();
     if length.is_some_and(|length| length > limit as u64) {
         return Err(too_long(frontend));
     }
     let permit = frontend.reserve_body(length.map_or(limit, |length| length as usize))?;
-    let collected = tokio::time::timeout(frontend.limits.body_timeout, Limited::new(body, limit).collect());
+    let collected =
+        tokio::time::timeout(frontend.limits.body_timeout.get(), Limited::new(body, limit).collect());
     match collected.await {
         Ok(Ok(collected)) => Ok(BufferedBody { bytes: collected.to_bytes(), _permit: permit }),
         Ok(Err(failure)) if failure.is::<LengthLimitError>() => Err(too_long(frontend)),
@@ -70,7 +71,7 @@ pub(crate) fn refuse(request: Request) -> Result<(), Problem> {
 
 fn too_long(frontend: &Frontend) -> Problem {
     frontend.count(Counter::BodyBytesMax);
-    let limit = frontend.limits.body_bytes_max;
+    let limit = frontend.limits.body_bytes_max();
     let detail = format!("bodies are limited to http.body_bytes_max = {limit} bytes; nothing was done");
     Problem::rejected(StatusCode::PAYLOAD_TOO_LARGE, "body-too-large", detail)
         .with("limit", "http.body_bytes_max")

@@ -57,7 +57,7 @@ fn query(frontend: &Frontend, params: &Params) -> Result<DeletionQuery, Problem>
     let from = params.bytes("cursor").map(Cursor::from_text).transpose()?;
     query.from = from.map(|Cursor { partition, after }| (partition, after));
     // Leaves most of `requests_max` to other clients.
-    query.in_flight_max = query.in_flight_max.min(frontend.limits.requests_max.div_ceil(4));
+    query.in_flight_max = query.in_flight_max.min(frontend.limits.requests.max().div_ceil(4));
     if !query.is_dry_run && params.bytes("confirm") != Some(prefix) {
         let detail =
             "repeat the prefix in ?confirm=, or count its keys with ?dry-run=true; nothing was deleted";

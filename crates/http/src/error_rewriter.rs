@@ -26,7 +26,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tracing::Span;
 
 use crate::head;
-use crate::limits::Limits;
+use crate::limits::CurrentLimits;
 use crate::problem::Problem;
 use crate::write_timeout::WriteTimeout;
 
@@ -111,9 +111,9 @@ pub(crate) struct ErrorRewriter<S> {
 }
 
 impl<S: AsyncWrite + Unpin> ErrorRewriter<S> {
-    pub(crate) fn new(stream: S, state: Arc<ResponseState>, limits: &Limits) -> ErrorRewriter<S> {
-        let stream = WriteTimeout::new(stream, limits.write_timeout);
-        ErrorRewriter { stream, state, head_bytes_max: limits.head_bytes_max, replacement: None }
+    pub(crate) fn new(stream: S, state: Arc<ResponseState>, limits: &CurrentLimits) -> ErrorRewriter<S> {
+        let stream = WriteTimeout::new(stream, limits.write_timeout.get());
+        ErrorRewriter { stream, state, head_bytes_max: limits.head_bytes_max(), replacement: None }
     }
 
     /// Whether `bytes` are an error response of hyper, which is replaced.

@@ -19,7 +19,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use serde_json::json;
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, interval_at};
 use tracing::info;
 
@@ -28,6 +28,7 @@ use crate::frontend::{Frontend, Shared};
 use crate::node::Counter;
 use crate::params::{self, Params};
 use crate::problem::Problem;
+use crate::quota::Permit;
 use crate::sse::{self, HEARTBEAT, LAST_EVENT_ID};
 
 /// The version of the event format.
@@ -44,7 +45,7 @@ struct Subscriber {
     changes: watch::Receiver<u64>,
     heartbeat: Interval,
     ended: bool,
-    _permit: OwnedSemaphorePermit,
+    _permit: Permit,
 }
 
 /// Streams the node's events to one subscriber.
@@ -74,7 +75,7 @@ impl Subscriber {
         let permit = frontend.reserve_subscriber()?;
         let (newest, changes) = feed.watch();
         let (first, after) = first_message(frontend, &feed, last_id, newest)?;
-        let every = frontend.limits.heartbeat_every;
+        let every = frontend.limits.heartbeat_every.get();
         let mut heartbeat = interval_at(tokio::time::Instant::now() + every, every);
         heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let frontend = Arc::clone(frontend);

@@ -130,7 +130,7 @@ impl NodeEvent {
             NodeEvent::CheckpointFailed { why } => format!("checkpoint failed: {why}"),
             NodeEvent::Reloaded => "certificates and users reloaded".to_owned(),
             NodeEvent::ReloadFailed { why } => {
-                format!("reload failed, the old certificates and users stay: {why}")
+                format!("reload failed, the old settings, certificates and users stay: {why}")
             }
             NodeEvent::Failed { why } => format!("this node takes no more writes: {why}"),
             NodeEvent::DrainBegun => "this node drains and reports no more events".to_owned(),

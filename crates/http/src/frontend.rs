@@ -10,13 +10,14 @@ use axum::http::StatusCode;
 use bytes::Bytes;
 use quorate_types::KeyspaceId;
 use quorate_wire::{Request, RequestBody, Response};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 
 use crate::access::{self, Security};
 use crate::history::History;
-use crate::limits::Limits;
+use crate::limits::{CurrentLimits, Limits};
 use crate::node::{Admin, Counter, DemoControls, Faults, InFlight, MetricsError, Node, ServerInfo};
 use crate::problem::Problem;
+use crate::quota::{Permit, Quota};
 use crate::view_cache::{Snapshot, ViewCache};
 use crate::{outcome, trace};
 
@@ -35,18 +36,7 @@ pub struct Frontend {
     pub(crate) views: ViewCache,
     pub(crate) history: watch::Sender<History>,
     pub(crate) info: ServerInfo,
-    pub(crate) limits: Limits,
-    pub(crate) connections: Arc<Semaphore>,
-    free: Capacity,
-}
-
-/// What is left of each limit on requests.
-struct Capacity {
-    requests: Semaphore,
-    bodies: Arc<Semaphore>,
-    subscribers: Arc<Semaphore>,
-    watches: Arc<Semaphore>,
-    unsent: Arc<Semaphore>,
+    pub(crate) limits: CurrentLimits,
 }
 
 /// What a listener serves beside the dashboard.
@@ -87,7 +77,7 @@ pub(crate) struct PendingRequest<'a> {
     response: oneshot::Receiver<Response>,
     /// The error if the node never responds.
     lost: fn() -> Problem,
-    _permit: SemaphorePermit<'a>,
+    _permit: Permit<&'a Quota>,
 }
 
 impl PendingRequest<'_> {
@@ -99,7 +89,10 @@ impl PendingRequest<'_> {
 
 impl Frontend {
     /// A front end for clients of `node`.
+    #[expect(clippy::needless_pass_by_value, reason = "the signature is released")]
     pub fn new(node: Arc<dyn Node>, info: ServerInfo, limits: Limits) -> Frontend {
+        let current = CurrentLimits::default();
+        current.set(&limits);
         Frontend {
             node,
             role: Role::Clients,
@@ -109,16 +102,13 @@ impl Frontend {
             views: ViewCache::default(),
             history: watch::Sender::default(),
             info,
-            connections: Arc::new(Semaphore::new(limits.connections_max)),
-            free: Capacity {
-                requests: Semaphore::new(limits.requests_max),
-                bodies: Arc::new(Semaphore::new(limits.bodies_bytes_max)),
-                subscribers: Arc::new(Semaphore::new(limits.subscribers_max)),
-                watches: Arc::new(Semaphore::new(limits.watches_max())),
-                unsent: Arc::new(Semaphore::new(limits.bodies_bytes_max)),
-            },
-            limits,
+            limits: current,
         }
+    }
+
+    /// Changes the limits. Open connections keep their buffer for heads, `head_timeout` and `write_timeout`.
+    pub fn set_limits(&self, limits: &Limits) {
+        self.limits.set(limits);
     }
 
     /// A front end for operators.
@@ -180,11 +170,10 @@ impl Frontend {
 
     /// The node's metrics as OpenMetrics text.
     pub(crate) async fn metrics(&self) -> Result<String, MetricsError> {
-        let Limits { connections_max, requests_max, bodies_bytes_max, .. } = self.limits;
         let in_flight = InFlight {
-            connections: (connections_max - self.connections.available_permits()) as u64,
-            requests: (requests_max - self.free.requests.available_permits()) as u64,
-            bodies_bytes: (bodies_bytes_max - self.free.bodies.available_permits()) as u64,
+            connections: self.limits.connections.used() as u64,
+            requests: self.limits.requests.used() as u64,
+            bodies_bytes: self.limits.bodies.used() as u64,
         };
         self.node.metrics(in_flight).await
     }
@@ -201,7 +190,7 @@ impl Frontend {
         options: RequestOptions,
     ) -> Result<PendingRequest<'_>, Problem> {
         access::authorize(&body)?;
-        let permit = self.free.requests.try_acquire().map_err(|_| {
+        let permit = Quota::take(&self.limits.requests, 1).ok_or_else(|| {
             self.count(Counter::RequestsMax);
             overloaded("http.requests_max")
         })?;
@@ -212,25 +201,24 @@ impl Frontend {
     }
 
     /// Reserves memory for a body of `bytes`.
-    pub(crate) fn reserve_body(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Problem> {
-        let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
-        Arc::clone(&self.free.bodies).try_acquire_many_owned(permits).map_err(|_| {
+    pub(crate) fn reserve_body(&self, bytes: usize) -> Result<Permit, Problem> {
+        Quota::take(Arc::clone(&self.limits.bodies), bytes).ok_or_else(|| {
             self.count(Counter::BodiesBytesMax);
             overloaded("http.bodies_bytes_max")
         })
     }
 
     /// Admits one more event stream.
-    pub(crate) fn reserve_subscriber(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        Arc::clone(&self.free.subscribers).try_acquire_owned().map_err(|_| {
+    pub(crate) fn reserve_subscriber(&self) -> Result<Permit, Problem> {
+        Quota::take(Arc::clone(&self.limits.subscribers), 1).ok_or_else(|| {
             self.count(Counter::SubscribersMax);
             overloaded("http.subscribers_max")
         })
     }
 
     /// Admits one more watch or long poll.
-    pub(crate) fn reserve_watch(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        Arc::clone(&self.free.watches).try_acquire_owned().map_err(|_| {
+    pub(crate) fn reserve_watch(&self) -> Result<Permit, Problem> {
+        Quota::take(Arc::clone(&self.limits.watches), 1).ok_or_else(|| {
             self.count(Counter::WatchesMax);
             overloaded("http_watches_max")
                 .with_advice("Use another node, or raise http.connections_max and http.requests_max")
@@ -239,12 +227,12 @@ impl Frontend {
 
     /// Reserves memory for an answer or a batch of events until it is sent. A small one needs none, and one above the limit takes
     /// all of it.
-    pub(crate) fn reserve_unsent(&self, bytes: usize) -> Result<Option<OwnedSemaphorePermit>, Problem> {
+    pub(crate) fn reserve_unsent(&self, bytes: usize) -> Result<Option<Permit>, Problem> {
         if bytes <= SMALL_ANSWER_BYTES {
             return Ok(None);
         }
-        let permits = u32::try_from(bytes.min(self.limits.bodies_bytes_max)).unwrap_or(u32::MAX);
-        Arc::clone(&self.free.unsent).try_acquire_many_owned(permits).map(Some).map_err(|_| {
+        let unsent = &self.limits.unsent;
+        Quota::take(Arc::clone(unsent), bytes.min(unsent.max())).map(Some).ok_or_else(|| {
             self.count(Counter::UnsentBytesMax);
             overloaded("http_unsent_bytes_max")
                 .with_advice("Try again or resume the watch later, or raise http.bodies_bytes_max")

@@ -31,7 +31,7 @@ pub(crate) fn checked(frontend: &Frontend, request: Request) -> Result<Request, 
 /// hyper checks the length of incomplete heads only, and grows its reads: a head that arrives in one piece can exceed the
 /// limit.
 fn check_size(frontend: &Frontend, parts: &request::Parts) -> Result<(), Problem> {
-    let bytes_max = frontend.limits.head_bytes_max;
+    let bytes_max = frontend.limits.head_bytes_max();
     if bytes(parts) <= bytes_max {
         return Ok(());
     }

@@ -64,6 +64,7 @@ mod outcome;
 mod page;
 mod params;
 mod problem;
+mod quota;
 mod range;
 mod read;
 mod recording;
@@ -99,6 +100,7 @@ pub use node::{
     Admin, BoxFuture, Checkpointed, Counter, DemoControls, Draining, Faults, InFlight, MetricsError,
     MetricsFuture, Node, ServerInfo, TopologyStatus,
 };
+pub use quota::{Permit, Quota};
 pub use recovering::recovering;
 pub use released::*;
 

@@ -1,6 +1,11 @@
 //! Limits for HTTP clients. The fields are named as in the section `[http]` of the configuration.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::Duration;
+
+use crate::quota::Quota;
 
 /// Headers of one request; above, it is answered 431. Not configurable.
 pub(crate) const HEADERS_MAX: usize = 100;
@@ -51,5 +56,61 @@ impl Default for Limits {
             subscribers_max: 64,
             heartbeat_every: Duration::from_secs(10),
         }
+    }
+}
+
+/// The [`Limits`] in force, and how much of each is in use. They can change, and requests read them without a lock.
+#[derive(Debug, Default)]
+pub(crate) struct CurrentLimits {
+    pub(crate) connections: Arc<Quota>,
+    pub(crate) requests: Quota,
+    pub(crate) bodies: Arc<Quota>,
+    pub(crate) subscribers: Arc<Quota>,
+    pub(crate) watches: Arc<Quota>,
+    pub(crate) unsent: Arc<Quota>,
+    head_bytes_max: AtomicUsize,
+    body_bytes_max: AtomicUsize,
+    pub(crate) head_timeout: AtomicDuration,
+    pub(crate) body_timeout: AtomicDuration,
+    pub(crate) write_timeout: AtomicDuration,
+    pub(crate) heartbeat_every: AtomicDuration,
+}
+
+impl CurrentLimits {
+    pub(crate) fn set(&self, limits: &Limits) {
+        self.connections.set_max(limits.connections_max);
+        self.requests.set_max(limits.requests_max);
+        self.bodies.set_max(limits.bodies_bytes_max);
+        self.subscribers.set_max(limits.subscribers_max);
+        self.watches.set_max(limits.watches_max());
+        self.unsent.set_max(limits.bodies_bytes_max);
+        self.head_bytes_max.store(limits.head_bytes_max, Relaxed);
+        self.body_bytes_max.store(limits.body_bytes_max, Relaxed);
+        self.head_timeout.set(limits.head_timeout);
+        self.body_timeout.set(limits.body_timeout);
+        self.write_timeout.set(limits.write_timeout);
+        self.heartbeat_every.set(limits.heartbeat_every);
+    }
+
+    pub(crate) fn head_bytes_max(&self) -> usize {
+        self.head_bytes_max.load(Relaxed)
+    }
+
+    pub(crate) fn body_bytes_max(&self) -> usize {
+        self.body_bytes_max.load(Relaxed)
+    }
+}
+
+/// A duration in microseconds.
+#[derive(Debug, Default)]
+pub(crate) struct AtomicDuration(AtomicU64);
+
+impl AtomicDuration {
+    pub(crate) fn get(&self) -> Duration {
+        Duration::from_micros(self.0.load(Relaxed))
+    }
+
+    fn set(&self, duration: Duration) {
+        self.0.store(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX), Relaxed);
     }
 }

@@ -21,6 +21,7 @@ use crate::connection::{self, DRAIN_GRACE, Stop};
 use crate::frontend::Frontend;
 use crate::limit_hits::{LimitHits, REPORT_INTERVAL};
 use crate::node::Counter;
+use crate::quota::Quota;
 use crate::routes;
 
 /// The pause after a failed accept: file descriptors or memory are exhausted.
@@ -83,7 +84,7 @@ impl Frontend {
         if open.len() >= ALWAYS_ACCEPTED && !self.node.has_descriptor() {
             return self.refuse(&stream, "open_files_max");
         }
-        let Ok(permit) = Arc::clone(&self.connections).try_acquire_owned() else {
+        let Some(permit) = Quota::take(Arc::clone(&self.limits.connections), 1) else {
             self.count(Counter::ConnectionsMax);
             info!("HTTP connection refused: http.connections_max reached");
             return self.refuse(&stream, "http.connections_max");
@@ -114,7 +115,7 @@ impl Frontend {
         };
         tokio::select! {
             biased;
-            accepted = tokio::time::timeout(self.limits.head_timeout, security.accept(stream, addr)) => {
+            accepted = tokio::time::timeout(self.limits.head_timeout.get(), security.accept(stream, addr)) => {
                 let (stream, caller) = accepted.inspect_err(|_| self.count(Counter::HeadBroken)).ok()??;
                 Some((stream, Some(caller)))
             }

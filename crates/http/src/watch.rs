@@ -18,13 +18,13 @@ use std::time::Duration;
 use quorate_auth::Principal;
 use quorate_types::Refusal;
 use quorate_wire::{Request, RequestBody, ResponseBody, WatchEvent, WatchQuery, WatchStart, Watcher};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
 use crate::access::{self, USER};
 use crate::frontend::{Frontend, RequestOptions};
 use crate::outcome;
 use crate::problem::Problem;
+use crate::quota::Permit;
 
 /// How long one request waits at the node. The permissions of an idle watch are checked at this interval.
 const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ struct OpenWatch {
     watcher: Watcher,
     /// A stream outlasts the handler of its request, and with it the scope of [`USER`].
     user: Option<Principal>,
-    _permit: OwnedSemaphorePermit,
+    _permit: Permit,
 }
 
 impl OpenWatch {

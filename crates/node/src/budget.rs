@@ -66,21 +66,28 @@ struct Interval {
 impl Budget {
     /// The budget of one of a node's `shards`, which refuses more than `requests_max` requests, and gives each at most `deadline`.
     pub fn new(requests_max: usize, deadline: Duration, shards: usize) -> Budget {
-        // The other half is for requests from other shards, which don't spread evenly.
-        let limit_max = u32::try_from(requests_max.div_ceil(2)).unwrap_or(u32::MAX);
         let limit_initial = (NODE_LIMIT_INITIAL.div_ceil(shards.max(1)) as u32).max(LIMIT_MIN);
         let mut budget = Budget {
             started: 0,
-            limit: limit_initial.min(limit_max),
+            limit: limit_initial,
             limit_initial,
-            limit_max,
-            target_max: deadline / 2,
+            limit_max: 0,
+            target_max: Duration::ZERO,
             base_latency: Duration::ZERO,
             quick_ns: 0,
             interval: Interval::default(),
         };
-        budget.set_base_latency(Duration::ZERO);
+        budget.set_limits(requests_max, deadline);
         budget
+    }
+
+    /// Changes what [`Budget::new`] was given. The work that has started stays counted.
+    pub fn set_limits(&mut self, requests_max: usize, deadline: Duration) {
+        // The other half is for requests from other shards, which don't spread evenly.
+        self.limit_max = u32::try_from(requests_max.div_ceil(2)).unwrap_or(u32::MAX);
+        self.limit = self.limit.min(self.limit_max);
+        self.target_max = deadline / 2;
+        self.set_base_latency(self.base_latency);
     }
 
     /// The work of a request with values of `bytes`.

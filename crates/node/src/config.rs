@@ -49,6 +49,23 @@ impl ShardConfig {
         CoordinatorConfig { value_bytes_max, repeat_within, ..self.coordinator.clone() }
     }
 
+    /// Takes the settings of `new` that may change while the shard runs.
+    ///
+    /// They only decide when work is refused, given up or done in the background. The others stay, because purges, retries, the
+    /// clock or the peers rely on them.
+    pub(crate) fn set_limits(&mut self, new: &ShardConfig) {
+        self.coordinator.set_limits(&new.coordinator);
+        self.limits.peer_requests_max = new.limits.peer_requests_max;
+        self.limits.hints_pending_max = new.limits.hints_pending_max;
+        self.liveness.silent_after = new.liveness.silent_after;
+        self.handoff.window = new.handoff.window;
+        self.handoff.page_bytes_max = new.handoff.page_bytes_max;
+        self.repair.interval = new.repair.interval;
+        self.repair.bytes_per_second = new.repair.bytes_per_second;
+        self.membership.replace_after = new.membership.replace_after;
+        self.watches = new.watches;
+    }
+
     /// The settings of shard `shard` of `shards` with every default.
     pub fn new(coordinator: CoordinatorConfig, generation: Generation, shard: usize, shards: usize) -> Self {
         ShardConfig {

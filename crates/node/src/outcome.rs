@@ -63,6 +63,8 @@ pub(crate) enum JobResult {
     Loaded,
     /// The active topology has replaced this one.
     TopologyReplaced(ActiveTopology),
+    /// The settings of the shard have changed.
+    LimitsChanged,
     /// A job's write has ended.
     Written(Waiter, WriteResult),
     /// A job's read will not be answered.

@@ -191,6 +191,10 @@ impl Requests {
         self.coordinator.set_interpreter(interpreter);
     }
 
+    pub(crate) fn set_limits(&mut self, config: &ShardConfig) {
+        self.coordinator.set_limits(&config.coordinator);
+    }
+
     pub(crate) fn set_value_bytes_max(&mut self, bytes: u32) {
         self.coordinator.set_value_bytes_max(bytes);
     }

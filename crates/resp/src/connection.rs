@@ -165,6 +165,7 @@ impl Connection {
             self.login.select(settings.keyspace);
             self.pipeline.forget_written_keys();
         }
+        self.pipeline.set_limits(&settings.limits);
         self.context.settings = settings;
     }
 

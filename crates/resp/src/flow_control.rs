@@ -54,6 +54,10 @@ impl FlowControl {
         }
     }
 
+    pub(crate) fn set_limits(&mut self, limits: &Limits) {
+        (self.window, self.writes_max) = (self.window.min(limits.reads_max), limits.pipeline_max);
+    }
+
     pub(crate) fn admits_read(&self) -> bool {
         self.reads < self.window
     }

@@ -119,6 +119,10 @@ impl Pipeline {
             && self.flow.is_within_share(self.pending.len())
     }
 
+    pub(crate) fn set_limits(&mut self, limits: &Limits) {
+        self.flow.set_limits(limits);
+    }
+
     #[inline]
     pub(crate) fn set_share(&mut self, share: Option<usize>) {
         self.flow.set_share(share);

@@ -33,6 +33,7 @@ mod listeners;
 pub(crate) mod log_filter;
 mod overlay;
 mod reader;
+pub(crate) mod reload;
 mod render;
 mod section;
 pub(crate) mod security;

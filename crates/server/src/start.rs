@@ -12,9 +12,9 @@ mod reload;
 pub(crate) mod replica;
 mod retry;
 #[cfg(feature = "scripts")]
-mod scripts;
+pub(crate) mod scripts;
 mod seed;
-mod settings;
+pub(crate) mod settings;
 mod setup;
 pub(crate) mod shard_thread;
 mod zone;
@@ -206,13 +206,14 @@ impl Replica {
             |pauses| Arc::new(HttpNode { state: Arc::clone(state), pauses, peers: PeerReports::default() });
         let security = Arc::new(HttpSecurity(Arc::clone(state)));
         if let Some(bound) = http {
-            let (info, limits) = settings::http(config, &state.identity, &bound);
+            let (info, limits) =
+                (settings::http_info(config, &state.identity, &bound), settings::http_limits(config));
             let frontend = Frontend::new(node(true), info, limits).with_security(security.clone());
             threads.http = Some(HttpThread::start("http", state, bound, frontend)?);
         }
         if let Some(bound) = admin {
-            let (info, mut limits) = settings::http(config, &state.identity, &bound);
-            limits.connections_max = config.admin.connections_max;
+            let (info, limits) =
+                (settings::http_info(config, &state.identity, &bound), settings::admin_limits(config));
             let faults = config.allows_faults().then(|| Arc::new(NodeFaults::new(Arc::clone(state))) as _);
             let frontend = Frontend::for_admin(node(faults.is_none()), Arc::new(commands), info, limits)
                 .with_faults(faults)

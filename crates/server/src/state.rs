@@ -1,6 +1,7 @@
 //! What all threads of a node share: identity, clock, inboxes, counters and run state. It has no data of clients.
 
 mod addresses;
+mod client_limits;
 pub(crate) mod client_memory;
 pub(crate) mod clock;
 pub(crate) mod counters;
@@ -55,6 +56,7 @@ use crate::inbox::scatter_gather::{
 use crate::inbox::{Inbox, InboxLimits};
 use crate::mutex::Mutex;
 use crate::release_memory::ReleaseMemory;
+use client_limits::ClientLimits;
 use clock::Clock;
 use counters::Counters;
 use descriptors::Descriptors;
@@ -95,6 +97,7 @@ pub(crate) struct NodeState {
     pub(crate) info: NodeInfo,
     pub(crate) storage: Storage,
     pub(crate) value_limit: ValueLimit,
+    pub(crate) client_limits: ClientLimits,
     pub(crate) peer_health: PeerHealth,
     pub(crate) first_dials: FirstDials,
     pub(crate) first_inbound_links: FirstInboundLinks,
@@ -145,6 +148,7 @@ impl NodeState {
         let storage = Storage::new(&info.config, info.wal.clone(), shards);
         let state = NodeState {
             value_limit: ValueLimit::new(info.config.own_value_limit(storage.budget.bytes())),
+            client_limits: ClientLimits::new(&info.config),
             storage,
             peer_health: PeerHealth::new(shards),
             first_dials: FirstDials::new(shards * peers_count),
@@ -209,8 +213,7 @@ impl NodeState {
 
     /// Answers `request` for the subscribers of this node, and wakes the shards of those that get a message.
     pub(crate) fn answer_for_channels(&self, request: &ChannelRequest) -> BroadcastReply {
-        let (queue_bytes_max, mut woken) =
-            (self.info.config.resp.subscriber_bytes_max.0 as usize, Vec::new());
+        let (queue_bytes_max, mut woken) = (self.client_limits.subscriber_bytes_max(), Vec::new());
         let reply = self
             .redis_clients
             .subscriptions

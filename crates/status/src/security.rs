@@ -7,6 +7,9 @@ use serde::Serialize;
 use crate::text::{age, count};
 use crate::{ClusterStatus, counter};
 
+/// Begins the name of a counter in a status. The rest is a changed setting that needs a restart.
+pub const NEEDS_RESTART_PREFIX: &str = "needs_restart:";
+
 /// How long before a certificate expires the warnings begin, at most. A short lifetime shortens it.
 pub const CERTIFICATE_WARNING: Duration = Duration::from_hours(30 * 24);
 

@@ -95,6 +95,13 @@ impl HintLogs {
         Ok(logs)
     }
 
+    /// Changes [`HintOptions::bytes_per_target_max`]. Hints beyond a lower limit are kept.
+    #[doc(hidden)]
+    pub fn set_bytes_per_target_max(&mut self, bytes: u64) {
+        self.options.bytes_per_target_max = bytes;
+        self.logs.values_mut().for_each(|log| log.set_bytes_max(bytes));
+    }
+
     /// The number of logs that had a torn tail when last opened.
     pub fn torn(&self) -> u64 {
         self.logs.values().filter(|log| log.was_torn()).count() as u64

@@ -9,6 +9,7 @@ use quorate_wire::{Decision, Proposal};
 use super::Coordinator;
 use crate::change::direct::OnlyCopy;
 use crate::client_change::ClientChange;
+use crate::config::CoordinatorConfig;
 use crate::context::Context;
 use crate::delegation::{delegate_of, for_round_here};
 use crate::effect::Effect;
@@ -100,6 +101,11 @@ impl Coordinator {
     /// What runs the programs of this shard, also those of serial keyspaces.
     pub fn environment(&mut self) -> &mut Environment {
         &mut self.shared.programs
+    }
+
+    /// See [`CoordinatorConfig::set_limits`].
+    pub fn set_limits(&mut self, new: &CoordinatorConfig) {
+        self.shared.config.set_limits(new);
     }
 
     /// Sets how large a change may make a value.

@@ -14,7 +14,6 @@ use axum::response::Response;
 use bytes::Bytes;
 use quorate_types::Refusal;
 use quorate_wire::{WatchFilter, WatchQuery, WatchStart};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::OpenWatch;
@@ -23,6 +22,7 @@ use super::messages::{self, Encoder};
 use crate::frontend::{Frontend, Shared};
 use crate::params::{self, Params};
 use crate::problem::Problem;
+use crate::quota::Permit;
 use crate::{outcome, sse};
 
 /// The stream of one client.
@@ -34,7 +34,7 @@ struct Stream {
     /// The first bytes, until they are sent.
     first: Option<Bytes>,
     /// The reservation for the batch that is being sent.
-    unsent: Option<OwnedSemaphorePermit>,
+    unsent: Option<Permit>,
 }
 
 /// Streams the events of one watch.
@@ -87,7 +87,7 @@ impl Stream {
         if let Some(first) = self.first.take() {
             return Ok(first);
         }
-        let heartbeat_at = Instant::now() + self.watch.frontend.limits.heartbeat_every;
+        let heartbeat_at = Instant::now() + self.watch.frontend.limits.heartbeat_every.get();
         while Instant::now() < heartbeat_at {
             let text = self.batch(heartbeat_at - Instant::now()).await?;
             if !text.is_empty() {

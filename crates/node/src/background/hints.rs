@@ -76,6 +76,7 @@ impl Job for Hints {
     fn on_result(&mut self, cx: &mut Context, _: &mut LocalReplica, result: &JobResult) {
         match result {
             JobResult::Written(Waiter::Handoff(slot), result) => self.on_hint_result(*slot, result),
+            JobResult::LimitsChanged => self.handoff.set_config(cx.config.handoff),
             JobResult::TopologyReplaced(_) => {
                 let (rank, members) = rank(cx.config, cx.topology);
                 self.handoff.set_rank(rank, members);

@@ -106,6 +106,10 @@ impl Job for Repair {
     fn on_result(&mut self, cx: &mut Context, replica: &mut LocalReplica, result: &JobResult) {
         match result {
             JobResult::Started => self.transfers.plan(cx, replica, &mut self.machine),
+            JobResult::LimitsChanged => {
+                let config = cx.config.repair;
+                self.machine.set_pace(cx.now.mono, config.interval, config.bytes_per_second);
+            }
             JobResult::TopologyReplaced(old) => {
                 let new = cx.topology.active();
                 if new.topology != old.topology

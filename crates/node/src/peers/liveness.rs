@@ -141,6 +141,10 @@ impl FailureDetector {
         peers
     }
 
+    pub(crate) fn set_config(&mut self, config: LivenessConfig) {
+        self.config = config;
+    }
+
     /// The members have changed; new ones are down. Returns the links to former ones, which must be closed.
     pub(crate) fn set_members(
         &mut self,

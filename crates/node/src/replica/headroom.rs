@@ -89,6 +89,10 @@ impl Headroom {
         }
     }
 
+    pub(crate) fn set_limits(&mut self, config: &ShardConfig) {
+        self.oversized_for = config.repair.interval * OVERSIZED_ROUNDS;
+    }
+
     /// Measures the keys, at the end of each tick. Returns whether [`Headroom::is_memory_full`] has changed.
     pub(crate) fn measure_keys(&mut self, store: &Store, index_bytes: usize) -> bool {
         let (was_full, limit) = (self.is_memory_full(), store.limits().index_bytes_max);

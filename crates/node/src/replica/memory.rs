@@ -154,6 +154,10 @@ impl Memory {
         self.headroom.resume_moves();
     }
 
+    pub(crate) fn set_limits(&mut self, config: &ShardConfig) {
+        self.headroom.set_limits(config);
+    }
+
     pub(crate) fn headroom(&self) -> &Headroom {
         &self.headroom
     }

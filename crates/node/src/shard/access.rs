@@ -10,10 +10,12 @@ use quorate_wire::{GossipRow, PeerMessage, RepairView};
 
 use super::{Shard, Shared};
 use crate::background::evictions::SAMPLE_RECORDS;
+use crate::config::ShardConfig;
 use crate::counters::NodeCounters;
 use crate::cross_shard::{ActiveTopology, CrossShardMessage, Recipient};
 use crate::effects::Effects;
 use crate::event::Drain;
+use crate::outcome::JobResult;
 use crate::peers::protocol::Protocol;
 use crate::replica::headroom::Fullness;
 use crate::replica::log_waits::LogWait;
@@ -248,6 +250,15 @@ impl Shard {
         let limits = &mut self.shared.config.limits;
         limits.members_value_bytes_max = bytes;
         self.requests.set_value_bytes_max(limits.client_value_bytes_max());
+    }
+
+    /// Takes the limits, throttles and timeouts of `new`. Work in progress is not cancelled if it exceeds them.
+    pub fn set_limits(&mut self, now: Now, new: &ShardConfig, out: &mut Effects) {
+        self.shared.config.set_limits(new);
+        self.shared.peers.detector_mut().set_config(self.shared.config.liveness);
+        self.requests.set_limits(&self.shared.config);
+        self.replica.memory.set_limits(&self.shared.config);
+        self.notify(now, JobResult::LimitsChanged, out);
     }
 
     /// Sets what the node's disk has room for.

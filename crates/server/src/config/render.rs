@@ -1,6 +1,7 @@
 //! Renders the sample file, the reference, and the current values with their origin.
 
 use super::reader::LISTS;
+use super::reload::is_reloadable;
 use super::section::KeyInfo;
 use super::{Config, Origin};
 
@@ -65,6 +66,12 @@ fn render_table(header: &str, keys: &[KeyInfo], set: &[&str], out: &mut Vec<Stri
     out.push(header.to_owned());
     for info in keys {
         render_doc(info, out);
+        if is_reloadable(&format!("{}.{}", header.trim_matches(['[', ']']), info.name)) {
+            match out.last_mut().filter(|line| line.starts_with("# (")) {
+                Some(line) => line.insert_str(line.len() - 1, "; reloadable"),
+                None => out.push("# (reloadable)".to_owned()),
+            }
+        }
         let mark = if set.contains(&info.name) { "" } else { "# " };
         out.push(format!("{mark}{} = {}", info.name, info.default));
     }

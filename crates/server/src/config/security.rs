@@ -23,7 +23,7 @@ word_setting! {
 }
 
 section! {
-    /// TLS at all addresses of a node, on the same ports. `kvctl cert init` makes the files. Reloaded at SIGHUP.
+    /// TLS at all addresses of a node, on the same ports. `kvctl cert init` makes the files.
     pub struct TlsConfig = "tls" {
         /// "optional" is for turning it on or off without a restart: it accepts connections with and without TLS.
         mode: TlsMode = TlsMode::Off;
@@ -51,7 +51,7 @@ section! {
 }
 
 section! {
-    /// Users. Reloaded at SIGHUP.
+    /// Users.
     pub struct AuthConfig = "auth" {
         /// File with the users and their permissions, relative to this file; `kvctl user add` writes it. Empty: no users.
         users_file: PathBuf = PathBuf::new();
@@ -62,7 +62,7 @@ section! {
 }
 
 section! {
-    /// The audit log: logins, refusals, requests of operators, reloads. Reloaded at SIGHUP.
+    /// The audit log: logins, refusals, requests of operators, reloads.
     pub struct AuditConfig = "audit" {
         /// File for the audit log, relative to this file; {node} is the node's id. It is reopened at SIGHUP. If this is empty,
         /// a node with a users file writes the audit log to standard error, and other nodes write none.
@@ -171,14 +171,6 @@ impl Config {
         Some(format!(
             "without {lacks}; add {add}; or, if something else guards it, insecure = true in [security]"
         ))
-    }
-
-    /// This configuration with the settings of `other` that a reload replaces.
-    pub(crate) fn with_security_of(&self, other: &Config) -> Config {
-        let Config { tls, auth, audit, security, trust, .. } = other.clone();
-        let mut config = Config { tls, auth, audit, security, trust, ..self.clone() };
-        config.resp.password_file.clone_from(&other.resp.password_file);
-        config
     }
 }
 

@@ -244,7 +244,7 @@ section! {
 section! {
     /// Limits. A request that exceeds one is refused at once, and the error names the limit.
     pub struct LimitsConfig = "limits" {
-        /// Deadline of a request. A client can ask for a shorter one.
+        /// Deadline of a request. A client can ask for a shorter one. A reload raises it only up to purge_delay / 2 - clock_skew_max.
         request_deadline: Duration = secs(2), millis(1) => secs(600);
         /// Maximum size of a value. 0 means the largest size up to 8 MiB that every member allows. A node then
         /// allows at least 1 MiB, and at most a 128th of `memory_bytes_max` and nearly half of `wal.segment_bytes`.
@@ -316,7 +316,7 @@ section! {
         /// Keyspaces of databases 1, 2 and so on. Beyond this list and up to 15, database N is the keyspace dbN.
         databases: Databases = Databases::default();
         /// File with the password of clients (AUTH) in its first line, relative to this file; empty: no password. With a users file
-        /// it is a secret of the user `default`. Reloaded at SIGHUP.
+        /// it is a secret of the user `default`.
         password_file: PathBuf = PathBuf::new();
         /// Whether cluster clients get the addresses of all nodes (CLUSTER SLOTS), to distribute their requests.
         cluster: bool = false;
@@ -515,7 +515,7 @@ section! {
 section! {
     /// Log lines on standard error.
     pub struct LogConfig = "log" {
-        /// A level, or filters such as "info,quorate_node=debug". Reloaded at SIGHUP.
+        /// A level, or filters such as "info,quorate_node=debug".
         filter: String = "info".to_owned();
         /// Format of the lines.
         format: LogFormat = LogFormat::Text;

@@ -159,8 +159,8 @@ struct Writer {
 
 impl Writer {
     fn run(mut self, requests: &mpsc::Receiver<Option<AfterCheckpoint>>) {
-        let interval = self.state.info.config.checkpoint.checkpoint_interval;
         while !self.state.run_state.is_stopped() {
+            let interval = self.state.security.policy().config.checkpoint.checkpoint_interval;
             self.disk_space.check(&self.state, self.failure.as_ref());
             let left = interval.checked_sub(self.last.elapsed());
             match requests.recv_timeout(left.map_or(CHECK_EVERY, |left| left.min(CHECK_EVERY))) {
@@ -189,7 +189,8 @@ impl Writer {
         if self.failure.is_some() {
             return since >= RETRY_AFTER && info.wal.stopped().is_none();
         }
-        let is_large = || info.wal.stats().retained_bytes > info.config.wal.wal_bytes_max.0;
+        let is_large =
+            || info.wal.stats().retained_bytes > self.state.security.policy().config.wal.wal_bytes_max.0;
         let has_few_runs = || lock_checkpoints(&self.checkpoints).catalog().runs.len() < RUNS_MAX;
         (self.is_hurried || since >= interval) && has_few_runs()
             || self.is_hurried && since >= SPACED_BY

@@ -131,6 +131,8 @@ impl HintThread {
             if !self.state.run_state.may_run() && self.state.is_killed() {
                 return;
             }
+            let bytes_max = self.state.security.policy().config.hints.hints_bytes_per_target_max;
+            self.logs.set_bytes_per_target_max(bytes_max.0);
             if let Some(first) = first {
                 self.take(first);
             }

@@ -29,7 +29,6 @@ const NICENESS: i32 = 5;
 pub(super) struct MergeThread {
     state: Arc<NodeState>,
     checkpoints: Arc<Mutex<Checkpoints>>,
-    step_bytes: u64,
     merger: Merger,
     /// Whether disk space was low at the last step.
     was_urgent: bool,
@@ -48,7 +47,6 @@ impl MergeThread {
         // A start has the disk to itself at first.
         let later = Instant::now() + CHECK_EVERY;
         MergeThread {
-            step_bytes: state.info.config.checkpoint.checkpoint_slice_bytes.0,
             merger: Merger::default().with_space(Arc::clone(&state.info.disk_space)),
             was_urgent: false,
             state,
@@ -101,7 +99,8 @@ impl MergeThread {
             self.merger.find_waste(&self.checkpoints);
         }
         self.merger.set_quiet_for(now.saturating_duration_since(self.last_checkpoint));
-        match self.merger.step(&self.checkpoints, self.step_bytes) {
+        let step_bytes = self.step_bytes();
+        match self.merger.step(&self.checkpoints, step_bytes) {
             Ok(MergeStep::Idle) => return false,
             Ok(MergeStep::Continued) => {}
             Ok(MergeStep::Published) => {
@@ -122,12 +121,17 @@ impl MergeThread {
         true
     }
 
+    fn step_bytes(&self) -> u64 {
+        self.state.security.policy().config.checkpoint.checkpoint_slice_bytes.0
+    }
+
     fn scrub(&mut self) {
-        let (begun, interval) = (Instant::now(), self.state.info.config.scrub_interval());
+        let (begun, interval) = (Instant::now(), self.state.security.policy().config.scrub_interval());
         if begun < self.scrub_due {
             return;
         }
-        let scrubbed = self.scrub.step(&self.checkpoints, (wall_ms(), interval), self.step_bytes);
+        let step_bytes = self.step_bytes();
+        let scrubbed = self.scrub.step(&self.checkpoints, (wall_ms(), interval), step_bytes);
         let all_bytes = {
             let checkpoints = lock_checkpoints(&self.checkpoints);
             self.state.storage.set_runs(&checkpoints);

@@ -50,6 +50,8 @@ pub(crate) enum ShardMessage {
     RedisLoginFailed(ConnectionId, u64),
     /// Certificates or users were reloaded: check the connections.
     PolicyChanged,
+    /// A reload has changed settings: take the limits of the current policy.
+    LimitsChanged,
     /// A request of an HTTP client; counted in `http.requests_max`.
     HttpRequest(Box<Request>, Option<Trace>, HttpReply),
     Closed {

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use quorate_auth::Principal;
+use quorate_http::Permit;
 use quorate_node::{Direction, LinkPeer};
 use quorate_resp::{Peer, Settings};
 use quorate_transport::{Connection, Detached, DetachedSocket, TransportError};
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 
 use crate::connection_id::ConnectionId;
 use crate::inbox::caller::Caller;
@@ -15,7 +16,7 @@ use crate::inbox::caller::Caller;
 #[derive(Debug)]
 pub(crate) enum Remote {
     /// A client, with its permit within `connections_max`.
-    Client(NativeClient, OwnedSemaphorePermit),
+    Client(NativeClient, Permit),
     /// A node; with its caller if it has dialled.
     Peer { peer: LinkPeer, direction: Direction, caller: Option<Caller> },
 }
@@ -72,5 +73,5 @@ pub(crate) struct NewRedisClient {
     pub(crate) caller: Caller,
     pub(crate) settings: Arc<Settings>,
     /// Its permit within `resp.connections_max`.
-    pub(crate) permit: OwnedSemaphorePermit,
+    pub(crate) permit: Permit,
 }

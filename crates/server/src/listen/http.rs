@@ -23,6 +23,7 @@ const CLOSING_TIMEOUT: Duration = Duration::from_secs(1);
 /// A thread that serves one listener.
 pub(crate) struct HttpThread {
     pub(crate) local_addr: SocketAddr,
+    pub(crate) frontend: Arc<Frontend>,
     stop: watch::Sender<Stop>,
     ended: mpsc::Receiver<()>,
     thread: JoinHandle<()>,
@@ -40,7 +41,8 @@ impl HttpThread {
         let runtime = runtime()?;
         let (stop, stopped) = watch::channel(Stop::No);
         let (end, ended) = mpsc::channel();
-        let node = Arc::clone(state);
+        let (node, frontend) = (Arc::clone(state), Arc::new(server));
+        let server = Arc::clone(&frontend);
         let thread = state.spawn(name, move || {
             runtime.block_on(async {
                 if let Some(release) = node.release_memory {
@@ -48,14 +50,14 @@ impl HttpThread {
                 }
                 node.first_dials.done().await;
                 match tokio::net::TcpListener::from_std(listener) {
-                    Ok(listener) => Arc::new(server).serve(listener, stopped).await,
+                    Ok(listener) => server.serve(listener, stopped).await,
                     Err(failure) => error!(%failure, "can't serve HTTP"),
                 }
             });
             // A killed node does not wait for it.
             let _ = end.send(());
         })?;
-        Ok(HttpThread { local_addr, stop, ended, thread })
+        Ok(HttpThread { local_addr, frontend, stop, ended, thread })
     }
 
     /// Refuses new requests; those in progress are answered.

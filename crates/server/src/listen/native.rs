@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use quorate_auth::Principal;
 use quorate_http::LoginRefused;
+use quorate_http::{Permit, Quota};
 use quorate_node::{Direction, LinkPeer};
 use quorate_transport::{Connection, TransportError, handshake};
 use quorate_types::{NodeId, SessionId};
@@ -47,7 +48,6 @@ const LAST_REFUSALS_MAX: usize = 256;
 /// Accepts peers and native clients, and passes each connection on after its handshake.
 pub(crate) struct NativeListener {
     state: Arc<NodeState>,
-    clients: Arc<Semaphore>,
     /// Failed logins whose answer waits.
     delayed: Arc<Semaphore>,
     next_client: AtomicUsize,
@@ -78,15 +78,8 @@ enum HandshakeError {
 
 impl NativeListener {
     pub(crate) fn new(state: Arc<NodeState>) -> NativeListener {
-        let clients = Arc::new(Semaphore::new(state.info.config.limits.connections_max));
         let delayed = Arc::new(Semaphore::new(DELAYED_MAX));
-        NativeListener {
-            state,
-            clients,
-            delayed,
-            next_client: AtomicUsize::new(0),
-            last_refusals: Mutex::default(),
-        }
+        NativeListener { state, delayed, next_client: AtomicUsize::new(0), last_refusals: Mutex::default() }
     }
 
     /// Runs until its task is dropped.
@@ -310,15 +303,14 @@ impl NativeListener {
         }
     }
 
-    fn client_permit(&self) -> Result<OwnedSemaphorePermit, HandshakeRefusal> {
-        let connections_max = self.state.info.config.limits.connections_max as u32;
+    fn client_permit(&self) -> Result<Permit, HandshakeRefusal> {
+        let clients = &self.state.client_limits.native;
         if !self.state.has_descriptor_for_client() {
             // The limit is the number of clients that are connected now.
-            let connections_max = connections_max - self.clients.available_permits() as u32;
-            return Err(HandshakeRefusal::TooManyConnections { connections_max });
+            return Err(HandshakeRefusal::TooManyConnections { connections_max: clients.used() as u32 });
         }
-        let permit = Arc::clone(&self.clients).try_acquire_owned();
-        permit.map_err(|_| HandshakeRefusal::TooManyConnections { connections_max })
+        let permit = Quota::take(Arc::clone(clients), 1);
+        permit.ok_or(HandshakeRefusal::TooManyConnections { connections_max: clients.max() as u32 })
     }
 
     fn pass_to_shard(&self, connection: Connection, ForShard { id, shard, remote }: ForShard) {

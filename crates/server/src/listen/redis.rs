@@ -11,11 +11,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use quorate_http::Quota;
 use quorate_resp::{Peer, Settings};
 use quorate_transport::{DetachedSocket, Socket, Tcp};
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tracing::{debug, info, warn};
 
 use crate::inbox::caller::Caller;
@@ -33,7 +33,6 @@ const TOO_MANY: &[u8] = b"-ERR max number of clients reached\r\n";
 #[derive(Clone)]
 pub(crate) struct RedisListenerShared {
     pub(crate) state: Arc<NodeState>,
-    pub(crate) clients: Arc<Semaphore>,
     pub(crate) next: Arc<AtomicUsize>,
 }
 
@@ -81,14 +80,14 @@ impl RedisListener {
     }
 
     fn accept(&mut self, stream: TcpStream, peer_addr: SocketAddr) {
-        let RedisListenerShared { state, clients, .. } = &self.shared;
+        let state = &self.shared.state;
         if !state.run_state.may_run() {
             return;
         }
         if !state.has_descriptor_for_client() {
             return refuse_too_many(state, &stream);
         }
-        let Ok(permit) = Arc::clone(clients).try_acquire_owned() else {
+        let Some(permit) = Quota::take(Arc::clone(&state.client_limits.redis), 1) else {
             state.counters.resp_connections_max_hit.increment();
             if let Some(passed_over) = self.refusals.allow(state.clock.mono()) {
                 info!(%peer_addr, passed_over, "refused: resp.connections_max clients are connected");
@@ -102,7 +101,7 @@ impl RedisListener {
             (self.shared.clone(), Arc::clone(&self.settings), self.local_addr);
         tokio::spawn(async move {
             if let Some((socket, caller)) = handshake(&shared.state, stream, peer_addr).await {
-                let RedisListenerShared { state, next, .. } = shared;
+                let RedisListenerShared { state, next } = shared;
                 state.counters.resp_connections_accepted.increment();
                 let shard = next.fetch_add(1, Ordering::Relaxed) % state.inboxes.len();
                 let (id, serial) = state.new_redis_connection(shard);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_resp::Settings;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 use tracing::error;
 
 use crate::error::StartError;
@@ -41,8 +41,7 @@ impl ListenerThread {
         let entered = runtime.enter();
         let native = TcpListener::from_std(native.listener).map_err(StartError::Thread)?;
         tokio::spawn(Arc::new(NativeListener::new(Arc::clone(state))).run(native));
-        let clients = Arc::new(Semaphore::new(state.info.config.resp.connections_max));
-        let shared = RedisListenerShared { state: Arc::clone(state), clients, next: Arc::default() };
+        let shared = RedisListenerShared { state: Arc::clone(state), next: Arc::default() };
         for (bound, settings) in redis {
             tokio::spawn(
                 RedisListener::open(bound, settings, shared.clone()).map_err(StartError::Thread)?.run(),

@@ -333,7 +333,7 @@ metrics! {
     Security Gauge "quorate_tls_certificate_expiry_timestamp_seconds" = Found(|s| maybe(s.counters.get("certificate_ends_at").copied())),
         "When the node's certificate or its CA expires, seconds since the Unix epoch.";
     Security Gauge "quorate_reload_failing" = Found(|s| bare(s.counter("reload_failing"))),
-        "1 if the last reload of certificates and users failed, so that older ones are in force.";
+        "1 if the last reload failed, so that older settings, certificates and users are in force.";
     Node Gauge "quorate_health_reason" ["reason"] = Found(reasons),
         "1 while the node finds this reason for attention, which `kvctl status` shows too.";
     Node Info "quorate_build" ["version"] = Found(|_| vec![Sample::of(env!("CARGO_PKG_VERSION"), 1)]),

@@ -104,7 +104,7 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
     let mut sums: BTreeMap<String, u64> =
         state.counters.entries().map(|(name, count)| (name.to_owned(), count)).collect();
     sums.insert("resp_connections".to_owned(), state.redis_clients.len() as u64);
-    sums.insert("resp_connections_max".to_owned(), state.info.config.resp.connections_max as u64);
+    sums.insert("resp_connections_max".to_owned(), state.client_limits.redis.max() as u64);
     sums.insert("topology_epoch".to_owned(), state.peer_health.epoch());
     sums.insert("partitions_to_move".to_owned(), partitions_to_move(&state.info.topology()));
     sums.extend(conditions::figures(state));
@@ -112,6 +112,10 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
         sums.insert("catch_up_seconds_left".to_owned(), left.as_secs());
     }
     sums.extend(security(state).map(|(name, value)| (name.to_owned(), value)));
+    let needs_restart = state.security.needs_restart.lock().clone();
+    sums.extend(
+        needs_restart.iter().map(|path| (format!("{}{path}", quorate_status::NEEDS_RESTART_PREFIX), 1)),
+    );
     if let Some(bytes) = process::resident_bytes() {
         sums.insert("process_resident_bytes".to_owned(), bytes);
     }

@@ -30,6 +30,8 @@ const UNAWAITED: u64 = 0;
 /// The broadcasts of one shard that wait for answers, and the links that they use.
 pub(crate) struct Broadcasts {
     state: Arc<NodeState>,
+    /// How long a broadcast waits for answers.
+    deadline: Duration,
     /// The links with shard 0 of each node, oldest first. Incoming ones count too: a node that has just started accepts
     /// subscribers once it has dialled its peers, which may not have dialled it yet.
     links: BTreeMap<NodeId, Vec<Link>>,
@@ -57,7 +59,12 @@ struct Pending {
 impl Broadcasts {
     pub(crate) fn new(state: Arc<NodeState>) -> Broadcasts {
         let (links, pending, last_id, held, unacknowledged) = Default::default();
-        Broadcasts { state, links, pending, last_id, held, unacknowledged }
+        let deadline = state.info.config.limits.request_deadline;
+        Broadcasts { state, deadline, links, pending, last_id, held, unacknowledged }
+    }
+
+    pub(crate) fn set_deadline(&mut self, deadline: Duration) {
+        self.deadline = deadline;
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -192,7 +199,7 @@ impl Broadcasts {
             }
         }
         if let Some(requester) = requester {
-            let deadline = now + self.state.info.config.limits.request_deadline;
+            let deadline = now + self.deadline;
             self.pending.insert(self.last_id, Pending { requester, deadline, awaited, reply });
         }
     }

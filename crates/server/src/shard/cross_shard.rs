@@ -50,6 +50,10 @@ impl CrossShard {
         CrossShard { me, outstanding_max, queues: inboxes.iter().map(queue).collect() }
     }
 
+    pub(crate) fn set_outstanding_max(&mut self, outstanding_max: usize) {
+        self.outstanding_max = outstanding_max;
+    }
+
     /// Adds a request to the next batch for `shard`; above the limit, returns its origin.
     pub(crate) fn request(&mut self, shard: usize, origin: Origin, request: Request) -> Result<(), Origin> {
         let queue = &mut self.queues[shard];

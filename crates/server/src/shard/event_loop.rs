@@ -44,6 +44,7 @@ use crate::state::peer_protocols::PeerProtocols;
 mod connecting;
 mod health;
 mod input;
+mod limits;
 mod output;
 mod value_sizes;
 

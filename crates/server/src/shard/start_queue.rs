@@ -156,6 +156,17 @@ impl StartQueue {
         }
     }
 
+    /// Changes what [`StartQueue::new`] and [`Budget::new`] were given. Call [`StartQueue::set_large_bytes`] afterwards.
+    pub(crate) fn set_limits(
+        &mut self,
+        (requests_max, deadline): (usize, Duration),
+        value_room: ValueRoom,
+        waiting_bytes_max: usize,
+    ) {
+        self.budget.set_limits(requests_max, deadline);
+        (self.value_room, self.waiting_bytes_max) = (value_room, waiting_bytes_max);
+    }
+
     /// Sets the total size of the stored values above 1 MiB.
     pub(crate) fn set_large_bytes(&mut self, bytes: u64) {
         (self.reads_max, self.changes_max) =

@@ -19,16 +19,33 @@ pub(super) async fn log_when_known(state: Arc<NodeState>) {
     }
 }
 
+/// Logs how the members in a reloaded configuration differ from the cluster.
+pub(super) fn log_members(config: &Config, topology: &Topology) {
+    of_members(config, topology).into_iter().for_each(log_difference);
+}
+
+/// The keyspaces whose entries in `new` differ both from `old` and from the cluster, which a restart would change.
+pub(super) fn edited_keyspaces(old: &Config, new: &Config, topology: &Topology) -> Vec<String> {
+    let (old, mut edited) = (old.configured_keyspaces(), new.configured_keyspaces());
+    edited.retain(|spec| !old.contains(spec) && of_keyspace(spec.clone(), topology).is_some());
+    edited.into_iter().map(|spec| format!("keyspace.{}", spec.name)).collect()
+}
+
+fn log_difference((difference, command): (String, String)) {
+    warn!(
+        difference,
+        command,
+        "the configuration differs from the cluster and is ignored in this: update it, or change the cluster with the command"
+    );
+}
+
 fn log(config: &Config, topology: &Topology) {
-    for (difference, command) in
-        of_members(config, topology).into_iter().chain(of_keyspaces(config, topology))
-    {
-        warn!(
-            difference,
-            command,
-            "the configuration differs from the cluster and is ignored in this: update it, or change the cluster with the command"
-        );
-    }
+    log_members(config, topology);
+    config
+        .configured_keyspaces()
+        .into_iter()
+        .filter_map(|spec| of_keyspace(spec, topology))
+        .for_each(log_difference);
     for keyspace in topology.keyspaces() {
         let (n, nodes) = (keyspace.policy().n, keyspace.goal(PartitionId(0)).len());
         if n > nodes {
@@ -76,28 +93,26 @@ fn of_members(config: &Config, topology: &Topology) -> Vec<(String, String)> {
     found
 }
 
-fn of_keyspaces(config: &Config, topology: &Topology) -> impl Iterator<Item = (String, String)> {
-    config.configured_keyspaces().into_iter().filter_map(|spec| {
-        let name = spec.name.clone();
-        let Some(keyspace) = topology.keyspace(spec.id) else {
-            let command = format!("kvctl keyspace create {name} {}", flags(&KeyspaceEdit::creating(&spec)));
-            return Some((format!("there is no keyspace {name}"), command));
-        };
-        let spec = spec.located_in(keyspace.spec().copies().only_datacenter());
-        let actual = KeyspaceEdit::between(&spec, keyspace.spec());
-        if let Some(what) = fixed_difference(&spec, keyspace.spec()) {
-            let command = format!("kvctl keyspace create NEW {}", flags(&KeyspaceEdit::creating(&spec)));
-            return Some((format!("keyspace {name} {what}"), command));
-        }
-        // `conflict` can't be altered.
-        let verb = if actual.settings.conflict.is_some() {
-            format!("create NEW --conflict {}", spec.policy.conflict)
-        } else {
-            format!("alter {name} {}", flags(&KeyspaceEdit::between(keyspace.spec(), &spec)))
-        };
-        (*keyspace.spec() != spec)
-            .then(|| (format!("keyspace {name} has {actual}"), format!("kvctl keyspace {verb}")))
-    })
+fn of_keyspace(spec: KeyspaceSpec, topology: &Topology) -> Option<(String, String)> {
+    let name = spec.name.clone();
+    let Some(keyspace) = topology.keyspace(spec.id) else {
+        let command = format!("kvctl keyspace create {name} {}", flags(&KeyspaceEdit::creating(&spec)));
+        return Some((format!("there is no keyspace {name}"), command));
+    };
+    let spec = spec.located_in(keyspace.spec().copies().only_datacenter());
+    let actual = KeyspaceEdit::between(&spec, keyspace.spec());
+    if let Some(what) = fixed_difference(&spec, keyspace.spec()) {
+        let command = format!("kvctl keyspace create NEW {}", flags(&KeyspaceEdit::creating(&spec)));
+        return Some((format!("keyspace {name} {what}"), command));
+    }
+    // `conflict` can't be altered.
+    let verb = if actual.settings.conflict.is_some() {
+        format!("create NEW --conflict {}", spec.policy.conflict)
+    } else {
+        format!("alter {name} {}", flags(&KeyspaceEdit::between(keyspace.spec(), &spec)))
+    };
+    (*keyspace.spec() != spec)
+        .then(|| (format!("keyspace {name} has {actual}"), format!("kvctl keyspace {verb}")))
 }
 
 /// How `actual` differs from `configured` in an option that only a new keyspace can get.

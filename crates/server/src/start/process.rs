@@ -42,6 +42,7 @@ type Reread<'a> = dyn Fn() -> Result<Config, ConfigError> + 'a;
 pub struct Process {
     runtime: Runtime,
     signals: Signals,
+    on_reload: fn(&str),
 }
 
 /// The meaning of a signal.
@@ -110,13 +111,20 @@ impl Process {
         unblock_signals().map_err(StartError::Thread)?;
         let runtime = runtime()?;
         let signals = runtime.block_on(async { Signals::new() }).map_err(StartError::Thread)?;
-        Ok(Process { runtime, signals })
+        Ok(Process { runtime, signals, on_reload: |_| {} })
+    }
+
+    /// Calls `report` after each SIGHUP, with one line about the result of the reload.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_reload(self, report: fn(&str)) -> Process {
+        Process { on_reload: report, ..self }
     }
 
     /// Starts a node with `start`, runs it until SIGTERM, SIGINT or a failure, and shuts it down. Calls `ready` when it serves.
     ///
     /// Returns at once at a signal before the node has started, as with SIGKILL, and at another signal a second or more after the
-    /// first. SIGHUP reloads `log.filter`, TLS, users and the audit log from the configuration that `reread` returns.
+    /// first. SIGHUP reloads limits, timeouts, `log.filter`, TLS, users and the audit log from the configuration that `reread` returns.
     ///
     /// # Errors
     /// Those of `start`; [`StartError::Thread`] if it panicked.
@@ -126,7 +134,7 @@ impl Process {
         ready: impl FnOnce(&Replica),
         reread: Option<&Reread<'_>>,
     ) -> Result<Ended, StartError> {
-        let Process { runtime, mut signals } = self;
+        let Process { runtime, mut signals, on_reload } = self;
         runtime.block_on(async {
             let (mut running, mut ready) = (started(&mut signals, start).await?, Some(ready));
             while let Some(replica) = running {
@@ -135,7 +143,7 @@ impl Process {
                     ready(&replica);
                 }
                 let downtime = tokio::select! {
-                    failure = served(&mut signals, &replica, reread) => return ended(&mut signals, replica, failure).await,
+                    failure = served(&mut signals, &replica, reread, on_reload) => return ended(&mut signals, replica, failure).await,
                     _ = restart_after.changed() => *restart_after.borrow(),
                 };
                 running = started(&mut signals, move || replica.restart_after(downtime)).await?;
@@ -168,13 +176,18 @@ async fn started(
 }
 
 /// Runs until `replica` fails, and returns the reason. `None`: a signal ended it.
-async fn served(signals: &mut Signals, replica: &Replica, reread: Option<&Reread<'_>>) -> Option<String> {
+async fn served(
+    signals: &mut Signals,
+    replica: &Replica,
+    reread: Option<&Reread<'_>>,
+    on_reload: fn(&str),
+) -> Option<String> {
     let mut failed = replica.failed();
     loop {
         tokio::select! {
             asked = signals.next() => match (asked, reread) {
                 (SignalAction::End, _) => return None,
-                (SignalAction::Reload, Some(reread)) => reload(&replica.state, reread()),
+                (SignalAction::Reload, Some(reread)) => on_reload(&reload(replica, reread())),
                 (SignalAction::Reload, None) => info!("SIGHUP: there is nothing to reload"),
                 (SignalAction::Ignored, _) => info!("SIGUSR1 and SIGUSR2 do nothing; SIGHUP reloads"),
             },

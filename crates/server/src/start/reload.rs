@@ -1,6 +1,6 @@
-//! Reloads what can change at run time: `log.filter`, TLS, users and the audit log.
+//! Reloads what can change at run time: the settings that `config/reload.rs` lists, certificates, users and the audit log.
 //!
-//! Everything else needs a restart: nodes must agree on keyspaces and members, and limits are divided among the shards.
+//! Invariant: everything that can fail comes before the first change, so a reload that fails changes nothing.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,10 +10,13 @@ use quorate_http::NodeEvent;
 use quorate_status::text::age;
 use tracing::{error, info, warn};
 
+use crate::config::reload::{ReloadPlan, Started};
 use crate::config::{Config, ConfigError};
 use crate::error::{StartError, with_causes};
 use crate::inbox::message::ShardMessage;
 use crate::logs;
+use crate::start::replica::Replica;
+use crate::start::{differences, settings};
 use crate::state::NodeState;
 use crate::state::security::ReloadFailures;
 use crate::state::security::audit::Entry;
@@ -22,30 +25,66 @@ use crate::state::security::policy::Policy;
 /// The time between two log lines about a certificate that expires soon.
 const WARN_EVERY: Duration = Duration::from_hours(12);
 
-/// Applies the configuration that was read at SIGHUP. On an error the old values stay.
-pub(crate) fn reload(state: &NodeState, config: Result<Config, ConfigError>) {
+/// Applies the configuration that was read at SIGHUP, and returns one line about the result. On an error nothing changes.
+pub(crate) fn reload(replica: &Replica, wanted: Result<Config, ConfigError>) -> String {
+    let state = &*replica.state;
     let mut failures = state.security.reload.lock();
     failures.of_settings = true;
-    let config = match config {
-        Ok(config) => config,
+    let wanted = match wanted {
+        Ok(wanted) => wanted,
         Err(why) => return failed(state, format!("can't read the configuration: {why}")),
     };
-    if let Err(failure) = logs::set_filter(&config.log.filter) {
-        error!(%failure, "SIGHUP: log.filter is unchanged");
-    }
     let old = state.security.policy();
-    let config = old.config.with_security_of(&config);
-    let has_other_settings = config != old.config;
+    let value_bytes_max = |config: &Config| settings::own_value_limit(config).bytes;
+    let started = Started { node: &state.identity.name, config: &state.info.config, value_bytes_max };
+    let ReloadPlan { config, applied, mut needs_restart } = started.plan(&old.config, &wanted);
     let replaced = load(&old, config).and_then(|new| replace(state, new, "SIGHUP"));
     let of_files = replaced.err().map(|why| with_causes(&why));
-    *failures = ReloadFailures { of_settings: has_other_settings && of_files.is_some(), of_files };
+    *failures = ReloadFailures { of_settings: !applied.is_empty() && of_files.is_some(), of_files };
     if let Some(why) = &failures.of_files {
         return failed(state, why.clone());
     }
     state.security.is_reload_failing.store(false, Ordering::Relaxed);
-    info!(
-        "SIGHUP: reloaded log.filter and resp.password_file, [tls], [auth], [audit] and [security]; other changes need a restart"
-    );
+    if let Err(failure) = logs::set_filter(&wanted.log.filter) {
+        error!(%failure, "SIGHUP: log.filter is unchanged");
+    }
+    if !applied.is_empty() {
+        set_limits(replica, &state.security.policy().config);
+    }
+    let topology = state.info.topology();
+    if wanted.nodes != old.config.nodes {
+        differences::log_members(&wanted, &topology);
+    }
+    needs_restart.extend(differences::edited_keyspaces(&old.config, &wanted, &topology));
+    state.security.needs_restart.lock().clone_from(&needs_restart);
+    succeeded(&applied, &needs_restart)
+}
+
+/// Passes the limits on to the parts that keep copies of them.
+fn set_limits(replica: &Replica, config: &Config) {
+    let Replica { state, threads, .. } = replica;
+    state.send_to_all(|| ShardMessage::LimitsChanged);
+    state.storage.set_limits(config);
+    state.client_limits.set(config);
+    state.descriptors.warn_if_fewer_than(config.resp.connections_max);
+    if let Some(http) = &threads.http {
+        http.frontend.set_limits(&settings::http_limits(config));
+    }
+    if let Some(admin) = &threads.admin {
+        admin.frontend.set_limits(&settings::admin_limits(config));
+    }
+}
+
+fn succeeded(applied: &[String], needs_restart: &[String]) -> String {
+    let applied = if applied.is_empty() { "no setting".to_owned() } else { applied.join(", ") };
+    let mut line = format!("reloaded; changed {applied}");
+    if needs_restart.is_empty() {
+        info!("SIGHUP: {line}");
+    } else {
+        line = format!("{line}; a restart is needed for {}", needs_restart.join(", "));
+        warn!("SIGHUP: {line}");
+    }
+    line
 }
 
 /// Reloads the files of the settings in force whenever they have changed, and warns before a certificate expires. Never returns.
@@ -137,10 +176,13 @@ fn replace(state: &NodeState, new: Policy, cause: &str) -> Result<(), StartError
     Ok(())
 }
 
-fn failed(state: &NodeState, why: String) {
-    error!(why, "reload failed; certificates, users and their settings are unchanged");
+/// Reports a failure, and returns one line about it.
+fn failed(state: &NodeState, why: String) -> String {
+    error!(why, "reload failed; settings, certificates and users are unchanged");
+    let line = format!("reload failed, and nothing has changed: {}", why.replace('\n', "; "));
     state.security.audit.add(&Entry { event: "reload-failed", why: Some(&why), ..Entry::default() });
     state.security.is_reload_failing.store(true, Ordering::Relaxed);
     state.counters.reloads_failed.increment();
     state.events.publish(&NodeEvent::ReloadFailed { why });
+    line
 }

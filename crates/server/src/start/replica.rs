@@ -201,7 +201,10 @@ impl Replica {
 
     /// Kills the node, keeps its data directory locked for `downtime`, and starts it again.
     pub(super) fn restart_after(mut self, downtime: Duration) -> Result<Replica, StartError> {
-        let config = self.state.info.config.with_security_of(&self.state.security.policy().config);
+        let mut config = self.state.security.policy().config.clone();
+        // A node that has joined may have learned it.
+        self.cluster_name().clone_into(&mut config.cluster.name);
+        let needs_restart = self.state.security.needs_restart.lock().clone();
         let (name, options) = (self.name().to_owned(), self.options.clone());
         let data_dir = NodeSetup::new(&config, &name, &options)?.data_dir;
         self.state.kill();
@@ -214,6 +217,7 @@ impl Replica {
         std::thread::sleep(downtime);
         drop(lock);
         Replica::start(&config, &name, &options)
+            .inspect(|new| *new.state.security.needs_restart.lock() = needs_restart)
     }
 
     /// Shuts down: serves for `stop_delay` and while it writes a checkpoint, refuses new requests, answers those in progress
@@ -221,13 +225,14 @@ impl Replica {
     pub fn shut_down(mut self) -> ShutDown {
         self.state.set_ends_soon();
         self.resume();
-        let stop_delay = self.state.info.config.stop_delay();
+        let config = &self.state.security.policy().config;
+        let stop_delay = config.stop_delay();
         // A node that has failed would only refuse writes for longer.
         if !stop_delay.is_zero() && self.failed().borrow().is_none() {
             info!(node = self.name(), ?stop_delay, "not ready any more; serving until stop_delay is over");
             std::thread::sleep(stop_delay);
         }
-        let timeout = self.state.info.config.server.drain_timeout;
+        let timeout = config.server.drain_timeout;
         let last = self.threads.checkpoints.as_ref().map(|thread| thread.write_within(timeout / 2));
         if let Some(http) = &self.threads.http {
             http.drain();

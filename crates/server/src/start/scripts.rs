@@ -5,10 +5,11 @@ use std::sync::Arc;
 use quorate_node::Shard;
 use quorate_script::{Limit, Limits, Luau};
 
+use crate::config::Config;
 use crate::state::NodeState;
 
-pub(super) fn with_interpreter(mut shard: Shard, state: &NodeState) -> Shard {
-    let (config, counters) = (&state.info.config.scripts, Arc::clone(&state.counters));
+pub(crate) fn set_interpreter(shard: &mut Shard, config: &Config, state: &NodeState) {
+    let (config, counters) = (&config.scripts, Arc::clone(&state.counters));
     let limits = Limits::new(config.script_time_max, config.script_memory_max.0 as usize);
     shard.set_interpreter(Box::new(Luau::new(limits, move |limit| match limit {
         Limit::Time => counters.script_time_max_hit.increment(),
@@ -16,5 +17,4 @@ pub(super) fn with_interpreter(mut shard: Shard, state: &NodeState) -> Shard {
         Limit::Depth => counters.script_depth_max_hit.increment(),
         Limit::PatternSteps => counters.script_pattern_steps_max_hit.increment(),
     })));
-    shard
 }

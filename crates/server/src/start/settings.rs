@@ -46,8 +46,7 @@ pub(crate) fn shard_config(
     config.handoff.window = hints.hint_window;
     config.handoff.page_bytes_max = hints.hint_credit_bytes.0 as u32;
     config.repair.interval = repair.repair_interval;
-    // At least twice the longest time that a write can be in transit, by the clock of any node.
-    config.repair.purge_delay = repair.purge_delay.max(2 * (limits.request_deadline + clock.clock_skew_max));
+    config.repair.purge_delay = all.purge_delay();
     config.repair.bytes_per_second = repair.background_bytes_per_second.0.div_ceil(shards as u64);
     config.membership.endpoints = all.node(&identity.name).map(NodeConfig::endpoints).unwrap_or_default();
     // The log grows by whole segments.
@@ -81,7 +80,7 @@ pub(crate) fn value_room(config: &Config, shards: usize) -> ValueRoom {
 }
 
 /// The largest value that this node allows.
-fn own_value_limit(config: &Config) -> OwnValueLimit {
+pub(crate) fn own_value_limit(config: &Config) -> OwnValueLimit {
     config.own_value_limit(MemoryBudget::of_this_machine(config.memory_bytes_max(), 1).bytes())
 }
 
@@ -170,7 +169,7 @@ fn cluster_map(config: &Config, identity: &NodeIdentity, listener: &RespListener
     ClusterMap::new(identity.cluster, ClusterEndpoint { node: identity.node, host, port }, Vec::new())
 }
 
-fn resp_limits(config: &Config) -> quorate_resp::Limits {
+pub(crate) fn resp_limits(config: &Config) -> quorate_resp::Limits {
     let resp = &config.resp;
     let commands_bytes_max = within_memory(config, resp.commands_bytes_max);
     quorate_resp::Limits {
@@ -202,22 +201,25 @@ fn hosts(config: &Config, bound: &Bound) -> quorate_http::Hosts {
     quorate_http::Hosts::new(bound.local_addr.ip(), named.chain(added))
 }
 
-/// The settings of the HTTP listener at `bound`.
-pub(crate) fn http(
-    config: &Config,
-    identity: &NodeIdentity,
-    bound: &Bound,
-) -> (quorate_http::ServerInfo, quorate_http::Limits) {
-    let http = &config.http;
-    let about = quorate_http::ServerInfo {
+/// What the HTTP listener at `bound` knows of its node.
+pub(crate) fn http_info(config: &Config, identity: &NodeIdentity, bound: &Bound) -> quorate_http::ServerInfo {
+    quorate_http::ServerInfo {
         node: identity.name.clone(),
         cluster: identity.cluster_name.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         generation: identity.generation.0,
-        keyspace: http.keyspace.clone(),
+        keyspace: config.http.keyspace.clone(),
         hosts: hosts(config, bound),
-    };
-    let limits = quorate_http::Limits {
+    }
+}
+
+pub(crate) fn admin_limits(config: &Config) -> quorate_http::Limits {
+    quorate_http::Limits { connections_max: config.admin.connections_max, ..http_limits(config) }
+}
+
+pub(crate) fn http_limits(config: &Config) -> quorate_http::Limits {
+    let http = &config.http;
+    quorate_http::Limits {
         connections_max: http.connections_max,
         requests_max: http.requests_max,
         head_bytes_max: http.head_bytes_max.0 as usize,
@@ -229,8 +231,7 @@ pub(crate) fn http(
         write_timeout: http.write_timeout,
         subscribers_max: http.subscribers_max,
         heartbeat_every: http.heartbeat_every,
-    };
-    (about, limits)
+    }
 }
 
 #[cfg(test)]

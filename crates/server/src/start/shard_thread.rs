@@ -68,9 +68,9 @@ impl ShardThread {
         for (peer, known) in protocols.all() {
             shard.restore_protocol(peer, known.protocol);
         }
-        #[cfg(feature = "scripts")]
-        let shard = super::scripts::with_interpreter(shard, &state);
         let config = &state.info.config;
+        #[cfg(feature = "scripts")]
+        super::scripts::set_interpreter(&mut shard, config, &state);
         let listeners = config.nodes.iter().flat_map(|node| &node.resp_addr.0);
         let levels: Vec<_> = listeners.map(|listener| (listener.read, listener.write)).collect();
         let (limits, shards) = (&config.limits, state.inboxes.len());
@@ -79,7 +79,12 @@ impl ShardThread {
             index,
             log: ShardLog::new(&state, index),
             links: PeerLinks::start(&state, transport, index, shard.active_topology()),
-            redis: RedisConnections::new(Arc::clone(&state), index, shard.active_topology()),
+            redis: RedisConnections::new(
+                Arc::clone(&state),
+                index,
+                shard.active_topology(),
+                settings::resp_limits(config),
+            ),
             shard,
             hints,
             topology,

@@ -170,7 +170,7 @@ quorate_types::counters! {
     failed_logins_max_hit,
     /// Requests and commands refused because their user lacked a permission.
     requests_denied,
-    /// Reloads of certificates and users.
+    /// Reloads of the configuration, certificates and users.
     reloads,
     /// Reloads that failed and changed nothing.
     reloads_failed,

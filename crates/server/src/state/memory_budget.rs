@@ -22,7 +22,7 @@ const CHANGES_BYTES_MAX: u64 = 64 << 20;
 /// The budget of this process. It follows the limit of its container, which can change while it runs.
 #[derive(Debug)]
 pub(crate) struct MemoryBudget {
-    configured: u64,
+    configured: AtomicU64,
     bytes: AtomicU64,
     shards: u64,
 }
@@ -36,7 +36,12 @@ impl MemoryBudget {
 
     fn new(configured: u64, shards: usize, read: impl Fn(&Path) -> Option<String>) -> MemoryBudget {
         let bytes = AtomicU64::new(MemoryBudget::measure(configured, read));
-        MemoryBudget { configured, bytes, shards: shards as u64 }
+        MemoryBudget { configured: AtomicU64::new(configured), bytes, shards: shards as u64 }
+    }
+
+    /// Changes `memory_bytes_max`. The budget follows within a second, as it follows the limit of the container.
+    pub(crate) fn set_configured(&self, configured: u64) {
+        self.configured.store(configured, Ordering::Relaxed);
     }
 
     /// Reads the limits of the machine and the container once a second. Never returns.
@@ -55,9 +60,14 @@ impl MemoryBudget {
                 has_failed.set(true);
             }
         };
-        let bytes = MemoryBudget::measure(self.configured, |path| read(path).inspect_err(note_failure).ok());
+        let bytes = MemoryBudget::measure(self.configured.load(Ordering::Relaxed), |path| {
+            read(path).inspect_err(note_failure).ok()
+        });
         if !has_failed.get() && self.bytes.swap(bytes, Ordering::Relaxed) != bytes {
-            info!(memory_bytes_max = bytes, "the memory limit of the machine or container has changed");
+            info!(
+                memory_bytes_max = bytes,
+                "the memory budget follows a changed limit of the machine, the container or the configuration"
+            );
         }
     }
 

@@ -21,7 +21,7 @@ use crate::state::ring_view;
 
 /// What handshakes and status reports need to know about the node as a whole.
 pub(crate) struct NodeInfo {
-    /// The configuration as it was when the node started.
+    /// The configuration as it was when the node started. The policy has the current values of the settings that follow a reload.
     pub(crate) config: Config,
     /// For handshakes and reports. Reads and writes never lock it.
     pub(crate) active: watch::Sender<ActiveTopology>,

@@ -65,6 +65,8 @@ pub(crate) struct Security {
     /// Held during a reload.
     pub(crate) reload: Mutex<ReloadFailures>,
     pub(crate) is_reload_failing: AtomicBool,
+    /// The changed settings that the last SIGHUP could not apply.
+    pub(crate) needs_restart: Mutex<Vec<String>>,
     clock: Clock,
     failed_logins: Mutex<FailedLogins>,
     refusals: Mutex<FailedLogins>,
@@ -85,6 +87,7 @@ impl Security {
             link_renewal: Semaphore::new(1),
             reload: Mutex::default(),
             is_reload_failing: AtomicBool::new(false),
+            needs_restart: Mutex::default(),
             clock: Clock::start(),
             failed_logins: Mutex::default(),
             refusals: Mutex::default(),

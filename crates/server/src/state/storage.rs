@@ -20,7 +20,7 @@ pub(crate) struct Storage {
     pub(crate) budget: MemoryBudget,
     /// The snapshots as they were last listed, so that a status does not wait for the disk.
     pub(crate) snapshots: watch::Sender<Vec<SnapshotSummary>>,
-    scrub_interval: Duration,
+    scrub_interval: Mutex<Duration>,
     wal: Wal,
     shards: Vec<Mutex<ShardStorage>>,
     disk: Mutex<DiskStorage>,
@@ -88,11 +88,16 @@ impl Storage {
         Storage {
             budget: MemoryBudget::of_this_machine(config.memory_bytes_max(), shards),
             snapshots: watch::Sender::default(),
-            scrub_interval: config.scrub_interval(),
+            scrub_interval: Mutex::new(config.scrub_interval()),
             wal,
             shards: (0..shards).map(|_| Mutex::default()).collect(),
             disk: Mutex::default(),
         }
+    }
+
+    pub(crate) fn set_limits(&self, config: &Config) {
+        self.budget.set_configured(config.memory_bytes_max());
+        *self.scrub_interval.lock() = config.scrub_interval();
     }
 
     pub(crate) fn set_shard(&self, index: usize, storage: ShardStorage) {
@@ -134,7 +139,7 @@ impl Storage {
             run_bytes: catalog.bytes(),
             live_bytes: catalog.keyspaces.iter().map(|keyspace| keyspace.totals.bytes).sum(),
             bytes_written: checkpoints.bytes_written(),
-            bytes_verified: checkpoints.bytes_verified(wall_ms(), self.scrub_interval),
+            bytes_verified: checkpoints.bytes_verified(wall_ms(), *self.scrub_interval.lock()),
             has_damage: checkpoints.runs().has_damage(),
             ..*disk
         };

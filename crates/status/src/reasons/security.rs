@@ -1,10 +1,10 @@
-//! Reasons that concern certificates, users and the audit log.
+//! Reasons that concern certificates, users, the audit log and reloads.
 
 use quorate_wire::NodeStatus;
 
 use super::{Alert, Check, Reason, Severity, nonzero};
 use crate::text::{age, count};
-use crate::{CERTIFICATE_WARNING, counter};
+use crate::{CERTIFICATE_WARNING, NEEDS_RESTART_PREFIX, counter};
 
 const RENEW: &str = "Run `kvctl cert renew`, and copy the file to the node. If it is the CA, change the CA as security.md describes.";
 
@@ -41,9 +41,18 @@ pub(super) const REASONS: &[Reason] = &[
         severity: Severity::Warning,
         fails_readiness: false,
         alert: Alert::warning("QuorateReloadFailing", "5m"),
-        meaning: "Certificates, users or their settings on disk can't be used. The older ones are in force, and a restart may fail.",
+        meaning: "The configuration, certificates or users on disk can't be used. The older ones are in force, and a restart may fail.",
         action: "The log line \"reload failed\" names the file and its error.",
         check: Check::Node(reload_failing),
+    },
+    Reason {
+        name: "restart-needed",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateRestartNeeded", "1h"),
+        meaning: "The last reload found changed settings that take effect only at a restart.",
+        action: "Restart the nodes one at a time, or take the change back and reload.",
+        check: Check::Node(restart_needed),
     },
     Reason {
         name: "audit-lines-lost",
@@ -101,7 +110,13 @@ fn unnamed_peers_allowed(node: &NodeStatus) -> Option<String> {
 
 fn reload_failing(node: &NodeStatus) -> Option<String> {
     nonzero(node, "reload_failing")?;
-    Some(format!("{} can't reload its certificates or users: see its log", node.name))
+    Some(format!("{} can't reload its configuration, certificates or users: see its log", node.name))
+}
+
+fn restart_needed(node: &NodeStatus) -> Option<String> {
+    let settings: Vec<_> =
+        node.counters.iter().filter_map(|(name, _)| name.strip_prefix(NEEDS_RESTART_PREFIX)).collect();
+    (!settings.is_empty()).then(|| format!("{} needs a restart to apply {}", node.name, settings.join(", ")))
 }
 
 fn audit_lines_lost(node: &NodeStatus) -> Option<String> {

@@ -96,6 +96,10 @@ impl TargetLog {
         })
     }
 
+    pub fn set_bytes_max(&mut self, bytes: u64) {
+        self.options.bytes_per_target_max = bytes;
+    }
+
     /// Whether it had a torn tail when last opened.
     pub fn was_torn(&self) -> bool {
         self.log.as_ref().is_ok_and(|log| matches!(log.recovery.tail(), TailState::Torn { .. }))

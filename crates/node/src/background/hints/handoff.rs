@@ -114,6 +114,10 @@ impl Handoff {
         handoff
     }
 
+    pub(crate) fn set_config(&mut self, config: HandoffConfig) {
+        self.config = config;
+    }
+
     /// The members have changed.
     pub(crate) fn set_rank(&mut self, rank: usize, nodes: usize) {
         self.stagger = self.config.stagger * rank as u32;

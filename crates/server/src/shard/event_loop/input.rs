@@ -112,6 +112,7 @@ impl ShardLoop {
                 self.redis.on_driver_reply((connection, number), &DriverReply::LoginFailed);
             }
             ShardMessage::PolicyChanged => self.follow_policy(now),
+            ShardMessage::LimitsChanged => self.follow_limits(now),
             ShardMessage::RedisKill(connection) => self.redis.kill(connection),
             ShardMessage::RedisTooLarge(connection, bytes) => self.redis.close_for_memory(connection, bytes),
             ShardMessage::Closed { connection, .. } if connection.is_redis() => self.redis.close(connection),

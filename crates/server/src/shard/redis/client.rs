@@ -4,10 +4,10 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
+use quorate_http::Permit;
 use quorate_resp::{Connection, Settings};
 use quorate_transport::Socket;
 use quorate_types::Mono;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::AbortHandle;
 
 use super::pipelines::Pipeline;
@@ -49,7 +49,7 @@ pub(super) struct RedisClient {
     pub(super) creating: Option<String>,
     pub(super) closing: Option<Closing>,
     /// Its permit within `resp.connections_max`, and its place among the open connections.
-    pub(super) _permit: (OwnedSemaphorePermit, Counted),
+    pub(super) _permit: (Permit, Counted),
 }
 
 pub(super) struct Blocked {

@@ -82,7 +82,12 @@ pub(crate) struct RedisConnections {
 }
 
 impl RedisConnections {
-    pub(crate) fn new(state: Arc<NodeState>, shard: usize, active: &ActiveTopology) -> RedisConnections {
+    pub(crate) fn new(
+        state: Arc<NodeState>,
+        shard: usize,
+        active: &ActiveTopology,
+        limits: quorate_resp::Limits,
+    ) -> RedisConnections {
         RedisConnections {
             state,
             shard,
@@ -90,7 +95,7 @@ impl RedisConnections {
             open: HashMap::default(),
             dirty: Vec::new(),
             held: HeldClients::default(),
-            settings: CurrentSettings::new(active),
+            settings: CurrentSettings::new(active, limits),
             effects: Effects::default(),
             requests: Vec::new(),
             broadcasts: Vec::new(),
@@ -118,7 +123,7 @@ impl RedisConnections {
 
     /// Gives all clients the current members and keyspace.
     pub(crate) fn follow_topology(&mut self, active: &ActiveTopology) {
-        self.settings = CurrentSettings::new(active);
+        self.settings = CurrentSettings::new(active, self.settings.limits);
         for client in self.open.values_mut() {
             let name = client.machine.keyspace();
             let (current, policy) =

@@ -1,10 +1,10 @@
-//! The settings of Redis listeners under the current topology and limit on values.
+//! The settings of Redis listeners under the current topology and limits.
 
 use std::sync::Arc;
 
 use quorate_membership::Placement;
 use quorate_node::ActiveTopology;
-use quorate_resp::{ClusterEndpoint, DatacenterSettings, Settings};
+use quorate_resp::{ClusterEndpoint, DatacenterSettings, Limits, Settings};
 use quorate_types::{KeyspaceId, KeyspacePolicy, PartitionId};
 use quorate_wire::{MemberState, TopologyMember};
 
@@ -16,13 +16,15 @@ use crate::state::NodeState;
 #[derive(Debug)]
 pub(super) struct CurrentSettings {
     active: ActiveTopology,
+    /// Those of the last reload, in place of those with which the listeners were opened.
+    pub(super) limits: Limits,
     /// The settings of a listener, and those of its clients in one keyspace.
     derived: Vec<(Arc<Settings>, Arc<Settings>)>,
 }
 
 impl CurrentSettings {
-    pub(super) fn new(active: &ActiveTopology) -> CurrentSettings {
-        CurrentSettings { active: active.clone(), derived: Vec::new() }
+    pub(super) fn new(active: &ActiveTopology, limits: Limits) -> CurrentSettings {
+        CurrentSettings { active: active.clone(), limits, derived: Vec::new() }
     }
 
     /// The policy of the keyspace `name`, if it exists. Another name with the same hash does not find it.
@@ -40,15 +42,22 @@ impl CurrentSettings {
         if let Some((_, current)) = found {
             return Arc::clone(current);
         }
-        let current = Arc::new(derived(listener, name, state, &self.active));
+        let current = Arc::new(derived(listener, name, state, &self.active, self.limits));
         self.derived.push((Arc::clone(listener), Arc::clone(&current)));
         current
     }
 }
 
-fn derived(listener: &Settings, name: &str, state: &NodeState, active: &ActiveTopology) -> Settings {
+fn derived(
+    listener: &Settings,
+    name: &str,
+    state: &NodeState,
+    active: &ActiveTopology,
+    limits: Limits,
+) -> Settings {
     let (mut settings, members) = (listener.clone(), active.topology.members());
     (settings.keyspace, settings.about.keyspace) = (KeyspaceId::of_name(name), name.to_owned());
+    settings.limits = limits;
     let value_bytes_max = state.value_limit.bytes();
     settings.limits.value_bytes_max = value_bytes_max as usize;
     settings.limits.argument_bytes_max = value_bytes_max + REQUEST_SLACK_BYTES as u32;

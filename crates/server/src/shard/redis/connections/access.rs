@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use quorate_auth::Action;
-use quorate_resp::{AccessEvent, DriverReply};
+use quorate_node::ActiveTopology;
+use quorate_resp::{AccessEvent, DriverReply, Limits};
 
 use super::RedisConnections;
 use crate::connection_id::ConnectionId;
@@ -22,6 +23,12 @@ impl RedisConnections {
                 self.close(id);
             }
         }
+    }
+
+    /// Gives all clients these limits.
+    pub(crate) fn set_limits(&mut self, limits: Limits, active: &ActiveTopology) {
+        self.settings.limits = limits;
+        self.follow_topology(active);
     }
 
     /// Passes the events of client `id` to the audit log.
