@@ -240,8 +240,11 @@ mod tests {
 
     use super::*;
 
-    const VERSION: Version = Version::new(Timestamp(1), NodeId(1));
     const LAST: PartitionId = PartitionId(PARTITIONS as u16 - 1);
+
+    fn version() -> Version {
+        Version::new(Timestamp(1), NodeId(1))
+    }
 
     fn query() -> DeletionQuery {
         DeletionQuery { from: Some((LAST, None)), ..DeletionQuery::new(KeyspaceId(1), "a".into()).unwrap() }
@@ -251,7 +254,7 @@ mod tests {
     fn listed(query: DeletionQuery) -> PrefixDeletion {
         let mut deletion = PrefixDeletion::new(query);
         let keys = (0..50).map(|i| format!("a{i:02}")).chain(["b".to_owned()]);
-        let entries = keys.map(|key| (key.into(), Record::put(VERSION, "v", None))).collect();
+        let entries = keys.map(|key| (key.into(), Record::put(version(), "v", None))).collect();
         let (ticket, _) = deletion.next_request(Duration::ZERO).unwrap();
         let page = ResponseBody::Page(PageOutcome::Page { entries, next: None });
         assert_eq!(deletion.on_response(ticket, page), None);
@@ -268,7 +271,7 @@ mod tests {
         while let Some((ticket, body)) = deletion.next_request(Duration::from_millis(now_ms)) {
             keys.extend(body.key().cloned());
             let written =
-                WriteOutcome::Written { version: VERSION, expires_at_ms: None, acked: 1, required: 1 };
+                WriteOutcome::Written { version: version(), expires_at_ms: None, acked: 1, required: 1 };
             assert_eq!(deletion.on_response(ticket, ResponseBody::Write(written)), None);
         }
         keys
