@@ -23,8 +23,10 @@ impl AdminSession<'_> {
         let (added, removed) = (args.missing(&topology.members), args.surplus(&topology.members));
         let mut epoch = topology.epoch;
         if !added.is_empty() {
+            let addrs: Vec<String> =
+                added.iter().filter_map(|name| args.addr_of(name, &topology.members)).collect();
             let nodes =
-                node_settings(&added, &[], args.zone.as_slice(), None).map_err(|why| rejected(&why))?;
+                node_settings(&added, &addrs, args.zone.as_slice(), None).map_err(|why| rejected(&why))?;
             epoch = self.apply(ClusterChange::add(nodes, args.datacenter(&topology.members))).await?;
         }
         if !removed.is_empty() {
@@ -65,6 +67,14 @@ impl Scale {
     fn number_of(&self, member: &TopologyMember) -> Option<u16> {
         let number = member.name.rsplit_once('-')?.1.parse().ok()?;
         (member.name == self.name_of(number)).then_some(number)
+    }
+
+    /// The address of `name`, if a numbered member's begins with that member's name. Without an address, the members would
+    /// refuse a node whose certificate does not name it.
+    fn addr_of(&self, name: &str, members: &[TopologyMember]) -> Option<String> {
+        let mut numbered = members.iter().filter(|member| self.number_of(member).is_some());
+        let rest = numbered.find_map(|member| member.addr.strip_prefix(&member.name))?;
+        Some(format!("{name}{rest}"))
     }
 
     /// The data centre of the numbered members, if the cluster has another one too.
