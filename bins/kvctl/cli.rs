@@ -262,6 +262,9 @@ pub enum Request {
     Nodes,
     /// Shows the hints on each node: writes that another node missed
     Hints,
+    /// Shows the busiest and the largest keys of the cluster
+    #[command(alias = "hotkeys", alias = "bigkeys")]
+    HotKeys(HotKeysArgs),
     /// Shows whether all replicas have identical copies, and if not, why
     Repair(RepairCopies),
     /// Lists the keys that differ between two nodes
@@ -336,6 +339,17 @@ pub struct RepairCopies {
     /// Compare all copies now, and wait until they are identical: for 5 minutes, or as --timeout says
     #[arg(long)]
     pub now: bool,
+}
+
+/// `hot-keys`
+#[derive(Args, Debug)]
+pub struct HotKeysArgs {
+    /// Only this keyspace
+    #[arg(short, long, value_name = "NAME")]
+    pub keyspace: Option<String>,
+    /// Keys in each list, at most 50
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=50), default_value = "10", value_name = "N")]
+    pub limit: u8,
 }
 
 /// `diff`

@@ -4,6 +4,7 @@ pub mod bulk;
 pub mod cluster_status;
 mod connecting;
 pub mod endpoints;
+pub mod hot_keys;
 pub mod repair_status;
 pub mod session;
 pub mod transactions;

@@ -13,6 +13,7 @@ mod demo;
 mod diff;
 mod explain;
 mod export;
+mod hot_keys;
 mod import;
 mod man;
 mod nodes;

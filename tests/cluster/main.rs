@@ -15,6 +15,7 @@ mod founding;
 mod health;
 mod hints;
 mod history;
+mod hot_keys;
 mod import;
 mod joining;
 mod kvctl;

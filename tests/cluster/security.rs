@@ -3,6 +3,7 @@
 mod audit;
 mod certificates;
 mod files;
+mod hot_keys;
 mod listeners;
 mod nodes;
 mod other_tool;

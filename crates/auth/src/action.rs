@@ -91,6 +91,8 @@ impl<'a> Action<'a> {
             StorageRequest::Delete { name } => ("snapshot delete", Rights::OPERATE, Some(name)),
             StorageRequest::Verify { name, .. } => ("snapshot verify", Rights::OPERATE, Some(name)),
             StorageRequest::LostKeys { .. } => ("lost list", Rights::OBSERVE.with(Rights::READ), None),
+            // The answer has only the keys that the user may read.
+            StorageRequest::HotKeys => ("hot-keys", Rights::OBSERVE, None),
             StorageRequest::GiveUp(_) => ("lost give-up", Rights::OPERATE, None),
             // Its files have the values of all keyspaces.
             StorageRequest::Read { name, .. } => {

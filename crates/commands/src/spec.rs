@@ -163,6 +163,8 @@ impl Keys {
 pub struct Spec<Verb: 'static> {
     /// The name in lower case.
     pub name: &'static str,
+    /// Its index in the statistics of commands, which the table of a listener assigns. Elsewhere it is 0.
+    pub number: u16,
     /// The number of arguments with the name; the minimum if negative.
     pub arity: i8,
     /// Whether it reads or writes keys.
@@ -223,6 +225,7 @@ macro_rules! commands {
         $syntax:literal $summary:literal;)*) => {
         &[$($crate::Spec {
             name: $name,
+            number: 0,
             arity: $arity,
             access: $crate::Access::$access,
             needs: quorate_auth::Rights::$needs,

@@ -9,10 +9,30 @@ use quorate_types::Mono;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Tag(u64);
 
+/// The bits of the time that [`Tag::with_slot`] replaces.
+const SLOT_MASK: u64 = 0x7ff << 8;
+
 impl Tag {
     /// The tag of a request that arrived at `came`.
     pub fn new(came: Mono, own: u8) -> Tag {
         Tag(came.0 << 8 | u64::from(own))
+    }
+
+    /// The same tag with a further number of the driver, below 2,048. It replaces the lowest bits of the time, which is then
+    /// exact to about 2 µs.
+    #[doc(hidden)]
+    #[must_use]
+    #[inline]
+    pub fn with_slot(self, slot: usize) -> Tag {
+        debug_assert!((slot as u64) << 8 <= SLOT_MASK, "slot {slot} does not fit into a tag");
+        Tag(self.0 & !SLOT_MASK | (slot as u64) << 8)
+    }
+
+    /// The number that was given to [`Tag::with_slot`].
+    #[doc(hidden)]
+    #[inline]
+    pub fn slot(self) -> usize {
+        ((self.0 & SLOT_MASK) >> 8) as usize
     }
 
     /// The driver's byte.

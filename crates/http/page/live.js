@@ -7,6 +7,7 @@ import { draw, drawKey } from "./draw.js";
 import { EVENTS_MAX } from "./events.js";
 import { enableFaults } from "./faults.js";
 import { duration, messageOf } from "./format.js";
+import { enableHotKeys } from "./hotkeys.js";
 import { enableKeys, updateKeyForm } from "./keys.js";
 import { enableNodeDetails } from "./nodes.js";
 import { decodeTable } from "./placement.js";
@@ -37,6 +38,7 @@ export function watchCluster(first) {
   });
   enableFaults(first.may, refresh);
   enableDemo(refresh);
+  enableHotKeys(first.may);
   enableNodeDetails(() => view && draw(view, table, copies, samples));
   enableKeys(
     watchSelection((selected) => {

@@ -275,3 +275,17 @@ type KeyChange = JsonValue & {
   siblings?: JsonValue[];
   expires_at_ms?: number;
 };
+
+/** A key in `api/v1/hot-keys`. */
+type ReportedKey = { keyspace: string; key?: string; key64?: string; key_truncated: boolean };
+
+/** `api/v1/hot-keys`. */
+interface HotKeys {
+  window_ms: number;
+  requests: number;
+  busiest: (ReportedKey & { reads: number; writes: number })[];
+  largest: (ReportedKey & { bytes?: number; elements?: number })[];
+  unsearched_percent: number;
+  hidden_keyspaces: string[];
+  unanswered_nodes: string[];
+}

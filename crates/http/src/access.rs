@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_auth::{Action, Principal, Rights, Subject};
 use quorate_transport::tls::Stream;
-use quorate_types::Refusal;
+use quorate_types::{KeyspaceId, Refusal};
 use quorate_wire::{HandshakeRefusal, Login, RequestBody};
 use tokio::net::TcpStream;
 
@@ -124,6 +124,15 @@ pub(crate) fn authorize(body: &RequestBody) -> Result<(), Problem> {
             }
             caller.authorize(user, &action).map_err(|denied| outcome::refused(&denied))
         })
+    })
+}
+
+/// Whether the user may see keys of `keyspace`. If it may not, that is no denied request for the audit log.
+pub(crate) fn may_read(verb: &str, keyspace: KeyspaceId) -> bool {
+    let Some(caller) = CALLER.with(Clone::clone) else { return true };
+    let action = Action { verb, needs: Rights::READ, keyspace: Some(keyspace), subject: Subject::None };
+    USER.with(Clone::clone).is_some_and(|user| {
+        user.rights(action.keyspace).contains(Rights::READ) && caller.authorize(&user, &action).is_ok()
     })
 }
 

@@ -14,6 +14,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::access::{self, Security};
 use crate::history::History;
+use crate::hot_keys::HotKeysCache;
 use crate::limits::{CurrentLimits, Limits};
 use crate::node::{Admin, Counter, DemoControls, Faults, InFlight, MetricsError, Node, ServerInfo};
 use crate::problem::Problem;
@@ -34,6 +35,7 @@ pub struct Frontend {
     /// `None`: no TLS and no users.
     pub(crate) security: Option<Arc<dyn Security>>,
     pub(crate) views: ViewCache,
+    pub(crate) hot_keys: HotKeysCache,
     pub(crate) history: watch::Sender<History>,
     pub(crate) info: ServerInfo,
     pub(crate) limits: CurrentLimits,
@@ -100,6 +102,7 @@ impl Frontend {
             demo: None,
             security: None,
             views: ViewCache::default(),
+            hot_keys: HotKeysCache::default(),
             history: watch::Sender::default(),
             info,
             limits: current,

@@ -52,6 +52,7 @@ mod head;
 mod health;
 mod history;
 mod hosts;
+mod hot_keys;
 mod increment;
 mod json_request;
 mod key;
@@ -97,8 +98,8 @@ pub use limits::Limits;
 pub use listener::accept_backlog;
 pub use names::Names;
 pub use node::{
-    Admin, BoxFuture, Checkpointed, Counter, DemoControls, Draining, Faults, InFlight, MetricsError,
-    MetricsFuture, Node, ServerInfo, TopologyStatus,
+    Admin, BoxFuture, Checkpointed, ClusterHotKeys, Counter, DemoControls, Draining, Faults, InFlight,
+    MetricsError, MetricsFuture, Node, ServerInfo, TopologyStatus,
 };
 pub use quota::{Permit, Quota};
 pub use recovering::recovering;

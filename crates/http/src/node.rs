@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_status::{ClusterStatus, Fault, FaultAction};
 use quorate_types::{SpanId, Trace};
-use quorate_wire::{Request, Response, StorageReply, StorageRequest};
+use quorate_wire::{HotKeys, Request, Response, StorageReply, StorageRequest};
 use tokio::sync::oneshot;
 
 use crate::feed::Feed;
@@ -28,6 +28,11 @@ pub trait Node: Send + Sync + 'static {
     /// The same with only the figures of this node, which asks no other. `None`: this process is not a node.
     fn own_status(&self) -> BoxFuture<'_, Option<ClusterStatus>> {
         Box::pin(async { None })
+    }
+
+    /// The busiest and the largest keys of the cluster, in all keyspaces that this process may read.
+    fn hot_keys(&self) -> BoxFuture<'_, ClusterHotKeys> {
+        Box::pin(async { ClusterHotKeys::default() })
     }
 
     /// If [`Node::cluster`] has no answer because the nodes refuse the user of this process: what they said.
@@ -108,6 +113,21 @@ pub trait Admin: Send + Sync + 'static {
     /// Lists, creates or deletes snapshots. If the sender is dropped, nothing was done.
     fn storage(&self, _request: StorageRequest) -> oneshot::Receiver<StorageReply> {
         oneshot::channel().1
+    }
+}
+
+/// The busiest and the largest keys of the nodes that have answered.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClusterHotKeys {
+    pub(crate) keys: HotKeys,
+    pub(crate) unanswered: Vec<String>,
+}
+
+impl ClusterHotKeys {
+    /// The sum of the reports, and the names of the nodes that gave none.
+    pub fn new(keys: HotKeys, unanswered: Vec<String>) -> ClusterHotKeys {
+        ClusterHotKeys { keys, unanswered }
     }
 }
 

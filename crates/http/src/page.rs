@@ -33,6 +33,7 @@ const FILES: &[(&str, &[u8])] = files![
     "events.js",
     "faults.js",
     "format.js",
+    "hotkeys.js",
     "icon.svg",
     "index.html",
     "keys.js",

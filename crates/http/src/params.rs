@@ -52,6 +52,7 @@ pub(crate) const VIEW: &[&str] = &["deadline"];
 pub(crate) const DASHBOARD: &[&str] = &["after"];
 pub(crate) const DEMO: &[&str] = &["do", "datacenter"];
 pub(crate) const REPLICAS: &[&str] = &[];
+pub(crate) const HOT_KEYS: &[&str] = &["keyspace", "limit"];
 pub(crate) const FAULT: &[&str] = &["do", "node", "for"];
 pub(crate) const EXPLAIN: &[&str] = &["key", "key64", "deadline", "keyspace"];
 

@@ -20,8 +20,8 @@ use crate::node::Counter;
 use crate::problem::{Problem, no_route};
 use crate::trace::{self, RequestTrace, TRACEPARENT};
 use crate::{
-    admin, batch, body, dashboard, delete_prefix, events, expiry, fault, head, health, increment, page,
-    range, repair, reply, scan, snapshots, store, topology, truncate, views, watch,
+    admin, batch, body, dashboard, delete_prefix, events, expiry, fault, head, health, hot_keys, increment,
+    page, range, repair, reply, scan, snapshots, store, topology, truncate, views, watch,
 };
 
 /// The OpenAPI document; a test compares it with [`table`].
@@ -71,6 +71,7 @@ fn key_routes() -> Routes {
         ("/api/v1/scan", Login, get(scan::scan)),
         ("/api/v1/watch", Login, get(watch::stream::watch)),
         ("/api/v1/explain", Login, get(views::explain)),
+        ("/api/v1/hot-keys", ObserveOrOperate, get(hot_keys::hot_keys)),
     ]
 }
 

@@ -30,6 +30,7 @@ use quorate_types::{KeyspacePolicy, Mono, Now};
 use quorate_wire::Response;
 
 use crate::call::{Call, Value};
+use crate::command_stats::CommandTotals;
 use crate::context::Context;
 use crate::effects::{DriverReply, Effects};
 use crate::encode::Writer;
@@ -45,6 +46,7 @@ use crate::push::Push;
 use crate::script_cache::ScriptCache;
 use crate::session::Session;
 use crate::settings::{ClientInfo, Peer, Settings};
+use crate::slow_commands::SlowCommands;
 
 /// Bytes of commands that are buffered for a client that reads its replies.
 const PIPELINE_AHEAD_BYTES_MAX: usize = 64 << 20;
@@ -95,6 +97,8 @@ impl Connection {
             has_database: true,
             scripts: Arc::default(),
             purges: Arc::default(),
+            command_totals: Arc::default(),
+            slow_commands: Arc::default(),
             peer,
             session,
             eof: false,
@@ -112,6 +116,11 @@ impl Connection {
     /// Uses what the node knows of purges. Without that, `WATCH` assumes that there are none.
     pub fn set_purges(&mut self, purges: Arc<PurgeHorizon>) {
         self.context.purges = purges;
+    }
+
+    /// Uses the statistics and the slow log of the node instead of its own.
+    pub fn set_statistics(&mut self, totals: Arc<CommandTotals>, slow: Arc<SlowCommands>) {
+        (self.context.command_totals, self.context.slow_commands) = (totals, slow);
     }
 
     /// Replaces the users after a reload. Closes the connection if its user or its secret was removed.
@@ -164,6 +173,7 @@ impl Connection {
         if settings.keyspace != self.context.settings.keyspace {
             self.login.select(settings.keyspace);
             self.pipeline.forget_written_keys();
+            self.pipeline.timing.end_source();
         }
         self.pipeline.set_limits(&settings.limits);
         self.context.settings = settings;
@@ -281,6 +291,7 @@ impl Connection {
     pub fn on_sent(&mut self, now: Now, effects: &mut Effects) {
         self.context.now = now;
         self.input.restart_timeout(now.mono);
+        self.pipeline.discount_slow_reader(&self.context);
         self.pipeline.advance(&self.context, effects);
         self.execute(effects);
     }
@@ -389,6 +400,7 @@ impl Connection {
     fn execute(&mut self, effects: &mut Effects) {
         if !self.input.is_empty() || self.context.eof {
             self.start_commands(effects);
+            self.pipeline.release_arguments();
         }
         self.pipeline.add_causal_contexts(&self.context, effects);
     }
@@ -412,12 +424,16 @@ impl Connection {
                 }
                 Ok(Some(Parsed::Array { base })) => {
                     let (frame, spans) = self.input.lend();
-                    self.command(&Args::new(&frame, base, &spans), Value::Present, effects);
+                    let args = Args::new(&frame, base, &spans);
+                    self.pipeline.begin_array(&frame, base, &args, &self.context);
+                    self.command(&args, Value::Present, effects);
                     self.input.take_back(frame, spans);
                 }
                 Ok(Some(Parsed::TooLarge(skipped))) => self.refuse_large_argument(&skipped, effects),
                 Ok(Some(Parsed::Line(line))) => {
-                    self.command(&Args::new(&line.frame, 0, &line.spans), Value::Present, effects);
+                    let args = Args::new(&line.frame, 0, &line.spans);
+                    self.pipeline.begin_source(None, &args, &self.context);
+                    self.command(&args, Value::Present, effects);
                 }
                 Err(error) => {
                     effects.counts.garbled += 1;
@@ -437,8 +453,12 @@ impl Connection {
         match handlers::dispatch(&mut call, args) {
             Ok(()) if call.closes => self.closing = Closing::Close,
             Ok(()) => {}
-            Err(error) => self.error(&error, effects),
+            Err(error) => {
+                self.pipeline.count_refused(&error, &mut effects.commands);
+                self.error(&error, effects);
+            }
         }
+        self.pipeline.count_if_answered(&self.context, &mut effects.commands);
         // With RESP3, a subscriber can log in as another user.
         self.check_subscriber(effects);
     }
@@ -449,6 +469,7 @@ impl Connection {
             && let Some((command, position)) = skipped.without_large_argument()
             && oversized::value_position(&command.args()) == Some(position)
         {
+            self.pipeline.begin_source(None, &command.args(), &self.context);
             return self.command(&command.args(), Value::Skipped, effects);
         }
         effects.counts.commands += 1;

@@ -6,6 +6,7 @@ use quorate_types::{Consistency, KeyspacePolicy, Now, Token};
 use quorate_wire::{Request, RequestBody};
 
 use crate::cluster::ClusterMap;
+use crate::command_stats::CommandTotals;
 use crate::cursor::Cursor;
 use crate::effects::ClientType;
 use crate::effects::Effects;
@@ -17,6 +18,7 @@ use crate::script_cache::ScriptCache;
 use crate::sections::RingSections;
 use crate::session::{ReplyMode, Session};
 use crate::settings::{ClientInfo, Peer, Settings};
+use crate::slow_commands::SlowCommands;
 
 /// The settings and the time under which commands run. Handlers may change it; the pipeline only reads it.
 #[derive(Debug)]
@@ -30,6 +32,8 @@ pub(crate) struct Context {
     pub(crate) has_database: bool,
     pub(crate) scripts: Arc<ScriptCache>,
     pub(crate) purges: Arc<PurgeHorizon>,
+    pub(crate) command_totals: Arc<CommandTotals>,
+    pub(crate) slow_commands: Arc<SlowCommands>,
     pub(crate) peer: Peer,
     pub(crate) session: Session,
     /// Whether the client has closed its sending side.

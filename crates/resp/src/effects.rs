@@ -7,6 +7,7 @@ use quorate_auth::{Principal, Rights, Subject};
 use quorate_types::{KeyspaceId, NodeId};
 use quorate_wire::{Broadcast, BroadcastReply, ChannelRequest, Request};
 
+use crate::command_stats::CommandStats;
 use crate::settings::ClientInfo;
 use crate::subscriptions::{Confirmation, SubscriptionChange};
 
@@ -169,6 +170,8 @@ pub struct Effects {
     pub cross_protocol: bool,
     /// Increments of the counters.
     pub counts: Counts,
+    /// The calls of each command. Pass them to [`CommandTotals::take_from`](crate::CommandTotals::take_from) before a status is made.
+    pub commands: CommandStats,
 }
 
 impl Effects {

@@ -13,6 +13,7 @@ mod program;
 mod pubsub;
 pub(crate) mod script;
 mod serial;
+mod slowlog;
 pub(crate) mod table;
 mod transaction;
 
@@ -39,6 +40,7 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         };
         (sub, Some(command))
     };
+    call.pipeline.timing.current.number = command.number;
     let needs_check = !call.login.unaudited().contains(command.needs);
     if needs_check && !call.login.is_authenticated() {
         return Err(NO_AUTH.into());

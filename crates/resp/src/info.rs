@@ -19,15 +19,17 @@ pub(crate) struct Sections {
 const FOR_ALL_USERS: [&str; 4] = ["server", "persistence", "replication", "cluster"];
 
 impl Sections {
-    /// Sections by name, in any case; all if `names` is empty.
+    /// Sections by name, in any case; the default ones if `names` is empty.
     pub(crate) fn new(names: OwnedArgs, rights: Rights) -> Sections {
         Sections { names, may_observe: rights.contains(Rights::OBSERVE) }
     }
 
-    fn has(&self, name: &str) -> bool {
-        let (names, words) = (self.names.args(), ["all", "everything", "default", name]);
-        let is_requested =
-            names.len() == 0 || (0..names.len()).any(|at| words.iter().any(|word| names.is(at, word)));
+    pub(crate) fn has(&self, name: &str) -> bool {
+        let names = self.names.args();
+        let is_named = |word| (0..names.len()).any(|at| names.is(at, word));
+        // As in Redis, the statistics of commands are not among the default sections.
+        let by_default = name != "commandstats" && (names.len() == 0 || is_named("default"));
+        let is_requested = by_default || ["all", "everything", name].into_iter().any(is_named);
         is_requested && (self.may_observe || FOR_ALL_USERS.contains(&name))
     }
 }
@@ -44,6 +46,8 @@ pub(crate) struct View<'a> {
     /// Estimates of the number of keys, and of those with an expiry.
     pub(crate) keys: u64,
     pub(crate) expires: u64,
+    /// The fields of the section `Commandstats`.
+    pub(crate) commands: Vec<(String, String)>,
 }
 
 /// Commands of all clients since the start.
@@ -74,13 +78,17 @@ type Field<'a> = (&'a str, String);
 impl View<'_> {
     pub(crate) fn text(&self, sections: &Sections) -> String {
         let database = format!("db{}", self.about.database());
-        let all: [(&str, Vec<Field<'_>>); 9] = [
+        let all: [(&str, Vec<Field<'_>>); 10] = [
             ("Server", self.server()),
             ("Clients", self.clients()),
             ("Memory", self.memory()),
             ("Persistence", self.persistence()),
             ("Stats", self.stats()),
             ("Replication", replication()),
+            (
+                "Commandstats",
+                self.commands.iter().map(|(name, value)| (name.as_str(), value.clone())).collect(),
+            ),
             ("Cluster", vec![("cluster_enabled", u8::from(self.mode == "cluster").to_string())]),
             ("Keyspace", self.keyspace(&database)),
             ("Kv", self.kv()),

@@ -49,6 +49,7 @@
 mod call;
 mod change;
 mod cluster;
+mod command_stats;
 mod connection;
 mod context;
 mod cursor;
@@ -84,14 +85,17 @@ mod sections;
 mod seen;
 mod session;
 mod settings;
+mod slow_commands;
 mod split;
 mod subscriptions;
+mod timing;
 mod transaction;
 mod unreplicated_writes;
 mod unsupported;
 mod wait;
 
 pub use cluster::{ClusterEndpoint, ClusterMap};
+pub use command_stats::{CommandStats, CommandTotals};
 pub use connection::Connection;
 pub use effects::{
     AccessEvent, ClientFilter, ClientType, Counts, DriverReply, DriverRequest, Effects, Names,
@@ -107,6 +111,7 @@ pub use push::Push;
 pub use quorate_commands::may_block;
 pub use script_cache::ScriptCache;
 pub use settings::{ClientInfo, DatacenterSettings, Peer, REDIS_VERSION, ServerInfo, Settings};
+pub use slow_commands::SlowCommands;
 pub use subscriptions::{Confirmation, SubscriptionChange, Subscriptions};
 
 /// The former name of [`ServerInfo`].

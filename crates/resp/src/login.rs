@@ -37,6 +37,10 @@ impl Login {
         &self.users
     }
 
+    pub(crate) fn user(&self) -> Option<&Principal> {
+        self.user.as_ref()
+    }
+
     pub(crate) fn user_name(&self) -> &str {
         self.user.as_ref().map_or("", |user| user.name())
     }

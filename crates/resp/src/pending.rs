@@ -15,9 +15,11 @@ use crate::Proto;
 use crate::cluster::ClusterView;
 use crate::effects::DriverRequest;
 use crate::info::Sections;
-use crate::key_request::KeyRequest;
+use crate::key_request::{KeyRequest, Operation};
 use crate::multi_key::MultiKey;
 use crate::scan::Scan;
+use crate::slow_commands::SlowQuery;
+use crate::timing::Started;
 use crate::wait::Wait;
 
 /// Bits for the request index: enough for the maximum number of arguments.
@@ -41,6 +43,7 @@ pub(crate) struct PendingCommand {
     pub(crate) proto: Proto,
     /// Whether it gets no reply.
     pub(crate) muted: bool,
+    pub(crate) started: Started,
     pub(crate) work: Work,
 }
 
@@ -67,6 +70,8 @@ pub(crate) enum Work {
     Driver(ReplyFormat, Option<Bytes>),
     /// `KV.RECEIPT`: replies with the receipt of the last earlier command.
     Receipt,
+    /// `SLOWLOG`: runs when its reply is due, so that the log has the earlier commands.
+    SlowLog(Box<SlowQuery>),
     /// `WAIT`, while it is paused.
     Wait(Wait),
     /// `FLUSHDB`: later commands wait until it is finished.
@@ -131,9 +136,19 @@ impl Work {
         }
     }
 
+    /// Whether it waits because the client has asked for that. As in Redis, such a command is never slow.
+    pub(crate) fn waits_on_purpose(&self) -> bool {
+        match self {
+            Work::One(request) => matches!(request.operation, Operation::Blocking),
+            Work::MultiKey(command) => command.wait().is_some(),
+            // Only `WAIT` ends with a bare count.
+            work => matches!(work, Work::Count(_)),
+        }
+    }
+
     pub(crate) fn is_done(&self) -> bool {
         match self {
-            Work::Ready(_) | Work::Receipt | Work::Count(_) => true,
+            Work::Ready(_) | Work::Receipt | Work::SlowLog(_) | Work::Count(_) => true,
             Work::Wait(_) | Work::Deferred(_) | Work::DeferredOne(_) | Work::DeferredDriver(..) => false,
             Work::Flush(flush) => matches!(flush, Flush::Answered(_)),
             Work::One(request) => request.is_done(),
@@ -160,6 +175,11 @@ impl Pending {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
+    }
+
+    /// The positions of its commands.
+    pub(crate) fn positions(&self) -> std::ops::Range<u64> {
+        self.first..self.next_position()
     }
 
     /// The position of the next command.

@@ -7,6 +7,7 @@
 //! A command that concerns all keys, such as `FLUSHDB` or `KEYS`, is a barrier: it starts when it has become the oldest one,
 //! and no later command starts until it has finished.
 
+mod counting;
 mod driver;
 mod multi_key;
 mod replies;
@@ -32,6 +33,7 @@ use crate::order::{JOINED, KeyOrder};
 use crate::pending::{Flush, Pending, PendingCommand, Work, command_and_request, number};
 use crate::seen::SeenKeys;
 use crate::session::LastResults;
+use crate::timing::Timing;
 
 /// The started commands of one connection, and their encoded replies.
 #[derive(Debug)]
@@ -43,12 +45,24 @@ pub(crate) struct Pipeline {
     flow: FlowControl,
     last: LastResults,
     output: BytesMut,
+    pub(crate) timing: Timing,
+    /// Whether the current command was answered at once with an error.
+    has_failed: bool,
 }
 
 impl Pipeline {
     pub(crate) fn new(limits: &Limits) -> Pipeline {
-        let (pending, order, key_searches, last, output) = Default::default();
-        Pipeline { pending, order, key_searches, flow: FlowControl::new(limits), last, output }
+        let (pending, order, key_searches, last, output, timing, has_failed) = Default::default();
+        Pipeline {
+            pending,
+            order,
+            key_searches,
+            flow: FlowControl::new(limits),
+            last,
+            output,
+            timing,
+            has_failed,
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -141,7 +155,9 @@ impl Pipeline {
     pub(crate) fn reply(&mut self, context: &Context, write: impl FnOnce(&mut Writer<'_>)) {
         if self.pending.is_empty() {
             if !context.muted {
+                let start = self.output.len();
                 write(&mut Writer::new(&mut self.output, context.session.proto));
+                self.has_failed = self.timing.current.number != 0 && is_error(&self.output[start..]);
             }
             return;
         }
@@ -222,9 +238,16 @@ impl Pipeline {
                 self.flow.add_barrier();
             }
             Work::One(request) => self.flow.start(request),
-            Work::Receipt | Work::Count(_) => {}
+            Work::Receipt | Work::SlowLog(_) | Work::Count(_) => {}
         }
-        self.pending.push(PendingCommand { proto: context.session.proto, muted: context.muted, work });
+        let started = self.timing.current;
+        self.timing.current.number = 0;
+        self.pending.push(PendingCommand {
+            proto: context.session.proto,
+            muted: context.muted,
+            started,
+            work,
+        });
     }
 
     /// Continues the command that sent the request, and then those that share it.
@@ -261,7 +284,9 @@ impl Pipeline {
     #[expect(clippy::inline_always, reason = "it has two callers, of which only one is hot")]
     fn reply_at_once(&mut self, response: &Response, context: &Context, effects: &mut Effects) -> Option<()> {
         let (position, limits) = (self.pending.oldest()?.0, &context.settings.limits);
-        let PendingCommand { proto, muted: false, work: Work::One(one) } = self.pending.at(position)? else {
+        let PendingCommand { proto, muted: false, started, work: Work::One(one) } =
+            self.pending.at(position)?
+        else {
             return None;
         };
         if response.number != number(position, 0)
@@ -295,7 +320,9 @@ impl Pipeline {
             _ => return None,
         }
         let token = one.token;
+        self.timing.finish(*started, position, context, &mut effects.commands);
         self.pending.pop();
+        self.release_arguments();
         self.release_key(token, context, effects);
         Some(())
     }
@@ -388,6 +415,10 @@ impl Pipeline {
             }
         }
     }
+}
+
+fn is_error(reply: &[u8]) -> bool {
+    reply.starts_with(b"-")
 }
 
 fn request_pages(position: u64, pages: Vec<RequestBody>, context: &Context, effects: &mut Effects) {

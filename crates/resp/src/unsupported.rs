@@ -58,14 +58,14 @@ pub(crate) const UNSUPPORTED: &[Refused] = &[
     },
     Refused {
         parent: "",
-        names: "hotkeys lolwut",
-        why: "nodes do not record this. Use KV.EXPLAIN for the versions of a key on its replicas",
+        names: "hotkeys",
+        why: "nodes always sample their requests. Use `kvctl hot-keys` for the busiest and the largest keys of the cluster",
     },
+    Refused { parent: "", names: "lolwut", why: "use INFO server for the version" },
     Refused {
         parent: "",
-        names: "latency slowlog",
-        why: "slow requests are in the node's log (log.slow_request) and in its metrics (quorate_slow_requests_total). Use \
-            KV.RECEIPT for the time that each replica took",
+        names: "latency",
+        why: "latencies are in the node's metrics. Use SLOWLOG for slow commands, and KV.RECEIPT for the time that each replica took",
     },
     Refused {
         parent: "",

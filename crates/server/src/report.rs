@@ -14,6 +14,7 @@ pub(crate) mod cluster;
 mod conditions;
 mod details;
 mod exposition;
+pub(crate) mod hot_keys;
 pub(crate) mod node_client;
 #[cfg(test)]
 mod pages;

@@ -8,6 +8,7 @@
 //! | `peer_links` | outgoing connections to peers |
 //! | `broadcasts` | requests of Redis clients to all nodes |
 //! | `cross_shard` | requests for keys of other shards, and their answers |
+//! | `largest_keys` | the search for the largest keys, on request |
 //! | `log` | the shard's records in the log that all shards share |
 //! | `checkpoint_walk` | the shard's part of a checkpoint |
 
@@ -18,6 +19,7 @@ pub(crate) mod cross_shard;
 pub(crate) mod event_loop;
 pub(crate) mod http_requests;
 mod in_flight;
+pub(crate) mod largest_keys;
 pub(crate) mod log;
 mod native_commands;
 pub(crate) mod peer_links;

@@ -183,6 +183,7 @@ impl NodeState {
             failure: watch::Sender::new(None),
         };
         state.set_topology(&active);
+        state.redis_clients.set_slow_request(state.info.config.log.slow_request);
         state
     }
 

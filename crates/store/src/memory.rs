@@ -411,6 +411,19 @@ impl Store {
         self.keyspaces.iter().map(|(&id, keyspace)| (id, keyspace.counts.expiring))
     }
 
+    /// The records of a bucket with their keys, in no order; none while its partition is loaded.
+    #[doc(hidden)]
+    pub fn records_of(
+        &self,
+        keyspace: KeyspaceId,
+        partition: PartitionId,
+    ) -> impl Iterator<Item = (&[u8], Held<'_>)> {
+        let keyspace = self.keyspaces.get(&keyspace).filter(|_| !self.loading.contains(partition));
+        keyspace
+            .into_iter()
+            .flat_map(move |it| it.buckets[self.slot(partition)].visible(&it.records, it.mark))
+    }
+
     /// The visible records of a bucket within `bounds`, and whether it ends with them.
     pub(crate) fn ordered(
         &self,

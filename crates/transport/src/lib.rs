@@ -77,6 +77,7 @@ mod connection;
 mod dialer;
 mod error;
 pub mod handshake;
+mod hot_keys;
 pub mod memory;
 mod redial;
 mod released;
@@ -94,4 +95,6 @@ pub use tcp::{Tcp, TcpOptions};
 
 /// What only other crates of Quorate need. It may change with any release.
 #[doc(hidden)]
-pub mod internal {}
+pub mod internal {
+    pub use crate::hot_keys::{HotKeysError, request_hot_keys};
+}

@@ -51,6 +51,8 @@ pub const PROTOCOL_STARTS: u16 = 7;
 pub const PROTOCOL_LOCAL_READS: u16 = 7;
 /// The first protocol with keyspaces that [evict](crate::KeyspaceOptions::cache_bytes_max), and with [serial](crate::KeyspaceOptions::serial) ones.
 pub const PROTOCOL_CACHES: u16 = 7;
+/// The first protocol whose nodes report their [`HotKeys`](crate::HotKeys).
+pub const PROTOCOL_HOT_KEYS: u16 = 7;
 /// The first protocol in which a native client can send Redis commands to a serial keyspace.
 pub(crate) const PROTOCOL_COMMANDS: u16 = 7;
 /// The first protocol in which nodes report their [limit on values](crate::PeerMessage::ValueSizes).

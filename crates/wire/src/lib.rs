@@ -71,6 +71,7 @@ mod explain;
 mod frame;
 mod gossip;
 mod handshake;
+mod hot_keys;
 mod keyspace;
 mod lineage;
 mod login;
@@ -127,10 +128,11 @@ pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
     HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, LOCAL_READ_MARK, MAGIC,
     PROTOCOL_CACHES, PROTOCOL_CHANGES, PROTOCOL_COMBINED, PROTOCOL_CONFIRM, PROTOCOL_DATACENTERS,
-    PROTOCOL_DELEGATE, PROTOCOL_LOCAL_READS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_PAUSE,
-    PROTOCOL_PROGRAMS, PROTOCOL_REPAIR, PROTOCOL_STARTS, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, PROTOCOL_WATCH,
-    Role, Welcome,
+    PROTOCOL_DELEGATE, PROTOCOL_HOT_KEYS, PROTOCOL_LOCAL_READS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER,
+    PROTOCOL_PAUSE, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR, PROTOCOL_STARTS, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED,
+    PROTOCOL_WATCH, Role, Welcome,
 };
+pub use hot_keys::{BusyKey, HotKeys, KeyName, LargeKey};
 pub use keyspace::{Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME};
 pub use lineage::Lineage;
 pub use login::Login;

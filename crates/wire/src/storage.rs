@@ -8,6 +8,8 @@ use quorate_types::{KeyspaceId, Token};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::HotKeys;
+
 /// The most bytes that one [`StorageRequest::Read`] returns.
 pub const READ_BYTES_MAX: u32 = 1 << 20;
 
@@ -53,6 +55,8 @@ pub enum StorageRequest {
     },
     /// Deletes those of the keys whose values are still lost and have no other replica.
     GiveUp(Vec<LostKey>),
+    /// The node's busiest and largest keys. Needs [`PROTOCOL_HOT_KEYS`](crate::PROTOCOL_HOT_KEYS).
+    HotKeys,
 }
 
 /// The answer to a [`StorageRequest`].
@@ -77,6 +81,8 @@ pub enum StorageReply {
     Failed(StorageFailure),
     /// To `LostKeys`: a page, which is empty at the end. To `GiveUp`: the keys that were deleted.
     LostKeys(Vec<LostKey>),
+    /// To `HotKeys`.
+    HotKeys(HotKeys),
 }
 
 /// A key whose value a node can't read from its disk. Pages are in the order of these fields.

@@ -11,8 +11,8 @@ use crate::reply::Reply;
 const DEADLINE: Duration = Duration::from_mins(1);
 
 /// Commands that have subcommands.
-const FAMILIES: [&str; 9] =
-    ["ACL", "CLIENT", "CLUSTER", "COMMAND", "CONFIG", "MEMORY", "MODULE", "PUBSUB", "SCRIPT"];
+const FAMILIES: [&str; 10] =
+    ["ACL", "CLIENT", "CLUSTER", "COMMAND", "CONFIG", "MEMORY", "MODULE", "PUBSUB", "SCRIPT", "SLOWLOG"];
 
 /// A command, name first.
 #[derive(Clone, PartialEq, Eq)]

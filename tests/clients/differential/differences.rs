@@ -215,7 +215,7 @@ pub const DIFFERENCES: &[Difference] = &[
         same_memory,
     ),
     unlisted(
-        &["CLIENT ID", "CLIENT LIST", "INFO", "MODULE LIST", "TIME"],
+        &["CLIENT ID", "CLIENT LIST", "INFO", "MODULE LIST", "SLOWLOG GET", "SLOWLOG LEN", "TIME"],
         "the reply describes this server",
         &["CLIENT LIST"],
         same_type,
@@ -252,6 +252,7 @@ pub const DIFFERENCES: &[Difference] = &[
             "MODULE HELP",
             "PUBSUB HELP",
             "SCRIPT HELP",
+            "SLOWLOG HELP",
         ],
         "the subcommands differ",
         &["CLIENT HELP"],

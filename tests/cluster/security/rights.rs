@@ -62,6 +62,7 @@ const ROUTES: &[(&str, &str, &str)] = &[
     ("GET /api/v1/nodes", "", OBSERVE),
     ("GET /api/v1/ring", "", OBSERVE),
     ("GET /api/v1/hints", "", OBSERVE),
+    ("GET /api/v1/hot-keys", "", OBSERVE),
     ("GET /api/v1/events", "", OBSERVE),
     ("GET /api/v1/repair", "", OBSERVE),
     ("POST /api/v1/repair", "", OPERATE),
@@ -245,6 +246,7 @@ fn every_message_needs_its_right() {
     for (request, expected) in [
         (StorageRequest::Report, OBSERVE),
         (StorageRequest::List, OBSERVE),
+        (StorageRequest::HotKeys, OBSERVE),
         (StorageRequest::Create { name: Some(name()) }, OPERATE),
         (StorageRequest::Verify { name: name(), run: 0 }, OPERATE),
         (StorageRequest::Read { name: name(), file: "MANIFEST".to_owned(), offset: 0, bytes: 1 }, ADMIN_ONLY),

@@ -31,6 +31,9 @@ export async function the_demo_opens_with_keys_to_browse_a_load_to_stop_and_char
   await page.click('[data-prefix=""]');
   await shows(page, "#list-status", "146 keys live");
   await shows(page, "[data-figure=requests]", /^[1-9]/);
+  await page.click("#hot-keys summary");
+  await shows(page, "#busiest-keys tbody td", /^sample\|[\d.]+ %/);
+  await shows(page, "#largest-keys tbody td", /^sample\|\d+ B/);
   await screenshot(page, "samples");
 
   // A page that gets no second view can have rates only from the history.

@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_client::{Client, ClientError, DataState, Options};
-use quorate_http::{BoxFuture, Feed, Frontend, Names, Node, ServerInfo};
+use quorate_http::{BoxFuture, ClusterHotKeys, Feed, Frontend, Names, Node, ServerInfo};
 use quorate_status::{ClusterStatus, NodeHealth};
 use quorate_types::{NodeId, ReadOutcome, Trace, WriteOutcome};
 use quorate_wire::{CopyView, Explanation, Request, RequestBody, Response, ResponseBody};
 use tokio::sync::{oneshot, watch};
 
 use crate::cluster::cluster_status::{NODE_TIMEOUT, refresh};
+use crate::cluster::hot_keys;
 use crate::cluster::session::Session;
 use crate::output::text::wall_ms;
 
@@ -100,6 +101,14 @@ impl Node for Proxy {
             self.last
                 .send_replace((Coordinators::of(&cluster, &self.session.client), Arc::new(cluster.clone())));
             Some(cluster)
+        })
+    }
+
+    fn hot_keys(&self) -> BoxFuture<'_, ClusterHotKeys> {
+        let last = Arc::clone(&self.last.borrow().1);
+        Box::pin(async move {
+            let (keys, failures) = hot_keys::gather(&self.session, &last.view, self.session.timeout).await;
+            ClusterHotKeys::new(keys, failures.into_iter().map(|(node, _)| node).collect())
         })
     }
 

@@ -12,6 +12,7 @@ mod ordering;
 mod rights;
 mod scripts;
 mod sessions;
+mod statistics;
 
 use bytes::Bytes;
 
@@ -135,7 +136,7 @@ fn unsupported_commands_are_refused_with_a_reason() {
             .call("CONFIG SET list-compress-depth 1 maxmemory 1")
             .starts_with("-UNSUPPORTED CONFIG SET maxmemory")
     );
-    assert!(client.call("SLOWLOG GET").contains("log.slow_request"));
+    assert!(client.call("HOTKEYS GET").contains("kvctl hot-keys"));
     assert!(client.call("FCALL x 0").contains("Use EVAL"));
     for said in [
         "CONFIG SET Notify-Keyspace-Events KEA",

@@ -5,7 +5,7 @@ use quorate_commands::{
     Access, Args, Keys, PATTERN_TOO_SLOW, SYNTAX_ERROR, check_reply_size, glob, unsupported,
 };
 
-use super::script;
+use super::{script, slowlog};
 use crate::call::{Call, Command, Handled};
 use crate::encode::Writer;
 use crate::info::Sections;
@@ -110,7 +110,7 @@ pub(super) fn time(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     call.reply(|w| w.bulks([ms / 1_000, ms % 1_000 * 1_000].iter().map(u64::to_string)))
 }
 
-/// Accepts the settings that only tune how Redis encodes collections in memory.
+/// Applies the settings of the slow log, and accepts those that only tune how Redis encodes collections in memory.
 pub(super) fn config_set(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     const ENCODING_LIMITS: &str = "hash-max-listpack-entries hash-max-listpack-value hash-max-ziplist-entries \
         hash-max-ziplist-value list-compress-depth list-max-listpack-size list-max-ziplist-size set-max-intset-entries \
@@ -119,7 +119,11 @@ pub(super) fn config_set(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if !args.len().is_multiple_of(2) {
         return Err(SYNTAX_ERROR.into());
     }
-    let Some(other) = (2..args.len()).step_by(2).find(|at| !is_among(ENCODING_LIMITS, args.at(*at))) else {
+    let is_known = |name| {
+        [ENCODING_LIMITS, slowlog::THRESHOLD, slowlog::LEN_MAX].iter().any(|names| is_among(names, name))
+    };
+    let Some(other) = (2..args.len()).step_by(2).find(|at| !is_known(args.at(*at))) else {
+        slowlog::configure(call, args)?;
         return call.ok();
     };
     call.effects.counts.refused += 1;
@@ -144,6 +148,8 @@ pub(super) fn config_get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         ("port", about.port.to_string()),
         ("proto-max-bulk-len", limits.argument_bytes_max.to_string()),
         ("save", String::new()),
+        (slowlog::THRESHOLD, call.context.slow_commands.threshold_us().to_string()),
+        (slowlog::LEN_MAX, call.context.slow_commands.len_max().to_string()),
         ("timeout", "0".to_owned()),
     ];
     let (mut is_asked, mut steps) = (settings.each_ref().map(|_| false), glob::STEPS_MAX);

@@ -6,7 +6,9 @@ use std::sync::LazyLock;
 
 use quorate_commands::{Spec, commands};
 
-use super::{acl, client, cluster, database, introspection, keys, keyspace, kv, pubsub, script, transaction};
+use super::{
+    acl, client, cluster, database, introspection, keys, keyspace, kv, pubsub, script, slowlog, transaction,
+};
 use crate::call::Command;
 use crate::call::Verb::{Handler, Statement, Subcommands, Unqueued};
 use crate::cluster::ClusterView;
@@ -19,9 +21,31 @@ pub(crate) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
     for row in quorate_commands::COMMANDS.iter() {
         let Spec { name, arity, access, needs, keys, group, since, syntax, summary, .. } = *row;
         let (verb, subcommands) = (Statement(row.verb), &[]);
-        all.push(Spec { name, arity, access, needs, keys, group, since, syntax, summary, verb, subcommands });
+        all.push(Spec {
+            name,
+            number: 0,
+            arity,
+            access,
+            needs,
+            keys,
+            group,
+            since,
+            syntax,
+            summary,
+            verb,
+            subcommands,
+        });
     }
     all.sort_unstable_by_key(|command| command.name);
+    let mut numbers = 1..;
+    for command in &mut all {
+        // They live as long as the table, which is made once.
+        let subcommands = command.subcommands.to_vec().leak();
+        for (row, number) in subcommands.iter_mut().chain([&mut *command]).zip(&mut numbers) {
+            row.number = number;
+        }
+        command.subcommands = subcommands;
+    }
     all
 });
 
@@ -129,6 +153,9 @@ const OWN: &[Command] = commands! {
     "select" 2 None LOGIN NONE Connection "1.0.0" Handler(database::select);
         "SELECT index | keyspace"
         "Selects a database by its number, or by the name of its keyspace.";
+    "slowlog" -2 None LOGIN NONE Server "2.2.12" Subcommands, slowlog::SUBCOMMANDS;
+        "SLOWLOG subcommand"
+        "Shows the slow commands of this node's Redis clients.";
     "time" 1 None LOGIN NONE Server "2.6.0" Handler(introspection::time);
         "TIME"
         "Returns the time of this node.";
@@ -254,7 +281,7 @@ const CONFIG: &[Command] = commands! {
         "Lists the subcommands.";
     "set" -4 None LOGIN NONE Server "2.0.0" Handler(introspection::config_set);
         "CONFIG SET name value [name value ...]"
-        "Accepts the limits of Redis' encodings, such as hash-max-listpack-entries, without effect. Other settings are refused.";
+        "Sets slowlog-log-slower-than and slowlog-max-len on this node, which needs the `operate` permission. Accepts the limits of Redis' encodings, such as hash-max-listpack-entries, without effect. Other settings are refused.";
 };
 
 const MEMORY: &[Command] = commands! {

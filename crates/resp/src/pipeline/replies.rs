@@ -3,16 +3,16 @@
 use bytes::BytesMut;
 use quorate_auth::{Principal, Rights};
 use quorate_commands::{PATTERN_TOO_SLOW, REPLY_TOO_LARGE};
-use quorate_types::Now;
 use quorate_wire::{NodeStatus, ResponseBody};
 
 use crate::cluster::ClusterMap;
 use crate::context::Context;
 use crate::effects::{AccessEvent, Counts, Effects, Names};
 use crate::encode::Writer;
+use crate::handlers::table::COMMANDS;
 use crate::key_request::KeyRequest;
 use crate::pending::{Flush, PendingCommand, StatusReply, Work};
-use crate::pipeline::Pipeline;
+use crate::pipeline::{Pipeline, is_error};
 use crate::program::broadcast_of;
 use crate::sections::RingSections;
 use crate::session::LastResults;
@@ -43,8 +43,8 @@ impl Pipeline {
     }
 
     fn write_replies(&mut self, context: &Context, effects: &mut Effects) {
-        let (Pipeline { last, pending, flow, output, .. }, Context { settings, now, .. }) = (self, context);
-        let mut replies = Replies { settings, last, now: *now };
+        let (Pipeline { last, pending, flow, output, timing, .. }, settings) = (self, &context.settings);
+        let mut replies = Replies { context, last };
         while output.len() < settings.limits.output_pause_bytes {
             let (Some((position, _)), Some(entry)) = (pending.oldest(), pending.oldest_done()) else {
                 return;
@@ -62,33 +62,45 @@ impl Pipeline {
                     names: Names::Channels(vec![publication.channel.clone()]),
                 }));
             }
-            if !entry.muted {
-                replies.write(entry, &mut effects.counts, output);
+            let start = output.len();
+            if !entry.muted || matches!(entry.work, Work::SlowLog(_)) {
+                replies.write(entry, effects, output);
+                effects.commands.of(entry.started.number).failed += u64::from(is_error(&output[start..]));
             }
+            if entry.muted {
+                output.truncate(start);
+            }
+            if entry.work.waits_on_purpose() {
+                timing.restart(context.now.mono);
+            }
+            timing.finish(entry.started, position, context, &mut effects.commands);
             flow.release_bytes(entry.work.buffered_bytes());
             pending.pop();
+            if pending.is_empty() {
+                timing.release();
+            }
         }
     }
 }
 
 /// Writes replies to the output.
 struct Replies<'a> {
-    settings: &'a Settings,
+    context: &'a Context,
     last: &'a mut LastResults,
-    now: Now,
 }
 
 impl Replies<'_> {
-    fn write(&mut self, entry: &PendingCommand, counts: &mut Counts, output: &mut BytesMut) {
+    fn write(&mut self, entry: &PendingCommand, effects: &mut Effects, output: &mut BytesMut) {
+        let Context { settings, now, slow_commands, .. } = self.context;
         let w = &mut Writer::new(output, entry.proto);
         match &entry.work {
             Work::Ready(reply) | Work::Driver(_, Some(reply)) => output.extend_from_slice(reply),
             Work::One(request) => {
                 self.last.replies += 1;
-                let seed = self.now.mono.0 ^ self.last.replies.rotate_left(32);
-                request.reply(&self.settings.about, self.now.wall_ms, seed, counts, w);
+                let seed = now.mono.0 ^ self.last.replies.rotate_left(32);
+                request.reply(&settings.about, now.wall_ms, seed, &mut effects.counts, w);
             }
-            Work::MultiKey(command) => command.reply(self.settings.limits.output_bytes_max, w),
+            Work::MultiKey(command) => command.reply(settings.limits.output_bytes_max, w),
             Work::Scan(scan) => scan.reply(w),
             Work::Count(count) => w.count(*count),
             Work::Flush(Flush::Answered(answer)) => match outcome::error(answer) {
@@ -96,9 +108,10 @@ impl Replies<'_> {
                 None => w.status("OK"),
             },
             Work::Receipt => match &self.last.receipt {
-                Some(receipt) => kv_replies::receipt(receipt, &self.settings.about, w),
+                Some(receipt) => kv_replies::receipt(receipt, &settings.about, w),
                 None => w.null(),
             },
+            Work::SlowLog(query) => slow_commands.answer(query, &mut effects.access, w),
             Work::Status { reply, taken_over, answer: Some(answer) } => match &**answer {
                 ResponseBody::Status(status) => self.status(reply, *taken_over, status, w),
                 other => w.error(outcome::error(other).as_deref().unwrap_or("ERR unexpected response type")),
@@ -114,20 +127,26 @@ impl Replies<'_> {
     }
 
     fn status(&mut self, reply: &StatusReply, taken_over: usize, status: &NodeStatus, w: &mut Writer<'_>) {
-        let (keys, expires) = estimated_keys(self.settings, status, taken_over);
+        let Context { settings, now, command_totals, .. } = self.context;
+        let (keys, expires) = estimated_keys(settings, status, taken_over);
         match reply {
             StatusReply::DbSize => w.count(keys),
             StatusReply::Info(sections) => {
-                let last_info = self.last.info.replace((info::commands(status), self.now.wall_ms));
-                let since = last_info.unwrap_or((0, self.now.wall_ms.saturating_sub(status.uptime_ms)));
+                let last_info = self.last.info.replace((info::commands(status), now.wall_ms));
+                let since = last_info.unwrap_or((0, now.wall_ms.saturating_sub(status.uptime_ms)));
                 let view = info::View {
-                    about: &self.settings.about,
-                    mode: self.settings.mode(),
+                    about: &settings.about,
+                    mode: settings.mode(),
                     status,
-                    wall_ms: self.now.wall_ms,
+                    wall_ms: now.wall_ms,
                     since,
                     keys,
                     expires,
+                    commands: if sections.has("commandstats") {
+                        command_totals.fields(&COMMANDS)
+                    } else {
+                        Vec::new()
+                    },
                 };
                 w.verbatim(&view.text(sections));
             }

@@ -23,6 +23,7 @@ use tracing::{error, info, warn};
 use crate::disk::checkpoints::CheckpointRequests;
 use crate::disk::lost_values;
 use crate::mutex::Mutex;
+use crate::report::hot_keys;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
 use crate::state::node_info::NodeInfo;
@@ -89,6 +90,7 @@ impl Snapshots {
             StorageRequest::LostKeys { after } => {
                 lost_values::list(&self.state, after).map(StorageReply::LostKeys)
             }
+            StorageRequest::HotKeys => hot_keys::of_node(&self.state).map(StorageReply::HotKeys),
             StorageRequest::GiveUp(keys) => {
                 lost_values::give_up(&self.state, &self.checkpoints, keys).map(StorageReply::LostKeys)
             }

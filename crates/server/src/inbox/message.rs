@@ -8,7 +8,7 @@ use quorate_node::{DialFailure, Drain, Event, LinkLoss};
 use quorate_store::Changes;
 use quorate_types::{NodeId, Timestamp, Trace};
 use quorate_wal::Lsn;
-use quorate_wire::{LostKey, Request, Response};
+use quorate_wire::{HotKeys, LostKey, Request, Response};
 use tokio::sync::oneshot;
 use tracing::Span;
 
@@ -78,6 +78,10 @@ pub(crate) enum ShardMessage {
     TakeChanges(Box<ChangesRequest>),
     /// An operator's request; the keys that it has listed or deleted go to the sender.
     LostValues(Box<LostValuesRequest>, mpsc::Sender<Vec<LostKey>>),
+    /// Send this shard's busiest and largest keys.
+    HotKeys(mpsc::Sender<HotKeys>),
+    /// Continue the search for the largest keys.
+    SearchLargestKeys,
     /// Add this shard's part to a status.
     Status(Arc<StatusRequest>),
     /// Add this shard's part to a view of the repair.

@@ -6,10 +6,11 @@
 use quorate_coordinator::Origin;
 use quorate_node::ShardStatus;
 use quorate_status::Requests;
-use quorate_types::NodeId;
+use quorate_types::{KeyspaceId, NodeId};
 use quorate_wire::{GossipRow, RepairView};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use crate::metrics::keyspace_traffic::Traffic;
 use crate::metrics::request_counts::RequestCounts;
 use crate::mutex::Mutex;
 
@@ -59,6 +60,7 @@ pub(crate) struct ShardMetrics {
     pub(crate) status: ShardStatus,
     pub(crate) repair: RepairView,
     pub(crate) requests: RequestCounts,
+    pub(crate) traffic: Vec<(KeyspaceId, Traffic)>,
     /// Clients of the native protocol.
     pub(crate) connections: u64,
     /// The queued bytes of each link, with its peer.

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use quorate_http::{
-    BoxFuture, Counter, Feed, InFlight, MetricsError, MetricsFuture, Names, Node, TopologyStatus,
+    BoxFuture, ClusterHotKeys, Counter, Feed, InFlight, MetricsError, MetricsFuture, Names, Node,
+    TopologyStatus,
 };
 use quorate_status::ClusterStatus;
 use quorate_types::{SpanId, Trace};
@@ -13,7 +14,7 @@ use tracing::Span;
 
 use crate::inbox::message::{HttpReply, ShardMessage};
 use crate::report::peers::PeerReports;
-use crate::report::{Snapshot, cluster, exposition, readiness};
+use crate::report::{Snapshot, cluster, exposition, hot_keys, readiness};
 use crate::shard::event_loop::shard_for;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
@@ -41,6 +42,10 @@ impl Node for HttpNode {
 
     fn own_status(&self) -> BoxFuture<'_, Option<ClusterStatus>> {
         Box::pin(async { Some(cluster::own_status(&self.state).await) })
+    }
+
+    fn hot_keys(&self) -> BoxFuture<'_, ClusterHotKeys> {
+        Box::pin(hot_keys::of_cluster(&self.state))
     }
 
     fn names(&self) -> Arc<Names> {

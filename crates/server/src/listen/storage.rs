@@ -14,6 +14,7 @@ use tracing::{debug, error, warn};
 use crate::disk::snapshots::Snapshots;
 use crate::error::StartError;
 use crate::inbox::new_connection::NativeClient;
+use crate::report::hot_keys;
 use crate::state::NodeState;
 use crate::state::storage_queue::StorageJob;
 use crate::state::thread::runtime;
@@ -118,7 +119,10 @@ impl Session<'_> {
         if is_temporary {
             self.delete_temporary();
         }
-        let reply = self.snapshots.execute(request);
+        let mut reply = self.snapshots.execute(request);
+        if let StorageReply::HotKeys(report) = &mut reply {
+            hot_keys::hide_unreadable(self.state, &self.client.caller, &self.client.user, report);
+        }
         if let (true, StorageReply::Created(created)) = (is_temporary, &reply) {
             self.temporary = Some(created.name.clone());
         }

@@ -7,12 +7,18 @@ use quorate_status::LATENCY_BOUNDS_US;
 pub(crate) struct LatencyHistogram {
     pub(super) buckets: [u64; LATENCY_BOUNDS_US.len() + 1],
     sum_ns: u64,
+    /// The last latency and its bucket. The requests of a pipeline begin and end in the same ticks, and so share one search.
+    last: (u64, usize),
 }
 
 impl LatencyHistogram {
+    #[inline]
     pub(crate) fn record(&mut self, nanos: u64) {
-        let micros = nanos.div_ceil(1_000);
-        self.buckets[LATENCY_BOUNDS_US.iter().take_while(|&&end| end < micros).count()] += 1;
+        if nanos != self.last.0 {
+            let micros = nanos.div_ceil(1_000);
+            self.last = (nanos, LATENCY_BOUNDS_US.iter().take_while(|&&end| end < micros).count());
+        }
+        self.buckets[self.last.1] += 1;
         self.sum_ns = self.sum_ns.saturating_add(nanos);
     }
 

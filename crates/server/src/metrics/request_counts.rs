@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - each shard counts the requests of its connections in plain integers: no lock, no atomic, no allocation;
-//! - verb, level and arrival time travel with the request in [`Origin::tag`], so that its response needs no lookup;
+//! - verb, level, keyspace and arrival time travel with the request in [`Origin::tag`], so that its response needs no lookup;
 //! - all label values are in lists here: clients can't add any.
 //!
 //! The latency is the time from the tick that started the request to the tick that sent the response. Time in the inbox or waiting
@@ -10,10 +10,10 @@
 
 use quorate_coordinator::{Origin, Tag};
 use quorate_status::Requests;
-use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{Consistency, KeyspaceId, Mono};
 use quorate_wire::{KeyspaceEntry, RequestBody, ResponseBody, Verb};
 
+use super::keyspace_traffic::{Slots, Traffic, request_bytes, response_bytes};
 use super::latency::LatencyHistogram;
 use super::request_labels::{LEVELS, Labels, Outcome, Protocol};
 use crate::connection_id::ConnectionId;
@@ -108,8 +108,7 @@ impl RequestCounts {
 /// Counts the requests of one shard and measures their latency.
 #[derive(Debug)]
 pub(crate) struct Meter {
-    /// The default levels of each keyspace, for reads and writes.
-    keyspaces: Vec<(KeyspaceId, Consistency, Consistency)>,
+    keyspaces: Slots,
     counts: RequestCounts,
 }
 
@@ -119,7 +118,7 @@ impl Meter {
         keyspaces: &[KeyspaceEntry],
         listeners: &[(Option<Consistency>, Option<Consistency>)],
     ) -> Meter {
-        let mut meter = Meter { keyspaces: Vec::new(), counts: RequestCounts::new() };
+        let mut meter = Meter { keyspaces: Slots::new(), counts: RequestCounts::new() };
         meter.counts.usual = [Verb::Change, Verb::Explain, Verb::Status, Verb::Ring]
             .map(|verb| Labels::new(verb, None))
             .into();
@@ -131,7 +130,7 @@ impl Meter {
     /// Replaces the keyspaces. The counts stay.
     pub(crate) fn set_keyspaces(&mut self, keyspaces: &[KeyspaceEntry]) {
         let specs = keyspaces.iter().map(|keyspace| &keyspace.spec);
-        self.keyspaces = specs.clone().map(|spec| (spec.id, spec.read_level(), spec.write_level())).collect();
+        self.keyspaces.set_keyspaces(keyspaces);
         self.show_levels(specs.map(|spec| (Some(spec.read_level()), Some(spec.write_level()))));
     }
 
@@ -148,26 +147,35 @@ impl Meter {
         }
     }
 
-    /// The tag of a request that arrived at `now`.
-    pub(crate) fn tag(&self, now: Mono, body: &RequestBody) -> Tag {
-        let (verb, level) = body.verb_and_level(|| {
-            let keyspace = body.keyspace()?;
-            let (_, read, write) = self.keyspaces.iter().find(|(id, ..)| *id == keyspace)?;
-            Some(if body.is_write() { *write } else { *read })
-        });
-        match body {
-            RequestBody::Program { key: Some(key), program, .. } if key.starts_with(&RESERVED_KEY_PREFIX) => {
-                Tag::new(now, Labels::of_serial(program).0)
-            }
-            _ => Tag::new(now, Labels::new(verb, level).0),
-        }
+    /// Counts a request that arrived at `now` for its keyspace, and returns its tag.
+    #[inline]
+    pub(crate) fn tag(&mut self, now: Mono, body: &RequestBody) -> Tag {
+        // The usual requests are named here, so that the body is matched once instead of four times.
+        let (keyspace, bytes) = match body {
+            RequestBody::Get { keyspace, key, .. } => (Some(*keyspace), key.len()),
+            RequestBody::Put { keyspace, key, value, .. } => (Some(*keyspace), key.len() + value.len()),
+            _ => (body.keyspace(), request_bytes(body)),
+        };
+        let number = self.keyspaces.find(keyspace);
+        let slot = self.keyspaces.at(number);
+        slot.traffic.requests += 1;
+        slot.traffic.request_bytes += bytes as u64;
+        let labels = match body {
+            RequestBody::Get { level: None, .. } => slot.get,
+            RequestBody::Put { level: None, .. } => slot.put,
+            _ => slot.labels_of(body),
+        };
+        Tag::new(now, labels.0).with_slot(number)
     }
 
     /// Counts a response, and returns its latency in nanoseconds.
     pub(crate) fn answered(&mut self, now: Mono, origin: &Origin, body: &ResponseBody) -> u64 {
         let (protocol, labels) = (Protocol::of(ConnectionId(origin.connection)), Labels::of(origin.tag));
         let elapsed_ns = origin.tag.elapsed_ns(now);
-        self.counts.count(protocol, labels, Outcome::of(body));
+        let (outcome, traffic) = (Outcome::of(body), &mut self.keyspaces.at(origin.tag.slot()).traffic);
+        traffic.errors += u64::from(outcome.is_error());
+        traffic.response_bytes += response_bytes(body) as u64;
+        self.counts.count(protocol, labels, outcome);
         // The request of a watch waits on purpose.
         if labels.verb() != Verb::Watch as usize {
             self.counts.latencies[protocol as usize * VERBS + labels.verb()].record(elapsed_ns);
@@ -182,6 +190,11 @@ impl Meter {
             Labels::of(origin.tag),
             Outcome::Duplicate,
         );
+    }
+
+    /// The counts of each keyspace.
+    pub(crate) fn traffic(&self) -> Vec<(KeyspaceId, Traffic)> {
+        self.keyspaces.traffic()
     }
 
     pub(crate) fn counts(&self) -> &RequestCounts {
@@ -214,8 +227,8 @@ mod tests {
 
     #[test]
     fn verb_and_level_survive_the_tag() {
-        let meter = meter();
-        let word = |level| LEVELS[Labels::of(meter.tag(Mono(u64::MAX), &get(level))).level()];
+        let mut meter = meter();
+        let mut word = |level| LEVELS[Labels::of(meter.tag(Mono(u64::MAX), &get(level))).level()];
         let named = [
             Consistency::One,
             Consistency::Two,
@@ -243,8 +256,8 @@ mod tests {
         let connections = [ConnectionId::new(1, 0), ConnectionId::redis(2, 0), ConnectionId::http(0)];
         for (at, protocol) in connections.into_iter().enumerate() {
             for shard in &mut shards {
-                let tag = shard.tag(Mono(1_000), &get(Some(Consistency::All)));
-                let took = shard.answered(Mono(31_000), &origin(protocol, tag), &refused);
+                let tag = shard.tag(Mono(4_097), &get(Some(Consistency::All)));
+                let took = shard.answered(Mono(34_097), &origin(protocol, tag), &refused);
                 assert_eq!(took, 30_000);
                 (0..at).for_each(|_| shard.unanswered(&origin(protocol, tag)));
             }
@@ -267,6 +280,24 @@ mod tests {
         let counts = sum.latencies().map(|(.., latency)| latency.count()).filter(|count| *count > 0);
         let counts: Vec<_> = counts.collect();
         assert_eq!(counts, [2, 2, 2]);
+    }
+
+    #[test]
+    fn a_response_counts_for_its_keyspace_although_another_was_dropped_since_its_request() {
+        let entry = |name| KeyspaceEntry {
+            spec: quorate_wire::KeyspaceSpec::new(name, KeyspacePolicy::default()),
+            layout: 0,
+            cleared: None,
+            was_sloppy: false,
+        };
+        let (mut meter, keyspace) = (Meter::new(&[entry("a"), entry("b")], &[]), KeyspaceId::of_name("b"));
+        let tag = meter.tag(Mono(77), &RequestBody::Get { keyspace, key: "key".into(), level: None });
+        meter.tag(Mono(77), &RequestBody::Status);
+        meter.set_keyspaces(&[entry("b"), entry("c")]);
+        let refused = ResponseBody::Refused(Refusal::ShuttingDown);
+        meter.answered(Mono(99), &origin(ConnectionId::http(0), tag), &refused);
+        let of_b = Traffic { requests: 1, errors: 1, request_bytes: 3, response_bytes: 0 };
+        assert_eq!(meter.traffic(), [(KeyspaceId::of_name("c"), Traffic::default()), (keyspace, of_b)]);
     }
 
     #[test]

@@ -76,7 +76,16 @@ impl Protocol {
 }
 
 impl Outcome {
+    #[inline]
     pub(crate) fn of(body: &ResponseBody) -> Outcome {
+        match body {
+            ResponseBody::Read(ReadOutcome::Found { .. }) => Outcome::Found,
+            ResponseBody::Write(WriteOutcome::Written { .. }) => Outcome::Written,
+            _ => Outcome::of_any(body),
+        }
+    }
+
+    fn of_any(body: &ResponseBody) -> Outcome {
         match body {
             ResponseBody::Write(WriteOutcome::Written { .. }) | ResponseBody::SiblingWritten { .. } => {
                 Outcome::Written

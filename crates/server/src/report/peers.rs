@@ -69,7 +69,7 @@ impl PeerReports {
 }
 
 /// The processes of the peers that are up, with their addresses.
-fn peers_to_ask(state: &NodeState) -> BTreeMap<(NodeId, Generation), String> {
+pub(super) fn peers_to_ask(state: &NodeState) -> BTreeMap<(NodeId, Generation), String> {
     let (policy, topology) = (state.security.policy(), state.info.topology());
     // A node has no user: it logs in by its certificate.
     let can_log_in = policy.tls.is_some() || policy.users.anonymous().is_some();

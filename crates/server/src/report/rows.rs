@@ -9,6 +9,7 @@ use quorate_wire::{CacheFigures, KeyspaceRepair, KeyspaceStatus, MemberState};
 use super::snapshot::{PeerMetrics, Sample, Snapshot, Value};
 use super::table::Source::{Counter, Counters, Found};
 use super::table::{Group, Kind, Metric};
+use crate::metrics::keyspace_traffic::Traffic;
 use crate::metrics::latency::LatencyHistogram;
 use crate::metrics::request_counts::AnswerCount;
 use crate::metrics::request_labels::Protocol;
@@ -33,6 +34,10 @@ fn per_peer<V: Into<Value>>(snapshot: &Snapshot, value: impl Fn(&PeerMetrics) ->
 
 fn per_keyspace(snapshot: &Snapshot, value: impl Fn(&KeyspaceStatus) -> u64) -> Vec<Sample> {
     snapshot.status.keyspaces.iter().map(|keyspace| Sample::of(&keyspace.name, value(keyspace))).collect()
+}
+
+fn traffic(snapshot: &Snapshot, value: fn(&Traffic) -> u64) -> Vec<Sample> {
+    per_keyspace(snapshot, |keyspace| snapshot.traffic.get(&keyspace.id).map_or(0, value))
 }
 
 fn per_cache<V: Into<Value>>(snapshot: &Snapshot, value: impl Fn(CacheFigures) -> V) -> Vec<Sample> {
@@ -152,6 +157,14 @@ metrics! {
         "Requests of clients, counted when their response is sent. A Redis command with several keys counts as several requests. `duplicate`: the same request was already in progress.";
     Requests Histogram "quorate_request_duration_seconds" ["door", "verb"] = Found(latencies),
         "Time from the tick that takes a request to its response.";
+    Requests Counter "quorate_keyspace_requests" ["keyspace"] = Found(|s| traffic(s, |it| it.requests)),
+        "Requests of clients in each keyspace, counted when they arrive.";
+    Requests Counter "quorate_keyspace_errors" ["keyspace"] = Found(|s| traffic(s, |it| it.errors)),
+        "Those of them that failed or were refused, or whose outcome is unknown.";
+    Requests Counter "quorate_keyspace_request_bytes" ["keyspace"] = Found(|s| traffic(s, |it| it.request_bytes)),
+        "Bytes of the keys, values and arguments in these requests.";
+    Requests Counter "quorate_keyspace_response_bytes" ["keyspace"] = Found(|s| traffic(s, |it| it.response_bytes)),
+        "Bytes of the values in their responses, and of the keys in those of scans. The events of watches are not counted.";
     Requests Counter "quorate_requests_begun" = Counter("requests"),
         "Requests of clients that reached the shard of their key, duplicates included.";
     Requests Gauge "quorate_requests_in_flight" = Found(|s| bare(s.counter("requests_in_flight"))),

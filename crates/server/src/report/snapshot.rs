@@ -6,11 +6,12 @@ use std::sync::Arc;
 use quorate_http::InFlight;
 use quorate_node::{ShardStatus, Topology};
 use quorate_status::Finding;
-use quorate_types::NodeId;
+use quorate_types::{KeyspaceId, NodeId};
 use quorate_wal::{Marks, Stats};
 use quorate_wire::{GossipRow, NodeStatus, RepairView};
 
 use crate::inbox::scatter_gather::ShardMetrics;
+use crate::metrics::keyspace_traffic::Traffic;
 use crate::metrics::request_counts::RequestCounts;
 use crate::report::status::merged;
 use crate::report::{cluster, repair};
@@ -81,6 +82,7 @@ pub(crate) struct Snapshot {
     pub(crate) cluster_name: String,
     pub(crate) counters: BTreeMap<String, u64>,
     pub(crate) requests: RequestCounts,
+    pub(crate) traffic: BTreeMap<KeyspaceId, Traffic>,
     pub(crate) peers: Vec<PeerMetrics>,
     /// Hints by target, with the target's name.
     pub(crate) hints: Vec<(String, quorate_wire::HintStatus)>,
@@ -100,11 +102,14 @@ pub(crate) struct Snapshot {
 impl Snapshot {
     /// Merges the metrics of the shards and adds those of the node.
     pub(crate) fn new(state: &NodeState, parts: Vec<ShardMetrics>, http: InFlight) -> Snapshot {
-        let mut requests = RequestCounts::new();
+        let (mut requests, mut traffic) = (RequestCounts::new(), BTreeMap::<_, Traffic>::new());
         let (mut connections, mut links, mut statuses) = (0, Vec::new(), Vec::new());
         let (mut repairs, mut gossip) = (Vec::new(), Vec::new());
         for part in parts {
             requests.add(&part.requests);
+            part.traffic
+                .into_iter()
+                .for_each(|(keyspace, more)| traffic.entry(keyspace).or_default().add(more));
             connections += part.connections;
             links.extend(part.links);
             statuses.push(part.status);
@@ -122,6 +127,7 @@ impl Snapshot {
             cluster_name: state.identity.cluster_name.clone(),
             repair: repair::merged(repairs),
             requests,
+            traffic,
             peers: peers(&status, &statuses, &links, name),
             hints: status.hints.iter().map(|hints| (name(hints.target), hints.clone())).collect(),
             clients: [connections, state.redis_clients.len() as u64, http.connections],

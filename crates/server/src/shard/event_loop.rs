@@ -26,12 +26,14 @@ use tracing::error;
 use crate::disk::hints::HintQueue;
 use crate::disk::topology::TopologyQueue;
 use crate::inbox::message::ShardMessage;
+use crate::metrics::key_sample::KeySample;
 use crate::metrics::request_counts::Meter;
 use crate::shard::admission::Admission;
 use crate::shard::broadcasts::Broadcasts;
 use crate::shard::connections::ConnectionTable;
 use crate::shard::cross_shard::CrossShard;
 use crate::shard::http_requests::HttpRequests;
+use crate::shard::largest_keys::LargestKeys;
 use crate::shard::log::ShardLog;
 use crate::shard::peer_links::PeerLinks;
 use crate::shard::redis::connections::RedisConnections;
@@ -43,6 +45,7 @@ use crate::state::peer_protocols::PeerProtocols;
 
 mod connecting;
 mod health;
+mod hot_keys;
 mod input;
 mod limits;
 mod output;
@@ -86,6 +89,8 @@ pub(crate) struct ShardLoop {
     pub(crate) refused: Vec<Origin>,
     pub(crate) draining: Draining,
     pub(crate) meter: Meter,
+    pub(crate) key_sample: KeySample,
+    pub(crate) largest_keys: LargestKeys,
     /// The limit on values that the shard and its Redis clients were last given.
     pub(crate) value_bytes_max: u32,
     pub(crate) slow_log: SlowLog,

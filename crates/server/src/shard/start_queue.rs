@@ -327,7 +327,7 @@ impl StartQueue {
                 next.request.time_left_ms = next.request.time_left_ms.saturating_sub(waited_ms).max(1);
             }
             // The budget follows the latency without this wait, which it causes itself.
-            next.origin.tag = Tag::new(now, next.origin.tag.own());
+            next.origin.tag = Tag::new(now, next.origin.tag.own()).with_slot(next.origin.tag.slot());
             self.start(&next.origin, Budget::weight(Budget::bytes_of(&next.request.body)));
             return Some(next);
         }

@@ -66,6 +66,7 @@ fn set_limits(replica: &Replica, config: &Config) {
     state.send_to_all(|| ShardMessage::LimitsChanged);
     state.storage.set_limits(config);
     state.client_limits.set(config);
+    state.redis_clients.set_slow_request(config.log.slow_request);
     state.descriptors.warn_if_fewer_than(config.resp.connections_max);
     if let Some(http) = &threads.http {
         http.frontend.set_limits(&settings::http_limits(config));

@@ -10,6 +10,7 @@ use quorate_types::Now;
 use crate::disk::hints::HintQueue;
 use crate::disk::topology::TopologyQueue;
 use crate::inbox::message::ShardMessage;
+use crate::metrics::key_sample::KeySample;
 use crate::metrics::request_counts::Meter;
 use crate::release_memory::report_pace;
 use crate::shard::admission::Admission;
@@ -18,6 +19,7 @@ use crate::shard::connections::ConnectionTable;
 use crate::shard::cross_shard::CrossShard;
 use crate::shard::event_loop::{Draining, ShardLoop};
 use crate::shard::http_requests::HttpRequests;
+use crate::shard::largest_keys::LargestKeys;
 use crate::shard::log::ShardLog;
 use crate::shard::peer_links::PeerLinks;
 use crate::shard::redis::connections::RedisConnections;
@@ -111,6 +113,8 @@ impl ShardThread {
             refused: Vec::new(),
             draining: Draining::No,
             meter: Meter::new(&state.info.topology().view().keyspaces, &levels),
+            key_sample: KeySample::new(),
+            largest_keys: LargestKeys::default(),
             now: Now::default(),
             limits_reported: LimitsReached::default(),
             state,

@@ -4,8 +4,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use quorate_resp::{ClientFilter, ClientInfo, PurgeHorizon, ScriptCache, Subscriptions};
+use quorate_resp::{
+    ClientFilter, ClientInfo, CommandTotals, PurgeHorizon, ScriptCache, SlowCommands, Subscriptions,
+};
 
 use crate::connection_id::ConnectionId;
 use crate::mutex::Mutex;
@@ -22,10 +25,17 @@ pub(crate) struct RedisClients {
     memory: Mutex<ClientMemory>,
     pub(crate) scripts: Arc<ScriptCache>,
     pub(crate) purges: Arc<PurgeHorizon>,
+    pub(crate) command_totals: Arc<CommandTotals>,
+    pub(crate) slow_commands: Arc<SlowCommands>,
     pub(crate) partial_commands: Arc<PartialCommands>,
 }
 
 impl RedisClients {
+    /// Makes `log.slow_request` the threshold of `SLOWLOG`.
+    pub(crate) fn set_slow_request(&self, after: Duration) {
+        self.slow_commands.set_threshold(Some(after).filter(|after| !after.is_zero()));
+    }
+
     pub(crate) fn set(&self, connection: ConnectionId, facts: ClientInfo) {
         self.clients.lock().insert(connection.0, facts);
     }

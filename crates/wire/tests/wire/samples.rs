@@ -109,6 +109,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("delegation", delegation::all());
     add("serial", serial::all());
     add("commands", commands());
+    add("hot_keys", storage::hot_keys());
     named
 }
 

@@ -16,8 +16,8 @@ use quorate_wire::{
 };
 
 use crate::{
-    ClusterEndpoint, ClusterMap, Connection, Counts, DriverReply, DriverRequest, Effects, Limits, Peer,
-    ServerInfo, Settings,
+    ClusterEndpoint, ClusterMap, CommandTotals, Connection, Counts, DriverReply, DriverRequest, Effects,
+    Limits, Peer, ServerInfo, Settings,
 };
 
 pub const SEED: u64 = 7;
@@ -38,6 +38,7 @@ pub struct TestClient {
     pub waiting: VecDeque<Request>,
     pub asked: u64,
     pub counts: Counts,
+    totals: Arc<CommandTotals>,
     records: BTreeMap<Bytes, Record>,
     stamps: u64,
     failure: Option<Failure>,
@@ -116,10 +117,18 @@ impl TestClient {
         self.connection.set_settings(Arc::new(Settings { cluster, ..(*self.settings).clone() }));
     }
 
+    /// Gives the connection another keyspace, as the driver does for a `SELECT`.
+    pub fn switch_to(&mut self, keyspace: KeyspaceId) {
+        self.connection.set_settings(Arc::new(Settings { keyspace, ..(*self.settings).clone() }));
+    }
+
     fn of(settings: Settings) -> TestClient {
-        let settings = Arc::new(settings);
+        let (settings, totals) = (Arc::new(settings), Arc::default());
+        let mut connection = Connection::new(Arc::clone(&settings), peer(), now());
+        connection.set_statistics(Arc::clone(&totals), Arc::default());
         TestClient {
-            connection: Connection::new(Arc::clone(&settings), peer(), now()),
+            connection,
+            totals,
             settings,
             waiting: VecDeque::new(),
             asked: 0,
@@ -241,7 +250,8 @@ impl TestClient {
         self.take(effects);
     }
 
-    pub fn take(&mut self, effects: Effects) {
+    pub fn take(&mut self, mut effects: Effects) {
+        self.totals.take_from(&mut effects.commands);
         self.asked += effects.asks.len() as u64;
         self.waiting.extend(effects.asks);
         self.counts.splits += effects.counts.splits;

@@ -23,8 +23,8 @@ const BOTH: &str = "append bitfield bitop blmove blmpop blpop brpop brpoplpush b
     sdiffstore setbit setnx setrange sinterstore smove sort spop srem sunionstore xautoclaim xclaim xreadgroup zadd \
     zdiffstore zincrby zinterstore zmpop zpopmax zpopmin zrangestore zrem zremrangebylex zremrangebyrank zremrangebyscore \
     zunionstore";
-const OBSERVE: &str = "client|list";
-const OPERATE: &str = "acl|getuser acl|list acl|users client|kill";
+const OBSERVE: &str = "client|list slowlog|get slowlog|len";
+const OPERATE: &str = "acl|getuser acl|list acl|users client|kill slowlog|reset";
 
 fn set_rights(client: &mut TestClient, rights: &str) {
     let users =
@@ -130,7 +130,10 @@ fn acl_shows_users_without_hashes_and_info_hides_what_needs_observe() {
     assert!(
         client.call("ACL LIST").ends_with("user u on ~* &* -@all +@connection +@read +@observe +@admin\r\n")
     );
-    assert_eq!(client.call("ACL GETUSER nobody\r\nACL CAT observe"), "$-1\r\n*1\r\n$11\r\nclient|list\r\n");
+    assert_eq!(
+        client.call("ACL GETUSER nobody\r\nACL CAT observe"),
+        "$-1\r\n*3\r\n$11\r\nclient|list\r\n$11\r\nslowlog|get\r\n$11\r\nslowlog|len\r\n"
+    );
     assert!(client.call("ACL SETUSER u on").contains("users are in the file of [auth] users_file"));
     assert!(client.call("INFO").contains("# Keyspace"));
     set_rights(&mut client, "");

@@ -137,6 +137,8 @@ impl ShardLoop {
                 self.store_driver.send_changes(&self.state, &mut self.shard, &self.log, *request);
             }
             ShardMessage::LostValues(request, reply) => drop(reply.send(self.on_lost_values(*request))),
+            ShardMessage::HotKeys(reply) => self.on_hot_keys(now, reply),
+            ShardMessage::SearchLargestKeys => self.search_largest_keys(now),
             ShardMessage::Status(request) => self.on_status(now, &request),
             ShardMessage::Repair(request) => self.on_repair(now, &request),
             ShardMessage::Scrape(request) => self.on_scrape(now, &request),
@@ -147,9 +149,16 @@ impl ShardLoop {
                 taken.messages += self.take_redis_requests(now);
                 self.drain(now, drain);
             }
-            ShardMessage::Heartbeat if self.index == 0 => self.share_health(now),
-            ShardMessage::DrainTimeout(_) | ShardMessage::Heartbeat => {}
+            ShardMessage::DrainTimeout(_) => {}
+            ShardMessage::Heartbeat => self.on_heartbeat(now),
             ShardMessage::ReleaseMemory(pace) => self.release_memory(pace),
+        }
+    }
+
+    fn on_heartbeat(&mut self, now: Now) {
+        self.key_sample.on_second(now.mono);
+        if self.index == 0 {
+            self.share_health(now);
         }
     }
 
@@ -306,6 +315,7 @@ impl ShardLoop {
         trace: Option<Trace>,
     ) -> usize {
         origin.tag = self.meter.tag(now.mono, &request.body);
+        self.key_sample.on_request(now.mono, &request.body);
         self.admission.admit(now.mono, &mut request, &self.state.counters);
         if self.is_retried_elsewhere(origin, &request.body) {
             self.respond_with(origin, ResponseBody::Refused(Refusal::ShuttingDown));
@@ -376,6 +386,7 @@ impl ShardLoop {
 
     /// Adds this shard's part. The last shard responds to all requesters.
     fn on_status(&mut self, now: Now, request: &StatusRequest) {
+        self.redis.share_command_stats();
         let Some(parts) = request.add((self.shard.status(now), self.meter.counts().of_keys())) else {
             return;
         };
@@ -408,6 +419,7 @@ impl ShardLoop {
             status: self.shard.status(now),
             repair: self.shard.repair_view(now),
             requests: self.meter.counts().clone(),
+            traffic: self.meter.traffic(),
             connections: self.connections.clients(),
             links: self.connections.links(),
             gossip: self.shard.gossip_table(now.mono),

@@ -133,6 +133,11 @@ impl RedisConnections {
         }
     }
 
+    /// Adds the calls of commands since the last time to those of the node, which `INFO` shows.
+    pub(crate) fn share_command_stats(&mut self) {
+        self.state.redis_clients.command_totals.take_from(&mut self.effects.commands);
+    }
+
     /// Whether something is left for the next tick.
     pub(crate) fn has_work(&self) -> bool {
         !self.requests.is_empty()
@@ -192,6 +197,7 @@ impl RedisConnections {
         let clients = &self.state.redis_clients;
         machine.set_scripts(Arc::clone(&clients.scripts));
         machine.set_purges(Arc::clone(&clients.purges));
+        machine.set_statistics(Arc::clone(&clients.command_totals), Arc::clone(&clients.slow_commands));
         clients.set(id, machine.client_info());
         let read_control = Arc::new(ReadControl::default());
         let inbox = Arc::clone(&self.state.inboxes[self.shard]);

@@ -1,7 +1,9 @@
 //! The messages of storage connections.
 
 use quorate_wire::StorageFailureKind::{Damaged, Exists, Invalid, NotFound, TopologyChanging, Unavailable};
-use quorate_wire::{Hello, Message, Role, SnapshotSummary, StorageReply, StorageRequest};
+use quorate_wire::{
+    BusyKey, Hello, HotKeys, KeyName, LargeKey, Message, Role, SnapshotSummary, StorageReply, StorageRequest,
+};
 
 pub fn all() -> Vec<Message> {
     let name = || "nightly".to_owned();
@@ -42,4 +44,12 @@ pub fn all() -> Vec<Message> {
         .map(|kind| StorageReply::Failed(kind.because("why")));
     let replies = replies.into_iter().chain(failures).map(Message::StorageReply);
     [Message::Hello(hello)].into_iter().chain(requests.map(Message::StorageRequest)).chain(replies).collect()
+}
+
+pub fn hot_keys() -> Vec<Message> {
+    let (mut keys, name) = (HotKeys::default(), KeyName::new(super::KS, b"k"));
+    (keys.requests, keys.unsearched_percent, keys.hidden) = (9, 8, [super::KS].into());
+    keys.busiest.push(BusyKey::of_sample(name.clone(), 2, 3));
+    keys.largest.push(LargeKey::new(name, 4, Some(5)));
+    vec![Message::StorageRequest(StorageRequest::HotKeys), Message::StorageReply(StorageReply::HotKeys(keys))]
 }
