@@ -322,6 +322,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: A checkpoint failed; the log is kept and grows."
           action: "Check disk space and disk errors. The log line shows the file."
+      - alert: QuorateBackupOld
+        expr: "min without (instance, pod) (quorate_last_backup_age_seconds) > 36 * 3600"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The last complete backup began more than 36 hours ago. The rule is silent until the first backup."
+          action: "Check the log of the timer or CronJob, and run `kvctl backup`. Change the threshold if backups are not daily."
       - alert: QuorateLogGrows
         expr: "quorate_wal_retained_bytes > 2147483648"
         for: 10m

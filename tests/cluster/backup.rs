@@ -1,8 +1,11 @@
 //! Snapshots and backups. Links in comments are to the same failure in other systems.
 
 mod incomplete;
+mod keep;
 mod lineages;
 mod restore;
+#[cfg(feature = "s3")]
+mod s3;
 
 use std::collections::BTreeMap;
 use std::fs::Permissions;

@@ -42,8 +42,8 @@ stop() {
     wait "${1:-$node}"
 }
 
-# unit KEY: its values in the installed unit.
-unit() { sed -n "s/^$1=//p" "$ROOT/usr/lib/systemd/system/quorate.service"; }
+# unit KEY [SERVICE]: its values in the installed unit.
+unit() { sed -n "s/^$1=//p" "$ROOT/usr/lib/systemd/system/${2:-quorate}.service"; }
 
 # The unit's command, with its user, mask and environment.
 start_service() {

@@ -17,8 +17,8 @@ pub enum StorageVerb {
     /// Creates, lists, verifies, prints and deletes snapshots, which stay on the nodes
     #[command(subcommand)]
     Snapshot(SnapshotVerb),
-    /// Copies the data of all nodes to a directory on this machine while they serve; only what is not there yet
-    Backup(Backup),
+    /// Copies the data of all nodes to a directory or to S3 while they serve; only what is not there yet
+    Backup(BackupVerb),
     /// Makes data directories of a backup, or writes its keys into a running cluster
     Restore(Restore),
     /// Lists the keys whose values can't be read from disk, and gives them up
@@ -106,9 +106,12 @@ pub struct Dump {
     /// Name of the snapshot
     #[arg(value_parser = snapshot_name, required_unless_present = "from")]
     pub name: Option<String>,
-    /// Read this backup or snapshot directory instead; needs no cluster
+    /// Read this backup or snapshot directory, or s3://BUCKET/PATH, instead; needs no cluster
     #[arg(long, value_name = "DIR", conflicts_with = "name")]
     pub from: Option<PathBuf>,
+    /// With --from: the backup with this number [default: the newest]
+    #[arg(long, value_name = "NUMBER", conflicts_with = "name")]
+    pub backup: Option<u64>,
     /// Only this keyspace
     #[arg(short, long, value_name = "NAME")]
     pub keyspace: Option<String>,
@@ -116,12 +119,40 @@ pub struct Dump {
     pub nodes: Nodes,
 }
 
-/// `backup`
+/// `backup`, with its own flags or with a further verb
+#[derive(Args, Debug)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub struct BackupVerb {
+    #[command(subcommand)]
+    pub verb: Option<BackupsVerb>,
+    /// A directory on this machine, or s3://BUCKET/PATH with the AWS_* variables
+    #[arg(long, value_name = "DIR", required = true)]
+    pub to: Option<PathBuf>,
+    #[command(flatten)]
+    pub backup: Backup,
+}
+
+/// The verbs below `backup`.
+#[derive(Subcommand, Debug)]
+pub enum BackupsVerb {
+    /// Lists the backups in a directory or in S3; needs no cluster
+    #[command(alias = "ls")]
+    List {
+        /// A directory, or s3://BUCKET/PATH
+        #[arg(long, alias = "to", value_name = "DIR")]
+        from: PathBuf,
+    },
+}
+
+/// How a backup is made.
 #[derive(Args, Debug)]
 pub struct Backup {
-    /// The directory; a backup in it is replaced once the new one is complete
-    #[arg(long, value_name = "DIR")]
-    pub to: PathBuf,
+    /// Keep the newest N backups there, up to 1000, and remove the others once the new one is complete [default: as last time, else 1]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1_000))]
+    pub keep: Option<u16>,
+    /// In S3, read all runs back, and upload damaged ones again; a directory is always verified
+    #[arg(long)]
+    pub verify: bool,
     /// Copy this snapshot instead of the current data
     #[arg(long, value_parser = snapshot_name, value_name = "NAME")]
     pub snapshot: Option<String>,
@@ -138,9 +169,12 @@ pub struct Backup {
 /// `restore`
 #[derive(Args, Debug)]
 pub struct Restore {
-    /// A backup, or a snapshot in a data directory
+    /// A directory or s3://BUCKET/PATH with backups, or a snapshot in a data directory
     #[arg(long, value_name = "DIR")]
     pub from: PathBuf,
+    /// The backup with this number in `kvctl backup list` [default: the newest]
+    #[arg(long, value_name = "NUMBER")]
+    pub backup: Option<u64>,
     /// Verify all files and show what would be done; write nothing
     #[arg(long)]
     pub dry_run: bool,

@@ -110,7 +110,15 @@ fn text(cluster: &ClusterStatus, health: ClusterHealth) -> String {
     coverage_text(cluster, &mut text);
     text.extend(cluster.tls().map(|tls| format!("TLS   {}\n", tls.text())));
     let _ = writeln!(text, "{}", totals_text(cluster));
+    if let Some(seconds) = last_backup_age_seconds(cluster) {
+        let _ = writeln!(text, "      last complete backup {} ago", age(seconds.saturating_mul(1_000)));
+    }
     text
+}
+
+/// A node that was skipped or has joined since does not know of the last backup.
+fn last_backup_age_seconds(cluster: &ClusterStatus) -> Option<u64> {
+    cluster.statuses.iter().flatten().filter_map(|status| counter(status, "last_backup_age_seconds")).min()
 }
 
 fn rings_text(cluster: &ClusterStatus) -> String {
@@ -195,6 +203,7 @@ fn fields(cluster: &ClusterStatus, health: ClusterHealth) -> Value {
         "nodes": nodes,
         "keyspaces": keyspaces,
         "tls": cluster.tls(),
+        "last_backup_age_seconds": last_backup_age_seconds(cluster),
     });
     if let several @ [_, ..] = &cluster.datacenters()[..] {
         fields["datacenters"] = json!(several);

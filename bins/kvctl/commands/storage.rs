@@ -5,15 +5,20 @@ mod backup;
 mod damage;
 mod destination;
 mod dump;
+mod index;
 mod info;
 mod link;
 mod load;
+mod location;
 mod lost;
+mod next_backup;
 mod pause;
 mod problem;
 mod rate;
 mod records;
 mod restore;
+#[cfg(feature = "s3")]
+mod s3;
 mod snapshot;
 mod source;
 
@@ -29,7 +34,7 @@ use self::pause::Pause;
 pub use self::problem::Problem;
 pub use self::rate::RateLimit;
 use crate::cli::Cli;
-use crate::cli::storage::{LostVerb, Nodes, PauseArgs, SnapshotVerb, StorageVerb};
+use crate::cli::storage::{BackupVerb, BackupsVerb, LostVerb, Nodes, PauseArgs, SnapshotVerb, StorageVerb};
 use crate::cluster::session::{Session, rejected, runtime};
 use crate::output::answer::{Abort, Ended, Screen};
 use crate::output::text::Names;
@@ -56,10 +61,12 @@ pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) 
             let links = if args.from.is_some() { Vec::new() } else { links(&args.nodes)? };
             return dump::dump(&links, args, screen);
         }
-        StorageVerb::Backup(args) => {
+        StorageVerb::Backup(BackupVerb { verb: Some(BackupsVerb::List { from }), .. }) => index::list(from),
+        StorageVerb::Backup(BackupVerb { verb: None, to, backup: args }) => {
+            let to = to.as_deref().expect("the grammar requires it without a further verb");
             let nodes = Nodes { only: Vec::new(), skip: args.skip.clone() };
             let (links, pause) = connect_pausing(cli, here, &nodes, &args.pause)?;
-            backup::backup(&links, pause.as_ref(), args)
+            backup::backup(&links, pause.as_ref(), to, args)
         }
         StorageVerb::Lost(LostVerb::List(nodes)) => {
             let (links, names) = connect(cli, here, nodes)?;

@@ -57,6 +57,11 @@ pub enum StorageRequest {
     GiveUp(Vec<LostKey>),
     /// The node's busiest and largest keys. Needs [`PROTOCOL_HOT_KEYS`](crate::PROTOCOL_HOT_KEYS).
     HotKeys,
+    /// Notes that a backup of the cluster is complete. Only for nodes whose report has `last_backup_ms`; others close the connection.
+    BackedUp {
+        /// When its first checkpoint began, milliseconds since the Unix epoch.
+        created_ms: u64,
+    },
 }
 
 /// The answer to a [`StorageRequest`].
@@ -68,7 +73,7 @@ pub enum StorageReply {
     Snapshots(Vec<SnapshotSummary>),
     /// To `Create`.
     Created(SnapshotSummary),
-    /// To `Delete` and `Verify`.
+    /// To `Delete`, `Verify` and `BackedUp`.
     Done,
     /// To `Read`.
     Read {

@@ -3,7 +3,7 @@
 
 it_has_all_its_files() {
     dpkg -c "$PACKAGE" >contents
-    for file in etc/{quorate/cluster.toml,logrotate.d/quorate} usr/bin/{replica,kvctl} usr/lib/systemd/system/quorate.service \
+    for file in etc/{quorate/cluster.toml,logrotate.d/quorate} usr/bin/{replica,kvctl} usr/lib/systemd/system/quorate{.service,-backup.{service,timer}} \
         usr/share/man/man1/{replica,kvctl,kvctl-wal-verify}.1.gz usr/share/quorate/{alerts.yml,dashboard.json} \
         usr/share/{bash-completion/completions/kvctl,zsh/vendor-completions/_kvctl,fish/vendor_completions.d/kvctl.fish} \
         usr/share/doc/quorate/{copyright,changelog.gz,README.md,examples/cluster.toml,docs/operations/configure.md}; do
@@ -38,8 +38,9 @@ systemd_finds_the_unit_valid_and_hardened() {
     debian_root
     dpkg-deb -x "$PACKAGE" "$ROOT"
     cp /lib/systemd/system/*.target "$ROOT/usr/lib/systemd/system"
-    prints '^$' systemd-analyze verify --man=no --root="$ROOT" quorate.service
+    prints '^$' systemd-analyze verify --man=no --root="$ROOT" quorate.service quorate-backup.{service,timer}
     systemd-analyze security --offline=yes --threshold=15 --root="$ROOT" quorate.service
+    systemd-analyze security --offline=yes --threshold=15 --root="$ROOT" quorate-backup.service
 }
 
 the_transcript_of_the_readme_works_on_a_minimal_debian() {
@@ -68,6 +69,12 @@ it_is_installed_used_upgraded_and_purged_and_the_data_stays() {
         COMP_WORDS=(kvctl sta) COMP_CWORD=1; _clap_complete_kvctl kvctl sta; declare -p COMPREPLY'
     reload_service
     await grep 'SIGHUP: reloaded' replica.log
+    # The timer is off until the operator enables it. Its command finds the node by itself.
+    [[ ! -L $ROOT/etc/systemd/system/timers.target.wants/quorate-backup.timer ]]
+    as_root install -d -o quorate /srv/backup
+    env BACKUP_TO=/srv/backup "$(unit Environment quorate-backup)" chroot --userspec="$(unit User quorate-backup)" "$ROOT" \
+        sh -c "$(unit ExecStart quorate-backup)"
+    prints '1 backup of at most 7' as_root kvctl backup list --from /srv/backup
     stop
 
     echo '# edited' >>"$ROOT/etc/quorate/cluster.toml"

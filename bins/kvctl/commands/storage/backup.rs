@@ -2,21 +2,26 @@
 //!
 //! Invariants:
 //! - all snapshots have one topology, so no partition is missed because it moved between two of them;
-//! - every run of a complete backup was verified in its directory by that backup, also those that were there before.
+//! - every run of a complete backup in a directory was verified there by that backup, also those that were there before;
+//! - a run in a bucket was verified on its node before it was uploaded. Later backups check only its size, unless `--verify` is given.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_store::disk::snapshot::{copy_run, sync_dir};
-use quorate_store::disk::{runs_dir, verify_run};
+use quorate_store::disk::snapshot::sync_dir;
+use quorate_store::disk::{RunFile, runs_dir, verify_run};
 use quorate_types::{NodeId, PartitionId};
-use quorate_wal::Io as _;
+use quorate_wal::io::OpenMode;
 use quorate_wire::StorageRequest;
 use serde_json::{Value, json};
 
-use super::archive::{NextBackup, created_ms};
+use super::archive::created_ms;
 use super::damage::{Damage, Examples, lost_values};
+use super::location::Location;
+use super::next_backup::NextBackup;
 use super::problem::{OTHER_REPLICAS, of_io};
 use super::rate::RateLimit;
 use super::records::{Records, keyspaces};
@@ -34,6 +39,9 @@ const PAUSE: Duration = Duration::from_secs(2);
 /// The advice for damage on a node that can't be left out.
 const AFTER_REPAIR: &str =
     "a backup of the current data in a few minutes: the node writes a damaged run again if its disk has room";
+/// The state after a failed write of `backup.json` to a bucket, of which only the response may be lost.
+const PERHAPS_PUBLISHED: &str =
+    "`kvctl backup list` shows whether the new backup is complete; all that it lists are intact";
 
 /// What was copied of one node.
 #[derive(Default)]
@@ -46,13 +54,20 @@ struct Copied {
     may_lack_values: bool,
     /// Whether only the owner can read the copy.
     is_private: bool,
+    /// Whether all its runs were read back.
+    is_verified: bool,
 }
 
-/// Backs up the nodes of `links`.
-pub fn backup(links: &[Arc<Link>], pause: Option<&Pause>, args: &Backup) -> Result<Answer, Answer> {
+/// Backs up the nodes of `links` into `to`.
+pub fn backup(
+    links: &[Arc<Link>],
+    pause: Option<&Pause>,
+    to: &Path,
+    args: &Backup,
+) -> Result<Answer, Answer> {
     let started = Instant::now();
     let mut next =
-        NextBackup::begin(&args.to).map_err(|problem| problem.answer("backup", "nothing was written"))?;
+        NextBackup::begin(to).map_err(|problem| problem.answer("backup", "nothing was written"))?;
     let state = match next.previous() {
         Some(created) => format!("no new backup; that of {created} is unchanged"),
         None => "no backup was made; runs that were copied are kept for the next attempt".to_owned(),
@@ -69,7 +84,9 @@ pub fn backup(links: &[Arc<Link>], pause: Option<&Pause>, args: &Backup) -> Resu
     let (lost, lost_hash) =
         if may_lack_values { lost_keys(&sources, &next).map_err(failed)? } else { Default::default() };
     let kept = next.keep_before_loss(lost_hash).map_err(failed)?;
-    next.publish(&sources, lost_hash).map_err(failed)?;
+    let number = next.publish(&sources, lost_hash, args.keep).map_err(|problem| {
+        if next.io.is_local() { failed(problem) } else { problem.answer("backup", PERHAPS_PUBLISHED) }
+    })?;
 
     let mut warnings = Vec::from_iter(lost_values(&lost).map(|lacks| {
         format!("{lacks}; it has all other keys. See `kvctl lost list` and `kvctl lost give-up`")
@@ -79,18 +96,27 @@ pub fn backup(links: &[Arc<Link>], pause: Option<&Pause>, args: &Backup) -> Resu
             format!("the previous backup may have these values, and is kept in {}", dir.display())
         }),
     );
-    warnings.extend(destination_warnings(&next, &copied, args));
+    warnings.extend(destination_warnings(&next, &copied, to));
+    if lost.count == 0 {
+        let noted = all(links, |link| link.note_backup(created_ms(&sources)));
+        warnings.extend(
+            noted
+                .err()
+                .map(|problem| format!("some nodes still report the age of an earlier backup: {problem}")),
+        );
+    }
     warnings.extend(
         next.prune(&[]).err().map(|problem| format!("files of the previous backup remain: {problem}")),
     );
     let mut answer = render(&sources, &copied, args, lost.count, micros(started.elapsed()));
     answer.note.extend(warnings.iter().flat_map(|warning| ["kvctl: ", warning, "\n"]));
+    answer.json["number"] = json!(number);
     answer.json["warnings"] = json!(warnings);
     Ok(answer)
 }
 
-fn destination_warnings(next: &NextBackup, copied: &[Copied], args: &Backup) -> impl Iterator<Item = String> {
-    let dir = args.to.display();
+fn destination_warnings(next: &NextBackup, copied: &[Copied], to: &Path) -> impl Iterator<Item = String> {
+    let dir = to.display();
     let unsynced = next.io.has_skipped_sync().then(|| {
         format!("the file system of {dir} can't sync directories; if its server loses power, check the backup with `kvctl restore --dry-run`")
     });
@@ -141,9 +167,14 @@ fn copy_all(
     })?;
     next.check_cluster(&sources[0])?;
     check_complete(&sources, &args.skip)?;
-    next.prune(&sources)?;
+    // This makes room, which a bucket has anyway. There, an object that can't be deleted must not prevent all further backups.
+    if next.io.is_local() {
+        next.prune(&sources)?;
+    } else {
+        let _ = next.prune(&sources);
+    }
     let work: Vec<_> = named.into_iter().zip(&sources).collect();
-    let copied = all(&work, |((link, name), source)| copy(link, name, source, next))?;
+    let copied = all(&work, |((link, name), source)| copy(link, name, source, next, args))?;
     Ok((sources, copied))
 }
 
@@ -151,7 +182,7 @@ fn copy_all(
 fn lost_keys(sources: &[Source], next: &NextBackup) -> Result<(Examples, u64), Problem> {
     let copies = all(sources, |source| {
         let (dir, small) = next.dirs(source.node());
-        Source::on_disk(&small, &dir).map(Arc::new)
+        Source::stored(&next.io, &small, &dir).map(Arc::new)
     })?;
     let (keyspaces, mut lost, mut hasher) =
         (keyspaces(&sources[0], None)?, Examples::default(), DefaultHasher::new());
@@ -200,22 +231,35 @@ fn check_complete(sources: &[Source], skipped: &[String]) -> Result<(), Problem>
     Ok(())
 }
 
-fn copy(link: &Link, name: &str, source: &Source, next: &NextBackup) -> Result<Copied, Problem> {
+fn copy(
+    link: &Link,
+    name: &str,
+    source: &Source,
+    next: &NextBackup,
+    args: &Backup,
+) -> Result<Copied, Problem> {
     let (io, (dir, small), mut copied) = (&*next.io, next.dirs(source.node()), Copied::default());
     io.ensure_dir(&runs_dir(&dir)).map_err(of_io("create", &dir))?;
-    copied.is_private = next.make_private(source.node());
+    copied.is_private = !io.is_local() || next.make_private(source.node());
+    copied.is_verified = io.is_local() || args.verify;
     copied.may_lack_values = link.lost_values() != Some(0);
     for (index, run) in (0..).zip(&source.snapshot.catalog.runs) {
-        let is_there = run.path(&dir).exists();
-        if is_there && verify_run(io, &dir, run).is_ok() {
+        let found = inspect(io, &dir, run, args)?;
+        if found == Found::Intact {
             continue;
         }
-        if let Err(failure) = copy_run((&*source.io, &source.dir), (io, &dir), run) {
-            let problem = Problem::from(failure);
+        let verify_on_node = || link.execute(&StorageRequest::Verify { name: name.to_owned(), run: index });
+        if !io.is_local() {
+            verify_on_node()?;
+        }
+        let put = io.put_run((&*source.io, &source.dir), &dir, run);
+        let put =
+            put.and_then(|()| if args.verify && !io.is_local() { verify_run(io, &dir, run) } else { Ok(()) });
+        if let Err(problem) = put.map_err(Problem::from) {
             if problem.exit != Exit::Corrupt {
                 return Err(problem);
             }
-            link.execute(&StorageRequest::Verify { name: name.to_owned(), run: index })?;
+            verify_on_node()?;
             let error = format!(
                 "{} does not read back as it was written; the node's file is intact",
                 run.path(&dir).display()
@@ -224,11 +268,36 @@ fn copy(link: &Link, name: &str, source: &Source, next: &NextBackup) -> Result<C
         }
         copied.runs += 1;
         copied.bytes += run.bytes;
-        copied.replaced += u64::from(is_there);
+        copied.replaced += u64::from(found == Found::Damaged);
     }
     sync_dir(io, &runs_dir(&dir))?;
     source.snapshot.write(io, &small)?;
     Ok(copied)
+}
+
+/// The state of a run in the backup.
+#[derive(PartialEq, Eq)]
+enum Found {
+    Missing,
+    Damaged,
+    Intact,
+}
+
+fn inspect(io: &dyn Location, dir: &Path, run: &RunFile, args: &Backup) -> Result<Found, Problem> {
+    let path = run.path(dir);
+    let checked = match io.open(&path, OpenMode::Read).and_then(|file| file.len()) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Found::Missing),
+        Err(error) => Err(of_io("read", &path)(error)),
+        Ok(bytes) if bytes != run.bytes => return Ok(Found::Damaged),
+        Ok(_) if io.is_local() || args.verify => verify_run(io, dir, run).map_err(Problem::from),
+        Ok(_) => Ok(()),
+    };
+    match checked {
+        Ok(()) => Ok(Found::Intact),
+        // A local file that can't be read may be on a bad sector, but a server that fails says nothing about its objects.
+        Err(problem) if io.is_local() || problem.exit == Exit::Corrupt => Ok(Found::Damaged),
+        Err(problem) => Err(problem),
+    }
 }
 
 fn render(sources: &[Source], copied: &[Copied], args: &Backup, lost: u64, us: u64) -> Answer {
@@ -250,10 +319,11 @@ fn render(sources: &[Source], copied: &[Copied], args: &Backup, lost: u64, us: u
     let (cluster, created) = (&sources[0].snapshot.identity.cluster_name, time(created_ms(sources)));
     let size: u64 = sources.iter().map(|source| source.snapshot.bytes()).sum();
     let (new, replaced) = copied.iter().fold((0, 0), |sum, one| (sum.0 + one.bytes, sum.1 + one.replaced));
+    let checked = if copied.iter().all(|copied| copied.is_verified) { "verified" } else { "stored" };
     let (exit, verdict, result) =
         if lost == 0 { (Exit::Ok, "ok", "complete") } else { (Exit::Partial, "partial", "partial") };
     let text = format!(
-        "{}{verdict}  cluster {cluster}, {}, {created}: {} verified, {} copied in {}\n",
+        "{}{verdict}  cluster {cluster}, {}, {created}: {} {checked}, {} copied in {}\n",
         table.render(),
         counted(sources.len() as u64, "node"),
         bytes(size),

@@ -6,8 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use quorate_store::DiskError;
+use quorate_store::disk::RunFile;
+use quorate_store::disk::snapshot::{copy_run, remove_tree};
 use quorate_wal::io::{IoFile, LockGuard, OpenMode};
 use quorate_wal::{Io, StdIo};
+
+use super::location::Location;
 
 /// The real file system, on which a sync of a directory is skipped if it is not supported.
 #[derive(Default)]
@@ -15,9 +20,20 @@ pub struct Destination {
     has_skipped_sync: AtomicBool,
 }
 
-impl Destination {
-    /// Whether a directory could not be synced.
-    pub fn has_skipped_sync(&self) -> bool {
+impl Location for Destination {
+    fn is_local(&self) -> bool {
+        true
+    }
+
+    fn put_run(&self, from: (&dyn Io, &Path), dir: &Path, run: &RunFile) -> Result<(), DiskError> {
+        copy_run(from, (self, dir), run)
+    }
+
+    fn remove_all(&self, path: &Path) -> Result<(), DiskError> {
+        remove_tree(self, path)
+    }
+
+    fn has_skipped_sync(&self) -> bool {
         self.has_skipped_sync.load(Ordering::Relaxed)
     }
 }

@@ -19,7 +19,8 @@ use crate::output::text::{counted, json_bytes, json_value, time};
 pub fn dump(links: &[Arc<Link>], args: &Dump, screen: &mut Screen<'_>) -> Ended {
     let failed =
         |problem: Problem| problem.answer("snapshot dump", "the output is incomplete; nothing was changed");
-    let archive = args.from.as_deref().map(Archive::open).transpose().map_err(failed)?;
+    let archive =
+        args.from.as_deref().map(|dir| Archive::open(dir, args.backup)).transpose().map_err(failed)?;
     let (sources, damage) = sources(links, archive.as_ref(), args).map_err(failed)?;
     let keyspaces = keyspaces(&sources[0], args.keyspace.as_deref()).map_err(failed)?;
     let (wall_ms, sources) = (created_ms(&sources), sources.into_iter().map(Arc::new).collect::<Vec<_>>());

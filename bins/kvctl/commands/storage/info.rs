@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use quorate_wire::{StorageReply, StorageRequest};
 use serde_json::json;
 
 use super::Link;
@@ -12,8 +11,7 @@ use crate::output::text::{age, bytes, counted, elapsed};
 
 /// Asks the node.
 pub fn info(link: &Link) -> Result<Answer, Answer> {
-    let report = |reply| if let StorageReply::Report(numbers) = reply { Some(numbers) } else { None };
-    let numbers = link.call(&StorageRequest::Report, report).map_err(|mut problem| {
+    let numbers = link.report().map_err(|mut problem| {
         if problem.exit != Exit::Usage {
             "`kvctl status`".clone_into(&mut problem.advice);
         }

@@ -56,10 +56,26 @@ impl Link {
 
     /// The number of values that the node can't read from its disk; `None` if it does not tell, or has not loaded all keys yet.
     pub fn lost_values(&self) -> Option<u64> {
-        let report = |reply| if let StorageReply::Report(numbers) = reply { Some(numbers) } else { None };
-        let numbers = self.call(&StorageRequest::Report, report).ok()?;
+        let numbers = self.report().ok()?;
         let number = |wanted| numbers.iter().find_map(|(name, number)| (name == wanted).then_some(*number));
         number("lost_values").filter(|_| number("partitions_loading") == Some(0))
+    }
+
+    /// Tells the node of a complete backup, unless its release keeps no record of them. It takes a new connection, because the node
+    /// may have closed this one while other nodes were copied.
+    pub fn note_backup(&self, created_ms: u64) -> Result<(), Problem> {
+        let link = Link::new(&self.node, &self.addr, &self.credentials, self.timeout).within(self.lineage);
+        if link.report()?.iter().any(|(name, _)| name == "last_backup_ms") {
+            link.execute(&StorageRequest::BackedUp { created_ms })?;
+        }
+        Ok(())
+    }
+
+    /// The statistics of the node's memory and disk, by name.
+    pub fn report(&self) -> Result<Vec<(String, u64)>, Problem> {
+        self.call(&StorageRequest::Report, |reply| {
+            if let StorageReply::Report(numbers) = reply { Some(numbers) } else { None }
+        })
     }
 
     /// The node's snapshots.

@@ -40,7 +40,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Writes the backup into the cluster that `global` names, which must be called `cluster`.
 pub fn load(args: &Restore, cluster: &str, global: &Global, here: &Path, screen: &mut Screen<'_>) -> Ended {
     let unchanged = |problem: Problem| problem.answer("restore", "nothing was written");
-    let archive = Archive::open(&args.from).map_err(unchanged)?;
+    let archive = Archive::open(&args.from, args.backup).map_err(unchanged)?;
     let (sources, damage) = archive.usable_sources(&archive.nodes).map_err(unchanged)?;
     let keyspaces = keyspaces(&sources[0], args.keyspace.as_deref()).map_err(unchanged)?;
     let (created, size) = (time(created_ms(&sources)), sources.iter().map(|one| one.snapshot.bytes()).sum());

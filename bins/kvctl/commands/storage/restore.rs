@@ -5,7 +5,7 @@
 //! disks together and pull from each other, which also evens out the moments of their snapshots.
 //! That also begins a new lineage, which refuses the disks that were not restored.
 //!
-//! Invariant: no directory is changed before all are locked and all files are verified; none is replaced before all are prepared.
+//! Invariant: no directory is changed before all are locked; none is replaced before all are prepared, which verifies their files.
 
 use std::fs::Metadata;
 use std::io;
@@ -52,7 +52,7 @@ struct Plan<'a> {
     targets: Vec<Target>,
     /// Of the targets that the backup has; of one other node if it has none of them.
     sources: Vec<Source>,
-    _archive: Archive,
+    archive: Archive,
 }
 
 /// Restores the nodes that `args` select.
@@ -63,20 +63,24 @@ pub fn restore(args: &storage::Restore, global: &Global, here: &Path) -> Result<
     if !args.dry_run {
         all(&plan.targets, |target| plan.check(target)).map_err(unchanged)?;
     }
-    all(&plan.sources, Source::verify).map_err(|problem| unchanged(problem.if_damaged(OTHER_COPIES)))?;
+    let unusable = |problem: Problem| unchanged(problem.if_damaged(OTHER_COPIES));
+    // From a bucket, this would download everything twice.
+    if args.dry_run || plan.archive.io.is_local() {
+        all(&plan.sources, Source::verify).map_err(unusable)?;
+    }
     let outcomes = if args.dry_run {
         let planned =
             |target| plan.check(target).map_or_else(|why| format!("not now: {why}"), |()| "ready".to_owned());
         plan.targets.iter().map(planned).collect()
     } else {
-        plan.finish(plan.prepare().map_err(unchanged)?)?
+        plan.finish(plan.prepare().map_err(unusable)?)?
     };
     Ok(plan.render(&outcomes))
 }
 
 impl<'a> Plan<'a> {
     fn new(args: &'a storage::Restore, config: Option<Config>) -> Result<Plan<'a>, Problem> {
-        let archive = Archive::open(&args.from)?;
+        let archive = Archive::open(&args.from, args.backup)?;
         let local =
             config.as_ref().and_then(|config| config.local_node().ok()).map(|(node, _)| node.id.clone());
         let mut nodes =
@@ -111,7 +115,7 @@ impl<'a> Plan<'a> {
             args.data_dir.clone().or_else(|| Some(config.as_ref()?.node(node)?.data_dir.clone()))
         };
         let targets = nodes.into_iter().map(|node| Target { dir: dir(&node), node }).collect();
-        Ok(Plan { args, config, targets, sources, _archive: archive })
+        Ok(Plan { args, config, targets, sources, archive })
     }
 
     fn source(&self, target: &Target) -> Option<&Source> {
@@ -215,7 +219,8 @@ impl<'a> Plan<'a> {
         let saved = saved.restored(new_disk_id(&*StdIo::shared())?, identity.node, is_listed);
         let topology = saved.encode().expect("memory suffices for a topology");
         Ok(match source {
-            Some(source) => restore.prepare(&Snapshot { topology, ..source.snapshot.clone() }, &source.dir),
+            Some(source) => restore
+                .prepare_from(&Snapshot { topology, ..source.snapshot.clone() }, (&*source.io, &source.dir)),
             None => restore.prepare_empty(&identity, &topology),
         }?)
     }

@@ -14,6 +14,7 @@ use quorate_wal::io::{IoFile, LockGuard, OpenMode};
 use quorate_wal::{Io, StdIo};
 use quorate_wire::{READ_BYTES_MAX, StorageReply, StorageRequest};
 
+use super::location::Location;
 use super::rate::RateLimit;
 use super::{Link, Problem};
 use crate::output::exit::Exit;
@@ -51,13 +52,13 @@ impl Source {
         Source::new(Snapshot::read(&io, &dir)?, Arc::new(io), dir)
     }
 
-    /// The snapshot whose small files are in `small`, and its runs in `dir`.
-    pub fn on_disk(small: &Path, dir: &Path) -> Result<Source, Problem> {
-        let (disk, small) = (StdIo::shared(), small.to_owned());
-        let snapshot = Snapshot::read(&*disk, &small)?;
+    /// The snapshot in `location` whose small files are in `small`, and its runs in `dir`.
+    pub fn stored(location: &Arc<dyn Location>, small: &Path, dir: &Path) -> Result<Source, Problem> {
+        let (location, small) = (Arc::clone(location), small.to_owned());
+        let snapshot = Snapshot::read(&*location, &small)?;
         let io = ReadOnly(move |path: &Path| {
             let moved = SMALL_FILES.iter().find(|name| path.ends_with(name)).map(|name| small.join(name));
-            disk.open(moved.as_deref().unwrap_or(path), OpenMode::Read)
+            location.open(moved.as_deref().unwrap_or(path), OpenMode::Read)
         });
         Source::new(snapshot, Arc::new(io), dir.to_owned())
     }

@@ -34,6 +34,8 @@ const SNAPSHOTS_MAX: usize = 256;
 const ATTEMPTS: usize = 3;
 /// How the names of temporary snapshots begin.
 const TEMPORARY: &str = ".backup-";
+/// The file in the data directory that has the time of the last complete backup.
+const LAST_BACKUP: &str = "last-backup";
 
 /// The snapshots of a node.
 pub(crate) struct Snapshots {
@@ -41,7 +43,7 @@ pub(crate) struct Snapshots {
     checkpoints: CheckpointRequests,
     files: Files,
     temporaries: AtomicU64,
-    /// Held while a snapshot is created or deleted.
+    /// Held while a snapshot is created or deleted, or a backup is noted.
     changing: Mutex<()>,
     /// Held while they are listed, so that an older list does not replace a newer one.
     listing: Mutex<()>,
@@ -64,6 +66,9 @@ impl Snapshots {
         if let Err(failure) = snapshot::sweep(&*io, &dir) {
             warn!(%failure, "can't delete the temporary snapshots of an earlier start");
         }
+        let last_backup = io.read(&dir.join(LAST_BACKUP), 32).ok();
+        let last_backup_ms = last_backup.and_then(|text| str::from_utf8(&text).ok()?.trim().parse().ok());
+        state.storage.last_backup_ms.store(last_backup_ms.unwrap_or(0), Ordering::Relaxed);
         let snapshots = Snapshots {
             state,
             checkpoints,
@@ -91,6 +96,10 @@ impl Snapshots {
                 lost_values::list(&self.state, after).map(StorageReply::LostKeys)
             }
             StorageRequest::HotKeys => hot_keys::of_node(&self.state).map(StorageReply::HotKeys),
+            StorageRequest::BackedUp { created_ms } => {
+                self.note_backup(created_ms);
+                Ok(StorageReply::Done)
+            }
             StorageRequest::GiveUp(keys) => {
                 lost_values::give_up(&self.state, &self.checkpoints, keys).map(StorageReply::LostKeys)
             }
@@ -99,6 +108,18 @@ impl Snapshots {
             self.update_status();
         }
         reply.unwrap_or_else(StorageReply::Failed)
+    }
+
+    /// A copy of an old snapshot does not make the last backup older, and a clock that is ahead does not hide later failures.
+    fn note_backup(&self, created_ms: u64) {
+        let (_changing, now_ms) = (self.changing.lock(), wall_ms());
+        let last = &self.state.storage.last_backup_ms;
+        let newest_ms = last.load(Ordering::Relaxed).max(created_ms).min(now_ms);
+        last.store(newest_ms, Ordering::Relaxed);
+        let Files { io, dir } = &self.files;
+        if let Err(failure) = io.replace(&dir.join(LAST_BACKUP), format!("{newest_ms}\n").as_bytes()) {
+            warn!(%failure, "can't store the time of the backup; a restart forgets it");
+        }
     }
 
     fn update_status(&self) {
@@ -132,6 +153,7 @@ impl Snapshots {
             damage_found
         ];
         numbers.push(("has_damage", report.has_damage.into()));
+        numbers.push(("last_backup_ms", self.state.storage.last_backup_ms.load(Ordering::Relaxed)));
         if let Some((ago, took)) = report.last_checkpoint {
             numbers.push(("checkpoint_ago_us", ago.as_micros() as u64));
             numbers.push(("checkpoint_took_us", took.as_micros() as u64));

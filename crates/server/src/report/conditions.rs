@@ -28,6 +28,9 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
     figures.extend(of_fullness(&state.storage.fullness()).map(|(name, value)| (name.to_owned(), value)));
     figures.extend(capacity(state).map(|(name, value)| (name.to_owned(), value)));
     figures.extend(state.value_limit_figures());
+    figures.extend(
+        state.storage.last_backup_age_seconds().map(|age| ("last_backup_age_seconds".to_owned(), age)),
+    );
     figures.extend(state.info.disk_space.free_inodes().map(|free| ("disk_free_inodes".to_owned(), free)));
     figures.extend(of_log(state.storage.log_wait()).map(|(name, value)| (name.to_owned(), value)));
     for (shard, idle) in state.heartbeats.idle_longer_than(now, UNREADY_AFTER) {

@@ -231,6 +231,8 @@ metrics! {
         "Free space of the data directory's disk that is left before the node refuses values.";
     Log Gauge "quorate_disk_free_inodes" = Found(|s| if_known(s, "disk_free_inodes")),
         "How many more files that disk can hold. Absent if its file system has no such limit.";
+    Store Gauge "quorate_last_backup_age_seconds" = Found(|s| if_known(s, "last_backup_age_seconds")),
+        "Time since the last complete backup began. Absent until one has included this node.";
     Log Gauge "quorate_wal_failed" = Found(|s| bare(u64::from(s.status.wal.failed.is_some()))),
         "1 while the node refuses writes: its disk is full, or its log has failed.";
     Store Gauge "quorate_store_keys" ["keyspace"] = Found(|s| per_keyspace(s, |keyspace| keyspace.keys)),

@@ -1,5 +1,6 @@
 //! The memory and the runs of a node, as its shards and disk threads last reported them.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_node::{Fullness, LogWait};
@@ -20,6 +21,8 @@ pub(crate) struct Storage {
     pub(crate) budget: MemoryBudget,
     /// The snapshots as they were last listed, so that a status does not wait for the disk.
     pub(crate) snapshots: watch::Sender<Vec<SnapshotSummary>>,
+    /// When the last complete backup began, in wall milliseconds; 0 if this node knows of none.
+    pub(crate) last_backup_ms: AtomicU64,
     scrub_interval: Mutex<Duration>,
     wal: Wal,
     shards: Vec<Mutex<ShardStorage>>,
@@ -88,6 +91,7 @@ impl Storage {
         Storage {
             budget: MemoryBudget::of_this_machine(config.memory_bytes_max(), shards),
             snapshots: watch::Sender::default(),
+            last_backup_ms: AtomicU64::new(0),
             scrub_interval: Mutex::new(config.scrub_interval()),
             wal,
             shards: (0..shards).map(|_| Mutex::default()).collect(),
@@ -102,6 +106,12 @@ impl Storage {
 
     pub(crate) fn set_shard(&self, index: usize, storage: ShardStorage) {
         *self.shards[index].lock() = storage;
+    }
+
+    /// The age of the last complete backup, if this node knows of one.
+    pub(crate) fn last_backup_age_seconds(&self) -> Option<u64> {
+        let created_ms = self.last_backup_ms.load(Ordering::Relaxed);
+        (created_ms > 0).then(|| wall_ms().saturating_sub(created_ms) / 1_000)
     }
 
     /// How full each shard is.

@@ -49,6 +49,12 @@ impl Restore {
     /// Copies and verifies the runs of `snapshot`, which are in `from`, and writes the other files, with a new log and
     /// a higher generation. The data in the directory is unchanged.
     pub fn prepare(&mut self, snapshot: &Snapshot, from: &Path) -> Result<(), DiskError> {
+        self.prepare_from(snapshot, (&*Arc::clone(&self.io), from))
+    }
+
+    /// As [`Restore::prepare`], for runs on another file system.
+    #[doc(hidden)]
+    pub fn prepare_from(&mut self, snapshot: &Snapshot, from: (&dyn Io, &Path)) -> Result<(), DiskError> {
         let (io, dir, staged) = (&*self.io, &self.dir, self.dir.join(RESTORING));
         ensure_dir(io, &staged)?;
         if !names(io, dir)?.iter().any(|name| name == "MANIFEST" || name == "identity") {
@@ -58,7 +64,7 @@ impl Restore {
         names(io, &staged)?.iter().try_for_each(|name| remove_tree(io, &staged.join(name)))?;
         io.check_room(dir, snapshot.bytes()).map_err(DiskError::io("write", &staged))?;
         ensure_dir(io, &runs_dir(&staged))?;
-        snapshot.catalog.runs.iter().try_for_each(|run| copy_run((io, from), (io, &staged), run))?;
+        snapshot.catalog.runs.iter().try_for_each(|run| copy_run(from, (io, &staged), run))?;
         sync_dir(io, &runs_dir(&staged))?;
         snapshot.identity.publish(io, &staged)?;
         publish_topology(io, &staged, &snapshot.topology)?;

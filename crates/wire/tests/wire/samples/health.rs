@@ -1,4 +1,4 @@
-//! Lost values, and what nodes report to each other about themselves.
+//! Lost values, backups, and what nodes report to each other about themselves.
 
 use quorate_types::Token;
 use quorate_wire::{LostKey, Message, PeerMessage, StorageReply, StorageRequest};
@@ -11,5 +11,6 @@ pub fn all() -> Vec<Message> {
         Message::StorageReply(StorageReply::LostKeys(vec![lost])),
         Message::Peer(PeerMessage::Reasons(vec!["values-lost".to_owned()])),
         Message::Peer(PeerMessage::ValueSizes { bytes_max: 8 << 20, large_bytes: 3 << 20 }),
+        Message::StorageRequest(StorageRequest::BackedUp { created_ms: 300 }),
     ]
 }
