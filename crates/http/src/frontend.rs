@@ -14,12 +14,11 @@ use tokio::sync::{oneshot, watch};
 
 use crate::access::{self, Security};
 use crate::history::History;
-use crate::hot_keys::HotKeysCache;
 use crate::limits::{CurrentLimits, Limits};
 use crate::node::{Admin, Counter, DemoControls, Faults, InFlight, MetricsError, Node, ServerInfo};
 use crate::problem::Problem;
 use crate::quota::{Permit, Quota};
-use crate::view_cache::{Snapshot, ViewCache};
+use crate::view_cache::{HotKeysCache, Snapshot, ViewCache};
 use crate::{outcome, trace};
 
 /// Unsent answers up to this size are bounded by the number of connections alone.

@@ -2,41 +2,21 @@
 //!
 //! Invariant: all viewers share one report, from which each gets the keyspaces that it may read.
 
-use std::time::Duration;
-
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use quorate_types::KeyspaceId;
 use quorate_wire::{BusyKey, HotKeys, KeyName, LargeKey};
 use serde_json::{Value, json};
-use tokio::sync::Mutex;
-use tokio::time::Instant;
 
 use crate::frontend::Shared;
-use crate::node::{ClusterHotKeys, Node};
+use crate::node::ClusterHotKeys;
 use crate::params::{self, Params};
 use crate::problem::Problem;
 use crate::reply::KeyText;
 use crate::{access, reply};
 
-const REPORT_AGE_MAX: Duration = Duration::from_secs(2);
 const LIMIT_DEFAULT: u64 = 10;
-
-/// The last report, and when it expires. Locked while the next one is made, so that other viewers wait for that one.
-#[derive(Default)]
-pub(crate) struct HotKeysCache(Mutex<Option<(ClusterHotKeys, Instant)>>);
-
-impl HotKeysCache {
-    async fn current(&self, node: &dyn Node) -> ClusterHotKeys {
-        let mut last = self.0.lock().await;
-        if let Some((report, _)) = last.as_ref().filter(|(_, expires)| Instant::now() < *expires) {
-            return report.clone();
-        }
-        let report = node.hot_keys().await;
-        last.insert((report, Instant::now() + REPORT_AGE_MAX)).0.clone()
-    }
-}
 
 /// `GET /api/v1/hot-keys?keyspace=NAME&limit=N`.
 pub(crate) async fn hot_keys(State(frontend): Shared, request: Request) -> Result<Response, Problem> {

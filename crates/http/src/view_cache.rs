@@ -1,4 +1,4 @@
-//! The view of the cluster that all viewers of the dashboard share.
+//! The view of the cluster, and the report of its hot keys, that all viewers of the dashboard share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,12 +9,13 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use crate::node::{Faults, Node};
+use crate::node::{ClusterHotKeys, Faults, Node};
 use crate::outcome;
 use crate::problem::Problem;
 
 /// How long a view is reused: a little less than the interval at which the page asks.
 const VIEW_AGE_MAX: Duration = Duration::from_millis(900);
+const REPORT_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// The last view, and when it expires. Locked while the next one is made, so that other viewers wait for that one.
 #[derive(Default)]
@@ -62,5 +63,20 @@ impl ViewCache {
         let snapshot = Arc::new(Snapshot { details: cluster.details(), cluster, view });
         *last = Some((Arc::clone(&snapshot), Instant::now() + VIEW_AGE_MAX));
         Ok(snapshot)
+    }
+}
+
+/// The last report, and when it expires. Locked while the next one is made, so that other viewers wait for that one.
+#[derive(Default)]
+pub(crate) struct HotKeysCache(Mutex<Option<(ClusterHotKeys, Instant)>>);
+
+impl HotKeysCache {
+    pub(crate) async fn current(&self, node: &dyn Node) -> ClusterHotKeys {
+        let mut last = self.0.lock().await;
+        if let Some((report, _)) = last.as_ref().filter(|(_, expires)| Instant::now() < *expires) {
+            return report.clone();
+        }
+        let report = node.hot_keys().await;
+        last.insert((report, Instant::now() + REPORT_AGE_MAX)).0.clone()
     }
 }

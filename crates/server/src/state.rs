@@ -13,6 +13,7 @@ pub(crate) mod first_dials;
 mod first_inbound_links;
 mod gossip_watch;
 pub(crate) mod heartbeats;
+pub(crate) mod hot_keys;
 pub(crate) mod limits;
 mod lineages;
 pub(crate) mod log_limiter;

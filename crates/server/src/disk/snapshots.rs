@@ -23,9 +23,9 @@ use tracing::{error, info, warn};
 use crate::disk::checkpoints::CheckpointRequests;
 use crate::disk::lost_values;
 use crate::mutex::Mutex;
-use crate::report::hot_keys;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
+use crate::state::hot_keys;
 use crate::state::node_info::NodeInfo;
 
 /// Most snapshots with a name. Each keeps runs on disk that merges have replaced.

@@ -1,35 +1,17 @@
-//! Collects the busiest and the largest keys from the shards of this node, and for its dashboard from the other members.
+//! Shows a user the busiest and largest keys that it may read, and collects those of all members for the dashboard.
 
-use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::sync::Arc;
 
 use quorate_auth::{Action, Principal, Rights, Subject};
 use quorate_http::ClusterHotKeys;
 use quorate_transport::internal::request_hot_keys;
-use quorate_wire::StorageFailureKind::Unavailable;
-use quorate_wire::{HotKeys, StorageFailure};
+use quorate_wire::HotKeys;
 use tokio::task::JoinSet;
 
 use crate::inbox::caller::Caller;
-use crate::inbox::message::ShardMessage;
 use crate::report::peers::peers_to_ask;
 use crate::state::NodeState;
-
-const TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The report of this node, for all keyspaces. It blocks until all shards have answered.
-pub(crate) fn of_node(state: &NodeState) -> Result<HotKeys, StorageFailure> {
-    let (reply, parts) = mpsc::channel();
-    state.send_to_all(|| ShardMessage::HotKeys(reply.clone()));
-    let parts: Result<Vec<_>, _> = state.inboxes.iter().map(|_| parts.recv_timeout(TIMEOUT)).collect();
-    let mut report =
-        HotKeys::merged(parts.map_err(|_| Unavailable.because("a shard did not answer in time"))?);
-    // A keyspace may have been dropped since, and a request may name one that never existed.
-    let topology = state.info.topology();
-    report.busiest.retain(|key| topology.keyspace(key.name.keyspace).is_some());
-    report.largest.retain(|key| topology.keyspace(key.name.keyspace).is_some());
-    Ok(report)
-}
+use crate::state::hot_keys::{TIMEOUT, of_node};
 
 /// Removes the keys that `user` may not read, and writes the keyspaces of the others to the audit log if its reads go there.
 pub(crate) fn hide_unreadable(state: &NodeState, caller: &Caller, user: &Principal, report: &mut HotKeys) {
