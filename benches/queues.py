@@ -277,6 +277,8 @@ class Trial:
             self.await_runs(self.options.jobs, 3)
         if not any(len(self.acknowledged) + len(self.failed) == self.options.jobs for _ in self.ticks(TIMEOUT_SECONDS)):
             raise self.clients.failure("a producer hangs")
+        # An RQ worker that died with this lock would keep the others from freeing abandoned jobs for 15 minutes.
+        self.server.call("DEL", "rq:clean_registries:default")
         # Dramatiq frees the jobs of a worker only when that has ended, and an idle Celery looks for them only every 100 s.
         for seconds in (self.library.recovery_seconds, 0):
             stop(*self.workers)
