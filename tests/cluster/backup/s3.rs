@@ -330,8 +330,7 @@ fn a_backup_that_has_lost_its_lock_changes_no_other_backup() {
     assert_eq!(setup.s3.server.call(Method::Get, "db/lock", &[], b""), lock_of_another(0, 60_000));
 }
 
-/// <https://github.com/scylladb/scylla-manager/issues/4035>, <https://github.com/restic/restic/issues/2721>,
-/// <https://github.com/thelastpickle/cassandra-medusa/issues/688>
+/// <https://github.com/scylladb/scylla-manager/issues/4035>, <https://github.com/restic/restic/issues/2721>
 #[test]
 #[ignore = "waits for a lease and a timeout: .ci/nightly s3"]
 fn after_a_killed_backup_the_next_takes_the_lock_outlasts_a_silent_server_and_leaves_no_parts() {
