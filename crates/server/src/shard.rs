@@ -25,6 +25,9 @@ mod native_commands;
 pub(crate) mod peer_links;
 mod reader;
 pub(crate) mod redis;
+#[cfg(feature = "scripts")]
+pub(crate) mod scripts;
+pub(crate) mod settings;
 pub(crate) mod slow_log;
 pub(crate) mod standby;
 pub(crate) mod start_queue;

@@ -11,8 +11,6 @@ pub(crate) mod process;
 mod reload;
 pub(crate) mod replica;
 mod retry;
-#[cfg(feature = "scripts")]
-pub(crate) mod scripts;
 mod seed;
 pub(crate) mod settings;
 mod setup;
@@ -51,6 +49,7 @@ use crate::listen::http_security::HttpSecurity;
 use crate::listen::recovering;
 use crate::listen::thread::ListenerThread;
 use crate::report::peers::PeerReports;
+use crate::shard::settings::shard_config;
 use crate::shard::standby::ThreadPair;
 use crate::shard::storage::StoreDriver;
 use crate::start::join::Membership;
@@ -322,7 +321,7 @@ impl Starter<'_> {
         space.measure(&opened.wal, None);
         let (count, started_empty) = (opened.stores.len(), has_no_keys(&opened.stores));
         let shard = |(index, store)| {
-            let config = settings::shard_config(config, &identity, index, count);
+            let config = shard_config(config, &identity, index, count);
             Shard::with_agreement(config, agreement, store, opened.clock_start)
         };
         let shards: Vec<Shard> = opened.stores.drain(..).enumerate().map(shard).collect();

@@ -15,6 +15,7 @@ use crate::config::{Config, ConfigError};
 use crate::error::{StartError, with_causes};
 use crate::inbox::message::ShardMessage;
 use crate::logs;
+use crate::shard::settings::own_value_limit;
 use crate::start::replica::Replica;
 use crate::start::{differences, settings};
 use crate::state::NodeState;
@@ -35,7 +36,7 @@ pub(crate) fn reload(replica: &Replica, wanted: Result<Config, ConfigError>) -> 
         Err(why) => return failed(state, format!("can't read the configuration: {why}")),
     };
     let old = state.security.policy();
-    let value_bytes_max = |config: &Config| settings::own_value_limit(config).bytes;
+    let value_bytes_max = |config: &Config| own_value_limit(config).bytes;
     let started = Started { node: &state.identity.name, config: &state.info.config, value_bytes_max };
     let ReloadPlan { config, applied, mut needs_restart } = started.plan(&old.config, &wanted);
     let replaced = load(&old, config).and_then(|new| replace(state, new, "SIGHUP"));

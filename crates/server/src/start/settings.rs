@@ -1,95 +1,18 @@
-//! Derives the settings of each component from the configuration. Limits of the node are divided among its shards here.
+//! Derives the settings of the node's storage and listeners from the configuration.
 
 use std::path::PathBuf;
 
-use quorate_coordinator::CoordinatorConfig;
-use quorate_node::ShardConfig;
 use quorate_resp::{ClusterEndpoint, ClusterMap, Settings};
 use quorate_store::disk::{Identity, RunOptions};
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{KeyspaceId, NodeId};
 use quorate_wal as wal;
 
-use crate::config::value_limit::{OwnValueLimit, RECORD_SLACK_BYTES};
-use crate::config::{ByteSize, Config, NodeConfig, RespListener, SplitPolicy, SyncPolicy};
+use crate::config::value_limit::RECORD_SLACK_BYTES;
+use crate::config::{Config, NodeConfig, RespListener, SyncPolicy};
 use crate::listen::bound::Bound;
-use crate::shard::start_queue::ValueRoom;
-use crate::state::memory_budget::MemoryBudget;
+use crate::shard::settings::{resp_limits, within_memory};
 use crate::state::{NodeIdentity, NodeState};
-
-/// The settings of shard `shard` of `shards`.
-pub(crate) fn shard_config(
-    all: &Config,
-    identity: &NodeIdentity,
-    shard: usize,
-    shards: usize,
-) -> ShardConfig {
-    let Config { limits, reads, liveness, clock, hints, repair, log, watches, .. } = all;
-    let mut coordinator = CoordinatorConfig::new(identity.node);
-    coordinator.digest_above_bytes = reads.digest_above.0 as u32;
-    coordinator.hedge.extra_percent_max = reads.hedge_percent_max;
-    coordinator.requests_max = limits.requests_max.div_ceil(shards);
-    coordinator.request_bytes_max = limits.request_bytes_max.0 / shards as u64;
-    coordinator.slow_after = Some(log.slow_request).filter(|after| !after.is_zero());
-
-    let mut config = ShardConfig::new(coordinator, identity.generation, shard, shards);
-    config.clock.skew_max = clock.clock_skew_max;
-    config.clock.skew_warn = clock.clock_skew_warn;
-    config.clock.ahead = clock.clock_ahead;
-    config.limits.value_bytes_max = own_value_limit(all).bytes;
-    config.limits.record_bytes_max = all.record_bytes_max();
-    config.limits.serial_page_bytes = all.scripts.serial_page_bytes.0 as usize;
-    config.limits.peer_requests_max = limits.peer_requests_max.div_ceil(shards);
-    config.limits.hints_pending_max = hints.hints_pending_max.div_ceil(shards) as u64;
-    config.liveness.ping_every = liveness.ping_every;
-    config.liveness.silent_after = liveness.silent_after;
-    config.handoff.window = hints.hint_window;
-    config.handoff.page_bytes_max = hints.hint_credit_bytes.0 as u32;
-    config.repair.interval = repair.repair_interval;
-    config.repair.purge_delay = all.purge_delay();
-    config.repair.bytes_per_second = repair.background_bytes_per_second.0.div_ceil(shards as u64);
-    config.membership.endpoints = all.node(&identity.name).map(NodeConfig::endpoints).unwrap_or_default();
-    // The log grows by whole segments.
-    config.membership.disk_margin_bytes = 2 * all.wal.segment_bytes.0;
-    config.membership.gossip_every = all.gossip.gossip_every;
-    config.membership.replace_after = Some(all.gossip.replace_after).filter(|after| !after.is_zero());
-    config.watches.watch_prefixes_max = watches.watch_prefixes_max;
-    config.watches.watch_keys_max = watches.watch_keys_max;
-    config.watches.watch_bytes_max = watches.watch_bytes_max.0 as usize;
-    config.watches.watches_bytes_max = within_memory(all, watches.watches_bytes_max) / shards;
-    config.watches.watch_set_bytes_max = watches.watch_set_bytes_max.0 as usize;
-    config.watches.watch_sets_bytes_max /= shards;
-    config.watches.watch_streams_bytes_max /= shards;
-    config.watches.watch_idle = watches.watch_idle;
-    config.syncs_every_write = all.wal.sync == SyncPolicy::Always;
-    config
-}
-
-/// The bytes of the requests of HTTP and native clients that may wait for their turn.
-pub(crate) fn waiting_bytes_max(config: &Config) -> usize {
-    within_memory(config, config.limits.request_bytes_max)
-}
-
-/// The memory for the values that the reads of a shard have in progress: its part of half of `clients_bytes_max`.
-pub(crate) fn value_room(config: &Config, shards: usize) -> ValueRoom {
-    ValueRoom {
-        bytes: within_memory(config, ByteSize(u64::MAX)) as u64,
-        shards,
-        value_bytes_least: config.least_value_bytes_max(),
-    }
-}
-
-/// The largest value that this node allows.
-pub(crate) fn own_value_limit(config: &Config) -> OwnValueLimit {
-    config.own_value_limit(MemoryBudget::of_this_machine(config.memory_bytes_max(), 1).bytes())
-}
-
-/// A configured limit on one kind of buffer, lowered to half of `clients_bytes_max`. The defaults suit a large machine, and
-/// each alone would exceed the memory of a small one.
-fn within_memory(config: &Config, limit: ByteSize) -> usize {
-    let budget = MemoryBudget::of_this_machine(config.memory_bytes_max(), 1);
-    (limit.0 as usize).min(budget.clients_bytes_max(config.least_value_bytes_max()) / 2)
-}
 
 /// The owner that the data directory must have.
 pub(crate) fn identity(config: &Config, node: NodeId, name: &str) -> Identity {
@@ -169,30 +92,6 @@ fn cluster_map(config: &Config, identity: &NodeIdentity, listener: &RespListener
     ClusterMap::new(identity.cluster, ClusterEndpoint { node: identity.node, host, port }, Vec::new())
 }
 
-pub(crate) fn resp_limits(config: &Config) -> quorate_resp::Limits {
-    let resp = &config.resp;
-    let commands_bytes_max = within_memory(config, resp.commands_bytes_max);
-    quorate_resp::Limits {
-        arguments_max: resp.arguments_max,
-        // At most the limit of all commands together.
-        command_bytes_max: resp.command_bytes_max.0.min(commands_bytes_max as u64) as u32,
-        pipeline_max: resp.pipeline_max,
-        split: match resp.split {
-            SplitPolicy::None => quorate_resp::Split::None,
-            SplitPolicy::Writes => quorate_resp::Split::Writes,
-            SplitPolicy::All => quorate_resp::Split::All,
-        },
-        reads_max: resp.reads_max,
-        output_pause_bytes: resp.output_pause_bytes.0 as usize,
-        output_bytes_max: within_memory(config, resp.output_bytes_max),
-        write_timeout: resp.write_timeout,
-        command_timeout: resp.command_timeout,
-        pipeline_bytes_max: resp.pipeline_bytes_max.0 as usize,
-        commands_bytes_max,
-        ..quorate_resp::Limits::default()
-    }
-}
-
 /// The host names that HTTP clients may use: all of the configuration.
 fn hosts(config: &Config, bound: &Bound) -> quorate_http::Hosts {
     let addresses = config.nodes.iter().flat_map(NodeConfig::addresses);
@@ -231,18 +130,5 @@ pub(crate) fn http_limits(config: &Config) -> quorate_http::Limits {
         write_timeout: http.write_timeout,
         subscribers_max: http.subscribers_max,
         heartbeat_every: http.heartbeat_every,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_limit_of_one_command_is_at_most_that_of_all() {
-        let node = "[[node]]\nid = \"n1\"\naddr = \"127.0.0.1:7381\"\n[[keyspace]]\nn = 1\n";
-        let text = format!("[resp]\ncommands_bytes_max = \"100MiB\"\n{node}");
-        let config = Config::parse(&text, std::path::Path::new(".")).unwrap();
-        assert_eq!(resp_limits(&config).command_bytes_max, 100 << 20);
     }
 }

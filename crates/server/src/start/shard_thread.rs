@@ -23,11 +23,12 @@ use crate::shard::largest_keys::LargestKeys;
 use crate::shard::log::ShardLog;
 use crate::shard::peer_links::PeerLinks;
 use crate::shard::redis::connections::RedisConnections;
+use crate::shard::settings;
 use crate::shard::slow_log::SlowLog;
 use crate::shard::standby::Task;
 use crate::shard::start_queue::StartQueue;
 use crate::shard::storage::StoreDriver;
-use crate::start::{differences, seed, settings, zone};
+use crate::start::{differences, seed, zone};
 use crate::state::NodeState;
 use crate::state::heartbeats::wake_regularly;
 use crate::state::peer_protocols::PeerProtocols;
@@ -72,7 +73,7 @@ impl ShardThread {
         }
         let config = &state.info.config;
         #[cfg(feature = "scripts")]
-        super::scripts::set_interpreter(&mut shard, config, &state);
+        crate::shard::scripts::set_interpreter(&mut shard, config, &state);
         let listeners = config.nodes.iter().flat_map(|node| &node.resp_addr.0);
         let levels: Vec<_> = listeners.map(|listener| (listener.read, listener.write)).collect();
         let (limits, shards) = (&config.limits, state.inboxes.len());

@@ -4,7 +4,7 @@ use quorate_types::Now;
 
 use crate::shard::admission::Admission;
 use crate::shard::event_loop::ShardLoop;
-use crate::start::settings;
+use crate::shard::settings;
 
 impl ShardLoop {
     #[cold]
@@ -14,7 +14,7 @@ impl ShardLoop {
         let of_shard = settings::shard_config(config, &self.state.identity, self.index, shards);
         self.shard.set_limits(now, &of_shard, &mut self.effects);
         #[cfg(feature = "scripts")]
-        crate::start::scripts::set_interpreter(&mut self.shard, config, &self.state);
+        crate::shard::scripts::set_interpreter(&mut self.shard, config, &self.state);
         self.admission = Admission::new(config);
         self.broadcasts.set_deadline(config.limits.request_deadline);
         self.cross_shard.set_outstanding_max(config.limits.requests_max);
