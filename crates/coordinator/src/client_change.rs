@@ -1,6 +1,6 @@
 //! A request that needs a round, and all the ways in which one comes about.
 
-use quorate_types::{Consistency, Mono, Record, Version};
+use quorate_types::{Consistency, Mono, Record, Timestamp, TruncationMark, Version};
 use quorate_wire::{Command, Condition, ExpiryRequest, Program, SENT_ONCE};
 
 use crate::answer::Findings;
@@ -15,6 +15,8 @@ pub struct ClientChange {
     pub(crate) kind: ChangeKind,
     /// If it is [delegated](crate::delegation): a write that the sender's replicas have, and the voters may still lack.
     pub(crate) far_write: Option<Box<Record>>,
+    /// Its ballot must have a later timestamp.
+    after: Timestamp,
 }
 
 /// What a round does with the newest record of its key.
@@ -64,6 +66,18 @@ impl ClientChange {
         let kind = if id == Some(SENT_ONCE) { ChangeKind::SentOnce } else { ChangeKind::Change(id) };
         let work = if commands.is_empty() { Work::Nothing } else { Work::Commands(commands) };
         ClientChange::new(head, work, kind)
+    }
+
+    /// The same change, whose record gets a version with a later timestamp than `after`. It must not be delegated.
+    #[must_use]
+    pub fn after(self, after: Timestamp) -> ClientChange {
+        ClientChange { after, ..self }
+    }
+
+    /// The version that its ballot must exceed, because of [`ClientChange::after`].
+    #[inline]
+    pub fn above(&self) -> Option<Version> {
+        (self.after > Timestamp(0)).then(|| TruncationMark(self.after).version())
     }
 
     /// A client's program. It comes from a Redis connection, so it is never sent again.
@@ -133,7 +147,7 @@ impl ClientChange {
 
     #[inline]
     fn new(head: Head, work: Work, kind: ChangeKind) -> ClientChange {
-        ClientChange { head, work, kind, far_write: None }
+        ClientChange { head, work, kind, far_write: None, after: Timestamp(0) }
     }
 
     /// Its head.

@@ -11,7 +11,10 @@ pub enum Access {
     /// Read the journal at `LINEARIZABLE`.
     ReadJournal,
     /// Replace the journal with this value, if it still has this version, or is still absent.
-    Commit(Bytes, Option<Version>),
+    ///
+    /// The new version must be later than the given timestamp, which is that of the last flush. That may be ahead of all clocks, and
+    /// the records can be truncated only while the journal is above it.
+    Commit(Bytes, Option<Version>, Timestamp),
     /// Read a key at `QUORUM`.
     Read(Bytes),
     /// Read this page of a scan.

@@ -357,7 +357,7 @@ impl Runner {
             self.tickets.ask(Access::Put(key.clone(), state.clone()), out);
         });
         let (value, batches) = self.journal.next(&run, &self.view, cx.value_bytes_max as usize);
-        let ticket = self.tickets.ask(Access::Commit(value, self.journal.version), out);
+        let ticket = self.tickets.ask(Access::Commit(value, self.journal.version, run.times().flushed), out);
         self.phase = Phase::Committing(ticket, run, batches);
         self.journal.on_commit_sent();
         self.puts.begin_now();

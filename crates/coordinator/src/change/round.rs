@@ -248,7 +248,9 @@ impl Rounds {
 
     fn stamp(&mut self, step: &mut Step) {
         let handle = StampHandle::from(self.begin_phase(step, Phase::Stamping));
-        let of_waiter = |waiter: &Waiter| waiter.id.max(waiter.far_write().map(Record::newest));
+        let of_waiter = |waiter: &Waiter| {
+            waiter.id.max(waiter.far_write().map(Record::newest)).max(waiter.change.above())
+        };
         let above = self.batch.iter().map(of_waiter).fold(self.above, Ord::max);
         step.context.out.push(Effect::Stamp { handle, above });
     }

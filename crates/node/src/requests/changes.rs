@@ -171,7 +171,7 @@ impl Requests {
         {
             return None;
         }
-        let ballot = self.stamps.issue(cx, Some(latest.above)).ok()??;
+        let ballot = self.stamps.issue(cx, Some(latest.above).max(change.above())).ok()??;
         Some(OnlyCopy { newest: latest.newest, is_applied: latest.is_applied, ballot })
     }
 

@@ -50,12 +50,13 @@ impl Requests {
                 self.coordinator.start_read(cx.now, cx.peers, head, &mut self.effects);
             }
             Access::Scan(_) => unreachable!("it has no key"),
-            Access::Commit(value, version) => {
+            Access::Commit(value, version, flushed) => {
                 cx.peers.check_members_have(Feature::Changes, cx.topology.current(), "serial keyspaces")?;
                 let mut condition = version.map_or(Condition::Absent, Condition::Version);
                 mutant!(serial::CommitUnconditional => condition = Condition::Always);
                 let commands = vec![Command::Set { value, expiry: ExpiryRequest::Never, condition }];
-                self.start_change(cx, replica, ClientChange::of_commands(head, commands, Some(SENT_ONCE)));
+                let change = ClientChange::of_commands(head, commands, Some(SENT_ONCE));
+                self.start_change(cx, replica, change.after(flushed));
             }
             Access::Put(_, state) => {
                 let mut version = state.version.expect("a committed state has a version");
