@@ -65,8 +65,8 @@ fn features_of_bucket(cx: &Context<'_>, key: &Key) -> impl Iterator<Item = Featu
     let first = cx.topologies().after(0).next().map_or(replicas, |first| first.replicas(bucket));
     let is_purged = |k: usize| {
         let shards = cx.cluster.replica(k).shards();
-        shards[bucket.partition.shard(shards.len())].store().purged(bucket.keyspace, bucket.partition)
-            > Timestamp(0)
+        let store = shards[bucket.partition.shard(shards.len())].store();
+        store.is_loaded(bucket.partition) && store.purged(bucket.keyspace, bucket.partition) > Timestamp(0)
     };
     present([
         (Feature::Purges, cx.running().any(is_purged)),

@@ -290,8 +290,13 @@ fn is_on_majority(cx: &Context<'_>, by: usize, key: &Key, version: Version) -> b
     let logged_key = (cx.plan.cluster.keyspaces[key.space].id(), Bytes::from(key.name.clone()));
     let has_it = |k: &&usize| {
         let (invariants, node) = (cx.cluster.invariants(), node_id(**k));
-        invariants.logged().newest_durable(node, &logged_key).max(invariants.truncation(logged_key.0, node))
-            >= Some(version)
+        // The manual: "it is safe from a power loss only with `sync = "always"`".
+        let newest = if cx.plan.storage.syncs_every_write {
+            invariants.logged().newest_durable(node, &logged_key)
+        } else {
+            invariants.logged().newest_appended(node, &logged_key)
+        };
+        newest.max(invariants.truncation(logged_key.0, node)) >= Some(version)
     };
     let mut groups = cx.groups_ever_counted(key, Consistency::LocalQuorum, by);
     groups.any(|group| group.iter().filter(has_it).count() > group.len() / 2)
