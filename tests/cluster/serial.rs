@@ -192,3 +192,19 @@ fn commands_over_the_native_port_need_the_permissions_of_their_user() {
     assert_fails(&cluster, &by("nobody", "snapshot create s"), 2, "can't pause");
     cluster.run(&by("admin", "snapshot create s"));
 }
+
+#[test]
+fn pipelines_that_exceed_the_queue_of_a_keyspace_together_wait_and_none_is_refused() {
+    let cluster = start(1);
+    let command = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$7000\r\n{}\r\n", "v".repeat(7_000));
+    let (pipeline, addr) = (command.repeat(1_000), cluster.at(7379));
+    std::thread::scope(|scope| {
+        for _ in 0..20 {
+            scope.spawn(|| {
+                let mut connection = Connection::to(&addr, None);
+                connection.send(pipeline.as_bytes()).expect("sent");
+                (0..1_000).for_each(|_| assert_eq!(connection.line().expect("a reply"), "+OK"));
+            });
+        }
+    });
+}

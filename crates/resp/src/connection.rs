@@ -185,10 +185,10 @@ impl Connection {
     }
 
     /// While the node is overloaded, limits the commands in progress to `share`, which is at least 1. Further commands are
-    /// neither parsed nor read.
+    /// neither parsed nor read. In a serial keyspace, `serial_share` takes its place if it is given.
     #[inline]
-    pub fn set_share(&mut self, share: Option<usize>) {
-        self.pipeline.set_share(share);
+    pub fn set_share(&mut self, share: Option<usize>, serial_share: Option<usize>) {
+        self.pipeline.set_share(serial_share.filter(|_| self.context.settings.about.is_serial).or(share));
     }
 
     /// Input from the client.

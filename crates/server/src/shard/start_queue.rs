@@ -29,6 +29,12 @@ use crate::shard::connections::NumberHasher;
 const TURN_WORK: u32 = 32;
 const EXTRA_REQUESTS_MAX: usize = 64;
 const READS_MIN: usize = 8;
+/// The work of all shards in serial keyspaces from which their clients are slowed down, and the least for one shard. At 4 KiB for
+/// each unit, that is half of `serial_queue_bytes_max`.
+const SERIAL_WORK_MAX: usize = 8_192;
+const SHARD_SERIAL_WORK_MIN: usize = 512;
+/// So many small commands of 10,000 clients fit into the other half.
+const SERIAL_SHARE: usize = 4;
 /// A change holds the old value and the new one.
 const COPIES_PER_CHANGE: u64 = 2;
 /// The least time between two searches for requests that have waited too long.
@@ -118,6 +124,8 @@ pub(crate) struct StartQueue {
     changes: usize,
     changes_max: usize,
     now: Mono,
+    /// The weight of the started commands of serial keyspaces.
+    serial_work: usize,
     /// What started requests weigh above 1, by connection and number.
     large: NumberMap<(u64, u64), u32>,
     /// The number of the request that each of these connections has started beside the budget.
@@ -144,6 +152,7 @@ impl StartQueue {
             changes: 0,
             changes_max: usize::MAX,
             now: Mono(0),
+            serial_work: 0,
             large: HashMap::default(),
             extra: HashMap::default(),
             queues: HashMap::default(),
@@ -222,10 +231,19 @@ impl StartQueue {
         Some(share.max(TURN_WORK as usize))
     }
 
+    /// While many commands wait in serial keyspaces: how many each of their clients may have in progress.
+    #[inline]
+    pub(crate) fn serial_share(&self) -> Option<usize> {
+        let work = self.serial_work;
+        (work >= SHARD_SERIAL_WORK_MIN && work * self.value_room.shards >= SERIAL_WORK_MAX)
+            .then_some(SERIAL_SHARE)
+    }
+
     /// Whether a request that has just arrived starts now. If so, [`StartQueue::finish`] must follow.
     #[inline]
     pub(crate) fn try_start(&mut self, origin: &Origin, request: &Request) -> bool {
         if !takes_budget(origin) {
+            self.start_beside_budget(origin, request);
             return true;
         }
         let weight = Budget::weight(Budget::bytes_of(&request.body));
@@ -243,6 +261,17 @@ impl StartQueue {
         self.changes += usize::from(is_change(origin));
         if weight > 1 {
             self.note_large(origin, weight);
+        }
+    }
+
+    #[inline(never)]
+    fn start_beside_budget(&mut self, origin: &Origin, request: &Request) {
+        if Labels::of(origin.tag).is_serial() {
+            let weight = Budget::weight(Budget::bytes_of(&request.body));
+            self.serial_work += weight as usize;
+            if weight > 1 {
+                self.note_large(origin, weight);
+            }
         }
     }
 
@@ -271,6 +300,9 @@ impl StartQueue {
     #[inline]
     pub(crate) fn finish(&mut self, origin: &Origin) {
         if !takes_budget(origin) {
+            if Labels::of(origin.tag).is_serial() {
+                self.serial_work -= self.take_weight(origin).unwrap_or(1) as usize;
+            }
             return;
         }
         let are_all_small = self.extra.is_empty() && self.large.is_empty();

@@ -303,6 +303,7 @@ impl ShardLoop {
             taken += self.on_request(now, origin, request, None);
         }
         self.redis.reuse(requests);
+        self.redis.set_serial_share(self.start_queue.serial_share());
         taken
     }
 

@@ -79,6 +79,8 @@ pub(crate) struct RedisConnections {
     is_draining: bool,
     /// While the shard is overloaded: how many commands each client may have in progress.
     share: Option<usize>,
+    /// The same for the clients of serial keyspaces, while those are busy.
+    serial_share: Option<usize>,
 }
 
 impl RedisConnections {
@@ -104,6 +106,7 @@ impl RedisConnections {
             replica_check: TimeoutCheck::default(),
             is_draining: false,
             share: None,
+            serial_share: None,
         }
     }
 
@@ -115,6 +118,11 @@ impl RedisConnections {
     /// Limits the commands that each client may have in progress, from its next input or response on.
     pub(crate) fn set_share(&mut self, share: Option<usize>) {
         self.share = share;
+    }
+
+    /// Limits the clients of serial keyspaces in the same way.
+    pub(crate) fn set_serial_share(&mut self, share: Option<usize>) {
+        self.serial_share = share;
     }
 
     pub(crate) fn is_open(&self, id: ConnectionId) -> bool {
@@ -232,7 +240,7 @@ impl RedisConnections {
             blocked.since = self.now.mono;
         }
         client.pipeline.on_input();
-        client.machine.set_share(self.share);
+        client.machine.set_share(self.share, self.serial_share);
         client.machine.on_bytes(self.now, bytes, &mut self.effects);
         self.carry_out(id);
     }
@@ -251,7 +259,7 @@ impl RedisConnections {
             return self.on_created(id, &name, &response);
         }
         client.pipeline.on_response();
-        client.machine.set_share(self.share);
+        client.machine.set_share(self.share, self.serial_share);
         client.machine.on_response(self.now, response, &mut self.effects);
         if self.effects.is_quiet() && !client.machine.awaits_replicas() {
             // The usual case: everything else is done when the replies of this tick are sent.

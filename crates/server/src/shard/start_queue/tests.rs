@@ -97,6 +97,23 @@ fn a_light_client_does_not_wait_behind_a_pipeline_but_many_of_them_do() {
 }
 
 #[test]
+fn commands_of_serial_keyspaces_take_no_budget_but_slow_down_their_clients_by_their_size() {
+    let mut queue = queue(4);
+    let tag = Tag::new(at(0), Labels::of_serial(&quorate_wire::Program::default()).0);
+    let mut started = Vec::new();
+    while queue.serial_share().is_none() {
+        let Waiting { origin, request, .. } = put(redis(1), started.len() as u64, 12 << 10, at(0));
+        started.push(Origin { tag, ..origin });
+        assert!(queue.try_start(&Origin { tag, ..origin }, &request));
+    }
+    assert_eq!((started.len(), offer(&mut queue, redis(2), 4, at(0)).len()), (2_048, 4));
+    for origin in &started {
+        queue.finish(origin);
+    }
+    assert_eq!(queue.serial_work, 0);
+}
+
+#[test]
 fn a_large_request_takes_the_room_of_many_and_gives_it_back() {
     let mut queue = queue(60);
     let large = put(redis(1), 0, 1 << 20, at(0));
