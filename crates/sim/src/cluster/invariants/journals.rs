@@ -99,6 +99,10 @@ impl Journals {
     }
 
     fn on_journal(&mut self, cx: &mut Context<'_>, k: usize, record: RecordRef<'_>) {
+        // A round that finds no journal may write that absence under its ballot.
+        if record.value.is_none() && self.newest.as_ref().is_none_or(|(newest, _)| *newest > record.version) {
+            return;
+        }
         let new = || Proposed { journal: record.value.and_then(Journal::decode), logged_by: BTreeMap::new() };
         if let Some(proposed) = self.proposed.entry(record.version).or_insert_with(|| Some(new())) {
             if let Some(journal) = &proposed.journal {
