@@ -22,24 +22,24 @@ const COMMANDS: [(&str, &str); 4] = [
     (
         "read",
         "get k; ttl k; export -; scan; watch k; explain k; incr c; diff n1 n2; repair 7; lost list; snapshot dump s; backup --to @other; \
-         bench --preset a --keys 10 --connections 1 --duration 1m",
+         del --prefix k --dry-run; bench --preset a --keys 10 --connections 1 --duration 1m",
     ),
     (
         "write",
-        "import @keys.csv; import @keys.csv --dry-run; put k w; import @keys.jsonl; expire k 1h; create new v; update k w; incr c; del k; del k c; resolve k w -k carts; truncate default --yes; \
+        "import @keys.csv; import @keys.csv --dry-run; put k w; import @keys.jsonl; expire k 1h; create new v; update k w; incr c; del k; del k c; del --prefix k --yes; resolve k w -k carts; truncate default --yes; \
          restore --from @backup --into test --replace; restore --from @backup --into test --replace --dry-run; \
          bench --preset a --keys 10 --connections 1 --duration 1m",
     ),
     (
         "observe",
-        "status; status --exit-code; ring; nodes; hints; repair; diff n1 n2; top; dashboard; gossip; topology; \
+        "status; status --exit-code; ring; nodes; hints; repair; diff n1 n2; top; dashboard; gossip; topology; hot-keys; \
          topology wait; keyspace list; info n1; snapshot list; lost list",
     ),
     (
         "operate",
         "repair --now; repair 7 --now; topology add n9; topology remove n3; topology replace n3 --with n9; \
          topology rename-datacenter default eu; \
-         topology set n1 --capacity 2; topology undo; topology force --lost n3 --yes; keyspace create new -n 1; \
+         topology set n1 --capacity 2; topology scale db 2; topology undo; topology force --lost n3 --yes; keyspace create new -n 1; \
          keyspace alter carts -n 1; keyspace drop carts --yes; snapshot create t; snapshot verify s; \
          snapshot delete s; snapshot dump s; backup --to @other; lost give-up --yes",
     ),
@@ -82,7 +82,7 @@ fn remote_verbs() -> impl Iterator<Item = String> {
 fn every_verb_names_the_permission_that_its_user_lacks_and_exits_with_2() {
     let cluster = start();
     let setup = "keyspace create carts -n 2 --conflict siblings; put k v; put k v -k carts; snapshot create s; \
-                 backup --to @backup; topology set n2 --capacity 1.01; topology wait";
+                 backup --to @backup; topology set n2 --capacity 1.01; topology wait; topology add db-0";
     for line in setup.split("; ") {
         let ran = attempt_as(&cluster, "admin", line);
         assert_eq!(ran.code, 0, "{line}: {ran:?}");
