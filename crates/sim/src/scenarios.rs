@@ -82,7 +82,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "ours-put-below-a-seal-to-come", "ours-put-with-a-stand-in-undecided",
     "ours-read-confirmed-while-loading", "ours-recovery-rounds-outbid-each-other", "ours-seal-ahead-of-a-forward",
     "ours-removed-node-starts-empty", "ours-request-outwaits-a-slow-start", "ours-rotten-runs-erase-an-epoch",
-    "ours-repair-waits-after-congestion", "ours-shards-share-a-slow-disk",
+    "ours-repair-waits-after-congestion", "ours-shards-share-a-slow-disk", "ours-snapshot-before-the-flush-is-logged",
     "ours-stand-in-below-a-seal", "ours-tombstone-repaired-below-a-seal", "ours-truncation-after-a-faster-clock",
     "ours-whole-topologies-fill-a-link", "ours-write-overtaken-while-loading", "overload-and-retries", "pause-of-30-s",
     "proposer-dies-after-its-prepare", "redis-raft-21", "removed-node-comes-back", "removed-while-cut-off",

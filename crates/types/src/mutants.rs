@@ -288,6 +288,7 @@ pub mod serial {
         FlushIgnored: "records from before a flush count until they are truncated",
         MarkBeforeCommit: "the records are truncated before the flush is committed",
         RoundOnRecord: "a key that is not in the journal is read by a round, which gives it a new version",
+        SettledBeforeMark: "a backup does not wait until the mark of the last flush is applied",
         SettledEarly: "a scan or a backup does not wait until earlier writes are in their records",
         WriteUnnoticed: "a backup is not told of writes since it began",
         WakeLost: "a waiter that was woken and has succeeded wakes no other, and nobody tries again",

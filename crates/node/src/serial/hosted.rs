@@ -1,19 +1,24 @@
 //! The sender and the runner of one serial keyspace, on the shard that owns its journal.
 
+use std::time::Duration;
+
 use quorate_coordinator::RunnerTicket;
 use quorate_serial::{Access, Caller, Runner, RunnerEffect, Sender, SenderEffect};
 use quorate_store::disk::SpaceLevel;
-use quorate_types::{BucketId, Mono, NodeId, Refusal, Timestamp, TruncationMark};
+use quorate_types::{BucketId, Mono, NodeId, Refusal, Timestamp, TruncationMark, mutant};
 use quorate_wire::{Batch, BatchReply, SerialMessage, WorkResult};
 
 use super::Steps;
 use crate::checks::overloaded;
 use crate::context::Context;
-use crate::cross_shard::{SerialStep, Ticket};
+use crate::cross_shard::{Form, SerialStep, Ticket};
 use crate::event::LinkId;
 use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::requests::Requests;
+
+/// How often an answer that waits for the mark of a flush is tried again.
+const MARK_CHECK_EVERY: Duration = Duration::from_millis(1);
 
 pub(super) struct Hosted {
     /// The bucket of the journal.
@@ -73,7 +78,10 @@ impl Hosted {
         let has_failed = self.carry_out_for_sender(cx, replica, steps);
         self.poll_runner(cx, replica, requests, &replicas);
         let has_news = self.carry_out_for_runner(cx, replica, steps) || has_failed;
-        let timer = self.runner.next_timer(cx.now);
+        let mut timer = self.runner.next_timer(cx.now);
+        if !self.of_sender.is_empty() {
+            timer = timer.min(cx.now.mono + MARK_CHECK_EVERY);
+        }
         self.due =
             if has_news { cx.now.mono } else { self.sender.next_timer().map_or(timer, |at| at.min(timer)) };
     }
@@ -132,10 +140,21 @@ impl Hosted {
         let mut has_failed = false;
         for effect in std::mem::take(&mut self.of_sender) {
             match effect {
-                SenderEffect::Answer(ticket, result) => {
-                    // A snapshot of this node may follow, and must not have what a flush has deleted.
+                SenderEffect::Answer(ticket, mut result) => {
                     if let WorkResult::Settled { flushed, .. } = result {
                         self.truncate(cx, replica, flushed);
+                        // A snapshot of this node follows `KV.SETTLE`. It has only the marks that are applied, and without
+                        // that of the last flush it would show some of the deleted records.
+                        let mut waits =
+                            matches!(ticket.form, Form::Change) && replica.marks.is_pending(ticket.keyspace);
+                        mutant!(serial::SettledBeforeMark => waits = false);
+                        if waits {
+                            let Err(why) = replica.storage.check_log() else {
+                                self.of_sender.push(SenderEffect::Answer(ticket, result));
+                                continue;
+                            };
+                            result = WorkResult::Refused(why);
+                        }
                     }
                     steps.push(ticket.shard, SerialStep::Answer(ticket, result));
                 }

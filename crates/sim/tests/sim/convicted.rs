@@ -104,6 +104,7 @@ const SERIAL_BUGS: &[(&str, &[&str])] = &[
         "serial-flush",
         &["FlushKeepsWrites", "FlushIgnored", "MarkBeforeCommit", "SettledEarly", "WriteUnnoticed"],
     ),
+    ("ours-snapshot-before-the-flush-is-logged", &["SettledBeforeMark"]),
     ("serial-flush", &["OneAckCounts", "OlderAckCounts"]),
     ("serial-pages", &["PageIdReused", "OverwriteLeaksPages", "ExpiryLeaksPages", "FreeingKeepsHead"]),
     ("serial-pages", &["FreeingDeletesNewValue", "PutBeforeCommit", "PutRestamped", "RoundOnRecord"]),
