@@ -97,6 +97,9 @@ class ControlPlane:
         except OSError:
             return False
 
+    def are_volumes_available(self) -> bool:
+        return all(one["status"]["phase"] == "Available" for one in self.call("GET", "/api/v1/persistentvolumes")["items"])
+
     def add_objects(self) -> None:
         """Six machines in three zones, with volumes that can't leave their zone."""
         restricted = {"pod-security.kubernetes.io/enforce": "restricted"}
@@ -136,6 +139,8 @@ class ControlPlane:
                         },
                     },
                 )
+        # Until then the scheduler would avoid the zones whose volumes were created last.
+        until("all volumes are available", self.are_volumes_available)
         anything = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
         for group, kind in [(group, kind) for group, kinds in CUSTOM_KINDS.items() for kind in kinds]:
             plural = f"{kind.lower()}s"
