@@ -39,9 +39,9 @@ const COMMANDS: [(&str, &str); 4] = [
         "operate",
         "repair --now; repair 7 --now; topology add n9; topology remove n3; topology replace n3 --with n9; \
          topology rename-datacenter default eu; \
-         topology set n1 --capacity 2; topology scale db 2; topology undo; topology force --lost n3 --yes; keyspace create new -n 1; \
+         topology set n1 --capacity 2; topology undo; topology force --lost n3 --yes; keyspace create new -n 1; \
          keyspace alter carts -n 1; keyspace drop carts --yes; snapshot create t; snapshot verify s; \
-         snapshot delete s; snapshot dump s; backup --to @other; lost give-up --yes",
+         snapshot delete s; snapshot dump s; backup --to @other; lost give-up --yes; topology scale db 2",
     ),
 ];
 
@@ -82,7 +82,7 @@ fn remote_verbs() -> impl Iterator<Item = String> {
 fn every_verb_names_the_permission_that_its_user_lacks_and_exits_with_2() {
     let cluster = start();
     let setup = "keyspace create carts -n 2 --conflict siblings; put k v; put k v -k carts; snapshot create s; \
-                 backup --to @backup; topology set n2 --capacity 1.01; topology wait; topology add db-0";
+                 backup --to @backup; topology set n2 --capacity 1.01; topology wait";
     for line in setup.split("; ") {
         let ran = attempt_as(&cluster, "admin", line);
         assert_eq!(ran.code, 0, "{line}: {ran:?}");
@@ -92,6 +92,10 @@ fn every_verb_names_the_permission_that_its_user_lacks_and_exits_with_2() {
         || COMMANDS.iter().flat_map(|(needed, lines)| lines.split("; ").map(move |line| (needed, line)));
     let mut wrong = Vec::new();
     for (permission, line) in commands() {
+        // It needs a numbered member. It comes last, because other verbs would report that this one does not run.
+        if line.starts_with("topology scale") {
+            assert_eq!(attempt_as(&cluster, "admin", "topology add db-0").code, 0);
+        }
         let ran = attempt_as(&cluster, &format!("no-{permission}"), line);
         let said = format!("{}{}", ran.stdout, ran.stderr);
         let names_it = said
