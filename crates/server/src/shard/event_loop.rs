@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use quorate_coordinator::Origin;
 use quorate_node::{Drain, Effects, Event, LimitsReached, Shard};
-use quorate_types::Now;
+use quorate_types::{Mono, Now};
 use tokio::time::Sleep;
 use tracing::error;
 
@@ -131,11 +131,13 @@ impl ShardLoop {
             if has_more {
                 self.state.counters.turns_over_budget.increment();
             }
-            if has_more || self.is_due() {
+            // All parts of the shard are asked for this, so it is computed once.
+            let shard_due = if has_more { Some(now.mono) } else { self.shard.next_timer() };
+            if self.is_due(shard_due) {
                 // Lets the readers and timers of this thread run; a busy shard would starve them.
                 tokio::task::yield_now().await;
             } else {
-                self.wait(timer.as_mut()).await;
+                self.wait(shard_due, timer.as_mut()).await;
             }
         }
         if self.state.is_killed() {
@@ -228,19 +230,18 @@ impl ShardLoop {
         }
     }
 
-    fn is_due(&self) -> bool {
-        let now = self.state.clock.mono();
+    fn is_due(&self, shard_due: Option<Mono>) -> bool {
         self.redis.has_work()
             || self.start_queue.is_due()
             || !self.state.inboxes[self.index].is_empty()
-            || self.shard.next_timer().is_some_and(|due| due <= now)
+            || shard_due.is_some_and(|due| due <= self.state.clock.mono())
     }
 
     /// Waits for a message or the next timer.
-    async fn wait(&mut self, mut timer: Pin<&mut Sleep>) {
+    async fn wait(&mut self, shard_due: Option<Mono>, mut timer: Pin<&mut Sleep>) {
         let inbox = &self.state.inboxes[self.index];
         let timers = [
-            self.shard.next_timer(),
+            shard_due,
             self.redis.next_timer(),
             self.start_queue.next_timer(),
             self.broadcasts.next_timer(self.now.mono),

@@ -50,9 +50,6 @@ impl Taken {
 impl ShardLoop {
     /// Handles messages up to the limits of a tick. Returns whether more are left.
     pub(super) fn take_messages(&mut self, now: Now) -> bool {
-        if self.shard.next_timer().is_some_and(|due| due <= now.mono) {
-            self.shard.on_event(now, Event::Tick, &mut self.effects);
-        }
         self.state.inboxes[self.index].take(&mut self.messages);
         let mut taken = Taken { messages: self.take_redis_requests(now), bytes: 0 };
         while !taken.is_enough() {
