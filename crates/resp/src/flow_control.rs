@@ -2,7 +2,8 @@
 //!
 //! The size of a value is unknown until it is read. So concurrent reads are limited by a window: it starts at eight and grows by
 //! one with each small value, up to `reads_max`. After a large value it shrinks to the number of such values that fit into
-//! `output_pause_bytes`. No command is started while that many bytes of replies are buffered.
+//! `output_pause_bytes`. No command is started while that many bytes of replies are buffered, or while the window is full. `MGET`
+//! and `EXISTS` may exceed the window once they have started.
 //!
 //! Invariants:
 //! - the node buffers at most `output_pause_bytes`, `reads_max` values and one reply of `output_bytes_max` for a client;

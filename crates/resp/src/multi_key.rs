@@ -2,7 +2,7 @@
 //! keys does not overload the node, and only the data for the reply is kept.
 //!
 //! Invariants:
-//! - at most [`CONCURRENT_MAX`] of its requests run concurrently;
+//! - at most [`CONCURRENT_MAX`] of its requests run concurrently, or [`CONCURRENT_READS_MAX`] for `MGET` and `EXISTS`;
 //! - of a finished request only its value is kept, if the reply has values, else only counts.
 
 use bytes::Bytes;
@@ -22,6 +22,8 @@ use crate::wait::Wait;
 
 /// Concurrent requests of one command.
 const CONCURRENT_MAX: usize = 256;
+/// The same for `MGET` and `EXISTS`, which thus take one round trip between nodes for as many keys.
+const CONCURRENT_READS_MAX: usize = 1_024;
 /// Keys named in an error.
 const NAMED_MAX: usize = 8;
 
@@ -41,11 +43,6 @@ pub(crate) enum ForEach {
 impl ForEach {
     fn arguments(self) -> usize {
         if self == ForEach::Set { 2 } else { 1 }
-    }
-
-    /// Whether its operations fetch values.
-    fn reads(self) -> bool {
-        !matches!(self, ForEach::Set)
     }
 
     /// The operation on `key` and its first request. Only `Set` calls `value`.
@@ -171,9 +168,16 @@ impl MultiKey {
     pub(crate) fn next(&mut self, flow: &FlowControl, hash_seed: u64) -> Option<(usize, RequestBody)> {
         let (at, options) = (self.started, self.options);
         let in_progress = self.requests.len() - self.free.len();
-        let is_admitted =
-            if self.each().is_none_or(ForEach::reads) { flow.admits_read() } else { flow.admits_write() };
-        if self.all_started() || in_progress >= CONCURRENT_MAX || !is_admitted {
+        let is_admitted = match self.each() {
+            // These need no read window: they keep at most `output_bytes_max` of values, and the shard starts only as many
+            // reads as its memory has room for.
+            Some(ForEach::Get | ForEach::Exists) => {
+                in_progress < CONCURRENT_READS_MAX && flow.is_within_share(in_progress)
+            }
+            Some(ForEach::Set) => in_progress < CONCURRENT_MAX && flow.admits_write(),
+            _ => in_progress < CONCURRENT_MAX && flow.admits_read(),
+        };
+        if self.all_started() || !is_admitted {
             return None;
         }
         let (operation, body) = match &mut self.source {

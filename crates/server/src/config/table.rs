@@ -331,7 +331,7 @@ section! {
         command_bytes_max: ByteSize = ByteSize(redis().command_bytes_max.into()), mib(1) => ByteSize(2 << 30);
         /// Maximum number of commands in progress on one connection. Further commands wait.
         pipeline_max: usize = redis().pipeline_max, 1 => 65_536;
-        /// Maximum number of reads in progress on one connection, which bounds the memory for their values.
+        /// Number of reads in progress on one connection from which further commands wait. It bounds the memory for their values.
         reads_max: usize = redis().reads_max, 1 => 65_536;
         /// When a client's unsent replies exceed this size, its further commands wait.
         output_pause_bytes: ByteSize = ByteSize(redis().output_pause_bytes as u64), kib(16) => ByteSize(1 << 30);

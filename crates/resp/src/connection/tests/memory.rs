@@ -86,14 +86,15 @@ fn answers_that_wait_behind_a_slow_one_count_as_those_that_wait_for_the_client()
 #[test]
 fn commands_on_many_keys_keep_the_limits_of_reads_and_writes_in_flight() {
     let mut client = TestClient::with(limits(), None);
-    let keys: Vec<String> = (0..1_000).map(|k| format!("k{k}")).collect();
+    let keys: Vec<String> = (0..1_100).map(|k| format!("k{k}")).collect();
     client.sends(format!("MGET {}\r\nGET behind\r\n", keys.join(" ")).into());
-    assert_eq!(client.waiting.len(), 8);
-    client.answer(0);
-    client.answer(0);
-    assert_eq!(client.waiting.len(), 10, "two more with two small answers, and none but its own");
+    assert_eq!(client.waiting.len(), 1_024, "also on a new connection");
+    for _ in 0..100 {
+        client.answer(0);
+    }
+    assert_eq!(client.waiting.len(), 1_000, "the next command waits for the read window");
     client.answer_all();
-    assert_eq!(client.output(), format!("*1000\r\n{}", "$-1\r\n".repeat(1_001)));
+    assert_eq!(client.output(), format!("*1100\r\n{}", "$-1\r\n".repeat(1_101)));
     client.sends(format!("MSET {} v\r\n", keys.join(" v ")).into());
     assert_eq!(client.waiting.len(), 256);
     client.answer_all();
@@ -106,14 +107,16 @@ fn a_command_on_many_keys_continues_when_other_requests_finish() {
     let reply = large(&mut client, "k", 30_000);
     client.sends("GET a\r\nGET b\r\nMGET k c d\r\n".into());
     assert_eq!(client.waiting.len(), 5);
-    let mut client = TestClient::with(Limits { reads_max: 3, ..limits() }, None);
-    large(&mut client, "k", 30_000);
-    client.sends("GET a\r\nGET b\r\nMGET k c d\r\n".into());
-    assert_eq!(client.waiting.len(), 3);
-    client.answer(2);
-    assert_eq!(client.waiting.len(), 2, "after a large value one at a time, and two are under way");
     client.answer_all();
     assert_eq!(client.output(), format!("$-1\r\n$-1\r\n*3\r\n{reply}$-1\r\n$-1\r\n"));
+    let mut client = TestClient::with(Limits { reads_max: 3, ..limits() }, None);
+    large(&mut client, "k", 30_000);
+    client.sends("GET a\r\nGET b\r\nUNLINK k c d\r\n".into());
+    assert_eq!(client.waiting.len(), 3);
+    client.answer(0);
+    assert_eq!(client.waiting.len(), 3, "its second key takes the place of the first GET");
+    client.answer_all();
+    assert_eq!(client.output(), "$-1\r\n$-1\r\n:1\r\n");
 }
 
 #[test]
@@ -121,7 +124,7 @@ fn a_reply_that_would_be_too_large_is_an_error_and_its_values_are_not_kept() {
     let mut client = TestClient::with(limits(), None);
     let reply = large(&mut client, "k", 20_000);
     assert_eq!(client.call("MGET k k k k k"), format!("*5\r\n{}", reply.repeat(5)));
-    client.sends(format!("MGET{}\r\nPING\r\n", " k".repeat(500)).into());
+    client.sends(format!("MGET{}\r\nPING\r\n", " k".repeat(5_000)).into());
     let before = client.asked;
     client.answer_all();
     assert!(client.asked - before < 10, "nothing more is read when it is clear: {}", client.asked - before);
@@ -230,7 +233,7 @@ fn commands_of_a_million_keys_are_taken_and_keep_little_of_the_node_busy() {
     ] {
         client.sends(command.into());
         while !client.waiting.is_empty() {
-            assert!(client.waiting.len() <= 256, "{}", client.waiting.len());
+            assert!(client.waiting.len() <= 1_024, "{}", client.waiting.len());
             // From both ends: the order of the answers is not that of the keys.
             client.answer(0);
             (!client.waiting.is_empty()).then(|| client.answer(client.waiting.len() - 1));
