@@ -143,6 +143,11 @@ impl Parser {
     }
 
     /// Continues parsing the command at the start of `input`.
+    #[expect(
+        clippy::inline_always,
+        reason = "its second caller, the slow log, must not cost every command a call"
+    )]
+    #[inline(always)]
     pub(crate) fn step(
         &mut self,
         input: &[u8],

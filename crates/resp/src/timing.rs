@@ -130,7 +130,8 @@ impl Timing {
     }
 
     /// Counts a command that took `nanos`.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call would take more instructions than the counting")]
+    #[inline(always)]
     pub(crate) fn count(
         &self,
         command: Started,
