@@ -4,12 +4,13 @@
 //! the first wrong guess keep their results, and the others run again. For example, 50 jobs are added under new keys: one
 //! round trip confirms that none of the 50 keys exists, and nothing runs twice.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::{Conditions, Database, Finished, Records, Stored, is_due_key};
+use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{NodeId, Refusal, Timestamp, Version, mutant};
 use quorate_wire::{Blocked, Executed, Output, Work, WorkResult};
 
@@ -23,6 +24,9 @@ const RUN_BYTES: usize = 256 << 10;
 const RUN_TIME: Duration = Duration::from_millis(10);
 /// Single commands don't measure their time, so their number is limited too.
 const RUN_STEPS: usize = 1_024;
+/// A request that lacks a page will run again, and so will all after it. They go on only to find further keys to read, and stop
+/// when this many have lacked just the pages that earlier ones did. Otherwise all pops of a batch would run once for each page.
+const REPEATED_GUESSES_MAX: usize = 16;
 /// `serial_runs_max`: how often one request may run before all its keys are known.
 const ATTEMPTS_MAX: u32 = 64;
 /// The results of a run must fit into a frame.
@@ -38,6 +42,23 @@ struct Step {
     /// The size of its writes and its result.
     bytes: usize,
     next_id: u32,
+}
+
+/// The pages that the requests of one execution have guessed.
+#[derive(Default)]
+struct LackingPages {
+    keys: BTreeSet<Bytes>,
+    /// The requests that have guessed pages, but no new one.
+    repeats: usize,
+}
+
+impl LackingPages {
+    fn add(&mut self, guessed: &[Bytes]) {
+        let pages = || guessed.iter().filter(|key| key.starts_with(&RESERVED_KEY_PREFIX) && !is_due_key(key));
+        let known = self.keys.len();
+        self.keys.extend(pages().cloned());
+        self.repeats += usize::from(self.keys.len() == known && pages().next().is_some());
+    }
 }
 
 #[derive(Debug)]
@@ -105,12 +126,17 @@ impl Run {
             (cx.environment.time_used(), self.steps.iter().map(|step| step.bytes).sum::<usize>());
         let batches = std::mem::take(&mut self.batches);
         let freeing = self.frees.then_some(None);
+        let mut lacking = LackingPages::default();
         let works = freeing.into_iter().chain(batches.iter().flat_map(|batch| &batch.works).map(Some));
         for work in works.take(self.end).skip(self.steps.len()) {
             // A flush is alone in its commit, so that one timestamp separates what it deletes from what follows.
             let is_flush = matches!(work, Some(Work::Flush));
             let is_long = bytes >= RUN_BYTES || cx.environment.time_used() > began + RUN_TIME;
-            if is_long || self.is_flush || is_flush && !self.steps.is_empty() {
+            if is_long
+                || lacking.repeats >= REPEATED_GUESSES_MAX
+                || self.is_flush
+                || is_flush && !self.steps.is_empty()
+            {
                 break;
             }
             let step = self.step(cx, view, work);
@@ -124,6 +150,7 @@ impl Run {
                 .iter()
                 .for_each(|(key, state)| exclusive(view).uncommitted.insert(key.clone(), state.clone()));
             (bytes, self.is_flush) = (bytes + step.bytes, is_flush);
+            lacking.add(&step.guessed);
             self.steps.push(step);
         }
         self.batches = batches;
