@@ -50,10 +50,7 @@ pub(crate) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
 });
 
 /// The supported command of this name, in any case.
-#[expect(
-    clippy::inline_always,
-    reason = "its second caller, the slow log, must not cost every command a call"
-)]
+// Its second caller, the slow log, must not cost every command a call.
 #[inline(always)]
 pub(crate) fn command(name: &[u8]) -> Option<&'static Command> {
     static FREQUENT: LazyLock<[Option<&Command>; 3]> =
