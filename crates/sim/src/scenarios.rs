@@ -70,6 +70,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "monotonic-read-without-its-repair",
     "old-disk-does-not-revive", "one-way-link", "ours-all-listed-nodes-start-empty",
     "ours-background-repair-of-a-change", "ours-handover-page-is-too-large",
+    "ours-cache-after-a-clock-ahead", "ours-cache-after-a-high-ceiling",
     "ours-cancelled-move-drops-a-write", "ours-ceiling-outrun", "ours-delivered-hints-come-back",
     "ours-duplicated-put", "ours-empty-node-ends-a-watch",
     "ours-expiry-without-its-value", "ours-flush-ahead-of-the-clocks", "ours-forwards-of-a-lost-link",

@@ -9,7 +9,7 @@
 //! larger one wins. So only the size of the cache depends on the choices here.
 //! Source: docs/internals/adr/0027-a-cache-evicts-by-a-mark.md.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use quorate_membership::Placement;
@@ -57,6 +57,19 @@ struct Cache {
     last: Option<(CachePart, Mono)>,
     /// How much was added while the last eviction was under way. The next one makes room for at least as much.
     growth_bytes: u64,
+    ages: Ages,
+}
+
+/// Measures the age of this shard's versions by the monotonic clock.
+///
+/// Timestamps stay ahead of the wall clock after a clock was set back, or after a restart from a high ceiling. Until the wall clock
+/// reaches them, it can't tell their age.
+#[derive(Debug, Default)]
+struct Ages {
+    /// The newest timestamp at each measurement of the last [`EVICTED_AGE_MIN`].
+    recent: VecDeque<(Mono, Timestamp)>,
+    /// The newest timestamp before these.
+    aged: Timestamp,
 }
 
 /// The shares of a cache's bytes and of its records that must go.
@@ -82,17 +95,19 @@ impl Job for Evictions {
         self.due = Some(cx.now.mono + MEASURE_EVERY);
         for (placement, bytes_max) in caches(cx.topology) {
             let (id, store) = (placement.id(), replica.store());
+            let cache = self.caches.entry(id).or_default();
+            cache.ages.note(cx.now.mono, store.newest_of(id));
             // The counts are too high until the records of the last mark are freed.
             if store.cache_usage(id).is_sweeping || replica.marks.is_pending(id) {
                 continue;
             }
-            let (cache, own) = (self.caches.entry(id).or_default(), CachePart::measure(cx, store, placement));
+            let own = CachePart::measure(cx, store, placement);
             if cache.parts.insert(cx.config.shard, own) != Some(own) {
                 cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::Cache(id, own)));
             }
             if let Some(all) = cache.sum(cx, own.mark)
                 && let Some(excess) = cache.excess(cx, store, id, all, bytes_max)
-                && let Some(mark) = choose_mark(cx, store, id, excess)
+                && let Some(mark) = choose_mark(cx, store, id, excess, cache.ages.aged)
             {
                 replica.marks.evict(cx, &mut replica.storage, id, mark);
             }
@@ -194,6 +209,15 @@ impl Cache {
     }
 }
 
+impl Ages {
+    fn note(&mut self, now: Mono, newest: Timestamp) {
+        while let Some((_, aged)) = self.recent.pop_front_if(|(at, _)| *at + EVICTED_AGE_MIN <= now) {
+            self.aged = aged;
+        }
+        self.recent.push_back((now, newest));
+    }
+}
+
 /// The share of `used` that leaves a tenth of `allowed` free, or up to half if `used` grows by a larger share during an eviction.
 fn share_to_evict(used: f64, allowed: f64, growth: f64) -> f64 {
     if used <= allowed {
@@ -203,16 +227,24 @@ fn share_to_evict(used: f64, allowed: f64, growth: f64) -> f64 {
     (used - allowed + free) / used
 }
 
-fn choose_mark(cx: &Context, store: &Store, cache: KeyspaceId, excess: Excess) -> Option<TruncationMark> {
+/// The mark that evicts `excess`, as far as that is old enough. `aged` is [`Ages::aged`].
+fn choose_mark(
+    cx: &Context,
+    store: &Store,
+    cache: KeyspaceId,
+    excess: Excess,
+    aged: Timestamp,
+) -> Option<TruncationMark> {
     mutant!(cache::MarkIsNow => return Some(TruncationMark(before(cx.now, Duration::ZERO))));
     // A node whose clock is ahead could choose a mark that hides the newest writes of the other nodes.
     if cx.clock.refusal_if_ahead(cx.now, cx.peers).is_some() {
         return None;
     }
     let oldest = last_to_evict(store.sample(cache, SAMPLE_RECORDS), excess)?;
-    // If even the oldest versions are so far ahead, the clock was set back and can't tell their age.
-    let is_age_known = oldest.wall_ms() <= cx.now.wall_ms.saturating_add(cx.clock.skew_max_ms());
-    Some(TruncationMark(if is_age_known { oldest.min(before(cx.now, EVICTED_AGE_MIN)) } else { oldest }))
+    // The wall clock decides where it can, because it also protects new writes of nodes that have not seen this shard's versions.
+    let by_wall_clock = before(cx.now, EVICTED_AGE_MIN);
+    let limit = if oldest.wall_ms() > cx.now.wall_ms { aged.max(by_wall_clock) } else { by_wall_clock };
+    Some(TruncationMark(oldest.min(limit)))
 }
 
 /// The version up to which the records of `sample` make up `excess`.

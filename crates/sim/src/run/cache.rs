@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{Consistency, Mono, ReadOutcome, WriteOutcome};
+use quorate_types::{Consistency, Mono, ReadOutcome, Timestamp, WriteOutcome};
 use quorate_wire::{Command, ExpiryRequest, Instruction, RequestBody, ResponseBody, Writes};
 
 use self::rules::{Kind, Operation, Seen, Usage};
@@ -32,6 +32,8 @@ pub(super) struct Caches {
     operations: BTreeMap<Key, (Usage, Vec<Operation>)>,
     /// The key and the index of the operation of each unanswered request, by its number.
     unanswered: BTreeMap<u64, (Key, usize)>,
+    /// For each cache and each time at which a request was due, the newest timestamp on any node so far.
+    newest: BTreeMap<usize, Vec<(Mono, Timestamp)>>,
 }
 
 struct Group {
@@ -63,6 +65,7 @@ impl Caches {
             }
             let Group { clients, draw, .. } = group;
             let next = cx.after(clients.every_ms.max(1));
+            note_newest(cx, clients.space, self.newest.entry(clients.space).or_default());
             // The first keys are written again before they are evicted.
             let keys = 1 + draw.below(KEYS);
             let (number, by) = (draw.below(keys), 1 + draw.below(cx.plan.cluster.nodes as u64) as usize);
@@ -97,7 +100,7 @@ impl Caches {
                 self.groups.iter().any(|it| it.clients.space == key.space && it.clients.truncate);
             rules::check_replies(cx, key, *usage, operations);
             if !is_truncated {
-                rules::check_age(cx, key, operations);
+                rules::check_age(cx, key, operations, &self.newest[&key.space]);
             }
         }
         self.groups.iter().for_each(|group| rules::check_size(cx, group.clients.space));
@@ -130,6 +133,13 @@ impl Usage {
         };
         if draw.one_in(2) { Kind::Get } else { pick(draw, writes) }
     }
+}
+
+fn note_newest(cx: &Context<'_>, space: usize, newest: &mut Vec<(Mono, Timestamp)>) {
+    let cache = cx.plan.cluster.keyspaces[space].id();
+    let shards = cx.running().flat_map(|k| cx.cluster.replica(k).shards());
+    let earlier = newest.last().map_or(Timestamp(0), |(_, it)| *it);
+    newest.push((cx.now(), shards.map(|shard| shard.store().newest_of(cache)).fold(earlier, Ord::max)));
 }
 
 fn draw_level(draw: &mut Stream, kind: Kind) -> Consistency {

@@ -7,7 +7,9 @@
 //! - E5: no mark is younger than a second;
 //! - E6: after the faults, no node has more than the size of the cache.
 
-use quorate_types::{Consistency, Mono, Now, Version};
+use std::time::Duration;
+
+use quorate_types::{Consistency, Mono, Now, Timestamp, Version};
 use quorate_wire::ExpiryRequest;
 
 use crate::cluster::{CACHE_BYTES_MAX, ReadRepairPolicy};
@@ -146,15 +148,23 @@ fn outdated(
     Some(format!("misses {newer:?} ({rule})"))
 }
 
-/// E5, in plans with right clocks.
-pub(super) fn check_age(cx: &mut Context<'_>, key: &Key, operations: &[Operation]) {
+/// E5, in plans with right clocks. `newest` has the newest timestamp that a node had in the cache, at each time of a request.
+///
+/// A mark can be older than its timestamp says, because a node that restarts issues timestamps from its clock ceiling on.
+pub(super) fn check_age(
+    cx: &mut Context<'_>,
+    key: &Key,
+    operations: &[Operation],
+    newest: &[(Mono, Timestamp)],
+) {
     if cx.plan.faults().any(|(_, fault)| fault.clock_error_ms(cx.plan.run_ms) > 0) {
         return;
     }
     for Seen { at, version, .. } in operations.iter().filter_map(|it| it.seen) {
         let Some(mark) = version.filter(|version| version.is_of_mark()) else { continue };
         let age_ms = at.wall_ms.saturating_sub(mark.timestamp.wall_ms());
-        if age_ms < MARK_AGE_MS_MIN {
+        let a_second_ago = newest.partition_point(|(then, _)| *then + Duration::from_secs(1) < at.mono);
+        if age_ms < MARK_AGE_MS_MIN && newest.get(a_second_ago).is_some_and(|(_, it)| *it < mark.timestamp) {
             return cx.fail_key(key, format!("what was written {age_ms} ms ago is evicted (E5)"));
         }
     }
