@@ -212,7 +212,8 @@ impl Invariants {
         (shard, epoch): (ShardId, u64),
         out: &Effects,
     ) {
-        let may_refuse = !out.topologies_refused.is_empty() && self.observed.topologies.is_left_out(shard.0);
+        let may_refuse = !out.topologies_refused.is_empty()
+            && self.observed.topologies.is_left_out(shard.0, replicas.topology_of(shard));
         let (k, mut cx) = (shard.0, self.observed.context(now, replicas));
         for (peer, why) in out.topologies_refused.iter().filter(|_| !may_refuse) {
             cx.violated(format!("n{k} refuses the topology of {peer}: {why}"));

@@ -118,11 +118,11 @@ impl Topologies {
     }
 
     /// Whether all voters have lost their disks and begun a new lineage without node `k`, which had no vote yet.
-    pub fn is_left_out(&self, k: usize) -> bool {
+    ///
+    /// `own` is the topology with which it runs. `active` lacks that if the node has lost a part of its disk since it started.
+    pub fn is_left_out(&self, k: usize, own: &Topology) -> bool {
         let (newest, old) = (self.newest(), self.newest().restored_from());
-        old.is_some()
-            && newest.disk_of(node_id(k)).is_none()
-            && self.active.get(&k).is_some_and(|(_, active)| active.topology.lineage() == old)
+        old.is_some() && newest.disk_of(node_id(k)).is_none() && own.lineage() == old
     }
 
     /// Node `k` lost its disk.

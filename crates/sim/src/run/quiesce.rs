@@ -46,7 +46,10 @@ impl Run<'_> {
 
     /// Does what the reason `other-lineage` tells the operator to do.
     fn empty_nodes_left_out(&mut self) {
-        for k in self.cx.running().filter(|k| self.cx.topologies().is_left_out(*k)).collect::<Vec<_>>() {
+        let cx = &self.cx;
+        let is_left_out =
+            |k: &usize| cx.topologies().is_left_out(*k, &cx.cluster.active_topology(*k).topology);
+        for k in cx.running().filter(is_left_out).collect::<Vec<_>>() {
             self.replace_disk(k);
         }
     }
