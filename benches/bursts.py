@@ -84,11 +84,13 @@ def measure(options: Options, servers: Sequence[Server], load: str, keys: int) -
         requests = max(2, round(wanted / in_flight)) * in_flight
         results.send(server, requests, f"-t {command} -c {CONNECTIONS} -d {len(VALUE)} -r {keys} -P {pipeline}")
 
-    # Two bursts warm each server up, and show how many requests take the wanted time.
+    # These bursts warm each server up, and show how many requests take the wanted time.
     trials, results = ({server: Bursts() for server in servers} for _ in range(2))
     for server, trial in trials.items():
         burst(server, trial, 2000)
-        burst(server, trial, trial.rates[-1] * options.seconds / 2)
+        # The rate of a short burst is far too low if connecting takes long, as with TLS.
+        while len(trial.rates) < 2 or trial.rates[-1] > 1.5 * trial.rates[-2]:
+            burst(server, trial, trial.rates[-1] * options.seconds / 2)
     before = [server.processor_seconds() for server in servers]
     for server in in_turn(options, servers):
         burst(server, results[server], median([trials[server].rates[-1], *results[server].rates]) * options.seconds)

@@ -15,6 +15,7 @@ KEY_BYTES = 16
 # What a key takes in memory beside itself and its value. Redis counts its own such bytes against `maxmemory`.
 OVERHEAD_BYTES = 32
 PIPELINE = 16
+EXPONENTS = (0.8, 1.0, 1.2)
 # Quorate keeps what was written in the last second, and Redis knows the time of a use to a second.
 TURNOVER_SECONDS = 8
 
@@ -65,9 +66,10 @@ def rates(options: Options, _: ExitStack) -> None:
                 sizes[cluster].append(write_and_read(cluster, keys, writes, results[cluster]))
             for cluster, (sets, gets) in results.items():
                 most = (f"{max(figures) / size:.2f}" for figures in zip(*sizes[cluster]))
-                rows.append([nodes_up, cluster.name, f"{sets.rate():,.0f}", f"{gets.p99_ms():.1f}", *most])
-    head = ["nodes up", "", "SET/s", "p99 of GET, ms", "most keys and values", "most runs"]
-    print_table(f"Sizes are multiples of {options.mib} MiB", head, rows)
+                share = sets.rate() / results[ordinary][0].rate()
+                rows.append([nodes_up, cluster.name, f"{share:.2f}", f"{gets.p99_ms():.1f}", *most])
+    head = ["nodes up", "", "rate of SET", "p99 of GET, ms", "most keys and values", "most runs on disk"]
+    print_table(f"Rates are multiples of that in the ordinary keyspace, and sizes are multiples of {options.mib} MiB", head, rows)
 
 
 def share_of_misses(server: Server, names: list[str], exponent: float, value: str, held: int) -> float:
@@ -86,19 +88,21 @@ def share_of_misses(server: Server, names: list[str], exponent: float, value: st
     return missed / reads
 
 
-def misses(options: Options, _: ExitStack) -> None:
+def misses(options: Options, stack: ExitStack) -> None:
     """misses of a zipfian load that writes each key that it misses, beside allkeys-lru with the same memory"""
-    memory, value, rows = options.mib << 18, 4 * VALUE, []
+    memory, value, shares, rows = options.mib << 18, 4 * VALUE, {}, []
     held = memory // (KEY_BYTES + len(value) + OVERHEAD_BYTES)
-    names = [f"key:{number:012}" for number in range(20 * held)]
-    for exponent in (0.8, 1.0, 1.2):
-        with ExitStack() as stack:
-            size = held * (KEY_BYTES + len(value))
+    names, size = [f"key:{number:012}" for number in range(20 * held)], held * (KEY_BYTES + len(value))
+    # The loads mostly sleep, so they run at the same time.
+    with ThreadPoolExecutor(2 * len(EXPONENTS)) as threads:
+        for exponent in EXPONENTS:
             cache = Quorate(stack, "Quorate", options.binaries, 1, f'cache_bytes_max = "{size}B"')
             redis = Peer(stack, "Redis", options.redis, "appendonly no\nmaxmemory-policy allkeys-lru")
             idle = int(redis.call("INFO", "memory").split(b"used_memory:")[1].split()[0])
             redis.call("CONFIG", "SET", "maxmemory", str(idle + memory))
-            ours, theirs = (share_of_misses(server, names, exponent, value, held) for server in (cache, redis))
+            shares[exponent] = [threads.submit(share_of_misses, it, names, exponent, value, held) for it in (cache, redis)]
+    for exponent, pair in shares.items():
+        ours, theirs = (share.result() for share in pair)
         rows.append([exponent, f"{ours:.1%}", f"{theirs:.1%}", f"{ours / theirs:.2f}"])
     print_table("Misses, with room for a twentieth of the keys", ["exponent", "Quorate", "Redis", "ratio"], rows)
 

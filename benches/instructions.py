@@ -6,10 +6,11 @@ The count does not depend on other load on the machine, but leaves out the kerne
 
 import re
 from collections import Counter
+from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
-from bursts import VALUE, Options, run
+from bursts import VALUE, Options, print_table, run
 from servers import Connection, Quorate, Server, encode, output_of
 
 KEYS = 4096
@@ -54,8 +55,8 @@ def by_function(profiles: list[Path]) -> Counter[str]:
     return counts
 
 
-def count(options: Options, stack: ExitStack) -> None:
-    """each of --commands; --functions lists so many of the most expensive, and --keep names a folder for the profiles"""
+def profile(options: Options, stack: ExitStack) -> Iterator[tuple[str, int, Counter[str]]]:
+    """Each command, the number of its requests, and the instructions of each function."""
     folder = options.keep or Server(stack, "profiles").folder
     folder.mkdir(exist_ok=True)
     valgrind = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--compress-strings=no"]
@@ -74,12 +75,29 @@ def count(options: Options, stack: ExitStack) -> None:
         sent = send_requests(clients, command, options.requests, options.pipeline)
         control("dump")
         control("instrumentation", "off")
-        counts = by_function([folder / f"callgrind.{process.pid}.{dump}" for process in server.processes])
+        yield command, sent, by_function([folder / f"callgrind.{process.pid}.{dump}" for process in server.processes])
+
+
+def count(options: Options, stack: ExitStack) -> None:
+    """each of --commands; --functions lists so many of the most expensive, and --keep names a folder for the profiles"""
+    for command, sent, counts in profile(options, stack):
         print(f"{command}: {counts.total() // sent:,} instructions per request", flush=True)
         for function, instructions in counts.most_common(options.functions):
             print(f"{instructions // sent:6} {function[:110]}")
 
 
+def table(options: Options, _: ExitStack) -> None:
+    """each of --commands on one node, a GET that comes alone, and SET on three nodes"""
+    alone = {"commands": ["GET"], "connections": 1, "pipeline": 1, "requests": options.requests // 8}
+    rows = []
+    for changes in ({"nodes": 1}, {"nodes": 1, **alone}, {"nodes": 3, "commands": ["SET"]}):
+        case = Options(**vars(options) | changes)
+        with ExitStack() as stack:
+            for command, sent, counts in profile(case, stack):
+                rows.append([command, case.nodes, case.connections, case.pipeline, f"{counts.total() // sent:,}"])
+    print_table("Instructions of all nodes for one request", ["command", "nodes", "connections", "pipeline", "instructions"], rows)
+
+
 if __name__ == "__main__":
     load = {"commands": ["GET", "SET", "INCR"], "connections": 50, "pipeline": 16, "requests": 24_000}
-    run(__doc__, [count], None, **load, nodes=1, shards=1, functions=0, keep=None)
+    run(__doc__, [count, table], 1, **load, nodes=1, shards=1, functions=0, keep=None)

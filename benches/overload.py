@@ -127,7 +127,7 @@ def row(server: Server, name: str, seconds: float) -> list[str]:
         time.sleep(RECOVERY_SECONDS if multiple == MULTIPLES[-1] else 1)
     after = offer(server, command, 0, 1)
     best = max(capacity, *(result.rate for result in results))
-    cells = [name, server.name, f"{best / 1000:.0f}"]
+    cells = [name, server.name]
     cells += [f"{result.rate / best:.2f} ({result.p99_ms():.0f})" for result in results]
     cells += [str(sum(result.errors for result in results)), f"{before.p99_ms():.1f}, {after.p99_ms():.1f}"]
     return cells
@@ -137,10 +137,10 @@ def overload(options: Options, stack: ExitStack) -> None:
     """each of --commands, for --seconds at each load"""
     if unknown := set(options.commands) - set(COMMANDS):
         raise Failure(f"{', '.join(unknown)} is none of {', '.join(COMMANDS)}")
-    servers = [Quorate(stack, "three nodes", options.binaries, nodes=3), Peer(stack, "Redis")]
+    servers = [Quorate(stack, "Quorate, 3 nodes", options.binaries, nodes=3), Peer(stack, "Redis")]
     for server in servers:
         server.fill("key", [VALUE] * (KEYS + 1))
-    head = ["", "", "best, thousands/s", *(f"{multiple}×" for multiple in MULTIPLES), "errors", "p99 before, after"]
+    head = ["", "", *(f"{multiple}×" for multiple in MULTIPLES), "errors", "p99 before and after, ms"]
     rows = (row(server, name, options.seconds) for name in options.commands for server in servers)
     print_table("Share of the best rate (p99 of a light client in ms)", head, rows)
 

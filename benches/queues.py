@@ -24,7 +24,7 @@ from pathlib import Path
 from statistics import median
 from threading import Thread
 
-from bursts import Options, in_turn, print_table, run
+from bursts import Options, in_turn, print_table, run, with_ratios
 from sentinel import Sentinel
 from servers import HOST, TIMEOUT_SECONDS, Failure, Peer, Quorate, Server, output_of, wait_for
 
@@ -164,9 +164,8 @@ def rates_of(options: Options, library: str) -> list[list[object]]:
             values.append(jobs_per_second(options, *case))
     rows: list[list[object]] = []
     for at_once in CONCURRENCIES[library]:
-        short, long = ([median(results[clients, at_once]) for clients in row] for row in queues)
-        for backlog, row, bases in zip(backlogs, (short, long), ([short[0]] * len(short), short)):
-            rows.append([library, at_once, f"{backlog:,}", *(f"{rate:,.0f} ({rate / base:.2f})" for rate, base in zip(row, bases))])
+        for backlog, row in zip(backlogs, queues):
+            rows.append([library, at_once, f"{backlog:,}", *with_ratios([median(results[clients, at_once]) for clients in row], 0)])
     return rows
 
 
@@ -194,9 +193,9 @@ def rates(options: Options, _: ExitStack) -> None:
     check(options)
     pushes = [[f"{length:,}", f"{bytes_per_push(options, length):,.0f}"] for length in (SHORT_BACKLOG, options.backlog)]
     print_table("Bytes in the log of one node for each push of 250 bytes, one at a time", ["elements", "bytes"], pushes)
-    title = "Jobs enqueued and run per second (over Redis; with the long backlog, over the short one)"
+    title = "Jobs enqueued and run per second (ratio to Redis)"
     rows = (row for library in options.libraries if library in CONCURRENCIES for row in rates_of(options, library))
-    print_table(title, ["", "at a time", "waiting", "Redis", "three nodes", "one node"], rows)
+    print_table(title, ["", "at a time", "waiting jobs", "Redis", "Quorate, 3 nodes", "Quorate"], rows)
 
 
 class Trial:

@@ -8,9 +8,12 @@ redis-benchmark and the other servers are looked up in PATH. --earlier is the fo
 
 import base64
 import functools
+import itertools
 import json
+import os
 import random
 import shutil
+import signal
 import time
 import uuid
 from collections.abc import Callable, Iterator, Sequence
@@ -19,7 +22,7 @@ from pathlib import Path
 from statistics import median
 
 from bursts import VALUE, Bursts, Options, in_turn, measure, print_table, run, with_ratios
-from servers import Failure, Peer, Quorate, Server, encode, output_of
+from servers import Connection, Failure, Peer, Quorate, Server, encode, output_of
 
 PEERS = {"Redis": "redis-server", "Valkey": "valkey-server", "Kvrocks": "kvrocks"}
 LOADS = ["GET:1", "GET:16", "GET:64", "SET:1", "SET:16", "SET:64", "INCR:1", "INCR:16"]
@@ -41,7 +44,7 @@ def start_peers(options: Options, stack: ExitStack) -> list[Server]:
     peers: list[Server] = []
     for name in options.peers:
         if program := shutil.which(PEERS.get(name, name)):
-            print(f"- {output_of(program, '--version').strip()}")
+            print(f"- {output_of(program, '--version').split(' sha=')[0].strip()}")
             peers.append(Peer(stack, name, program))
         else:
             print(f"- {name} was not run: it is not in PATH")
@@ -93,10 +96,43 @@ def table(options: Options, stack: ExitStack) -> None:
     print_table(title, ["command", "keys", *(server.name for server in servers)], rows)
 
 
+def send_while_paused(server: Server, clients: Sequence[Connection], batches: Sequence[bytes], pipeline: int) -> None:
+    """Each client sends one batch, so that every shard finds work waiting."""
+    (process,) = server.processes
+    process.send_signal(signal.SIGSTOP)
+    os.waitpid(process.pid, os.WUNTRACED)
+    for client, batch in zip(clients, batches):
+        client.socket.sendall(batch)
+    process.send_signal(signal.SIGCONT)
+    for client in clients:
+        for _ in range(pipeline):
+            client.reply()
+
+
 def shards(options: Options, stack: ExitStack) -> None:
-    """processor time per request with 1, 2, 4 and 8 shards"""
-    settings = [f"shards = {count}" for count in (1, 2, 4, 8)]
-    compare(options, [Quorate(stack, line, options.binaries, settings=f"[server]\n{line}") for line in settings])
+    """processor time of eight shards against one, while 400 connections have work waiting"""
+    servers = [Quorate(stack, f"shards = {count}", options.binaries, settings=f"[server]\nshards = {count}") for count in (1, 8)]
+    clients = {server: [stack.enter_context(server.connect()) for _ in range(400)] for server in servers}
+    for server in servers:
+        server.fill("key", [VALUE] * options.keys)
+    time.sleep(SETTLE_SECONDS)
+
+    def batch(command: str, pipeline: int) -> bytes:
+        keys = (f"key:{random.randrange(options.keys):012}" for _ in range(pipeline))
+        return b"".join(encode([command, key, *([VALUE] if command == "SET" else [])]) for key in keys)
+
+    rows = []
+    for command, pipeline in itertools.product(("GET", "SET"), (1, 16)):
+        pauses = [[batch(command, pipeline) for _ in clients[servers[0]]] for _ in range(100 if pipeline == 1 else 25)]
+        before = [server.processor_seconds() for server in servers]
+        for server in in_turn(options, servers):
+            for batches in pauses:
+                send_while_paused(server, clients[server], batches, pipeline)
+        # The last checkpoint belongs to this load.
+        time.sleep(1)
+        one, eight = (server.processor_seconds() - seconds for server, seconds in zip(servers, before))
+        rows.append([command, pipeline, f"{eight / one:.2f}", f"{8 * one / eight:.1f}"])
+    print_table("Eight shards, as a multiple of one", ["command", "pipeline", "processor time", "predicted rate on 16 cores"], rows)
 
 
 def memory(options: Options, stack: ExitStack) -> None:

@@ -11,10 +11,11 @@ from functools import partial
 from pathlib import Path
 
 from bursts import Bursts, Options, in_turn, print_table, run
-from servers import HOST, Cassandra, Etcd, Quorate, Server, output_of
+from servers import HOST, Cassandra, Etcd, Failure, Quorate, Server, output_of
 
 HERE = Path(__file__).parent
 MANY_KEYS = 100_000_000
+FILL_SECONDS_MAX = 3600
 
 # A label, a server, and what sends it a burst. That returns the arguments of `Bursts.add`.
 Case = tuple[str, Server, Callable[[], Iterable[float]]]
@@ -32,7 +33,8 @@ def print_cases(options: Options, cases: list[Case]) -> None:
         [label, server.name, f"{it.rate():,.0f}", *(f"{x:.2f}" for x in (it.p50_ms(), it.p99_ms(), it.processor_us())), int(it.failed)]
         for (label, server, _), it in results.items()
     )
-    print_table(f"{options.clients} clients", ["", "", "requests/s", "p50 ms", "p99 ms", "processor µs", "failed"], rows)
+    title = f"{options.clients} clients; the processor time is that of all nodes for one request"
+    print_table(title, ["", "", "requests/s", "p50, ms", "p99, ms", "processor time, µs", "failed"], rows)
 
 
 def http(options: Options, stack: ExitStack) -> None:
@@ -56,18 +58,21 @@ def http(options: Options, stack: ExitStack) -> None:
 def ask(options: Options, server: Server, endpoints: list[str], flags: str, seconds: int = 0) -> list[float]:
     store, seconds = "redis" if isinstance(server, Quorate) else server.name.lower(), seconds or options.seconds
     flags += f" -store {store} -endpoints {','.join(endpoints)} -clients {options.clients} -duration {seconds}s"
-    rate, p50_ms, p99_ms, failed = map(float, output_of(HERE / "peers/load/load", *flags.split(), timeout=None).split())
+    # go-ycsb prints its settings before the result.
+    rate, p50_ms, p99_ms, failed = map(float, output_of(HERE / "peers/load/load", *flags.split(), timeout=None).split()[-4:])
     return [rate, p50_ms, p99_ms, rate * seconds, failed]
 
 
-def start_clusters(options: Options, stack: ExitStack, warm_up: str) -> dict[Server, list[str]]:
-    """Three copies: on four nodes of Quorate, and on three of the others. Returns their endpoints."""
-    quorate, etcd = Quorate(stack, "Quorate", options.binaries, 4), Etcd(stack, 3)
+def start_clusters(options: Options, stack: ExitStack, warm_up: str, fill: str = "") -> dict[Server, list[str]]:
+    """Three nodes with three copies of each store. Returns their endpoints. `warm_up` and `fill` are flags of the client."""
+    quorate, etcd = Quorate(stack, "Quorate", options.binaries, 3), Etcd(stack, 3)
     clusters: dict[Server, list[str]] = {it: [f"{HOST}:{port}" for port in it.ports] for it in (quorate, etcd)}
     if options.cassandra:
         cassandra = Cassandra(stack, options.cassandra)
         clusters[cassandra] = [f"{host}:9042" for host in cassandra.hosts]
     for server, endpoints in clusters.items():
+        if fill and ask(options, server, endpoints, fill, FILL_SECONDS_MAX)[-1]:
+            raise Failure(f"{server.name} has not taken all records")
         # The code of Cassandra gets fast by being used.
         ask(options, server, endpoints, warm_up, options.warm_up_seconds if isinstance(server, Cassandra) else 5)
     return clusters
@@ -78,6 +83,13 @@ def plain(options: Options, stack: ExitStack) -> None:
     clusters = start_clusters(options, stack, "-load put").items()
     cases = ((load, it, partial(ask, options, it, at, f"-load {load}")) for load in ("put", "get") for it, at in clusters)
     print_cases(options, list(cases))
+
+
+def ycsb(options: Options, stack: ExitStack) -> None:
+    """YCSB's workloads A and C on --records with three copies"""
+    flags = f"-keys {options.records} -ycsb"
+    clusters = start_clusters(options, stack, f"{flags} A", f"{flags} insert").items()
+    print_cases(options, [(load, it, partial(ask, options, it, at, f"{flags} {load}")) for load in "AC" for it, at in clusters])
 
 
 def counters(options: Options, stack: ExitStack) -> None:
@@ -93,4 +105,4 @@ def counters(options: Options, stack: ExitStack) -> None:
 
 
 if __name__ == "__main__":
-    run(__doc__, [http, plain, counters], cassandra=None, clients=64, rounds=5, seconds=2, warm_up_seconds=60)
+    run(__doc__, [http, plain, ycsb, counters], cassandra=None, clients=64, records=50_000, rounds=5, seconds=2, warm_up_seconds=60)

@@ -25,7 +25,7 @@ class Secrets:
     def __init__(self, options: Options, stack: ExitStack) -> None:
         self.folder, kvctl = (folder := Server(stack, "secrets").folder / "certs"), options.binaries / "kvctl"
         output_of(kvctl, "cert", "init", "--dir", folder)
-        output_of(kvctl, "cert", "node", "n0", "n1", "n2", "n3", "--host", HOST, "--dir", folder)
+        output_of(kvctl, "cert", "node", "n0", "n1", "n2", "n3", "--cluster", "bench", "--host", HOST, "--dir", folder)
         add_user = "user add bench --read default --write default -o raw --file".split()
         self.secret = output_of(kvctl, *add_user, folder / "users.toml").strip()
         self.files = f'ca = "{folder}/ca.crt"\ncert = "{folder}/{{node}}.crt"\nkey = "{folder}/{{node}}.key"'
@@ -64,23 +64,29 @@ def connect(stack: ExitStack, server: Server, count: int) -> list[socket.socket]
     return clients
 
 
+def cost(plain: Bursts, secured: Bursts) -> str:
+    return f"{secured.processor_us() / plain.processor_us():.2f} ({secured.rate() / plain.rate():.2f})"
+
+
 def print_costs(options: Options, servers: Sequence[Server], loads: Sequence[str]) -> None:
+    """Each server without TLS is followed by the same with it."""
     for server in servers:
         Bursts().send(server, 5 * KEYS, f"-t set -P 16 -r {KEYS} -d {len(VALUE)}")
     results = ((load, measure(options, servers, load, KEYS)) for load in loads)
-    rows = ([*load.split(":"), *(f"{it.processor_us():.2f} ({it.rate():,.0f})" for it in row)] for load, row in results)
-    print_table("Processor time per request in µs (requests/s)", ["", "pipeline", *(it.name for it in servers)], rows)
+    rows = ([*load.split(":"), *(cost(*pair) for pair in zip(row[::2], row[1::2]))] for load, row in results)
+    title = "Processor time per request (and rate), as a multiple of that without TLS"
+    print_table(title, ["command", "pipeline", *(it.name for it in servers[1::2])], rows)
 
 
 def requests(options: Options, stack: ExitStack) -> None:
     """GET and SET on one node"""
-    loads = [f"{command}:{pipeline}" for command in ("GET", "SET") for pipeline in (1, 16, 64)]
+    loads = [f"{command}:{pipeline}" for command in ("GET", "SET") for pipeline in (1, 16)]
     print_costs(options, start_singles(options, stack), loads)
 
 
 def links(options: Options, stack: ExitStack) -> None:
     """GET and SET on four nodes with TLS between them"""
-    settings = {"four nodes": "", "with TLS": '[tls]\nmode = "optional"\n' + Secrets(options, stack).files}
+    settings = {"four nodes": "", "four nodes with TLS between them": '[tls]\nmode = "optional"\n' + Secrets(options, stack).files}
     servers = [Quorate(stack, name, options.binaries, 4, lines) for name, lines in settings.items()]
     print_costs(options, servers, ["GET:16", "SET:16"])
 

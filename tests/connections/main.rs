@@ -2,7 +2,7 @@
 //!
 //! The assertions hold on any machine: the node answers, refusals name their limit, every connection is released, an idle
 //! one costs 20,000 bytes at most, a second wave of garbage needs no more memory than the first, and that memory is
-//! released afterwards. Latency depends on the machine and is only printed (benches/RESULTS.md has figures):
+//! released afterwards. Latency depends on the machine and is only printed:
 //!
 //! ```text
 //! CONNECTIONS_IDLE=10000 CONNECTIONS_GARBAGE=100000 CONNECTIONS_AT_ONCE=5000 \

@@ -1,5 +1,6 @@
 // Puts, gets or increments of random keys on etcd, Cassandra or a Redis port, each client waiting for its answer before it asks again:
 // what `redis-benchmark -P 1` does with replicas. One line: operations per second, median and 99 % in ms, failed.
+// With -ycsb, the requests are those of go-ycsb.
 // With -watchers, these figures describe the events of watches instead.
 package main
 
@@ -12,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -42,6 +44,9 @@ func main() {
 	connect := map[string]func(address string) (client, error){"etcd": etcd, "cassandra": cassandra, "redis": redis}[*store]
 	if connect == nil {
 		log.Fatalf("-store is etcd, cassandra or redis, not %q", *store)
+	}
+	if *workloadName != "" {
+		connect = ycsbClient
 	}
 	addresses := strings.Split(*endpoints, ",")
 	connections := make([]client, *clients)
@@ -76,10 +81,12 @@ func keyName(number int) string {
 	return fmt.Sprintf("key:%012d", number)
 }
 
-// Asks until the time is up.
+var inserts atomic.Int64
+
+// Asks until the time is up, or all keys are inserted.
 func ask(ctx context.Context, connection client) (all seen) {
 	value := strings.Repeat("x", *size)
-	for ctx.Err() == nil {
+	for ctx.Err() == nil && (*workloadName != "insert" || inserts.Add(1) <= int64(*keys)) {
 		key := keyName(rand.IntN(*keys))
 		begin := time.Now()
 		err := connection(ctx, key, value)

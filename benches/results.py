@@ -1,0 +1,87 @@
+#!/usr/bin/env python3
+"""Measures the tables of RESULTS.md again. CONTRIBUTING.md lists what must be installed.
+
+Each section of that page ends with a block of commands and their output. This runs the commands, and replaces the output.
+The page is saved after each section. A section that fails stays as it was, the others are still measured, and the status is 1.
+"""
+
+import argparse
+import os
+import re
+import shlex
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+PAGE = ROOT / "benches/RESULTS.md"
+SECTION = re.compile(r"^## (?P<title>[^\n]+)\n(?:(?!^## ).)*?^```sh\n(?P<commands>.*?)^```\n(?P<output>.*?)(?=^\n## |\Z)", re.M | re.S)
+
+
+def sections(page: str) -> dict[str, re.Match[str]]:
+    """By the anchor of their heading."""
+    return {found["title"].lower().replace(" ", "-"): found for found in SECTION.finditer(page)}
+
+
+def tables_of(command: str, folders: dict[str, Path]) -> str:
+    """Runs a command with `folders` in place of the words that stand for them."""
+    script, *words = shlex.split(command)
+    arguments = [sys.executable, str(ROOT / script), *(str(folders.get(word, word)) for word in words)]
+    with subprocess.Popen(arguments, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            output, _ = process.communicate()
+        finally:
+            # After an interruption, this lets the script stop its servers.
+            process.terminate()
+    if process.returncode:
+        raise subprocess.CalledProcessError(process.returncode, command, output)
+    return re.sub(r"\n## \w+\n", "", output)
+
+
+def measure(name: str, folders: dict[str, Path]) -> None:
+    tables = "".join(tables_of(command, folders) for command in sections(PAGE.read_text())[name]["commands"].splitlines())
+    page = PAGE.read_text()
+    start, end = sections(page)[name].span("output")
+    PAGE.write_text(f"{page[:start]}\n{tables.strip()}\n{page[end:]}")
+    print(tables)
+
+
+def main() -> None:
+    if not (known := sections(PAGE.read_text())):
+        sys.exit(f"{PAGE} has no section with commands")
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binaries", type=Path, help="the folder with replica and kvctl, such as target/release")
+    parser.add_argument("--redis", type=Path, help="the folder with redis-server and redis-benchmark; default: look in PATH")
+    parser.add_argument("--cassandra", type=Path, help="the folder with the packages of Cassandra: see peers/README.md")
+    parser.add_argument("--sections", nargs="+", choices=list(known), default=list(known), help="default: all")
+    options = parser.parse_args()
+    for folder in (options.binaries, options.redis, options.cassandra):
+        if folder and not folder.is_dir():
+            parser.error(f"{folder} is not a folder")
+    folders = {"target/release": options.binaries.resolve()}
+    if options.cassandra:
+        folders["CASSANDRA"] = options.cassandra.resolve()
+    elif needing := [name for name in options.sections if "CASSANDRA" in known[name]["commands"]]:
+        parser.error(f"--cassandra is needed for {', '.join(needing)}")
+    if options.redis:
+        os.environ["PATH"] = f"{options.redis.resolve()}:{os.environ['PATH']}"
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, lambda *_: sys.exit("interrupted; the sections that were finished are saved"))
+    failed = []
+    for name in options.sections:
+        print(f"=== {name}", flush=True)
+        began = time.monotonic()
+        try:
+            measure(name, folders)
+        except subprocess.CalledProcessError as error:
+            print(f"{error.output}\n=== {name} FAILED: {error}", file=sys.stderr)
+            failed.append(name)
+        print(f"=== {name} took {time.monotonic() - began:.0f} s", flush=True)
+    if failed:
+        sys.exit(f"These sections failed, and still have their earlier figures: --sections {' '.join(failed)}")
+
+
+if __name__ == "__main__":
+    main()
