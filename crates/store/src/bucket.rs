@@ -1,7 +1,7 @@
 //! One bucket: the records of one partition of one keyspace, under one owner.
 //!
 //! Invariants:
-//! - the digest is the sum over exactly the records in the table, cold or not;
+//! - the digest is the sum over exactly the records in the table, cold or not. A bucket of votes keeps none;
 //! - each slot's note is its record's cell of the timing wheel, and no record is dead before `due`;
 //! - no key is in the table twice: keys are compared whole, the hash only narrows the search.
 
@@ -65,6 +65,8 @@ pub(crate) struct Shared<'a> {
     pub counts: &'a mut Counts,
     pub compressor: &'a mut Compressor,
     pub seed: u64,
+    /// False for votes, whose digests no replica compares.
+    pub keeps_digests: bool,
 }
 
 impl Bucket {
@@ -80,15 +82,18 @@ impl Bucket {
         shared: &mut Shared<'_>,
         changes: &mut Changes,
     ) -> Result<(Merge, Option<Slot>), ValueNeeded> {
-        let Shared { keyspace, records, counts, compressor, .. } = shared;
-        let is_key = |&slot: &Slot| held::key_of(records.get(slot)) == hashed.key;
+        let Shared { keyspace, records, counts, compressor, keeps_digests, .. } = shared;
+        let mut stored: &[u8] = &[];
+        let is_key = |&slot: &Slot| {
+            stored = records.get(slot);
+            held::key_of(stored) == hashed.key
+        };
         let Some(slot) = self.table.find_mut(table_hash(hashed.token), is_key) else {
             let new = Held::new(incoming.record, incoming.residency, incoming.checkpoint);
             changes.put(*keyspace, hashed, new);
             self.insert(hashed, new, shared);
             return Ok((Merge::Changed, None));
         };
-        let stored = records.get(*slot);
         let ((_, held), held_len, mut owned) = (Held::unpack(stored), stored.len(), None);
         let mut merged = merged(held, incoming.record, compressor, &mut owned)?;
         mutant!(OverwrittenUncompared => merged = Some(incoming.record));
@@ -107,11 +112,12 @@ impl Bucket {
         if held.residency == new.residency || (held.is_cached() && new.is_cached()) {
             new.heat = held.heat;
         }
-        let key_digest = KeyDigest::of(hashed.key);
-        self.digest.subtract(summand(key_digest, held));
-        self.digest.add(summand(key_digest, new));
-        counts.subtract(hashed.key, held);
-        counts.add(hashed.key, new);
+        if *keeps_digests {
+            let key_digest = KeyDigest::of(hashed.key);
+            self.digest.subtract(summand(key_digest, held));
+            self.digest.add(summand(key_digest, new));
+        }
+        counts.replace(hashed.key, held, new);
         self.due = self.due.min(new.dead_from().unwrap_or(due::NEVER));
         if new.len(hashed.key) == held_len && new.pool() == slot.pool() {
             new.write(records.get_mut(*slot), hashed.key);
@@ -123,7 +129,7 @@ impl Bucket {
 
     /// Adds the record of a key that has none.
     pub fn insert(&mut self, hashed: HashedKey<'_>, new: Held<'_>, shared: &mut Shared<'_>) {
-        let Shared { records, counts, compressor, seed, .. } = shared;
+        let Shared { records, counts, compressor, seed, keeps_digests, .. } = shared;
         let mut compressed = Vec::new();
         let new = compressor.stored(new, &mut compressed);
         if self.table.len() == self.table.capacity() {
@@ -132,7 +138,9 @@ impl Bucket {
         self.inserts += 1;
         let slot = new.insert(records, hashed.key);
         self.table.insert_unique(table_hash(hashed.token), slot, |&other| hash_of(records.get(other), *seed));
-        self.digest.add(summand(KeyDigest::of(hashed.key), new));
+        if *keeps_digests {
+            self.digest.add(summand(KeyDigest::of(hashed.key), new));
+        }
         counts.add(hashed.key, new);
         self.due = self.due.min(new.dead_from().unwrap_or(due::NEVER));
     }
@@ -169,7 +177,7 @@ impl Bucket {
         if !self.is_due(through) {
             return Vec::new();
         }
-        let Shared { keyspace, records, counts, seed, .. } = shared;
+        let Shared { keyspace, records, counts, seed, keeps_digests, .. } = shared;
         let (candidates, mut others) = (Cells::between(self.due, through), Cells::default());
         let (mut due, mut dead) = (due::NEVER, Vec::new());
         self.table.retain(|slot| {
@@ -183,7 +191,9 @@ impl Bucket {
                 due = due.min(from);
                 return true;
             }
-            self.digest.subtract(summand(KeyDigest::of(key), held));
+            if *keeps_digests {
+                self.digest.subtract(summand(KeyDigest::of(key), held));
+            }
             counts.subtract(key, held);
             changes.remove(*keyspace, HashedKey { token: Token::of(key, *seed), key });
             dead.push(*slot);
@@ -211,11 +221,12 @@ impl Bucket {
         moved.follow(slot.expect("every record of the slab is in a table"));
     }
 
+    /// The slot of a key, and the bytes in it.
     #[inline]
-    pub fn find(&self, hashed: HashedKey<'_>, records: &Slab) -> Option<Slot> {
-        self.table
-            .find(table_hash(hashed.token), |&slot| held::key_of(records.get(slot)) == hashed.key)
-            .copied()
+    pub fn find<'a>(&self, hashed: HashedKey<'_>, records: &'a Slab) -> Option<(Slot, &'a [u8])> {
+        let mut similar =
+            self.table.iter_hash(table_hash(hashed.token)).map(|&slot| (slot, records.get(slot)));
+        similar.find(|(_, stored)| held::key_of(stored) == hashed.key)
     }
 
     /// The slot at which the table begins its search for `token`.
@@ -362,6 +373,7 @@ fn hash_of(stored: &[u8], seed: u64) -> u64 {
 }
 
 /// A record's contribution to the incremental digest of its bucket.
+#[inline]
 fn summand(key: KeyDigest, held: Held<'_>) -> u128 {
     mutant!(DigestSkipsTombstones if held.record.value.is_none() => return 0);
     key.with(held.record, held.value_hash())

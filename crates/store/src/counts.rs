@@ -1,7 +1,7 @@
 //! The numbers of a keyspace's records, kept up to date by every change.
 
 use quorate_types::RecordRef;
-use quorate_types::limits::VALUE_BYTES_DEFAULT;
+use quorate_types::limits::{SMALL_VALUE_BYTES_MAX, VALUE_BYTES_DEFAULT};
 
 use crate::expiries::Expiries;
 use crate::held::Held;
@@ -25,6 +25,8 @@ pub(crate) struct Counts {
     pub unevictable_bytes: u64,
     /// Bytes of the values above [`VALUE_BYTES_DEFAULT`].
     pub large_bytes: u64,
+    /// The values above [`SMALL_VALUE_BYTES_MAX`].
+    pub above_small: u64,
     /// The memory that compression saves.
     pub saved_bytes: usize,
     /// Records with a value that expire, or have.
@@ -39,6 +41,7 @@ impl Counts {
         *self.count(record) += 1;
         let value_bytes = held.value_bytes();
         self.totals.bytes += (key.len() + value_bytes) as u64;
+        self.above_small += u64::from(value_bytes > SMALL_VALUE_BYTES_MAX);
         if value_bytes > VALUE_BYTES_DEFAULT {
             self.large_bytes += value_bytes as u64;
         }
@@ -55,6 +58,7 @@ impl Counts {
         *self.count(record) -= 1;
         let value_bytes = held.value_bytes();
         self.totals.bytes -= (key.len() + value_bytes) as u64;
+        self.above_small -= u64::from(value_bytes > SMALL_VALUE_BYTES_MAX);
         if value_bytes > VALUE_BYTES_DEFAULT {
             self.large_bytes -= value_bytes as u64;
         }
@@ -63,6 +67,23 @@ impl Counts {
         if expires(record) {
             self.expiring -= 1;
             self.expiries.subtract(record.expiry);
+        }
+    }
+
+    /// Counts `new` in place of `old`. Most writes keep the size of the value, and then change only the expiries.
+    #[inline]
+    pub fn replace(&mut self, key: &[u8], old: Held<'_>, new: Held<'_>) {
+        let plain_bytes = |held: Held<'_>| {
+            held.resident().filter(|record| record.kind().merges_by_version())?.value.map(<[u8]>::len)
+        };
+        let (before, after) = (old.expiry(), new.expiry());
+        let has_same_size = plain_bytes(old).is_some_and(|bytes| plain_bytes(new) == Some(bytes));
+        if !has_same_size || before.at_ms.is_some() != after.at_ms.is_some() {
+            self.subtract(key, old);
+            self.add(key, new);
+        } else if after.at_ms.is_some() {
+            self.expiries.subtract(before);
+            self.expiries.add(after);
         }
     }
 

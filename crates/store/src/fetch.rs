@@ -275,8 +275,8 @@ impl Store {
         {
             records.evict(hashed, Heat::default());
         }
-        let slot = records.buckets[bucket].find(hashed, &records.records);
-        let Some(held) = records.visible(slot) else { return Some(None) };
+        let (slot, stored) = records.buckets[bucket].find(hashed, &records.records).unzip();
+        let Some(held) = records.visible(stored) else { return Some(None) };
         let record = records.compressor.record(held)?;
         self.cache.hits += 1;
         let heat = held.heat.after_read();

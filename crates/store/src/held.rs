@@ -203,7 +203,8 @@ impl<'a> Held<'a> {
     }
 
     /// The key and record in `bytes` that [`Held::write`] wrote.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call would return the record through memory")]
+    #[inline(always)]
     pub(crate) fn unpack(bytes: &'a [u8]) -> (&'a [u8], Held<'a>) {
         let (key, record) = packed::unpack(&bytes[HEAD_BYTES..]);
         let residency = match bytes[0] & 3 {

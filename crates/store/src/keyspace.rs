@@ -48,6 +48,8 @@ pub(crate) struct Keyspace {
     swept: usize,
     pub orders: Orders,
     pub compressor: Compressor,
+    /// False from its first vote on. Its digests are then computed on demand.
+    pub keeps_digests: bool,
 }
 
 /// What each write notes about its bucket. The fields are together so that it touches only one cache line.
@@ -91,6 +93,7 @@ impl Keyspace {
             swept: 0,
             orders: Orders::default(),
             compressor: Compressor::default(),
+            keeps_digests: true,
         }
     }
 
@@ -175,8 +178,8 @@ impl Keyspace {
         change: impl FnOnce(Held<'_>) -> Option<Held<'a>>,
     ) -> Option<()> {
         let bucket = self.bucket_of(hashed.token.partition());
-        let from = self.buckets[bucket].find(hashed, &self.records)?;
-        let (old, mut compressed) = (Held::unpack(self.records.get(from)).1, Vec::new());
+        let (from, stored) = self.buckets[bucket].find(hashed, &self.records)?;
+        let (old, mut compressed) = (Held::unpack(stored).1, Vec::new());
         let new = self.compressor.stored(change(old)?, &mut compressed);
         if self.is_counted(bucket) {
             self.counts.saved_bytes = self.counts.saved_bytes + new.saved_bytes() - old.saved_bytes();
@@ -200,14 +203,15 @@ impl Keyspace {
     }
 
     /// The visible record of a key.
+    #[inline]
     pub fn read(&self, bucket: usize, hashed: HashedKey<'_>) -> Option<Held<'_>> {
-        self.visible(self.buckets[bucket].find(hashed, &self.records))
+        self.visible(self.buckets[bucket].find(hashed, &self.records).map(|(_, stored)| stored))
     }
 
-    /// The visible record of a key that has this slot, or none.
+    /// The visible record of a key for which these bytes are stored, or none.
     #[inline]
-    pub fn visible(&self, slot: Option<Slot>) -> Option<Held<'_>> {
-        let held = slot.and_then(|slot| Held::unpack(self.records.get(slot)).1.over(self.mark));
+    pub fn visible<'a>(&self, stored: Option<&'a [u8]>) -> Option<Held<'a>> {
+        let held = stored.and_then(|stored| Held::unpack(stored).1.over(self.mark));
         held.or_else(|| Some(Held::new(RecordRef::tombstone(self.mark?.version()), Residency::Pinned, 0)))
     }
 
@@ -294,8 +298,9 @@ impl Keyspace {
     }
 
     fn split(&mut self, bucket: usize) -> (&mut Bucket, Shared<'_>) {
-        let Keyspace { id, config, buckets, records, counts, compressor, .. } = self;
-        (&mut buckets[bucket], Shared { keyspace: *id, records, counts, compressor, seed: config.hash_seed })
+        let (keyspace, seed, keeps_digests) = (self.id, self.config.hash_seed, self.keeps_digests);
+        let Keyspace { buckets, records, counts, compressor, .. } = self;
+        (&mut buckets[bucket], Shared { keyspace, records, counts, compressor, seed, keeps_digests })
     }
 
     /// Frees slots that no bucket refers to; returns their number.

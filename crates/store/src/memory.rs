@@ -164,7 +164,7 @@ impl Store {
         debug_assert!(merge.is_some(), "a vote is never cold");
     }
 
-    /// `None`: it needs the value of a cold record.
+    /// `None`: it needs the value of a cold record. Only votes arrive pinned.
     #[inline]
     fn merge(
         &mut self,
@@ -182,6 +182,7 @@ impl Store {
         self.newest = self.newest.max(record.newest().timestamp);
         let incoming = Held { record, residency, heat: Heat::default(), checkpoint: self.changes.checkpoint };
         let keyspace = self.keyspaces.entry(id).or_insert_with(|| Keyspace::new(id, self.config));
+        keyspace.keeps_digests &= residency != Residency::Pinned;
         let merge = keyspace.apply(slot, hashed, incoming, &mut self.changes).ok()?;
         if merge == Merge::Changed {
             self.damage.on_changed(id, hashed);
@@ -329,6 +330,7 @@ impl Store {
     }
 
     /// What is in memory of `key`'s record: its versions and digest always are.
+    #[inline]
     pub fn held(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Option<Held<'_>> {
         let slot = self.slot(token.partition());
         self.keyspaces.get(&keyspace)?.read(slot, HashedKey { token, key })
@@ -387,8 +389,11 @@ impl Store {
         self.bucket(keyspace, partition).map_or(0, |(bucket, _)| bucket.len())
     }
 
-    /// The digest of one bucket, kept up to date by every apply. O(1), except while a truncation is being swept.
+    /// The digest of one bucket, kept up to date by every apply. O(1), except for votes and while a truncation is being swept.
     pub fn digest(&self, keyspace: KeyspaceId, partition: PartitionId) -> BucketDigest {
+        if self.keyspaces.get(&keyspace).is_some_and(|keyspace| !keyspace.keeps_digests) {
+            return self.recomputed_digest(keyspace, partition);
+        }
         let (bucket, mark) = (self.bucket(keyspace, partition), self.truncation(keyspace));
         bucket.map(|(bucket, records)| bucket.digest(records, mark)).unwrap_or_default()
     }

@@ -31,18 +31,29 @@ pub(crate) fn len(key: &[u8], record: RecordRef<'_>) -> usize {
 #[inline]
 pub(crate) fn write(out: &mut impl BufMut, key: &[u8], record: RecordRef<'_>) {
     let flags = flags(record);
-    let mut head = [flags; 1 + VERSION_BYTES];
-    head[1..].copy_from_slice(&version_bytes(record.version));
-    out.put_slice(&head);
-    if flags & EXPIRY_VERSION != 0 {
-        out.put_slice(&version_bytes(record.expiry.version));
+    // The head of most records has a fixed size, so it takes one check for room and no call to copy it.
+    let mut head = [flags; 1 + VERSION_BYTES + 1];
+    head[1..=VERSION_BYTES].copy_from_slice(&version_bytes(record.version));
+    if flags & (EXPIRY_VERSION | EXPIRES) == 0 && varint_len(key.len()) == 1 {
+        head[1 + VERSION_BYTES] = key.len() as u8;
+        out.put_slice(&head);
+    } else {
+        out.put_slice(&head[..=VERSION_BYTES]);
+        write_rest_of_head(out, flags, record.expiry, key.len());
     }
-    if let Some(at_ms) = record.expiry.at_ms {
-        out.put_u64_le(at_ms);
-    }
-    write_varint(out, key.len());
     out.put_slice(key);
     out.put_slice(record.value.unwrap_or_default());
+}
+
+#[inline]
+fn write_rest_of_head(out: &mut impl BufMut, flags: u8, expiry: Expiry, key_bytes: usize) {
+    if flags & EXPIRY_VERSION != 0 {
+        out.put_slice(&version_bytes(expiry.version));
+    }
+    if let Some(at_ms) = expiry.at_ms {
+        out.put_u64_le(at_ms);
+    }
+    write_varint(out, key_bytes);
 }
 
 /// The key and record in `bytes`, from first to last byte.
@@ -81,13 +92,15 @@ pub(crate) fn key_of(bytes: &[u8]) -> &[u8] {
 }
 
 /// The key and the value in `bytes` that [`write`] wrote. A tombstone has an empty value.
-#[inline]
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "each lookup compares a key")]
 pub(crate) fn key_and_value(bytes: &[u8]) -> (&[u8], &[u8]) {
     split_key(&bytes[head_len(bytes[0])..]).expect("a bucket holds only what this module packed")
 }
 
 /// The key and record in `bytes` that [`write`] wrote.
-#[inline]
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "it only adds a check to `parse`")]
 pub(crate) fn unpack(bytes: &[u8]) -> (&[u8], RecordRef<'_>) {
     parse(bytes).expect("a bucket holds only what this module packed")
 }
@@ -152,7 +165,16 @@ fn write_varint(out: &mut impl BufMut, mut value: usize) {
     out.put_u8(value as u8);
 }
 
+#[inline]
 fn read_varint(bytes: &[u8]) -> Result<(usize, &[u8]), EntryInvalid> {
+    match bytes.split_first() {
+        Some((&short, rest)) if short < 0x80 => Ok((short.into(), rest)),
+        _ => read_long_varint(bytes),
+    }
+}
+
+#[cold]
+fn read_long_varint(bytes: &[u8]) -> Result<(usize, &[u8]), EntryInvalid> {
     let mut value = 0;
     for (i, &byte) in bytes.iter().take(3).enumerate() {
         value |= usize::from(byte & 0x7f) << (7 * i);

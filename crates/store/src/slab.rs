@@ -130,7 +130,8 @@ impl Slab {
         Slot::new(pool, index, len)
     }
 
-    #[inline]
+    #[expect(clippy::inline_always, reason = "each lookup and write of a record calls it")]
+    #[inline(always)]
     pub fn get(&self, slot: Slot) -> &[u8] {
         let classes = &self.0[slot.pool() as usize];
         match slot.class() {

@@ -43,6 +43,12 @@ impl Store {
         self.keyspaces.values().map(|keyspace| keyspace.counts.large_bytes).sum()
     }
 
+    /// Whether none of its values exceeds [`SMALL_VALUE_BYTES_MAX`](quorate_types::limits::SMALL_VALUE_BYTES_MAX). O(keyspaces).
+    #[doc(hidden)]
+    pub fn are_values_small(&self) -> bool {
+        self.keyspaces.values().all(|keyspace| keyspace.counts.above_small == 0)
+    }
+
     /// The limits of its memory.
     pub fn limits(&self) -> MemoryLimits {
         self.cache.limits
@@ -64,5 +70,47 @@ impl Store {
             let share = live as f64 / (counts.totals.keys + counts.totals.tombstones).max(1) as f64;
             (*id, (index_bytes(counts) as f64 * share) as u64)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_types::limits::SMALL_VALUE_BYTES_MAX;
+    use quorate_types::{KeyVote, NodeId, Record, Timestamp, Token, Version};
+
+    use super::*;
+    use crate::{BucketDigest, StoreConfig};
+
+    const KEYSPACE: KeyspaceId = KeyspaceId(1);
+
+    fn store() -> Store {
+        Store::new(StoreConfig { hash_seed: 0, shard: 0, shards: 1 })
+    }
+
+    fn version(at: u64) -> Version {
+        Version::new(Timestamp(at), NodeId(1))
+    }
+
+    #[test]
+    fn the_values_are_small_again_once_the_only_larger_one_is_replaced() {
+        let (mut store, larger) = (store(), SMALL_VALUE_BYTES_MAX + 1);
+        let are_small = [(1, larger - 1), (2, larger), (3, larger), (4, 1)].map(|(at, bytes)| {
+            let record = Record::put(version(at), vec![0; bytes], None);
+            let _ = store.apply(KEYSPACE, Token::of(b"k", 0), b"k", &record);
+            store.are_values_small()
+        });
+        assert_eq!(are_small, [true, false, false, true]);
+    }
+
+    #[test]
+    fn a_replaced_vote_counts_once_and_has_a_digest_on_demand() {
+        let (mut store, token) = (store(), Token::of(b"k", 0));
+        let votes = [1, 2].map(|at| KeyVote::closed(version(at), None));
+        for vote in &votes {
+            store.apply_vote(KEYSPACE, token, b"k", vote.view());
+        }
+        assert_eq!(store.expiring().collect::<Vec<_>>(), [(KEYSPACE.for_votes(), 1)]);
+        let digest = BucketDigest(crate::record_digest(b"k", votes[1].view()));
+        assert_eq!(store.digest(KEYSPACE.for_votes(), token.partition()), digest);
     }
 }

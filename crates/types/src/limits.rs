@@ -9,6 +9,8 @@ pub const RESERVED_KEY_PREFIX: [u8; 8] = crate::collection::MARK;
 pub const VALUE_BYTES_MAX: usize = 8 << 20;
 /// The least that a node allows unless its `value_bytes_max` is set, bytes. A value above it is called *large*.
 pub const VALUE_BYTES_DEFAULT: usize = 1 << 20;
+/// While no stored value is larger, a node needs less memory for each read that it starts, bytes.
+pub const SMALL_VALUE_BYTES_MAX: usize = 256 << 10;
 /// Most replicas of a key in one data centre.
 pub const REPLICAS_MAX: usize = 7;
 /// Most replicas of a key in all data centres together.

@@ -56,7 +56,7 @@ pub const PROTOCOL_HOT_KEYS: u16 = 7;
 /// The first protocol in which a native client can send Redis commands to a serial keyspace.
 pub(crate) const PROTOCOL_COMMANDS: u16 = 7;
 /// The first protocol in which nodes report their [limit on values](crate::PeerMessage::ValueSizes).
-pub(crate) const PROTOCOL_VALUE_SIZES: u16 = 7;
+pub const PROTOCOL_VALUE_SIZES: u16 = 7;
 /// The bit of its topology tag that such a read inverts.
 pub const LOCAL_READ_MARK: u64 = 1 << 63;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.

@@ -186,7 +186,7 @@ pub enum PeerMessage {
     ValueSizes {
         /// The largest value that the sender's own settings and memory allow.
         bytes_max: u32,
-        /// The total size of the values above 1 MiB that it holds.
+        /// The total size of the values above 1 MiB that it holds, and at least 1 MiB if it holds any above 256 KiB.
         large_bytes: u64,
     },
     /// A request to the whole node, sent on one link in either direction. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).

@@ -2,6 +2,7 @@
 
 use quorate_coordinator::CoordinatorConfig;
 use quorate_node::ShardConfig;
+use quorate_types::limits::SMALL_VALUE_BYTES_MAX;
 
 use crate::config::value_limit::OwnValueLimit;
 use crate::config::{ByteSize, Config, NodeConfig, SplitPolicy, SyncPolicy};
@@ -64,11 +65,12 @@ pub(crate) fn waiting_bytes_max(config: &Config) -> usize {
 
 /// The memory for the values that the reads of a shard have in progress: its part of half of `clients_bytes_max`.
 pub(crate) fn value_room(config: &Config, shards: usize) -> ValueRoom {
-    ValueRoom {
-        bytes: within_memory(config, ByteSize(u64::MAX)) as u64,
-        shards,
-        value_bytes_least: config.least_value_bytes_max(),
-    }
+    let value_bytes_least = if config.has_value_bytes_max() {
+        config.least_value_bytes_max()
+    } else {
+        SMALL_VALUE_BYTES_MAX as u64
+    };
+    ValueRoom { bytes: within_memory(config, ByteSize(u64::MAX)) as u64, shards, value_bytes_least }
 }
 
 /// The largest value that this node allows.

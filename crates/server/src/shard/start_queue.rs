@@ -98,7 +98,7 @@ pub(crate) struct ValueRoom {
 }
 
 impl ValueRoom {
-    /// The reads that a shard may have started, if the values above 1 MiB have `large_bytes` together.
+    /// The reads that a shard may have started, if no value is larger than `large_bytes`.
     fn reads_max(self, large_bytes: u64) -> usize {
         let largest = large_bytes.min(VALUE_BYTES_MAX as u64).max(self.value_bytes_least).max(1);
         ((self.bytes / largest) as usize / self.shards).max(READS_MIN)
@@ -176,7 +176,7 @@ impl StartQueue {
         (self.value_room, self.waiting_bytes_max) = (value_room, waiting_bytes_max);
     }
 
-    /// Sets the total size of the stored values above 1 MiB.
+    /// Sets the total size of the stored values above 1 MiB. It is at least 1 MiB unless all values are known to be small.
     pub(crate) fn set_large_bytes(&mut self, bytes: u64) {
         (self.reads_max, self.changes_max) =
             (self.value_room.reads_max(bytes), self.value_room.changes_max(bytes));

@@ -125,6 +125,7 @@ impl StoreDriver {
             partitions_loading: store.partitions_loading(),
             lost_values: store.lost_values().len(),
             large_value_bytes: store.large_value_bytes() as usize,
+            has_value_above_small: !store.are_values_small(),
         };
         state.storage.set_shard(index, storage);
     }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use quorate_node::{Fullness, LogWait};
 use quorate_store::MemoryUse;
 use quorate_store::disk::Checkpoints;
+use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_wal::Wal;
 use quorate_wire::SnapshotSummary;
 use tokio::sync::watch;
@@ -39,6 +40,7 @@ pub(crate) struct ShardStorage {
     pub(crate) partitions_loading: usize,
     pub(crate) lost_values: usize,
     pub(crate) large_value_bytes: usize,
+    pub(crate) has_value_above_small: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -132,9 +134,10 @@ impl Storage {
         self.sum(|it| it.memory.index_bytes + it.memory.cache_bytes + it.memory.changes_bytes)
     }
 
-    /// The total size of the values above 1 MiB.
+    /// The total size of the values above 1 MiB. It is at least 1 MiB unless all values are small.
     pub(crate) fn large_value_bytes(&self) -> u64 {
-        self.sum(|it| it.large_value_bytes)
+        let are_all_small = self.sum(|it| it.has_value_above_small.into()) == 0;
+        self.sum(|it| it.large_value_bytes).max(if are_all_small { 0 } else { VALUE_BYTES_DEFAULT as u64 })
     }
 
     /// Whether a shard has changes that no checkpoint has taken.

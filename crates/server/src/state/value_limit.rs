@@ -6,11 +6,12 @@
 //! - the limit applies to new writes of clients only. Hints, repair and moves carry stored values of any size.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use quorate_types::limits::{VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX};
 use quorate_types::{Mono, NodeId};
+use quorate_wire::PROTOCOL_VALUE_SIZES;
 use tracing::info;
 
 use super::NodeState;
@@ -34,6 +35,8 @@ pub(crate) struct ValueLimit {
     limiting_peer: Mutex<Option<String>>,
     /// The total size of the large values of each member that has any, and when it was reported.
     large_bytes: Mutex<BTreeMap<NodeId, (u64, Mono)>>,
+    /// Whether a member has not been seen, or is of a release that reports no sizes.
+    has_silent_member: AtomicBool,
     refusals: Mutex<Refusals>,
 }
 
@@ -61,7 +64,8 @@ impl Refusals {
 impl ValueLimit {
     pub(crate) fn new(own: OwnValueLimit) -> ValueLimit {
         let (limiting_peer, large_bytes, refusals) = Default::default();
-        ValueLimit { own, bytes: AtomicU32::new(own.bytes), limiting_peer, large_bytes, refusals }
+        let (bytes, has_silent_member) = (AtomicU32::new(own.bytes), AtomicBool::new(false));
+        ValueLimit { own, bytes, limiting_peer, large_bytes, has_silent_member, refusals }
     }
 
     /// The largest value that a client may write now.
@@ -77,11 +81,12 @@ impl ValueLimit {
             .map_or(0, |(before, _)| before)
     }
 
-    /// The total size of the large values of the member that has the most.
+    /// The total size of the large values of the member that has the most. One that reports no sizes counts as 1 MiB.
     pub(crate) fn large_bytes(&self, now: Mono) -> u64 {
         let all = self.large_bytes.lock();
         let recent = all.values().filter(|(_, reported)| now < *reported + LARGE_BYTES_KEPT_FOR);
-        recent.map(|(bytes, _)| *bytes).max().unwrap_or(0)
+        let least = if self.has_silent_member.load(Relaxed) { VALUE_BYTES_DEFAULT as u64 } else { 0 };
+        recent.map(|(bytes, _)| *bytes).fold(least, u64::max)
     }
 }
 
@@ -101,11 +106,13 @@ impl NodeState {
         let mut limiting_peer = limit.limiting_peer.lock();
         let (topology, known) = (self.info.topology(), peers.all());
         limit.large_bytes.lock().retain(|node, _| topology.member(*node).is_some());
+        let others =
+            topology.members().iter().filter(|it| it.node != self.identity.node && !it.state.is_lost());
+        let reports_sizes = |node| known.get(&node).is_some_and(|peer| peer.protocol >= PROTOCOL_VALUE_SIZES);
+        limit.has_silent_member.store(!others.clone().all(|it| reports_sizes(it.node)), Relaxed);
         if self.info.config.has_value_bytes_max() {
             return;
         }
-        let others =
-            topology.members().iter().filter(|it| it.node != self.identity.node && !it.state.is_lost());
         let allowed = |node| known.get(&node).map_or(VALUE_BYTES_DEFAULT as u32, |peer| peer.value_bytes_max);
         let least =
             others.map(|it| (allowed(it.node), &it.name)).min().filter(|(bytes, _)| *bytes < limit.own.bytes);
@@ -153,6 +160,15 @@ mod tests {
         let limit = ValueLimit::new(OwnValueLimit { bytes: 8 << 20, setting: "value_bytes_max" });
         limit.set_large_bytes(Mono(0), NodeId(1), 5);
         assert_eq!([29, 30].map(|second| limit.large_bytes(Mono(second * 1_000_000_000))), [5, 0]);
+    }
+
+    #[test]
+    fn a_member_that_reports_no_sizes_may_hold_values_of_one_mebibyte() {
+        let limit = ValueLimit::new(OwnValueLimit { bytes: 8 << 20, setting: "value_bytes_max" });
+        limit.has_silent_member.store(true, Relaxed);
+        assert_eq!(limit.large_bytes(Mono(0)), 1 << 20);
+        limit.set_large_bytes(Mono(0), NodeId(1), 3 << 20);
+        assert_eq!(limit.large_bytes(Mono(0)), 3 << 20);
     }
 
     #[test]
