@@ -18,9 +18,10 @@ mod wait;
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
+use quorate_commands::Reply;
 use quorate_types::collection::has_mark;
 use quorate_types::{Mono, ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::{Request, RequestBody, Response, ResponseBody, Watch};
+use quorate_wire::{CommandResult, Output, Request, RequestBody, Response, ResponseBody, Watch};
 
 use crate::context::Context;
 use crate::effects::Effects;
@@ -279,7 +280,7 @@ impl Pipeline {
         }
     }
 
-    /// Finishes the oldest command if it is a `GET` or `SET` that has succeeded, so that the response need not be kept.
+    /// Finishes the oldest command if it is a `GET`, a `SET` or a write that returns a number, so that the response need not be kept.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "it has two callers, of which only one is hot")]
     fn reply_at_once(&mut self, response: &Response, context: &Context, effects: &mut Effects) -> Option<()> {
@@ -316,6 +317,26 @@ impl Pipeline {
                 self.output.extend_from_slice(b"+OK\r\n");
                 self.flow.finish(one, limits);
                 self.last.writes.record_acked(one, *acked, context.settings.about.replicas);
+            }
+            (Operation::Change(change), ResponseBody::Changed(changed))
+                if change.is_increment
+                    && changed.is_written
+                    && matches!(changed.results[..], [CommandResult::Integer(_)]) =>
+            {
+                change.reply(&changed.results, &mut Writer::new(&mut self.output, *proto));
+                self.flow.finish(one, limits);
+                self.last.writes.record_decided(one, &context.settings.about);
+            }
+            // Scripts and serial keyspaces need more than the reply.
+            (Operation::Program, ResponseBody::Executed(executed))
+                if executed.is_written
+                    && self.key_searches.is_empty()
+                    && self.last.audited_scripts.is_empty()
+                    && !context.settings.about.is_serial =>
+            {
+                Writer::new(&mut self.output, *proto).integer(only_number(&executed.output)?);
+                self.flow.finish(one, limits);
+                self.last.writes.record_decided(one, &context.settings.about);
             }
             _ => return None,
         }
@@ -415,6 +436,12 @@ impl Pipeline {
             }
         }
     }
+}
+
+/// The number that a program has returned, if it has no other reply and publishes nothing.
+fn only_number(output: &Output) -> Option<i64> {
+    let Output::Finished { replies, publications } = output else { return None };
+    if let ([Reply::Integer(number)], []) = (&replies[..], &publications[..]) { Some(*number) } else { None }
 }
 
 fn is_error(reply: &[u8]) -> bool {

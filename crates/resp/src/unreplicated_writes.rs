@@ -35,13 +35,22 @@ impl UnreplicatedWrites {
         if request.mode == Mode::Read || request.changed_nothing() {
             return;
         }
-        let voters = about.datacenters.as_ref().map_or(about.replicas, |it| it.home_replicas);
-        let acked = if request.is_decided() { voters as u8 / 2 + 1 } else { request.acked().unwrap_or(0) };
-        self.record_acked(request, acked, about.replicas);
+        if request.is_decided() {
+            self.record_decided(request, about);
+        } else {
+            self.record_acked(request, request.acked().unwrap_or(0), about.replicas);
+        }
         // A program does not tell which records it has written.
         if about.is_serial {
             self.forget_keys();
         }
+    }
+
+    /// The same for a change that a majority of its voters has.
+    #[inline]
+    pub(crate) fn record_decided(&mut self, request: &KeyRequest, about: &ServerInfo) {
+        let voters = about.datacenters.as_ref().map_or(about.replicas, |it| it.home_replicas);
+        self.record_acked(request, voters as u8 / 2 + 1, about.replicas);
     }
 
     /// The same for a write that `acked` replicas have.

@@ -65,7 +65,7 @@ impl DirectChanges {
         &mut self,
         context: &mut Context,
         change: ClientChange,
-        copy: &OnlyCopy,
+        mut copy: OnlyCopy,
     ) -> Option<(ReadHandle, Proposal)> {
         // Only a round can find out what became of an earlier attempt.
         assert!(change.is_new(), "a change that was sent before skips its round");
@@ -79,7 +79,9 @@ impl DirectChanges {
         let waiter = self.waiting.get_mut(slot)?;
         waiter.round_trips = 1;
         let batch = std::slice::from_mut(waiter);
-        let draft = Draft::new(context, &copy.newest, batch, ballot.timestamp.0 ^ token.0);
+        // A second reference to the value would take an allocation.
+        let value = copy.newest.held.record.as_mut().and_then(|record| record.value.take());
+        let draft = Draft::new(context, &copy.newest, value, batch, ballot.timestamp.0 ^ token.0);
         let accept = if draft.writes() {
             draft.propose(ballot, None, batch)
         } else if copy.is_applied {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use quorate_commands::{Environment, KeyState, run_program};
 use quorate_types::{Expiry, NodeId, Record, Timestamp, Version, mutant};
 use quorate_wire::{
@@ -57,18 +58,24 @@ enum Earlier {
 }
 
 impl Draft {
-    /// Runs the commands of `batch`, and gives each request its result.
-    pub(super) fn new(context: &mut Context, newest: &Promise, batch: &mut [Waiter], seed: u64) -> Draft {
+    /// Runs the commands of `batch`, and gives each request its result. `value` is that of the `newest` record.
+    pub(super) fn new(
+        context: &mut Context,
+        newest: &Promise,
+        value: Option<Bytes>,
+        batch: &mut [Waiter],
+        seed: u64,
+    ) -> Draft {
         let (record, wall_ms, config) =
             (newest.held.record.as_ref(), context.now.wall_ms, &context.shared.config);
         assert!(batch.len() <= u32::BITS as usize, "a round has more requests than its masks have bits");
         let chain = current_chain(newest);
         let repeatable =
             Timestamp::from_parts(wall_ms.saturating_sub(config.repeat_within.as_millis() as u64), 0);
-        let live = record.filter(|record| record.value.is_some() && !record.is_expired(wall_ms));
+        let live = record.filter(|record| value.is_some() && !record.is_expired(wall_ms));
         let base = record.map(|record| record.version);
         let state = KeyState {
-            value: live.and_then(|record| record.value.clone()),
+            value: live.and(value),
             expires_at_ms: live.and_then(|record| record.expiry.at_ms),
             versions: chain.written.or(base).zip(base),
             wall_ms,

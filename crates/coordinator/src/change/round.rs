@@ -440,7 +440,8 @@ impl Rounds {
             self.wait(step, delay);
             return None;
         }
-        let draft = Draft::new(step.context, &self.newest, &mut self.batch, seed ^ self.token.0);
+        let value = self.newest.held.record.as_ref().and_then(|record| record.value.clone());
+        let draft = Draft::new(step.context, &self.newest, value, &mut self.batch, seed ^ self.token.0);
         self.batch.drain(draft.requests..).rev().for_each(|waiter| self.queue.push_front(waiter));
         Some(draft)
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_commands::{Environment, is_unconditional};
-use quorate_types::{Mono, ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome, mutant};
+use quorate_types::{Mono, ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome, mutant, prefetch};
 use quorate_wire::{Changed, Command, CommandResult, Executed, Output, ResponseBody, Writes};
 
 use crate::answer::{NotServed, ReadEnd};
@@ -157,6 +157,8 @@ impl Waiter {
             context.counters().changes_forgotten += 1;
             return self.fail(context, tracker, &NotServed::Rejected(Refusal::too_late()));
         };
+        // They were computed before the sync, and are read when the reply is written.
+        changed.results.first().into_iter().for_each(prefetch);
         context.counters().changes_written += u64::from(changed.is_written);
         let body =
             match (self.change.kind, changed.version.filter(|_| changed.is_written), self.take_output()) {

@@ -81,7 +81,7 @@ impl Coordinator {
         &mut self,
         now: Now,
         change: ClientChange,
-        copy: &OnlyCopy,
+        copy: OnlyCopy,
         out: &mut Vec<Effect>,
     ) -> Option<(ReadHandle, Proposal)> {
         self.changes.direct.start(&mut Context { now, shared: &mut self.shared, out }, change, copy)

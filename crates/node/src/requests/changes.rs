@@ -121,6 +121,9 @@ impl Requests {
 
     /// Starts the changes that have arrived in this tick.
     pub(crate) fn start_arrived_changes(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
+        if self.arrived_changes.is_empty() {
+            return;
+        }
         let mut arrived = std::mem::take(&mut self.arrived_changes);
         if arrived.len() > 1 {
             replica.prefetch_with_votes(
@@ -145,7 +148,7 @@ impl Requests {
         };
         let token = change.head().token;
         if let Some((handle, proposal)) =
-            self.coordinator.start_direct(cx.now, change, &copy, &mut self.effects)
+            self.coordinator.start_direct(cx.now, change, copy, &mut self.effects)
         {
             replica.acceptor().accept_direct(cx, token, proposal, handle);
         }

@@ -147,6 +147,18 @@ fn wait_waits_for_as_many_replicas_as_are_wanted_and_counts_all_writes_since_it_
 }
 
 #[test]
+fn wait_counts_the_replicas_of_a_write_that_returns_a_number() {
+    for write in ["INCR k", "HSET k field v"] {
+        let mut client = TestClient::new();
+        assert_eq!(client.call(write), ":1\r\n");
+        let before = client.asked;
+        assert_eq!((client.call("WAIT 1 100"), client.asked), (":1\r\n".to_owned(), before), "{write}");
+        assert_eq!(client.call("WAIT 2 100"), ":2\r\n");
+        assert!(client.asked > before, "the third replica may lack {write}");
+    }
+}
+
+#[test]
 fn wait_checks_with_pauses_until_its_timeout() {
     let mut client = TestClient::new();
     client.call("SET a 1");
