@@ -1,6 +1,6 @@
 //! Encodes message bodies directly into a frame's buffer.
 
-use bytes::{BufMut, BytesMut};
+use bytes::BytesMut;
 use postcard::ser_flavors::Flavor;
 use quorate_types::Trace;
 use serde::Serialize;
@@ -43,11 +43,8 @@ impl Flavor for BoundedBuffer<'_> {
 
     #[inline]
     fn try_push(&mut self, data: u8) -> postcard::Result<()> {
-        if self.buffer.len() == self.bytes_max {
-            return Err(postcard::Error::SerializeBufferFull);
-        }
-        self.buffer.put_u8(data);
-        Ok(())
+        // Unlike `put_u8`, this is inlined.
+        self.try_extend(&[data])
     }
 
     fn finalize(self) -> postcard::Result<()> {

@@ -121,8 +121,11 @@ impl Requests {
         let (mut reader, mut queued) = (replica.reader(), self.direct.queued.drain(..));
         while queued.len() > 0 {
             let expected = queued.len().min(ConfirmReads::KEYS_MAX);
-            reader
-                .prefetch(queued.as_slice().iter().take(READ_AHEAD).map(|read| (read.keyspace, read.token)));
+            if queued.len() > 1 {
+                reader.prefetch(
+                    queued.as_slice().iter().take(READ_AHEAD).map(|read| (read.keyspace, read.token)),
+                );
+            }
             for read in queued.by_ref().take(READ_AHEAD) {
                 let (keyspace, token) = (read.keyspace, read.token);
                 let link_to =
@@ -234,6 +237,9 @@ impl Requests {
 
     /// Makes tasks of the waiting reads that are due by a time, or of all.
     pub(super) fn make_direct_reads_tasks(&mut self, cx: &Context, due_by: Option<Mono>) {
+        if self.direct.sent.is_empty() {
+            return;
+        }
         let due: Vec<_> =
             self.direct.sent.extract_if(.., |_, batch| due_by.is_none_or(|at| batch.due <= at)).collect();
         for (number, batch) in due {

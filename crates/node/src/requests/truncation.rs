@@ -138,6 +138,10 @@ impl Truncator<'_> {
 
     /// Sends new truncations and answers finished ones, at the end of a tick.
     pub(crate) fn poll(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
+        // Each task and each query has a deadline.
+        if self.truncations.next_timer().is_none() {
+            return;
+        }
         for query in self.truncations.queries.take_ended(cx.now.mono) {
             self.end_query(cx, replica, query);
         }

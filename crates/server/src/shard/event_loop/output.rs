@@ -209,6 +209,9 @@ impl ShardLoop {
     }
 
     pub(super) fn flush_cross_shard(&mut self) {
+        if self.state.inboxes.len() == 1 {
+            return;
+        }
         let mut refused = std::mem::take(&mut self.refused);
         self.cross_shard.flush(&mut refused);
         for origin in refused.drain(..) {
