@@ -23,10 +23,50 @@ pub(crate) fn begin() {
 
 #[cfg(feature = "mimalloc")]
 mod mimalloc {
+    use std::alloc::{GlobalAlloc, Layout};
+
+    use ::mimalloc::MiMalloc;
     use quorate_server::Pace;
 
+    /// Every block of mimalloc has at least this alignment.
+    const BLOCK_ALIGNMENT: usize = 8;
+
+    /// [`MiMalloc`] always asks for an aligned block, which takes two to five times the instructions of an ordinary one.
+    struct Allocator;
+
     #[global_allocator]
-    static ALLOCATOR: ::mimalloc::MiMalloc = ::mimalloc::MiMalloc;
+    static ALLOCATOR: Allocator = Allocator;
+
+    // SAFETY: all blocks come from mimalloc and have the alignment of their layouts. It frees and resizes both kinds alike.
+    unsafe impl GlobalAlloc for Allocator {
+        #[inline]
+        unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+            if layout.align() <= BLOCK_ALIGNMENT {
+                // SAFETY: it accepts any size.
+                return unsafe { libmimalloc_sys::mi_malloc(layout.size()) }.cast();
+            }
+            // SAFETY: the caller has met the same conditions.
+            unsafe { MiMalloc.alloc(layout) }
+        }
+
+        #[inline]
+        unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+            // SAFETY: as above.
+            unsafe { MiMalloc.alloc_zeroed(layout) }
+        }
+
+        #[inline]
+        unsafe fn realloc(&self, block: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
+            // SAFETY: as above.
+            unsafe { MiMalloc.realloc(block, layout, bytes) }
+        }
+
+        #[inline]
+        unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+            // SAFETY: as above.
+            unsafe { MiMalloc.dealloc(block, layout) }
+        }
+    }
 
     /// A busy thread releases what was free for a second. A quiet one releases everything, and its next burst causes page faults.
     pub(super) fn release_memory(pace: Pace) {
