@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Counts the instructions that all threads of all nodes execute for one Redis request. Needs valgrind.
 
-The count does not depend on other load on the machine, but leaves out the kernel and the cost of cache misses.
+The count does not depend on other load on the machine, but leaves out background work, the kernel and the cost of cache misses.
 """
 
 import re
@@ -14,8 +14,13 @@ from bursts import VALUE, Options, print_table, run
 from servers import Connection, Quorate, Server, encode, output_of
 
 KEYS = 4096
-# The nodes run about fifty times slower than usual, so their timers are slowed down too.
-SETTINGS = """[limits]
+# The nodes run about fifty times slower than usual, so their timers are slowed down too. Checkpoints and repair are
+# put off, because their share would depend on that speed.
+SETTINGS = """[checkpoint]
+checkpoint_interval = "1h"
+[repair]
+repair_interval = "1h"
+[limits]
 request_deadline = "30s"
 [log]
 slow_request = "30s"
