@@ -109,6 +109,9 @@ func report(results []seen, elapsed time.Duration) {
 		took = append(took, client.took...)
 		failed += client.failed
 	}
+	if *workloadName == "insert" && len(took) < *keys {
+		log.Fatalf("only %d of %d records were inserted into %s, and %d failed", len(took), *keys, *store, failed)
+	}
 	if len(took) == 0 && *keys == 1 {
 		fmt.Println(0, 0, 0, failed) // Contention can prevent all progress.
 		return

@@ -21,6 +21,19 @@ var (
 	drivers  = map[string]ycsb.DB{} // The clients of one address share a driver.
 )
 
+// A node of Cassandra that has just started can exceed its timeout. The retry limit of go-ycsb 1.0.3 is no help,
+// because it repeats the inserts that succeed.
+type retrying struct{ ycsb.DB }
+
+func (driver retrying) Insert(ctx context.Context, table, key string, values map[string][]byte) (err error) {
+	for range 5 {
+		if err = driver.DB.Insert(ctx, table, key, values); err == nil {
+			break
+		}
+	}
+	return err
+}
+
 // A record has one field, because an update through the driver for etcd drops the other fields.
 func ycsbProperties(address string) (*properties.Properties, error) {
 	shares, known := map[string][2]string{"A": {"0.5", "0.5"}, "C": {"1", "0"}, "insert": {"0", "0"}}[*workloadName]
@@ -43,9 +56,6 @@ func ycsbProperties(address string) (*properties.Properties, error) {
 		"etcd.endpoints":      address,
 		"cassandra.cluster":   address,
 		"cassandra.keyspace":  "bench",
-
-		// A node of Cassandra that has just started can exceed its timeout.
-		"core_workload_insertion_retry_limit": "5",
 	}), nil
 }
 
@@ -73,7 +83,7 @@ func ycsbClient(address string) (client, error) {
 	}
 	driver, state := drivers[address], workload.InitThread(context.Background(), 0, *clients)
 	if *workloadName == "insert" {
-		return func(context.Context, string, string) error { return workload.DoInsert(state, driver) }, nil
+		return func(context.Context, string, string) error { return workload.DoInsert(state, retrying{driver}) }, nil
 	}
 	return func(context.Context, string, string) error { return workload.DoTransaction(state, driver) }, nil
 }
