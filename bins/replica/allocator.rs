@@ -31,7 +31,7 @@ mod mimalloc {
     /// Every block of mimalloc has at least this alignment.
     const BLOCK_ALIGNMENT: usize = 8;
 
-    /// [`MiMalloc`] always asks for an aligned block, which takes two to five times the instructions of an ordinary one.
+    /// [`MiMalloc`] always asks for an aligned block, which takes nearly twice the instructions of an ordinary one.
     struct Allocator;
 
     #[global_allocator]
