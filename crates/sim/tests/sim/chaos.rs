@@ -92,6 +92,8 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
             }
             if (OF_REDIS.contains(&name) && with_redis < SEEDS_FOR_ALL_EVENTS)
                 || (OF_CACHES.contains(&name) && with_cache < SEEDS_FOR_ALL_EVENTS)
+                // A plan with a cache needs repair.
+                || (name == "converged by hints alone" && with_cache == count)
             {
                 return false;
             }
