@@ -292,6 +292,7 @@ pub mod serial {
         SettledEarly: "a scan or a backup does not wait until earlier writes are in their records",
         WriteUnnoticed: "a backup is not told of writes since it began",
         WakeLost: "a waiter that was woken and has succeeded wakes no other, and nobody tries again",
+        PauseOnlyLocal: "a pausing runner holds back only the writes of its own node",
     }
 }
 

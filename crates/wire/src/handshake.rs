@@ -20,7 +20,7 @@ pub const HANDSHAKE_BYTES_MAX: usize = 4096;
 /// The oldest protocol that this build speaks.
 pub const PROTOCOL_MIN: u16 = 1;
 /// The newest protocol that this build speaks.
-pub const PROTOCOL_MAX: u16 = 7;
+pub const PROTOCOL_MAX: u16 = 8;
 /// The first protocol with [`Traced`](crate::PeerMessage::Traced); older peers get requests without traces.
 pub const PROTOCOL_TRACED: u16 = 2;
 /// The first protocol in which nodes truncate keyspaces and compare their copies.
@@ -57,6 +57,8 @@ pub const PROTOCOL_HOT_KEYS: u16 = 7;
 pub(crate) const PROTOCOL_COMMANDS: u16 = 7;
 /// The first protocol in which nodes report their [limit on values](crate::PeerMessage::ValueSizes).
 pub const PROTOCOL_VALUE_SIZES: u16 = 7;
+/// The first protocol in which the runner of a serial keyspace [pauses](crate::Work::Pause) it for a backup.
+pub const PROTOCOL_RUNNER_PAUSES: u16 = 8;
 /// The bit of its topology tag that such a read inverts.
 pub const LOCAL_READ_MARK: u64 = 1 << 63;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.

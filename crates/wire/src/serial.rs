@@ -21,6 +21,9 @@ pub enum Work {
     /// Waits until all earlier writes are in their records, and then holds the later requests of its node back for this many
     /// milliseconds. `None` leaves a pause as it is.
     Settle(Option<u32>),
+    /// Waits like [`Work::Settle`], but the runner holds back the writes of all nodes, for this many milliseconds; 0 ends a pause.
+    /// It is alone in its batch, which is never recorded and has no place in the order of its node. Needs protocol 8.
+    Pause(u32),
 }
 
 impl Work {
@@ -29,7 +32,7 @@ impl Work {
         match self {
             Work::Program(program) => program.may_write,
             Work::Change(..) | Work::Flush => true,
-            Work::Read(_) | Work::Settle(_) => false,
+            Work::Read(_) | Work::Settle(_) | Work::Pause(_) => false,
         }
     }
 
@@ -43,7 +46,7 @@ impl Work {
             Work::Program(program) => program.instructions.iter().map(own_bytes).sum(),
             Work::Read(key) => key.len(),
             Work::Change(key, commands) => key.len() + Command::memory_of(commands),
-            Work::Flush | Work::Settle(_) => 0,
+            Work::Flush | Work::Settle(_) | Work::Pause(_) => 0,
         }
     }
 }
