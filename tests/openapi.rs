@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::{Arguments, Failed, Trial};
 use quorate_test_support::NOT_ASKED_FOR;
-use quorate_test_support::one_node::{OneNode, shipped};
+use quorate_test_support::one_node::{OneNode, SHIPPED};
 
 const TOOLS: [&str; 3] =
     ["schemathesis==4.32.5", "openapi-spec-validator==0.9.0", "openapi-python-client==0.29.1"];
@@ -129,18 +129,21 @@ fn validate(tools: &Path) -> Result<(), Failed> {
 }
 
 /// Runs the `commands` of a shell beside the tools, with the URL of a node, the document and the programs in variables.
-fn generate_and_run(tools: &Path, host: u8, commands: &str) -> Result<(), Failed> {
-    let (node, folder) = (OneNode::start(247, host, shipped), tempfile::tempdir_in(tools)?);
+fn generate_and_run(tools: &Path, commands: &str) -> Result<(), Failed> {
+    let (node, folder) = (OneNode::start(SHIPPED), tempfile::tempdir_in(tools)?);
     let mut shell = Command::new("sh");
     shell.args(["-ec", &format!("PATH=$TOOLS/bin:$TOOLS/node_modules/.bin:$PATH; {commands}")]);
     shell.env("TOOLS", tools).envs([("DOCUMENT", DESCRIPTION), ("PROGRAMS", PROGRAMS), ("no_proxy", "*")]);
-    Ok(finished(shell.env("URL", format!("http://{}:7380", node.host)).current_dir(&folder), RUN_TIMEOUT)?)
+    Ok(finished(
+        shell.env("URL", format!("http://{}", node.addresses.at(7380))).current_dir(&folder),
+        RUN_TIMEOUT,
+    )?)
 }
 
 fn python_client(tools: &Path) -> Result<(), Failed> {
     let commands = r#"openapi-python-client generate --path "$DOCUMENT" --meta none --output-path quorate
         PYTHONPATH=. python "$PROGRAMS/client.py" "$URL""#;
-    generate_and_run(tools, 3, commands)
+    generate_and_run(tools, commands)
 }
 
 fn typescript_client(tools: &Path) -> Result<(), Failed> {
@@ -148,7 +151,7 @@ fn typescript_client(tools: &Path) -> Result<(), Failed> {
         cp "$PROGRAMS/client.mts" .
         tsc --strict --skipLibCheck --module nodenext --target es2022 --lib es2022 client.mts
         node client.mjs "$URL""#;
-    generate_and_run(tools, 4, commands)
+    generate_and_run(tools, commands)
 }
 
 /// The operations and the size of a run.
@@ -164,10 +167,10 @@ struct Run<'a> {
 }
 
 fn clients(tools: &Path) -> Result<(), Failed> {
-    let node = OneNode::start(247, 1, shipped);
+    let node = OneNode::start(SHIPPED);
     let long = examples();
     let run = Run {
-        url: format!("http://{}:7380", node.host),
+        url: format!("http://{}", node.addresses.at(7380)),
         examples: long.as_deref().unwrap_or("6"),
         phases: ALL_PHASES,
         // Ranges need a serial keyspace, which this node lacks.
@@ -190,9 +193,9 @@ fn clients(tools: &Path) -> Result<(), Failed> {
 }
 
 fn operators(tools: &Path) -> Result<(), Failed> {
-    let node = OneNode::start(247, 2, shipped);
+    let node = OneNode::start(SHIPPED);
     let run = Run {
-        url: format!("http://{}:7382", node.host),
+        url: format!("http://{}", node.addresses.at(7382)),
         examples: &examples().unwrap_or_else(|| "10".to_owned()),
         phases: ALL_PHASES,
         // A node would connect to the random addresses of new members.

@@ -3,7 +3,7 @@
 use std::process::{Command, ExitCode};
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use quorate_test_support::one_node::{OneNode, shipped};
+use quorate_test_support::one_node::{OneNode, SHIPPED};
 use quorate_test_support::pattern::matches;
 
 const PROMPT: &str = "$ ";
@@ -40,13 +40,13 @@ fn exchanges(text: &str) -> Vec<Exchange> {
 }
 
 fn output_of(node: &OneNode, typed: &str) -> String {
-    let line = typed.replace("127.0.0.1:", &format!("{}:", node.host));
+    let line = node.addresses.translate(typed);
     let output = Command::new("sh").args(["-c", &line]).output().expect("sh runs");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 fn transcript() -> Result<(), Failed> {
-    let node = OneNode::start(249, 1, shipped);
+    let node = OneNode::start(SHIPPED);
     let exchanges = exchanges(include_str!("../docs/http.md"));
     if exchanges.len() < 10 {
         return Err(format!("only {} exchanges are in the transcript", exchanges.len()).into());
@@ -81,7 +81,7 @@ fn output_of_all_pages(node: &OneNode, typed: &str) -> String {
 }
 
 fn terminated() -> Result<(), Failed> {
-    let mut node = OneNode::start(249, 2, shipped);
+    let mut node = OneNode::start(SHIPPED);
     let put = "curl -s -o /dev/null -w '%{http_code}' -X PUT -d v http://127.0.0.1:7380/api/v1/store/k";
     if output_of(&node, put) != "201" {
         return Err("the put was not answered".into());

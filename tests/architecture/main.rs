@@ -86,7 +86,7 @@ const CRATES: &[Crate] = &[
             "transport",
         ],
     ),
-    entry("testkit", Kind::Driver, &["client", "server"]),
+    entry("testkit", Kind::Driver, &["transport", "client", "server"]),
     entry("checker", Kind::Pure, &["types", "wire", "coordinator"]),
     entry(
         "sim",

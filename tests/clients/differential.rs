@@ -40,7 +40,7 @@ struct Tally {
 
 /// Random sequences to both; `Ok(Some)`: there is no Redis here, and why.
 pub fn sequences(endpoint: &str, settings: &Settings) -> Result<Option<String>, Failed> {
-    let Some(peer) = Peer::start(1, &[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
+    let Some(peer) = Peer::start(&[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
     compare_sequences(endpoint, &peer, Keyspace::Ordinary, settings).map(|()| None)
 }
 
@@ -50,7 +50,7 @@ pub fn serial_sequences(settings: &Settings) -> Result<Option<String>, Failed> {
     half.sequences /= 2;
     for page_bytes in ["2KiB", "64B"] {
         // Both servers are new, because a command with shifted arguments can leave keys that `emptied` does not know.
-        let Some(peer) = Peer::start(10, &[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
+        let Some(peer) = Peer::start(&[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
         let (_cluster, endpoint) = crate::endpoints::start_serial(page_bytes);
         compare_sequences(&endpoint, &peer, Keyspace::Serial, &half)
             .map_err(|why| format!("with pages of {page_bytes}: {}", why.message().unwrap_or_default()))?;
@@ -293,7 +293,7 @@ fn row(line: &str) -> Vec<(Vec<String>, String)> {
 
 /// Fails if a documented difference no longer exists.
 pub fn every_difference_is_still_there() -> Result<Option<String>, Failed> {
-    let Some(peer) = Peer::start(2, &[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
+    let Some(peer) = Peer::start(&[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
     let (_cluster, endpoint) = crate::endpoints::start(1, "");
     let is_shown = |difference: &&Difference| {
         !difference.shown_by.is_empty()
@@ -318,7 +318,7 @@ pub fn every_difference_is_still_there() -> Result<Option<String>, Failed> {
 /// Keys have the same slots as in a real Redis cluster.
 pub fn slots_are_those_of_redis() -> Result<Option<String>, Failed> {
     let cluster = [("--cluster-enabled", "yes"), ("--cluster-config-file", "nodes.conf")];
-    let Some(peer) = Peer::start(3, &cluster)? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
+    let Some(peer) = Peer::start(&cluster)? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
     let (_cluster, endpoint) = crate::endpoints::start(1, "cluster = true");
     let (mut ours, mut theirs) = (Connection::new(&endpoint)?, Connection::new(&peer.addr)?);
     let (before, after) =

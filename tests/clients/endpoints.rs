@@ -73,12 +73,12 @@ pub fn start_serial(page_bytes: &str) -> (Cluster, String) {
 
 /// The address of the first node's Redis listener.
 pub fn first_of(cluster: &Cluster) -> String {
-    format!("{}.1:7501", cluster.subnet())
+    cluster.at(7501)
 }
 
 /// The URL of node `k`, counted from 1.
 pub fn url_of(cluster: &Cluster, k: usize) -> String {
-    format!("redis://{}.1:{}", cluster.subnet(), 7500 + k)
+    format!("redis://{}", cluster.at(7500 + k as u16))
 }
 
 /// The configuration of `nodes`, each key on all of them or on three, with the lines `resp` in its section of that name.

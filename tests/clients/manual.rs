@@ -189,7 +189,7 @@ impl Programs {
 
     fn start(&self, cluster: &Cluster) -> Driver {
         let addresses = |scheme: &str, ports: usize| {
-            let each = (1..=NODES).map(|k| format!("{scheme}{}.1:{}", cluster.subnet(), ports + k));
+            let each = (1..=NODES).map(|k| format!("{scheme}{}", cluster.at((ports + k) as u16)));
             each.collect::<Vec<_>>().join(",")
         };
         let (ours, theirs) = UnixStream::pair().unwrap();

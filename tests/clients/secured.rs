@@ -35,7 +35,8 @@ impl Secured {
     /// Starts two nodes. The Redis listener of the second moves to another host after its certificate is made.
     pub fn start_with_wrong_host() -> (Cluster, Secured) {
         let (mut cluster, secured) = Secured::prepare(2, "");
-        let [certified, wrong_host] = [1, 2].map(|host| format!("{}.{host}:7502", cluster.subnet()));
+        let certified = cluster.at(7502);
+        let wrong_host = certified.replace("127.0.0.1", "127.0.0.2");
         cluster.edit_config(|text| text.replace(&certified, &wrong_host));
         cluster.start_all();
         (cluster, Secured { wrong_host, ..secured })

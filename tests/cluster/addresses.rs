@@ -1,7 +1,5 @@
 //! Members whose addresses are names, change, or are wrong.
 
-use std::net::TcpListener;
-
 use quorate_test_support::http::request;
 
 use crate::joining::{listed, unlisted};
@@ -26,8 +24,7 @@ fn nodes_without_a_list_find_each_other_at_swapped_and_at_new_addresses() {
 fn a_listed_node_moves_to_a_host_name_and_then_all_move_by_a_new_list() {
     let mut cluster = listed(3);
     cluster.kill(3);
-    let port =
-        TcpListener::bind("localhost:0").and_then(|free| free.local_addr()).expect("a free port").port();
+    let port = cluster.addresses().of(9, 7381).port();
     cluster.set_addr(3, &format!("localhost:{port}"));
     cluster.set_flags(3, &format!("--addr localhost:{port}"));
     cluster.start_all();
@@ -35,9 +32,13 @@ fn a_listed_node_moves_to_a_host_name_and_then_all_move_by_a_new_list() {
     cluster.assert_keys(1);
 
     cluster.kill_all();
-    cluster.edit_config(|text| text.replace(":7381", ":7391"));
+
     cluster.set_flags(3, "");
-    (1..=3).for_each(|k| cluster.set_addr(k, &format!("@.{k}:7391")));
+    for k in 1..=3 {
+        let (old, new) = (cluster.listener(k, 7381), cluster.listener(k, 8381));
+        cluster.edit_config(|text| text.replace(&old, &new));
+        cluster.set_addr(k, &new);
+    }
     cluster.start_all();
     cluster.assert_keys(3);
 }
@@ -71,7 +72,7 @@ fn a_node_that_joins_with_a_wrong_address_says_so_and_is_corrected_by_a_restart(
     cluster.set_addr(2, "@.99:7381");
     cluster.spawn(2);
     cluster.await_log(2, "no member can connect to this node");
-    assert_eq!(request(&format!("{}.2:7380", cluster.subnet()), "GET /health/ready").0, 503);
+    assert_eq!(request(&cluster.listener(2, 7380), "GET /health/ready").0, 503);
     cluster.assert_keys(1);
     cluster.kill(2);
     cluster.set_addr(2, "@.2:7381");

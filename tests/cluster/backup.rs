@@ -245,7 +245,7 @@ fn a_dump_has_the_keys_that_only_stand_ins_hold() {
 #[test]
 fn a_node_creates_lists_and_deletes_snapshots_at_its_admin_addr() {
     let mut cluster = Cluster::prepare(&one());
-    let admin = format!("{}.1:7382", cluster.subnet());
+    let admin = cluster.at(7382);
     cluster.edit_config(|text| format!("{text}admin_addr = \"{admin}\"\n"));
     cluster.start_all();
     cluster.await_members(&[1]);

@@ -19,7 +19,7 @@ fn refused(cluster: &Cluster, k: usize, args: &[&str]) -> (i32, String) {
 }
 
 fn with_config(change: impl FnOnce(String) -> String) -> (i32, String) {
-    let cluster = Cluster::prepare(&Spec::default());
+    let cluster = Cluster::prepare(&Spec { subnet: Some("127.0.1".to_owned()), ..Spec::default() });
     let config = std::fs::read_to_string(cluster.config()).expect("written just now");
     std::fs::write(cluster.config(), change(config)).expect("written");
     refused(&cluster, 1, &["--check-config"])

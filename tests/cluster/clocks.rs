@@ -74,6 +74,7 @@ fn shift_file(cluster: &Cluster, k: usize) -> PathBuf {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: LD_PRELOAD")]
 fn after_an_hour_ahead_and_set_right_each_acknowledged_write_is_read_over_restarts_too() {
     let mut clocks = Clocks::prepare();
     clocks.shift(3_600);

@@ -14,7 +14,7 @@ fn three_nodes(spec: Spec) -> Cluster {
     let add_http = |text: String, k| {
         text.replace(
             &format!("id = \"n{k}\""),
-            &format!("id = \"n{k}\"\nhttp_addr = \"{}.{k}:7380\"", cluster.subnet()),
+            &format!("id = \"n{k}\"\nhttp_addr = \"{}\"", cluster.listener(k, 7380)),
         )
     };
     let config = (1..=3).fold(std::fs::read_to_string(cluster.config()).expect("text"), add_http);
@@ -136,7 +136,7 @@ fn a_session_reads_its_write_at_one_through_a_stale_replica_or_fails() {
     });
     assert_eq!(cluster.block_on(session.get("k", &at(3))).unwrap().value.to_vec(), ["new"]);
     let context = format!("x-kv-context: {}", session.context("k", &at(3)));
-    let url = format!("{}.3:7380/api/v1/store/k", cluster.subnet());
+    let url = format!("{}/api/v1/store/k", cluster.listener(3, 7380));
     let curl = std::process::Command::new("curl")
         .args(["-s", "--noproxy", "*", "-H", &context, &url])
         .output()

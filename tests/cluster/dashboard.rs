@@ -17,11 +17,9 @@ const FAULTS: &str = "[admin]\nfaults = true\n";
 /// Three nodes; n1 has all listeners.
 fn prepare(more: &'static str) -> Cluster {
     let cluster = Cluster::prepare(&Spec { nodes: 3, shards: 2, more, ..Spec::default() });
-    let (text, net) = (std::fs::read_to_string(cluster.config()).expect("read"), cluster.subnet());
-    let n1 = format!(
-        "id = \"n1\"\nhttp_addr = \"{net}.1:{HTTP}\"\nresp_addr = \"{net}.1:7379\"\nadmin_addr = \"{net}.1:{ADMIN}\""
-    );
-    std::fs::write(cluster.config(), text.replace("id = \"n1\"", &n1)).expect("written");
+    let [http, resp, admin] = [HTTP, 7379, ADMIN].map(|port| cluster.at(port));
+    let n1 = format!("id = \"n1\"\nhttp_addr = \"{http}\"\nresp_addr = \"{resp}\"\nadmin_addr = \"{admin}\"");
+    cluster.edit_config(|text| text.replace("id = \"n1\"", &n1));
     cluster
 }
 
@@ -32,7 +30,7 @@ fn start(more: &'static str) -> Cluster {
 }
 
 fn ask(cluster: &Cluster, port: u16, line: &str) -> (u16, Value) {
-    request(&format!("{}.1:{port}", cluster.subnet()), line)
+    request(&cluster.at(port), line)
 }
 
 fn view(cluster: &Cluster, port: u16) -> Value {
@@ -238,7 +236,7 @@ fn sighup_during_fail_reloads_after_the_restart() {
 fn a_password_from_a_reload_is_still_required_after_fail() {
     let cluster = start(FAULTS);
     let reply = || {
-        let mut stream = TcpStream::connect(format!("{}.1:7379", cluster.subnet())).ok()?;
+        let mut stream = TcpStream::connect(cluster.at(7379)).ok()?;
         stream.write_all(b"GET k\r\n").ok()?;
         BufReader::new(stream).lines().next()?.ok()
     };

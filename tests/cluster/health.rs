@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 fn start(nodes: usize, n: usize) -> Cluster {
     let mut cluster = Cluster::prepare(&Spec { nodes, n, shards: 2, ..Spec::default() });
     for k in 1..=nodes {
-        let (id, host) = (format!("id = \"n{k}\"\n"), format!("{}.{k}", cluster.subnet()));
-        let listeners = format!("{id}http_addr = \"{host}:7380\"\nadmin_addr = \"{host}:7382\"\n");
+        let (id, http, admin) = (format!("id = \"n{k}\"\n"), http(&cluster, k), cluster.listener(k, 7382));
+        let listeners = format!("{id}http_addr = \"{http}\"\nadmin_addr = \"{admin}\"\n");
         cluster.edit_config(|text| text.replace(&id, &listeners));
     }
     cluster.edit_config(|text| text.replace("[[keyspace]]\n", "[[keyspace]]\ncompression = \"none\"\n"));
@@ -29,7 +29,7 @@ fn await_healthy(cluster: &Cluster) {
 }
 
 fn http(cluster: &Cluster, k: usize) -> String {
-    format!("{}.{k}:7380", cluster.subnet())
+    cluster.listener(k, 7380)
 }
 
 fn ready(cluster: &Cluster, k: usize) -> (u16, Value) {
@@ -191,8 +191,7 @@ fn a_node_that_reaches_its_peers_is_not_ready_until_they_reach_it() {
 #[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_drained_node_degrades_the_cluster_also_on_the_dashboard_of_its_peer_until_it_is_restarted() {
     let mut cluster = start(2, 2);
-    let (code, body) =
-        request(&format!("{}.2:7382", cluster.subnet()), "POST /api/v1/admin/drain?confirm=n2");
+    let (code, body) = request(&cluster.listener(2, 7382), "POST /api/v1/admin/drain?confirm=n2");
     assert!((200..300).contains(&code), "{body}");
     cluster.await_that("n1 shows it", || {
         verdict(&cluster, 1).to_string().contains("n2: The node is shutting down")

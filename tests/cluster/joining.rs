@@ -13,7 +13,7 @@ pub fn listed(nodes: usize) -> Cluster {
 /// Nodes without a file, all started at once with the same seeds.
 pub fn unlisted(nodes: usize) -> Cluster {
     let mut cluster = Cluster::prepare(&Spec { nodes: 0, ..Spec::default() });
-    cluster.edit_config(|_| format!("[cluster]\nseeds = [\"{}.1:7381\"]\n", cluster.subnet()));
+    cluster.edit_config(|_| format!("[cluster]\nseeds = [\"{}\"]\n", cluster.listener(1, 7381)));
     let all: Vec<usize> = (0..nodes).map(|_| cluster.add_node("--join @.2:7381,@.1:7381")).collect();
     cluster.set_flags(1, "--join @.2:7381,@.1:7381 --bootstrap --cluster test");
     cluster.spawn_together(&all);
@@ -75,7 +75,7 @@ fn a_node_that_lists_only_itself_and_lost_its_disk_is_not_ready_and_answers_for_
     cluster.spawn(1);
     cluster.await_members(&[1]);
     cluster.signal(2, "CONT");
-    let http = format!("{}.1:7380", cluster.subnet());
+    let http = cluster.at(7380);
     cluster.await_that("it is not ready", || {
         request(&http, "GET /health/ready").1.to_string().contains("--join")
     });
@@ -111,7 +111,7 @@ fn a_join_that_fails_says_why_and_leaves_no_member() {
     cluster.set_variable(2, "KV__CLUSTER__JOIN_TIMEOUT", "0s");
     for (flags, code, text) in [
         ("", 2, "has no data, and there are no seeds"),
-        ("--join @.1", 2, "host:port"),
+        ("--join 127.0.0.1", 2, "host:port"),
         ("--join @.2:7381", 3, "the first node of a new cluster needs --bootstrap"),
         ("--join @.1:7381 --cluster prod", 2, "belongs to cluster \"test\""),
         ("--join @.1:7381 --zone a", 2, "n2 would have a zone and n1 none"),

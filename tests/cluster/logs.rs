@@ -14,7 +14,7 @@ const PARENT: &str = "00f067aa0ba902b7";
 /// A cluster whose first node has an HTTP listener, with this section `[log]`.
 fn cluster(more: &'static str) -> (Cluster, String) {
     let mut cluster = Cluster::prepare(&Spec { more, ..Spec::default() });
-    let http = format!("{}.1:8380", cluster.subnet());
+    let http = cluster.at(8380);
     let config = std::fs::read_to_string(cluster.config()).expect("written just now");
     let with_door = config.replace("id = \"n1\"\n", &format!("id = \"n1\"\nhttp_addr = \"{http}\"\n"));
     std::fs::write(cluster.config(), with_door).expect("written");

@@ -33,7 +33,7 @@ fn metrics(addr: &str) -> String {
 fn a_removed_node_stays_out_and_is_not_ready_until_it_is_added() {
     let mut cluster = listed(2);
     cluster.add_node("--join @.1:7381 --http-addr @.3:7380");
-    let http = format!("{}.3:7380", cluster.subnet());
+    let http = cluster.listener(3, 7380);
     cluster.spawn(3);
     cluster.await_members(&[1, 2, 3]);
     cluster.kill(3);
@@ -101,19 +101,22 @@ fn open_redis_connections_http_and_metrics_follow_the_topology() {
     });
     cluster.set_flags(1, "--addr @.1:7381 --resp-addr @.1:7379 --http-addr @.1:7380");
     cluster.spawn(1);
-    let subnet = cluster.subnet().to_owned();
-    let mut connections = [(); 2].map(|()| connect(&format!("{subnet}.1:7379")));
+    let mut connections = [(); 2].map(|()| connect(&cluster.at(7379)));
     let mut await_reply = |cluster: &Cluster, command: &str, part: &str| {
         cluster.await_that(part, || connections.iter_mut().all(|open| redis(open, command).contains(part)));
     };
     await_reply(&cluster, "CLUSTER INFO", "cluster_known_nodes:1");
     cluster.add_node("--join @.1:7381");
-    cluster.set_variable(2, "KV__NODE__N2__RESP_ADDR", &format!("{subnet}.2:7378 read=ONE, {subnet}.2:7379"));
+    cluster.set_variable(
+        2,
+        "KV__NODE__N2__RESP_ADDR",
+        &cluster.addresses().translate("@.2:7378 read=ONE, @.2:7379"),
+    );
     cluster.spawn(2);
-    await_reply(&cluster, "CLUSTER SLOTS", &format!("{subnet}.2:7379"));
+    await_reply(&cluster, "CLUSTER SLOTS", &cluster.listener(2, 7379));
     cluster.await_members(&[1, 2]);
     cluster.change("keyspace create carts -n 1 --coordinator n1");
-    let http = format!("{subnet}.1:7380");
+    let http = cluster.at(7380);
     let (status, body) = request(&http, "PUT /api/v1/store/k?keyspace=carts");
     assert_eq!(status, 201, "{body}");
     let text = metrics(&http);

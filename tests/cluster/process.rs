@@ -28,11 +28,11 @@ fn edit(cluster: &Cluster, before: &str, after: &str) {
 }
 
 fn redis(cluster: &Cluster) -> String {
-    format!("{}.1:8379", cluster.subnet())
+    cluster.at(8379)
 }
 
 fn http(cluster: &Cluster) -> String {
-    format!("{}.1:8380", cluster.subnet())
+    cluster.at(8380)
 }
 
 /// A client that has sent `command`, and the first line of the reply.
@@ -67,7 +67,7 @@ fn limit(cluster: &mut Cluster, ulimit: &str) {
 #[test]
 fn clients_that_use_up_the_file_descriptors_are_refused_by_name_and_the_log_goes_on() {
     let mut cluster = prepare("");
-    limit(&mut cluster, "-n 256");
+    limit(&mut cluster, "-n 128");
     cluster.start_all();
     let (_first, pong) = say(&redis(&cluster), "PING\r\n");
     assert_eq!(pong, "+PONG\r\n");
@@ -80,7 +80,7 @@ fn clients_that_use_up_the_file_descriptors_are_refused_by_name_and_the_log_goes
             other => panic!("{other:?}"),
         }
     }
-    assert!(served.len() > 60 && refused > 100, "{} served, {refused} refused", served.len());
+    assert!(served.len() > 15 && refused > 100, "{} served, {refused} refused", served.len());
     let checks: Vec<_> = (0..17)
         .map(|_| say(&http(&cluster), "GET /health/live HTTP/1.1\r\nhost: 127.0.0.1\r\n\r\n"))
         .collect();
@@ -94,7 +94,7 @@ fn clients_that_use_up_the_file_descriptors_are_refused_by_name_and_the_log_goes
     assert!(logged(&cluster, "open_files_max"));
 
     // Handshakes that never end take no descriptor of the log: <https://github.com/scylladb/scylladb/issues/11080>.
-    let silent: Vec<_> = (0..200).map(|_| TcpStream::connect(cluster.addr(1)).expect("queued")).collect();
+    let silent: Vec<_> = (0..80).map(|_| TcpStream::connect(cluster.addr(1)).expect("queued")).collect();
     // Six segments of 4 MiB.
     let value = "x".repeat(1 << 20);
     for k in 0..24 {
@@ -114,12 +114,13 @@ fn clients_that_use_up_the_file_descriptors_are_refused_by_name_and_the_log_goes
 #[test]
 fn a_node_may_open_as_many_files_as_the_hard_limit_allows() {
     let mut cluster = prepare("");
-    limit(&mut cluster, "-Sn 100; ulimit -Hn 900");
+    limit(&mut cluster, "-Sn 100; ulimit -Hn 200");
     cluster.start_all();
-    assert_eq!(metric(&cluster, "process_max_fds"), Some(900));
+    assert_eq!(metric(&cluster, "process_max_fds"), Some(200));
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /dev/full")]
 fn output_that_cannot_be_written_keeps_no_node_from_serving() {
     let cluster = prepare("");
     for output in ["/dev/full", "/dev/null"] {

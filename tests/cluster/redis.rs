@@ -16,7 +16,7 @@ fn prepare(nodes: usize, more: &'static str) -> Cluster {
     for k in 1..=nodes {
         let id = format!("id = \"n{k}\"\n");
         cluster.edit_config(|text| {
-            text.replace(&id, &format!("{id}resp_addr = \"{}.{k}:7379\"\n", cluster.subnet()))
+            text.replace(&id, &format!("{id}resp_addr = \"{}\"\n", cluster.listener(k, 7379)))
         });
     }
     cluster
@@ -42,7 +42,7 @@ struct Client(Connection);
 
 impl Client {
     fn at(cluster: &Cluster, k: usize) -> Client {
-        Client(Connection::to(&format!("{}.{k}:7379", cluster.subnet()), None))
+        Client(Connection::to(&cluster.listener(k, 7379), None))
     }
 
     fn logged_in(cluster: &Cluster, user: &str) -> Client {

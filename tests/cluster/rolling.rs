@@ -82,7 +82,7 @@ fn first_reply(addr: &str, started: &AtomicBool) -> String {
 #[test]
 fn a_node_that_was_restarted_takes_its_first_write() {
     let mut cluster = Cluster::prepare(&Spec { nodes: 3, shards: 2, ..Spec::default() });
-    let addr = format!("{}.1:8379", cluster.subnet());
+    let addr = cluster.at(8379);
     let config = std::fs::read_to_string(cluster.config()).expect("written by the harness");
     let with_redis = config.replace("id = \"n1\"\n", &format!("id = \"n1\"\nresp_addr = \"{addr}\"\n"));
     std::fs::write(cluster.config(), with_redis).expect("written");

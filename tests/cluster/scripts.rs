@@ -13,14 +13,14 @@ fn prepare(nodes: usize) -> Cluster {
     for k in 1..=nodes {
         let id = format!("id = \"n{k}\"\n");
         cluster.edit_config(|text| {
-            text.replace(&id, &format!("{id}resp_addr = \"{}.{k}:7379\"\n", cluster.subnet()))
+            text.replace(&id, &format!("{id}resp_addr = \"{}\"\n", cluster.listener(k, 7379)))
         });
     }
     cluster
 }
 
 fn connect(cluster: &Cluster, k: usize) -> Connection {
-    Connection::to(&format!("{}.{k}:7379", cluster.subnet()), None)
+    Connection::to(&cluster.listener(k, 7379), None)
 }
 
 fn ask(client: &mut Connection, command: &str) -> String {

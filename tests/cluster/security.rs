@@ -71,12 +71,13 @@ fn every_command_of_the_manual_answers_as_shown() {
 fn a_configuration_beyond_loopback_is_told_in_one_message_what_to_add_and_insecure_is_enough() {
     let cluster = prepare(1);
     cluster.edit_config(|text| text.replace("[server]\n", "[server]\nlisten_host = \"0.0.0.0\"\n"));
-    let advice = "cluster.toml:5:15: `addr` listens at 0.0.0.0:7381, which other machines can reach, without TLS and users; add \
+    let advice = "cluster.toml:5:15: `addr` listens at 0.0.0.0:PORT, which other machines can reach, without TLS and users; add \
                   `kvctl cert init` and mode = \"required\" in [tls], and `kvctl user add` and users_file in [auth]; or, if \
                   something else guards it, insecure = true in [security]\n  state: nothing was started, no data was touched\n";
+    let advice = advice.replace("PORT", &cluster.addresses().at(NATIVE).port().to_string());
     let checked = cluster.attempt("config check");
     assert!(
-        checked.code == 2 && checked.stderr.ends_with(advice) && checked.stderr.lines().count() == 2,
+        checked.code == 2 && checked.stderr.ends_with(&advice) && checked.stderr.lines().count() == 2,
         "{checked:?}"
     );
     cluster.run("cert init");

@@ -22,11 +22,23 @@ fn prepare((nodes, n): (usize, usize), stop_delay: Duration) -> Cluster {
 }
 
 fn http(cluster: &Cluster, k: usize) -> String {
-    format!("{}.{k}:8380", cluster.subnet())
+    cluster.listener(k, 8380)
 }
 
 fn is_ready(addr: &str) -> bool {
     request(addr, "GET /health/ready").0 == 200
+}
+
+#[cfg(target_os = "linux")]
+fn abstract_socket(name: &str) -> UnixDatagram {
+    use std::os::linux::net::SocketAddrExt as _;
+    let addr = std::os::unix::net::SocketAddr::from_abstract_name(name).expect("a short name");
+    UnixDatagram::bind_addr(&addr).expect("a new name")
+}
+
+#[cfg(not(target_os = "linux"))]
+fn abstract_socket(_: &str) -> UnixDatagram {
+    panic!("only Linux has abstract sockets")
 }
 
 fn received(socket: &UnixDatagram) -> Result<String, ErrorKind> {
@@ -59,13 +71,11 @@ fn the_service_manager_is_notified_after_recovery_and_not_if_that_fails() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: abstract sockets")]
 fn the_socket_of_the_service_manager_may_be_abstract_or_gone() {
-    use std::os::linux::net::SocketAddrExt as _;
     let mut cluster = prepare(ONE, Duration::ZERO);
     let name = cluster.folder().display().to_string();
-    let socket =
-        UnixDatagram::bind_addr(&std::os::unix::net::SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
+    let socket = abstract_socket(&name);
     cluster.launch(1).before.push(format!("NOTIFY_SOCKET=@{name}").into());
     cluster.spawn(1);
     assert_eq!(received(&socket).as_deref(), Ok("READY=1\n"));

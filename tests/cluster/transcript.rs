@@ -1,4 +1,4 @@
-//! Replays the `console` blocks of a page with real processes, on a loopback network of its own.
+//! Replays the `console` blocks of a page with real processes, at ports of their own.
 //!
 //! | line | meaning |
 //! |---|---|
@@ -13,13 +13,15 @@
 //! keep their defaults. The pages of the manual must pass that way too, with release binaries.
 
 use std::fs::File;
-use std::process::{Child, Command, Stdio};
+use std::os::unix::process::CommandExt as _;
+use std::process::{Child, Command, Output, Stdio};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use quorate_test_support::binary;
 use quorate_test_support::cluster::{Cluster, PATIENCE, Spec};
 use quorate_test_support::pattern::matches;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_mins(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -49,7 +51,7 @@ pub fn replay_on(place: Cluster, path: &str) {
 pub fn replay_with(place: Cluster, path: &str, variables: &str) {
     let page = std::fs::read_to_string(format!("{}/tests/cluster/{path}", env!("CARGO_MANIFEST_DIR")))
         .expect("a page");
-    let page = page.replace("127.0.0.", &format!("{}.", place.subnet()));
+    let page = place.addresses().translate(&page);
     let (binaries, variables) = (binary(""), if is_as_pasted() { "" } else { variables });
     let exports = format!(
         "export PATH='{}':$PATH SOURCE='{}' KV_ENDPOINTS={} KV__WAL__SEGMENT_BYTES=4MiB no_proxy='*' {variables}\n",
@@ -128,14 +130,27 @@ impl Shell {
         }
     }
 
+    /// Runs `line`, and kills all its processes if it does not end in time.
+    fn output_of(&self, line: &str) -> Output {
+        let mut bash = self.bash("bash -e -o pipefail -c \"$STEP\"");
+        let child =
+            bash.env("STEP", line).process_group(0).stdout(Stdio::piped()).spawn().expect("bash runs");
+        let (group, (_running, ended)) = (Pid::from_child(&child), mpsc::channel::<()>());
+        std::thread::spawn(move || {
+            if ended.recv_timeout(COMMAND_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
+                let _ = kill_process_group(group, Signal::KILL);
+            }
+        });
+        child.wait_with_output().expect("bash ends")
+    }
+
     fn run(&self, line: &str, expected: &[&str]) {
         let only_shows = line == "kvctl topology" || SHOWING.iter().any(|verb| line.starts_with(verb));
         let is_repeated = line.ends_with("# eventually") || only_shows && !is_as_pasted();
         let must_fail = expected.iter().any(|line| line.starts_with("error:"));
-        let script = format!("timeout {} bash -e -o pipefail -c \"$STEP\"", COMMAND_TIMEOUT.as_secs());
         let started = Instant::now();
         loop {
-            let output = self.bash(&script).env("STEP", line).output().expect("bash runs");
+            let output = self.output_of(line);
             let text = String::from_utf8_lossy(&output.stdout);
             let mut lines = text.lines();
             if output.status.success() != must_fail

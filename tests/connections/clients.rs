@@ -41,11 +41,13 @@ impl Idle {
     }
 }
 
-/// Client `k`'s connection, from one of several addresses: one has too few ports.
+/// Client `k`'s connection. Large runs connect from several addresses, because one has too few ports.
 pub async fn connect(to: SocketAddr, k: usize) -> TcpStream {
     let socket = TcpSocket::new_v4().expect("a descriptor is free: see ulimit -n");
-    let from = Ipv4Addr::new(127, 251, 1, 1 + (k % 200) as u8);
-    socket.bind((from, 0).into()).expect("a port is free");
+    if k >= 10_000 {
+        let from = Ipv4Addr::new(127, 251, 1, 1 + (k % 200) as u8);
+        socket.bind((from, 0).into()).expect("a port is free");
+    }
     timeout(DEADLINE, socket.connect(to)).await.expect("it listens in time").expect("it listens")
 }
 

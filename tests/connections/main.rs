@@ -35,17 +35,23 @@ fn size(name: &str, small: usize) -> usize {
     std::env::var(name).map_or(small, |text| text.parse().expect("a size is a whole number"))
 }
 
+/// A thousand connections, or fewer if the limit of open files has no room for those of all tests.
+fn open_at_once() -> usize {
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).maximum;
+    (limit.unwrap_or(u64::MAX) / 4).min(1_000) as usize
+}
+
 fn runtime() -> Runtime {
     Builder::new_current_thread().enable_all().build().expect("a runtime")
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 fn idle_connections_are_held_and_cost_little() {
     let node = Node::start(
-        1,
         "[resp]\nconnections_max = 20000\n[http]\nconnections_max = 20000\nhead_timeout = \"10m\"\n",
     );
-    let many = size("CONNECTIONS_IDLE", 1_000);
+    let many = size("CONNECTIONS_IDLE", open_at_once());
     for protocol in [Protocol::Resp, Protocol::Http] {
         let (sockets, before) = (node.sockets(), node.resident_kib());
         let idle = runtime().block_on(Idle::open(&node, protocol, many));
@@ -69,12 +75,12 @@ fn idle_connections_are_held_and_cost_little() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 fn garbage_leaves_a_node_as_it_was() {
     let node = Node::start(
-        2,
         "[resp]\nconnections_max = 20000\n[http]\nconnections_max = 20000\nhead_timeout = \"5s\"\n",
     );
-    let (many, at_once) = (size("CONNECTIONS_GARBAGE", 4_000), size("CONNECTIONS_AT_ONCE", 1_000));
+    let (many, at_once) = (size("CONNECTIONS_GARBAGE", 4_000), size("CONNECTIONS_AT_ONCE", open_at_once()));
     node.must_serve();
     println!("before: {}, {} KiB resident", node.latencies(), node.resident_kib());
     let (sockets, before) = (node.sockets(), node.resident_kib());
@@ -104,9 +110,10 @@ fn garbage_leaves_a_node_as_it_was() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 fn a_client_above_the_limit_is_refused_with_its_name_and_counted() {
     const MAX: usize = 20;
-    let node = Node::start(3, "[resp]\nconnections_max = 20\n[http]\nconnections_max = 20\n");
+    let node = Node::start("[resp]\nconnections_max = 20\n[http]\nconnections_max = 20\n");
     for (protocol, refusal, counter) in [
         (Protocol::Resp, "-ERR max number of clients reached", "resp_connections_max_hit"),
         (Protocol::Http, "\"limit\":\"http.connections_max\"", "http_connections_max_hit"),
@@ -121,5 +128,6 @@ fn a_client_above_the_limit_is_refused_with_its_name_and_counted() {
         drop(idle);
         node.wait_for_sockets(sockets);
         node.must_serve();
+        node.wait_for_sockets(sockets);
     }
 }

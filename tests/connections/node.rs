@@ -16,14 +16,12 @@ pub struct Node(OneNode);
 
 impl Node {
     /// Starts a node on an address of its own; `extra` is appended to its configuration.
-    pub fn start(host: u8, extra: &str) -> Node {
-        Node(OneNode::start(248, host, |host| {
-            format!(
-                "[cluster]\nname = \"connections\"\n[[node]]\nid = \"n1\"\naddr = \"{host}:7381\"\n\
-                 resp_addr = \"{host}:7379\"\nhttp_addr = \"{host}:7380\"\n\
+    pub fn start(extra: &str) -> Node {
+        Node(OneNode::start(&format!(
+            "[cluster]\nname = \"connections\"\n[[node]]\nid = \"n1\"\naddr = \"127.0.0.1:7381\"\n\
+                 resp_addr = \"127.0.0.1:7379\"\nhttp_addr = \"127.0.0.1:7380\"\n\
                  [[keyspace]]\nn = 1\nread = \"ONE\"\nwrite = \"ONE\"\n[wal]\nsegment_bytes = \"4MiB\"\n{extra}"
-            )
-        }))
+        )))
     }
 
     /// The address for `protocol`.
@@ -32,7 +30,7 @@ impl Node {
             Protocol::Resp => 7379,
             Protocol::Http => 7380,
         };
-        format!("{}:{port}", self.0.host).parse().expect("an address")
+        self.0.addresses.at(port)
     }
 
     fn connect(&self, protocol: Protocol) -> TcpStream {
@@ -61,7 +59,7 @@ impl Node {
         let deadline = Instant::now() + DEADLINE;
         while self.sockets() > before {
             assert!(Instant::now() < deadline, "{} sockets, there were {before}", self.sockets());
-            std::thread::yield_now();
+            std::thread::park_timeout(Duration::from_millis(5));
         }
     }
 
@@ -74,7 +72,7 @@ impl Node {
                 begun.elapsed() < DEADLINE,
                 "{resident} KiB resident, at most {most} were expected by now"
             );
-            std::thread::yield_now();
+            std::thread::park_timeout(Duration::from_millis(5));
         }
         begun.elapsed()
     }
@@ -119,7 +117,7 @@ impl Node {
     /// One of its counters.
     pub fn counter(&self, name: &str) -> u64 {
         let output = Command::new(env!("CARGO_BIN_EXE_kvctl"))
-            .args(["--endpoints", &format!("{}:7381", self.0.host), "-o", "json", "status"])
+            .args(["--endpoints", &self.0.addresses.at(7381).to_string(), "-o", "json", "status"])
             .output()
             .expect("kvctl runs");
         let received = String::from_utf8_lossy(&output.stdout);

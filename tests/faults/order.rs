@@ -56,7 +56,7 @@ struct Tally {
 
 fn run(settings: &Settings, faketime: Option<&Path>) -> Result<Outcome, Failed> {
     let mut cluster = Cluster::prepare(&Spec { nodes: NODES, ..spec() });
-    let addrs: Vec<String> = (1..=NODES).map(|k| format!("{}.{k}:7379", cluster.subnet())).collect();
+    let addrs: Vec<String> = (1..=NODES).map(|k| cluster.listener(k, 7379)).collect();
     let clock_files: Vec<_> = (1..=NODES).map(|k| cluster.folder().join(format!("clock-{k}"))).collect();
     for (k, clock) in (1..).zip(&clock_files) {
         clocks::set(clock, OFFSETS[k - 1])?;

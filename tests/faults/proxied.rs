@@ -11,7 +11,7 @@ use crate::proxy::Proxy;
 use crate::settings::Settings;
 
 /// The port on which replicas really listen; that of the configuration is the proxy's.
-const BEHIND: &str = "7382";
+const BEHIND: u16 = 7382;
 const DELAY_MS_MAX: u64 = 150;
 /// Longer than the clients' timeout and than failure detection.
 const LONG_DELAY_MS_MAX: u64 = 2_000;
@@ -22,7 +22,7 @@ const FLIP_ONE_IN: u64 = 150;
 fn behind_proxy(seed: u64) -> Result<(Cluster, Proxy), Failed> {
     let mut cluster = Cluster::prepare(&Spec { ..spec() });
     let nodes: Vec<usize> = (1..=cluster.nodes()).collect();
-    let behind = |cluster: &Cluster, k: usize| format!("{}.{k}:{BEHIND}", cluster.subnet());
+    let behind = |cluster: &Cluster, k: usize| cluster.listener(k, BEHIND);
     let ways: Vec<_> = nodes.iter().map(|k| (cluster.addr(*k), behind(&cluster, *k))).collect();
     let proxy = Proxy::start(&ways, seed)?;
     for k in nodes {

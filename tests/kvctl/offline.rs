@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::kvctl;
 
 /// An address of a network of our own, where nobody listens.
-const NOBODY: &str = "127.251.0.1:7381";
+const NOBODY: &str = "127.0.0.1:1";
 
 #[test]
 fn without_a_cluster_the_exit_is_3_and_the_text_says_what_was_tried_and_what_to_do() {

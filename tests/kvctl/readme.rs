@@ -3,6 +3,7 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
+use quorate_test_support::addresses::Addresses;
 use quorate_test_support::pattern::matches;
 
 const PROMPT: &str = "demo> ";
@@ -58,8 +59,8 @@ fn the_four_processes_in_the_readme_survive_the_loss_of_one() {
     for (name, path) in [("replica", env!("CARGO_BIN_EXE_replica")), ("kvctl", env!("CARGO_BIN_EXE_kvctl"))] {
         std::os::unix::fs::symlink(path, bin.join(name)).expect("linked");
     }
-    let addr = format!("127.{}.251.1", 1 + std::process::id() % 250);
-    let config = include_str!("../../cluster.toml").replace("127.0.0.1", &addr);
+    let addresses = Addresses::reserve();
+    let config = addresses.translate(include_str!("../../cluster.toml"));
     std::fs::write(folder.path().join("cluster.toml"), config).expect("written");
     // The lines run as pasted. Only the timeout is longer, for a busy machine.
     let script = four_processes().join("\n");

@@ -119,7 +119,7 @@ fn a_file_that_can_not_be_made_is_refused_before_anything_is_run_with_its_path_a
         (&["--events", "there.jsonl"], "error: --events there.jsonl: File exists"),
         (&["--history", "there.jsonl", "--events", "new"], "error: --history there.jsonl: File exists"),
         (&["--events", "one", "--history", "one"], "error: --history and --events name the same file, one"),
-        (&["--events", "/dev/full"], "error: --events /dev/full: File exists"),
+        (&["--events", "/dev/null"], "error: --events /dev/null: File exists"),
     ];
     for (flags, words) in cases {
         let ran = kvctl(dir.path(), &[&run[..], flags].concat(), "");

@@ -1,15 +1,11 @@
 //! `top` on a terminal and in a pipe.
 
-use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::Command;
 
-use rustix::fs::{Mode, OFlags, open};
-use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
-
 use crate::dashboard::demo;
 use crate::kvctl;
-use crate::pty::Pty;
+use crate::pty::{Pty, await_exit, open_terminal};
 
 const RESTORED: &str = "\x1b[?25h\x1b[?1049l";
 
@@ -61,21 +57,17 @@ fn top_in_a_pipe_prints_plain_samples_and_ends() {
 fn a_paused_top_ends_when_its_terminal_closes_without_a_signal() {
     let dir = tempfile::tempdir().unwrap();
     let _demo = demo(dir.path());
-    let mut controller =
-        File::from(openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap());
-    grantpt(&controller).and_then(|()| unlockpt(&controller)).unwrap();
-    let name = ptsname(&controller, Vec::new()).unwrap();
-    let terminal = || open(&name, OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC, Mode::empty()).unwrap();
-    let mut top = Command::new("timeout")
-        .args(["60", env!("CARGO_BIN_EXE_kvctl"), "top"])
+    let (mut controller, terminal) = open_terminal();
+    let mut top = Command::new(env!("CARGO_BIN_EXE_kvctl"))
+        .arg("top")
         .current_dir(&dir)
         .env("TERM", "xterm")
-        .stdin(terminal())
-        .stdout(terminal())
+        .stdin(terminal.try_clone().unwrap())
+        .stdout(terminal)
         .spawn()
         .unwrap();
     controller.write_all(b" ").unwrap();
     // Drops the controller, which closes the terminal.
     assert!(BufReader::new(controller).split(b')').any(|shown| shown.unwrap().ends_with(b"PAUSED")));
-    assert_eq!(top.wait().unwrap().code(), Some(130));
+    assert_eq!(await_exit(&mut top).unwrap().code(), Some(130));
 }

@@ -82,7 +82,7 @@ fn a_signal_that_ends_the_demo_leaves_neither_its_data_nor_a_terminal_without_ec
 fn several_lines_that_are_pasted_with_their_prompts_are_run_one_by_one() {
     let dir = tempfile::tempdir().unwrap();
     // Without a home directory no history is saved, and there is no warning.
-    let mut demo = demo(dir.path(), &[("HOME", "/proc/nowhere")]);
+    let mut demo = demo(dir.path(), &[("HOME", "/dev/null/nowhere")]);
     demo.press("\x1b[200~demo> put a 'x\ny'\ndemo> get a\nput b 2\nget b\x1b[201~\r");
     demo.wait_for("\x1b[?2004l");
     let shown = demo.wait_for(PROMPT);

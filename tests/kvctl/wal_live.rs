@@ -1,6 +1,6 @@
 //! `wal` on a log that is written to meanwhile, and at a terminal.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{Read, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use quorate_wal::{Options, StdIo, Wal};
-use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use serde_json::Value;
 
 use crate::kvctl;
@@ -113,11 +112,7 @@ fn a_dump_of_a_damaged_log_leaves_out_what_was_cut_by_hand() {
 
 /// Runs `kvctl wal truncate . --at 1` at a terminal of its own, on which `line` is typed; its exit code and what it said.
 fn truncate_at_a_terminal(dir: &Path, line: &str) -> (i32, String) {
-    let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
-    grantpt(&master).unwrap();
-    unlockpt(&master).unwrap();
-    let terminal = ptsname(&master, Vec::new()).unwrap().into_string().unwrap();
-    let terminal = File::options().read(true).write(true).open(terminal).unwrap();
+    let (mut controller, terminal) = crate::pty::open_terminal();
     let mut child = Command::new(env!("CARGO_BIN_EXE_kvctl"))
         .current_dir(dir)
         .args(["wal", "truncate", ".", "--at", "1"])
@@ -127,7 +122,7 @@ fn truncate_at_a_terminal(dir: &Path, line: &str) -> (i32, String) {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    File::from(master.try_clone().unwrap()).write_all(line.as_bytes()).unwrap();
+    controller.write_all(line.as_bytes()).unwrap();
     let mut said = String::new();
     child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
     (child.wait().unwrap().code().unwrap(), said)

@@ -61,7 +61,7 @@
 //! Sources: DeCandia et al., Dynamo (SOSP 2007) §4; Dean and Barroso, The Tail at Scale (CACM 2013), for refusing at once under
 //! overload. One thread for each shard as in Seastar and Redis; group commit as in DeWitt et al. (SIGMOD 1984).
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 pub mod config;
 mod connection_id;

@@ -3,6 +3,8 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
+use quorate_transport::internal::ReservedPorts;
+
 /// For peers, Redis clients and HTTP clients.
 const PORTS: [u16; 3] = [7381, 7379, 7380];
 /// Bound at the first address of a subnet to reserve all of it.
@@ -10,12 +12,13 @@ const RESERVATION_PORT: u16 = 7377;
 /// Networks of 256 addresses that are tried before single ports.
 const SUBNETS_TRIED: u32 = 1024;
 
-/// Free addresses: a subnet of 127.0.0.0/8, reserved against other clusters until this is dropped; else ports of 127.0.0.1.
+/// Free addresses: a subnet of 127.0.0.0/8, or else ports of 127.0.0.1. They are reserved against other clusters until this is dropped.
 #[derive(Debug)]
 pub struct Addresses {
     /// Three for each node, in the order of [`PORTS`].
     addrs: Vec<SocketAddr>,
-    _reservation: Option<TcpListener>,
+    _subnet: Option<TcpListener>,
+    _ports: ReservedPorts,
 }
 
 impl Addresses {
@@ -54,19 +57,14 @@ impl Addresses {
 fn in_subnet(number: u32, nodes: u8) -> io::Result<Addresses> {
     let host = |k| Ipv4Addr::new(127, (number / 254 % 128 + 64) as u8, (number % 254 + 1) as u8, k);
     let reservation = TcpListener::bind((host(1), RESERVATION_PORT))?;
-    let addrs = free((1..=nodes).flat_map(|k| PORTS.map(|port| (host(k), port))))?;
-    Ok(Addresses { addrs, _reservation: Some(reservation) })
+    let wanted = (1..=nodes).flat_map(|k| PORTS.map(|port| (host(k), port)));
+    let addrs = wanted.map(|addr| TcpListener::bind(addr)?.local_addr()).collect::<io::Result<_>>()?;
+    Ok(Addresses { addrs, _subnet: Some(reservation), _ports: ReservedPorts::default() })
 }
 
 fn any_ports(nodes: u8) -> io::Result<Addresses> {
-    let addrs = free((0..nodes).flat_map(|_| PORTS.map(|_| (Ipv4Addr::LOCALHOST, 0))))?;
-    Ok(Addresses { addrs, _reservation: None })
-}
-
-/// Binds all at once, so that each port 0 becomes another port.
-fn free(wanted: impl Iterator<Item = (Ipv4Addr, u16)>) -> io::Result<Vec<SocketAddr>> {
-    let held: Vec<TcpListener> = wanted.map(TcpListener::bind).collect::<io::Result<_>>()?;
-    held.iter().map(TcpListener::local_addr).collect()
+    let ports = ReservedPorts::new(usize::from(nodes) * PORTS.len())?;
+    Ok(Addresses { addrs: ports.addrs().to_vec(), _subnet: None, _ports: ports })
 }
 
 #[cfg(test)]

@@ -79,6 +79,7 @@ mod error;
 pub mod handshake;
 mod hot_keys;
 pub mod memory;
+mod ports;
 mod redial;
 mod released;
 mod socket;
@@ -97,4 +98,5 @@ pub use tcp::{Tcp, TcpOptions};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::hot_keys::{HotKeysError, request_hot_keys};
+    pub use crate::ports::ReservedPorts;
 }

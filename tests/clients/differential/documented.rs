@@ -23,7 +23,7 @@ const SCRIPT_SHA1: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
 
 /// The test. `Ok(Some)` has the reason why it was skipped.
 pub fn no_valid_command_gets_err() -> Result<Option<String>, Failed> {
-    let Some(peer) = Peer::start(9, &[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
+    let Some(peer) = Peer::start(&[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
     let (_cluster, node) = crate::endpoints::start(1, "cluster = true");
     let (_serial_cluster, serial) = crate::endpoints::start_serial("2KiB");
     let mut redis = Connection::new(&peer.addr)?;

@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use libtest_mimic::Failed;
+use quorate_test_support::addresses::Addresses;
 use tempfile::TempDir;
 
 /// How long it may take to listen.
@@ -23,12 +24,12 @@ pub struct Peer {
     pub addr: String,
     pub version: String,
     folder: TempDir,
+    _addresses: Addresses,
 }
 
 impl Peer {
-    /// Starts it on a loopback address of its own, the `at`-th of this process, with further settings; `None`: it is not
-    /// installed.
-    pub fn start(at: u8, more: &[(&str, &str)]) -> Result<Option<Peer>, Failed> {
+    /// Starts it at a port of its own, with further settings; `None`: it is not installed.
+    pub fn start(more: &[(&str, &str)]) -> Result<Option<Peer>, Failed> {
         let output = match Command::new("redis-server").arg("--version").output() {
             Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(None),
             output => output.map_err(|why| format!("redis-server: {why}"))?,
@@ -36,10 +37,12 @@ impl Peer {
         let output = String::from_utf8_lossy(&output.stdout).into_owned();
         let version =
             output.split_once("v=").and_then(|(_, rest)| rest.split(' ').next()).unwrap_or("?").to_owned();
-        let host = format!("127.{}.248.{at}", 1 + std::process::id() % 250);
+        let addresses = Addresses::reserve();
+        let addr = addresses.at(PORT);
         let settings = [
-            ("--bind", host.as_str()),
-            ("--port", &PORT.to_string()),
+            ("--bind", "127.0.0.1"),
+            ("--port", &addr.port().to_string()),
+            ("--cluster-port", &addresses.at(PORT + 1).port().to_string()),
             ("--save", ""),
             ("--appendonly", "no"),
             // It looks for blocked commands whose time is up this often in a second.
@@ -55,7 +58,7 @@ impl Peer {
         command.env("LC_ALL", "C");
         command.current_dir(&folder).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = command.spawn().map_err(|why| format!("redis-server: {why}"))?;
-        Peer { child, addr: format!("{host}:{PORT}"), version, folder }.listening().map(Some)
+        Peer { child, addr: addr.to_string(), version, folder, _addresses: addresses }.listening().map(Some)
     }
 
     fn listening(mut self) -> Result<Peer, Failed> {

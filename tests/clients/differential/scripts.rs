@@ -39,7 +39,7 @@ const PROLOGUE: &str = "
 
 /// `Ok(Some)`: there is no Redis here, and why.
 pub fn generated_scripts(settings: &Settings) -> Result<Option<String>, Failed> {
-    let Some(peer) = Peer::start(4, &[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
+    let Some(peer) = Peer::start(&[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
     let (_cluster, endpoint) = crate::endpoints::start(1, "");
     let (mut ours, mut theirs) = (Connection::new(&endpoint)?, Connection::new(&peer.addr)?);
     let mut generator = Generator { random: ChaCha8Rng::seed_from_u64(settings.seed), peer: &peer };
@@ -130,7 +130,7 @@ pub fn every_function_is_there() -> Result<Option<String>, Failed> {
         end
         return names";
     const NOT_FOR_SCRIPTS: [&str; 3] = ["__redis__err__handler", "_COPYRIGHT", "_DESCRIPTION"];
-    let Some(peer) = Peer::start(5, &[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
+    let Some(peer) = Peer::start(&[])? else { return Ok(Some(NOT_INSTALLED.to_owned())) };
     let (_cluster, endpoint) = crate::endpoints::start(1, "");
     let names = |addr: &str| match Connection::new(addr)?.ask(&Command::of(&["EVAL", NAMES, "0"]))? {
         Reply::Array(names) => Ok(names),

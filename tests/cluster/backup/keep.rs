@@ -52,7 +52,7 @@ fn a_directory_keeps_its_newest_backups_and_a_restore_takes_the_one_that_is_name
 #[test]
 fn only_a_complete_backup_resets_the_age_which_a_node_keeps_over_a_restart() {
     let mut cluster = Cluster::prepare(&one());
-    let http = format!("{}.1:7380", cluster.subnet());
+    let http = cluster.at(7380);
     cluster.edit_config(|text| format!("{text}http_addr = \"{http}\"\n"));
     cluster.start_all();
     let age =

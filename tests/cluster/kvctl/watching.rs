@@ -104,6 +104,7 @@ fn a_put_has_all_siblings_and_in_json_the_fields_of_a_scan() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /dev/full")]
 fn a_cursor_file_resumes_in_any_encoding_and_a_wrong_one_is_refused_and_kept() {
     let cluster = one_node();
     let (args, path) = ("--prefix a --from-now --cursor-file cursor", cluster.file("cursor"));

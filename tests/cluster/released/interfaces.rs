@@ -64,6 +64,7 @@ pub(super) fn metrics(cluster: &Cluster) -> BTreeSet<String> {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
 fn a_node_has_the_metrics_of_all_releases() {
     let mut cluster = start();
     cluster.write_keys();

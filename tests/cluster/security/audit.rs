@@ -110,6 +110,7 @@ fn logins_refusals_orders_reloads_and_chosen_data_access_are_audited() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /dev/full")]
 fn requests_go_on_and_the_status_says_so_if_the_audit_log_cannot_be_written() {
     let mut cluster = secured(1, &USERS.replace("audit-{node}.jsonl", "/dev/full"));
     cluster.start_all();

@@ -29,7 +29,7 @@ fn a_renewal_includes_nodes_that_have_joined_and_no_other_certificate() {
     for path in ["certs/{node}.crt", "nodes/db-{node}/tls.pem"] {
         let cluster = secured(1, &format!("{TLS}cert = \"{path}\"\n"));
         cluster.run("cert node n4 --host db4.example --valid-for 20d");
-        Draft::server(&cluster, 9).write(&cluster, "wiki", "ca");
+        Draft::server().write(&cluster, "wiki", "ca");
         let file = path.replace("{node}", "n4");
         let old = fields(&cluster, &file);
         let answer = cluster.run("cert renew -o json").json();
@@ -65,7 +65,7 @@ fn the_warning_follows_the_lifetime_of_the_certificate_and_a_renewal_ends_it() {
         (29 * DAY_HOURS, YEAR_HOURS, true),
         (14, 72, true),
     ] {
-        Draft::server(&cluster, 1).of_node("n1").aged(lifetime - left, lifetime).write(&cluster, "n1", "ca");
+        Draft::server().of_node("n1").aged(lifetime - left, lifetime).write(&cluster, "n1", "ca");
         assert_eq!(
             warnings(&cluster).contains("the certificate of n1 expires in"),
             is_due,
@@ -84,7 +84,7 @@ fn the_warning_follows_the_chain_in_use_and_no_other_certificate_in_its_files() 
     let [old_root, root] = [expiring(), Draft::ca()].map(|draft| draft.write(&cluster, "ca", "ca"));
     let [old_other, other] = [expiring(), Draft::ca()].map(|draft| draft.write(&cluster, "other", "other"));
     let [old_middle, middle] = [expiring(), Draft::ca()].map(|draft| draft.write(&cluster, "middle", "ca"));
-    let own = Draft::server(&cluster, 1).of_node("n1").aged(1, 72).write(&cluster, "n1", "middle");
+    let own = Draft::server().of_node("n1").aged(1, 72).write(&cluster, "n1", "middle");
     cluster.write("certs/n1.crt", &format!("{own}{middle}"));
     cluster.run("cert client admin");
     cluster.credentials = cluster.credentials_of("admin");
@@ -132,7 +132,7 @@ fn a_certificate_that_expired_while_the_cluster_was_stopped_is_renewed_without_i
     cluster.start_all();
     cluster.put(1, "k", "v", Level::All).expect("written");
     cluster.kill(1);
-    Draft::server(&cluster, 1).of_node("n1").aged(73, 72).write(&cluster, "n1", "ca");
+    Draft::server().of_node("n1").aged(73, 72).write(&cluster, "n1", "ca");
     cluster.assert_refused(1, 2, "the certificate has expired");
     cluster.run("cert renew");
     cluster.start_all();

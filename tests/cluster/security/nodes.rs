@@ -16,14 +16,13 @@ fn the_certificate_of_a_client_or_of_n3_is_not_that_of_n2() {
     cluster.await_members(&[1, 2, 3]);
     cluster.kill(2);
     cluster.await_peers_up(1, 1);
-    let (host_2, at) = (format!("{}.2", cluster.subnet()), |k| Draft::server(&cluster, k));
     for (name, draft) in [
-        ("client-at-2", at(2).of_node("n2").used_for(&[ClientAuth])),
-        ("any-purpose", at(2).of_node("n2").used_for(&[])),
-        ("n3-at-2", at(2).of_node("n3")),
-        ("no-cluster", at(2).of_node("n2")),
-        ("host-3", at(3)),
-        ("host-2", at(2)),
+        ("client-at-2", Draft::server().of_node("n2").used_for(&[ClientAuth])),
+        ("any-purpose", Draft::server().of_node("n2").used_for(&[])),
+        ("n3-at-2", Draft::server().of_node("n3")),
+        ("no-cluster", Draft::server().of_node("n2")),
+        ("host-3", Draft::server_at("db3.example")),
+        ("host-2", Draft::server()),
     ] {
         draft.write(&cluster, name, "ca");
     }
@@ -47,7 +46,7 @@ fn the_certificate_of_a_client_or_of_n3_is_not_that_of_n2() {
         (Some("any-purpose"), "has the wrong extendedKeyUsage"),
         (Some("n3"), "the caller's certificate is that of node n3"),
         (Some("n3-at-2"), "the caller's certificate is that of node n3"),
-        (Some("host-3"), &format!("is not valid for {host_2}")),
+        (Some("host-3"), "is not valid for 127.0.0.1"),
         (Some("host-2"), "welcome"),
         (Some("no-cluster"), "welcome"),
         (Some("n2"), "welcome"),
@@ -60,7 +59,7 @@ fn the_certificate_of_a_client_or_of_n3_is_not_that_of_n2() {
 
     for (name, why) in [
         ("n3", "n2.crt: the certificate is that of node n3, and this is n2"),
-        ("host-3", &format!("n2.crt: the certificate is not valid for {host_2}")),
+        ("host-3", "n2.crt: the certificate is not valid for 127.0.0.1"),
         ("client.admin", "n2.crt: the certificate has the wrong extendedKeyUsage"),
     ] {
         for kind in ["crt", "key"] {
@@ -73,13 +72,12 @@ fn the_certificate_of_a_client_or_of_n3_is_not_that_of_n2() {
 #[test]
 fn the_certificate_of_a_node_lets_it_add_itself_and_nothing_else() {
     let mut cluster = secured(1, &format!("{TLS}{USERS}"));
-    cluster.run(&format!("cert node n2 --host {}.2", cluster.subnet()));
+    cluster.run("cert node n2 --host 127.0.0.1");
     cluster.start_all();
     let mut n2 = connect(&cluster, Some("n2"));
     assert_eq!(n2.hello(Role::Client {}, None).expect("an answer"), "welcome");
     let apply = |change| RequestBody::Admin(Box::new(Admin::Apply { id: 7, change }));
-    let own =
-        NodeSettings { addr: Some(format!("{}.2:7381", cluster.subnet())), ..NodeSettings::named("n2") };
+    let own = NodeSettings { addr: Some(cluster.listener(2, 7381)), ..NodeSettings::named("n2") };
     for (number, (body, is_denied)) in (1..).zip([
         (
             RequestBody::Explain { keyspace: quorate_types::KeyspaceId::of_name("default"), key: "k".into() },

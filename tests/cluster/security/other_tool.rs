@@ -11,9 +11,13 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, 
 pub struct Draft(CertificateParams);
 
 impl Draft {
-    /// For servers and clients on the host of node `k`.
-    pub fn server(cluster: &Cluster, k: usize) -> Draft {
-        let hosts = [format!("{}.{k}", cluster.subnet()), "localhost".to_owned()];
+    /// The certificate of a server at the host of the nodes.
+    pub fn server() -> Draft {
+        Draft::server_at("127.0.0.1")
+    }
+
+    pub fn server_at(host: &str) -> Draft {
+        let hosts = [host, "localhost"].map(str::to_owned);
         Draft(CertificateParams::new(hosts).expect("valid hosts")).used_for(&[ClientAuth, ServerAuth])
     }
 

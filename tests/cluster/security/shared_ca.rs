@@ -36,7 +36,7 @@ fn the_certificate_of_another_service_does_not_join_and_is_audited_with_subject_
     let mut cluster = secured(1, &format!("{TLS}{USERS}"));
     cluster.start_all();
     add_joiner(&mut cluster);
-    Draft::server(&cluster, 2).write(&cluster, "n2", "ca");
+    Draft::server().write(&cluster, "n2", "ca");
     assert_no_join(&cluster, "the caller's certificate names no node");
     assert_eq!(cluster.attempt("status --client-cert @certs/n2.crt").code, 3);
     cluster.run(&format!("status --client-cert @certs/n2.crt {AS_ADMIN}"));
@@ -51,7 +51,7 @@ fn the_certificate_of_another_service_does_not_join_and_is_audited_with_subject_
 #[test]
 fn a_certificate_for_another_cluster_is_refused_until_it_is_renewed_for_this_one() {
     let mut cluster = secured(1, &format!("{TLS}{ALLOW_UNNAMED}{USERS}"));
-    cluster.run(&format!("cert node n1 n2 --cluster staging --host {}.2", cluster.subnet()));
+    cluster.run("cert node n1 n2 --cluster staging --host 127.0.0.1");
     cluster.assert_refused(1, 2, "the certificate is for cluster staging, not for test");
     cluster.run("cert renew n1 --cluster test");
     cluster.start_all();
@@ -60,7 +60,7 @@ fn a_certificate_for_another_cluster_is_refused_until_it_is_renewed_for_this_one
     assert_no_join(&cluster, "its certificate is for cluster test, not for staging");
 
     // Neither its configuration nor its certificate names the cluster: it learns the name from n1.
-    Draft::server(&cluster, 2).of_node("n2").write(&cluster, "n2", "ca");
+    Draft::server().of_node("n2").write(&cluster, "n2", "ca");
     cluster.set_variable(2, "KV__CLUSTER__JOIN_TIMEOUT", "1m");
     cluster.start_all();
     cluster.run("cert renew n2 --cluster staging");
@@ -71,7 +71,7 @@ fn a_certificate_for_another_cluster_is_refused_until_it_is_renewed_for_this_one
 #[test]
 fn a_mixed_cluster_runs_with_the_setting_and_a_warning_until_all_certificates_name_their_node() {
     let mut cluster = secured(2, &format!("{TLS}{ALLOW_UNNAMED}{USERS}"));
-    Draft::server(&cluster, 2).write(&cluster, "n2", "ca");
+    Draft::server().write(&cluster, "n2", "ca");
     cluster.start_all();
     cluster.put(1, "k", "v", Level::All).expect("written");
     let status = || cluster.run(&format!("status {AS_ADMIN}")).stdout;
@@ -98,7 +98,7 @@ fn a_mixed_cluster_runs_with_the_setting_and_a_warning_until_all_certificates_na
 fn nodes_whose_certificates_all_name_no_node_need_no_setting() {
     let mut cluster = secured(2, TLS);
     for k in [1, 2] {
-        Draft::server(&cluster, k).write(&cluster, &format!("n{k}"), "ca");
+        Draft::server().write(&cluster, &format!("n{k}"), "ca");
     }
     cluster.start_all();
     cluster.put(1, "k", "v", Level::All).expect("written");
@@ -110,7 +110,7 @@ fn the_ca_of_clients_makes_no_node_and_that_of_nodes_no_client() {
     let mut cluster = secured(2, &format!("{TLS}client_certs = true\n{USERS}"));
     cluster.run("cert client former");
     Draft::ca().write(&cluster, "company", "company");
-    Draft::server(&cluster, 2).of_node("n2").write(&cluster, "claims-n2", "company");
+    Draft::server().of_node("n2").write(&cluster, "claims-n2", "company");
     cluster.edit_config(|text| text.replace(TLS, &format!("{TLS}client_ca = \"certs/company.crt\"\n")));
     cluster.run("cert client admin");
     cluster.credentials = cluster.credentials_of("admin");
@@ -142,7 +142,7 @@ fn a_secured_cluster_is_upgraded_and_renewed_node_by_node() {
     let mut cluster = secured(3, &format!("{TLS}client_certs = true\n{USERS}"));
     for k in 1..=3 {
         let id = format!("n{k}");
-        Draft::server(&cluster, k).of_node(&id).write(&cluster, &id, "ca");
+        Draft::server().of_node(&id).write(&cluster, &id, "ca");
         cluster.launch(k).program = Some(previous.clone().into());
     }
     cluster.start_all();

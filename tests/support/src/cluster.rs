@@ -1,15 +1,13 @@
-//! A cluster of real `replica` processes on an own loopback network, with their data in a temporary folder.
+//! A cluster of real `replica` processes at [addresses](crate::addresses) of their own, with their data in a temporary folder.
 //!
-//! Every cluster gets its own 127.a.b.0/24, so that clusters of tests that run at once never meet. Processes are
-//! awaited by their ready line or by polling a condition with a deadline; nothing sleeps for a fixed time.
+//! Processes are awaited by their ready line or by polling a condition with a deadline; nothing sleeps for a fixed time.
 
 use std::cell::OnceCell;
 use std::ffi::OsString;
-use std::fmt::Write as _;
+use std::fmt::{Debug, Write as _};
 use std::io::{BufRead, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
@@ -20,6 +18,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
+use crate::addresses::Addresses;
 use crate::binary;
 
 mod members;
@@ -50,7 +49,7 @@ pub struct Spec {
     pub wal: &'static str,
     /// Further lines of `cluster.toml`, as whole sections.
     pub more: &'static str,
-    /// The first three numbers of the addresses; `None`: a loopback network of its own.
+    /// The first three numbers of the addresses; `None`: ports of 127.0.0.1.
     pub subnet: Option<String>,
 }
 
@@ -73,7 +72,8 @@ impl Default for Spec {
 }
 
 impl Spec {
-    fn config(&self, subnet: &str) -> String {
+    fn config(&self) -> String {
+        let subnet = self.subnet.as_deref().unwrap_or("@");
         let mut text = format!(
             "[cluster]\nname = \"test\"\n\n[server]\nshards = {}\n\n[[keyspace]]\nname = \"default\"\nn = {}\n\
              read = \"{}\"\nwrite = \"{}\"\nread_repair = \"{}\"\nhinted_handoff = {}\n{}\n\
@@ -117,7 +117,7 @@ pub struct Launch {
 /// The processes. Dropping it kills them and removes the folder.
 pub struct Cluster {
     folder: TempDir,
-    subnet: String,
+    addresses: Addresses,
     addrs: Vec<String>,
     replicas: Vec<Option<Child>>,
     launches: Vec<Launch>,
@@ -139,19 +139,6 @@ impl Cluster {
     pub fn start_config(config: &str, nodes: usize) -> Cluster {
         let mut cluster = Cluster::prepare_shipped(config, nodes);
         cluster.start_all();
-        cluster
-    }
-
-    /// Writes a shipped config, with addresses of its own; no process runs yet.
-    pub fn prepare_shipped(config: &str, nodes: usize) -> Cluster {
-        let mut cluster = Cluster::prepare_config(nodes, None, |subnet| {
-            config.replace("127.0.0.1", &format!("{subnet}.1"))
-        });
-        cluster.addrs = config
-            .lines()
-            .filter_map(|line| line.strip_prefix("addr = \"127.0.0.1:"))
-            .map(|port| format!("{}.1:{}", cluster.subnet, port.trim_end_matches('"')))
-            .collect();
         cluster
     }
 
@@ -178,23 +165,26 @@ impl Cluster {
 
     /// Writes the config; no process runs yet.
     pub fn prepare(spec: &Spec) -> Cluster {
-        Cluster::prepare_config(spec.nodes, spec.subnet.clone(), |subnet| spec.config(subnet))
+        Cluster::prepare_shipped(&spec.config(), spec.nodes)
     }
 
-    fn prepare_config(nodes: usize, subnet: Option<String>, config: impl FnOnce(&str) -> String) -> Cluster {
-        static NEXT: AtomicU8 = AtomicU8::new(1);
+    /// Writes a shipped config, with addresses of its own; no process runs yet.
+    pub fn prepare_shipped(config: &str, nodes: usize) -> Cluster {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let process = 1 + std::process::id() % 250;
-        let own = || format!("127.{process}.{}", NEXT.fetch_add(1, Ordering::Relaxed));
-        let subnet = subnet.unwrap_or_else(own);
-        std::fs::write(folder.path().join("cluster.toml"), config(&subnet)).expect("cluster.toml written");
+        let addresses = Addresses::reserve();
+        let config = addresses.translate(config);
+        std::fs::write(folder.path().join("cluster.toml"), &config).expect("cluster.toml written");
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let replicas = (0..nodes).map(|_| None).collect();
         let launches = vec![Launch::default(); nodes];
-        let addrs = (1..=nodes).map(|k| format!("{subnet}.{k}:7381")).collect();
+        let addrs = config
+            .lines()
+            .filter_map(|line| line.strip_prefix("addr = \"")?.strip_suffix('"'))
+            .map(str::to_owned)
+            .collect();
         Cluster {
             folder,
-            subnet,
+            addresses,
             addrs,
             replicas,
             launches,
@@ -224,8 +214,18 @@ impl Cluster {
         self.addrs[k - 1].clone()
     }
 
-    pub fn subnet(&self) -> &str {
-        &self.subnet
+    /// An address of n1, by its usual port.
+    pub fn at(&self, port: u16) -> String {
+        self.listener(1, port)
+    }
+
+    /// The address of the listener of node `k` that n1 has at `port`.
+    pub fn listener(&self, k: usize, port: u16) -> String {
+        self.addresses.of(k, port).to_string()
+    }
+
+    pub fn addresses(&self) -> &Addresses {
+        &self.addresses
     }
 
     /// How replica `k` is started the next time.
@@ -431,6 +431,20 @@ impl Cluster {
     /// Polls `condition` until it holds; fails the test after [`PATIENCE`], with the replicas' logs.
     pub fn await_that(&self, what: &str, condition: impl FnMut() -> bool) {
         self.poll(PACE, what, condition);
+    }
+
+    /// Polls `observe` until it returns `expected`; fails the test after [`PATIENCE`], with what it returned last.
+    #[track_caller]
+    pub fn await_eq<T: Debug + PartialEq>(&self, mut observe: impl FnMut() -> T, expected: &T) {
+        let start = Instant::now();
+        loop {
+            let observed = observe();
+            if observed == *expected {
+                return;
+            }
+            assert!(start.elapsed() < PATIENCE, "{observed:?} did not become {expected:?}\n{}", self.logs());
+            std::thread::park_timeout(PACE);
+        }
     }
 
     fn poll(&self, pace: Duration, what: &str, mut condition: impl FnMut() -> bool) {

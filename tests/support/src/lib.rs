@@ -4,6 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
+pub mod addresses;
 pub mod cluster;
 pub mod connection;
 pub mod http;

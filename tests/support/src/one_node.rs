@@ -3,22 +3,26 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
-/// A node on a loopback address of its own; killed when dropped.
+use crate::addresses::Addresses;
+
+/// The configuration that is shipped for one node.
+pub const SHIPPED: &str = include_str!("../../../docs/configs/single.toml");
+
+/// A node at addresses of its own; killed when dropped.
 pub struct OneNode {
     /// The process.
     pub child: Child,
-    /// Its address, without a port.
-    pub host: String,
+    pub addresses: Addresses,
     _folder: tempfile::TempDir,
 }
 
 impl OneNode {
-    /// Starts it at an address that ends with `subnet.host`, with the result of `config` for it. Returns when it serves.
-    pub fn start(subnet: u8, host: u8, config: impl FnOnce(&str) -> String) -> OneNode {
-        let host = format!("127.{}.{subnet}.{host}", 1 + std::process::id() % 250);
+    /// Starts it with `config`, whose ports are translated. Returns when it serves.
+    pub fn start(config: &str) -> OneNode {
+        let addresses = Addresses::reserve();
         let folder = tempfile::tempdir().expect("a temporary folder");
         let file = folder.path().join("cluster.toml");
-        std::fs::write(&file, config(&host)).expect("written");
+        std::fs::write(&file, addresses.translate(config)).expect("written");
         let mut child = Command::new(crate::binary("replica"))
             .arg("--config")
             .arg(&file)
@@ -31,7 +35,7 @@ impl OneNode {
         let out = child.stdout.take().expect("piped");
         BufReader::new(out).read_line(&mut line).expect("it says that it is ready");
         assert!(line.contains("ready on"), "{line}");
-        OneNode { child, host, _folder: folder }
+        OneNode { child, addresses, _folder: folder }
     }
 }
 
@@ -41,9 +45,4 @@ impl Drop for OneNode {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
-}
-
-/// The configuration that is shipped for one node, at `host`.
-pub fn shipped(host: &str) -> String {
-    include_str!("../../../docs/configs/single.toml").replace("127.0.0.1", host)
 }

@@ -1,7 +1,9 @@
 //! Runs a line of the shell as a process of its own, so that Ctrl-C can end a verb that blocks without ending the shell.
 
 use std::ffi::OsString;
+use std::io;
 use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
 use std::process::Command;
 
 use clap::ValueEnum as _;
@@ -23,12 +25,19 @@ pub fn names_cluster(line: &CommandLine) -> bool {
     line.has("endpoints") || line.has("config")
 }
 
+/// The running program. The link of Linux leads to it even after an upgrade has replaced its file.
+fn own_program() -> io::Result<PathBuf> {
+    let link = PathBuf::from("/proc/self/exe");
+    if link.exists() { Ok(link) } else { std::env::current_exe() }
+}
+
 /// The process for `line`. It gets the shell's flags as variables, so that its own flags override them.
 ///
 /// The shell's credentials are not passed on to a line that names a cluster.
 pub fn command(line: &CommandLine, shell: &Global) -> Command {
-    let mut kvctl = Command::new("/proc/self/exe");
-    kvctl.arg0(std::env::args_os().next().unwrap_or_else(|| "kvctl".into())).args(&line.words[1..]);
+    let name = std::env::args_os().next().unwrap_or_else(|| "kvctl".into());
+    let mut kvctl = Command::new(own_program().unwrap_or_else(|_| name.clone().into()));
+    kvctl.arg0(name).args(&line.words[1..]);
     let format = shell.output.to_possible_value().expect("no format is hidden");
     kvctl.env("KV_OUTPUT", format.get_name()).env("KV_TIMEOUT", duration_to_text(shell.timeout));
     if names_cluster(line) {

@@ -246,6 +246,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /dev/full")]
     fn a_run_without_disk_space_for_its_files_is_completed_and_names_the_incomplete_files() {
         let plan = Plan::draw(1, Shape { run_ms: 50, nodes: None });
         let full = |name| Some((Path::new(name), File::options().write(true).open("/dev/full").unwrap()));

@@ -24,6 +24,7 @@ const SAMPLE_WHEN_QUIET: Duration = Duration::from_secs(3);
 const SAMPLE_WHEN_BUSY: Duration = Duration::from_mins(1);
 /// The scrub reads faster only if it would not end in time.
 const SCRUB_BYTES_PER_SECOND: f64 = (16 << 20) as f64;
+#[cfg(target_os = "linux")]
 const NICENESS: i32 = 5;
 
 pub(super) struct MergeThread {

@@ -23,15 +23,23 @@ const HANDSHAKES_MAX: u64 = 256;
 const HANDSHAKES_MIN: u64 = 8;
 /// Descriptors for the hints of each peer.
 const HINT_FILES: u64 = 4;
+/// A soft limit that every version of macOS accepts.
+const MACOS_OPEN_MAX: u64 = 10_240;
 
 /// Raises the process's soft limit of open files to the hard limit.
 ///
 /// Most systems keep the soft limit low for programs that use `select`.
 pub fn raise_descriptor_limit() {
     let limit = getrlimit(Resource::Nofile);
-    if limit.current != limit.maximum {
-        // If this fails, the limit stays, and clients above it are refused.
-        let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
+    raise(limit, |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit }).is_ok());
+}
+
+/// `set` changes the soft limit, and returns whether the system has accepted it.
+fn raise(limit: Rlimit, mut set: impl FnMut(Option<u64>) -> bool) {
+    // The hard limit of macOS is "unlimited", which it may refuse as a soft limit.
+    if !set(limit.maximum) && limit.current.is_some_and(|current| current < MACOS_OPEN_MAX) {
+        // If this fails too, the limit stays, and clients above it are refused.
+        set(Some(MACOS_OPEN_MAX));
     }
 }
 
@@ -101,5 +109,19 @@ impl Descriptors {
             );
         }
         false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_system_that_refuses_its_hard_limit_gets_a_smaller_one_that_is_never_below_the_current() {
+        for (mut soft, expected) in [(256, 10_240), (20_000, 20_000)] {
+            let limit = Rlimit { current: Some(soft), maximum: None };
+            raise(limit, |wanted| wanted.inspect(|wanted| soft = *wanted).is_some());
+            assert_eq!(soft, expected);
+        }
     }
 }

@@ -78,7 +78,7 @@ impl MemoryBudget {
         });
         let container = container_limit(&read).unwrap_or(u64::MAX);
         let bytes = match configured {
-            0 => total.unwrap_or(u64::MAX).min(container) / 4 * 3,
+            0 => total.or_else(physical_bytes).unwrap_or(u64::MAX).min(container) / 4 * 3,
             bytes => bytes.min(container / 8 * 7),
         };
         bytes.max(BYTES_MIN)
@@ -108,6 +108,14 @@ impl MemoryBudget {
             changes_bytes_max: share(changes),
         }
     }
+}
+
+/// The memory of a machine without `/proc/meminfo`. That file comes first, because some containers show their limit only there.
+#[expect(unsafe_code, reason = "neither nix nor rustix offers this on macOS")]
+fn physical_bytes() -> Option<u64> {
+    // SAFETY: it takes no pointer, and returns -1 for a name that it does not know.
+    let figure = |name| u64::try_from(unsafe { libc::sysconf(name) }).ok();
+    figure(libc::_SC_PHYS_PAGES)?.checked_mul(figure(libc::_SC_PAGESIZE)?)
 }
 
 /// The least memory limit of the process's control group and of those above it, in version 2 or 1.
@@ -171,6 +179,7 @@ mod tests {
         let budget = MemoryBudget::new(0, 1, |_| None);
         let after = |limit: Option<u64>| {
             budget.refresh_from(|path| match path.to_str().unwrap() {
+                "/proc/meminfo" => Ok("MemTotal: 16777216 kB\n".to_owned()),
                 "/proc/self/cgroup" => Ok("0::/\n".to_owned()),
                 "/sys/fs/cgroup/memory.max" => {
                     limit.map(|gib| (gib * GIB).to_string()).ok_or(io::Error::other("too many open files"))
@@ -180,6 +189,12 @@ mod tests {
             budget.bytes() / GIB
         };
         assert_eq!([Some(8), Some(4), None, Some(16)].map(after), [6, 3, 3, 12]);
+    }
+
+    #[test]
+    fn a_machine_without_proc_has_a_finite_budget() {
+        let bytes = MemoryBudget::new(0, 1, |_| None).bytes();
+        assert!((GIB / 4..GIB << 16).contains(&bytes), "{bytes}");
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use rustix::process::{Resource, getrlimit};
+
 /// Clock ticks per second in `/proc`: a hundred on every Linux machine.
 const TICKS_PER_SECOND: f64 = 100.0;
 
@@ -28,7 +30,7 @@ impl Process {
             threads: field(&status, "Threads:"),
             // The descriptor that reads the folder is one of them.
             open_fds: fs::read_dir("/proc/self/fd").ok().map(|open| (open.count() as u64).saturating_sub(1)),
-            max_fds: field(&text("/proc/self/limits"), "Max open files"),
+            max_fds: getrlimit(Resource::Nofile).current,
             cpu_seconds: ticks(&stat, 11).zip(ticks(&stat, 12)).map(|(user, system)| user + system),
             start_seconds: booted.zip(ticks(&stat, 19)).map(|(booted, after)| booted + after),
         }
@@ -71,8 +73,8 @@ mod tests {
         assert_eq!(field(status, "VmSwap:"), None);
     }
 
-    #[cfg(target_os = "linux")]
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: /proc")]
     fn this_process_has_memory_threads_and_descriptors() {
         let process = Process::read();
         assert!(process.resident_bytes.is_some_and(|bytes| bytes > 1 << 20), "{process:?}");

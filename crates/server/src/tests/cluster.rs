@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::config::Config;
 use crate::{Replica, ShutDown, StartOptions};
 use bytes::Bytes;
+use quorate_transport::internal::ReservedPorts;
 use quorate_transport::{Connection, Tcp, Transport, TransportError, handshake};
 use quorate_types::{ClusterId, Consistency, KeyspaceId};
 use quorate_wire::{
@@ -20,7 +20,9 @@ use tokio::runtime::Runtime;
 /// Longer than anything here takes.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-static CLUSTERS: AtomicU32 = AtomicU32::new(0);
+const NODES_MAX: usize = 8;
+/// For peers, Redis clients, HTTP clients and operators.
+const LISTENERS: usize = 4;
 
 /// Nodes n1, n2, … on addresses of their own.
 pub(super) struct Cluster {
@@ -28,10 +30,9 @@ pub(super) struct Cluster {
     /// The configuration behind the nodes.
     pub(super) extra: String,
     wal: String,
-    network: String,
-    first_host: u32,
     dir: tempfile::TempDir,
     replicas: BTreeMap<String, Replica>,
+    ports: ReservedPorts,
 }
 
 impl Cluster {
@@ -42,13 +43,12 @@ impl Cluster {
 
     /// Starts `nodes` nodes with these keys of the log.
     pub(super) fn start_with_wal(nodes: usize, wal: &str, extra: &str) -> Cluster {
-        let pid = std::process::id();
+        crate::raise_descriptor_limit();
         let mut cluster = Cluster {
             nodes,
             extra: extra.to_owned(),
             wal: wal.to_owned(),
-            network: format!("127.{}.{}", 64 + (pid >> 8) % 64, pid % 256),
-            first_host: 1 + 8 * (CLUSTERS.fetch_add(1, Ordering::Relaxed) % 30),
+            ports: ReservedPorts::new(NODES_MAX * LISTENERS).unwrap(),
             dir: tempfile::tempdir().unwrap(),
             replicas: BTreeMap::new(),
         };
@@ -64,23 +64,27 @@ impl Cluster {
 
     /// Where `node` listens.
     pub(super) fn addr(&self, node: &str) -> String {
-        let k: u32 = node[1..].parse().unwrap();
-        format!("{}.{}:7381", self.network, self.first_host + k - 1)
+        self.listener(node, 0).to_string()
+    }
+
+    fn listener(&self, node: &str, index: usize) -> SocketAddr {
+        let k: usize = node[1..].parse().unwrap();
+        self.ports.addrs()[(k - 1) * LISTENERS + index]
     }
 
     /// Where `node` listens for Redis clients.
     pub(super) fn resp_addr(&self, node: &str) -> SocketAddr {
-        self.addr(node).replace(":7381", ":7379").parse().unwrap()
+        self.listener(node, 1)
     }
 
     /// Where `node` listens for HTTP clients.
     pub(super) fn http_addr(&self, node: &str) -> SocketAddr {
-        self.addr(node).replace(":7381", ":7380").parse().unwrap()
+        self.listener(node, 2)
     }
 
     /// Where `node` listens for operators.
     pub(super) fn admin_addr(&self, node: &str) -> SocketAddr {
-        self.addr(node).replace(":7381", ":7382").parse().unwrap()
+        self.listener(node, 3)
     }
 
     /// The data directory of `node`.
@@ -148,7 +152,7 @@ pub(super) fn poll(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + DEADLINE;
     while !holds() {
         assert!(Instant::now() < deadline, "not within {DEADLINE:?}: {what}");
-        std::thread::yield_now();
+        std::thread::park_timeout(Duration::from_millis(1));
     }
 }
 

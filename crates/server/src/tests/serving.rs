@@ -190,11 +190,11 @@ fn a_taken_port_and_a_directory_in_use_are_refused_at_the_start() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: a second loopback address")]
 fn listen_host_applies_to_all_listeners() {
     let cluster = Cluster::start(1, "[[keyspace]]\nn = 1\n");
     let mut config = cluster.config();
-    let own = cluster.resp_addr("n1").ip().to_string();
-    let host = format!("{}.254", own.rsplit_once('.').unwrap().0);
+    let host = "127.0.0.254".to_owned();
     config.server.listen_host.clone_from(&host);
     let dir = tempfile::tempdir().unwrap();
     let options = StartOptions {
@@ -204,9 +204,12 @@ fn listen_host_applies_to_all_listeners() {
         ..StartOptions::default()
     };
     let replica = Replica::start(&config, "n1", &options).unwrap();
-    let at = |port: u16| format!("{host}:{port}").parse().unwrap();
-    assert_eq!((replica.local_addr(), replica.http_addr()), (at(7381), Some(at(7380))));
-    assert_eq!(replica.resp_addrs(), [at(7379)]);
+    let at = |listed: &dyn ToString| listed.to_string().replace("127.0.0.1", &host).parse().unwrap();
+    assert_eq!(
+        (replica.local_addr(), replica.http_addr()),
+        (at(&cluster.addr("n1")), Some(at(&cluster.http_addr("n1"))))
+    );
+    assert_eq!(replica.resp_addrs(), [at(&cluster.resp_addr("n1"))]);
     replica.shut_down();
 }
 

@@ -30,6 +30,13 @@ mod topology;
 #[cfg(target_os = "linux")]
 mod tripwire;
 
+#[cfg(not(target_os = "linux"))]
+#[test]
+#[ignore = "needs Linux: it replaces functions of the C library"]
+fn tripwire() {
+    panic!("it needs Linux");
+}
+
 /// A number from the environment.
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name} must be a number")))

@@ -37,6 +37,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpSocket};
 
     use super::*;
+    use crate::ports::ReservedPorts;
 
     const SPREAD: Duration = Duration::from_millis(30);
 
@@ -46,8 +47,8 @@ mod tests {
         (socket.local_addr().unwrap(), socket)
     }
 
-    #[cfg(target_os = "linux")]
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux: a backlog of one connection")]
     async fn an_address_is_reached_after_one_that_is_silent_and_one_that_refuses() {
         // A listener whose backlog is full drops further connection requests.
         let (silent, socket) = bound();
@@ -63,8 +64,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_error_is_returned_when_all_addresses_refuse() {
-        let (first, second) = (bound(), bound());
-        let error = connect_any(&[first.0, second.0], SPREAD).await.unwrap_err();
+        let ports = ReservedPorts::new(2).unwrap();
+        let error = connect_any(ports.addrs(), SPREAD).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
     }
 }

@@ -41,26 +41,26 @@ impl Cluster {
         let k = self.nodes() + 1;
         let settings = [("KV__WAL__SEGMENT_BYTES", "4MiB"), ("KV__SERVER__SHARDS", "1")];
         let environment = settings.map(|(name, value)| (name.into(), value.into())).into();
-        self.addrs.push(format!("{}.{k}:7381", self.subnet));
+        self.addrs.push(self.listener(k, 7381));
         self.replicas.push(None);
         self.launches.push(Launch { has_no_file: true, environment, ..Launch::default() });
         self.set_flags(k, flags);
         k
     }
 
-    /// `flags` are separated by blanks; `@` stands for the subnet.
+    /// `flags` are separated by blanks; `@.2:7381` stands for an address of n2.
     pub fn set_flags(&mut self, k: usize, flags: &str) {
         self.launch(k).arguments =
-            flags.replace('@', &self.subnet).split_whitespace().map(Into::into).collect();
+            self.addresses.translate(flags).split_whitespace().map(Into::into).collect();
     }
 
     pub fn set_variable(&mut self, k: usize, name: &str, value: &str) {
         self.launch(k).environment.push((name.into(), value.into()));
     }
 
-    /// Where replica `k` is expected from now on; `@` stands for the subnet.
+    /// Where replica `k` is expected from now on; `@.2:7381` stands for an address of n2.
     pub fn set_addr(&mut self, k: usize, addr: &str) {
-        self.addrs[k - 1] = addr.replace('@', &self.subnet);
+        self.addrs[k - 1] = self.addresses.translate(addr);
     }
 
     pub fn edit_config(&self, edit: impl FnOnce(String) -> String) {
@@ -81,7 +81,7 @@ impl Cluster {
     /// Runs `kvctl` with these words at the running replicas; it must succeed.
     pub fn change(&self, line: &str) {
         let endpoints = self.running().iter().map(|k| self.addr(*k)).collect::<Vec<_>>().join(",");
-        let line = format!("--endpoints {endpoints} --timeout 1m {}", line.replace('@', &self.subnet));
+        let line = format!("--endpoints {endpoints} --timeout 1m {}", self.addresses.translate(line));
         let ran = self.kvctl(&line.split(' ').collect::<Vec<_>>());
         assert_eq!(ran.code, 0, "{line}: {ran:?}\n{}", self.logs());
     }

@@ -8,11 +8,6 @@ use serde_json::Value;
 use super::{Cluster, Ran};
 
 impl Cluster {
-    /// An address of n1.
-    pub fn at(&self, port: u16) -> String {
-        format!("{}.1:{port}", self.subnet())
-    }
-
     pub fn file(&self, name: &str) -> PathBuf {
         self.folder().join(name)
     }
