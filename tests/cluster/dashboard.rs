@@ -47,10 +47,6 @@ fn with_figures(cluster: &Cluster, view: impl Fn() -> Value) -> Value {
     last
 }
 
-fn await_logged(cluster: &Cluster, what: &str) {
-    cluster.await_that(what, || std::fs::read_to_string(cluster.log(1)).is_ok_and(|log| log.contains(what)));
-}
-
 fn fault(cluster: &Cluster, query: &str) -> u16 {
     ask(cluster, ADMIN, &format!("POST /api/v1/admin/fault?{query}")).0
 }
@@ -68,9 +64,9 @@ fn a_node_without_a_quorum_has_a_view_with_its_requests_and_events() {
     statuses.push(ask(&cluster, HTTP, "PUT /api/v1/store/k").0);
     assert!(statuses.contains(&201) && statuses[20] >= 503, "{statuses:?}");
     let requests = json!([21, statuses.iter().filter(|status| **status != 201).count()]);
+    cluster.await_that("the event", || view(&cluster, HTTP)["events"].to_string().contains("n3 down: "));
     let view = with_figures(&cluster, || view(&cluster, HTTP));
     assert_eq!(view["seen_by"], "n1");
-    assert!(view["events"].to_string().contains("n3 down: "), "{view}");
     let top = with_figures(&cluster, || cluster.kvctl(&["top", "--interval", "100ms", "-o", "json"]).json());
     for view in [view, top] {
         assert_eq!(
@@ -206,7 +202,7 @@ fn sigterm_ends_a_node_during_any_fault_and_the_next_start_has_none() {
         assert_eq!(cluster.terminate(1), Some(0), "{action}");
         cluster.start_all();
     }
-    await_logged(&cluster, "ended by a signal during an injected fault");
+    cluster.await_log(1, "ended by a signal during an injected fault");
 }
 
 #[test]
@@ -214,7 +210,7 @@ fn sigterm_ends_a_node_during_any_fault_and_the_next_start_has_none() {
 fn the_data_directory_stays_locked_during_fail() {
     let cluster = start(FAULTS);
     assert_eq!(fault(&cluster, "do=fail&node=n1&for=10m"), 200);
-    await_logged(&cluster, "down until the injected fault ends");
+    cluster.await_log(1, "down until the injected fault ends");
     let mut second = cluster.command(1).stdout(Stdio::piped()).spawn().expect("it starts");
     let ready = BufReader::new(second.stdout.take().expect("piped")).lines().next();
     if ready.is_some() {
@@ -227,9 +223,9 @@ fn the_data_directory_stays_locked_during_fail() {
 fn sighup_during_fail_reloads_after_the_restart() {
     let cluster = start(FAULTS);
     assert_eq!(fault(&cluster, "do=fail&node=n1&for=2s"), 200);
-    await_logged(&cluster, "down until the injected fault ends");
+    cluster.await_log(1, "down until the injected fault ends");
     cluster.signal(1, "HUP");
-    await_logged(&cluster, "SIGHUP: reloaded");
+    cluster.await_log(1, "SIGHUP: reloaded");
 }
 
 #[test]

@@ -125,6 +125,7 @@ fn an_interrupted_or_failed_deletion_says_how_many_keys_it_has_deleted_and_can_b
         left = now;
     }
 
+    cluster.await_peers_up(1, 0);
     let (status, answer) = request(&cluster.at(HTTP), "POST /api/v1/delete-prefix?prefix=a:&confirm=a:");
     assert_eq!((status, number(&answer, "deleted"), number(&answer, "unknown")), (503, 0, 0), "{answer}");
     assert_eq!(cluster.run("del --prefix a: --yes -w one --timeout 30s -o json").json()["deleted"], left);

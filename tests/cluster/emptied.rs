@@ -5,10 +5,6 @@ use quorate_types::Level;
 
 const KEYS: usize = 200;
 
-fn log(cluster: &Cluster, k: usize) -> String {
-    std::fs::read_to_string(cluster.log(k)).expect("text")
-}
-
 /// Waits until all copies are identical.
 fn repair(cluster: &Cluster) -> Ran {
     cluster.kvctl(&["repair", "--now", "--timeout", "1m"])
@@ -37,8 +33,8 @@ fn after_two_nodes_were_emptied_kvctl_repair_brings_every_acknowledged_key_back(
         let status = cluster.kvctl(&["status"]);
         let note = status.stdout.lines().find(|line| line.contains("started without data: n3 "));
         assert!(note.is_some_and(|note| note.contains(", n4 ") && !note.contains("n1 ")), "{status:?}");
-        assert!(log(&cluster, 4).contains("started without data"), "{}", log(&cluster, 4));
-        assert!(log(&cluster, 1).contains("peer back"), "{}", log(&cluster, 1));
+        cluster.await_log(4, "started without data");
+        cluster.await_log(1, "peer back");
         let repaired = repair(&cluster);
         assert_eq!(repaired.code, 0, "{repaired:?}");
         for i in 0..KEYS {

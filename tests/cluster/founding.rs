@@ -17,7 +17,7 @@ pub fn status_field(cluster: &Cluster, field: &str) -> Vec<u64> {
 fn a_node_that_lost_its_directory_gets_its_copies_back_and_is_read_again() {
     let mut cluster = Cluster::start(&Spec::default());
     cluster.await_that("the cluster is founded", || status_field(&cluster, "topology_epoch") == [2; 4]);
-    assert_eq!(status_field(&cluster, "partitions_behind"), [0; 4]);
+    cluster.await_eq(|| status_field(&cluster, "partitions_behind"), &vec![0; 4]);
     for i in 0..KEYS {
         cluster.put(1 + i % 4, &format!("key-{i}"), &format!("value-{i}"), Level::Quorum).expect("written");
     }

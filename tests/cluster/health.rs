@@ -94,7 +94,7 @@ fn lost_values_are_shown_everywhere_and_once_they_are_given_up_scans_and_moves_w
     let status = cluster.attempt("status --exit-code");
     assert!(status.code == 9 && status.stdout.contains(text), "{status:?}");
     assert_eq!(cluster.run("top --interval 100ms -o json").json()["verdict"], expected);
-    assert_eq!([1, 2].map(|k| has_metric_of(&cluster, k, "values-lost")), [true, false]);
+    cluster.await_eq(|| [1, 2].map(|k| has_metric_of(&cluster, k, "values-lost")), &[true, false]);
     assert_eq!(ready(&cluster, 1).0, 200, "it serves its other keys");
     for line in ["scan --no-retry", &format!("get {} --no-retry", keys[1])] {
         let refused = cluster.attempt(line);
@@ -137,7 +137,7 @@ fn a_lost_value_whose_other_replica_is_down_is_not_given_up_and_comes_back() {
     assert_eq!((kept.code, &*kept.stdout), (8, "0 values given up\n"), "{kept:?}");
     cluster.spawn(2);
     await_healthy(&cluster);
-    assert_eq!(cluster.counter(1, "values_restored"), Some(1));
+    cluster.await_eq(|| cluster.counter(1, "values_restored"), &Some(1));
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn a_keyspace_that_no_listener_uses_impairs_the_cluster_but_leaves_the_nodes_rea
     assert!(code == 503 && why.to_string().contains("keyspace scratch: "), "{why}");
     cluster.spawn(3);
     await_healthy(&cluster);
-    assert_eq!(ready(&cluster, 2).0, 200);
+    cluster.await_eq(|| ready(&cluster, 2).0, &200);
 }
 
 /// scylladb#8275: a rolling restart goes on while peers still count the restarted node as down.

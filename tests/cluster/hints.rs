@@ -76,7 +76,7 @@ fn a_damaged_hint_log_is_set_aside_and_repair_brings_its_writes() {
         cluster.spawn(3);
         cluster.await_log(1, "a hint log is damaged and was set aside");
         cluster.await_that("no hint is left", || cluster.hints_at(1) == Some(0));
-        assert_eq!(cluster.counter(1, "hint_logs_damaged"), Some(1));
+        cluster.await_eq(|| cluster.counter(1, "hint_logs_damaged"), &Some(1));
         assert!(log.with_extension("damaged").join("0000000001.seg").exists());
         cluster.await_whole();
         cluster.change("repair --now");

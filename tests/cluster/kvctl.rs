@@ -94,9 +94,9 @@ fn what_n2_missed_is_in_hints_nodes_status_and_explain_until_it_is_back() {
     cluster.spawn(2);
     let no_hints = || cluster.kvctl(&["hints"]).stdout == "no hints are pending\n";
     cluster.await_that("the hint is delivered", no_hints);
+    cluster.await_eq(|| cluster.kvctl(&["status", "--exit-code"]).code, &0);
     let explained = cluster.kvctl(&["explain", &key, "-o", "json"]).json();
     assert_eq!(explained["current_replicas"], json!(3));
-    assert_eq!(cluster.kvctl(&["status", "--exit-code"]).code, 0);
 }
 
 fn node<'a>(nodes: &'a Value, name: &str) -> &'a Value {

@@ -24,7 +24,8 @@ fn cluster(more: &'static str) -> (Cluster, String) {
 
 fn slow_requests(cluster: &Cluster) -> Vec<Value> {
     let text = std::fs::read_to_string(cluster.log(1)).expect("text");
-    let lines = text.lines().map(|line| serde_json::from_str::<Value>(line).expect("a line is an object"));
+    let complete = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+    let lines = complete.map(|line| serde_json::from_str::<Value>(line).expect("a line is an object"));
     lines.filter(|line| line["fields"]["message"] == "slow request").collect()
 }
 

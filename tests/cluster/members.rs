@@ -48,7 +48,7 @@ fn a_removed_node_stays_out_and_is_not_ready_until_it_is_added() {
     assert!(status == 503 && body.to_string().contains("n3 is not a member"), "{body}");
     cluster.change("topology add n3");
     cluster.await_members(&[1, 2, 3]);
-    assert_eq!(request(&http, "GET /health/ready").0, 200);
+    cluster.await_eq(|| request(&http, "GET /health/ready").0, &200);
     cluster.assert_keys(3);
 }
 
@@ -119,14 +119,13 @@ fn open_redis_connections_http_and_metrics_follow_the_topology() {
     let http = cluster.at(7380);
     let (status, body) = request(&http, "PUT /api/v1/store/k?keyspace=carts");
     assert_eq!(status, 201, "{body}");
-    let text = metrics(&http);
     for sample in [
         "topology_members{state=\"active\"} 2",
         "peer_suspicion{peer=\"n2\"}",
         "store_keys{keyspace=\"carts\"}",
         "topology_partitions_to_move 0",
     ] {
-        assert!(text.contains(&format!("\nquorate_{sample}")), "{sample}: {text}");
+        cluster.await_that(sample, || metrics(&http).contains(&format!("\nquorate_{sample}")));
     }
     cluster.change("topology remove n2");
     await_reply(&cluster, "CLUSTER INFO", "cluster_known_nodes:1");

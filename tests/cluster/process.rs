@@ -54,10 +54,6 @@ fn metric(cluster: &Cluster, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
 }
 
-fn logged(cluster: &Cluster, what: &str) -> bool {
-    std::fs::read_to_string(cluster.log(1)).is_ok_and(|log| log.contains(what))
-}
-
 /// Runs the replica after `ulimit` with these arguments.
 fn limit(cluster: &mut Cluster, ulimit: &str) {
     let script = format!("ulimit {ulimit}; exec \"$@\"");
@@ -91,7 +87,7 @@ fn clients_that_use_up_the_file_descriptors_are_refused_by_name_and_the_log_goes
     // The connections that waited for the start are gone by now: there is room for a few.
     let own: Vec<_> = std::iter::from_fn(|| cluster.client_of(&[1])).take(20).collect();
     assert!(own.len() < 20, "clients of the own protocol are refused, too");
-    assert!(logged(&cluster, "open_files_max"));
+    cluster.await_log(1, "open_files_max");
 
     // Handshakes that never end take no descriptor of the log: <https://github.com/scylladb/scylladb/issues/11080>.
     let silent: Vec<_> = (0..80).map(|_| TcpStream::connect(cluster.addr(1)).expect("queued")).collect();
@@ -106,8 +102,8 @@ fn clients_that_use_up_the_file_descriptors_are_refused_by_name_and_the_log_goes
     }
     drop((served, silent));
     cluster.await_that("there is room again", || say(&redis(&cluster), "PING\r\n").1 == "+PONG\r\n");
-    let hits = metric(&cluster, "quorate_limit_hits_total{limit=\"open_files_max\"}");
-    assert!(hits > Some(100), "{hits:?}");
+    let hits = || metric(&cluster, "quorate_limit_hits_total{limit=\"open_files_max\"}");
+    cluster.await_that("the refusals are counted", || hits() > Some(100));
     assert_eq!(cluster.terminate(1), Some(0));
 }
 
@@ -221,10 +217,10 @@ fn a_signal_ends_a_node_that_has_not_started_yet() {
         std::fs::write(cluster.log(1), "").expect("emptied");
         // Another process has its directory and its addresses: it waits.
         let mut second = Own(cluster.command(1).stdout(Stdio::null()).spawn().expect("it starts"));
-        cluster.await_that("it waits", || logged(&cluster, "trying again"));
+        cluster.await_log(1, "trying again");
         signal(&second.0, name);
         assert_eq!(second.0.wait().expect("reaped").code(), Some(0), "{name}");
-        assert!(logged(&cluster, "ended by a signal before it served"));
+        cluster.await_log(1, "ended by a signal before it served");
     }
     assert_eq!(cluster.terminate(1), Some(0));
 }
@@ -241,8 +237,8 @@ fn at_sighup_a_node_goes_on_with_the_filter_and_the_password_of_its_configuratio
     edit(&cluster, "filter = \"info\"", "filter = \"info,quorate_wal=debug\"");
     std::fs::write(&password, "new\n").expect("written");
     cluster.signal(1, "HUP");
-    cluster.await_that("it is reloaded", || logged(&cluster, "reloaded; changed log.filter"));
-    assert!(logged(&cluster, "info,quorate_wal=debug"));
+    cluster.await_log(1, "reloaded; changed log.filter");
+    cluster.await_log(1, "info,quorate_wal=debug");
     assert!(say(&redis(&cluster), "AUTH old\r\n").1.starts_with("-WRONGPASS"));
     assert_eq!(say(&redis(&cluster), "AUTH new\r\n").1, "+OK\r\n");
     known.write_all(b"PING\r\n").expect("still open");
@@ -253,12 +249,12 @@ fn at_sighup_a_node_goes_on_with_the_filter_and_the_password_of_its_configuratio
     for signal in ["USR1", "USR2"] {
         std::fs::write(cluster.log(1), "").expect("emptied");
         cluster.signal(1, signal);
-        cluster.await_that("it goes on", || logged(&cluster, "SIGUSR1 and SIGUSR2 do nothing"));
+        cluster.await_log(1, "SIGUSR1 and SIGUSR2 do nothing");
     }
 
     edit(&cluster, "[log]", "[lag]");
     cluster.signal(1, "HUP");
-    cluster.await_that("the fault is logged", || logged(&cluster, "can't read the configuration"));
+    cluster.await_log(1, "can't read the configuration");
     assert_eq!(say(&redis(&cluster), "AUTH new\r\n").1, "+OK\r\n");
     assert_eq!(cluster.terminate(1), Some(0));
 }

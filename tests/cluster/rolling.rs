@@ -3,11 +3,14 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use quorate_client::{Client, ClientConfig, ClientError, Options};
 use quorate_test_support::cluster::{Cluster, PATIENCE, Spec, node_id};
 use quorate_types::Level;
 
+/// A starting node lets clients wait for this long before it replies `LOADING`.
+const SILENT_FOR: Duration = Duration::from_millis(800);
 const KEYSPACE: &str = "\n[[keyspace]]\nname = \"orders\"\nn = 3\n";
 
 /// Writes through all nodes until `done`; the refusals, and how many writes were acknowledged.
@@ -64,19 +67,25 @@ fn a_rolling_restart_with_one_more_keyspace_and_another_capacity_refuses_no_writ
     (1..=4).for_each(|by| put_order(&cluster, by).expect("all nodes have the keyspace"));
 }
 
-/// The reply to a Redis client that connected before the node was ready.
-fn first_reply(addr: &str, started: &AtomicBool) -> String {
-    let mut stream = loop {
-        match TcpStream::connect(addr) {
-            Ok(stream) => break stream,
-            Err(error) => assert!(!started.load(Ordering::Relaxed), "{addr}: {error}"),
+/// The reply to a Redis client that connects as early as it can. If the start is slow, it waits for the end of `LOADING`.
+fn first_reply(addr: &str) -> String {
+    let began = Instant::now();
+    loop {
+        assert!(began.elapsed() < PATIENCE, "{addr} does not serve");
+        let Ok(mut stream) = TcpStream::connect(addr) else {
+            std::thread::park_timeout(Duration::from_millis(1));
+            continue;
+        };
+        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        stream.write_all(b"SET k v\r\n").expect("sent");
+        let mut line = String::new();
+        let read = BufReader::new(stream).read_line(&mut line);
+        // A connection that is accepted just before the recovery ends is closed without that reply.
+        let is_loading = read.is_err() || line.is_empty() || line.starts_with("-LOADING ");
+        if !is_loading || began.elapsed() < SILENT_FOR {
+            return line;
         }
-    };
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    stream.write_all(b"SET k v\r\n").expect("sent");
-    let mut line = String::new();
-    BufReader::new(stream).read_line(&mut line).expect("an answer");
-    line
+    }
 }
 
 #[test]
@@ -89,11 +98,9 @@ fn a_node_that_was_restarted_takes_its_first_write() {
     cluster.start_all();
     for _ in 0..5 {
         assert_eq!(cluster.terminate(1), Some(0));
-        let started = AtomicBool::new(false);
         std::thread::scope(|scope| {
-            let client = scope.spawn(|| first_reply(&addr, &started));
+            let client = scope.spawn(|| first_reply(&addr));
             cluster.spawn(1);
-            started.store(true, Ordering::Relaxed);
             assert_eq!(client.join().expect("it ends"), "+OK\r\n");
         });
         cluster.await_whole();

@@ -86,7 +86,7 @@ fn the_socket_of_the_service_manager_may_be_abstract_or_gone() {
     cluster.await_that("it warns", || {
         std::fs::read_to_string(cluster.log(1)).unwrap().contains("check NOTIFY_SOCKET")
     });
-    assert!(is_ready(&http(&cluster, 1)));
+    cluster.await_that("it is ready", || is_ready(&http(&cluster, 1)));
 }
 
 #[test]

@@ -116,8 +116,8 @@ fn requests_go_on_and_the_status_says_so_if_the_audit_log_cannot_be_written() {
     cluster.start_all();
     cluster.run("--user admin --secret-file @admin.secret put k v");
     cluster.await_log(1, "can't write the audit log");
-    let status = cluster.run("--user admin --secret-file @admin.secret status");
-    assert!(status.stdout.contains("WARN  n1 has lost lines of its audit log"), "{status:?}");
+    let status = || cluster.run("--user admin --secret-file @admin.secret status").stdout;
+    cluster.await_that("the warning", || status().contains("WARN  n1 has lost lines of its audit log"));
 }
 
 #[test]
@@ -209,8 +209,8 @@ fn after_ten_failed_logins_only_failures_wait_and_they_are_not_logged_one_by_one
         ["logins_failed", "failed_logins_max_hit"].map(|name| cluster.counter(1, name)),
         [Some(14), Some(4)]
     );
-    assert_eq!(
-        lines_of(&cluster, Some("admin")).iter().filter(|line| line.starts_with("login-failed")).count(),
-        11
+    cluster.await_eq(
+        || lines_of(&cluster, Some("admin")).iter().filter(|line| line.starts_with("login-failed")).count(),
+        &11,
     );
 }

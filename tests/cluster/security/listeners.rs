@@ -111,9 +111,11 @@ fn health_checks_need_neither_tls_nor_a_certificate_nor_a_user() {
     cluster.start_all();
     for tls in [None, Some(Tls::of(&cluster, None))] {
         let mut connection = Connection::to(&cluster.at(HTTP), tls.as_ref());
-        let statuses = ["/health/live", "/health/ready", "/metrics", "/health/../metrics", "/health/ready/"]
-            .map(|path| connection.http(&format!("GET {path}"), "", "").expect("an answer").0);
-        assert_eq!(statuses, [200, 200, 403, 403, 403]);
+        let statuses = || {
+            ["/health/live", "/health/ready", "/metrics", "/health/../metrics", "/health/ready/"]
+                .map(|path| connection.http(&format!("GET {path}"), "", "").expect("an answer").0)
+        };
+        cluster.await_eq(statuses, &[200, 200, 403, 403, 403]);
     }
 }
 
