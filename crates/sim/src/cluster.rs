@@ -23,6 +23,7 @@ mod disks;
 mod hint_writer;
 mod inspect;
 mod invariants;
+mod kinds;
 mod links;
 mod log_writer;
 mod machine;
@@ -63,6 +64,7 @@ pub(crate) use disks::{files, is_run};
 pub(crate) use inspect::{Contents, counter_names};
 use invariants::Invariants;
 pub(crate) use invariants::counted_groups;
+pub use kinds::{KeyspaceKind, Kinds};
 use links::Links;
 pub(crate) use machine::DiskEvent;
 pub use machine::Moment;
@@ -89,6 +91,7 @@ const START_ROUND_TRIPS: u32 = 4;
 /// A simulated cluster with its network and clock.
 pub struct Cluster {
     spec: ClusterSpec,
+    kinds: Kinds,
     membership: Membership,
     storage: Storage,
     kernel: Kernel<Task>,
@@ -148,8 +151,23 @@ impl Cluster {
         datacenters: Datacenters,
         faults: LinkFaults,
     ) -> Cluster {
-        let listed = listed(seed, &spec, membership, &datacenters).expect("a specification that was checked");
-        let mut cluster = Cluster::new(seed, spec, listed, membership, datacenters, faults);
+        Cluster::start_with_kinds(seed, (spec, Kinds::default()), membership, datacenters, faults)
+    }
+
+    /// [`Cluster::start_in_datacenters`] with caches or a serial keyspace.
+    ///
+    /// # Panics
+    /// As [`Cluster::start_in_datacenters`], and if `kinds` does not fit the keyspaces.
+    pub fn start_with_kinds(
+        seed: u64,
+        (spec, kinds): (ClusterSpec, Kinds),
+        membership: Membership,
+        datacenters: Datacenters,
+        faults: LinkFaults,
+    ) -> Cluster {
+        let listed =
+            listed(seed, &spec, &kinds, membership, &datacenters).expect("a specification that was checked");
+        let mut cluster = Cluster::new(seed, (spec, kinds), listed, membership, datacenters, faults);
         cluster.start_all();
         cluster
     }
@@ -157,14 +175,14 @@ impl Cluster {
     /// A cluster whose nodes are down and have empty disks.
     fn new(
         seed: u64,
-        spec: ClusterSpec,
+        (spec, kinds): (ClusterSpec, Kinds),
         listed: Topology,
         membership: Membership,
         datacenters: Datacenters,
         faults: LinkFaults,
     ) -> Cluster {
         let streams = Streams::new(seed);
-        let serial = spec.keyspaces[0].is_serial().then(|| spec.keyspaces[0].id());
+        let serial = kinds.of(&spec.keyspaces[0]).is_serial().then(|| spec.keyspaces[0].id());
         let mut cluster = Cluster {
             membership,
             storage: Storage::default(),
@@ -181,6 +199,7 @@ impl Cluster {
             changes: None,
             probe: None,
             spec,
+            kinds,
         };
         (0..cluster.spec.nodes).for_each(|_| cluster.replicas.add(streams, &cluster.spec));
         cluster
@@ -388,6 +407,7 @@ impl Cluster {
         self.kernel.record(k, 0, "start", [machine.incarnation(), machine.disk().operations()]);
         let start = Start {
             spec: &self.spec,
+            kinds: &self.kinds,
             setup: self.probe.as_ref().map(|probe| &probe.setup),
             entries: self.probe.as_ref().and_then(|probe| probe.entries.get(&k)).map_or(&[], Vec::as_slice),
             membership: self.membership,

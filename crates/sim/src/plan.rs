@@ -17,6 +17,7 @@ mod draw;
 mod expect;
 mod fault;
 mod inspections;
+mod kinds;
 mod limits;
 mod load;
 mod programs;
@@ -36,7 +37,7 @@ use quorate_types::{Consistency, TomlFault, toml_faults};
 use serde::{Deserialize, Serialize};
 use toml::de::DeTable;
 
-use crate::cluster::{Capacity, ClusterSpec, Datacenters, Membership, Storage, listed};
+use crate::cluster::{Capacity, ClusterSpec, Datacenters, Kinds, Membership, Storage, listed};
 use crate::history::text;
 #[doc(hidden)]
 pub use crate::released::plan::*;
@@ -74,12 +75,18 @@ pub struct Plan {
     pub seed: u64,
     /// How long there are faults and requests, virtual milliseconds.
     pub run_ms: u64,
+    /// Whether all nodes are backed up and restored at the end.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restore: bool,
     /// Consistency levels that are run in all combinations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grid: Option<Grid>,
     /// The cluster.
     #[serde(default)]
     pub cluster: ClusterSpec,
+    /// Which of its keyspaces are caches or serial.
+    #[serde(default, skip_serializing_if = "Kinds::is_empty")]
+    pub kinds: Kinds,
     /// Its first members.
     #[serde(default, skip_serializing_if = "Membership::is_default")]
     pub membership: Membership,
@@ -341,8 +348,9 @@ impl Plan {
     /// # Errors
     /// What is wrong, and where.
     pub fn parse(text: &str) -> Result<Plan, PlanInvalid> {
-        let plan: Plan =
+        let mut plan: Plan =
             toml::from_str(text).map_err(|error| PlanInvalid::Syntax(syntax_error(text, &error)))?;
+        plan.infer_kinds();
         plan.check_limits()?;
         plan.check()?;
         plan.check_programs()?;
@@ -356,7 +364,8 @@ impl Plan {
 
     /// The topology that its cluster starts with.
     pub(crate) fn first_topology(&self) -> Result<Topology, PlanInvalid> {
-        listed(self.seed, &self.cluster, self.membership, &self.datacenters).map_err(PlanInvalid::Cluster)
+        listed(self.seed, &self.cluster, &self.kinds, self.membership, &self.datacenters)
+            .map_err(PlanInvalid::Cluster)
     }
 
     /// The faults, with their times.

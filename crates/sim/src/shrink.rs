@@ -139,7 +139,8 @@ fn with_defaults(space: &KeyspaceSpec) -> KeyspaceSpec {
 /// The plan without a keyspace and the requests for it.
 fn without_space(plan: &Plan, gone: usize) -> Plan {
     let mut plan = plan.clone();
-    plan.cluster.keyspaces.remove(gone);
+    let keyspace = plan.cluster.keyspaces.remove(gone);
+    plan.kinds.by_name.remove(&keyspace.name);
     plan.steps.retain_mut(|step| match &mut step.act {
         Action::Ask(ClientRequest { space, .. })
         | Action::Session(SessionRequest { ask: ClientRequest { space, .. }, .. })

@@ -11,7 +11,7 @@ use quorate_types::DEFAULT_DATACENTER;
 use quorate_wire::{Copies, KeyspaceSpec};
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterSpec, node_id};
+use super::{ClusterSpec, Kinds, node_id};
 
 /// Where the nodes and the first copies are. By default there is one data centre, and each keyspace has its `n`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,7 +74,12 @@ impl Datacenters {
     }
 
     /// The first topology, or why there can be none.
-    pub(super) fn first_topology(&self, hash_seed: u64, founders: &ClusterSpec) -> Result<Topology, String> {
+    pub(super) fn first_topology(
+        &self,
+        hash_seed: u64,
+        founders: &ClusterSpec,
+        kinds: &Kinds,
+    ) -> Result<Topology, String> {
         let founder = |k| Founder {
             member: Member::new(node_id(k), 1.0, None),
             name: format!("n{k}"),
@@ -82,9 +87,10 @@ impl Datacenters {
             datacenter: self.of(k).to_owned(),
         };
         let keyspaces = founders.keyspaces.iter().map(|space| {
-            let mut spec = KeyspaceSpec::new(&space.name, space.policy());
-            spec.options.cache_bytes_max = space.is_cache().then_some(super::CACHE_BYTES_MAX);
-            spec.options.serial = space.is_serial();
+            let kind = kinds.of(space);
+            let mut spec = KeyspaceSpec::new(&space.name, space.policy(kind));
+            spec.options.cache_bytes_max = kind.is_cache().then_some(super::CACHE_BYTES_MAX);
+            spec.options.serial = kind.is_serial();
             if !self.is_default() {
                 spec.set_copies(Copies(self.copies.clone()));
                 spec.options.home.clone_from(&self.home);

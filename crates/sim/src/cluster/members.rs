@@ -10,7 +10,7 @@ use quorate_node::{ActiveTopology, MembershipConfig, Topology};
 use quorate_types::{BucketId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterSpec, Datacenters, node_id};
+use super::{ClusterSpec, Datacenters, Kinds, node_id};
 use crate::random::Streams;
 
 /// Which nodes are members at first, and how members change.
@@ -43,16 +43,17 @@ impl Membership {
 pub(crate) fn listed(
     seed: u64,
     spec: &ClusterSpec,
+    kinds: &Kinds,
     membership: Membership,
     datacenters: &Datacenters,
 ) -> Result<Topology, String> {
     // The copies in data centres replace `n`.
     let spec = if datacenters.is_default() { spec.clone() } else { spec.clone().with_n(1) };
-    spec.check()?;
+    spec.check_with(kinds)?;
     datacenters.check(spec.nodes)?;
     let founders = spec.clone().with_nodes(spec.nodes.saturating_sub(membership.spares));
-    founders.check().map_err(|why| format!("without the spares, {why}"))?;
-    datacenters.first_topology(Streams::new(seed).number("ring", &[]), &founders)
+    founders.check_with(kinds).map_err(|why| format!("without the spares, {why}"))?;
+    datacenters.first_topology(Streams::new(seed).number("ring", &[]), &founders, kinds)
 }
 
 /// All topologies that nodes have had.

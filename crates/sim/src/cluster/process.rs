@@ -26,7 +26,7 @@ use super::machine::{DIR, DiskEvent, Host, Machine};
 use super::probe::Setup;
 use super::run_files::{RETRY_AFTER, RunFiles};
 use super::tasks::Work;
-use super::{ClusterSpec, Membership};
+use super::{ClusterSpec, KeyspaceKind, Kinds, Membership};
 use crate::interpreter::ListScripts;
 
 /// How long after a failure the state of the agreement is saved again.
@@ -62,6 +62,7 @@ pub(crate) struct Counts {
 /// What a replica starts with.
 pub(crate) struct Start<'a> {
     pub spec: &'a ClusterSpec,
+    pub kinds: &'a Kinds,
     pub setup: Option<&'a Setup>,
     /// The `[[keyspace]]` entries of its configuration.
     pub entries: &'a [KeyspaceSpec],
@@ -75,7 +76,7 @@ pub(crate) struct Start<'a> {
 impl Process {
     /// Recovers from the disk of `machine`.
     pub fn open(machine: &Machine, start: &Start<'_>) -> Result<(Process, RecoveryReport), DiskError> {
-        let &Start { spec, setup, entries, membership, ref initial, limits, is_lazy, now } = start;
+        let &Start { spec, kinds, setup, entries, membership, ref initial, limits, is_lazy, now } = start;
         let (dir, node, shards) = (Path::new(DIR), machine.id(), machine.shards());
         let io: Arc<dyn Io> = Arc::new(machine.disk().clone());
         let identity = Identity {
@@ -115,7 +116,10 @@ impl Process {
             AgreementStart::new(&topology, opened.report.last_lsn.get(), spare, Some(initial), entries);
         let agreement = agreement.expect("its checksum is right, so a node wrote it");
         let shard = |(shard, store)| {
-            let config = spec.shard_config(node, opened.generation, shard, shards);
+            let mut config = spec.shard_config(node, opened.generation, shard, shards);
+            if let KeyspaceKind::Serial { page_bytes: Some(bytes) } = kinds.of(&spec.keyspaces[0]) {
+                config.limits.serial_page_bytes = bytes;
+            }
             let config = setup.map(|setup| setup.shard_config(&config)).unwrap_or(config);
             let config = ShardConfig { membership: membership.config(), ..config };
             let mut shard = Shard::with_agreement(config, &agreement, store, opened.clock_start);

@@ -12,6 +12,7 @@ use quorate_types::{ConflictPolicy, Generation, KeyspaceId, Level, NodeId, ReadR
 use quorate_wire::PROTOCOL_MAX;
 use serde::{Deserialize, Serialize};
 
+use super::{KeyspaceKind, Kinds};
 use crate::kernel::Order;
 
 /// Slower responses are slow requests. Every run has some.
@@ -193,27 +194,23 @@ impl KeyspaceSpec {
         self.name.starts_with("siblings")
     }
 
-    /// Whether it evicts keys above 64 KiB: if its name begins with `cache`.
+    /// Whether it evicts keys above 64 KiB unless [`Kinds`] says otherwise: if it is called `cache`.
     pub fn is_cache(&self) -> bool {
-        self.name.starts_with("cache")
+        KeyspaceKind::of_name(&self.name).is_cache()
     }
 
-    /// Whether it is serial: if its name begins with `serial`. A name like `serial-64` also sets the size of its pages.
+    /// Whether it is serial unless [`Kinds`] says otherwise: if it is called `serial` or `serial-N`.
     pub fn is_serial(&self) -> bool {
-        self.name.starts_with("serial")
+        KeyspaceKind::of_name(&self.name).is_serial()
     }
 
-    fn page_bytes(&self) -> Option<usize> {
-        self.name.strip_prefix("serial-")?.parse().ok()
-    }
-
-    pub(super) fn policy(&self) -> KeyspacePolicy {
+    pub(super) fn policy(&self, kind: KeyspaceKind) -> KeyspacePolicy {
         KeyspacePolicy {
             n: self.n,
             read_level: Level::Quorum,
             write_level: Level::Quorum,
             read_repair: self.read_repair,
-            hinted_handoff: self.hinted_handoff && !self.is_serial(),
+            hinted_handoff: self.hinted_handoff && !kind.is_serial(),
             conflict: if self.has_siblings() { ConflictPolicy::Siblings } else { ConflictPolicy::Lww },
             ..KeyspacePolicy::default()
         }
@@ -279,7 +276,6 @@ impl ClusterSpec {
         limits.peer_requests_max = tuning.peer_requests_max;
         limits.link_outstanding_batches_max = tuning.link_outstanding_batches_max;
         limits.link_outstanding_bytes_max = tuning.link_outstanding_bytes_max;
-        limits.serial_page_bytes = self.keyspaces[0].page_bytes().unwrap_or(limits.serial_page_bytes);
         config.watches.watch_bytes_max = WATCH_BYTES_MAX;
         config.watches.watch_set_bytes_max = CHANGED_KEYS_BYTES_MAX;
         config.watches.watch_idle = WATCH_IDLE;
@@ -297,6 +293,10 @@ impl ClusterSpec {
     /// # Errors
     /// What is wrong, with the value.
     pub fn check(&self) -> Result<(), String> {
+        self.check_with(&Kinds::default())
+    }
+
+    pub(super) fn check_with(&self, kinds: &Kinds) -> Result<(), String> {
         let within = |what: &str, value: usize, most: usize| {
             if (1..=most).contains(&value) {
                 Ok(())
@@ -312,9 +312,7 @@ impl ClusterSpec {
         if names.len() < self.keyspaces.len() {
             return Err("two keyspaces have the same name".to_owned());
         }
-        if self.keyspaces[1..].iter().any(KeyspaceSpec::is_serial) {
-            return Err("only the first keyspace can be serial".to_owned());
-        }
+        kinds.check(&self.keyspaces)?;
         for (what, bytes) in [
             ("wal_segment_bytes", self.tuning.wal_segment_bytes),
             ("hint_segment_bytes", self.tuning.hint_segment_bytes),

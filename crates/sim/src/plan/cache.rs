@@ -14,7 +14,7 @@ const DEADLINE_MS_MAX: u64 = 2_000;
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct CacheClients {
-    /// The index of the keyspace, whose name must begin with `cache`.
+    /// The index of the keyspace, which must be a cache.
     pub space: usize,
     /// The time between two requests.
     pub every_ms: u64,
@@ -26,16 +26,21 @@ pub struct CacheClients {
 }
 
 impl CacheClients {
-    pub(super) fn check(&self, cluster: &ClusterSpec) -> Result<(), String> {
-        let is_cache = cluster.keyspaces.get(self.space).is_some_and(KeyspaceSpec::is_cache);
-        if is_cache { Ok(()) } else { Err(format!("keyspace {} is no cache", self.space)) }
+    pub(super) fn check(&self, plan: &Plan) -> Result<(), String> {
+        let is_cache =
+            plan.cluster.keyspaces.get(self.space).is_some_and(|space| plan.kinds.of(space).is_cache());
+        if is_cache {
+            Ok(())
+        } else {
+            Err(format!("keyspace {} is no cache; set its kind in [kinds]", self.space))
+        }
     }
 }
 
 impl Plan {
     /// Whether it has a keyspace that evicts.
     pub(crate) fn has_cache(&self) -> bool {
-        self.cluster.keyspaces.iter().any(KeyspaceSpec::is_cache)
+        self.cluster.keyspaces.iter().any(|space| self.kinds.of(space).is_cache())
     }
 
     /// A deadline that the plan's `purge_delay` allows.

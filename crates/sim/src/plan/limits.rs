@@ -46,6 +46,7 @@ const LIMITS: &[Limit] = &[
     ("writes_percent", 0, 100),
     ("deletes_percent", 0, 100),
     ("burst.bytes", 0, 4 << 10),
+    ("serial.page_bytes", 64, 64 << 10),
     ("bytes", 0, 16 << 20),
     ("least_us", 0, HOUR_US),
     ("more_us", 0, HOUR_US),

@@ -31,7 +31,7 @@ impl Plan {
         let mut earlier = EarlierRequests { loads: !self.loads.is_empty(), ..EarlierRequests::default() };
         for (place, Step { at_ms, act: action }) in (1..).zip(&self.steps) {
             let wrong = |what| PlanInvalid::Step { place, at_ms: *at_ms, what };
-            earlier.check(action, &self.cluster).map_err(wrong)?;
+            earlier.check(action, self).map_err(wrong)?;
             if matches!(action, Action::Burst(_)) && self.capacity.event_us.is_none() {
                 return Err(wrong("a burst needs capacity.event_us".to_owned()));
             }
@@ -94,7 +94,8 @@ struct EarlierRequests {
 }
 
 impl EarlierRequests {
-    fn check(&mut self, action: &Action, cluster: &ClusterSpec) -> Result<(), String> {
+    fn check(&mut self, action: &Action, plan: &Plan) -> Result<(), String> {
+        let cluster = &plan.cluster;
         let nodes = match action {
             Action::Fault(fault) => fault.nodes(),
             Action::Ask(ask) => {
@@ -115,8 +116,8 @@ impl EarlierRequests {
             Action::Watch { what, .. } => what.check(cluster)?.into_iter().collect(),
             Action::Burst(burst) => burst.by.clone(),
             Action::Redis(clients) => clients.readers.iter().copied().chain([clients.writer]).collect(),
-            Action::Cache(clients) => clients.check(cluster).map(|()| Vec::new())?,
-            Action::Serial(clients) => clients.check(cluster)?,
+            Action::Cache(clients) => clients.check(plan).map(|()| Vec::new())?,
+            Action::Serial(clients) => clients.check(plan)?,
             Action::Again(_) | Action::Say(_) => Vec::new(),
         };
         self.missing(action).map_or(Ok(()), Err)?;

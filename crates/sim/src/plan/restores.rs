@@ -3,12 +3,13 @@
 use super::{Action, Fault, Plan, Step};
 use crate::random::Stream;
 
-/// A plan asks for the restore by saying this, because the kinds of steps are part of a released interface.
+/// Saying this is the same as [`Plan::restore`]. Random plans do so, because a seed keeps the plan that it had in earlier releases.
 const RESTORE: &str = "at the end, all nodes are backed up and restored";
 
 impl Plan {
     pub(crate) fn ends_with_restore(&self) -> bool {
-        self.steps.iter().any(|step| matches!(&step.act, Action::Say(text) if text == RESTORE))
+        self.restore
+            || self.steps.iter().any(|step| matches!(&step.act, Action::Say(text) if text == RESTORE))
     }
 }
 

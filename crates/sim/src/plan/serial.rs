@@ -64,9 +64,9 @@ pub enum SerialKind {
 
 impl SerialClients {
     /// Returns the nodes that it names.
-    pub(super) fn check(&self, cluster: &ClusterSpec) -> Result<Vec<usize>, String> {
-        if !cluster.keyspaces[0].is_serial() {
-            return Err("the first keyspace is not serial".to_owned());
+    pub(super) fn check(&self, plan: &Plan) -> Result<Vec<usize>, String> {
+        if !plan.is_serial() {
+            return Err("the first keyspace is not serial; set its kind in [kinds]".to_owned());
         }
         if self.what.is_empty() {
             return Err("`what` is empty".to_owned());
@@ -78,7 +78,7 @@ impl SerialClients {
 impl Plan {
     /// Whether its first keyspace is serial. Then it has no other clients than [`SerialClients`] and watchers.
     pub(crate) fn is_serial(&self) -> bool {
-        self.cluster.keyspaces[0].is_serial()
+        self.kinds.of(&self.cluster.keyspaces[0]).is_serial()
     }
 
     pub(super) fn flushes(&self) -> bool {

@@ -61,9 +61,9 @@ pub(super) struct Sent {
 
 impl<'a> Context<'a> {
     pub fn new(plan: Plan, observer: Option<&'a mut dyn Observer>) -> Context<'a> {
-        let mut cluster = Cluster::start_in_datacenters(
+        let mut cluster = Cluster::start_with_kinds(
             plan.seed,
-            plan.cluster.clone(),
+            (plan.cluster.clone(), plan.kinds.clone()),
             plan.membership,
             plan.datacenters.clone(),
             LinkFaults::default(),

@@ -1,0 +1,82 @@
+//! Which keyspaces of a simulated cluster are caches, and which one is serial.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::KeyspaceSpec;
+
+/// The kind of a keyspace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+#[non_exhaustive]
+pub enum KeyspaceKind {
+    /// It is neither a cache nor serial.
+    Ordinary,
+    /// It evicts keys above 64 KiB.
+    Cache,
+    /// It runs its requests one after another. Only the first keyspace can be serial.
+    Serial {
+        /// The size of its pages; `None`: that of a real node.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        page_bytes: Option<usize>,
+    },
+}
+
+impl KeyspaceKind {
+    /// The kind of a keyspace for which none is set.
+    pub(crate) fn of_name(name: &str) -> KeyspaceKind {
+        match (name, name.strip_prefix("serial-").and_then(|bytes| bytes.parse().ok())) {
+            ("cache", _) => KeyspaceKind::Cache,
+            ("serial", page_bytes) | (_, page_bytes @ Some(_)) => KeyspaceKind::Serial { page_bytes },
+            _ => KeyspaceKind::Ordinary,
+        }
+    }
+
+    pub(crate) fn is_cache(self) -> bool {
+        self == KeyspaceKind::Cache
+    }
+
+    pub(crate) fn is_serial(self) -> bool {
+        matches!(self, KeyspaceKind::Serial { .. })
+    }
+}
+
+/// The kinds of keyspaces, by their names.
+///
+/// A keyspace that is not listed is ordinary, unless it is called `cache`, `serial`, or `serial-N` for pages of N bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+#[non_exhaustive]
+pub struct Kinds {
+    pub(crate) by_name: BTreeMap<String, KeyspaceKind>,
+}
+
+impl Kinds {
+    /// Sets the kind of the keyspace `name`.
+    #[must_use]
+    pub fn with(mut self, name: &str, kind: KeyspaceKind) -> Kinds {
+        self.by_name.insert(name.to_owned(), kind);
+        self
+    }
+
+    pub(crate) fn of(&self, keyspace: &KeyspaceSpec) -> KeyspaceKind {
+        self.by_name.get(&keyspace.name).copied().unwrap_or_else(|| KeyspaceKind::of_name(&keyspace.name))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_name.is_empty()
+    }
+
+    pub(super) fn check(&self, keyspaces: &[KeyspaceSpec]) -> Result<(), String> {
+        if let Some(name) =
+            self.by_name.keys().find(|name| keyspaces.iter().all(|space| space.name != **name))
+        {
+            return Err(format!("a kind is set for {name:?}, but there is no such keyspace"));
+        }
+        if keyspaces.iter().skip(1).any(|space| self.of(space).is_serial()) {
+            return Err("only the first keyspace can be serial".to_owned());
+        }
+        Ok(())
+    }
+}
