@@ -20,13 +20,20 @@ thread_local! {
 /// The interpreter of one shard.
 pub struct Luau {
     limits: Limits,
+    writes_all_digits: bool,
     on_limit: Box<dyn Fn(Limit) + Send>,
 }
 
 impl Luau {
     /// An interpreter that calls `on_limit` for each script that it stops. Its virtual machine is created for the first script.
     pub fn new(limits: Limits, on_limit: impl Fn(Limit) + Send + 'static) -> Luau {
-        Luau { limits, on_limit: Box::new(on_limit) }
+        Luau { limits, writes_all_digits: false, on_limit: Box::new(on_limit) }
+    }
+
+    /// Lets a number that is used as a string keep all its digits, where Redis writes 14. `tostring` and `cjson` don't change.
+    #[must_use]
+    pub fn with_all_digits(self) -> Luau {
+        Luau { writes_all_digits: true, ..self }
     }
 
     fn run_in_sandbox(&self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Stop> {
@@ -61,6 +68,7 @@ impl Luau {
             return Ok(Reply::Bulk(name(script).into()));
         }
         let (keys, arguments) = host.keys_and_arguments(script);
+        running::WRITES_ALL_DIGITS.set(self.writes_all_digits);
         let deadline = thread_time() + time_max.saturating_sub(host.time_used);
         match running::enter(host, deadline, memory_bytes_max, || sandbox.run(script, &keys, arguments))?
             .map_err(failure)?

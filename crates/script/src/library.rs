@@ -280,13 +280,13 @@ fn concat(
     (list, separator, first, last): (Table, Value, Option<i32>, Option<i32>),
 ) -> Result<LuaString> {
     let (mut between, mut text) = (Vec::new(), Vec::new());
-    if !separator.is_nil() && !append_text(&mut between, &separator) {
+    if !separator.is_nil() && !append_text(lua, &mut between, &separator)? {
         return Err(Error::runtime("bad argument #2 to 'concat' (string expected)"));
     }
     let last = last.unwrap_or_else(|| (list.raw_len() as u32).cast_signed());
     for index in first.unwrap_or(1)..=last {
         check_limits(text.len())?;
-        if !append_text(&mut text, &list.raw_get(index)?) {
+        if !append_text(lua, &mut text, &list.raw_get(index)?)? {
             return Err(Error::runtime(format!("invalid value at index {index} in table for 'concat'")));
         }
         if index < last {

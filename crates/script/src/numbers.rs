@@ -3,9 +3,10 @@
 use std::ffi::{CStr, c_int};
 
 use mlua::ffi::{self, lua_State};
-use mlua::{Function, Lua, Result, Value};
+use mlua::{Function, Lua, LuaString, Result, Value};
 
 use crate::library::as_number;
+use crate::running::WRITES_ALL_DIGITS;
 
 /// The significant digits that Lua 5.1 writes.
 pub(crate) const DIGITS: i32 = 14;
@@ -35,13 +36,16 @@ impl NumberText {
 }
 
 /// Appends a string or a number to `bytes`, and returns whether `value` is one.
-pub(crate) fn append_text(bytes: &mut Vec<u8>, value: &Value) -> bool {
+pub(crate) fn append_text(lua: &Lua, bytes: &mut Vec<u8>, value: &Value) -> Result<bool> {
     match (value, as_number(value)) {
         (Value::String(text), _) => bytes.extend_from_slice(&text.as_bytes()),
+        (_, Some(number)) if WRITES_ALL_DIGITS.get() => {
+            bytes.extend_from_slice(&lua.convert::<LuaString>(number)?.as_bytes());
+        }
         (_, Some(number)) => bytes.extend_from_slice(NumberText::new(number, DIGITS).as_bytes()),
-        _ => return false,
+        _ => return Ok(false),
     }
-    true
+    Ok(true)
 }
 
 /// The longest number at the start of `text` that C can read, and its length, which is 0 if there is none.
@@ -138,7 +142,7 @@ unsafe fn convert(state: *mut lua_State, index: c_int, parameter: u8) {
             }
         } else if parameter == b's' && ffi::lua_type(state, index) == ffi::LUA_TNUMBER {
             let number = ffi::lua_tonumber(state, index);
-            if number.fract() != 0.0 || number.abs() >= PLAIN_INTEGER_END {
+            if (number.fract() != 0.0 || number.abs() >= PLAIN_INTEGER_END) && !WRITES_ALL_DIGITS.get() {
                 let text = NumberText::new(number, DIGITS);
                 ffi::lua_pushlstring(state, text.bytes.as_ptr().cast(), text.length);
                 ffi::lua_replace(state, index);

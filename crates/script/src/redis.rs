@@ -27,7 +27,7 @@ pub(crate) fn library(lua: &Lua) -> Result<Table> {
     redis.set("pcall", call::protected(lua)?)?;
     redis.set("status_reply", lua.create_function(|lua, text: LuaString| tagged(lua, "ok", text))?)?;
     redis.set("error_reply", lua.create_function(|lua, text| error_reply(lua, &text))?)?;
-    redis.set("sha1hex", lua.create_function(|_, text| sha1hex(&text))?)?;
+    redis.set("sha1hex", lua.create_function(|lua, text| sha1hex(lua, &text))?)?;
     redis.set("setresp", lua.create_function(|_, version| setresp(version))?)?;
     // The result of a script is always replicated, and clients can't write to the node's log.
     redis.set("replicate_commands", lua.create_function(|_, ()| Ok(true))?)?;
@@ -45,9 +45,9 @@ fn error_reply(lua: &Lua, text: &LuaString) -> Result<Value> {
 }
 
 /// As in Redis, any value that is neither a string nor a number counts as empty, such as the `false` of a missing key.
-fn sha1hex(value: &Value) -> Result<String> {
+fn sha1hex(lua: &Lua, value: &Value) -> Result<String> {
     let (mut hasher, mut text) = (sha1_smol::Sha1::new(), Vec::new());
-    crate::numbers::append_text(&mut text, value);
+    crate::numbers::append_text(lua, &mut text, value)?;
     for part in text.chunks(64 << 10) {
         check_time()?;
         hasher.update(part);

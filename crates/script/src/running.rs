@@ -21,6 +21,8 @@ thread_local! {
     pub(crate) static LINE: Cell<i32> = const { Cell::new(0) };
     /// Whether the script has called `redis.setresp(3)`.
     pub(crate) static USES_RESP3: Cell<bool> = const { Cell::new(false) };
+    /// Whether a number that is used as a string keeps all its digits.
+    pub(crate) static WRITES_ALL_DIGITS: Cell<bool> = const { Cell::new(false) };
     /// The state of `math.random`, once the script has used it.
     pub(crate) static RANDOM_STATE: Cell<Option<u64>> = const { Cell::new(None) };
     /// The last error with the code `UNSUPPORTED` that the script got and could catch.

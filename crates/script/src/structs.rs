@@ -133,7 +133,7 @@ fn pack(lua: &Lua, format: &[u8], mut values: MultiValue) -> Result<LuaString> {
                 format.reorder(&mut packed[offset..]);
             }
             Kind::Bytes | Kind::Terminated => {
-                if !append_text(&mut packed, &next_value()) {
+                if !append_text(lua, &mut packed, &next_value())? {
                     return fail("bad argument to 'pack' (string expected)");
                 } else if packed.len() < offset + size {
                     return fail("bad argument to 'pack' (string too short)");

@@ -71,3 +71,20 @@ fn the_key_that_a_script_finds_is_audited_and_needs_the_permission() {
         is_audited("support", "denied") && is_audited("admin", "found")
     });
 }
+
+#[test]
+fn a_computed_key_has_14_digits_of_a_number_until_the_setting_asks_for_all() {
+    let cluster = start(1, "");
+    let Client(mut redis) = Client::at(&cluster, 1);
+    let script = "local n = 1798538400123456 redis.call('set', 'id:' .. n, 1) \
+                  return table.concat({n, 0.1 + 0.2, string.format('%s', n), tostring(n)}, ' ')";
+    let eval = format!("EVAL \"{script}\" 0");
+    let short = "1.7985384001235e+15";
+    assert_eq!(redis.redis(&eval).unwrap(), format!("{short} 0.3 {short} {short}"));
+    assert_eq!(redis.redis(&format!("GET id:{short}")).unwrap(), "1");
+    cluster.edit_config(|text| text + "\n[limits]\nscript_all_digits = true\n");
+    cluster.reload(1);
+    let all = format!("1798538400123456 0.30000000000000004 1798538400123456 {short}");
+    cluster.await_that("all digits are written", || redis.redis(&eval).unwrap() == all);
+    assert_eq!(redis.redis("GET id:1798538400123456").unwrap(), "1");
+}

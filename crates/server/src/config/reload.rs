@@ -27,7 +27,7 @@ reloadable! {
     "server" stop: stop_delay;
     "limits" limits: request_deadline, value_bytes_warn, requests_max, request_bytes_max, peer_requests_max, connections_max;
     "limits" memory: memory_bytes_max;
-    "limits" scripts: script_time_max, script_memory_max;
+    "limits" scripts: script_time_max, script_memory_max, script_all_digits;
     "limits" watches: watch_prefixes_max, watch_keys_max, watch_bytes_max, watches_bytes_max, watch_set_bytes_max, watch_idle;
     "resp" resp: password_file, split, connections_max, arguments_max, command_bytes_max, pipeline_max, reads_max,
         output_pause_bytes, output_bytes_max, subscriber_bytes_max, write_timeout, command_timeout, pipeline_bytes_max,

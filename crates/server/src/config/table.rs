@@ -285,6 +285,8 @@ section! {
         script_time_max: Duration = millis(100), millis(20) => secs(5);
         /// Maximum memory of the scripts of one shard, and maximum size of a script's reply.
         script_memory_max: ByteSize = mib(32), mib(4) => mib(256);
+        /// Whether `..`, `table.concat` and `%s` in scripts write all digits of a number, instead of 14 as in Redis.
+        script_all_digits: bool = false;
         /// Size of the pages in which a serial keyspace keeps a large collection or a stream.
         serial_page_bytes: ByteSize = kib(2), ByteSize(64) => kib(64);
     }

@@ -11,10 +11,11 @@ use crate::state::NodeState;
 pub(crate) fn set_interpreter(shard: &mut Shard, config: &Config, state: &NodeState) {
     let (config, counters) = (&config.scripts, Arc::clone(&state.counters));
     let limits = Limits::new(config.script_time_max, config.script_memory_max.0 as usize);
-    shard.set_interpreter(Box::new(Luau::new(limits, move |limit| match limit {
+    let luau = Luau::new(limits, move |limit| match limit {
         Limit::Time => counters.script_time_max_hit.increment(),
         Limit::Memory => counters.script_memory_max_hit.increment(),
         Limit::Depth => counters.script_depth_max_hit.increment(),
         Limit::PatternSteps => counters.script_pattern_steps_max_hit.increment(),
-    })));
+    });
+    shard.set_interpreter(Box::new(if config.script_all_digits { luau.with_all_digits() } else { luau }));
 }
