@@ -3,6 +3,7 @@
 mod data_0_1;
 mod data_0_2;
 mod data_0_3;
+mod data_0_4;
 mod interfaces;
 
 use std::collections::BTreeMap;

@@ -101,3 +101,7 @@ mod release_0_2 { mod items; mod programs; }
 #[rustfmt::skip]
 #[path = "0.3.0"]
 mod release_0_3 { mod items; mod programs; }
+
+#[rustfmt::skip]
+#[path = "0.4.0"]
+mod release_0_4 { mod items; mod programs; }
