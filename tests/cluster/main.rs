@@ -11,6 +11,7 @@ mod configs;
 mod dashboard;
 mod deleting;
 mod emptied;
+mod erasure;
 mod founding;
 mod health;
 mod hints;

@@ -1,4 +1,4 @@
-//! The arguments of `snapshot`, `backup`, `restore`, `lost` and `info`.
+//! The arguments of `snapshot`, `backup`, `restore`, `lost`, `vacuum` and `info`.
 
 use std::path::PathBuf;
 
@@ -24,6 +24,18 @@ pub enum StorageVerb {
     /// Lists the keys whose values can't be read from disk, and gives them up
     #[command(subcommand)]
     Lost(LostVerb),
+    /// Erases deleted and overwritten values from the disks of the nodes; live data is unchanged
+    Vacuum(Vacuum),
+}
+
+/// `vacuum`
+#[derive(Args, Debug)]
+pub struct Vacuum {
+    /// Do not first wait 35 s, or a longer purge_delay; values that were deleted within that time may stay
+    #[arg(long)]
+    pub now: bool,
+    #[command(flatten)]
+    pub nodes: Nodes,
 }
 
 /// `lost`

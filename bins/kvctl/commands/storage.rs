@@ -21,6 +21,7 @@ mod restore;
 mod s3;
 mod snapshot;
 mod source;
+mod vacuum;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -76,6 +77,7 @@ pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) 
             let (links, names) = connect(cli, here, &args.nodes)?;
             Ok(lost::give_up(&links, &names, args, screen)?)
         }
+        StorageVerb::Vacuum(args) => Ok(vacuum::vacuum(&links(&args.nodes)?, args, screen)?),
         StorageVerb::Restore(args) => match &args.into {
             Some(cluster) => return load::load(args, cluster, &cli.global, here, screen),
             None => restore::restore(args, &cli.global, here),

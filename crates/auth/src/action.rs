@@ -94,6 +94,7 @@ impl<'a> Action<'a> {
             // The answer has only the keys that the user may read.
             StorageRequest::HotKeys => ("hot-keys", Rights::OBSERVE, None),
             StorageRequest::GiveUp(_) => ("lost give-up", Rights::OPERATE, None),
+            StorageRequest::Erase { .. } => ("vacuum", Rights::OPERATE, None),
             // Only a user who can make a backup may silence the alert about its age.
             StorageRequest::BackedUp { .. } => ("backup", Rights::OPERATE.with(Rights::READ), None),
             // Its files have the values of all keyspaces.

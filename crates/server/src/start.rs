@@ -36,6 +36,7 @@ use crate::config::Config;
 use crate::config::address::is_hidden;
 use crate::config::security::Exposed;
 use crate::disk::checkpoints::CheckpointThread;
+use crate::disk::erasure::Eraser;
 use crate::disk::hints::{HintThread, HintsOpening};
 use crate::disk::readers::Readers;
 use crate::disk::topology;
@@ -368,8 +369,9 @@ impl Starter<'_> {
         let (node, io, dir) = (Arc::clone(state), Arc::clone(self.io), self.setup.data_dir.clone());
         let save = move || topology::save_all(&node, &*io, &dir, &states);
         threads.others.push(("the topology thread", state.spawn("topology", save)?));
+        let eraser = Eraser::new(state, self.io, &self.setup.data_dir);
         let checkpoints =
-            threads.checkpoints.insert(CheckpointThread::start(state, checkpoints)?).requests.clone();
+            threads.checkpoints.insert(CheckpointThread::start(state, checkpoints, eraser)?).requests.clone();
         let driver =
             StoreDriver::new(Readers::start(state, &mut threads.others)?, checkpoints.clone(), state);
         let protocols = Arc::new(PeerProtocols::open(Arc::clone(self.io), &self.setup.data_dir));

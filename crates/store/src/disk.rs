@@ -24,6 +24,7 @@
 mod catalog;
 mod checkpoints;
 mod envelope;
+pub(crate) mod erasure;
 mod identity;
 pub(crate) mod legacy;
 mod manifest;

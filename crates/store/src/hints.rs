@@ -16,7 +16,7 @@ mod pending;
 mod recent;
 mod target;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -179,6 +179,19 @@ impl HintLogs {
     /// Deletes the hints for `target` to free their disk space. After an error, they may come back with the next start.
     pub fn discard(&mut self, target: NodeId) -> Result<(), DiskError> {
         self.logs.get_mut(&target).map_or(Ok(()), TargetLog::discard)
+    }
+
+    /// Removes the bytes of delivered and discarded hints, except from logs with pending ones and those that `erased` names. Adds
+    /// to `erased`, and also deletes the logs that were set aside.
+    #[doc(hidden)]
+    pub fn erase(&mut self, erased: &mut BTreeSet<NodeId>) -> Result<(), DiskError> {
+        for (target, log) in &mut self.logs {
+            if !erased.contains(target) && log.status().taken == 0 {
+                log.erase()?;
+                erased.insert(*target);
+            }
+        }
+        damage::remove_all(&*self.io, &self.dir)
     }
 
     /// The size of all pending hints.

@@ -137,6 +137,7 @@ pub use scan::ScanBudget;
 /// What only other crates of Quorate need. It may change with any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::disk::erasure::{ErasureStep, RunErasure};
     pub use crate::disk::protocols::{KnownPeer, publish_protocols, read_protocols};
     pub use crate::eviction::{CacheUsage, SampledRecord};
 }

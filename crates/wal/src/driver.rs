@@ -33,6 +33,7 @@ use crate::{Error, Lsn};
 
 mod append;
 mod callbacks;
+mod erasure;
 mod lead;
 mod retain;
 mod stepped;

@@ -38,6 +38,7 @@ use crate::staging::Staging;
 use crate::task::Prepared;
 use crate::{Error, LogId, Lsn};
 
+mod erasure;
 mod maintenance;
 mod pins;
 mod space;
@@ -124,6 +125,8 @@ pub struct Machine {
     next: Option<Prepared>,
     kept: VecDeque<OldSegment>,
     free: Vec<u64>,
+    /// The files of segments before this one are overwritten whole if they are reused.
+    clean_from: u64,
     holds: Holds,
     marks: Marks,
     /// A sync was requested up to here.
@@ -173,6 +176,7 @@ impl Machine {
             next: None,
             kept: recovery.kept(),
             free,
+            clean_from: 0,
             holds,
             marks: Marks { staged: last, written: last, durable: last },
             demand: last,

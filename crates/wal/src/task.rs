@@ -28,9 +28,16 @@ pub struct SegmentTask(pub(crate) TaskKind);
 #[derive(Debug)]
 pub(crate) enum TaskKind {
     /// Make segment `index`, from the free file `from` if there is one.
-    Prepare { index: u64, from: Option<u64>, size: SegmentSize },
+    Prepare { index: u64, from: Option<u64>, blank: Blank, size: SegmentSize },
     /// Take the oldest segment out of the log.
     Retire { index: u64, disposal: Disposal },
+}
+
+/// How much of a reused file is overwritten with zeros.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Blank {
+    Start,
+    Whole,
 }
 
 /// What becomes of a retired segment's file.
@@ -83,8 +90,8 @@ impl SegmentTask {
     /// Runs the task; blocks on the disk.
     pub fn run(&self, io: &dyn Io, dir: &Path) -> TaskResult {
         TaskResult(match self.0 {
-            TaskKind::Prepare { index, from, size } => {
-                prepare(io, dir, index, from, size.with_free(io.free_bytes(dir)))
+            TaskKind::Prepare { index, from, blank, size } => {
+                prepare(io, dir, index, (from, blank), size.with_free(io.free_bytes(dir)))
                     .unwrap_or_else(TaskOutcome::Failed)
             }
             TaskKind::Retire { index, disposal } => match retire(io, dir, index, disposal) {
@@ -96,9 +103,15 @@ impl SegmentTask {
 }
 
 /// An `Err` leaves the log untouched.
-fn prepare(io: &dyn Io, dir: &Path, index: u64, from: Option<u64>, bytes: u64) -> io::Result<TaskOutcome> {
+fn prepare(
+    io: &dyn Io,
+    dir: &Path,
+    index: u64,
+    (from, blank): (Option<u64>, Blank),
+    bytes: u64,
+) -> io::Result<TaskOutcome> {
     let source = FileRole::Free(from.unwrap_or(index)).path(dir);
-    let file = blank_file(io, &source, bytes)?;
+    let file = blank_file(io, &source, bytes, blank)?;
     let epoch = random_u64(io)?;
     let renamed = io.rename(&source, &FileRole::Segment(index).path(dir)).and_then(|()| {
         mutant!(NoDirSyncAfterPrepare => return Ok(()));
@@ -112,14 +125,17 @@ fn prepare(io: &dyn Io, dir: &Path, index: u64, from: Option<u64>, bytes: u64) -
 }
 
 /// Makes `path` an allocated file of `bytes` bytes whose first 4 KiB are zero. All but its name is durable.
-fn blank_file(io: &dyn Io, path: &Path, bytes: u64) -> io::Result<Arc<dyn IoFile>> {
+fn blank_file(io: &dyn Io, path: &Path, bytes: u64, blank: Blank) -> io::Result<Arc<dyn IoFile>> {
     let spare = io.open(path, OpenMode::ReadWrite);
     let is_spare = spare.is_ok();
     if let Ok(file) = spare
         && file.len()? == bytes
     {
         mutant!(RecycledNotBlanked => return fix_size(&*file, bytes).and_then(|()| file.sync_data()).map(|()| file));
-        file.write_all_at(&[0; BLANK_BYTES], 0)?;
+        match blank {
+            Blank::Start => file.write_all_at(&[0; BLANK_BYTES], 0)?,
+            Blank::Whole => fill_zero(&*file, bytes, ZERO_PIECE_BYTES as u64)?,
+        }
         fix_size(&*file, bytes)?;
         file.sync_data()?;
         return Ok(file);

@@ -62,6 +62,11 @@ pub enum StorageRequest {
         /// When its first checkpoint began, milliseconds since the Unix epoch.
         created_ms: u64,
     },
+    /// Erases deleted values from the disk, and waits some seconds for that. Only for nodes whose report has `purge_delay_ms`.
+    Erase {
+        /// The erasure to wait for, from [`StorageReply::Erasing`]. `None` asks for a new one.
+        number: Option<u64>,
+    },
 }
 
 /// The answer to a [`StorageRequest`].
@@ -73,7 +78,7 @@ pub enum StorageReply {
     Snapshots(Vec<SnapshotSummary>),
     /// To `Create`.
     Created(SnapshotSummary),
-    /// To `Delete`, `Verify` and `BackedUp`.
+    /// To `Delete`, `Verify`, `BackedUp` and `Erase`.
     Done,
     /// To `Read`.
     Read {
@@ -88,6 +93,11 @@ pub enum StorageReply {
     LostKeys(Vec<LostKey>),
     /// To `HotKeys`.
     HotKeys(HotKeys),
+    /// To `Erase`, while the erasure has not ended.
+    Erasing {
+        /// Its number.
+        number: u64,
+    },
 }
 
 /// A key whose value a node can't read from its disk. Pages are in the order of these fields.

@@ -41,7 +41,7 @@ const COMMANDS: [(&str, &str); 4] = [
          topology rename-datacenter default eu; \
          topology set n1 --capacity 2; topology undo; topology force --lost n3 --yes; keyspace create new -n 1; \
          keyspace alter carts -n 1; keyspace drop carts --yes; snapshot create t; snapshot verify s; \
-         snapshot delete s; snapshot dump s; backup --to @other; lost give-up --yes; topology scale db 2",
+         snapshot delete s; snapshot dump s; backup --to @other; lost give-up --yes; vacuum --now; topology scale db 2",
     ),
 ];
 

@@ -251,6 +251,7 @@ fn every_message_needs_its_right() {
         (StorageRequest::Verify { name: name(), run: 0 }, OPERATE),
         (StorageRequest::Read { name: name(), file: "MANIFEST".to_owned(), offset: 0, bytes: 1 }, ADMIN_ONLY),
         (StorageRequest::Delete { name: name() }, OPERATE),
+        (StorageRequest::Erase { number: Some(0) }, OPERATE),
         (StorageRequest::BackedUp { created_ms: 1 }, ADMIN_ONLY),
     ] {
         let found = allowed(|user| {

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::Link;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
-use crate::output::text::{age, bytes, counted, elapsed};
+use crate::output::text::{age, bytes, counted, elapsed, time};
 
 /// Asks the node.
 pub fn info(link: &Link) -> Result<Answer, Answer> {
@@ -63,6 +63,10 @@ fn render(node: &str, numbers: &BTreeMap<String, u64>) -> Answer {
         ),
         format!("checkpoint  {checkpoint}; scrub {} %, {damage}", number("scrub_percent")),
     ];
+    if number("last_erasure_ms") > 0 {
+        lines
+            .push(format!("erased      values that were deleted before {}", time(number("last_erasure_ms"))));
+    }
     if number("partitions_loading") > 0 {
         lines
             .push(format!("loading     the index of {}", counted(number("partitions_loading"), "partition")));

@@ -479,7 +479,7 @@ section! {
 section! {
     /// The scrub; a part of `[checkpoint]`.
     pub struct ScrubConfig = "checkpoint" {
-        /// Time within which every run is read and checked again.
+        /// Time within which every run is read and checked again, and deleted values are erased from the disk.
         scrub_interval: Duration = secs(7 * 86_400), secs(1) => secs(3_650 * 86_400);
     }
 }

@@ -21,11 +21,13 @@ use thiserror::Error;
 use tokio::sync::oneshot;
 use tracing::{error, info};
 
+use super::erasure::Eraser;
 use super::merges::MergeThread;
 use crate::error::StartError;
 use crate::inbox::message::{ChangesRequest, ShardMessage, TakenChanges};
 use crate::state::NodeState;
 use crate::state::disk_space::DiskSpaceMonitor;
+use crate::state::erasures::ErasureTask;
 
 /// How often the thread checks the disk's space and the size of the log, and whether the node is stopped.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
@@ -89,11 +91,12 @@ impl CheckpointThread {
     pub(crate) fn start(
         state: &Arc<NodeState>,
         checkpoints: Checkpoints,
+        eraser: Eraser,
     ) -> Result<CheckpointThread, StartError> {
         state.storage.set_runs(&checkpoints);
         let checkpoints = Arc::new(Mutex::new(checkpoints));
         let ((requests, received), (published, publications)) = (mpsc::channel(), mpsc::channel());
-        let merges = MergeThread::new(Arc::clone(state), Arc::clone(&checkpoints));
+        let merges = MergeThread::new(Arc::clone(state), Arc::clone(&checkpoints), eraser);
         let merges = state.spawn("merge", move || merges.run(&publications))?;
         let writer = Writer {
             state: Arc::clone(state),
@@ -178,7 +181,10 @@ impl Writer {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            if self.is_due(interval) {
+            if self.state.storage.erasures.lock().task == ErasureTask::Checkpoint {
+                let written = self.checkpoint();
+                self.state.storage.erasures.lock().end_task(written);
+            } else if self.is_due(interval) {
                 let _ = self.checkpoint();
             }
         }

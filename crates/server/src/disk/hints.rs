@@ -32,9 +32,12 @@ use tracing::{error, warn};
 use crate::error::StartError;
 use crate::inbox::message::ShardMessage;
 use crate::state::NodeState;
+use crate::state::erasures::ErasureTask;
 
 /// How often the free space is checked while hints wait and no command comes.
 const CHECK_EVERY: Duration = Duration::from_millis(100);
+/// How often it otherwise looks whether an erasure waits for it.
+const CHECK_IDLE_EVERY: Duration = Duration::from_millis(500);
 
 /// Sends commands to the thread, which ends when the last of these is dropped.
 pub(crate) type HintQueue = mpsc::Sender<Commands>;
@@ -69,6 +72,8 @@ pub(crate) struct HintThread {
     full: BTreeSet<NodeId>,
     /// The size of each target's backlog in the last event about it.
     published: BTreeMap<NodeId, u64>,
+    /// The targets whose logs the erasure in progress is done with.
+    erased: BTreeSet<NodeId>,
 }
 
 #[derive(Debug)]
@@ -117,13 +122,13 @@ impl HintThread {
     fn new(state: Arc<NodeState>, logs: HintLogs, batches: mpsc::Receiver<Commands>) -> HintThread {
         let (changed, pages, full, published) =
             (BTreeMap::new(), Vec::new(), BTreeSet::new(), BTreeMap::new());
-        HintThread { state, logs, batches, changed, pages, full, published }
+        HintThread { state, logs, batches, changed, pages, full, published, erased: BTreeSet::new() }
     }
 
     /// Runs until every shard has dropped its queue. If the node is killed, the logs are not flushed.
     fn run(mut self) {
         loop {
-            let wait = if self.logs.bytes() > self.segment_bytes() { CHECK_EVERY } else { Duration::MAX };
+            let wait = if self.logs.bytes() > self.segment_bytes() { CHECK_EVERY } else { CHECK_IDLE_EVERY };
             let first = match self.batches.recv_timeout(wait) {
                 Err(RecvTimeoutError::Disconnected) => break,
                 received => received.ok(),
@@ -141,6 +146,7 @@ impl HintThread {
             }
             self.finish_batch();
             self.give_way();
+            self.erase();
         }
         if self.state.is_killed() {
             return;
@@ -224,10 +230,46 @@ impl HintThread {
                 "hints deleted because disk space is low; repair brings their writes to the target"
             );
             self.state.counters.hints_disk_share_hit.add(taken);
-            self.notify_all(|_| Event::HintsFound { target, backlog: HintBacklog::default() });
-            self.batch_for(target);
-            self.report_stored();
+            self.report_discarded(target);
         }
+    }
+
+    fn report_discarded(&mut self, target: NodeId) {
+        self.notify_all(|_| Event::HintsFound { target, backlog: HintBacklog::default() });
+        self.batch_for(target);
+        self.report_stored();
+    }
+
+    /// Does its part of an erasure of deleted values, if one waits for that. Called between batches.
+    fn erase(&mut self) {
+        let task = self.state.storage.erasures.lock().task.clone();
+        let discarded = match task {
+            ErasureTask::EraseHints => Ok(()),
+            ErasureTask::DiscardHints => {
+                self.unerased().into_iter().try_for_each(|target| self.discard(target))
+            }
+            ErasureTask::None | ErasureTask::Checkpoint | ErasureTask::Failed(_) => return,
+        };
+        let result = discarded.and_then(|()| self.logs.erase(&mut self.erased));
+        if result.is_err() || self.unerased().is_empty() {
+            self.erased.clear();
+            self.state.storage.erasures.lock().end_task(result);
+        }
+    }
+
+    /// The targets whose pending hints hold up the erasure.
+    fn unerased(&self) -> Vec<NodeId> {
+        self.logs.targets().into_iter().filter(|target| !self.erased.contains(target)).collect()
+    }
+
+    fn discard(&mut self, target: NodeId) -> Result<(), DiskError> {
+        let discarded = self.logs.discard(target);
+        warn!(
+            target = self.state.info.name_of(target),
+            "hints deleted because they may have deleted values; repair brings their writes to the target"
+        );
+        self.report_discarded(target);
+        discarded
     }
 
     fn delivered(&mut self, target: NodeId, through: HintNumber) {

@@ -1,4 +1,4 @@
-//! The thread that merges runs, scrubs them, and reports their damage.
+//! The thread that merges runs, scrubs them, reports their damage, and erases deleted values.
 //!
 //! It has a lower priority than the shards. The rules of a merge are in the store (`disk::Merger`).
 
@@ -11,6 +11,7 @@ use quorate_store::disk::{Checkpoints, MergeStep, Merger, RunDamage, Scrub, lock
 use tracing::{error, warn};
 
 use super::checkpoints::announce_runs;
+use super::erasure::Eraser;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
 
@@ -34,6 +35,7 @@ pub(super) struct MergeThread {
     /// Whether disk space was low at the last step.
     was_urgent: bool,
     scrub: Scrub,
+    eraser: Eraser,
     merge_due: Instant,
     scrub_due: Instant,
     /// When the runs first changed after the last sample.
@@ -44,7 +46,11 @@ pub(super) struct MergeThread {
 }
 
 impl MergeThread {
-    pub(super) fn new(state: Arc<NodeState>, checkpoints: Arc<Mutex<Checkpoints>>) -> MergeThread {
+    pub(super) fn new(
+        state: Arc<NodeState>,
+        checkpoints: Arc<Mutex<Checkpoints>>,
+        eraser: Eraser,
+    ) -> MergeThread {
         // A start has the disk to itself at first.
         let later = Instant::now() + CHECK_EVERY;
         MergeThread {
@@ -53,6 +59,7 @@ impl MergeThread {
             state,
             checkpoints,
             scrub: Scrub::default(),
+            eraser,
             merge_due: later,
             scrub_due: later,
             unsampled_since: Some(later),
@@ -66,13 +73,15 @@ impl MergeThread {
         lower_priority();
         while self.state.run_state.may_run() {
             let is_merging = self.merge();
+            let step_bytes = self.step_bytes();
+            let until_erasure = self.eraser.step(&mut self.merger, &self.checkpoints, step_bytes);
             self.scrub();
             self.report_damage();
             let until_scrub = self.scrub_due.saturating_duration_since(Instant::now());
             match published.recv_timeout(if is_merging {
                 Duration::ZERO
             } else {
-                until_scrub.min(CHECK_EVERY)
+                until_scrub.min(until_erasure.unwrap_or(CHECK_EVERY))
             }) {
                 Ok(()) => {
                     self.last_checkpoint = Instant::now();

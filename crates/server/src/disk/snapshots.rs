@@ -21,7 +21,7 @@ use quorate_wire::{READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageReply
 use tracing::{error, info, warn};
 
 use crate::disk::checkpoints::CheckpointRequests;
-use crate::disk::lost_values;
+use crate::disk::{erasure, lost_values};
 use crate::mutex::Mutex;
 use crate::state::NodeState;
 use crate::state::clock::wall_ms;
@@ -100,6 +100,7 @@ impl Snapshots {
                 self.note_backup(created_ms);
                 Ok(StorageReply::Done)
             }
+            StorageRequest::Erase { number } => erasure::wait_for(&self.state, number),
             StorageRequest::GiveUp(keys) => {
                 lost_values::give_up(&self.state, &self.checkpoints, keys).map(StorageReply::LostKeys)
             }
@@ -154,6 +155,8 @@ impl Snapshots {
         ];
         numbers.push(("has_damage", report.has_damage.into()));
         numbers.push(("last_backup_ms", self.state.storage.last_backup_ms.load(Ordering::Relaxed)));
+        numbers.push(("last_erasure_ms", self.state.storage.erasures.lock().last_ms));
+        numbers.push(("purge_delay_ms", self.state.info.config.purge_delay().as_millis() as u64));
         if let Some((ago, took)) = report.last_checkpoint {
             numbers.push(("checkpoint_ago_us", ago.as_micros() as u64));
             numbers.push(("checkpoint_took_us", took.as_micros() as u64));

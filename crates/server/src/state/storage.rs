@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use crate::config::Config;
 use crate::mutex::Mutex;
 use crate::state::clock::wall_ms;
+use crate::state::erasures::Erasures;
 use crate::state::memory_budget::MemoryBudget;
 use crate::state::process::resident_bytes;
 
@@ -24,6 +25,7 @@ pub(crate) struct Storage {
     pub(crate) snapshots: watch::Sender<Vec<SnapshotSummary>>,
     /// When the last complete backup began, in wall milliseconds; 0 if this node knows of none.
     pub(crate) last_backup_ms: AtomicU64,
+    pub(crate) erasures: Mutex<Erasures>,
     scrub_interval: Mutex<Duration>,
     wal: Wal,
     shards: Vec<Mutex<ShardStorage>>,
@@ -94,6 +96,7 @@ impl Storage {
             budget: MemoryBudget::of_this_machine(config.memory_bytes_max(), shards),
             snapshots: watch::Sender::default(),
             last_backup_ms: AtomicU64::new(0),
+            erasures: Mutex::default(),
             scrub_interval: Mutex::new(config.scrub_interval()),
             wal,
             shards: (0..shards).map(|_| Mutex::default()).collect(),

@@ -61,6 +61,10 @@ impl StorageQueue {
         self.sender.send_replace(None);
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        self.sender.borrow().is_none()
+    }
+
     /// Waits for [`StorageQueue::close`].
     pub(crate) async fn closed(&self) {
         let _ = self.sender.subscribe().wait_for(Option::is_none).await;

@@ -5,6 +5,7 @@
 //! | 8 or more neighbours | none of them has more than a fifth of their bytes, so a byte is rewritten once for each growth by five |
 //! | one run | half of it is dead, by a sample; a tenth, if the disk is low on space |
 //! | one run | it has damage, and its damaged buckets were rewritten |
+//! | one run | an [erasure](super::erasure) has found a dead entry in it |
 //!
 //! While checkpoints keep coming, their runs wait until there are 24 and are then merged together. A key that was written in many
 //! of them is thus copied only once. On a full disk, the rewrite of a run that frees much space goes before all other merges.
@@ -195,6 +196,29 @@ impl Merger {
         self.wasteful = wasteful.collect();
     }
 
+    /// Begins to rewrite the run `id`. Returns false if it is gone, or must wait for unfinished merges.
+    pub(super) fn begin_rewrite(&mut self, checkpoints: &Checkpoints, id: u64) -> Result<bool, DiskError> {
+        let Checkpoints { io, dir, catalog, options, .. } = checkpoints;
+        let at = catalog.runs.iter().position(|run| run.id == id && run.last > self.busy_through());
+        let Some(at) = at.filter(|_| self.merges.len() < UNFINISHED_MAX) else { return Ok(false) };
+        let run = catalog.runs[at];
+        // It may free next to nothing, so it does not begin on the space of the reserve.
+        io.check_room(dir, run.bytes + options.free_bytes_min)
+            .map_err(DiskError::io("rewrite", run.path(dir)))?;
+        self.merges.push(self.new_merge(checkpoints, (at..at + 1, run.bytes))?);
+        Ok(true)
+    }
+
+    /// Whether an unfinished merge begins with the run `id`.
+    pub(super) fn is_rewriting(&self, id: u64) -> bool {
+        self.merges.iter().any(|merge| merge.runs.all[merge.inputs.start].file.id == id)
+    }
+
+    /// The last checkpoint that unfinished merges cover.
+    fn busy_through(&self) -> u64 {
+        self.merges.last().map_or(0, |merge| merge.runs.all[merge.inputs.end - 1].file.last)
+    }
+
     /// Begins a merge, if one is due and may pause the active one.
     fn begin(&mut self, checkpoints: &Checkpoints) -> Result<(), DiskError> {
         if self.is_full() && self.merges.last().is_some_and(|merge| merge.goes_first) {
@@ -249,7 +273,7 @@ impl Merger {
     /// nothing, then the one that takes the most runs of checkpoints, and then the cheapest.
     fn next_due(&self, checkpoints: &Checkpoints) -> Result<Option<Due>, DiskError> {
         let Checkpoints { io, dir, runs, catalog, options, .. } = checkpoints;
-        let busy = self.merges.last().map_or(0, |merge| merge.runs.all[merge.inputs.end - 1].file.last);
+        let busy = self.busy_through();
         let first = catalog.runs.partition_point(|run| run.last <= busy);
         let is_blocked: Vec<bool> =
             (0..runs.all.len()).map(|at| runs.damaged_in(at).next().is_some()).collect();
@@ -336,7 +360,7 @@ fn neighbours(sizes: &[u64], is_blocked: &[bool], first: usize, tiers: Tiers) ->
 }
 
 /// Calls `keep` with what a merge of `inputs` keeps of a bucket: whether it is a floor, and its entries.
-fn survivors(
+pub(super) fn survivors(
     runs: &Runs,
     truncations: &Truncations,
     inputs: Range<usize>,

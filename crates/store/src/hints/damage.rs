@@ -9,13 +9,15 @@ use quorate_wal::{Error, Io};
 use crate::disk::{self, snapshot};
 use crate::error::DiskError;
 
+const EXTENSION: &str = "damaged";
+
 /// A hint log that was set aside. None of its hints are delivered any more.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct DamagedHints {
     /// The node that they were for.
     pub target: NodeId,
-    /// Where its files are now, until the next damaged log of this target replaces them.
+    /// Where its files are now, until the next damaged log of this target replaces them, or deleted values are erased.
     pub moved_to: PathBuf,
     /// What is wrong with it.
     pub problem: String,
@@ -49,7 +51,7 @@ pub(super) fn is_read_error(failure: &DiskError) -> bool {
 /// Moves the files of the closed log in `dir` to a directory next to it, and returns that. A crash leaves some of them in
 /// `dir`, where the next start delivers them or sets them aside again.
 pub(super) fn move_aside(io: &dyn Io, dir: &Path) -> Result<PathBuf, DiskError> {
-    let aside = dir.with_extension("damaged");
+    let aside = dir.with_extension(EXTENSION);
     snapshot::remove_tree(io, &aside)?;
     disk::ensure_dir(io, &aside)?;
     disk::ensure_dir(io, dir)?;
@@ -60,4 +62,11 @@ pub(super) fn move_aside(io: &dyn Io, dir: &Path) -> Result<PathBuf, DiskError> 
     snapshot::sync_dir(io, &aside)?;
     snapshot::sync_dir(io, dir)?;
     Ok(aside)
+}
+
+/// Deletes the logs that were set aside in `hints_dir`.
+pub(super) fn remove_all(io: &dyn Io, hints_dir: &Path) -> Result<(), DiskError> {
+    let all = disk::names(io, hints_dir)?.into_iter().map(|name| hints_dir.join(name));
+    all.filter(|dir| dir.extension().is_some_and(|it| it == EXTENSION))
+        .try_for_each(|dir| snapshot::remove_tree(io, &dir))
 }

@@ -222,6 +222,27 @@ impl TargetLog {
         Ok(())
     }
 
+    /// Removes the bytes of all hints from the files. None may be pending.
+    pub fn erase(&mut self) -> Result<(), DiskError> {
+        assert!(self.pending.is_empty(), "{} hints would be lost", self.pending.hints());
+        if let Some(failure) = self
+            .log
+            .as_ref()
+            .map_or_else(|failure| Some(failure.clone()), |log| log.wal.stopped().map(Into::into))
+        {
+            // Reopening may find hints whose sync has failed, so the caller must look again.
+            self.recover(failure.clone());
+            return Err(failure);
+        }
+        self.sync()?;
+        let log = self.log.as_mut().map_err(|failure| failure.clone())?;
+        log.cursor = None;
+        log.wal.checkpoint(log.wal.begin_erasure()?);
+        let is_erased = log.wal.finish_erasure()?;
+        assert!(is_erased, "a checkpoint of all records has left a segment in {}", self.dir.display());
+        Ok(())
+    }
+
     pub fn status(&self) -> HintStatus {
         HintStatus {
             target: self.target,

@@ -6,6 +6,7 @@
 
 mod cache;
 mod damage;
+mod erasure;
 mod faults;
 mod merges;
 mod migration;

@@ -5,7 +5,7 @@
 
 use super::{InFlight, Machine, segment_bytes_for};
 use crate::Lsn;
-use crate::task::{Disposal, SegmentTask, TaskKind, TaskOutcome, TaskResult};
+use crate::task::{Blank, Disposal, SegmentTask, TaskKind, TaskOutcome, TaskResult};
 
 impl Machine {
     /// Everything up to `lsn` is safe elsewhere: whole segments below it may go.
@@ -37,7 +37,8 @@ impl Machine {
         let (index, mut size) = (self.active.header.index + 1, self.limits.segment_size);
         size.least = size.least.max(self.staging.oldest_frame_bytes().map_or(0, segment_bytes_for));
         let from = self.free.pop();
-        Some(self.begin_task(TaskKind::Prepare { index, from, size }))
+        let blank = if from.is_some_and(|from| from < self.clean_from) { Blank::Whole } else { Blank::Start };
+        Some(self.begin_task(TaskKind::Prepare { index, from, blank, size }))
     }
 
     /// Gives up the spare segments, whose files the caller removes.
@@ -73,7 +74,7 @@ impl Machine {
         self.active.offset > self.active.header.segment_bytes / 4 && self.prepare_failed.is_none()
     }
 
-    fn can_prepare(&self) -> bool {
+    pub(super) fn can_prepare(&self) -> bool {
         self.next.is_none() && self.in_flight != InFlight::Rotation && self.postponed.is_none()
     }
 

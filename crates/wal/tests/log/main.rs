@@ -4,6 +4,7 @@
 mod damage;
 mod early_waiters;
 mod enumeration;
+mod erasure;
 mod failed_sync;
 mod faults;
 mod files;

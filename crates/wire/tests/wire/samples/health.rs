@@ -12,5 +12,7 @@ pub fn all() -> Vec<Message> {
         Message::Peer(PeerMessage::Reasons(vec!["values-lost".to_owned()])),
         Message::Peer(PeerMessage::ValueSizes { bytes_max: 8 << 20, large_bytes: 3 << 20 }),
         Message::StorageRequest(StorageRequest::BackedUp { created_ms: 300 }),
+        Message::StorageRequest(StorageRequest::Erase { number: Some(3) }),
+        Message::StorageReply(StorageReply::Erasing { number: 3 }),
     ]
 }
