@@ -3,6 +3,7 @@
 mod incomplete;
 mod keep;
 mod lineages;
+mod pause;
 mod restore;
 #[cfg(feature = "s3")]
 mod s3;

@@ -171,6 +171,9 @@ pub struct Backup {
     /// Leave out these nodes, comma-separated; each partition needs one replica that is not left out
     #[arg(long, value_delimiter = ',', value_name = "NODE")]
     pub skip: Vec<String>,
+    /// Leave out the nodes that can't be reached, if the others have every write that was acknowledged at QUORUM
+    #[arg(long)]
+    pub skip_down: bool,
     /// Copy at most this much each second from all nodes together, such as 20MiB
     #[arg(long, value_parser = rate, value_name = "RATE")]
     pub limit: Option<u64>,

@@ -2,6 +2,7 @@
 
 mod archive;
 mod backup;
+mod coverage;
 mod damage;
 mod destination;
 mod dump;
@@ -27,7 +28,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_client::Options;
-use quorate_types::NodeId;
 use tokio::runtime::Runtime;
 
 use self::link::Link;
@@ -101,8 +101,7 @@ fn connect_pausing(
 ) -> Result<(Vec<Arc<Link>>, Option<Pause>), Abort> {
     let runtime = runtime()?;
     let (links, session) = connect_on(&runtime, cli, here, nodes)?;
-    let nodes = links.iter().map(|link| NodeId::of_name(&link.node)).collect();
-    let pause = (!args.no_pause).then(|| Pause::new(runtime, session, nodes)).transpose();
+    let pause = (!args.no_pause).then(|| Pause::new(runtime, session)).transpose();
     Ok((links, pause.map_err(|problem| problem.answer("connect", "nothing was changed"))?))
 }
 

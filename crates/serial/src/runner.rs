@@ -164,6 +164,11 @@ impl Runner {
         self.inbox.push(now, caller, batch, out);
     }
 
+    /// Ends the pause for a backup, if there is one. [`Runner::poll`] must follow.
+    pub fn end_pause(&mut self, now: Mono) {
+        self.inbox.pause(now, Duration::ZERO);
+    }
+
     /// The access `ticket` has ended. [`Runner::poll`] must follow.
     pub fn on_accessed(&mut self, now: Now, ticket: u64, accessed: Accessed, out: &mut Vec<RunnerEffect>) {
         self.phase = match std::mem::take(&mut self.phase) {
@@ -190,6 +195,7 @@ impl Runner {
     /// Does all that can be done without waiting.
     pub fn poll(&mut self, cx: &mut Context, out: &mut Vec<RunnerEffect>) {
         let now = cx.now.mono;
+        self.inbox.poll_pause(now, out);
         self.inbox.expire(now, out);
         self.poll_puts(now, out);
         if self.upkeep.is_check_due(now) {
@@ -255,19 +261,20 @@ impl Runner {
     /// When it commits although it has no batch.
     fn upkeep_at(&self, now: Now) -> Option<Mono> {
         let rewrite = self.puts.sealed().map(|_| Mono(0));
-        self.upkeep.commit_at(now, rewrite.or(self.journal.cleanup_at())).filter(|_| self.journal.is_own)
+        let at = self.upkeep.commit_at(now, rewrite.or(self.journal.cleanup_at()));
+        at.filter(|_| self.journal.is_own && !self.inbox.is_pausing())
     }
 
     fn begin(&mut self, cx: &mut Context, out: &mut Vec<RunnerEffect>) {
         let now = cx.now.mono;
         let needs_upkeep = self.upkeep_at(cx.now).is_some_and(|at| at <= now);
-        let has_work = needs_upkeep || !self.inbox.is_empty();
+        let has_work = needs_upkeep || self.inbox.ready().next().is_some();
         if self.upkeep.take_journal_read() || has_work && !self.journal.is_current {
             self.phase = Phase::ReadingJournal(self.tickets.ask(Access::ReadJournal, out), None);
             return;
         }
         self.inbox.answer_recorded(&self.journal, out);
-        if self.inbox.is_empty() && !needs_upkeep {
+        if self.inbox.ready().next().is_none() && !needs_upkeep {
             return;
         }
         cx.environment.advance(now);
@@ -277,7 +284,8 @@ impl Runner {
         }
         let mut above = self.journal.times.top.max(self.puts.sealed().unwrap_or_default());
         mutant!(serial::VersionNotAboveTop => above = Timestamp(0));
-        let stamp = match (needs_upkeep || self.inbox.may_write()).then(|| (cx.stamp)(above)) {
+        let commits = needs_upkeep || self.inbox.ready().any(|batch| batch.may_write);
+        let stamp = match commits.then(|| (cx.stamp)(above)) {
             Some(Ok(None)) => return,
             Some(Ok(stamp)) => stamp,
             Some(Err(why)) => {
@@ -458,8 +466,11 @@ impl Runner {
         for (batch, mut results) in run.into_results() {
             set_mark(&mut results, self.journal.mark());
             for work in &batch.works {
-                if let Work::Settle(Some(pause_ms)) = work {
-                    self.upkeep.pause(now.mono + Duration::from_millis((*pause_ms).into()));
+                match *work {
+                    Work::Pause(ms) => self.inbox.pause(now.mono, Duration::from_millis(ms.into())),
+                    // The senders hold back the requests.
+                    Work::Settle(Some(ms)) => self.upkeep.pause(now.mono + Duration::from_millis(ms.into())),
+                    _ => {}
                 }
             }
             let mut waits = batch.settles() && !self.view.unstored.is_empty();

@@ -2,7 +2,7 @@
 //!
 //! One batch is under way at a time, so requests take effect in their order, and all that arrive meanwhile share the next
 //! commit. A batch keeps its id and its content when it is sent to another runner, which finds it in the journal if it has
-//! run. So the death of a runner costs the clients of other nodes only time.
+//! run. So the death of a runner costs the clients of other nodes only time. Only the [`pauses`] of backups travel beside that batch.
 //!
 //! Invariants:
 //! - each request gets exactly one result;
@@ -11,6 +11,7 @@
 //!   copy of an element.
 
 mod flight;
+mod pauses;
 mod request;
 mod waiters;
 
@@ -22,6 +23,7 @@ use quorate_types::{Generation, KeyspaceId, Mono, NodeId, Now, Refusal};
 use quorate_wire::{Batch, BatchId, BatchReply, Work, WorkResult};
 
 use self::flight::{Flight, Runners};
+use self::pauses::Pauses;
 use self::request::Request;
 pub(crate) use self::request::scripts_of;
 pub use self::request::{Route, may_block};
@@ -63,8 +65,7 @@ pub struct Sender<Ticket> {
     flight: Option<Flight<Ticket>>,
     runners: Runners,
     waiters: Waiters<Ticket>,
-    /// Until when the queue is held back for a backup.
-    paused_until: Mono,
+    pauses: Pauses<Ticket>,
     /// When a runner last showed progress.
     last_progress: Mono,
     /// A batch was given up, and may still run. A client that reads to find out must not be overtaken by it.
@@ -86,7 +87,7 @@ impl<Ticket> Sender<Ticket> {
             flight: None,
             runners: Runners::new(node),
             waiters: Waiters::default(),
-            paused_until: Mono(0),
+            pauses: Pauses::new(),
             last_progress: Mono(0),
             fence_until: Mono(0),
             expire_at: Mono(0),
@@ -104,7 +105,10 @@ impl<Ticket> Sender<Ticket> {
         out: &mut Vec<SenderEffect<Ticket>>,
     ) {
         let mut request = Request::new(now, ticket, work, route);
-        if request.bytes_with_sources(&mut BTreeSet::new()) > REQUEST_BYTES_MAX {
+        if matches!(request.work, Work::Pause(_)) {
+            self.last_id.number += 1;
+            self.pauses.submit(now, self.last_id, request, out);
+        } else if request.bytes_with_sources(&mut BTreeSet::new()) > REQUEST_BYTES_MAX {
             let what = format!(
                 "a request of more than {REQUEST_BYTES_MAX} bytes (serial_request_bytes_max); split it"
             );
@@ -140,7 +144,15 @@ impl<Ticket> Sender<Ticket> {
         reply: BatchReply,
         out: &mut Vec<SenderEffect<Ticket>>,
     ) {
-        let Some(mut flight) = self.flight.take_if(|flight| flight.id == id) else { return };
+        let Some(mut flight) = self.flight.take_if(|flight| flight.id == id) else {
+            // If a slow runner was replaced during a pause, it does not hear of the end, and would go on holding the batch.
+            if let (Some(held), BatchReply::Ran(_)) = (&mut self.flight, &reply)
+                && self.pauses.is_end(id)
+            {
+                held.resend_unless_at(now, from);
+            }
+            return self.pauses.on_reply(now, (from, id), reply, &mut self.runners, out);
+        };
         let results = match reply {
             BatchReply::Ran(results) if !results.is_empty() => results,
             // A process with another disk has counted differently. Its ids are of no use to anybody now.
@@ -189,7 +201,7 @@ impl<Ticket> Sender<Ticket> {
         let mut woken = Vec::new();
         for (request, result) in flight.requests.into_iter().zip(results) {
             if let (Work::Settle(Some(pause_ms)), WorkResult::Settled { .. }) = (&request.work, &result) {
-                self.paused_until = now + Duration::from_millis((*pause_ms).into());
+                self.pauses.queue_held_until = now + Duration::from_millis((*pause_ms).into());
             }
             self.waiters.on_result(now, request, result, &mut woken, out);
         }
@@ -210,6 +222,7 @@ impl<Ticket> Sender<Ticket> {
 
     /// No answer will come from `node` to what was sent so far.
     pub fn on_link_lost(&mut self, now: Mono, node: NodeId) {
+        self.pauses.on_link_lost(now, node);
         if let Some(flight) = &mut self.flight {
             flight.on_link_lost(now, node);
         }
@@ -237,6 +250,7 @@ impl<Ticket> Sender<Ticket> {
         if self.expire_at <= now.mono {
             self.expire(now.mono, out);
         }
+        self.pauses.poll(now.mono, self.keyspace, replicas, &self.runners, out);
         loop {
             if self.flight.is_none() {
                 self.flight = self.next_batch(now);
@@ -257,23 +271,29 @@ impl<Ticket> Sender<Ticket> {
         for mut request in self.flight.into_iter().flat_map(|flight| flight.requests) {
             request.answer(WorkResult::Unknown, out);
         }
-        for mut request in self.queue.into_iter().chain(self.settling) {
+        for mut request in self.queue.into_iter().chain(self.settling).chain(self.pauses.into_requests()) {
             request.answer(WorkResult::Refused(Refusal::UnknownKeyspace), out);
         }
     }
 
     /// When [`Sender::poll`] is due if nothing else happens.
     pub fn next_timer(&self) -> Option<Mono> {
-        let paused = (self.flight.is_none() && !self.queue.is_empty()).then_some(self.paused_until);
+        let paused =
+            (self.flight.is_none() && !self.queue.is_empty()).then_some(self.pauses.queue_held_until);
         let expiry = (!self.is_idle()).then_some(self.expire_at);
-        let timers =
-            [self.flight.as_ref().map(Flight::next_attempt), self.waiters.next_timer(), paused, expiry];
+        let timers = [
+            self.flight.as_ref().map(Flight::next_attempt),
+            self.waiters.next_timer(),
+            self.pauses.next_timer(),
+            paused,
+            expiry,
+        ];
         timers.into_iter().flatten().min()
     }
 
     /// Whether it has no request besides those that are blocked.
     pub fn is_idle(&self) -> bool {
-        self.flight.is_none() && self.queue.is_empty() && self.settling.is_empty()
+        self.flight.is_none() && self.queue.is_empty() && self.settling.is_empty() && self.pauses.is_idle()
     }
 
     /// The blocking commands that wait for an element.
@@ -282,7 +302,7 @@ impl<Ticket> Sender<Ticket> {
     }
 
     fn next_batch(&mut self, now: Now) -> Option<Flight<Ticket>> {
-        let may_move = !self.queue.is_empty() && self.paused_until <= now.mono;
+        let may_move = !self.queue.is_empty() && self.pauses.queue_held_until <= now.mono;
         let is_turn_of_queue = may_move && self.has_settled;
         let settles = !self.settling.is_empty() && !is_turn_of_queue;
         let queue = if settles { &mut self.settling } else { Some(&mut self.queue).filter(|_| may_move)? };
@@ -307,7 +327,7 @@ impl<Ticket> Sender<Ticket> {
         if self.flight.take_if(|flight| !flight.expire(now, out)).is_some_and(|flight| flight.may_write()) {
             self.fence_until = now + FENCE_FOR;
         }
-        let moving_from = self.last_progress.max(self.paused_until);
+        let moving_from = self.last_progress.max(self.pauses.queue_held_until);
         self.end_queued(now, |request| request.has_waited_too_long(now, moving_from), out);
     }
 

@@ -41,7 +41,7 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "primary-down-forward", "read-invalid", "read-nonreplica-failed", "read-one-failed", "read-repair-only",
     "read-stabilised", "read-two-failed", "recover-merge-newer", "redis-far-message", "redis-pipeline",
     "replication-factor", "ring-add-remove",
-    "rot-repaired", "rwn-grid", "secondary-promotes", "serial-batch-twice", "serial-below-a-seal",
+    "rot-repaired", "rwn-grid", "secondary-promotes", "serial-backups", "serial-batch-twice", "serial-below-a-seal",
     "serial-clocks-set-back", "serial-failure-twice", "serial-flush", "serial-pages", "serial-rivals", "serial-stale-runner",
     "session-after-purge", "session-at-one",
     "sloppy-then-permanent", "snapshot-plus-log", "stale-own-version", "three-of-four",

@@ -13,19 +13,19 @@ use std::time::{Duration, Instant};
 
 use quorate_store::disk::snapshot::sync_dir;
 use quorate_store::disk::{RunFile, runs_dir, verify_run};
-use quorate_types::{NodeId, PartitionId};
 use quorate_wal::io::OpenMode;
-use quorate_wire::StorageRequest;
+use quorate_wire::{SnapshotSummary, StorageRequest};
 use serde_json::{Value, json};
 
 use super::archive::created_ms;
+use super::coverage::Coverage;
 use super::damage::{Damage, Examples, lost_values};
 use super::location::Location;
 use super::next_backup::NextBackup;
 use super::problem::{OTHER_REPLICAS, of_io};
 use super::rate::RateLimit;
 use super::records::{Records, keyspaces};
-use super::source::{Source, has_data};
+use super::source::Source;
 use super::{Link, Pause, Problem, all, snapshot};
 use crate::cli::storage::Backup;
 use crate::output::answer::Answer;
@@ -72,14 +72,16 @@ pub fn backup(
         Some(created) => format!("no new backup; that of {created} is unchanged"),
         None => "no backup was made; runs that were copied are kept for the next attempt".to_owned(),
     };
+    let coverage = Coverage::connect(links, args).map_err(|problem| problem.answer("backup", &state))?;
+    let links = &coverage.links;
     let advice = if links.len() > 1 { OTHER_REPLICAS } else { AFTER_REPAIR };
     let failed = |mut problem: Problem| {
         if problem.advice == OTHER_REPLICAS {
             advice.clone_into(&mut problem.advice);
         }
-        problem.answer("backup", &state)
+        coverage.explain(problem).answer("backup", &state)
     };
-    let (sources, copied) = copy_when_intact(links, pause, args, &next).map_err(failed)?;
+    let (sources, copied) = copy_when_intact(&coverage, pause, args, &next).map_err(failed)?;
     let may_lack_values = args.snapshot.is_some() || copied.iter().any(|copied| copied.may_lack_values);
     let (lost, lost_hash) =
         if may_lack_values { lost_keys(&sources, &next).map_err(failed)? } else { Default::default() };
@@ -96,6 +98,7 @@ pub fn backup(
             format!("the previous backup may have these values, and is kept in {}", dir.display())
         }),
     );
+    warnings.extend(coverage.warning());
     warnings.extend(destination_warnings(&next, &copied, to));
     if lost.count == 0 {
         let noted = all(links, |link| link.note_backup(created_ms(&sources)));
@@ -108,9 +111,10 @@ pub fn backup(
     warnings.extend(
         next.prune(&[]).err().map(|problem| format!("files of the previous backup remain: {problem}")),
     );
-    let mut answer = render(&sources, &copied, args, lost.count, micros(started.elapsed()));
+    let mut answer = render(&sources, &copied, &coverage.skipped, lost.count, micros(started.elapsed()));
     answer.note.extend(warnings.iter().flat_map(|warning| ["kvctl: ", warning, "\n"]));
     answer.json["number"] = json!(number);
+    answer.json["snapshots_us"] = json!(pause.map(|pause| micros(pause.snapshots_took())));
     answer.json["warnings"] = json!(warnings);
     Ok(answer)
 }
@@ -131,19 +135,22 @@ fn destination_warnings(next: &NextBackup, copied: &[Copied], to: &Path) -> impl
 
 /// Copies the named snapshot, or else temporary ones until no node has a damaged run in its own.
 fn copy_when_intact(
-    links: &[Arc<Link>],
+    coverage: &Coverage,
     pause: Option<&Pause>,
     args: &Backup,
     next: &NextBackup,
 ) -> Result<(Vec<Source>, Vec<Copied>), Problem> {
+    let links = &coverage.links;
     if let Some(name) = &args.snapshot {
-        return copy_all(links, &vec![name.clone(); links.len()], args, next);
+        return copy_all(coverage, &vec![name.clone(); links.len()], args, next);
     }
+    let names_of =
+        |created: &[SnapshotSummary]| created.iter().map(|one| one.name.clone()).collect::<Vec<_>>();
+    let check = |created: &[SnapshotSummary]| open_all(coverage, &names_of(created), args, next).map(drop);
     let mut attempts = 1;
     loop {
-        let names: Vec<String> =
-            snapshot::create_on_all(links, pause, None)?.into_iter().map(|created| created.name).collect();
-        match copy_all(links, &names, args, next) {
+        let names = names_of(&snapshot::create_on_all(links, pause, None, check)?);
+        match copy_all(coverage, &names, args, next) {
             Err(problem) if problem.advice == OTHER_REPLICAS && attempts < ATTEMPTS => attempts += 1,
             result => return result,
         }
@@ -154,26 +161,37 @@ fn copy_when_intact(
     }
 }
 
-fn copy_all(
-    links: &[Arc<Link>],
+/// Opens the snapshots `names`, if they can become the next backup.
+fn open_all(
+    coverage: &Coverage,
     names: &[String],
     args: &Backup,
     next: &NextBackup,
-) -> Result<(Vec<Source>, Vec<Copied>), Problem> {
+) -> Result<Vec<Source>, Problem> {
     let limit = args.limit.map(RateLimit::new).map(Arc::new);
-    let named: Vec<_> = links.iter().zip(names).collect();
+    let named: Vec<_> = coverage.links.iter().zip(names).collect();
     let sources = all(&named, |(link, name)| {
         Source::on_node(link, name, limit.clone()).map_err(|why| why.if_damaged(OTHER_REPLICAS))
     })?;
     next.check_cluster(&sources[0])?;
-    check_complete(&sources, &args.skip)?;
+    coverage.check(&sources)?;
+    Ok(sources)
+}
+
+fn copy_all(
+    coverage: &Coverage,
+    names: &[String],
+    args: &Backup,
+    next: &NextBackup,
+) -> Result<(Vec<Source>, Vec<Copied>), Problem> {
+    let sources = open_all(coverage, names, args, next)?;
     // This makes room, which a bucket has anyway. There, an object that can't be deleted must not prevent all further backups.
     if next.io.is_local() {
         next.prune(&sources)?;
     } else {
         let _ = next.prune(&sources);
     }
-    let work: Vec<_> = named.into_iter().zip(&sources).collect();
+    let work: Vec<_> = coverage.links.iter().zip(names).zip(&sources).collect();
     let copied = all(&work, |((link, name), source)| copy(link, name, source, next, args))?;
     Ok((sources, copied))
 }
@@ -195,40 +213,6 @@ fn lost_keys(sources: &[Source], next: &NextBackup) -> Result<(Examples, u64), P
     }
     let hash = if lost.count == 0 { 0 } else { hasher.finish() };
     Ok((lost, hash))
-}
-
-/// Refuses snapshots that together may lack a partition.
-fn check_complete(sources: &[Source], skipped: &[String]) -> Result<(), Problem> {
-    let topology = &sources[0].saved.topology;
-    if sources.iter().any(|source| source.saved.topology != *topology) {
-        return Err(Problem::refused(
-            "the snapshots are of different topologies",
-            "a new snapshot of all nodes",
-        ));
-    }
-    let is_copied = |node: &NodeId| sources.iter().any(|source| source.snapshot.identity.node == *node);
-    let mut members = topology.members().iter().filter(|member| has_data(topology, member.node));
-    if let Some(member) = members.find(|member| !is_copied(&member.node) && !skipped.contains(&member.name)) {
-        let error = format!("{} is a member in the snapshots, but has none", member.name);
-        return Err(Problem::new(Exit::Unavailable, error, "again, with a new snapshot"));
-    }
-    for keyspace in topology.view().keyspaces.iter().map(|entry| &entry.spec) {
-        let replicas =
-            |partition| topology.replicas(quorate_types::BucketId { keyspace: keyspace.id, partition });
-        let is_missing = |replicas: &&[NodeId]| {
-            !replicas.iter().any(is_copied) && replicas.iter().any(|node| has_data(topology, *node))
-        };
-        let missing = PartitionId::all().map(replicas).filter(is_missing).count() as u64;
-        if missing > 0 {
-            let error = format!(
-                "only skipped nodes have {} of keyspace {}",
-                counted(missing, "partition"),
-                keyspace.name
-            );
-            return Err(Problem::new(Exit::Unavailable, error, "skip fewer nodes"));
-        }
-    }
-    Ok(())
 }
 
 fn copy(
@@ -300,7 +284,7 @@ fn inspect(io: &dyn Location, dir: &Path, run: &RunFile, args: &Backup) -> Resul
     }
 }
 
-fn render(sources: &[Source], copied: &[Copied], args: &Backup, lost: u64, us: u64) -> Answer {
+fn render(sources: &[Source], copied: &[Copied], skipped: &[String], lost: u64, us: u64) -> Answer {
     let mut table = Table::new(&[
         ("NODE", Side::Left),
         ("RUNS", Side::Right),
@@ -337,12 +321,12 @@ fn render(sources: &[Source], copied: &[Copied], args: &Backup, lost: u64, us: u
             counted(replaced, "run")
         ));
     }
-    if !args.skip.is_empty() {
-        notes.push(format!("kvctl: writes that only {} had are not in the backup\n", args.skip.join(", ")));
+    if !skipped.is_empty() {
+        notes.push(format!("kvctl: writes that only {} had are not in the backup\n", skipped.join(", ")));
     }
     let fields = json!({
         "verb": "backup", "result": result, "cluster": cluster, "created": created, "bytes": size,
-        "copied_bytes": new, "nodes": rows, "skipped": args.skip, "lost_values": lost, "elapsed_us": us,
+        "copied_bytes": new, "nodes": rows, "skipped": skipped, "lost_values": lost, "elapsed_us": us,
     });
     Answer::new(exit, text, fields).with_note(notes.concat())
 }

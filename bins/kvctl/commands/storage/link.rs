@@ -54,6 +54,12 @@ impl Link {
         Link { lineage, ..self }
     }
 
+    /// Connects, unless that was tried before.
+    pub fn open(&self) -> Result<(), Problem> {
+        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        open.get_or_insert_with(|| self.connect()).as_ref().map(|_| ()).map_err(Problem::clone)
+    }
+
     /// The number of values that the node can't read from its disk; `None` if it does not tell, or has not loaded all keys yet.
     pub fn lost_values(&self) -> Option<u64> {
         let numbers = self.report().ok()?;

@@ -3,6 +3,10 @@
 //! `KV.SETTLE` is answered when all earlier writes are on a majority of their replicas, with a number that changes whenever the
 //! data does. If that number is the same after the snapshots as before, they are exact, whether or not the pause has held.
 
+use std::cell::Cell;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
 use futures_util::future::join_all;
 use quorate_client::{ClientError, Options};
 use quorate_commands::instruction;
@@ -10,7 +14,7 @@ use quorate_types::{NodeId, Refusal};
 use quorate_wire::{KeyspaceSpec, Reply};
 use tokio::runtime::Runtime;
 
-use super::Problem;
+use super::{Link, Problem};
 use crate::cluster::session::Session;
 use crate::cluster::transactions::{Transactions, replies};
 use crate::output::exit::Exit;
@@ -18,55 +22,98 @@ use crate::output::failure;
 
 const ADVICE: &str = "`kvctl status`, then again; with --no-pause, a serial keyspace may hold parts of transactions and collections";
 
-/// The serial keyspaces of a cluster, and the nodes that take snapshots.
+/// The replies of all nodes to `KV.SETTLE` in one keyspace.
+type States = Vec<Result<Vec<Reply>, Problem>>;
+
+/// Why snapshots may not have one state of a serial keyspace.
+pub enum Inexact {
+    /// All nodes have answered, and it was written meanwhile. A longer pause may help.
+    Changed(Problem),
+    /// A node has not answered.
+    Unknown(Problem),
+}
+
+/// The serial keyspaces of a cluster.
 pub struct Pause {
     runtime: Runtime,
     session: Session,
     keyspaces: Vec<String>,
-    nodes: Vec<NodeId>,
+    snapshots_took: Cell<Duration>,
 }
 
 impl Pause {
     /// Asks the cluster which of its keyspaces are serial.
-    pub fn new(runtime: Runtime, session: Session, nodes: Vec<NodeId>) -> Result<Pause, Problem> {
+    pub fn new(runtime: Runtime, session: Session) -> Result<Pause, Problem> {
         let keyspaces =
             runtime.block_on(serial_keyspaces(&session)).map_err(|error| problem(&error, "the cluster"))?;
-        Ok(Pause { runtime, session, keyspaces, nodes })
+        Ok(Pause { runtime, session, keyspaces, snapshots_took: Cell::default() })
     }
 
-    /// Runs `work` while writes are held back, for up to `pause_ms`. Returns its result, and whether the data stood still.
+    /// How long the last snapshots took, without the requests that begin and end their pause.
+    pub fn snapshots_took(&self) -> Duration {
+        self.snapshots_took.get()
+    }
+
+    /// Runs `work`, which takes snapshots over `links`, while writes are held back for up to `pause_ms`. Returns its result, and
+    /// whether the data stood still.
     pub fn during<T>(
         &self,
+        links: &[Arc<Link>],
         pause_ms: u32,
         work: impl FnOnce() -> T,
-    ) -> Result<(T, Result<(), Problem>), Problem> {
-        // Each node is asked, because it answers only when it has logged the last flush.
-        let before = self.settle(&self.nodes, pause_ms);
-        let done = before.map(|before| (before, work()));
-        let after = self.settle(&self.nodes[..1], 0);
+    ) -> Result<(T, Result<(), Inexact>), Problem> {
+        let done = self.begin(links, pause_ms).map(|before| {
+            let (started, result) = (Instant::now(), work());
+            self.snapshots_took.set(started.elapsed());
+            (before, result)
+        });
+        // All nodes are told: one may have died, and in a cluster with a node of 0.4.0 each has a pause of its own.
+        let after = self.settle(links, 0);
         let (before, result) = done?;
-        let compare = |after: Vec<Vec<Vec<Reply>>>| {
-            let mut all = self.keyspaces.iter().zip(before).zip(after);
-            all.find(|((_, before), after)| before.iter().any(|state| *state != after[0])).map_or(Ok(()), |((name, _), _)| {
-                let why = format!("the serial keyspace {name} changed during the snapshots, which took longer than its pause of {pause_ms} ms");
-                Err(Problem::new(Exit::Unavailable, why, ADVICE))
-            })
-        };
-        Ok((result, after.and_then(compare)))
+        let mut stood_still = Ok(());
+        for ((name, before), after) in self.keyspaces.iter().zip(before).zip(after) {
+            // The first request ends the pause, so the others may see new writes. One unchanged number is proof enough, because
+            // it was read after all snapshots, and a number never comes back.
+            if after.iter().any(|after| before.iter().all(|before| before == after)) {
+                continue;
+            }
+            if let Some(problem) = after.into_iter().find_map(Result::err) {
+                return Ok((result, Err(Inexact::Unknown(problem))));
+            }
+            let why = format!(
+                "the serial keyspace {name} changed during the snapshots, which took longer than its pause of {pause_ms} ms"
+            );
+            stood_still = Err(Inexact::Changed(Problem::new(Exit::Unavailable, why, ADVICE)));
+        }
+        Ok((result, stood_still))
     }
 
-    /// For each keyspace, the replies of all `nodes`.
-    fn settle(&self, nodes: &[NodeId], pause_ms: u32) -> Result<Vec<Vec<Vec<Reply>>>, Problem> {
+    /// Begins the pause. Each node must answer, because it does so only when it has logged the last flush.
+    fn begin(&self, links: &[Arc<Link>], pause_ms: u32) -> Result<Vec<States>, Problem> {
+        let settle_all = || {
+            let all = self.settle(links, pause_ms);
+            let problem = all.iter().flatten().find_map(|state| state.clone().err());
+            problem.map_or(Ok(all), Err)
+        };
+        let all = settle_all()?;
+        // If the nodes pause one by one, some still write after others have answered. By now all have paused.
+        let differ = all.iter().any(|states| states.iter().any(|state| *state != states[0]));
+        if differ && pause_ms > 0 { settle_all() } else { Ok(all) }
+    }
+
+    /// The states of each keyspace.
+    fn settle(&self, links: &[Arc<Link>], pause_ms: u32) -> Vec<States> {
         let (session, command) = (&self.session, [instruction(["KV.SETTLE", &pause_ms.to_string()])]);
-        let ask = async |name: &str, node: &NodeId| {
-            let options = Options::default().deadline(session.timeout).coordinator(*node);
-            let what = format!("the serial keyspace {name} on {}", session.names.name(*node));
+        let ask = async |name: &str, node: &str| {
+            let options = Options::default().deadline(session.timeout).coordinator(NodeId::of_name(node));
+            let what = format!("the serial keyspace {name} on {node}");
             let output = Transactions::new(&session.client, Some(name), options).run_once(&command).await;
             replies(output.map_err(|error| problem(&error, &what))?)
                 .map_err(|why| Problem::new(Exit::Unavailable, format!("can't pause {what}: {why}"), ADVICE))
         };
-        let asked = self.keyspaces.iter().map(|name| join_all(nodes.iter().map(|node| ask(name, node))));
-        self.runtime.block_on(join_all(asked)).into_iter().map(Result::from_iter).collect()
+        let asked =
+            self.keyspaces.iter().map(|name| join_all(links.iter().map(|link| ask(name, &link.node))));
+        self.runtime.block_on(join_all(asked))
     }
 }
 

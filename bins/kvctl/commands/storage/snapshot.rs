@@ -7,6 +7,7 @@ use quorate_wire::StorageFailureKind::{Damaged, Exists, NotFound, TopologyChangi
 use quorate_wire::{SnapshotSummary, StorageRequest};
 use serde_json::{Value, json};
 
+use super::pause::Inexact;
 use super::problem::partition;
 use super::{Link, Pause, Problem, all, each};
 use crate::output::answer::Answer;
@@ -16,7 +17,7 @@ use crate::output::text::{bytes, count, counted, elapsed, micros, time};
 
 /// All snapshots are taken again until they have one topology and one state of each serial keyspace. This is for how long each
 /// attempt may hold back the writes of those.
-const PAUSES_MS: [u32; 5] = [1_000, 2_000, 3_000, 5_000, 5_000];
+const PAUSES_MS: [u32; 6] = [0, 1_000, 2_000, 3_000, 5_000, 5_000];
 const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(300);
 
 /// A snapshot with the name of its node.
@@ -30,7 +31,7 @@ pub fn create(links: &[Arc<Link>], pause: Option<&Pause>, name: &str) -> Result<
         None => Ok(()),
     };
     all(links, is_new).map_err(|problem| problem.answer(verb, "nothing was changed"))?;
-    let created = create_on_all(links, pause, Some(name)).map_err(|problem| {
+    let created = create_on_all(links, pause, Some(name), |_| Ok(())).map_err(|problem| {
         let state = match problem.exit {
             Exit::Unknown => {
                 format!("a node that did not answer may have it: `kvctl snapshot delete {name}`")
@@ -53,33 +54,43 @@ pub fn create(links: &[Arc<Link>], pause: Option<&Pause>, name: &str) -> Result<
 }
 
 /// Creates snapshots of one topology on all nodes. After a failure, deletes those that it has created.
+///
+/// Clients must not wait for an attempt that can't succeed. So an attempt pauses only if the one before it has failed for nothing
+/// but a write, and `check` has accepted its snapshots. Their checkpoints also leave the nodes little to write during the pause.
 pub fn create_on_all(
     links: &[Arc<Link>],
     pause: Option<&Pause>,
     name: Option<&str>,
+    check: impl Fn(&[SnapshotSummary]) -> Result<(), Problem>,
 ) -> Result<Vec<SnapshotSummary>, Problem> {
-    let mut last = None;
-    for pause_ms in PAUSES_MS {
-        if last.is_some() {
+    all(links, |link| link.open())?;
+    let (mut last, mut needs_pause) = (None, false);
+    for (attempt, longest_ms) in PAUSES_MS.into_iter().enumerate() {
+        // The first pause follows at once, while the checkpoints are fresh.
+        if attempt > usize::from(needs_pause) {
             std::thread::sleep(BETWEEN_ATTEMPTS);
         }
+        let pause_ms = if std::mem::take(&mut needs_pause) { longest_ms } else { 0 };
         let create = || each(links, |link| link.create(name));
-        let (results, stood_still) =
-            match pause.map_or_else(|| Ok((create(), Ok(()))), |pause| pause.during(pause_ms, create)) {
-                Ok(done) => done,
-                Err(problem) if problem.exit == Exit::Usage => return Err(problem),
-                Err(problem) => {
-                    last = Some(problem);
-                    continue;
-                }
-            };
+        let (results, stood_still) = match pause
+            .map_or_else(|| Ok((create(), Ok(()))), |pause| pause.during(links, pause_ms, create))
+        {
+            Ok(done) => done,
+            Err(problem) if problem.exit == Exit::Usage => return Err(problem),
+            Err(problem) => {
+                last = Some(problem);
+                continue;
+            }
+        };
         let names: Vec<_> =
             results.iter().map(|result| result.as_ref().ok().map(|one| one.name.clone())).collect();
         let (created, problem) = partition(results);
-        if problem.is_none() && stood_still.is_ok() && created.iter().all(|one| one.epoch == created[0].epoch)
-        {
+        let are_complete = problem.is_none() && created.iter().all(|one| one.epoch == created[0].epoch);
+        if are_complete && stood_still.is_ok() {
             return Ok(created);
         }
+        needs_pause = are_complete && matches!(stood_still, Err(Inexact::Changed(_)));
+        let problem = if needs_pause { check(&created).err() } else { problem };
         let delete = |(link, name): (&Arc<Link>, Option<String>)| {
             Some(link.execute(&StorageRequest::Delete { name: name? }))
         };
@@ -92,7 +103,10 @@ pub fn create_on_all(
             links.iter().zip(&created).map(|(link, one)| format!("{} {}", link.node, one.epoch)).collect();
         let changing =
             Problem::of_node("the nodes have different epochs", &TopologyChanging.because(epochs.join(", ")));
-        last = Some(stood_still.err().unwrap_or(changing));
+        last = Some(match stood_still {
+            Err(Inexact::Changed(problem) | Inexact::Unknown(problem)) if are_complete => problem,
+            _ => changing,
+        });
     }
     Err(last.expect("each attempt has failed"))
 }

@@ -34,6 +34,8 @@ pub(crate) enum Feature {
     /// They understand reads whose level counts only their own data centre.
     LocalReads,
     Caches,
+    /// They pause a serial keyspace at its runner.
+    RunnerPauses,
 }
 
 /// The protocol that both ends of a link speak.
@@ -62,6 +64,7 @@ impl Protocol {
             Feature::Starts => wire::PROTOCOL_STARTS,
             Feature::LocalReads => wire::PROTOCOL_LOCAL_READS,
             Feature::Caches => wire::PROTOCOL_CACHES,
+            Feature::RunnerPauses => wire::PROTOCOL_RUNNER_PAUSES,
         };
         self.0 >= first
     }

@@ -12,6 +12,7 @@ use crate::checks::check_key;
 use crate::context::Context;
 use crate::counters::NodeCounters;
 use crate::cross_shard::{Form, Ticket};
+use crate::peers::protocol::Feature;
 use crate::requests::{check_new_value, target_of};
 
 /// The longest pause that a backup may ask for.
@@ -51,7 +52,7 @@ pub(super) fn work_of(
         RequestBody::Program { program, .. } => (
             Form::Change,
             pause_ms(&program)
-                .map_or(Work::Program(program), |pause_ms| Work::Settle(Some(pause_ms.min(PAUSE_MS_MAX)))),
+                .map_or(Work::Program(program), |pause_ms| pause(cx, pause_ms.min(PAUSE_MS_MAX))),
         ),
         RequestBody::Truncate { force, .. } => {
             let is_protected = cx.topology.current().keyspace(keyspace).is_some_and(|it| it.policy().protect);
@@ -81,6 +82,13 @@ fn check_commands(cx: &Context, keyspace: KeyspaceId, work: &Work) -> Result<(),
         Command::Set { value, .. } => check_new_value(cx, keyspace, value),
         _ => Ok(()),
     })
+}
+
+/// An older runner does not pause, and an older sender can't settle while a runner holds its batch. So the senders pause as long
+/// as such a node is up. One that is down must not count, because nodes that have restarted since don't know its release.
+fn pause(cx: &Context, pause_ms: u32) -> Work {
+    let has_older = cx.peers.links().peers_without(Feature::RunnerPauses).any(|peer| cx.peers.is_alive(peer));
+    if has_older { Work::Settle(Some(pause_ms)) } else { Work::Pause(pause_ms) }
 }
 
 /// The argument of `KV.SETTLE`, if that is the program. Only the tools for backups send it.

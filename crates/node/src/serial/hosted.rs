@@ -6,7 +6,7 @@ use quorate_coordinator::RunnerTicket;
 use quorate_serial::{Access, Caller, Runner, RunnerEffect, Sender, SenderEffect};
 use quorate_store::disk::SpaceLevel;
 use quorate_types::{BucketId, Mono, NodeId, Refusal, Timestamp, TruncationMark, mutant};
-use quorate_wire::{Batch, BatchReply, SerialMessage, WorkResult};
+use quorate_wire::{Batch, BatchReply, SerialMessage, Work, WorkResult};
 
 use super::Steps;
 use crate::checks::overloaded;
@@ -54,6 +54,8 @@ impl Hosted {
         let refusal = replica.draining().map(|_| Refusal::ShuttingDown);
         match refusal.or_else(|| replica.store().is_loading().then(|| overloaded("loading"))) {
             Some(why) if !batch.works.is_empty() && self.replicas(cx).len() > 1 => {
+                // The request that ends a pause would be refused too.
+                self.runner.end_pause(cx.now.mono);
                 self.of_runner.push(RunnerEffect::Reply(
                     caller,
                     batch.id,
@@ -162,9 +164,9 @@ impl Hosted {
                     self.on_batch(cx, replica, Caller { node, link: None }, batch);
                 }
                 SenderEffect::Send(node, batch) => {
-                    if let Some(link) =
-                        cx.peers.links().link_with(Feature::Caches, node, self.bucket.partition)
-                    {
+                    let is_pause = matches!(batch.works[..], [Work::Pause(_)]);
+                    let feature = if is_pause { Feature::RunnerPauses } else { Feature::Caches };
+                    if let Some(link) = cx.peers.links().link_with(feature, node, self.bucket.partition) {
                         steps.send(cx, link, SerialMessage::Batch(batch));
                     } else {
                         let reply = BatchReply::NotRun(WorkResult::Refused(Refusal::Unreachable));

@@ -1,4 +1,7 @@
 //! The batches that wait for a run, and the sources of their scripts.
+//!
+//! During the pause for a backup, the batches that may write stay here. A pause ends by itself, since its backup may have died.
+//! Nothing is unsafe if it ends early or another runner commits: the backup sees that `written` has changed, and tries again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -14,6 +17,8 @@ use crate::sender::scripts_of;
 
 /// Beyond this size the sources are forgotten, and senders are asked for them again.
 const SOURCES_BYTES_MAX: usize = 4 << 20;
+/// How often senders hear that their batches are held. After a silence they would turn to a runner that does not pause.
+const NOTICE_EVERY: Duration = Duration::from_millis(50);
 
 /// A batch at a runner.
 #[derive(Debug)]
@@ -33,7 +38,39 @@ impl Arrived {
 
     /// Whether it waits for earlier writes. A sender puts such requests into batches of their own.
     pub(super) fn settles(&self) -> bool {
-        matches!(self.works[0], Work::Settle(_))
+        matches!(self.works[0], Work::Settle(_) | Work::Pause(_))
+    }
+
+    /// Whether it begins or ends a pause.
+    fn is_pause(&self) -> bool {
+        matches!(self.works[..], [Work::Pause(_)]) && !self.may_write
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Pause {
+    until: Mono,
+    /// When the senders were last told.
+    noticed: Mono,
+}
+
+/// The batches that the next run may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Turn {
+    /// These go first and alone. A write in the same run would outdate the `written` that they report.
+    Pauses,
+    Reads,
+    All,
+}
+
+impl Turn {
+    fn admits(self, batch: &Arrived) -> bool {
+        mutant!(serial::PauseOnlyLocal if self == Turn::Reads && batch.caller.link.is_some() => return true);
+        match self {
+            Turn::Pauses => batch.is_pause(),
+            Turn::Reads => !batch.may_write,
+            Turn::All => true,
+        }
     }
 }
 
@@ -42,6 +79,7 @@ pub(super) struct Inbox {
     batches: VecDeque<Arrived>,
     sources: BTreeMap<[u8; 20], Bytes>,
     source_bytes: usize,
+    pause: Option<Pause>,
 }
 
 impl Inbox {
@@ -53,8 +91,45 @@ impl Inbox {
         self.batches.iter()
     }
 
-    pub(super) fn may_write(&self) -> bool {
-        self.batches.iter().any(|batch| batch.may_write)
+    fn turn(&self) -> Turn {
+        match self.pause {
+            _ if self.batches.iter().any(Arrived::is_pause) => Turn::Pauses,
+            Some(_) => Turn::Reads,
+            None => Turn::All,
+        }
+    }
+
+    /// The batches that may run now.
+    pub(super) fn ready(&self) -> impl Iterator<Item = &Arrived> {
+        let turn = self.turn();
+        self.batches.iter().filter(move |batch| turn.admits(batch))
+    }
+
+    /// Whether a pause lasts, or is about to begin.
+    pub(super) fn is_pausing(&self) -> bool {
+        self.turn() != Turn::All
+    }
+
+    /// Holds back the batches that may write for `length` from now on, in place of any earlier pause.
+    pub(super) fn pause(&mut self, now: Mono, length: Duration) {
+        let noticed = self.pause.map_or(now, |pause| pause.noticed);
+        self.pause = (!length.is_zero()).then_some(Pause { until: now + length, noticed });
+    }
+
+    /// Ends a pause whose time is up, or tells the senders that it goes on.
+    pub(super) fn poll_pause(&mut self, now: Mono, out: &mut Vec<RunnerEffect>) {
+        self.pause.take_if(|pause| pause.until <= now);
+        let Some(pause) = self.pause.as_mut().filter(|pause| pause.noticed + NOTICE_EVERY <= now) else {
+            return;
+        };
+        let held_for = now.since(std::mem::replace(&mut pause.noticed, now));
+        for batch in self.batches.iter_mut().filter(|batch| batch.may_write) {
+            out.push(batch.reply(BatchReply::Working));
+            // That reply makes the sender wait longer for programs. Other requests keep the deadlines of their clients.
+            if batch.works.iter().any(|work| matches!(work, Work::Program(_))) {
+                batch.deadline = batch.deadline + held_for;
+            }
+        }
     }
 
     pub(super) fn begins_with_flush(&self) -> bool {
@@ -66,11 +141,14 @@ impl Inbox {
         if caller.link.is_some() && !self.restore_sources(&mut works) {
             return out.push(RunnerEffect::Reply(caller, id, BatchReply::UnknownScript));
         }
-        // A sender waits only for its last batch, and takes an answer to any copy of that. So this bounds the queue.
-        self.batches.retain(|other| other.caller.node != caller.node || other.id > id);
         let (may_write, deadline) =
             (is_fence || works.iter().any(Work::may_write), now + Duration::from_millis(time_left_ms.into()));
-        self.batches.push_back(Arrived { caller, id, works, may_write, deadline });
+        let batch = Arrived { caller, id, works, may_write, deadline };
+        // Besides a few pauses, a sender waits only for its last batch, and takes an answer to any copy. So this bounds the queue.
+        let replaces =
+            |other: &Arrived| other.id == id || other.id < id && !other.is_pause() && !batch.is_pause();
+        self.batches.retain(|other| other.caller.node != caller.node || !replaces(other));
+        self.batches.push_back(batch);
     }
 
     /// Keeps the sources that `works` have, and adds those that they lack. Returns whether all are known.
@@ -97,8 +175,8 @@ impl Inbox {
     /// Answers the batches that must not run, because the journal has recorded them or later ones of their nodes.
     pub(super) fn answer_recorded(&mut self, journal: &LastJournal, out: &mut Vec<RunnerEffect>) {
         self.batches.retain(|batch| {
-            let Some(last) = journal.batches.get(&batch.caller.node).filter(|last| last.id >= batch.id)
-            else {
+            let last = journal.batches.get(&batch.caller.node);
+            let Some(last) = last.filter(|last| last.id >= batch.id && !batch.is_pause()) else {
                 return true;
             };
             mutant!(serial::BatchRunsAgain if last.id == batch.id => return true);
@@ -118,9 +196,9 @@ impl Inbox {
 
     /// The batches for a run: one of each node, since the journal records no more.
     pub(super) fn take(&mut self) -> Vec<Arrived> {
-        let mut taken: Vec<Arrived> = Vec::new();
+        let (turn, mut taken) = (self.turn(), Vec::<Arrived>::new());
         for batch in std::mem::take(&mut self.batches) {
-            if taken.iter().any(|other| other.caller.node == batch.caller.node) {
+            if !turn.admits(&batch) || taken.iter().any(|other| other.caller.node == batch.caller.node) {
                 self.batches.push_back(batch);
             } else {
                 taken.push(batch);
@@ -130,7 +208,8 @@ impl Inbox {
     }
 
     pub(super) fn next_timer(&self) -> Option<Mono> {
-        self.batches.iter().map(|batch| batch.deadline).min()
+        let pause = self.pause.map(|pause| pause.until.min(pause.noticed + NOTICE_EVERY));
+        self.batches.iter().map(|batch| batch.deadline).chain(pause).min()
     }
 
     /// Refuses the batches whose senders have stopped waiting.

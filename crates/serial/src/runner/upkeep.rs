@@ -21,7 +21,7 @@ pub(super) struct Upkeep {
     wants_journal: bool,
     /// When pages are due to be freed, in milliseconds since 1970.
     due_ms: Option<u64>,
-    /// Nothing is freed or committed without a request before these times: that of a backup's pause, and that after a failure.
+    /// Nothing is freed or committed without a request before these times: that of a pause at the senders, and that after a failure.
     paused_until: Mono,
     retry_at: Mono,
 }

@@ -185,6 +185,13 @@ impl<Ticket> Flight<Ticket> {
         }
     }
 
+    /// Makes the next attempt due, unless the last one went to `runner`.
+    pub(super) fn resend_unless_at(&mut self, now: Mono, runner: NodeId) {
+        if self.tried.last() != Some(&runner) {
+            self.next_attempt = now;
+        }
+    }
+
     /// Answers the requests whose deadlines have passed. Returns whether any is left.
     pub(super) fn expire(&mut self, now: Mono, out: &mut Vec<SenderEffect<Ticket>>) -> bool {
         for request in

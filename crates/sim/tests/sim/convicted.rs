@@ -93,6 +93,7 @@ const BUGS: &[(&str, &str)] = &[
 
 /// A scenario, and the planted bugs of serial keyspaces that it finds. Its clients are random, so it may need several seeds.
 const SERIAL_BUGS: &[(&str, &[&str])] = &[
+    ("serial-backups", &["PauseOnlyLocal"]),
     ("serial-batch-twice", &["BatchRunsAgain", "OlderBatchRuns"]),
     ("serial-failure-twice", &["IdleBatchNotRecorded"]),
     (

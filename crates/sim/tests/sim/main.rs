@@ -17,6 +17,7 @@ mod large;
 mod linearizable;
 mod memory;
 mod nodes;
+mod pauses;
 mod points;
 mod programs;
 mod recordings;

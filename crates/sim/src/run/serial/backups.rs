@@ -1,23 +1,34 @@
 //! A backup as `kvctl` takes it: `KV.SETTLE`, a snapshot of one node after the other, and `KV.SETTLE` again. If both replies are
 //! equal, the snapshots together must be one state of the keyspace, however short the pause was.
+//!
+//! J6: without faults, no write overtakes a backup that ends within its pause, whichever nodes it has asked to pause.
+
+use std::time::Duration;
 
 use quorate_types::Mono;
+use quorate_wire::PROTOCOL_RUNNER_PAUSES;
 
 use super::Requests;
-use super::history::{Moment, NEVER, Outcome};
+use super::end::first_fault;
+use super::history::{Moment, NEVER, Operation, Outcome};
 use super::records::Records;
 use super::workload::{Program, draw_program};
 use crate::plan::SerialKind;
 use crate::random::{Stream, pick};
 use crate::run::context::Context;
 
+/// After a request has taken so long, its sender may have turned to a second runner, and prefers that for some seconds.
+const SLOW: Duration = Duration::from_millis(200);
+const RIVALS_END_WITHIN: Duration = Duration::from_secs(4);
+
 pub(super) struct Backup {
     by: usize,
     begun: Moment,
-    /// The id of the `KV.SETTLE` whose answer it waits for.
-    awaited: Option<usize>,
-    /// The reply to the first one.
-    settled: Option<String>,
+    pause: Duration,
+    /// The ids of the `KV.SETTLE` whose answers it waits for.
+    awaited: Vec<usize>,
+    /// When all the first ones were answered, and their replies.
+    settled: Option<(Mono, Vec<String>)>,
     /// The nodes that have yet to take their snapshots, the last one first.
     nodes: Vec<usize>,
     next_snapshot: Mono,
@@ -31,10 +42,15 @@ impl Backup {
         let mut nodes: Vec<usize> = cx.nodes().collect();
         nodes.rotate_left(draw.below(cx.plan.cluster.nodes as u64) as usize);
         let (begun, settle) = (requests.moment(cx), draw_program(draw, SerialKind::Backups, 0));
+        // The others stand for nodes that are skipped, and whose clients go on writing.
+        let asks_all = draw.one_in(2);
+        let asked: Vec<usize> =
+            cx.nodes().filter(|k| *k == by || asks_all && cx.takes_requests(*k)).collect();
         Backup {
             by,
             begun,
-            awaited: Some(requests.send(cx, by, settle, None)),
+            pause: Duration::from_millis(settle.words()[1].parse().expect("it was drawn as a number")),
+            awaited: asked.into_iter().map(|k| requests.send(cx, k, settle.clone(), None)).collect(),
             settled: None,
             nodes,
             next_snapshot: cx.now(),
@@ -45,25 +61,34 @@ impl Backup {
     }
 
     pub fn next_timer(&self) -> Option<Mono> {
-        self.awaited.is_none().then_some(self.next_snapshot)
+        self.awaited.is_empty().then_some(self.next_snapshot)
     }
 
     /// Takes the steps that are due. Returns whether it goes on.
     pub fn advance(&mut self, cx: &mut Context<'_>, requests: &mut Requests) -> bool {
-        if let Some(id) = self.awaited {
-            let settle = &mut requests.operations[id];
-            if settle.ended == NEVER {
-                return true;
-            }
+        if self.awaited.iter().any(|id| requests.operations[*id].ended == NEVER) {
+            return true;
+        }
+        if !self.awaited.is_empty() {
             // The model does not know this command.
-            let Outcome::Ran(mut replies, _) = std::mem::replace(&mut settle.outcome, Outcome::NotRun) else {
-                return false;
-            };
-            if self.settled.is_some() {
-                self.end(cx, requests, replies.last());
+            let take_reply =
+                |id: usize| match std::mem::replace(&mut requests.operations[id].outcome, Outcome::NotRun) {
+                    Outcome::Ran(mut replies, _) => replies.pop(),
+                    _ => None,
+                };
+            let asked = self.awaited.len();
+            let replies: Vec<String> = self.awaited.drain(..).filter_map(take_reply).collect();
+            match self.settled.take() {
+                _ if replies.len() < asked => {}
+                None => self.settled = Some((cx.now(), replies)),
+                Some((paused_at, before)) => {
+                    let changed = before.iter().find(|state| **state != replies[0]);
+                    self.end(cx, requests, paused_at, changed);
+                }
+            }
+            if self.settled.is_none() {
                 return false;
             }
-            (self.awaited, self.settled) = (None, replies.pop());
         }
         while self.next_snapshot <= cx.now() {
             let k = self.nodes.last().copied().unwrap_or(self.by);
@@ -72,7 +97,7 @@ impl Backup {
                 return false;
             }
             if self.nodes.pop().is_none() {
-                self.awaited = Some(requests.send(cx, k, Program::of(["KV.SETTLE 0".to_owned()]), None));
+                self.awaited.push(requests.send(cx, k, Program::of(["KV.SETTLE 0".to_owned()]), None));
                 break;
             }
             self.records.add_node(cx, k);
@@ -81,8 +106,27 @@ impl Backup {
         true
     }
 
-    fn end(&mut self, cx: &mut Context<'_>, requests: &mut Requests, reply: Option<&String>) {
-        if reply != self.settled.as_ref() {
+    /// Whether J6 applies to a backup that ends now.
+    fn must_be_exact(&self, cx: &Context<'_>, requests: &Requests, paused_at: Mono) -> bool {
+        let was_slow = |it: &Operation| {
+            let ended = it.ended.0.min(paused_at);
+            it.program.awaited_keys().is_empty()
+                && it.sent.0 + SLOW <= ended
+                && paused_at < ended + RIVALS_END_WITHIN
+        };
+        let tuning = &cx.plan.cluster.tuning;
+        cx.now() < first_fault(cx).min(self.begun.0 + self.pause)
+            && tuning.protocol >= PROTOCOL_RUNNER_PAUSES
+            && !tuning.rare_branches
+            && !requests.operations.iter().any(was_slow)
+    }
+
+    /// `changed` is a first reply that differs from the last.
+    fn end(&self, cx: &mut Context<'_>, requests: &mut Requests, paused_at: Mono, changed: Option<&String>) {
+        if let Some(state) = changed {
+            if self.must_be_exact(cx, requests, paused_at) {
+                cx.fail(format!("a write has followed that of {state} during the pause of a backup (J6)"));
+            }
             return cx.count("backup overtaken by a write");
         }
         match self.records.check_pages() {

@@ -147,7 +147,7 @@ pub(super) fn check_answer(
 }
 
 /// When the first fault or change happens. Small limits of links count as one.
-fn first_fault(cx: &Context<'_>) -> Mono {
+pub(super) fn first_fault(cx: &Context<'_>) -> Mono {
     if cx.plan.cluster.tuning.peer_requests_max < 100 {
         return Mono(0);
     }

@@ -45,7 +45,9 @@ pub fn all() -> Vec<Message> {
     let others =
         [SerialMessage::Batch(Batch::new(KS, id, 2_000, works)), SerialMessage::Filled(KS, vec!["k".into()])];
     let messages = others.into_iter().chain(replies.map(|reply| SerialMessage::Reply(KS, id, reply)));
+    let pause = SerialMessage::Batch(Batch::new(KS, id, 2_000, vec![Work::Pause(100)]));
     messages
+        .chain([pause])
         .map(|message| Message::Peer(PeerMessage::Serial { number: 7, message: Box::new(message) }))
         .collect()
 }
