@@ -135,7 +135,7 @@ spec:
             - {name: native, containerPort: 7381}
           # /health needs neither TLS nor a user. A restarted pod is ready once its peers have connected to its new address.
           readinessProbe:
-            httpGet: {path: /health/ready, port: http}
+            httpGet: {path: /health/serving, port: http}
             periodSeconds: 2
           # It succeeds during recovery, so no startup probe is needed.
           livenessProbe:

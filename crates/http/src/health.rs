@@ -22,6 +22,11 @@ pub(crate) async fn ready(State(frontend): Shared) -> Response {
     status("ready", "not-ready", frontend.node.unready())
 }
 
+/// `GET /health/serving`: as [`ready`], but a node that has been ready stays so while it reaches half of the members.
+pub(crate) async fn serving(State(frontend): Shared) -> Response {
+    status("serving", "not-ready", frontend.node.not_serving())
+}
+
 /// 200 with `good` if there are no `reasons`, else 503 with `bad`.
 pub(crate) fn status(good: &str, bad: &'static str, reasons: Vec<String>) -> Response {
     if reasons.is_empty() {

@@ -64,6 +64,12 @@ pub trait Node: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Those reasons of [`unready`](Self::unready) for which clients are better off at another node.
+    #[doc(hidden)]
+    fn not_serving(&self) -> Vec<String> {
+        self.unready()
+    }
+
     /// The active topology, and the node's progress towards it.
     fn topology(&self) -> TopologyStatus {
         TopologyStatus::default()

@@ -81,6 +81,7 @@ fn node_routes() -> Routes {
         ("/api/v1/gossip", ObserveOrOperate, get(topology::gossip)),
         ("/health/live", Nothing, get(health::live)),
         ("/health/ready", Nothing, get(health::ready)),
+        ("/health/serving", Nothing, get(health::serving)),
         ("/version", Login, get(health::version)),
     ]
 }

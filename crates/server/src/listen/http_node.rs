@@ -78,6 +78,10 @@ impl Node for HttpNode {
         readiness::reasons(&self.state)
     }
 
+    fn not_serving(&self) -> Vec<String> {
+        readiness::own_reasons(&self.state)
+    }
+
     fn topology(&self) -> TopologyStatus {
         let health = &self.state.peer_health;
         TopologyStatus {

@@ -44,6 +44,11 @@ impl FirstInboundLinks {
         now.since(Mono(0)) < WAIT_MAX && self.missing.lock().as_ref().is_some_and(lacks_a_link)
     }
 
+    /// Whether a check has found the node ready since its start.
+    pub(crate) fn was_ready(&self) -> bool {
+        self.missing.lock().is_none()
+    }
+
     /// Ends the wait for good, so that a peer that starts later does not make this node unready.
     pub(crate) fn stop_waiting(&self) {
         *self.missing.lock() = None;

@@ -48,6 +48,37 @@ fn a_node_is_ready_while_it_sees_enough_replicas_of_every_partition_and_says_wha
 }
 
 #[test]
+fn a_node_serves_while_it_reaches_half_of_the_members_but_after_a_restart_only_once_all_keys_are_available() {
+    let mut cluster = Cluster::start(4, "[server]\nshards = 1\n");
+    let [n1, n2] = ["n1", "n2"].map(|node| cluster.http_addr(node));
+    let serves = |node| send(node, "GET /health/serving", "").0 == 200;
+    let sees =
+        |node, count: usize| send(node, "GET /api/v1/cluster", "").1.contains(&format!("\"alive\":{count}"));
+    let lacks_replicas = |node, check: &str| {
+        let (status, said) = send(node, &format!("GET /health/{check}"), "");
+        status == 503 && said.contains("too few replicas")
+    };
+    poll("the cluster is founded", || {
+        ["n1", "n2", "n3"].iter().all(|node| cluster.replica(node).is_founded())
+    });
+    poll("it serves", || sees(n1, 4) && serves(n1));
+
+    cluster.kill("n3");
+    cluster.kill("n4");
+    poll("it serves with two down", || lacks_replicas(n1, "ready") && serves(n1));
+
+    cluster.kill("n2");
+    poll("alone it does not", || lacks_replicas(n1, "serving"));
+
+    cluster.restart("n2");
+    poll("they reach each other", || serves(n1) && sees(n2, 2));
+    assert!(lacks_replicas(n2, "serving"), "a rolling restart must stop here");
+
+    cluster.restart("n3");
+    poll("the restarted node serves", || serves(n2));
+}
+
+#[test]
 fn a_node_whose_disk_hangs_answers_every_request_and_is_not_ready_and_then_not_alive_until_the_disk_goes_on()
 {
     let mut cluster = Cluster::start_with_wal(0, "inline_sync_below = \"1s\"\n", "[[keyspace]]\nn = 1\n");
@@ -66,9 +97,11 @@ fn a_node_whose_disk_hangs_answers_every_request_and_is_not_ready_and_then_not_a
     let answer =
         client.call(RequestBody::Put { keyspace: keyspace(), key, value, level: None, expiry, version });
     assert!(matches!(answer, ResponseBody::Write(WriteOutcome::Indeterminate { .. })), "{answer:?}");
-    for (check, why) in
-        [("ready", "the disk of n1 has not answered for "), ("live", "the disk has not answered for ")]
-    {
+    for (check, why) in [
+        ("ready", "the disk of n1 has not answered for "),
+        ("serving", "the disk of n1 has not answered for "),
+        ("live", "the disk has not answered for "),
+    ] {
         poll(check, || {
             let (status, said) = send(n1, &format!("GET /health/{check}"), "");
             status == 503 && said.contains(why)
