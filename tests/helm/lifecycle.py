@@ -17,21 +17,21 @@ def three_pods_in_three_zones_serve_only_users(db: Release) -> None:
     assert db.login("monitor").send([["GET", "key:0"]])[0].startswith("-NOPERM")
 
 
+def evict(db: Release, number: int) -> int:
+    name = f"{db.name}-{number}"
+    try:
+        return db.api.call(
+            "POST", f"pods/{name}/eviction", {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+        )["code"]
+    except urllib.error.HTTPError as error:
+        return error.code
+
+
 def a_drain_evicts_one_pod_at_a_time(db: Release) -> None:
     """bitnami/charts#16069: a pod can't join again after a drain."""
-
-    def evict(number: int) -> int:
-        name = f"{db.name}-{number}"
-        try:
-            return db.api.call(
-                "POST", f"pods/{name}/eviction", {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
-            )["code"]
-        except urllib.error.HTTPError as error:
-            return error.code
-
     old = db.pod(1)
-    until("the first eviction is allowed", lambda: evict(1) == 201)
-    assert evict(2) == 429
+    until("the first eviction is allowed", lambda: evict(db, 1) == 201)
+    assert evict(db, 2) == 429
     until("the pod ends", lambda: old.is_deleted)
     db.await_health()
 
@@ -144,6 +144,25 @@ def a_pod_without_a_quorum_is_not_restarted_and_no_data_is_lost_by_stopping_all(
     db.await_health()
 
 
+def with_two_of_six_pods_down_the_others_serve_and_none_is_evicted(db: Release) -> None:
+    """redpanda-data/helm-charts#584: a probe for the health of the cluster makes all pods unready."""
+    db.upgrade(replicas=6)
+    # Their successors can't be scheduled.
+    run("kubectl", "cordon", "--selector=topology.kubernetes.io/zone")
+    zones = db.zones()
+    down = [db.pod(1), next(db.pod(number) for number in [2, 3, 4] if zones[db.pod(number).name] != zones[db.pod(1).name])]
+    others = [pod for pod in db.pods() if pod not in down]
+    run("kubectl", "delete", "pod", *(pod.name for pod in down))
+    probe = db.pod(0).container["readinessProbe"]
+    strict = probe | {"httpGet": {"path": "/health/ready", "port": "http"}}
+    until("only the chart's probe passes", lambda: all(not pod.passes(strict) and pod.passes(probe) for pod in others))
+    until("most writes succeed", lambda: db.login().send([["SET", f"some:{n}", "v"] for n in range(200)]).count("+OK") > 100)
+    assert evict(db, 5) == 429
+    run("kubectl", "uncordon", "--selector=topology.kubernetes.io/zone")
+    db.await_health()
+    db.upgrade(replicas=3)
+
+
 def an_installation_with_a_wrong_image_is_repaired_and_finds_the_earlier_data_and_secrets(db: Release) -> None:
     run("helm", "uninstall", db.release)
     until("all pods are gone", lambda: not db.pods())
@@ -164,5 +183,6 @@ CASES = [
     the_first_pod_and_one_that_joined_come_back_without_their_volumes,
     a_new_chart_image_and_configuration_replace_the_pods_one_by_one,
     a_pod_without_a_quorum_is_not_restarted_and_no_data_is_lost_by_stopping_all,
+    with_two_of_six_pods_down_the_others_serve_and_none_is_evicted,
     an_installation_with_a_wrong_image_is_repaired_and_finds_the_earlier_data_and_secrets,
 ]

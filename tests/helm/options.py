@@ -26,6 +26,8 @@ WRONG_VALUES = {
 
 def the_chart_is_valid_and_refuses_wrong_values(db: Release) -> None:
     everything = "tls.source=cert-manager,monitoring.rules=true,monitoring.podMonitor=true,backup.enabled=true,backup.to=s3://a/b"
+    everything += ",networkPolicy.enabled=true,networkPolicy.nativeClients[0].ipBlock.cidr=10.0.0.0/8,service.appProtocol=tls"
+    everything += ",openshift=true,backup.serviceAccount.create=true,backup.serviceAccount.annotations.a=b,backup.ca.secret=a"
     run("helm", "lint", "--strict", CHART)
     run("helm", "lint", "--strict", CHART, "--set", everything)
     run("helm", "package", CHART, "--destination", db.api.folder)
@@ -179,10 +181,16 @@ def backups_go_to_a_claim_and_on_schedule_to_s3_and_can_be_restored(db: Release)
     password = secrets.token_hex(16)
     (db.api.folder / "s3/backups").mkdir(parents=True)
     server = {"MINIO_ROOT_USER": "test", "MINIO_ROOT_PASSWORD": password, "MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
-    db.api.spawn("minio", "server", "--address", f"{HOST}:9000", "s3", env=server)
-    aws = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": password, "AWS_ENDPOINT_URL": f"http://{HOST}:9000"}
+    certs = db.api.folder / "s3-certs"
+    certs.mkdir()
+    request = ["openssl", "req", "-x509", "-config", "/dev/null", "-nodes", "-newkey", "rsa:2048", "-subj", "/CN=s3"]
+    run(*request, "-addext", f"subjectAltName=IP:{HOST}", "-keyout", certs / "private.key", "-out", certs / "public.crt")
+    run("kubectl", "create", "configmap", "s3-ca", f"--from-file=ca.crt={certs}/public.crt")
+    db.api.spawn("minio", "server", f"--certs-dir={certs}", "--address", f"{HOST}:9000", "s3", env=server)
+    aws = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": password}
     db.api.call("POST", "secrets", {"metadata": {"name": "aws"}, "stringData": aws})
-    db.upgrade(backup={"enabled": True, "to": "s3://backups/db", "existingSecret": "aws", "schedule": "* * * * *"})
+    access = {"env": {"AWS_ENDPOINT_URL": f"https://{HOST}:9000"}, "ca": {"configMap": "s3-ca"}, "serviceAccount": {"create": True}}
+    db.upgrade(backup=access | {"enabled": True, "to": "s3://backups/db", "existingSecret": "aws", "schedule": "* * * * *"})
     until(
         "a scheduled backup succeeds",
         lambda: any(

@@ -1,1 +1,444 @@
-../../../docs/operations/alerts.yml
+# Generated from the table in crates/server/src/report, see docs/metrics.md. Do not edit.
+groups:
+  - name: quorate
+    rules:
+      - alert: QuorateTooFewReplicas
+        expr: "quorate_health_reason{reason=\"too-few-replicas\"} == 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Some partitions have fewer replicas up than the levels of their keyspace need."
+          action: "Start the missing nodes. Until then clients can use a lower level."
+      - alert: QuoratePeerDown
+        expr: "quorate_peer_alive == 0"
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A member is down, or some nodes can't reach it."
+          action: "`kvctl status` shows the cause. If both nodes are up, check the network between them."
+      - alert: QuorateDatacenterUnreachable
+        expr: "quorate_health_reason{reason=\"datacenter-unreachable\"} == 1"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: A data centre is down, or links between data centres are."
+          action: "Check the network between them. Requests at local levels continue; `kvctl status` shows what does not."
+      - alert: QuorateMemberLost
+        expr: "quorate_health_reason{reason=\"node-lost\"} == 1"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A member is declared lost, and its copies are not yet rebuilt on other nodes."
+          action: "`kvctl topology` shows what the moves wait for."
+      - alert: QuorateRingsDiffer
+        expr: "quorate_health_reason{reason=\"rings-differ\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The nodes of a new cluster were configured with different members."
+          action: "Give all nodes the same list of members, and restart them."
+      - alert: QuorateOtherLineage
+        expr: "quorate_health_reason{reason=\"other-lineage\"} == 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Nodes refuse each other, because some were founded separately or were left out of a restore."
+          action: "Stop the nodes whose data is not wanted, empty their data directories, and start them with --join."
+      - alert: QuorateSeparateCluster
+        expr: "quorate_health_reason{reason=\"separate-cluster\"} == 1"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: The node is a cluster of its own, but other nodes have it as a member."
+          action: "Check data_dir. If the data is lost, start the node with an empty directory and --join."
+      - alert: QuorateNotAMember
+        expr: "quorate_health_reason{reason=\"not-a-member\"} == 1"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The node was removed or never added, and only forwards requests."
+          action: "Stop it, or make it a member with `kvctl topology add`."
+      - alert: QuorateDrained
+        expr: "quorate_health_reason{reason=\"shutting-down\"} == 1"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The node is shutting down, or was drained."
+          action: "Restart it if it is to serve clients again."
+      - alert: QuorateNotReached
+        expr: "quorate_health_reason{reason=\"not-reached\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The node connects to its peers, but they don't connect to it."
+          action: "Check the firewall, the node's addr, and what its name resolves to on the peers."
+      - alert: QuorateClockAhead
+        expr: "quorate_health_reason{reason=\"clock-ahead\"} == 1"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: The node refuses writes: its clock is more than clock_skew_max ahead of most nodes' clocks."
+          action: "Correct its clock."
+      - alert: QuorateLogFailed
+        expr: "quorate_health_reason{reason=\"log-stopped\"} == 1"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: The node refuses writes and answers reads: its disk is full, or the log could not be written or synced."
+          action: "Free disk space, or delete keys, keyspaces or snapshots: writes are then accepted again. After a disk error, repair the disk and restart the node."
+      - alert: QuorateDiskFills
+        expr: "quorate_health_reason{reason=\"disk-fills\"} == 1"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The data takes 80 % of the disk space that it can use, or less than 256 MiB or 1,000 inodes are left; soon writes are refused."
+          action: "Enlarge the disk, delete snapshots, keys or other files, or add nodes."
+      - alert: QuorateDiskStalled
+        expr: "quorate_health_reason{reason=\"disk-stalled\"} == 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Writes wait a second or more for the node's disk, again and again. After three seconds without an answer of the disk, the node refuses them."
+          action: "Check the disk, its limits and its other users. Restart no other node meanwhile."
+      - alert: QuorateShardStalled
+        expr: "quorate_health_reason{reason=\"shard-stalled\"} == 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: A shard has done nothing for seconds, and requests for its keys wait."
+          action: "Check whether the process swaps or gets too little processor time."
+      - alert: QuorateBehind
+        expr: "quorate_health_reason{reason=\"catching-up\"} == 1"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The node lost its disk or was restored, and its copies are still incomplete."
+          action: "Start the nodes that are down: it reads its partitions from all other replicas. If its disk is nearly full, free some space."
+      - alert: QuorateValuesLost
+        expr: "quorate_health_reason{reason=\"values-lost\"} == 1"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Values can't be read from disk, and no other replica has supplied them."
+          action: "Start the other replicas. If there are none, see `kvctl lost list`, and write the keys again or run `kvctl lost give-up`."
+      - alert: QuorateMemoryFull
+        expr: "quorate_health_reason{reason=\"memory-full\"} == 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: The keys of a node fill its memory, so new keys that need it are refused."
+          action: "Delete keys, truncate a keyspace, raise memory_bytes_max, or add nodes."
+      - alert: QuorateMemoryFills
+        expr: "quorate_health_reason{reason=\"memory-fills\"} == 1"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Keys and versions take most of memory_bytes_max; soon new keys are refused."
+          action: "Raise the limit, delete keys, or add nodes."
+      - alert: QuoratePurgesHeldBack
+        expr: "quorate_health_reason{reason=\"purges-held-back\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Deleted and expired keys stay in memory, because one of their replicas is down or its data centre is cut off."
+          action: "Start that node or restore the link. If it is gone for good, give it up with the command that `kvctl status` shows."
+      - alert: QuorateMovesPaused
+        expr: "quorate_health_reason{reason=\"moves-paused\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A node has no disk space or memory for the copies that move to it."
+          action: "Make room on it, add a node, or run `kvctl topology undo`."
+      - alert: QuorateValueTooLarge
+        expr: "quorate_health_reason{reason=\"value-too-large\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A node lacks a value that is too large for its log. That partition can't be repaired, purged or moved."
+          action: "Restart the node with the segment_bytes of the others."
+      - alert: QuorateValuesRefused
+        expr: "quorate_health_reason{reason=\"values-refused\"} == 1"
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A value was refused for its size within the last 15 minutes. Many cache libraries hide this error, and go on serving the older value."
+          action: "Split or compress the values. If the limit is below 8 MiB, `kvctl status` names the member or the setting that lowers it."
+      - alert: QuorateCertificateExpired
+        expr: "quorate_health_reason{reason=\"certificate-expired\"} == 1"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: The certificate of the node or its CA has expired; new connections with TLS fail."
+          action: "Run `kvctl cert renew`, and copy the file to the node. If it is the CA, change the CA as security.md describes."
+      - alert: QuorateCertificateEnds
+        expr: "quorate_health_reason{reason=\"certificate-expires\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The certificate of the node or its CA expires soon; new connections with TLS fail after that."
+          action: "Run `kvctl cert renew`, and copy the file to the node. If it is the CA, change the CA as security.md describes."
+      - alert: QuorateUnnamedPeersAllowed
+        expr: "quorate_health_reason{reason=\"unnamed-peers-allowed\"} == 1"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: tls.allow_unnamed_peers is set, so every server certificate of the CA can join the cluster and receive its data."
+          action: "Give each node a certificate with the URI urn:quorate:node:ID, then remove the setting and send SIGHUP."
+      - alert: QuorateReloadFailing
+        expr: "quorate_health_reason{reason=\"reload-failing\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The configuration, certificates or users on disk can't be used. The older ones are in force, and a restart may fail."
+          action: "The log line \"reload failed\" names the file and its error."
+      - alert: QuorateRestartNeeded
+        expr: "quorate_health_reason{reason=\"restart-needed\"} == 1"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The last reload found changed settings that take effect only at a restart."
+          action: "Restart the nodes one at a time, or take the change back and reload."
+      - alert: QuorateAuditLinesLost
+        expr: "rate(quorate_audit_lines_lost_total[5m]) > 0"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Lines of the audit log can't be written; requests go on without them."
+          action: "Check the space and the speed of the disk with audit.file."
+      - alert: QuorateNodeDown
+        expr: "up{job=\"quorate\"} == 0 or absent(up{job=\"quorate\"})"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: The node does not answer scrapes, or Prometheus has no node to scrape. A node also exits if its disk fails."
+          action: "Check the process and its last log lines. The other nodes store hints for it for hint_window."
+      - alert: QuorateUnavailable
+        expr: "sum by (instance) (rate(quorate_requests_total{outcome=\"unavailable\"}[5m])) > 0"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Fewer replicas are alive than the level of a request needs; nothing was sent."
+          action: "Start the missing nodes. Until then clients can use a lower level."
+      - alert: QuorateUncertain
+        expr: "sum by (instance) (rate(quorate_requests_total{outcome=~\"indeterminate|timed_out\"}[5m])) > 0.01 * sum by (instance) (rate(quorate_requests_total[5m]))"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: More than 1 % of the requests did not get enough responses before their deadline."
+          action: "Compare quorate_peer_rtt_seconds and the sync times of the nodes: one of them is slow."
+      - alert: QuorateSlow
+        expr: "histogram_quantile(0.99, sum by (instance, door, verb, le) (rate(quorate_request_duration_seconds_bucket{verb=~\"get|put|delete|change\"}[5m]))) > 0.25"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: 1 % of the requests take longer than 250 ms."
+          action: "The log lines \"slow request\" show what the requests waited for, and the slow replica."
+      - alert: QuorateLimitHit
+        expr: "sum by (instance, limit) (rate(quorate_limit_hits_total{limit!~\"key_bytes_max|value_bytes_max|value_bytes_warn|sibling.*|change_.*|transaction_size_max|keys_listed_max|collection_reply_bytes_max|match_steps_max|argument_bytes_max|channel.*|session_keys_max|clock_skew_.*|hint_window|hints_disk_share|hints_bytes_per_target_max|hedge_percent_max|stragglers_max|background_max|failed_logins_max|tls_handshake_timeout\"}[5m])) > 0"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Requests are refused because a limit is reached."
+          action: "Raise the limit of this name if the machine has the resources; else distribute the load or add nodes."
+      - alert: QuorateSiblings
+        expr: "sum by (instance, limit) (rate(quorate_limit_hits_total{limit=~\"sibling.*\"}[5m])) > 0"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Keys have ten or more siblings; at 64 their writes are refused."
+          action: "Clients must write with the context of a read. `kvctl resolve` replaces the siblings of a key."
+      - alert: QuorateSyncSlow
+        expr: "rate(quorate_wal_sync_duration_seconds_total[5m]) / rate(quorate_wal_syncs_total[5m]) > 0.05"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A sync of the log takes more than 50 ms on average, and every write waits for one."
+          action: "Check for other users of the disk and for disk errors. The log should have a disk of its own."
+      - alert: QuorateDiskFullSoon
+        expr: "predict_linear(quorate_disk_available_bytes[1h], 6 * 3600) < 0"
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: At the rate of the last hour, the disk is full within six hours."
+          action: "Find what grows: the data, snapshots, or files of other programs. Enlarge the disk or add nodes."
+      - alert: QuorateMergesFail
+        expr: "increase(quorate_merges_failed_total[15m]) > 0"
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Runs can't be merged, so the space of overwritten and deleted values is not freed."
+          action: "A merge needs as much free disk space as the run that it writes. The log line shows the reason."
+      - alert: QuorateDamageFound
+        expr: "increase(quorate_store_damage_found_total[1h]) > 0"
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A run on disk was corrupt or could not be read; the node repairs it from other replicas."
+          action: "The log line shows the file and the partition. Check the disk."
+      - alert: QuorateCheckpointsFail
+        expr: "increase(quorate_checkpoints_failed_total[15m]) > 0"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: A checkpoint failed; the log is kept and grows."
+          action: "Check disk space and disk errors. The log line shows the file."
+      - alert: QuorateBackupOld
+        expr: "min without (instance, pod) (quorate_last_backup_age_seconds) > 36 * 3600"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The last complete backup began more than 36 hours ago."
+          action: "Check the log of the timer or CronJob, and run `kvctl backup`. Change the threshold if backups are not daily."
+      - alert: QuorateBackupMissing
+        expr: "count without (instance, pod) (up{job=\"quorate\"}) unless count without (instance, pod) (quorate_last_backup_age_seconds)"
+        for: 36h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: For 36 hours no node has known of a complete backup: none has succeeded since the cluster was installed or restored."
+          action: "Check the log of the timer or CronJob, and run `kvctl backup`. Remove this rule if the cluster needs no backups."
+      - alert: QuorateLogGrows
+        expr: "quorate_wal_retained_bytes > 2147483648"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The log is twice as large as the default of wal_bytes_max: checkpoints are too slow."
+          action: "Check quorate_checkpoints_published_total and quorate_wal_replay_records."
+      - alert: QuorateReplicationLag
+        expr: "quorate_replication_lag_seconds > 60"
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: A data centre is more than a minute behind: its local reads are stale, and the writes that it lacks would be lost with this one."
+          action: "Check the link and the nodes there. After a restart or dropped hints, the lag falls only when `kvctl repair` shows all copies as identical."
+      - alert: QuorateHintsWait
+        expr: "quorate_hints_oldest_age_seconds > 3600"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Hints have waited for an hour, a third of the default of hint_window."
+          action: "Start the target. After hint_window it pulls the missed writes from other replicas, which takes longer."
+      - alert: QuorateHintsLost
+        expr: "increase(quorate_hints_refused_total[10m]) > 0 or increase(quorate_hints_expired_total[10m]) > 0 or increase(quorate_hints_dropped_total[10m]) > 0 or increase(quorate_limit_hits_total{limit=~\"hint_window|hints_disk_share\"}[10m]) > 0"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Writes that a replica missed are not stored as hints any more: it must pull them from other replicas."
+          action: "Start the target; `kvctl repair` shows when its copies are identical. Or raise hint_window and hints_bytes_per_target_max, and free disk space."
+      - alert: QuorateCopiesDiffer
+        expr: "quorate_repair_proof_age_seconds > 3600"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: For an hour, some partition was not found identical on all replicas. Its deleted keys stay in memory."
+          action: "`kvctl repair` shows the node that differs or is down, `kvctl diff` the keys. Ignore it if repair_interval is that long."
+      - alert: QuorateMovesWait
+        expr: "quorate_topology_partitions_to_move > 0 and increase(quorate_topology_copies_moved_total[15m]) == 0"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Copies must move, and none has moved for 15 minutes."
+          action: "`kvctl topology` shows the member that they wait for. Start it, remove it with `--lost`, or run `kvctl topology undo`."
+      - alert: QuorateFramesDropped
+        expr: "rate(quorate_peer_frames_dropped_total[5m]) > 0"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A peer does not read its messages; writes for it become hints."
+          action: "Check the peer's CPU and the network to it."
+      - alert: QuorateClockSkew
+        expr: "abs(quorate_peer_clock_ahead_seconds) > 0.5"
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The clocks of two nodes differ by more than the default of clock_skew_warn."
+          action: "Check the time service (chrony, ntpd) of both: these clocks decide when values expire, and which of two concurrent writes wins."
+      - alert: QuorateClockRefused
+        expr: "increase(quorate_limit_hits_total{limit=\"clock_skew_max\"}[5m]) > 0"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Writes are refused because a clock is ahead by more than clock_skew_max."
+          action: "Find the node with quorate_peer_clock_ahead_seconds and correct its clock."
+      - alert: QuorateGarbage
+        expr: "rate(quorate_connections_garbled_total[5m]) > 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Clients send invalid messages."
+          action: "A scanner, or a client of another protocol, uses this port. The log lines have its address."
+      - alert: QuorateDescriptors
+        expr: "process_open_fds{job=\"quorate\"} / process_max_fds{job=\"quorate\"} > 0.8"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The process uses more than 80 % of its file descriptors."
+          action: "Raise the limit (`ulimit -n`, LimitNOFILE), or lower connections_max."
+      - alert: QuorateRestarts
+        expr: "changes(process_start_time_seconds{job=\"quorate\"}[1h]) > 2"
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The node has started more than twice within an hour."
+          action: "The last log lines before each exit show the reason. Exit code 12: the log is damaged."
+      - alert: QuorateLoginsFail
+        expr: "rate(quorate_logins_failed_total[5m]) > 0.1"
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Logins fail again and again: a client has an old secret, or someone guesses."
+          action: "The lines \"login-failed\" of the audit log have the address and the user."

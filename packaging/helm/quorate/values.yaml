@@ -35,6 +35,8 @@ auth:
   # The chart adds `admin`, who may do everything, and `monitor`, who may observe.
   users:
     app: {read: ["*"], write: ["*"]}
+  # Helm adds your users to the one above. Set this to false to remove `app`.
+  appUser: true
   # A Secret with users.toml, admin.secret and monitor.secret, in place of the generated one.
   existingSecret: ""
 
@@ -46,13 +48,23 @@ tls:
   # The issuer for cert-manager, such as `{kind: ClusterIssuer, name: quorate}`. Empty: a new CA for this release.
   # Every server certificate of this issuer can join the cluster, so it must sign nothing else.
   issuerRef: {}
-  # Further DNS names by which clients reach the nodes.
+  # Further DNS names by which clients reach the nodes. With a wildcard, browsers also need their name in config.http.hosts.
   hosts: []
 
 # The Service for Redis and HTTP clients.
 service:
   type: ClusterIP
   annotations: {}
+  # The appProtocol of all ports. Set "tls" with Istio, which takes a port called `http` for plain HTTP.
+  appProtocol: ""
+
+# Limits who can connect to the nodes. Both lists have the peers of a NetworkPolicy, such as `podSelector: {matchLabels: {app: shop}}`.
+networkPolicy:
+  enabled: false
+  # Who may use Redis and HTTP, including Prometheus. Empty: all pods of the namespace.
+  clients: []
+  # Who may use the port of kvctl and the Rust client, apart from the pods of this release.
+  nativeClients: []
 
 clusterDomain: cluster.local
 
@@ -77,6 +89,8 @@ podSecurityContext:
   fsGroup: 65532
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
+# Leaves out fsGroup, which OpenShift assigns itself.
+openshift: false
 
 # The pods that run kvctl: the hook, backups and `helm test`.
 jobs:
@@ -90,6 +104,9 @@ jobs:
 # Never lower `replicas` without it.
 scaleHook:
   enabled: true
+  # For tools that only render the chart, such as Argo CD: the number of nodes that the cluster has now. While it equals
+  # `replicas`, a sync runs no hook. Update it after each sync that has changed `replicas`. 0: every sync runs the hook.
+  currentReplicas: 0
 
 # Both need the Prometheus Operator.
 monitoring:
@@ -109,6 +126,19 @@ backup:
   keep: 7
   # A Secret with variables such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
   existingSecret: ""
+  # Further variables, such as `AWS_REGION: eu-west-1`.
+  env: {}
+  # The account of the backup's pods. The chart gives it no permissions in Kubernetes.
+  serviceAccount:
+    create: false
+    # Empty: the name of the CronJob if the chart creates the account, and otherwise the default one.
+    name: ""
+    # Such as eks.amazonaws.com/role-arn.
+    annotations: {}
+  # The CA of the S3 server, from a ConfigMap or a Secret. It replaces the public CAs.
+  ca: {configMap: "", secret: "", key: ca.crt}
+  # Whether a backup goes on without nodes that are down, as long as it gets every write at QUORUM.
+  skipDown: true
   # Further arguments of `kvctl backup`, such as ["--limit", "20MiB"].
   args: []
   # A backup that takes longer is ended, so that it does not hold back the later ones.

@@ -8,6 +8,7 @@ use quorate_types::Level;
 use super::*;
 
 mod addresses;
+mod chart;
 mod saved;
 mod topology;
 

@@ -164,6 +164,7 @@ fn the_page_the_rules_and_the_dashboard_match_the_tables() {
     let files = [
         ("metrics.md", pages::page()),
         ("operations/alerts.yml", pages::rules()),
+        ("../packaging/helm/quorate/alerts.yml", pages::rules()),
         ("operations/dashboard.json", pages::dashboard()),
     ];
     for (name, text) in files {

@@ -62,3 +62,8 @@ name: {{ include "quorate.name" $root }}{{ last . }}
 namespace: {{ $root.Release.Namespace | quote }}
 labels: {{- include "quorate.labels" $root | nindent 2 }}
 {{- end }}
+
+{{/* Not empty if the image is of release 0.4, which has neither /health/serving nor `backup --skip-down`. */}}
+{{- define "quorate.hasOldImage" -}}
+{{ regexFind `^v?0\.4\.` .Values.image.tag }}
+{{- end }}

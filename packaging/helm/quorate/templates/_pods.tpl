@@ -2,7 +2,8 @@
 {{- define "quorate.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
-securityContext: {{ toJson .Values.podSecurityContext }}
+{{- $security := .Values.podSecurityContext | default dict }}
+securityContext: {{ if .Values.openshift }}{{ omit $security "fsGroup" | toJson }}{{ else }}{{ toJson $security }}{{ end }}
 nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
 {{- with .Values.image.pullSecrets }}
@@ -29,8 +30,10 @@ env:
   - {name: KV_SECRET_FILE, value: /etc/quorate/admin.secret}
 {{- end }}
 
-{{/* The labels, annotations and spec of a pod that runs kvctl. Takes a dict of root, args, and optionally claim and envSecret. */}}
+{{/* The labels, annotations and spec of a pod that runs kvctl. Takes a dict of root, args, and optionally account and backup. */}}
 {{- define "quorate.kvctl" -}}
+{{- $backup := .backup | default dict }}
+{{- $ca := $backup.ca | default dict -}}
 metadata:
   labels:
     {{- include "quorate.labels" .root | nindent 4 }}
@@ -38,20 +41,29 @@ metadata:
   annotations: {{ toJson .root.Values.jobs.podAnnotations }}
 spec:
   {{- include "quorate.pod" .root | nindent 2 }}
+  {{- with .account }}
+  serviceAccountName: {{ quote . }}
+  {{- end }}
   restartPolicy: Never
   containers:
     - name: kvctl
       command: [/kvctl]
       args: {{ toJson .args }}
       {{- include "quorate.container" .root | nindent 6 }}
-      {{- with .envSecret }}
+        {{- if or $ca.configMap $ca.secret }}
+        - {name: AWS_CA_BUNDLE, value: /etc/quorate/backup-ca.crt}
+        {{- end }}
+        {{- range $name, $value := $backup.env }}
+        - {name: {{ quote $name }}, value: {{ quote $value }}}
+        {{- end }}
+      {{- with $backup.existingSecret }}
       envFrom:
         - secretRef: {name: {{ quote . }}}
       {{- end }}
       resources: {{ toJson .root.Values.jobs.resources }}
       volumeMounts:
         - {name: login, mountPath: /etc/quorate, readOnly: true}
-        {{- if .claim }}
+        {{- if $backup.existingClaim }}
         - {name: backup, mountPath: /backup}
         {{- end }}
   volumes:
@@ -66,7 +78,12 @@ spec:
           - secret:
               name: {{ include "quorate.usersSecret" .root | quote }}
               items: [{key: admin.secret, path: admin.secret}]
-    {{- with .claim }}
+          {{- with or $ca.configMap $ca.secret }}
+          - {{ if $ca.secret }}secret{{ else }}configMap{{ end }}:
+              name: {{ quote . }}
+              items: [{key: {{ $ca.key | default "ca.crt" | quote }}, path: backup-ca.crt}]
+          {{- end }}
+    {{- with $backup.existingClaim }}
     - name: backup
       persistentVolumeClaim: {claimName: {{ quote . }}}
     {{- end }}

@@ -1,3 +1,5 @@
+{{- $protocol := "" }}
+{{- with .Values.service.appProtocol }}{{ $protocol = printf ", appProtocol: %q" . }}{{ end -}}
 # The pods' names. A pod is ready only when it reaches its peers, so the names must resolve before that.
 apiVersion: v1
 kind: Service
@@ -7,7 +9,7 @@ spec:
   publishNotReadyAddresses: true
   selector: {{- include "quorate.selector" . | nindent 4 }}
   ports:
-    - {name: native, port: 7381}
+    - {name: native, port: 7381{{ $protocol }}}
 ---
 # The pods that are ready.
 apiVersion: v1
@@ -19,5 +21,5 @@ spec:
   type: {{ .Values.service.type }}
   selector: {{- include "quorate.selector" . | nindent 4 }}
   ports:
-    - {name: redis, port: 7379}
-    - {name: http, port: 7380}
+    - {name: redis, port: 7379{{ $protocol }}}
+    - {name: http, port: 7380{{ $protocol }}}

@@ -49,9 +49,10 @@ spec:
             - {name: redis, containerPort: 7379}
             - {name: http, containerPort: 7380}
             - {name: native, containerPort: 7381}
+          {{- $oldPath := and (include "quorate.hasOldImage" .) "/health/ready" }}
           # /health needs neither TLS nor a user.
           readinessProbe:
-            httpGet: {path: /health/ready, port: http}
+            httpGet: {path: {{ $oldPath | default "/health/serving" }}, port: http}
             periodSeconds: 2
             timeoutSeconds: 2
           # It succeeds while a node joins or recovers, and without a quorum, so no startup probe is needed.

@@ -1,6 +1,8 @@
 {{- if not .Values.auth.existingSecret }}
 {{- $old := (lookup "v1" "Secret" .Release.Namespace (include "quorate.usersSecret" .)).data | default dict }}
 {{- $admin := dict "read" (list "*") "write" (list "*") "operate" true }}
+{{- $users := .Values.auth.users }}
+{{- if not (dig "appUser" true .Values.auth) }}{{ $users = omit $users "app" }}{{ end }}
 {{- $file := "" -}}
 apiVersion: v1
 kind: Secret
@@ -10,7 +12,7 @@ metadata:
     # As the volumes are, so that clients can log in after the release is installed again.
     helm.sh/resource-policy: keep
 data:
-  {{- range $user, $permissions := merge (dict "admin" $admin "monitor" (dict "observe" true)) .Values.auth.users }}
+  {{- range $user, $permissions := merge (dict "admin" $admin "monitor" (dict "observe" true)) $users }}
   {{- if kindIs "map" $permissions }}
   {{- $key := printf "%s.secret" $user }}
   {{- $secret := get $old $key | b64dec | default (randAlphaNum 32) }}
