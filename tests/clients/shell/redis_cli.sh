@@ -5,8 +5,8 @@ unset REDISCLI_AUTH
 
 at() { printf '%s\n' -h "${1%:*}" -p "${1##*:}"; }
 mapfile -t open < <(at "$ENDPOINT")
-mapfile -t locked < <(at "$LOCKED")
-mapfile -t secured < <(at "$SECURED")
+mapfile -t locked < <(at "${LOCKED:?}")
+mapfile -t secured < <(at "${SECURED:?}")
 cli() { redis-cli "${open[@]}" "$@"; }
 cli_as() { REDISCLI_AUTH=$2 redis-cli "${secured[@]}" --tls --cacert "$CA_FILE" --user "$1" "${@:3}"; } # USER SECRET ARGUMENTS...
 writer() { cli_as writer "$WRITER_SECRET" "$@"; }
@@ -19,7 +19,7 @@ expect_contains() { # FOUND WORDS
     [[ $1 == *"$2"* ]] || { why="'$1' does not say '$2'"; return 1; }
 }
 expect_between() { # FOUND LOW HIGH
-    [[ $1 =~ ^-?[0-9]+$ ]] && [ "$1" -ge "$2" ] && [ "$1" -le "$3" ] || { why="'$1' is not from $2 to $3"; return 1; }
+    [[ $1 =~ ^-?[0-9]+$ && $1 -ge $2 && $1 -le $3 ]] || { why="'$1' is not from $2 to $3"; return 1; }
 }
 
 hello() { cli set "${PREFIX}greeting" hello >/dev/null && expect "$(cli get "${PREFIX}greeting")" hello; }
