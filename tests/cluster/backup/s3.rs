@@ -3,6 +3,7 @@
 mod large;
 mod memory;
 mod minio;
+mod providers;
 mod proxy;
 
 use std::collections::BTreeMap;
@@ -42,7 +43,7 @@ fn expect(mut command: Command, code: i32, text: &str) -> Ran {
         (format!("{stdout}{stderr}"), Ran { code: output.status.code().expect("an exit"), stdout, stderr });
     let shown: String = all.chars().take(2_000).collect();
     assert!(ran.code == code && all.contains(text), "{:?}: {}, {shown}", command.get_args(), ran.code);
-    assert!(!all.contains(SECRET) && !all.contains("X-Amz-Signature"), "{shown}");
+    assert!(!all.contains(SECRET) && !all.contains("Signature="), "{shown}");
     ran
 }
 
@@ -272,7 +273,7 @@ fn a_refusal_is_not_repeated_and_says_what_to_check() {
     };
     write("expired").expect("written");
     setup.s3.inject(move |_, request| {
-        request.parameter("X-Amz-Credential").filter(|credential| credential.starts_with("expired/"))?;
+        request.headers.get("authorization").filter(|signature| signature.contains("=expired/"))?;
         write(KEY).ok().map(|()| Fault::Reply(error(400, "ExpiredToken")))
     });
     setup.run(&format!("AWS_ACCESS_KEY_ID= AWS_SHARED_CREDENTIALS_FILE=@/credentials {BACKUP}"), 0, "");

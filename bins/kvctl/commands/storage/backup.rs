@@ -229,7 +229,7 @@ fn copy(
     copied.may_lack_values = link.lost_values() != Some(0);
     for (index, run) in (0..).zip(&source.snapshot.catalog.runs) {
         let found = inspect(io, &dir, run, args)?;
-        if found == Found::Intact {
+        if found == Found::Intact && io.may_share(&run.path(&dir))? {
             continue;
         }
         let verify_on_node = || link.execute(&StorageRequest::Verify { name: name.to_owned(), run: index });

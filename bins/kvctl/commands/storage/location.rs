@@ -20,6 +20,11 @@ pub trait Location: Io {
     /// Copies `run` from a snapshot into `dir`, where it gets its name only when it is whole. Only a local copy is verified.
     fn put_run(&self, from: (&dyn Io, &Path), dir: &Path, run: &RunFile) -> Result<(), DiskError>;
 
+    /// Whether a new backup may use the intact run at `path`, instead of copying it again.
+    fn may_share(&self, _path: &Path) -> Result<bool, Problem> {
+        Ok(true)
+    }
+
     /// Removes a file, or a directory with all that is in it. It need not exist.
     fn remove_all(&self, path: &Path) -> Result<(), DiskError>;
 

@@ -7,10 +7,18 @@
 //! Source: the API reference of Amazon S3.
 
 mod client;
+mod credentials;
+mod failure;
 mod lease;
 mod object;
+mod proxy;
+mod server;
 mod settings;
+mod signature;
+mod tls;
+mod trust;
 mod upload;
+mod web_identity;
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -23,10 +31,10 @@ use quorate_wal::io::{IoFile, LockGuard, OpenMode};
 use quorate_wal::{Io, StdIo};
 use rusty_s3::Method;
 
-use self::client::{Client, Request, text_of};
+use self::client::{Client, Request};
 use self::lease::Lease;
 use self::object::Object;
-use self::settings::Settings;
+use self::server::text_of;
 use super::Problem;
 use super::location::Location;
 
@@ -40,8 +48,8 @@ pub fn open(address: &str) -> Result<Arc<dyn Location>, Problem> {
         let error = format!("the path {path:?} has a control character, or `.` or `..` as a part");
         return Err(Problem::refused(error, "s3://BUCKET/PATH with a plain path"));
     }
-    let settings = Settings::new(name, &|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
-    Ok(Arc::new(Bucket { client: Arc::new(Client::new(settings)?), lease: OnceLock::new() }))
+    let client = Client::new(name, &|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
+    Ok(Arc::new(Bucket { client: Arc::new(client), lease: OnceLock::new() }))
 }
 
 /// Whether a URL can name `key`. It would resolve the parts `.` and `..`, and so name another object.
@@ -110,6 +118,16 @@ impl Location for Bucket {
         };
         // Failures of the server are inside the error, and are reported as such.
         put().map_err(|error| DiskError::Io { action: "read", path: path.clone(), source: error.into() })
+    }
+
+    // Otherwise the runs from before encryption was turned on would stay plain in all later backups.
+    fn may_share(&self, path: &Path) -> Result<bool, Problem> {
+        if !self.client.encrypts() {
+            return Ok(true);
+        }
+        let (key, header) = (key_of(path), Some(("range", "bytes=0-0")));
+        let response = self.client.send(&Request { header, ..Request::new(Method::Get, &key) })?;
+        Ok(self.client.is_encrypted_as_wanted(&response))
     }
 
     fn remove_all(&self, path: &Path) -> Result<(), DiskError> {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::Engine as _;
 use md5::{Digest as _, Md5};
 
-use super::proxy::{Request, error, response};
+use super::proxy::{ENCRYPTION, Request, error, response};
 
 const PAGE_KEYS: usize = 2;
 const PART_BYTES_MIN: usize = 5 << 20;
@@ -16,6 +16,8 @@ pub struct Memory {
     /// The key and the parts of each unfinished upload, by its id.
     uploads: BTreeMap<String, (String, BTreeMap<u32, Vec<u8>>)>,
     uploads_begun: u64,
+    /// The header line that confirms the encryption of a key.
+    encryption: BTreeMap<String, String>,
 }
 
 fn md5(bytes: &[u8]) -> String {
@@ -39,6 +41,10 @@ impl Memory {
         if let Some(id) = request.parameter("uploadId") {
             return self.continue_upload(request, &id);
         }
+        if let Some(kind) = request.headers.get(ENCRYPTION) {
+            self.encryption.insert(key.clone(), format!("{ENCRYPTION}: {kind}\r\n"));
+        }
+        let encryption = self.encryption.get(&key).map_or("", String::as_str);
         let prefix = request.parameter("prefix").unwrap_or_default();
         match (&*request.method, request.parameter("uploads").is_some()) {
             ("GET", true) => {
@@ -61,19 +67,22 @@ impl Memory {
                 xml("InitiateMultipartUploadResult", &format!("<UploadId>{id}</UploadId>"))
             }
             ("GET", _) if key.is_empty() => self.list(request, &prefix),
-            ("GET", _) => {
-                self.objects.get(&key).map_or_else(|| error(404, "NoSuchKey"), |object| get(request, object))
-            }
+            ("GET", _) => self
+                .objects
+                .get(&key)
+                .map_or_else(|| error(404, "NoSuchKey"), |object| get(request, object, encryption)),
             ("PUT", _) => {
                 let (current, condition) =
                     (self.objects.get(&key).map(|object| etag(object)), |name| request.headers.get(name));
                 if condition("if-none-match").is_some() && current.is_some()
-                    || condition("if-match").is_some_and(|tag| Some(tag) != current.as_ref())
+                    || condition("if-match").is_some_and(|tag| {
+                        current.as_ref().is_none_or(|own| own.trim_matches('"') != tag.trim_matches('"'))
+                    })
                 {
                     return error(412, "PreconditionFailed");
                 }
                 self.objects.insert(key, request.body.clone());
-                response(200, "", b"")
+                response(200, encryption, b"")
             }
             ("DELETE", _) => {
                 self.objects.remove(&key);
@@ -121,9 +130,9 @@ impl Memory {
     }
 }
 
-fn get(request: &Request, object: &[u8]) -> Vec<u8> {
-    let etag = format!("etag: {}\r\n", etag(object));
-    let Some(range) = request.headers.get("range") else { return response(200, &etag, object) };
+fn get(request: &Request, object: &[u8], encryption: &str) -> Vec<u8> {
+    let headers = format!("{encryption}etag: {}\r\n", etag(object));
+    let Some(range) = request.headers.get("range") else { return response(200, &headers, object) };
     let (first, last) = range["bytes=".len()..].split_once('-').expect("a range");
     let [first, last] = [first, last].map(|offset| offset.parse::<usize>().expect("a number"));
     if first >= object.len() {
@@ -132,7 +141,7 @@ fn get(request: &Request, object: &[u8]) -> Vec<u8> {
     let last = last.min(object.len() - 1);
     response(
         206,
-        &format!("{etag}content-range: bytes {first}-{last}/{}\r\n", object.len()),
+        &format!("{headers}content-range: bytes {first}-{last}/{}\r\n", object.len()),
         &object[first..=last],
     )
 }

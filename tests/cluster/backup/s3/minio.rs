@@ -37,6 +37,10 @@ impl Minio {
             .env_clear()
             .env("HOME", self.dir.path())
             .envs([("MINIO_ROOT_USER", KEY), ("MINIO_ROOT_PASSWORD", SECRET)]);
+        // Buckets have virtual hosts, and there is a KMS key named `own`.
+        command
+            .env("MINIO_DOMAIN", "localhost")
+            .env("MINIO_KMS_SECRET_KEY", format!("own:{}=", "A".repeat(43)));
         // It must not look for a new release, nor open a second port.
         command
             .envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")])

@@ -1,7 +1,7 @@
 //! A proxy that injects faults, in front of the MinIO that `MINIO` names, or else of a bucket in memory.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufRead, BufReader, Read, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -12,13 +12,14 @@ use rusty_s3::Method;
 use super::memory::Memory;
 use super::minio::Minio;
 
+pub const ENCRYPTION: &str = "x-amz-server-side-encryption";
 pub const KEY: &str = "test-access-key";
 pub const SECRET: &str = "test/secret+key";
 
 /// An HTTP request to the bucket `backups`.
 pub struct Request {
     pub method: String,
-    target: String,
+    pub target: String,
     pub headers: BTreeMap<String, String>,
     pub body: Vec<u8>,
 }
@@ -50,7 +51,7 @@ impl Request {
         }
     }
 
-    fn read(stream: &TcpStream) -> Option<Request> {
+    pub fn read(stream: impl Read) -> Option<Request> {
         let mut reader = BufReader::new(stream);
         let head: Vec<String> =
             reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
@@ -76,7 +77,10 @@ impl Request {
 
     /// `None`: it is for another bucket.
     pub fn key(&self) -> Option<String> {
-        let path = self.target.split('?').next()?.strip_prefix("/backups/")?;
+        let path = self.target.split('?').next()?;
+        let path = path
+            .strip_prefix("/backups/")
+            .or_else(|| Some(path.strip_prefix("http://backups.")?.split_once('/')?.1))?;
         Some(percent_decode_str(path).decode_utf8_lossy().into_owned())
     }
 
@@ -177,8 +181,15 @@ pub struct Proxy {
 
 impl Proxy {
     pub fn start() -> Proxy {
-        let server = std::env::var_os("MINIO")
-            .map_or_else(|| Server::Memory(Mutex::default()), |_| Server::Minio(Minio::start()));
+        std::env::var_os("MINIO")
+            .map_or_else(Proxy::in_memory, |_| Proxy::before(Server::Minio(Minio::start())))
+    }
+
+    pub fn in_memory() -> Proxy {
+        Proxy::before(Server::Memory(Mutex::default()))
+    }
+
+    fn before(server: Server) -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let proxy = Proxy {
             addr: listener.local_addr().expect("bound").to_string(),

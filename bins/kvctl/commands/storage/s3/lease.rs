@@ -25,6 +25,7 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the owner tries to renew a lease that it no longer trusts.
 const RENEWALS_MAX: usize = 5;
+const PRECONDITION_FAILED: u16 = 412;
 const NOT_IMPLEMENTED: u16 = 501;
 
 /// The contents of the object. Anything else, such as the empty `lock` of a directory that was copied, counts as free.
@@ -124,15 +125,31 @@ impl Lease {
         Ok(self.read()?.filter(|found| found.contents.owner == self.owner))
     }
 
+    fn is_unchanged(&self, last: &Found) -> Result<bool, Problem> {
+        Ok(self.read()?.is_some_and(|now| now.etag == last.etag))
+    }
+
     /// Replaces the object if it is still as `last`. Returns whether the server has accepted that.
     fn write(&self, last: Option<&Found>, lease: Duration) -> Result<bool, Problem> {
         let writes = last.map_or(0, |last| last.contents.writes.wrapping_add(1));
         let contents = Contents { owner: self.owner, writes, lease_ms: lease.as_millis() as u64 };
         let body = serde_json::json!(contents).to_string();
         let plain = || Request { body: body.as_bytes(), ..Request::new(Method::Put, &self.key) };
-        let header = Some(last.map_or(("if-none-match", "*"), |last| ("if-match", &*last.etag)));
-        match self.client.send(&Request { header, accepted: &[404, 412, NOT_IMPLEMENTED], ..plain() })?.status
+        let accepted = &[PRECONDITION_FAILED, NOT_IMPLEMENTED, 404];
+        let put = |condition| self.client.send(&Request { header: Some(condition), accepted, ..plain() });
+        let mut response = put(last.map_or(("if-none-match", "*"), |last| ("if-match", &*last.etag)))?;
+        // Some providers match an ETag only without its quotes. The second write has the same condition, so it is as safe.
+        if let (PRECONDITION_FAILED, Some(last)) = (response.status, last)
+            && self.is_unchanged(last)?
         {
+            response = put(("if-match", last.etag.trim_matches('"')))?;
+            if response.status == PRECONDITION_FAILED && self.is_unchanged(last)? {
+                return Err(self
+                    .client
+                    .unexpected(&format!("If-Match fails with the current ETag of {}", self.key)));
+            }
+        }
+        match response.status {
             NOT_IMPLEMENTED => self.client.send(&plain()).map(|_| true),
             status => Ok(status < 300),
         }

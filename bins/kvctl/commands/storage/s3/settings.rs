@@ -1,27 +1,24 @@
-//! The server and the credentials, from the `AWS_*` variables. No file is read unless a variable names it, and no service is asked.
+//! The address of the bucket and the options of its requests, from environment variables.
 
-use std::path::PathBuf;
+use rusty_s3::{Bucket, UrlStyle};
 
-use rusty_s3::{Bucket, Credentials, UrlStyle};
-
+use super::signature::Headers;
 use crate::commands::storage::Problem;
 
 /// With the pauses between them, these attempts outlast an outage of about a minute.
 const ATTEMPTS: u32 = 12;
-const CREDENTIALS_ADVICE: &str =
-    "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or name a file in AWS_SHARED_CREDENTIALS_FILE";
+/// The header that names the kind of encryption, in requests and responses.
+pub const ENCRYPTION: &str = "x-amz-server-side-encryption";
+const KMS_KEY: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 
 /// Returns the value of a variable that is set and not empty.
-type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
+pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// How to reach one bucket.
 pub struct Settings {
     pub bucket: Bucket,
-    pub credentials: Credentials,
-    /// Where `credentials` are from, unless they are from variables.
-    pub profile: Option<Profile>,
-    /// The file with the trusted CAs. `None`: those of the system.
-    pub ca_bundle: Option<PathBuf>,
+    /// The headers that ask the server to encrypt a new object.
+    pub encryption: Headers<'static>,
     /// How often a request is sent at most.
     pub attempts: u32,
 }
@@ -29,13 +26,11 @@ pub struct Settings {
 impl Settings {
     pub fn new(bucket: &str, variable: Variables<'_>) -> Result<Settings, Problem> {
         let bucket = locate(bucket, variable)?;
-        let (credentials, profile) = credentials(variable)?;
         let attempts = variable("AWS_MAX_ATTEMPTS").map_or(Some(ATTEMPTS), |text| text.parse().ok());
         let attempts = attempts
             .filter(|attempts| *attempts > 0)
             .ok_or_else(|| Problem::refused("AWS_MAX_ATTEMPTS is invalid", "a whole number of at least 1"))?;
-        let ca_bundle = variable("AWS_CA_BUNDLE").map(PathBuf::from);
-        Ok(Settings { bucket, credentials, profile, ca_bundle, attempts })
+        Ok(Settings { bucket, encryption: encryption(variable)?, attempts })
     }
 }
 
@@ -53,123 +48,114 @@ fn locate(name: &str, variable: Variables<'_>) -> Result<Bucket, Problem> {
     if !is_word(&region, "-_") {
         return Err(Problem::refused(format!("{region:?} is not a region"), "AWS_REGION=eu-west-1"));
     }
-    let named = variable("AWS_ENDPOINT_URL_S3").or_else(|| variable("AWS_ENDPOINT_URL"));
-    // Other servers seldom have a host for each bucket, and the certificate of AWS covers no name with a further dot.
-    let has_own_host = named.is_none() && is_word(name, "-") && name == name.to_lowercase();
-    let style = if has_own_host { UrlStyle::VirtualHost } else { UrlStyle::Path };
+    let style = match variable("KV_S3_ADDRESSING").as_deref() {
+        // Other servers seldom have a host for each bucket, and the certificate of AWS covers no name with a further dot.
+        None if named_endpoint("s3", variable).is_none()
+            && is_word(name, "-")
+            && name == name.to_lowercase() =>
+        {
+            UrlStyle::VirtualHost
+        }
+        None | Some("path") => UrlStyle::Path,
+        Some("virtual") => UrlStyle::VirtualHost,
+        Some(_) => return Err(Problem::refused("KV_S3_ADDRESSING is invalid", "`virtual` or `path`")),
+    };
+    let url = endpoint("s3", &region, variable);
+    let bucket = |style| Bucket::new(url.parse().ok()?, style, name.to_owned(), region.clone()).ok();
+    let in_path = bucket(UrlStyle::Path).ok_or_else(invalid_endpoint)?;
+    // A host name has no case, so it would name another bucket.
+    if matches!(style, UrlStyle::VirtualHost)
+        && (in_path.base_url().domain().is_none() || name != name.to_lowercase())
+    {
+        let error = "KV_S3_ADDRESSING=virtual needs a server with a host name, and a bucket in lower case";
+        return Err(Problem::refused(error, "KV_S3_ADDRESSING=path"));
+    }
+    bucket(style).ok_or_else(invalid_endpoint)
+}
+
+/// The URL of `service`, which is that of AWS unless a variable names another.
+pub fn endpoint(service: &str, region: &str, variable: Variables<'_>) -> String {
     let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
-    let endpoint = named.unwrap_or_else(|| format!("https://s3.{region}.{domain}"));
-    endpoint.parse().ok().and_then(|url| Bucket::new(url, style, name.to_owned(), region).ok()).ok_or_else(
-        || {
-            Problem::refused(
-                "AWS_ENDPOINT_URL is not a valid URL",
-                "https://HOST[:PORT], or the same with http://",
-            )
-        },
-    )
+    named_endpoint(service, variable).unwrap_or_else(|| format!("https://{service}.{region}.{domain}"))
 }
 
-fn credentials(variable: Variables<'_>) -> Result<(Credentials, Option<Profile>), Problem> {
-    if let Some(credentials) = credentials_of(variable) {
-        return Ok((credentials, None));
+fn named_endpoint(service: &str, variable: Variables<'_>) -> Option<String> {
+    let own = variable(&format!("AWS_ENDPOINT_URL_{}", service.to_uppercase()));
+    own.or_else(|| variable("AWS_ENDPOINT_URL")).map(|url| url.trim().to_owned())
+}
+
+pub fn invalid_endpoint() -> Problem {
+    let error = "AWS_ENDPOINT_URL, AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL_STS is not a valid URL";
+    Problem::refused(error, "https://HOST[:PORT], or the same with http://")
+}
+
+fn encryption(variable: Variables<'_>) -> Result<Headers<'static>, Problem> {
+    let [kind, key] =
+        ["KV_S3_ENCRYPTION", "KV_S3_KMS_KEY"].map(|name| variable(name).map(|value| value.trim().to_owned()));
+    if key.as_ref().is_some_and(|key| key.is_empty() || key.contains(|c: char| !c.is_ascii_graphic())) {
+        return Err(Problem::refused("KV_S3_KMS_KEY is invalid", "the id, the alias or the ARN of a key"));
     }
-    let file = variable("AWS_SHARED_CREDENTIALS_FILE")
-        .ok_or_else(|| Problem::refused("there are no credentials for S3", CREDENTIALS_ADVICE))?;
-    let profile = Profile { file, name: variable("AWS_PROFILE").unwrap_or_else(|| "default".to_owned()) };
-    Ok((profile.read()?, Some(profile)))
-}
-
-/// A value from a Kubernetes secret often ends with a newline, which is never part of a key.
-fn credentials_of(variable: Variables<'_>) -> Option<Credentials> {
-    let value = |name| variable(name).map(|value| value.trim().to_owned());
-    let (key, secret) = (value("AWS_ACCESS_KEY_ID")?, value("AWS_SECRET_ACCESS_KEY")?);
-    Some(match value("AWS_SESSION_TOKEN") {
-        Some(token) => Credentials::new_with_token(key, secret, token),
-        None => Credentials::new(key, secret),
-    })
-}
-
-/// A section of a credentials file.
-pub struct Profile {
-    file: String,
-    name: String,
-}
-
-impl Profile {
-    /// The credentials that the file has now.
-    pub fn read(&self) -> Result<Credentials, Problem> {
-        let Profile { file, name } = self;
-        let refused = |error| Problem::refused(error, "check AWS_SHARED_CREDENTIALS_FILE and AWS_PROFILE");
-        let text = quorate_wal::Io::read(&quorate_wal::StdIo, file.as_ref(), 1 << 20)
-            .map_err(|error| refused(format!("could not read {file}: {error}")))?;
-        let (text, heading) = (String::from_utf8_lossy(&text), format!("[{name}]"));
-        let value = |wanted: &str| {
-            let section = text.lines().map(str::trim).skip_while(|line| *line != heading).skip(1);
-            let mut pairs =
-                section.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once('='));
-            pairs.find(|(key, _)| key.trim().eq_ignore_ascii_case(wanted)).map(|(_, value)| value.to_owned())
-        };
-        credentials_of(&value).ok_or_else(|| {
-            refused(format!("{file} has no aws_access_key_id and aws_secret_access_key in {heading}"))
-        })
-    }
+    let kind = match (kind.as_deref(), &key) {
+        (None, None) => return Ok(Headers::new()),
+        (None, Some(_)) => "aws:kms",
+        (Some(kind @ "AES256"), None) | (Some(kind @ ("aws:kms" | "aws:kms:dsse")), _) => kind,
+        (Some(_), _) => {
+            let advice = "`aws:kms` or `aws:kms:dsse`, or `AES256` without KV_S3_KMS_KEY";
+            return Err(Problem::refused("KV_S3_ENCRYPTION is invalid", advice));
+        }
+    };
+    Ok(key.map(|key| (KMS_KEY, key)).into_iter().chain([(ENCRYPTION, kind.to_owned())]).collect())
 }
 
 #[cfg(test)]
-mod tests {
+pub mod tests {
+    use super::super::client::Client;
     use super::*;
 
-    const KEYS: &str = "AWS_ACCESS_KEY_ID=k AWS_SECRET_ACCESS_KEY=s";
+    pub const KEYS: &str = "AWS_ACCESS_KEY_ID=k AWS_SECRET_ACCESS_KEY=s";
 
-    fn settings(bucket: &str, variables: &str) -> Result<Settings, Problem> {
-        let mut pairs = variables.split(' ').filter_map(|pair| pair.split_once('='));
-        let pairs: std::collections::BTreeMap<_, _> = pairs.by_ref().collect();
-        Settings::new(bucket, &|name| pairs.get(name).map(|value| (*value).to_owned()))
+    /// The variables that `line` sets.
+    pub fn variables(line: &str) -> impl Fn(&str) -> Option<String> {
+        move |name| {
+            line.split(' ').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('=')).map(str::to_owned)
+        }
     }
 
     #[test]
-    fn a_bucket_has_its_own_host_only_at_aws_and_without_a_dot() {
-        for (bucket, variables, url) in [
+    fn by_default_a_bucket_has_its_own_host_only_at_aws_and_without_a_dot() {
+        for (bucket, line, url) in [
             ("b", "", "https://b.s3.us-east-1.amazonaws.com/"),
             ("a.b", "AWS_DEFAULT_REGION=eu-west-1", "https://s3.eu-west-1.amazonaws.com/a.b/"),
             ("b", "AWS_REGION=cn-north-1 AWS_DEFAULT_REGION=x", "https://b.s3.cn-north-1.amazonaws.com.cn/"),
             ("b", "AWS_ENDPOINT_URL=http://store:9000", "http://store:9000/b/"),
             ("b", "AWS_ENDPOINT_URL=http://all AWS_ENDPOINT_URL_S3=https://s3/x", "https://s3/x/b/"),
+            ("b", "AWS_ENDPOINT_URL=http://store:9000 KV_S3_ADDRESSING=virtual", "http://b.store:9000/"),
+            ("b", "KV_S3_ADDRESSING=path", "https://s3.us-east-1.amazonaws.com/b/"),
         ] {
-            let settings = settings(bucket, &format!("{KEYS} {variables}")).unwrap();
+            let settings = Settings::new(bucket, &variables(line)).unwrap();
             assert_eq!(settings.bucket.base_url().as_str(), url);
         }
     }
 
     #[test]
     fn invalid_settings_are_refused_by_name() {
-        for (bucket, variables, text) in [
+        for (bucket, line, text) in [
             ("", KEYS.to_owned(), "name of the bucket"),
             ("store:9000", KEYS.to_owned(), "name of the bucket"),
             ("b", "AWS_ACCESS_KEY_ID=k AWS_PROFILE=p".to_owned(), "no credentials"),
             ("b", format!("{KEYS} AWS_REGION=a/b"), "not a region"),
             ("b", format!("{KEYS} AWS_ENDPOINT_URL=store:9000"), "AWS_ENDPOINT_URL"),
             ("b", format!("{KEYS} AWS_MAX_ATTEMPTS=0"), "AWS_MAX_ATTEMPTS"),
+            ("b", "KV_S3_ADDRESSING=host".to_owned(), "KV_S3_ADDRESSING"),
+            ("b", "KV_S3_ADDRESSING=virtual AWS_ENDPOINT_URL=http://[::1]".to_owned(), "a host name"),
+            ("B", "KV_S3_ADDRESSING=virtual".to_owned(), "lower case"),
+            ("b", "KV_S3_ENCRYPTION=AES256 KV_S3_KMS_KEY=k".to_owned(), "KV_S3_ENCRYPTION"),
+            ("b", "KV_S3_KMS_KEY=a\nb".to_owned(), "KV_S3_KMS_KEY"),
+            ("b", "AWS_WEB_IDENTITY_TOKEN_FILE=missing".to_owned(), "AWS_ROLE_ARN is not"),
+            ("b", "AWS_WEB_IDENTITY_TOKEN_FILE=missing AWS_ROLE_ARN=r".to_owned(), "could not read missing"),
         ] {
-            let problem = settings(bucket, &variables).err().unwrap();
-            assert!(problem.to_string().contains(text), "{variables}: {problem}");
+            let problem = Client::new(bucket, &variables(&line)).err().unwrap();
+            assert!(problem.to_string().contains(text), "{line}: {problem}");
         }
-    }
-
-    #[test]
-    fn credentials_come_from_one_section_of_the_named_file_unless_variables_have_them() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let text = "[half]\naws_access_key_id=h\n[default]\r\naws_access_key_id = d\r\naws_secret_access_key = e=\r\n\
-                    [other]\n# aws_access_key_id = x\naws_access_key_id=o\naws_secret_access_key=p\naws_session_token=t\n";
-        std::fs::write(&file, text).unwrap();
-        let found = |more: &str| {
-            let variables = format!("AWS_SHARED_CREDENTIALS_FILE={} {more}", file.path().display());
-            let found = settings("b", &variables).ok()?.credentials;
-            Some(format!("{} {} {}", found.key(), found.secret(), found.token().unwrap_or("-")))
-        };
-        assert_eq!(
-            ["", "AWS_PROFILE=other", "AWS_PROFILE=half", KEYS].map(found).each_ref().map(Option::as_deref),
-            [Some("d e= -"), Some("o p t"), None, Some("k s -")]
-        );
     }
 }

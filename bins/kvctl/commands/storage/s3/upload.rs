@@ -6,8 +6,9 @@ use std::io;
 use quorate_wal::io::IoFile;
 use rusty_s3::Method;
 
-use super::client::{Request, text_of};
+use super::client::Request;
 use super::object::Object;
+use super::server::text_of;
 use super::{Bucket, PAGES_MAX, is_plain};
 use crate::commands::storage::Problem;
 
