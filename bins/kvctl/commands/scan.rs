@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use quorate_client::{CausalContext, Client, ClientError, Cursor, Options, ScanOptions, ScanPage, Values};
+use quorate_types::internal::escape_controls;
 use quorate_types::{PARTITIONS, PartitionId, Record};
 use serde_json::{Value, json};
 
@@ -129,9 +130,10 @@ impl<'a> Listing<'a> {
                 screen.out.write_all(&if self.args.keys_only { key.into() } else { raw_value(value) })?;
                 screen.out.write_all(b"\n")
             }
-            Format::Ndjson => writeln!(screen.out, "{}", self.entry_json(key, record)),
+            Format::Ndjson => screen.json_line(self.entry_json(key, record)),
             Format::Json => {
-                let entry = format!("{:#}", self.entry_json(key, record)).replace('\n', "\n    ");
+                let entry =
+                    escape_controls(format!("{:#}", self.entry_json(key, record))).replace('\n', "\n    ");
                 write!(screen.out, "{}\n    {entry}", if self.listed == 1 { JSON_START } else { "," })
             }
         }

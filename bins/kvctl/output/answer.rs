@@ -7,6 +7,7 @@
 
 use std::io::{self, Write};
 
+use quorate_types::internal::escape_controls;
 use serde_json::{Value, json};
 
 use crate::cli::Format;
@@ -138,16 +139,21 @@ impl Screen<'_> {
         }
     }
 
+    /// Prints `json` and a newline.
+    pub fn json_line(&mut self, json: impl std::fmt::Display) -> io::Result<()> {
+        writeln!(self.out, "{}", escape_controls(json.to_string()))
+    }
+
     /// Prints `answer` and returns its exit.
     pub fn show(&mut self, answer: &Answer) -> io::Result<Exit> {
         self.err.write_all(answer.note.as_bytes())?;
         match self.format {
             Format::Table => self.out.write_all(answer.text.as_bytes())?,
             Format::Raw => self.out.write_all(&answer.raw)?,
-            Format::Json => writeln!(self.out, "{:#}", answer.json)?,
+            Format::Json => self.json_line(format_args!("{:#}", answer.json))?,
             Format::Ndjson => match &answer.rows {
-                Some(rows) => rows.iter().try_for_each(|row| writeln!(self.out, "{row}"))?,
-                None => writeln!(self.out, "{}", answer.json)?,
+                Some(rows) => rows.iter().try_for_each(|row| self.json_line(row))?,
+                None => self.json_line(&answer.json)?,
             },
         }
         self.out.flush()?;

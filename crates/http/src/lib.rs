@@ -54,6 +54,7 @@ mod history;
 mod hosts;
 mod hot_keys;
 mod increment;
+mod json_line;
 mod json_request;
 mod key;
 mod limit_hits;

@@ -7,6 +7,8 @@ use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Map, Value, json};
 
+use crate::json_line::json_line;
+
 /// The state of the data after an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -103,7 +105,7 @@ impl Problem {
 
     /// The document as text with a final newline.
     pub(crate) fn text(&self) -> String {
-        format!("{}\n", self.document())
+        json_line(&self.document())
     }
 
     /// The document.

@@ -15,6 +15,7 @@ use crate::accept::Format;
 use crate::condition::etag;
 use crate::context::{CONTEXT, Context};
 use crate::entity_tags::{EntityTag, entity_tags};
+use crate::json_line::json_line;
 use crate::key::BASE64URL;
 use crate::names::Names;
 
@@ -88,9 +89,7 @@ impl<'a> KeyText<'a> {
 
 /// `body` as JSON with a final newline, as `curl` prints none.
 pub(crate) fn json(status: StatusCode, body: &impl Serialize) -> Response {
-    let mut bytes = serde_json::to_vec(body).expect("texts, numbers and maps with text keys are JSON");
-    bytes.push(b'\n');
-    with_type(status, bytes.into(), "application/json")
+    with_type(status, json_line(body).into(), "application/json")
 }
 
 /// `bytes` as `application/octet-stream`.

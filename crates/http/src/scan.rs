@@ -207,9 +207,7 @@ impl<'a> Scan<'a> {
 
 /// Appends `line` with a newline.
 pub(crate) fn push_line(lines: &mut Vec<u8>, line: &impl Serialize) {
-    let text = serde_json::to_vec(line).expect("texts, numbers and maps with text keys are JSON");
-    lines.extend(text);
-    lines.push(b'\n');
+    lines.extend(crate::json_line::json_line(line).into_bytes());
 }
 
 /// The JSON array of the values in `lines`. JSON writes a line feed within a value as `\n`, so each one ends a value.

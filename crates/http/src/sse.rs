@@ -31,7 +31,7 @@ pub(crate) fn response(body: Body) -> Response {
 /// One event. If `id` is empty, the client keeps the one that it has.
 pub(crate) fn message(kind: &str, id: &str, data: &Value) -> String {
     // JSON has no line feed outside of strings, and writes those in them as `\n`.
-    format!("{}event: {kind}\ndata: {data}\n\n", id_field(id))
+    format!("{}event: {kind}\ndata: {}\n", id_field(id), crate::json_line::json_line(data))
 }
 
 /// The beginning of a stream, which says when to reconnect. A client may forget its id unless each stream repeats it.

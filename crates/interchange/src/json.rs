@@ -12,17 +12,21 @@ mod stores;
 use std::io::{self, Write};
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
+use quorate_types::internal::escape_controls;
 
 pub use self::collection::{JsonCollection, parse_collection};
 pub use self::reader::{Shape, read};
 use crate::entry::{Entry, Value};
 use crate::text::printable;
 
+/// A value up to this size is written as text however many escapes it needs.
+const SHORT_TEXT_BYTES: usize = 1 << 10;
+
 /// Writes one line, from which [`read`] gets the same entry.
 pub fn write(out: &mut impl Write, entry: &Entry) -> io::Result<()> {
     if let Some(key) = printable(&entry.key) {
         out.write_all(b"{\"key\":")?;
-        serde_json::to_writer(&mut *out, key)?;
+        out.write_all(quoted(key).as_bytes())?;
     } else {
         write!(out, "{{\"key64\":\"{}\"", BASE64_URL_SAFE_NO_PAD.encode(&entry.key))?;
     }
@@ -41,10 +45,16 @@ pub fn write(out: &mut impl Write, entry: &Entry) -> io::Result<()> {
     out.write_all(b"}\n")
 }
 
+fn quoted(text: &str) -> String {
+    escape_controls(serde_json::to_string(text).expect("any text is JSON"))
+}
+
 fn write_value(out: &mut impl Write, value: &Value) -> io::Result<()> {
     out.write_all(b"\"value\":")?;
-    if let Some(text) = printable(&value.bytes) {
-        serde_json::to_writer(&mut *out, text)?;
+    // Escapes can triple a text, and `RECORD_BYTES_MAX` has room for only twice the largest value.
+    let fits = |text: &String| text.len() <= 2 * (value.bytes.len() + SHORT_TEXT_BYTES);
+    if let Some(text) = printable(&value.bytes).map(quoted).filter(fits) {
+        out.write_all(text.as_bytes())?;
     } else if let Some(json) = collection::exported(value) {
         write!(out, "{json},\"encoding\":\"collection\"")?;
     } else {

@@ -14,6 +14,7 @@ use std::panic::{self, PanicHookInfo};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use quorate_types::internal::escape_controls;
 use tracing::Subscriber;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -159,14 +160,15 @@ struct Lines<W> {
 
 impl<W: Write> Write for Lines<W> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let (text, end) = match line.split_last() {
+        let escaped = escape_controls(String::from_utf8_lossy(line).into_owned()).into_bytes();
+        let (text, end) = match escaped.split_last() {
             Some((b'\n', text)) => (text, "\n"),
-            _ => (line, ""),
+            _ => (&escaped[..], ""),
         };
         let is_raw =
             |byte: u8| byte.is_ascii_control() && !(self.format == LineFormat::Colored && byte == 0x1b);
         if !text.iter().any(|&byte| is_raw(byte)) {
-            return self.out.write_all(line).map(|()| line.len());
+            return self.out.write_all(&escaped).map(|()| line.len());
         }
         let mut clean = Vec::with_capacity(line.len() + 16);
         for &byte in text {

@@ -33,6 +33,7 @@ mod clock;
 pub mod collection;
 mod compression;
 mod consistency;
+mod controls;
 pub mod failpoints;
 mod ident;
 mod key;
@@ -96,5 +97,6 @@ pub use vote::{EncodedChain, KeyVote};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::collection::head::Head;
+    pub use crate::controls::{escape_controls, is_unicode_control};
     pub use crate::units::{SIZE_EXPECTED, size_from_text, size_to_text};
 }

@@ -1,5 +1,6 @@
 //! Counts records by the reason for which they were rejected, or have a caveat.
 
+use quorate_types::internal::is_unicode_control;
 use serde_json::{Value, json};
 
 use crate::cli::key::quoted_key;
@@ -78,8 +79,8 @@ pub(super) fn record(line: u64, key: Option<&[u8]>) -> String {
 
 /// A message that has text of the source in it, as one line which a terminal shows and does not act on.
 pub(super) fn harmless(message: &str) -> String {
-    let reorders = |c: char| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    let shown =
-        |c: char| if c.is_control() || reorders(c) { c.escape_default().to_string() } else { c.to_string() };
+    let shown = |c: char| {
+        if c.is_control() || is_unicode_control(c) { c.escape_default().to_string() } else { c.to_string() }
+    };
     message.chars().take(MESSAGE_CHARS_MAX).map(shown).collect()
 }

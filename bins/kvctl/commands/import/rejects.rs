@@ -5,6 +5,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use quorate_types::internal::escape_controls;
 use serde::Serialize;
 
 use super::reasons::{Reasons, harmless};
@@ -43,7 +44,7 @@ impl Rejects {
             ),
         };
         let json = serde_json::to_string(&Rejected { line, key: key.map(to_text), reason, text })?;
-        file.write_all((json + "\n").as_bytes())?;
+        file.write_all((escape_controls(json) + "\n").as_bytes())?;
         self.reasons.add(line, key, reason);
         Ok(())
     }

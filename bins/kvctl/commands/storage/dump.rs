@@ -36,7 +36,7 @@ pub fn dump(links: &[Arc<Link>], args: &Dump, screen: &mut Screen<'_>) -> Ended 
         }
         heads += u64::from(entry.head().is_some());
         for line in lines(&entry, &keyspaces, wall_ms) {
-            writeln!(screen.out, "{line}")?;
+            screen.json_line(line)?;
         }
     }
     if heads > 0 {

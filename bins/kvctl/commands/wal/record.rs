@@ -25,7 +25,7 @@ pub struct View {
 pub fn print_record(record: &Record<'_>, view: &View, screen: &mut Screen<'_>) -> io::Result<()> {
     match screen.format {
         Format::Table => writeln!(screen.out, "{}", text(record, view)),
-        Format::Json | Format::Ndjson => writeln!(screen.out, "{}", json(record, view.payloads)),
+        Format::Json | Format::Ndjson => screen.json_line(json(record, view.payloads)),
         Format::Raw => screen.out.write_all(record.payload),
     }
 }

@@ -3,6 +3,7 @@
 use std::io;
 
 use quorate_client::{ClientError, WatchEvent};
+use quorate_types::internal::escape_controls;
 use serde_json::{Value, json};
 
 use crate::cli::{Format, Watch, key};
@@ -21,7 +22,7 @@ pub fn print(event: &WatchEvent, args: &Watch, names: &Names, screen: &mut Scree
         (Format::Raw, _) => (&mut screen.err, text()),
         (Format::Table, _) => (&mut screen.out, text()),
         (Format::Json | Format::Ndjson, _) => {
-            (&mut screen.out, object(event, args, names).map(|object| object.to_string()))
+            (&mut screen.out, object(event, args, names).map(|object| escape_controls(object.to_string())))
         }
     };
     line.map_or(Ok(()), |line| writeln!(output, "{line}"))

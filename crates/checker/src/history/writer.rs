@@ -2,6 +2,8 @@
 
 use std::io::{self, Write};
 
+use quorate_types::internal::escape_controls;
+
 use super::reader::FirstLine;
 use super::{Event, Header};
 
@@ -14,15 +16,13 @@ pub struct Writer<W> {
 impl<W: Write> Writer<W> {
     /// Writes the header.
     pub fn new(mut to: W, header: &Header) -> io::Result<Writer<W>> {
-        serde_json::to_writer(&mut to, &FirstLine { history: header })?;
-        to.write_all(b"\n")?;
+        writeln!(to, "{}", escape_controls(serde_json::to_string(&FirstLine { history: header })?))?;
         Ok(Writer { to })
     }
 
     /// Writes one event.
     pub fn write(&mut self, event: &Event) -> io::Result<()> {
-        serde_json::to_writer(&mut self.to, event)?;
-        self.to.write_all(b"\n")
+        writeln!(self.to, "{}", escape_controls(serde_json::to_string(event)?))
     }
 
     /// Flushes the underlying writer.

@@ -23,6 +23,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use quorate_types::collection::{self, Collection, Element, Kind, parse_score, score_text};
 use quorate_types::internal::Head;
+use quorate_types::internal::escape_controls;
 use quorate_types::limits::VALUE_BYTES_MAX;
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer as _, Serialize, Serializer};
@@ -72,7 +73,7 @@ fn type_name(kind: Option<Kind>) -> &'static str {
 
 impl fmt::Display for JsonCollection<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&serde_json::to_string(self).map_err(|_| fmt::Error)?)
+        formatter.write_str(&escape_controls(serde_json::to_string(self).map_err(|_| fmt::Error)?))
     }
 }
 

@@ -35,7 +35,7 @@ fn lines(
 
 #[test]
 fn a_control_character_in_any_field_is_escaped_and_a_line_stays_one_line() {
-    let hostile = "k\n2026-01-01T00:00:00Z  INFO forged\r\x1b[31m\0\x7f";
+    let hostile = "k\n2026-01-01T00:00:00Z  INFO forged\r\x1b[31m\0\x7f\u{9b}\u{202e}";
     for format in [LineFormat::Plain, LineFormat::Json] {
         let lines = lines("info", format, |_| {
             info!(key = hostile, "quoted");
@@ -45,7 +45,7 @@ fn a_control_character_in_any_field_is_escaped_and_a_line_stays_one_line() {
         });
         assert_eq!(lines.len(), 4, "{lines:?}");
         for line in &lines {
-            assert!(!line.bytes().any(|byte| byte.is_ascii_control()), "{line:?}");
+            assert!(line.bytes().all(|byte| matches!(byte, b' '..=b'~')), "{line:?}");
             assert!(line.contains("forged"), "nothing is left out: {line:?}");
         }
         if format == LineFormat::Json {

@@ -14,6 +14,7 @@ use std::sync::{Arc, PoisonError, RwLock, mpsc};
 use std::time::Duration;
 
 use quorate_auth::{Action, Subject};
+use quorate_types::internal::escape_controls;
 use quorate_types::key_to_text;
 use serde::Serialize;
 use tracing::{error, info};
@@ -210,10 +211,9 @@ impl Audit {
     fn line(&self, entry: &Entry<'_>) -> Vec<u8> {
         let mut time = String::new();
         SystemTime.format_time(&mut Writer::new(&mut time)).expect("a string takes any text");
-        let mut line =
-            serde_json::to_vec(&Line { time, node: &self.node, entry }).expect("it has only strings");
-        line.push(b'\n');
-        line
+        let line =
+            serde_json::to_string(&Line { time, node: &self.node, entry }).expect("it has only strings");
+        (escape_controls(line) + "\n").into_bytes()
     }
 }
 
