@@ -137,6 +137,11 @@ impl Database {
         Ok(names.map(|name| &*self.keys[name]).collect())
     }
 
+    /// Each key that was used so far, and whether it was written.
+    pub(crate) fn used_keys(&self) -> impl Iterator<Item = (&[u8], bool)> {
+        self.keys.iter().map(|(name, key)| (&name[..], key.is_written))
+    }
+
     /// Notes that a blocking command has found nothing.
     pub(crate) fn block(&mut self, blocked: Blocked) {
         self.blocked = Some(blocked);

@@ -12,7 +12,7 @@ use crate::database::Database;
 use crate::spec::Access;
 use crate::state::KeyState;
 use crate::table::{call_in_sequence, command_of, find, run};
-use crate::{PATTERN_TOO_SLOW, REPLY_TOO_LARGE};
+use crate::{PATTERN_TOO_SLOW, REPLY_TOO_LARGE, used_keys};
 
 /// The limit `change_result_bytes_max`, for the replies of a program and for its messages.
 pub(crate) const RESULT_BYTES_MAX: usize = VALUE_BYTES_MAX;
@@ -187,6 +187,7 @@ impl<'a> Host<'a> {
         if self.has_all_keys() && args.is(0, "KV.LOAD") && !self.program.may_write {
             return Ok(no_permission(args));
         }
+        let program = self.program;
         self.run_on(
             |state| call_in_sequence(args, state),
             |all| match command_of(args) {
@@ -195,6 +196,7 @@ impl<'a> Host<'a> {
                 Err(_) if args.is(0, "MEMORY") => all.memory_usage(args),
                 Err(_) if args.is(0, "KV.LOAD") => all.load_record(args),
                 Err(_) if args.is(0, "KV.SLICE") => all.slice(args),
+                Err(_) if args.is(0, used_keys::REPORT) => Ok(used_keys::report(args, program, all)),
                 command => all.call(command?, args),
             },
         )

@@ -54,6 +54,7 @@ mod strings;
 mod subsequence;
 mod table;
 mod tree;
+pub mod used_keys;
 
 pub use apply::is_unconditional;
 pub use args::{

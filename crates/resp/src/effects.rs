@@ -60,6 +60,18 @@ pub enum AccessEvent {
         /// Its keys or channels.
         names: Names,
     },
+    /// A response will report further keys of a command. The driver must remove them with
+    /// [`take_report`](quorate_commands::used_keys::take_report) before the connection gets it.
+    KeysFollow {
+        /// The number of the request.
+        number: u64,
+        /// The user.
+        user: Principal,
+        /// The name of the command.
+        name: &'static str,
+        /// Its serial keyspace.
+        keyspace: KeyspaceId,
+    },
 }
 
 /// What a command names, for the audit log.

@@ -192,8 +192,13 @@ impl Pipeline {
         context: &Context,
         effects: &mut Effects,
     ) {
-        context.submit(number(self.pending.next_position(), 0), body, effects);
+        context.submit(self.next_number(), body, effects);
         self.push(Work::One(request), context);
+    }
+
+    /// The number that the first request of the current command gets.
+    pub(crate) fn next_number(&self) -> u64 {
+        number(self.pending.next_position(), 0)
     }
 
     /// Starts the oldest command if it is a [`Work::DeferredOne`].

@@ -214,3 +214,81 @@ fn after_ten_failed_logins_only_failures_wait_and_they_are_not_logged_one_by_one
         &11,
     );
 }
+
+/// A node whose default keyspace is serial, with the users `all` and `changes`, who are audited so.
+fn serial_node() -> Cluster {
+    let mut cluster = secured(1, USERS);
+    cluster.edit_config(|text| text.replacen("[[keyspace]]\n", "[[keyspace]]\nserial = true\n", 1));
+    for level in ["all", "changes"] {
+        cluster.add_user(&format!("{level} --read * --write * --audit {level}"));
+    }
+    cluster.start_all();
+    cluster
+}
+
+fn redis_as(cluster: &Cluster, user: &str) -> Connection {
+    let mut redis = Connection::to(&cluster.at(REDIS), None);
+    assert_eq!(redis.redis(&format!("AUTH {user} {}", cluster.secret(user))).expect("a reply"), "+OK");
+    redis
+}
+
+/// The verb and the key of each line about `user` that has a key.
+fn used_keys(cluster: &Cluster, user: &str) -> String {
+    let lines = cluster.audit().into_iter().filter(|line| line["user"] == user);
+    let used = lines.filter_map(|line| Some(format!("{} {}", line["verb"].as_str()?, line["key"].as_str()?)));
+    used.collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn every_key_that_a_request_uses_in_a_serial_keyspace_is_audited() {
+    let cluster = serial_node();
+    let mut admin = redis_as(&cluster, "admin");
+    assert_eq!(admin.redis("RPUSH ids 7").expect("a reply"), ":1");
+    assert_eq!(admin.redis("XADD log 1-1 a b").expect("a reply"), "1-1");
+    cluster.run(&format!("{} export @log.jsonl --prefix log", super::AS_ADMIN));
+    for (user, expected) in [
+        ("all", "eval read, eval written, sort ids, sort to, sort by-7, get named, eval named, kv.slice log"),
+        ("changes", "eval written, sort ids, sort to, eval named"),
+    ] {
+        let mut redis = redis_as(&cluster, user);
+        for (command, reply) in [
+            (r#"EVAL "redis.call('get', 'read') return redis.call('set', 'written', 1)" 0"#, "+OK"),
+            ("SORT ids BY by-* STORE to", ":1"),
+            (r#"EVAL "redis.call('get', '')" 0"#, "-UNSUPPORTED"),
+            ("MULTI", "+OK"),
+            ("GET named", "+QUEUED"),
+            (r#"EVAL "redis.call('set', 'named', 1)" 0"#, "+QUEUED"),
+            ("EXEC", "*2"),
+        ] {
+            let got = redis.redis(command).expect("a reply");
+            assert!(got.starts_with(reply), "{command}: {got}");
+        }
+        let login = format!("--user {user} --secret-file @{user}.secret");
+        cluster.run(&format!("{login} get log --limit 5"));
+        cluster.run(&format!("{login} import @log.jsonl --prefix {user}-"));
+        cluster.await_that("the import has a line", || {
+            used_keys(&cluster, user).contains(&format!(" {user}-log"))
+        });
+        assert!(used_keys(&cluster, user).starts_with(expected), "{}", used_keys(&cluster, user));
+        assert!(lines_of(&cluster, Some(user)).contains(&"keys-unknown | resp | eval | default".to_owned()));
+    }
+}
+
+#[test]
+fn json_output_escapes_c1_and_bidirectional_controls() {
+    let (cluster, key, value) = (serial_node(), "ä\u{202e}", "\\\u{9b}\u{2066}");
+    let run = |line: &str| cluster.run(&format!("--user all --secret-file @all.secret {line}")).stdout;
+    run(&format!("put {key} {value}"));
+    assert_eq!(redis_as(&cluster, "all").redis(&format!("RPUSH list {key}")).expect("a reply"), ":1");
+    cluster.await_that("the key has a line", || used_keys(&cluster, "all").contains(key));
+    let login = basic("all", &cluster.secret("all"));
+    let get = |path| Connection::to(&cluster.at(HTTP), None).http(&format!("GET /api/v1/{path}"), &login, "");
+    let printed =
+        [&format!("get {key} -o json"), "scan -o json", "scan -o ndjson", "get list --limit 1", "export -"];
+    let served = ["scan", "scan.json", "range?key=list"].map(|path| get(path).expect("an answer").1);
+    for json in printed.map(run).into_iter().chain(served).chain([cluster.text("audit-n1.jsonl")]) {
+        assert!(json.contains("ä\\u202e") && json.replace('ä', "").is_ascii(), "{json:?}");
+    }
+    let exported: Value = serde_json::from_str(&run("export - --prefix ä")).expect("JSON");
+    assert_eq!(exported, serde_json::json!({ "key": key, "value": value }));
+}

@@ -4,11 +4,12 @@
 
 use bytes::Bytes;
 use quorate_auth::Rights;
-use quorate_commands::{Args, Reply, Statement, is_absent_token, transaction_start};
+use quorate_commands::{Access, Args, Reply, Statement, is_absent_token, transaction_start, used_keys};
 use quorate_wire::{Program, RequestBody, Writes};
 
 use super::program;
 use crate::call::{Call, Handled};
+use crate::effects::AccessEvent;
 use crate::key_request::{KeyRequest, Operation};
 use crate::program::Step;
 use crate::transaction::Watched;
@@ -48,13 +49,30 @@ pub(super) fn run_command(call: &mut Call<'_>, statement: &Statement, args: &Arg
 
 pub(super) fn begin(call: &mut Call<'_>, operation: Operation, program: Program) -> Handled {
     let mut body = program::request(call, None, program)?;
-    if let RequestBody::Program { keyspace, key, .. } = &mut body {
+    if let RequestBody::Program { keyspace, key, program } = &mut body {
         // This takes the request straight to the shard that has the queue.
         *key = Some(quorate_serial::journal_key(*keyspace));
+        if !call.login.unaudited().contains(Rights::READ_WRITE) {
+            audit_found_keys(call, program);
+        }
     }
     let request = KeyRequest::new(operation, 0, Bytes::new(), &body, call.context.request_options());
     call.pipeline.start_unordered(request, body, call.context, call.effects);
     Ok(())
+}
+
+/// Has `program` report the keys that it does not name, if the audit log needs them.
+#[cold]
+fn audit_found_keys(call: &mut Call<'_>, program: &mut Program) {
+    let (user, least) = match [Rights::READ, Rights::WRITE].map(|rights| call.login.audited_user(rights)) {
+        [Some(user), _] => (user, Access::Read),
+        [_, Some(user)] if program.may_write => (user, Access::Write),
+        _ => return,
+    };
+    let Some(name) = used_keys::finder(program) else { return };
+    used_keys::request_report(program, least);
+    let (number, keyspace) = (call.pipeline.next_number(), call.context.settings.keyspace);
+    call.effects.access.push(AccessEvent::KeysFollow { number, user: user.clone(), name, keyspace });
 }
 
 pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {

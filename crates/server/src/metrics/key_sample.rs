@@ -9,10 +9,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate_commands::{Access, Args, find};
+use quorate_commands::{Access, used_keys};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{KeyspaceId, Mono};
-use quorate_wire::{BusyKey, HotKeys, Instruction, KeyName, RequestBody, Writes};
+use quorate_wire::{BusyKey, HotKeys, KeyName, RequestBody, Writes};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A key with 1 % of the requests then has 20 samples in the window.
@@ -83,7 +83,10 @@ impl KeySample {
                 if key.is_none_or(|key| is_reserved(key)) =>
             {
                 let mut keys = Vec::new();
-                program.instructions.iter().for_each(|instruction| add_keys(instruction, &mut keys));
+                program
+                    .instructions
+                    .iter()
+                    .for_each(|instruction| used_keys::add_declared(instruction, &mut keys));
                 let step = keys.len().div_ceil(KEYS_PER_REQUEST_MAX).max(1);
                 for (key, access) in keys.into_iter().skip(self.below(step as u64) as usize).step_by(step) {
                     self.add(now, (*keyspace, key), access, mean_gap * step as u64);
@@ -129,23 +132,6 @@ impl KeySample {
 
 fn is_reserved(key: &[u8]) -> bool {
     key.starts_with(&RESERVED_KEY_PREFIX)
-}
-
-/// Adds the keys that a command names, or that a script declares.
-fn add_keys<'a>(instruction: &'a Instruction, keys: &mut Vec<(&'a [u8], Access)>) {
-    match instruction {
-        Instruction::Command(buffer, spans) => {
-            let args = Args::new(buffer, 0, spans);
-            if let Some(command) = find(args.at(0)).filter(|command| command.takes(args.len())) {
-                keys.extend(command.key_positions(&args).map(|at| (args.at(at), command.access)));
-            }
-        }
-        Instruction::Script(script) => {
-            let access = if script.is_read_only { Access::Read } else { Access::Write };
-            keys.extend(script.arguments.iter().take(script.keys).map(|key| (&key[..], access)));
-        }
-        Instruction::Reply(_) => {}
-    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
 //! Checks the Redis commands that `kvctl` sends to a serial keyspace over the native port, and makes them one transaction.
 
+use std::collections::BTreeMap;
+
 use quorate_auth::{Action, Rights, Subject};
-use quorate_commands::{Args, find, transaction_start};
+use quorate_commands::{Args, find, transaction_start, used_keys};
 use quorate_types::{KeyspaceId, Refusal};
 use quorate_wire::{Instruction, Program, Writes};
 
@@ -30,11 +32,25 @@ pub(crate) fn admit(
     let commands = commands.ok_or_else(|| unsupported("an unknown Redis command"))?;
     let needs = commands.iter().fold(Rights::LOGIN, |all, (_, needs)| all.with(*needs));
     let verb = commands.last().map_or("multi", |(name, _)| name);
-    state.authorize(
-        &client.caller,
-        &client.user,
-        &Action { verb, needs, keyspace: Some(keyspace), subject: Subject::None },
-    )?;
+    let authorize = |verb, needs, subject| {
+        state.authorize(
+            &client.caller,
+            &client.user,
+            &Action { verb, needs, keyspace: Some(keyspace), subject },
+        )
+    };
+    let unaudited = client.user.unaudited_rights(Some(keyspace));
+    let keys = audited_keys(program, unaudited);
+    // The lines of its keys stand for a request, unless it is denied or needs `operate`.
+    if keys.is_empty() || !client.user.rights(Some(keyspace)).without(Rights::OPERATE).contains(needs) {
+        authorize(verb, needs, Subject::None)?;
+    }
+    if !unaudited.contains(Rights::READ) && used_keys::finder(program).is_some() {
+        return Err(unsupported(
+            "SORT with a pattern for a user whose reads are audited; use the Redis port",
+        ));
+    }
+    keys.into_iter().try_for_each(|((key, verb), needs)| authorize(verb, needs, Subject::Key(key)))?;
     if !state.info.topology().keyspace(keyspace).ok_or(Refusal::UnknownKeyspace)?.spec().is_serial() {
         return Err(unsupported("this needs a serial keyspace"));
     }
@@ -45,6 +61,20 @@ pub(crate) fn admit(
         program.instructions.insert(0, transaction_start(std::iter::empty()));
     }
     Ok(())
+}
+
+/// The keys that get a line in the audit log, each with the name of a command on it and the rights that this uses.
+fn audited_keys(program: &Program, unaudited: Rights) -> BTreeMap<(&[u8], &'static str), Rights> {
+    let mut keys = BTreeMap::new();
+    for instruction in &program.instructions {
+        let Some((verb, needs)) = name_and_rights(instruction) else { continue };
+        // Every use of `operate` is audited, but a restore has lines for its keys only if the user's writes are.
+        let needs = needs.without(Rights::OPERATE);
+        if !unaudited.contains(needs) {
+            keys.extend(used_keys::named(instruction).into_iter().map(|(key, _)| ((key, verb), needs)));
+        }
+    }
+    keys
 }
 
 fn name_and_rights(instruction: &Instruction) -> Option<(&'static str, Rights)> {

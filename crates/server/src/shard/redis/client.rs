@@ -30,7 +30,7 @@ pub(super) struct RedisClient {
     /// The settings of its listener when it connected.
     pub(super) listener: Arc<Settings>,
     pub(super) socket: Arc<Socket>,
-    pub(super) caller: Caller,
+    pub(super) caller: Arc<Caller>,
     pub(super) reader: AbortHandle,
     pub(super) read_control: Arc<ReadControl>,
     /// Set while the socket does not take all replies.

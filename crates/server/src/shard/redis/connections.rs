@@ -33,11 +33,13 @@ use crate::inbox::new_connection::NewRedisClient;
 use crate::shard::connections::NumberHasher;
 use crate::state::NodeState;
 use crate::state::partial_commands::PartialCommand;
+use key_reports::KeyReports;
 use timeouts::TimeoutCheck;
 
 mod access;
 mod databases;
 mod drain;
+mod key_reports;
 mod memory;
 mod subscribers;
 mod timeouts;
@@ -68,6 +70,7 @@ pub(crate) struct RedisConnections {
     held: HeldClients,
     settings: CurrentSettings,
     effects: Effects,
+    key_reports: KeyReports,
     requests: Vec<(Origin, Request)>,
     broadcasts: Vec<NewBroadcast>,
     /// Clients that have left while a command of theirs may be blocked.
@@ -99,6 +102,7 @@ impl RedisConnections {
             held: HeldClients::default(),
             settings: CurrentSettings::new(active, limits),
             effects: Effects::default(),
+            key_reports: KeyReports::default(),
             requests: Vec::new(),
             broadcasts: Vec::new(),
             left: Vec::new(),
@@ -226,7 +230,7 @@ impl RedisConnections {
             creating: None,
             closing: None,
             _permit: (permit, self.state.security.clients.add(caller.tls.as_ref())),
-            caller,
+            caller: Arc::new(caller),
         };
         self.open.insert(id.0, client);
     }
@@ -253,7 +257,10 @@ impl RedisConnections {
         self.carry_out(id);
     }
 
-    pub(crate) fn on_response(&mut self, id: ConnectionId, response: Response) {
+    pub(crate) fn on_response(&mut self, id: ConnectionId, mut response: Response) {
+        if !self.key_reports.is_empty() {
+            self.key_reports.on_response(id, &mut response, &self.state);
+        }
         let Some(client) = self.open.get_mut(&id.0) else { return self.publish_for_closed(id, &response) };
         if let Some(name) = client.creating.take() {
             return self.on_created(id, &name, &response);

@@ -7,6 +7,7 @@ use quorate_node::ActiveTopology;
 use quorate_resp::{AccessEvent, DriverReply, Limits};
 
 use super::RedisConnections;
+use super::key_reports::Awaited;
 use crate::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 
@@ -34,10 +35,15 @@ impl RedisConnections {
     /// Passes the events of client `id` to the audit log.
     #[cold]
     pub(super) fn report_access(&mut self, id: ConnectionId) {
+        self.key_reports.sweep(self.now.mono, |connection| self.open.contains_key(&connection), &self.state);
         for event in self.effects.access.drain(..) {
             let Some(client) = self.open.get(&id.0) else { continue };
             match event {
                 AccessEvent::LoggedIn(user) => self.state.security.logged_in(&client.caller, &user),
+                AccessEvent::KeysFollow { number, user, name, keyspace } => {
+                    let caller = Arc::clone(&client.caller);
+                    self.key_reports.add(id, number, Awaited { caller, user, verb: name, keyspace });
+                }
                 AccessEvent::Command { user, name, needs, keyspace, names } => {
                     // The machine has decided the same. A command that is denied has one line.
                     let _ = names.subjects().try_for_each(|subject| {
