@@ -328,8 +328,16 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }}: The last complete backup began more than 36 hours ago. The rule is silent until the first backup."
+          summary: "{{ $labels.instance }}: The last complete backup began more than 36 hours ago."
           action: "Check the log of the timer or CronJob, and run `kvctl backup`. Change the threshold if backups are not daily."
+      - alert: QuorateBackupMissing
+        expr: "count without (instance, pod) (up{job=\"quorate\"}) unless count without (instance, pod) (quorate_last_backup_age_seconds)"
+        for: 36h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: For 36 hours no node has known of a complete backup: none has succeeded since the cluster was installed or restored."
+          action: "Check the log of the timer or CronJob, and run `kvctl backup`. Remove this rule if the cluster needs no backups."
       - alert: QuorateLogGrows
         expr: "quorate_wal_retained_bytes > 2147483648"
         for: 10m
