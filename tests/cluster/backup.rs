@@ -1,12 +1,14 @@
 //! Snapshots and backups. Links in comments are to the same failure in other systems.
 
 mod incomplete;
+mod index;
 mod keep;
 mod lineages;
 mod pause;
 mod restore;
 #[cfg(feature = "s3")]
 mod s3;
+mod undo;
 
 use std::collections::BTreeMap;
 use std::fs::Permissions;

@@ -161,7 +161,8 @@ fn a_backup_under_load_has_only_whole_transactions_and_is_restored_with_its_page
         ran
     });
     assert_eq!(backup.code, 0, "{backup:?}");
-    assert_eq!(cluster.run("snapshot dump --from @backup").stdout.lines().count(), 2);
+    let dump = cluster.run("snapshot dump --from @backup").stdout;
+    assert_eq!(dump.lines().filter(|line| !line.contains("\"last\":false")).count(), 2);
     let restore = "restore --from @backup --into test --replace";
     assert_fails(&cluster, restore, 2, "kvctl truncate");
 

@@ -6,6 +6,8 @@ use clap::{Args, Subcommand};
 use quorate_server::config::ByteSize;
 use quorate_types::is_name;
 
+use super::key::Key;
+
 /// A verb about the files of nodes.
 #[derive(Subcommand, Debug)]
 pub enum StorageVerb {
@@ -127,6 +129,9 @@ pub struct Dump {
     /// Only this keyspace
     #[arg(short, long, value_name = "NAME")]
     pub keyspace: Option<String>,
+    /// Only keys with this prefix
+    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
+    pub prefix: Key,
     #[command(flatten)]
     pub nodes: Nodes,
 }
@@ -165,6 +170,9 @@ pub struct Backup {
     /// In S3, read all runs back, and upload damaged ones again; a directory is always verified
     #[arg(long)]
     pub verify: bool,
+    /// Continue the backups of an earlier cluster of this name, whose last one is set aside
+    #[arg(long)]
+    pub take_over: bool,
     /// Copy this snapshot instead of the current data
     #[arg(long, value_parser = snapshot_name, value_name = "NAME")]
     pub snapshot: Option<String>,
@@ -183,6 +191,7 @@ pub struct Backup {
 
 /// `restore`
 #[derive(Args, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct Restore {
     /// A directory or s3://BUCKET/PATH with backups, or a snapshot in a data directory
     #[arg(long, value_name = "DIR")]
@@ -208,7 +217,16 @@ pub struct Restore {
     /// With --into: only this keyspace
     #[arg(short, long, value_name = "NAME", requires = "into")]
     pub keyspace: Option<String>,
-    /// With --into: leave out damaged partitions and values that are too large, instead of stopping
+    /// With --into: only keys with this prefix
+    #[arg(long, value_name = "TEXT", requires = "into")]
+    pub prefix: Option<Key>,
+    /// With --into: write only the keys that the cluster does not have
+    #[arg(long, requires = "into", conflicts_with = "replace")]
+    pub if_absent: bool,
+    /// With --into: write one keyspace under this name
+    #[arg(long = "as", value_name = "KEYSPACE", requires = "into")]
+    pub renamed: Option<String>,
+    /// With --into: leave out damaged partitions and keys that the cluster can't take, instead of stopping
     #[arg(long, requires = "into")]
     pub partial: bool,
 }

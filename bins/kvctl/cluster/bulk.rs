@@ -50,6 +50,12 @@ impl Patience {
     }
 }
 
+/// Whether the cluster has refused a write for its key or value, so that others may succeed.
+pub fn is_about_one_key(error: &ClientError) -> bool {
+    matches!(error, ClientError::Rejected { reason, .. }
+        if matches!(reason, Refusal::ValueTooLarge { .. } | Refusal::Unsupported { .. }) || reason.is_too_many_siblings())
+}
+
 /// The keyspace into which keys are written, and how.
 pub struct Destination {
     pub client: Client,

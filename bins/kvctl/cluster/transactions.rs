@@ -1,29 +1,69 @@
-//! Runs Redis commands in a serial keyspace, over the native port.
+//! Runs Redis commands in a serial keyspace, over the native port or inside `kvctl`.
+
+use std::sync::{Arc, Mutex};
 
 use quorate_client::{Client, ClientError, Options};
 use quorate_types::{KeyspaceId, Refusal};
 use quorate_wire::{Instruction, Output, Program, Reply, RequestBody, ResponseBody};
 
 use crate::cluster::bulk::Patience;
+use crate::cluster::local_keyspace::LocalKeyspace;
+use crate::output::text::wall_ms;
 
 /// The reply to `PEXPIRETIME` for a key that does not exist.
 pub const ABSENT: i64 = -2;
+/// What a written record counts beside its key and value.
+const WRITE_OVERHEAD_BYTES: usize = 40;
 
-/// A serial keyspace, and the options of the requests to it.
+/// Why a large value was not read or written.
+pub enum Failure {
+    /// Only this value is concerned.
+    Rejected(String),
+    Cluster(ClientError),
+}
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Failure {
+        Failure::Cluster(error)
+    }
+}
+
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Failure::Rejected(why) => why.fmt(f),
+            Failure::Cluster(error) => error.fmt(f),
+        }
+    }
+}
+
+/// A serial keyspace.
 #[derive(Clone)]
-pub struct Transactions {
-    client: Client,
-    keyspace: KeyspaceId,
-    options: Options,
+pub enum Transactions {
+    Cluster { client: Client, keyspace: KeyspaceId, options: Options },
+    Local(Arc<Mutex<LocalKeyspace>>),
 }
 
 impl Transactions {
     /// `keyspace` is `default` if it is not named.
     pub fn new(client: &Client, keyspace: Option<&str>, options: Options) -> Transactions {
-        Transactions {
+        Transactions::Cluster {
             client: client.clone(),
             keyspace: KeyspaceId::of_name(keyspace.unwrap_or("default")),
             options,
+        }
+    }
+
+    /// An empty local keyspace that refuses what a cluster with this limit would.
+    pub fn rehearsal(value_bytes_max: usize) -> Transactions {
+        Transactions::Local(Arc::new(Mutex::new(LocalKeyspace::new(value_bytes_max))))
+    }
+
+    /// The time from which ages in its replies count, as far as it is known here.
+    pub fn wall_ms(&self) -> u64 {
+        match self {
+            Transactions::Cluster { .. } => wall_ms(),
+            Transactions::Local(local) => local.lock().expect("a panic ends kvctl").wall_ms(),
         }
     }
 
@@ -40,9 +80,18 @@ impl Transactions {
 
     /// Runs `commands` as one transaction, at most once.
     pub async fn run_once(&self, commands: &[Instruction]) -> Result<Output, ClientError> {
+        let (client, keyspace, options) = match self {
+            Transactions::Cluster { client, keyspace, options } => (client, *keyspace, options),
+            Transactions::Local(local) => {
+                let failed = |error| {
+                    Output::Aborted(format!("a temporary file of kvctl has failed, so check TMPDIR: {error}"))
+                };
+                return Ok(local.lock().expect("a panic ends kvctl").run(commands).unwrap_or_else(failed));
+            }
+        };
         let program = Box::new(Program { instructions: commands.to_vec(), ..Program::default() });
-        let body = RequestBody::Program { keyspace: self.keyspace, key: None, program };
-        match self.client.forward(body, &self.options).await?.value {
+        let body = RequestBody::Program { keyspace, key: None, program };
+        match client.forward(body, options).await?.value {
             ResponseBody::Executed(executed) => Ok(executed.output),
             _ => Err(ClientError::Nonsense { addr: "a node".to_owned() }),
         }
@@ -58,6 +107,22 @@ impl Transactions {
             }
         }
     }
+}
+
+/// What a record counts against `serial_write_bytes_max`.
+pub fn write_bytes(key: &[u8], value: &[u8]) -> usize {
+    WRITE_OVERHEAD_BYTES + key.len() + value.len()
+}
+
+/// Refuses a transaction whose records count `bytes`, if a node would.
+pub fn check_write(bytes: usize, value_bytes_max: usize) -> Result<(), String> {
+    let bytes_max = value_bytes_max / 4 * 3;
+    if bytes <= bytes_max {
+        return Ok(());
+    }
+    Err(format!(
+        "it exceeds serial_write_bytes_max = {bytes_max}, three quarters of value_bytes_max: it needs {bytes} bytes"
+    ))
 }
 
 /// The replies in `output`, or its first error.

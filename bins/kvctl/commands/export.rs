@@ -1,7 +1,5 @@
 //! `export`: writes the keys of a keyspace to a file, which appears under its name only when it is complete.
 
-mod parts;
-
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
@@ -17,12 +15,13 @@ use quorate_types::internal::Head;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
-use self::parts::Parts;
 use crate::cli::interchange::{Export, FileFormat, is_gzip};
 use crate::cli::key::quoted_key;
 use crate::cluster::bulk::{Patience, entry_of};
+use crate::cluster::parts::{Parts, Stopped};
 use crate::cluster::session::{Session, rejected};
-use crate::cluster::transactions::Transactions;
+use crate::cluster::transactions::{Failure, Transactions};
+use crate::commands::storage::Problem;
 use crate::output::answer::{Abort, Answer, Ended, Screen};
 use crate::output::exit::Exit;
 use crate::output::failure::RequestInfo;
@@ -193,7 +192,22 @@ impl Exporter<'_> {
             return write(&entry_of(key, [&record])).map(|()| false);
         }
         let transactions = Transactions::new(client, self.args.request.keyspace.as_deref(), options.clone());
-        Parts::new(self.session, &transactions, key, head.kind, write).export().await
+        let write = async |part| write(&Entry::new(key.clone(), [part]));
+        match Parts::new(&transactions, key, head.kind, write).export().await {
+            Ok(has_changed) => Ok(has_changed),
+            Err(Stopped::Write(abort)) => Err(abort),
+            Err(Stopped::Read(Failure::Cluster(error))) => Err(self
+                .session
+                .failed(RequestInfo { verb: "export", key: Some(key), level: None }, &error)
+                .await
+                .into()),
+            Err(Stopped::Read(Failure::Rejected(why))) => {
+                let why = format!("can't read key {}: {why}", quoted_key(key));
+                Err(Problem::new(Exit::Corrupt, why, "restore or delete that key")
+                    .answer("export", "the export is incomplete")
+                    .into())
+            }
+        }
     }
 }
 

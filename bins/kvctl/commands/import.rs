@@ -5,6 +5,7 @@
 
 mod caveats;
 mod duplicates;
+mod forecast;
 mod manifest;
 mod parts;
 mod reasons;
@@ -12,7 +13,6 @@ mod redis;
 mod rejects;
 mod replay;
 mod source;
-mod upload;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -23,19 +23,20 @@ use quorate_client::{ClientError, Options, Refusal};
 use quorate_interchange::{Collections, Entry, Event, is_about_size_or_stream};
 use quorate_types::KeyspaceId;
 use quorate_types::collection::has_mark;
-use quorate_types::limits::{RESERVED_KEY_PREFIX, SIBLINGS_MAX, VALUE_BYTES_MAX};
+use quorate_types::limits::{SIBLINGS_MAX, VALUE_BYTES_MAX};
 use serde_json::json;
 
 use self::duplicates::Duplicates;
+use self::forecast::Forecast;
 use self::reasons::{Reasons, harmless};
 use self::redis::Url;
 use self::rejects::Rejects;
-use self::upload::Upload;
 use crate::cli::interchange::Import;
 use crate::cli::key;
 use crate::cluster::bulk::{Destination, Finished, Stored, Writes};
 use crate::cluster::session::{Session, rejected};
 use crate::cluster::transactions::Transactions;
+use crate::cluster::upload::{Upload, check_serial, split_if_large};
 use crate::commands::storage::Problem;
 use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::exit::Exit;
@@ -61,6 +62,7 @@ pub async fn import(session: &Session, args: &Import, screen: &mut Screen<'_>) -
     session.call(request, destination.probe(keyspace, session.timeout)).await?;
     let mut importer = Importer {
         args,
+        forecast: Box::pin(Forecast::new(session, args, keyspace, &destination)).await,
         destination,
         serial: session.call(request, transactions.is_serial()).await?.then_some(transactions),
         open: None,
@@ -74,7 +76,7 @@ pub async fn import(session: &Session, args: &Import, screen: &mut Screen<'_>) -
     if let Some(note) = database_note(args) {
         writeln!(screen.err, "kvctl: {note}")?;
     }
-    let ended = importer.run(screen).await;
+    let ended = importer.run(screen).await.and_then(|()| importer.forecast.check());
     Ok(screen.show(&importer.answer(ended.err()))?)
 }
 
@@ -132,6 +134,7 @@ struct Importer<'a> {
     duplicates: Duplicates,
     rejects: Rejects,
     caveats: Reasons,
+    forecast: Forecast,
 }
 
 impl Importer<'_> {
@@ -192,20 +195,22 @@ impl Importer<'_> {
         screen: &mut Screen<'_>,
     ) -> Result<(), Problem> {
         if self.serial.is_some() {
-            entry.values.iter_mut().for_each(parts::split_if_large);
+            entry.values.iter_mut().for_each(|value| split_if_large(value, self.value_bytes_max));
         }
         if let [first] = &entry.values[..]
             && first.part.is_some()
         {
             let (key, first) = (entry.key.clone(), first.clone());
             let is_admitted = self.admit(line, &mut entry, now_ms, screen)?;
-            let upload = self.serial.clone().filter(|_| is_admitted).map(Upload::new);
+            let rehearsal = self.args.dry_run.then(|| Transactions::rehearsal(self.value_bytes_max));
+            let upload = rehearsal.or_else(|| self.serial.clone()).filter(|_| is_admitted).map(Upload::new);
             return Box::pin(self.begin(line, key, &first, upload)).await;
         }
         if !self.admit(line, &mut entry, now_ms, screen)? {
             return Ok(());
         }
         if self.args.dry_run {
+            self.forecast.add(&entry.key, entry.bytes());
             self.counts.imported += 1;
             return Ok(());
         }
@@ -260,8 +265,6 @@ impl Importer<'_> {
             (self.serial.is_some(), entry.values.iter().any(|value| value.part.is_some()));
         if is_part && !is_serial {
             Err(format!("it is a stream or a collection in parts; {SERIAL_ADVICE}"))
-        } else if is_serial && entry.key.starts_with(&RESERVED_KEY_PREFIX) {
-            Err("its key begins with the bytes c1517e9b03e85ad4, which a serial keyspace reserves".to_owned())
         } else if bytes > bytes_max && !is_part {
             let advice =
                 if has_mark(&entry.values[0].bytes) { format!("; {SERIAL_ADVICE}") } else { String::new() };
@@ -274,8 +277,10 @@ impl Importer<'_> {
             Err("it is a collection; import it into a keyspace without siblings".to_owned())
         } else if siblings > SIBLINGS_MAX {
             Err(format!("it has more than {SIBLINGS_MAX} siblings; resolve them in the source"))
+        } else if is_serial {
+            check_serial(&entry.key, &entry.values[0], bytes_max)
         } else {
-            Ok(())
+            self.forecast.too_large(entry).map_or(Ok(()), Err)
         }
     }
 

@@ -2,17 +2,20 @@
 
 mod archive;
 mod backup;
+mod cleanup;
 mod coverage;
 mod damage;
 mod destination;
 mod dump;
 mod index;
 mod info;
+mod inventory;
 mod link;
 mod load;
 mod location;
 mod lost;
 mod next_backup;
+mod pages;
 mod pause;
 mod problem;
 mod rate;

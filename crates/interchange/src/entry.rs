@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
-use quorate_types::collection::{Kind, MARK_REFUSAL, has_mark};
+use quorate_types::collection::{Collection, Kind, MARK_REFUSAL, has_mark};
 use quorate_types::key_to_text;
 use quorate_types::limits::VALUE_BYTES_MAX;
 
@@ -92,6 +92,14 @@ impl Value {
     #[must_use]
     pub fn expiring(self, expires_at_ms: Option<u64>) -> Value {
         Value { expires_at_ms, ..self }
+    }
+
+    /// A whole collection as its own only part. Other values stay as they are.
+    #[must_use]
+    pub fn into_part(self) -> Value {
+        let whole = Collection::parse_header(&self.bytes).ok().flatten();
+        let only = whole.map(|whole| Part { is_last: true, ..Part::first(Some(whole.kind())) });
+        Value { part: self.part.or(only), ..self }
     }
 
     /// Whether further parts of the same key follow.

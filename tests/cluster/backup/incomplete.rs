@@ -8,10 +8,10 @@ use quorate_types::Level;
 use super::{dump, entries, flip, one, run, three};
 
 /// Values that compression leaves as they are.
-const MARKED: [&str; 2] = ["the-quick_brown+fox=jumps", "OVER.A,LAZY;DOG:9876543210"];
+pub const MARKED: [&str; 2] = ["the-quick_brown+fox=jumps", "OVER.A,LAZY;DOG:9876543210"];
 
 /// Changes a bit of `value` in the runs of `dir`.
-fn damage(dir: &Path, value: &str) {
+pub fn damage(dir: &Path, value: &str) {
     let damage_one = |path| {
         let mut contents = std::fs::read(&path).expect("a file");
         let at = contents.windows(value.len()).position(|window| window == value.as_bytes())?;
@@ -64,7 +64,7 @@ fn a_dry_run_names_all_that_the_restore_would_stop_at() {
     let (source, restore) = backed_up(&one());
     run(&source, "keyspace create more --n 1", 0, "");
     run(&source, "backup --to @/b", 0, "");
-    run(&source, "restore --from @/b --dry-run --data-dir @/cluster.toml/dir", 0, "not now: ");
+    run(&source, "restore --from @/b --dry-run --data-dir @/cluster.toml/dir", 11, "no data was changed");
     let listed = run(&source, "restore --from @/b --dry-run", 0, "not now: a node is running");
     assert!(listed.stdout.contains("has data"), "{listed:?}");
 

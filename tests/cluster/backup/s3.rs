@@ -187,8 +187,8 @@ fn a_server_that_fails_at_any_step_of_an_upload_or_a_cleanup_leaves_the_listed_b
     let runs = last["nodes"][0]["runs"].as_u64().expect("a number");
     assert_eq!(
         setup.s3.server.keys("db/").len() as u64,
-        runs + 6,
-        "the index, the lock and four small files"
+        runs + 7,
+        "the index, the lock, the description and four small files"
     );
 }
 
@@ -216,6 +216,28 @@ fn a_cleanup_removes_empty_objects_and_former_nodes_on_all_pages_and_nothing_bes
         !key.starts_with("db/node-n1/2/") && !key.starts_with("db/node-n1/runs/0") && key != "db/"
     });
     assert_eq!(left, [others[0], "db/backup.json", "db/lock", others[1]]);
+}
+
+#[test]
+fn a_new_installation_is_restored_from_a_bucket_without_an_index_and_continues_its_backups() {
+    let mut setup = Setup::new();
+    // What a failed first attempt leaves is not taken for a backup.
+    setup
+        .s3
+        .inject(|_, request| request.is("PUT", ".json").then(|| Fault::Reply(error(403, "AccessDenied"))));
+    setup.run(BACKUP, 11, "");
+    setup.s3.heal();
+    setup.run(VERIFY, 2, "has no complete backup");
+    setup.run(&format!("{BACKUP} --keep 3"), 0, "");
+    setup.s3.server.call(Method::Delete, "db/backup.json", &[], b"");
+    setup.cluster.destroy(1);
+    setup.cluster.start_all();
+    setup.cluster.await_members(&[1]);
+    setup.run(BACKUP, 2, "an earlier cluster");
+    setup.run("restore --from s3://backups/db --into test", 0, "100 keys written");
+    setup.run(BACKUP, 0, "before-restore-1");
+    assert_eq!(setup.listed(), [1, 2]);
+    setup.run("restore --from s3://backups/db/before-restore-1 --dry-run", 0, "verified");
 }
 
 #[test]

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use quorate_interchange::{Entry, Event, Part, Value};
-use quorate_types::collection::Collection;
 
 use super::Importer;
-use super::upload::{self, Failure, STEP_BYTES_MAX, Upload};
 use crate::cli::key::to_text;
 use crate::cluster::bulk::{Finished, Stored};
+use crate::cluster::transactions::Failure;
+use crate::cluster::upload::Upload;
 use crate::commands::storage::Problem;
 use crate::output::text::wall_ms;
 
@@ -22,16 +22,6 @@ pub(super) struct Open {
     next: Part,
     /// `None` if the value has been counted already, so that its other parts are skipped.
     upload: Option<Upload>,
-}
-
-/// Makes a whole collection that is too large for one step its own only part.
-pub(super) fn split_if_large(value: &mut Value) {
-    if value.part.is_none()
-        && value.bytes.len() > STEP_BYTES_MAX
-        && let Ok(Some(whole)) = Collection::parse_header(&value.bytes)
-    {
-        value.part.insert(Part::first(Some(whole.kind()))).is_last = true;
-    }
 }
 
 impl Importer<'_> {
@@ -118,14 +108,9 @@ impl Importer<'_> {
         value: &Value,
         part: Part,
     ) -> Result<Option<Stored>, Failure> {
-        let elements = Collection::parse_header(&value.bytes).ok().flatten();
-        let elements = elements.ok_or_else(|| Failure::Rejected(INCOMPLETE.into()))?;
-        if self.args.dry_run {
-            upload::commands(part.kind, key, elements).map_err(Failure::Rejected)?;
-            return Ok(part.is_last.then_some(Stored::Written));
-        }
-        self.counts.sent += 1;
-        upload.add(part.kind, elements).await?;
+        self.counts.sent += u64::from(!self.args.dry_run);
+        self.forecast.add(key, value.bytes.len());
+        upload.add(value).await?;
         if !part.is_last {
             return Ok(None);
         }

@@ -4,19 +4,24 @@
 //! backup.json              the complete backups: their numbers and nodes      replaced as a whole, last
 //! lock                     held by a backup alone; in a directory, shared by readers
 //! node-NAME/runs/*.run     shared by all backups, and the next
-//! node-NAME/NUMBER/        the small files of that node's snapshot
+//! node-NAME/NUMBER/        the small files of that node's snapshot, and a description of the backup
 //! before-loss-NUMBER/      an earlier backup that may have values which the nodes have lost since
+//! before-restore-NUMBER/   the last backup of an earlier cluster of this name
 //! ```
 
+use std::borrow::Borrow;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::Problem;
+use quorate_membership::Topology;
+
 use super::damage::Damage;
-use super::index::{Index, no_backup, node_dir};
+use super::index::{Index, no_backup, node_dir, successor_file};
 use super::location::{self, Location};
+use super::problem::of_io;
 use super::source::Source;
+use super::{Problem, inventory};
 use crate::output::exit::Exit;
 
 /// Takes the lock file of `dir` for reading. `Ok(None)`: there is none, or the file system has no locks.
@@ -47,6 +52,9 @@ pub struct Archive {
     number: Option<u64>,
     /// Its nodes, at least one.
     pub nodes: Vec<String>,
+    /// A warning if `backup.json` is lost, damaged or out of date.
+    pub rebuilt: Option<String>,
+    index: Option<Index>,
     _lock: Option<File>,
 }
 
@@ -61,7 +69,8 @@ impl Archive {
         }
         // A bucket is read without a lock, so that permission to read is enough.
         let lock = if io.is_local() { share_lock(dir).map_err(|InUse| in_use(dir))? } else { None };
-        let (number, nodes) = match Index::read(&*io, dir)? {
+        let (index, rebuilt) = inventory::backups(&io, dir)?;
+        let (number, nodes) = match &index {
             Some(index) => {
                 let number = wanted.unwrap_or(index.newest.number);
                 let entry = index.entries().find(|entry| entry.number == number).ok_or_else(|| {
@@ -75,7 +84,23 @@ impl Archive {
             }
             None => return Err(no_backup(dir)),
         };
-        Ok(Archive { io, dir: dir.to_owned(), number, nodes, _lock: lock })
+        Ok(Archive { io, dir: dir.to_owned(), number, nodes, rebuilt, index, _lock: lock })
+    }
+
+    /// Lets the `cluster` with `topology` make its backups here, if it has replaced the one that made these.
+    pub fn admit_successor(&self, cluster: &str, topology: &Topology) -> Result<(), Problem> {
+        if !self
+            .index
+            .as_ref()
+            .is_some_and(|index| index.cluster == cluster && index.is_of_other_founding(topology))
+        {
+            return Ok(());
+        }
+        // The lock of a directory is held already.
+        let lease = (!self.io.is_local()).then(|| self.io.lock(&self.dir.join("lock")));
+        let _lease = lease.transpose().map_err(of_io("lock", &self.dir))?;
+        let path = self.dir.join(successor_file(topology));
+        self.io.replace(&path, b"").map_err(of_io("write", &path))
     }
 
     /// Whether it is of a cluster, and not one node's snapshot.
@@ -115,6 +140,6 @@ impl Archive {
 }
 
 /// The time before which `sources` have every acknowledged write.
-pub fn created_ms(sources: &[Source]) -> u64 {
-    sources.iter().map(|source| source.snapshot.created_ms).min().unwrap_or_default()
+pub fn created_ms(sources: &[impl Borrow<Source>]) -> u64 {
+    sources.iter().map(|source| source.borrow().snapshot.created_ms).min().unwrap_or_default()
 }

@@ -22,7 +22,7 @@ use super::coverage::Coverage;
 use super::damage::{Damage, Examples, lost_values};
 use super::location::Location;
 use super::next_backup::NextBackup;
-use super::problem::{OTHER_REPLICAS, of_io};
+use super::problem::{OTHER_REPLICAS, notes, of_io};
 use super::rate::RateLimit;
 use super::records::{Records, keyspaces};
 use super::source::Source;
@@ -85,7 +85,7 @@ pub fn backup(
     let may_lack_values = args.snapshot.is_some() || copied.iter().any(|copied| copied.may_lack_values);
     let (lost, lost_hash) =
         if may_lack_values { lost_keys(&sources, &next).map_err(failed)? } else { Default::default() };
-    let kept = next.keep_before_loss(lost_hash).map_err(failed)?;
+    let kept = next.set_aside(&sources, lost_hash).map_err(failed)?;
     let number = next.publish(&sources, lost_hash, args.keep).map_err(|problem| {
         if next.io.is_local() { failed(problem) } else { problem.answer("backup", PERHAPS_PUBLISHED) }
     })?;
@@ -93,11 +93,7 @@ pub fn backup(
     let mut warnings = Vec::from_iter(lost_values(&lost).map(|lacks| {
         format!("{lacks}; it has all other keys. See `kvctl lost list` and `kvctl lost give-up`")
     }));
-    warnings.extend(
-        kept.map(|dir| {
-            format!("the previous backup may have these values, and is kept in {}", dir.display())
-        }),
-    );
+    warnings.extend(kept);
     warnings.extend(coverage.warning());
     warnings.extend(destination_warnings(&next, &copied, to));
     if lost.count == 0 {
@@ -108,11 +104,9 @@ pub fn backup(
                 .map(|problem| format!("some nodes still report the age of an earlier backup: {problem}")),
         );
     }
-    warnings.extend(
-        next.prune(&[]).err().map(|problem| format!("files of the previous backup remain: {problem}")),
-    );
+    warnings.extend(next.finish(&sources));
     let mut answer = render(&sources, &copied, &coverage.skipped, lost.count, micros(started.elapsed()));
-    answer.note.extend(warnings.iter().flat_map(|warning| ["kvctl: ", warning, "\n"]));
+    answer.note += &notes(&warnings);
     answer.json["number"] = json!(number);
     answer.json["snapshots_us"] = json!(pause.map(|pause| micros(pause.snapshots_took())));
     answer.json["warnings"] = json!(warnings);
@@ -173,7 +167,7 @@ fn open_all(
     let sources = all(&named, |(link, name)| {
         Source::on_node(link, name, limit.clone()).map_err(|why| why.if_damaged(OTHER_REPLICAS))
     })?;
-    next.check_cluster(&sources[0])?;
+    next.check_cluster(&sources[0], args)?;
     coverage.check(&sources)?;
     Ok(sources)
 }
@@ -185,12 +179,7 @@ fn copy_all(
     next: &NextBackup,
 ) -> Result<(Vec<Source>, Vec<Copied>), Problem> {
     let sources = open_all(coverage, names, args, next)?;
-    // This makes room, which a bucket has anyway. There, an object that can't be deleted must not prevent all further backups.
-    if next.io.is_local() {
-        next.prune(&sources)?;
-    } else {
-        let _ = next.prune(&sources);
-    }
+    next.prepare(&sources)?;
     let work: Vec<_> = coverage.links.iter().zip(names).zip(&sources).collect();
     let copied = all(&work, |((link, name), source)| copy(link, name, source, next, args))?;
     Ok((sources, copied))

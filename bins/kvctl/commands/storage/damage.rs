@@ -112,3 +112,8 @@ pub fn lost_values(keys: &Examples) -> Option<String> {
     (keys.count > 0)
         .then(|| format!("the backup lacks {} that the nodes had lost: {keys}", counted(keys.count, "value")))
 }
+
+/// The message for the large collections and streams that lack a page; `None` if there are none.
+pub fn unreadable_pages(keys: &Examples) -> Option<String> {
+    (keys.count > 0).then(|| format!("some elements of {} can't be read: {keys}", counted(keys.count, "key")))
+}

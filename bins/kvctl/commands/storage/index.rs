@@ -3,18 +3,25 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use quorate_membership::Topology;
 use quorate_wal::Io;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::problem::of_io;
-use super::{Problem, location};
+use super::archive::created_ms;
+use super::problem::{notes, of_io};
+use super::source::Source;
+use super::{Problem, inventory, location};
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
 use crate::output::table::{Side, Table};
-use crate::output::text::{bytes, count, counted};
+use crate::output::text::{bytes, count, counted, time};
 
 pub const INDEX: &str = "backup.json";
+/// An index of one backup, which is among the small files of each of its nodes.
+pub const DESCRIPTION: &str = "description";
+/// An empty file that exists until the first backup is complete, so that a failed attempt is not taken for a lost index.
+pub const FIRST_ATTEMPT: &str = "backup.json.first";
 pub const NODE_PREFIX: &str = "node-";
 const INDEX_BYTES_MAX: u64 = 16 << 20;
 /// The format of a single backup, which releases 0.2.0 and 0.3.0 use too.
@@ -23,7 +30,7 @@ const FORMAT_OF_ONE: u32 = 1;
 const FORMAT_OF_SEVERAL: u32 = 2;
 
 /// The contents of `backup.json`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Index {
     pub cluster: String,
     /// Tells clusters of one name apart; empty before the founding.
@@ -39,7 +46,7 @@ pub struct Index {
 }
 
 /// One complete backup.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
     pub number: u64,
     pub created: String,
@@ -50,26 +57,65 @@ pub struct Entry {
     /// The size of its runs. Releases up to 0.3.0 did not record it.
     #[serde(default)]
     pub bytes: Option<u64>,
+    /// Whether it was found without a description, and lacks the snapshot of some member.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unconfirmed: bool,
 }
 
 impl Index {
-    pub fn write(&self, io: &dyn Io, dir: &Path) -> Result<(), Problem> {
-        let (path, mut fields) = (dir.join(INDEX), json!(self));
-        fields["format"] = json!(if self.earlier.is_empty() { FORMAT_OF_ONE } else { FORMAT_OF_SEVERAL });
-        io.replace(&path, format!("{fields:#}\n").as_bytes()).map_err(of_io("write", &path))
+    /// The index of one backup that consists of `sources`.
+    pub fn of(sources: &[Source], number: u64) -> Index {
+        Index {
+            cluster: sources[0].snapshot.identity.cluster_name.clone(),
+            founding: founding(&sources[0].saved.topology),
+            newest: Entry {
+                number,
+                created: time(created_ms(sources)),
+                nodes: sources.iter().map(|source| source.node().to_owned()).collect(),
+                bytes: Some(sources.iter().map(|source| source.snapshot.bytes()).sum()),
+                ..Entry::default()
+            },
+            earlier: Vec::new(),
+            keep: None,
+        }
     }
 
-    pub fn read(io: &dyn Io, dir: &Path) -> Result<Option<Index>, Problem> {
-        let path = dir.join(INDEX);
-        let bytes = match io.read(&path, INDEX_BYTES_MAX) {
+    /// The same index with no other backup than `entry`.
+    pub fn only(&self, entry: &Entry) -> Index {
+        let (cluster, founding) = (self.cluster.clone(), self.founding.clone());
+        Index { cluster, founding, newest: entry.clone(), earlier: Vec::new(), keep: self.keep }
+    }
+
+    /// How many backups are to be kept.
+    pub fn kept(&self) -> usize {
+        self.keep.map_or(1, usize::from)
+    }
+
+    /// Whether its cluster had another founding than the one with `topology`.
+    pub fn is_of_other_founding(&self, topology: &Topology) -> bool {
+        !self.founding.is_empty() && self.founding != founding(topology)
+    }
+
+    pub fn write(&self, io: &dyn Io, path: &Path) -> Result<(), Problem> {
+        let mut fields = json!(self);
+        fields["format"] = json!(if self.earlier.is_empty() { FORMAT_OF_ONE } else { FORMAT_OF_SEVERAL });
+        fields["checksum"] = json!(checksum(fields.clone()));
+        io.replace(path, format!("{fields:#}\n").as_bytes()).map_err(of_io("write", path))
+    }
+
+    pub fn read(io: &dyn Io, path: &Path) -> Result<Option<Index>, Problem> {
+        let bytes = match io.read(path, INDEX_BYTES_MAX) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            read => read.map_err(of_io("read", &path))?,
+            read => read.map_err(of_io("read", path))?,
         };
         let invalid = |why: String| {
             Problem::new(Exit::Corrupt, format!("{} is invalid: {why}", path.display()), "another directory")
         };
-        let fields: serde_json::Value =
-            serde_json::from_slice(&bytes).map_err(|why| invalid(why.to_string()))?;
+        let mut fields: Value = serde_json::from_slice(&bytes).map_err(|why| invalid(why.to_string()))?;
+        let stored = fields.as_object_mut().and_then(|fields| fields.remove("checksum"));
+        if stored.as_ref().is_some_and(|stored| *stored != checksum(fields.clone())) {
+            return Err(invalid("its checksum is wrong".to_owned()));
+        }
         let format = fields["format"].as_u64().ok_or_else(|| invalid("it has no format".to_owned()))?;
         if format > FORMAT_OF_SEVERAL.into() {
             let error =
@@ -77,6 +123,10 @@ impl Index {
             return Err(Problem::refused(error, "a newer kvctl"));
         }
         let index: Index = serde_json::from_value(fields).map_err(|why| invalid(why.to_string()))?;
+        // Releases up to 0.4.0 wrote no checksum, and a damaged `keep` would remove backups.
+        if stored.is_none() && index.entries().count() > index.kept() {
+            return Err(invalid("it lists more backups than it keeps".to_owned()));
+        }
         let has_nodes = |entry: &Entry| {
             !entry.nodes.is_empty() && entry.nodes.iter().all(|name| quorate_types::is_name(name))
         };
@@ -93,12 +143,34 @@ impl Index {
     }
 }
 
+fn checksum(mut fields: Value) -> u32 {
+    fields.sort_all_objects();
+    let mut crc = flate2::Crc::new();
+    crc.update(fields.to_string().as_bytes());
+    crc.sum()
+}
+
+fn founding(topology: &Topology) -> String {
+    topology.founding().map(|hash| format!("{hash:016x}")).unwrap_or_default()
+}
+
+/// The name of the empty file that lets the cluster with `topology` continue the backups of an earlier one. The name says it all,
+/// because the user who makes backups may not be able to read a file of the one who restores.
+pub fn successor_file(topology: &Topology) -> String {
+    format!("{INDEX}.successor-{}", founding(topology))
+}
+
+/// The directory with the small files of `node` in one backup of `dir`.
+pub fn small_dir(dir: &Path, node: &str, number: u64) -> PathBuf {
+    node_dir(dir, node).join(number.to_string())
+}
+
 /// The directory of `node` in the backups of `dir`.
 pub fn node_dir(dir: &Path, node: &str) -> PathBuf {
     dir.join(format!("{NODE_PREFIX}{node}"))
 }
 
-/// The problem of a `dir` without `backup.json`.
+/// The problem of a `dir` without backups.
 pub fn no_backup(dir: &Path) -> Problem {
     Problem::refused(
         format!("{} has no complete backup: {INDEX} is missing", dir.display()),
@@ -108,8 +180,9 @@ pub fn no_backup(dir: &Path) -> Problem {
 
 /// Lists the backups in `dir`, oldest first. It needs no lock, because `backup.json` is replaced as a whole.
 pub fn list(dir: &Path) -> Result<Answer, Answer> {
-    let read = || Index::read(&*location::open(dir)?, dir)?.ok_or_else(|| no_backup(dir));
-    let index = read().map_err(|problem| problem.answer("backup list", "nothing was changed"))?;
+    let failed = |problem: Problem| problem.answer("backup list", "nothing was changed");
+    let (index, rebuilt) = location::open(dir).and_then(|io| inventory::backups(&io, dir)).map_err(failed)?;
+    let index = index.ok_or_else(|| failed(no_backup(dir)))?;
     let mut table = Table::new(&[
         ("BACKUP", Side::Right),
         ("CREATED", Side::Left),
@@ -119,7 +192,11 @@ pub fn list(dir: &Path) -> Result<Answer, Answer> {
     ]);
     let mut rows = Vec::new();
     for entry in index.earlier.iter().rev().chain([&index.newest]) {
-        let state = if entry.lost_keys_hash == 0 { "complete" } else { "partial" };
+        let state = match entry {
+            Entry { unconfirmed: true, .. } => "unconfirmed",
+            Entry { lost_keys_hash: 0, .. } => "complete",
+            _ => "partial",
+        };
         table.row([
             entry.number.to_string(),
             entry.created.clone(),
@@ -131,9 +208,9 @@ pub fn list(dir: &Path) -> Result<Answer, Answer> {
             "number": entry.number, "created": entry.created, "nodes": entry.nodes, "bytes": entry.bytes, "state": state,
         }));
     }
-    let (cluster, keep) = (&index.cluster, index.keep.unwrap_or(1));
+    let (cluster, keep) = (&index.cluster, index.kept());
     let backups = counted(rows.len() as u64, "backup");
     let text = format!("{}cluster {cluster}, {backups} of at most {keep}\n", table.render());
     let fields = json!({ "verb": "backup list", "result": "listed", "cluster": cluster, "keep": keep, "backups": rows });
-    Ok(Answer::new(Exit::Ok, text, fields))
+    Ok(Answer::new(Exit::Ok, text, fields).with_note(notes(&rebuilt)))
 }

@@ -1,6 +1,7 @@
 //! Adds a backup to a directory or bucket, and removes those that are no longer kept. [`super::archive`] has the layout.
 //!
-//! Invariant: no file of a backup is removed or changed while `backup.json` names that backup.
+//! Invariant: no intact file of a backup is removed or changed while `backup.json` names that backup, and nothing is removed
+//! before `backup.json` names all backups that [`Inventory`] has found.
 
 use std::fs::Permissions;
 use std::io::ErrorKind;
@@ -8,25 +9,29 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_membership::Topology;
+use quorate_store::disk::runs_dir;
 use quorate_store::disk::snapshot::sync_dir;
-use quorate_store::disk::{Catalog, runs_dir};
-use quorate_wal::io::LockGuard;
+use quorate_wal::io::{LockGuard, OpenMode};
 
-use super::Problem;
-use super::archive::{created_ms, in_use};
-use super::index::{Entry, INDEX, Index, NODE_PREFIX, node_dir};
+use super::archive::in_use;
+use super::index::{
+    DESCRIPTION, FIRST_ATTEMPT, INDEX, Index, NODE_PREFIX, node_dir, small_dir, successor_file,
+};
+use super::inventory::{Inventory, description};
 use super::location::{self, Location};
 use super::problem::of_io;
 use super::source::Source;
+use super::{Problem, cleanup};
+use crate::cli::storage::Backup;
 use crate::output::exit::Exit;
-use crate::output::text::time;
 
 /// A directory or bucket that gets a new backup.
 pub struct NextBackup {
     pub io: Arc<dyn Location>,
     dir: PathBuf,
-    current: Option<Index>,
+    /// The names that `dir` had at the start.
+    names: Vec<String>,
+    inventory: Inventory,
     _lock: Box<dyn LockGuard>,
 }
 
@@ -42,7 +47,9 @@ impl NextBackup {
         };
         let other =
             names.iter().find(|name| !is_ours(name) && !name.starts_with('.') && *name != "lost+found");
-        if let Some(other) = other.filter(|_| !has(INDEX)) {
+        if let Some(other) = other.filter(|_| !has(INDEX))
+            && Inventory::take(&io, dir)?.index.is_none()
+        {
             let error = format!("{} has other files, such as {other}, and no backup", dir.display());
             return Err(Problem::refused(error, "a new or empty directory"));
         }
@@ -50,38 +57,56 @@ impl NextBackup {
             ErrorKind::WouldBlock => in_use(dir),
             _ => of_io("lock", dir)(error),
         })?;
-        let current = Index::read(&*io, dir)?;
-        // To begin with number 1 again would remove all backups.
-        if current.is_none() && has(INDEX) {
-            let error = format!("{} lists {INDEX}, but does not return it", dir.display());
-            return Err(Problem::new(Exit::Files, error, "check its server or disk, then again"));
-        }
-        Ok(NextBackup { current, io, dir: dir.to_owned(), _lock: lock })
+        Ok(NextBackup { inventory: Inventory::take(&io, dir)?, io, dir: dir.to_owned(), names, _lock: lock })
     }
 
     /// When the newest backup was made, if there is one.
     pub fn previous(&self) -> Option<&str> {
-        self.current.as_ref().map(|index| &*index.newest.created)
+        self.inventory.index.as_ref().map(|index| &*index.newest.created)
     }
 
-    /// Refuses to replace the backup of another cluster, also of one that was lost and started anew under its name.
-    pub fn check_cluster(&self, source: &Source) -> Result<(), Problem> {
-        let Some(Index { cluster, founding: theirs, .. }) = &self.current else { return Ok(()) };
-        let which = if *cluster != source.snapshot.identity.cluster_name {
-            "cluster"
-        } else if !theirs.is_empty() && *theirs != founding(&source.saved.topology) {
-            "an earlier cluster named"
+    /// Repairs `backup.json`, and removes what earlier attempts have left, unless `sources` need it.
+    pub fn prepare(&self, sources: &[Source]) -> Result<(), Problem> {
+        let io = &*self.io;
+        if let Some(index) = &self.inventory.index {
+            if self.inventory.rebuilt.is_some() {
+                index.write(io, &self.dir.join(INDEX))?;
+            }
         } else {
-            return Ok(());
-        };
-        Err(Problem::refused(
-            format!("{} has a backup of {which} {cluster}", self.dir.display()),
-            "another directory",
-        ))
+            let path = self.dir.join(FIRST_ATTEMPT);
+            io.replace(&path, b"").map_err(of_io("write", &path))?;
+        }
+        // This makes room, which a bucket has anyway. There, an object that can't be deleted must not prevent all further backups.
+        let pruned = cleanup::prune(io, &self.dir, &self.inventory, sources);
+        if io.is_local() { pruned } else { Ok(()) }
+    }
+
+    /// Refuses to replace the backups of another cluster, also of one that was lost and has started empty under its name.
+    pub fn check_cluster(&self, source: &Source, args: &Backup) -> Result<(), Problem> {
+        let Some(index) = &self.inventory.index else { return Ok(()) };
+        let (dir, cluster, topology) = (self.dir.display(), &index.cluster, &source.saved.topology);
+        if *cluster != source.snapshot.identity.cluster_name {
+            return Err(Problem::refused(
+                format!("{dir} has a backup of cluster {cluster}"),
+                "another directory",
+            ));
+        }
+        if index.is_of_other_founding(topology)
+            && !args.take_over
+            && !self.names.contains(&successor_file(topology))
+        {
+            return Err(Problem::refused(
+                format!("{dir} has a backup of an earlier cluster named {cluster}"),
+                format!(
+                    "`kvctl restore --from {dir} --into {cluster}` first; or --take-over if this cluster has its data; or another directory"
+                ),
+            ));
+        }
+        Ok(())
     }
 
     fn number(&self) -> u64 {
-        self.current.as_ref().map_or(1, |index| index.newest.number.wrapping_add(1))
+        self.inventory.index.as_ref().map_or(1, |index| index.newest.number.wrapping_add(1))
     }
 
     /// The directory with the runs of `node`, and that of its next small files.
@@ -98,31 +123,42 @@ impl NextBackup {
         dir.metadata().is_ok_and(|found| found.permissions().mode() & 0o777 == 0o700)
     }
 
-    /// Keeps the newest backup in a directory of its own if the next one lacks other values than it does: it may have the last
-    /// copy of them. Returns that directory.
-    pub fn keep_before_loss(&self, lost_keys_hash: u64) -> Result<Option<PathBuf>, Problem> {
-        let current =
-            self.current.as_ref().filter(|index| ![0, index.newest.lost_keys_hash].contains(&lost_keys_hash));
-        let Some(index) = current else { return Ok(None) };
-        let (io, number) = (&*self.io, index.newest.number.to_string());
-        let kept = self.dir.join(format!("before-loss-{number}"));
+    /// Keeps the newest backup in a directory of its own if it may have the last copy of some values: if `sources` are of a new
+    /// cluster, or lack other values than it does. Returns a warning that says so.
+    pub fn set_aside(&self, sources: &[Source], lost_keys_hash: u64) -> Result<Option<String>, Problem> {
+        let Some(index) = &self.inventory.index else { return Ok(None) };
+        let last = index.entries().find(|entry| self.inventory.counts(entry)).unwrap_or(&index.newest);
+        let (event, why) = if index.is_of_other_founding(&sources[0].saved.topology) {
+            ("restore", "is the last of an earlier cluster")
+        } else if ![0, last.lost_keys_hash].contains(&lost_keys_hash) {
+            ("loss", "may have these values")
+        } else {
+            return Ok(None);
+        };
+        let (io, number) = (&*self.io, last.number.to_string());
+        let kept = self.dir.join(format!("before-{event}-{number}"));
         io.ensure_dir(&kept).map_err(of_io("create", &kept))?;
         let keep = |node: &String| -> Result<(), Problem> {
             let (from, to) = (node_dir(&self.dir, node), node_dir(&kept, node));
             let snapshot = Source::stored(&self.io, &from.join(&number), &from)?.snapshot;
             io.ensure_dir(&runs_dir(&to)).map_err(of_io("create", &to))?;
             for run in &snapshot.catalog.runs {
-                io.link(&run.path(&from), &run.path(&to)).or_else(|_| io.put_run((io, &from), &to, run))?;
+                // An earlier attempt may have copied it, and a run gets its name only when it is whole.
+                if io.open(&run.path(&to), OpenMode::Read).is_err() {
+                    io.link(&run.path(&from), &run.path(&to))
+                        .or_else(|_| io.put_run((io, &from), &to, run))?;
+                }
             }
             sync_dir(io, &runs_dir(&to))?;
             Ok(snapshot.write(io, &to.join(&number))?)
         };
         // Damage in the old backup must not prevent the new one.
-        let mut problems = index.newest.nodes.iter().filter_map(|node| keep(node).err());
+        let mut problems = last.nodes.iter().filter_map(|node| keep(node).err());
         if let Some(problem) = problems.find(|problem| problem.exit != Exit::Corrupt) {
             return Err(problem);
         }
-        Index { earlier: Vec::new(), keep: None, ..index.clone() }.write(io, &kept).map(|()| Some(kept))
+        Index { keep: None, ..index.only(last) }.write(io, &kept.join(INDEX))?;
+        Ok(Some(format!("the previous backup {why}, and is kept in {}", kept.display())))
     }
 
     /// Makes the copies of `sources`, which are durable, the newest backup, and returns its number. The same write drops the
@@ -133,79 +169,53 @@ impl NextBackup {
         lost_keys_hash: u64,
         keep: Option<u16>,
     ) -> Result<u64, Problem> {
-        let (number, keep) = (self.number(), keep.or_else(|| self.current.as_ref()?.keep));
-        let earlier = self.entries().take(keep.map_or(0, |keep| keep.saturating_sub(1).into()));
-        let index = Index {
-            cluster: sources[0].snapshot.identity.cluster_name.clone(),
-            founding: founding(&sources[0].saved.topology),
-            newest: Entry {
-                number,
-                created: time(created_ms(sources)),
-                nodes: sources.iter().map(|source| source.node().to_owned()).collect(),
-                lost_keys_hash,
-                bytes: Some(sources.iter().map(|source| source.snapshot.bytes()).sum()),
-            },
-            earlier: earlier.cloned().collect(),
-            keep,
-        };
-        index.write(&*self.io, &self.dir)?;
-        self.current = Some(index);
+        let (number, current) = (self.number(), self.inventory.index.as_ref());
+        let mut index = Index { keep: keep.or_else(|| current?.keep), ..Index::of(sources, number) };
+        index.newest.lost_keys_hash = lost_keys_hash;
+        let mut counted = 1;
+        for entry in current.into_iter().flat_map(Index::entries) {
+            if counted < index.kept() {
+                counted += usize::from(self.inventory.counts(entry));
+                index.earlier.push(entry.clone());
+            }
+        }
+        index.write(&*self.io, &self.dir.join(INDEX))?;
+        for node in &index.newest.nodes {
+            self.inventory.numbers.entry(node.clone()).or_default().insert(number);
+        }
+        self.inventory.index = Some(index);
         Ok(number)
     }
 
-    fn entries(&self) -> impl Iterator<Item = &Entry> {
-        self.current.iter().flat_map(Index::entries)
+    /// Describes the published backup of `sources`, and removes what is no longer needed. Returns warnings.
+    pub fn finish(&self, sources: &[Source]) -> Vec<String> {
+        let successor = successor_file(&sources[0].saved.topology);
+        let remove = |name: &str| Ok(self.io.remove_all(&self.dir.join(name))?);
+        let pruned = [FIRST_ATTEMPT, &successor].into_iter().try_for_each(remove);
+        let described = self.describe();
+        let pruned = cleanup::prune(&*self.io, &self.dir, &self.inventory, &[]).and(pruned);
+        let warnings = [
+            self.inventory.rebuilt.clone(),
+            described
+                .err()
+                .map(|problem| format!("a description is missing until the next backup: {problem}")),
+            pruned.err().map(|problem| format!("files of the previous backup remain: {problem}")),
+        ];
+        warnings.into_iter().flatten().collect()
     }
 
-    /// Removes the files that neither a backup nor `next` needs, and the parts of unfinished uploads.
-    pub fn prune(&self, next: &[Source]) -> Result<(), Problem> {
-        for node in self.names(&self.dir)?.iter().filter_map(|name| name.strip_prefix(NODE_PREFIX)) {
-            let dir = node_dir(&self.dir, node);
-            if self.io.is_local() && !runs_dir(&dir).is_dir() {
-                continue;
-            }
-            let Some(needed) = self.needed(node, next)? else { continue };
-            if needed.is_empty() {
-                self.io.remove_all(&dir)?;
-                continue;
-            }
-            for parent in [runs_dir(&dir), dir] {
-                let paths = self.names(&parent)?.into_iter().map(|name| parent.join(name));
-                paths.filter(|path| !needed.contains(path)).try_for_each(|path| self.io.remove_all(&path))?;
+    /// Describes each backup that has no intact description. It follows the write of the index, so a description proves that its
+    /// backup was complete.
+    fn describe(&self) -> Result<(), Problem> {
+        let (io, index) = (&*self.io, self.inventory.index.as_ref().expect("a backup was published"));
+        for entry in index.entries() {
+            let holders = self.inventory.holders(entry.number);
+            if description(io, &self.dir, entry.number, &holders)?.is_none() {
+                let mut paths =
+                    holders.iter().map(|node| small_dir(&self.dir, node, entry.number).join(DESCRIPTION));
+                paths.try_for_each(|path| index.only(entry).write(io, &path))?;
             }
         }
-        self.io.abort_uploads(&node_dir(&self.dir, ""))
+        Ok(())
     }
-
-    /// The paths in the directory of `node` that a backup or `next` needs. `None`: unknown, because a manifest can't be read.
-    fn needed(&self, node: &str, next: &[Source]) -> Result<Option<Vec<PathBuf>>, Problem> {
-        let (dir, mut needed) = (node_dir(&self.dir, node), Vec::new());
-        let mut add = |catalog: &Catalog, small: Option<PathBuf>| {
-            needed.extend(catalog.runs.iter().map(|run| run.path(&dir)).chain([runs_dir(&dir)]).chain(small));
-        };
-        for entry in self.entries().filter(|entry| entry.nodes.iter().any(|one| one == node)) {
-            let small = dir.join(entry.number.to_string());
-            match Catalog::read(&*self.io, &small).map_err(Problem::from) {
-                Ok(Some((_, catalog))) => add(&catalog, Some(small)),
-                Err(problem) if problem.exit != Exit::Corrupt && !self.io.is_local() => return Err(problem),
-                _ => return Ok(None),
-            }
-        }
-        for source in next.iter().filter(|source| source.node() == node) {
-            add(&source.snapshot.catalog, None);
-        }
-        Ok(Some(needed))
-    }
-
-    /// The names in `dir`. A local directory that can't be listed is left as it is.
-    fn names(&self, dir: &Path) -> Result<Vec<String>, Problem> {
-        match self.io.list(dir) {
-            Err(_) if self.io.is_local() => Ok(Vec::new()),
-            names => names.map_err(of_io("list", dir)),
-        }
-    }
-}
-
-fn founding(topology: &Topology) -> String {
-    topology.founding().map(|hash| format!("{hash:016x}")).unwrap_or_default()
 }

@@ -105,6 +105,19 @@ pub fn of_io<'a>(
     move |source| DiskError::Io { action, path: path.into(), source: source.into() }.into()
 }
 
+/// `None` in place of a problem that is about a damaged or missing file.
+pub fn unless_damaged<T>(result: Result<T, Problem>) -> Result<Option<T>, Problem> {
+    match result {
+        Err(problem) if problem.exit == Exit::Corrupt => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// The lines that show `warnings` on standard error.
+pub fn notes<'a>(warnings: impl IntoIterator<Item = &'a String>) -> String {
+    warnings.into_iter().flat_map(|warning| ["kvctl: ", warning, "\n"]).collect()
+}
+
 /// The results that are there, and the problems of the others as one.
 pub fn partition<T>(results: Vec<Result<T, Problem>>) -> (Vec<T>, Option<Problem>) {
     let (mut done, mut merged) = (Vec::new(), None::<Problem>);

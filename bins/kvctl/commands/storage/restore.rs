@@ -23,7 +23,7 @@ use rustix::fs::Access;
 use serde_json::{Value, json};
 
 use super::archive::{Archive, created_ms, share_lock};
-use super::problem::{of_io, partition};
+use super::problem::{notes, of_io, partition};
 use super::source::{Source, has_data};
 use super::{Link, Problem, all, each};
 use crate::cli::{self, Global, storage};
@@ -60,7 +60,8 @@ pub fn restore(args: &storage::Restore, global: &Global, here: &Path) -> Result<
     let config = config_file(global, here).map(|file| Config::load(&file)).transpose()?;
     let unchanged = |problem: Problem| problem.answer(VERB, UNCHANGED);
     let plan = Plan::new(args, config).map_err(unchanged)?;
-    if !args.dry_run {
+    // A dry run that says nothing about its targets verifies a backup, which must work beside running nodes.
+    if !args.dry_run || args.replace || args.data_dir.is_some() || !args.nodes.is_empty() {
         all(&plan.targets, |target| plan.check(target)).map_err(unchanged)?;
     }
     let unusable = |problem: Problem| unchanged(problem.if_damaged(OTHER_COPIES));
@@ -75,7 +76,9 @@ pub fn restore(args: &storage::Restore, global: &Global, here: &Path) -> Result<
     } else {
         plan.finish(plan.prepare().map_err(unusable)?)?
     };
-    Ok(plan.render(&outcomes))
+    let mut answer = plan.render(&outcomes);
+    answer.note.insert_str(0, &notes(&plan.archive.rebuilt));
+    Ok(answer)
 }
 
 impl<'a> Plan<'a> {

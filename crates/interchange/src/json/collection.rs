@@ -115,7 +115,7 @@ impl Serialize for Text<'_> {
 /// The JSON of `value` in an export, if it is a collection.
 ///
 /// Millions of short elements could make a record too long to import. The stored bytes then take their place.
-pub(crate) fn exported(Value { bytes, part, .. }: &Value) -> Option<String> {
+pub fn exported(Value { bytes, part, .. }: &Value) -> Option<String> {
     let collection = match part {
         Some(part) => JsonCollection::of_range(part.kind, None, bytes),
         None => JsonCollection::of(bytes)?,
@@ -158,7 +158,7 @@ pub fn parse_collection(json: &str) -> Result<Bytes, String> {
 pub(crate) fn parse_exported(json: &str) -> Result<Value, String> {
     let fields: Fields<'_> = parse(json)?;
     let is_stream = fields.r#type == "stream";
-    if fields.length.is_some() || (is_stream && fields.part.is_none() && fields.elements.is_none()) {
+    if fields.part.is_none() && (fields.length.is_some() || (is_stream && fields.elements.is_none())) {
         return Err("it only describes a large collection or a stream, whose elements `kvctl export` writes"
             .to_owned());
     }

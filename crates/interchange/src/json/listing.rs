@@ -11,10 +11,9 @@
 use std::io;
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
-use bytes::Bytes;
 use quorate_types::limits::SIBLINGS_MAX;
 
-use super::collection::{parse_collection, parse_exported};
+use super::collection::parse_exported;
 use super::object::{Object, parse, text_of};
 use crate::entry::{Entry, Event, RECORD_BYTES_MAX, Sink, Value, checked_string, invalid};
 use crate::expiry;
@@ -132,7 +131,7 @@ fn entry(object: &Object<'_>) -> Result<Entry, String> {
     let value = |of: &Object<'_>| {
         let text = of.text("value")?;
         let value = match of.json("encoding") {
-            None | Some("\"utf8\"") if is_wrapped(object) => Value::new(wrapped_value(&text)?, None),
+            None | Some("\"utf8\"") if is_wrapped(object) => wrapped_value(&text)?,
             None | Some("\"utf8\"") => Value::new(text, None),
             Some("\"base64\"") => Value::new(
                 checked_string(BASE64_STANDARD.decode(text).map_err(|_| "the value is not base64")?)?,
@@ -157,7 +156,11 @@ fn entry(object: &Object<'_>) -> Result<Entry, String> {
     Ok(Entry::new(key(object)?, holders.iter().map(value).collect::<Result<Vec<_>, String>>()?))
 }
 
-fn wrapped_value(json: &str) -> Result<Bytes, String> {
+fn wrapped_value(json: &str) -> Result<Value, String> {
     let wrapper: Object<'_> = parse(json)?;
-    if wrapper.json("type").is_some() { parse_collection(json) } else { checked_string(wrapper.unwrapped()?) }
+    if wrapper.json("type").is_some() {
+        parse_exported(json)
+    } else {
+        Ok(Value::new(checked_string(wrapper.unwrapped()?)?, None))
+    }
 }

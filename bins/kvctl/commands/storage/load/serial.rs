@@ -10,7 +10,7 @@ use quorate_wire::{Instruction, KeyspaceSpec};
 
 use super::target::{EMPTY_ADVICE, check_empty};
 use super::{Loader, check_no_new_damage, of_client, options};
-use crate::cluster::transactions::{Transactions, replies};
+use crate::cluster::transactions::{Transactions, check_write, replies, write_bytes};
 use crate::commands::storage::Problem;
 use crate::commands::storage::damage::Damage;
 use crate::commands::storage::records::{Entry, Records};
@@ -19,19 +19,26 @@ use crate::output::text::wall_ms;
 /// The most records in one transaction, and their most bytes, unless one alone has more.
 const BATCH_RECORDS_MAX: usize = 512;
 const BATCH_BYTES_MAX: usize = 256 << 10;
+/// A node refuses a page from more than a minute in the future. This leaves half of that for the difference to its clock.
+const AHEAD_MS_MAX: u64 = 30_000;
 /// The byte after the reserved prefix in the key of the journal.
 const JOURNAL_TAG: u8 = b'j';
 
-impl Loader {
+impl Loader<'_> {
     /// Returns the number of keys written. `known` is the damage that the survey has found.
     pub(super) async fn copy_serial(&self, spec: &KeyspaceSpec, known: &Damage) -> Result<u64, Problem> {
-        let (options, only) = (options(&self.session).keyspace(&spec.name), std::slice::from_ref(spec));
+        let name = &self.target.specs[&spec.id].name;
+        let (options, only) = (options(&self.session).keyspace(name), std::slice::from_ref(spec));
         // A keyspace without keys may still be freeing pages that have the same ids as those of the backup.
-        check_empty(&self.session, &spec.name, EMPTY_ADVICE).await?;
+        check_empty(&self.session, name, &[], EMPTY_ADVICE).await?;
         self.session.client.truncate(Force::Yes, &options).await.map_err(of_client)?;
-        let transactions = Transactions::new(&self.session.client, Some(&spec.name), options);
-        let (mut batch, mut keys, mut due) =
-            (Batch { transactions, commands: Vec::new(), bytes: 0 }, 0, None);
+        let transactions = Transactions::new(&self.session.client, Some(name), options);
+        let value_bytes_max = self.target.capacity.value_bytes_max();
+        let (mut batch, mut keys, mut due) = (
+            Batch { transactions, commands: Vec::new(), bytes: 0, value_bytes_max, first: String::new() },
+            0,
+            None,
+        );
         for are_internal in [true, false] {
             let mut records = Records::of(&self.sources, only, Damage::default())?;
             while let Some(entry) = records.next()? {
@@ -39,17 +46,14 @@ impl Loader {
                 // The pages of an expired head are freed only through that head.
                 let is_wanted =
                     entry.is_internal(only) == are_internal && (!values.is_empty() || entry.head().is_some());
-                if !is_wanted
-                    || is_journal(&entry.key)
-                    || self.target.capacity.too_large(spec, &values).is_some()
-                {
+                if !is_wanted || is_journal(&entry.key) {
                     continue;
                 }
                 if is_due_key(&entry.key) {
                     due = Some(load_command(&entry));
                 } else {
                     keys += u64::from(!are_internal && !values.is_empty());
-                    batch.add(load_command(&entry)).await?;
+                    batch.add(&entry, only).await?;
                 }
             }
             batch.send().await?;
@@ -59,6 +63,17 @@ impl Loader {
         let output = batch.transactions.run_once(due.as_slice()).await.map_err(of_client)?;
         replies(output).map(|_| keys).map_err(refused)
     }
+}
+
+/// Whether a cluster with this limit takes the record as it is.
+pub(super) fn can_copy(entry: &Entry, value_bytes_max: usize) -> bool {
+    !entry.is_lost
+        && check_write(size(entry), value_bytes_max).is_ok()
+        && entry.record.version.timestamp.wall_ms() <= wall_ms() + AHEAD_MS_MAX
+}
+
+fn size(entry: &Entry) -> usize {
+    write_bytes(&entry.key, entry.record.value.as_deref().unwrap_or_default())
 }
 
 pub(super) fn is_journal(key: &[u8]) -> bool {
@@ -78,21 +93,37 @@ struct Batch {
     transactions: Transactions,
     commands: Vec<Instruction>,
     bytes: usize,
+    value_bytes_max: usize,
+    /// The name of its first record.
+    first: String,
 }
 
 impl Batch {
-    async fn add(&mut self, command: Instruction) -> Result<(), Problem> {
-        if self.commands.len() == BATCH_RECORDS_MAX || self.bytes + command.bytes() > BATCH_BYTES_MAX {
+    async fn add(&mut self, entry: &Entry, keyspaces: &[KeyspaceSpec]) -> Result<(), Problem> {
+        let bytes = self.bytes + size(entry);
+        if self.commands.len() == BATCH_RECORDS_MAX
+            || bytes > BATCH_BYTES_MAX
+            || check_write(bytes, self.value_bytes_max).is_err()
+        {
             self.send().await?;
         }
-        self.bytes += command.bytes();
-        self.commands.push(command);
+        if self.commands.is_empty() {
+            self.first = entry.name(keyspaces);
+        }
+        self.bytes += size(entry);
+        self.commands.push(load_command(entry));
         Ok(())
     }
 
     async fn send(&mut self) -> Result<(), Problem> {
-        let output = self.transactions.run(&self.commands).await.map_err(of_client)?;
+        if self.commands.is_empty() {
+            return Ok(());
+        }
+        let output = self.transactions.run(&self.commands).await.map_err(of_client);
         (self.commands, self.bytes) = (Vec::new(), 0);
-        replies(output).map(drop).map_err(refused)
+        output.and_then(|output| replies(output).map(drop).map_err(refused)).map_err(|problem| Problem {
+            errors: vec![format!("can't write {} and the records after it: {problem}", self.first)],
+            ..problem
+        })
     }
 }

@@ -2,28 +2,26 @@
 
 use bytes::Bytes;
 use quorate_commands::{Selection, Slice, instruction};
-use quorate_interchange::{Entry, Part, stream};
+use quorate_interchange::{Part, Value, stream};
 use quorate_types::collection::{Collection, Kind};
 use quorate_wire::{Instruction, Output, Reply};
 
-use crate::cli::key::quoted_key;
-use crate::cluster::session::Session;
-use crate::cluster::transactions::{ABSENT, Transactions, of_read, replies};
-use crate::commands::storage::Problem;
-use crate::output::answer::Abort;
-use crate::output::exit::Exit;
-use crate::output::failure::RequestInfo;
-use crate::output::text::wall_ms;
+use crate::cluster::transactions::{ABSENT, Failure, Transactions, of_read, replies};
 
 /// The most elements in one range. It is halved whenever a range is too large for a reply.
 const RANGE_ELEMENTS_MAX: u32 = 2_000;
 
+/// Why not all parts were passed on.
+pub enum Stopped<E> {
+    Read(Failure),
+    Write(E),
+}
+
 /// The export of one key.
-pub(super) struct Parts<'a> {
-    session: &'a Session,
+pub struct Parts<'a, W> {
     transactions: &'a Transactions,
     key: &'a Bytes,
-    write: &'a mut dyn FnMut(&Entry) -> Result<(), Abort>,
+    write: W,
     part: Part,
     /// The elements that were read last. They are written once it is known whether more follow.
     unwritten: Bytes,
@@ -34,17 +32,10 @@ pub(super) struct Parts<'a> {
     expires_at_ms: Option<u64>,
 }
 
-impl<'a> Parts<'a> {
-    pub(super) fn new(
-        session: &'a Session,
-        transactions: &'a Transactions,
-        key: &'a Bytes,
-        kind: Option<Kind>,
-        write: &'a mut dyn FnMut(&Entry) -> Result<(), Abort>,
-    ) -> Parts<'a> {
+impl<'a, E, W: AsyncFnMut(Value) -> Result<(), E>> Parts<'a, W> {
+    pub fn new(transactions: &'a Transactions, key: &'a Bytes, kind: Option<Kind>, write: W) -> Parts<'a, W> {
         let (part, unwritten, limit) = (Part::first(kind), Bytes::new(), RANGE_ELEMENTS_MAX);
         Parts {
-            session,
             transactions,
             key,
             write,
@@ -58,20 +49,20 @@ impl<'a> Parts<'a> {
     }
 
     /// Writes all parts. Returns whether the key has changed meanwhile.
-    pub(super) async fn export(mut self) -> Result<bool, Abort> {
+    pub async fn export(mut self) -> Result<bool, Stopped<E>> {
         self.elements().await?;
         if self.part.kind.is_none() {
             self.state_and_groups().await?;
         }
         if !self.unwritten.is_empty() {
             let value = self.part.finish(self.unwritten).expiring(self.expires_at_ms);
-            (self.write)(&Entry::new(self.key.clone(), [value]))?;
+            (self.write)(value).await.map_err(Stopped::Write)?;
         }
         Ok(self.has_changed)
     }
 
     /// Ends after as many elements as the first range has counted, so that it ends even if the key keeps growing.
-    async fn elements(&mut self) -> Result<(), Abort> {
+    async fn elements(&mut self) -> Result<(), Stopped<E>> {
         let (mut next, mut left, key) = (Selection::default(), u64::MAX, self.key);
         while left > 0 {
             let reply = self.read(|limit| Selection { limit, ..next.clone() }.command(key)).await?;
@@ -86,12 +77,12 @@ impl<'a> Parts<'a> {
                 }
                 None => next.offset = next.offset.saturating_add(read.len() as u32),
             }
-            self.add(slice.elements.clone())?;
+            self.add(slice.elements.clone()).await?;
         }
         Ok(())
     }
 
-    async fn state_and_groups(&mut self) -> Result<(), Abort> {
+    async fn state_and_groups(&mut self) -> Result<(), Stopped<E>> {
         let key = &self.key[..];
         let state = self.read(|_| instruction([b"XINFO", &b"STREAM"[..], key])).await?;
         if state == Reply::Null {
@@ -108,14 +99,14 @@ impl<'a> Parts<'a> {
             let row = |consumer| stream::encode([&b"consumer"[..], &name, &field(consumer, "name")]);
             rows.extend(elements(&consumers).iter().map(row));
             if field(group, "pending") != "0" {
-                self.add(stream::encode(rows.drain(..)))?;
+                self.add(stream::encode(rows.drain(..))).await?;
                 self.pending(&name).await?;
             }
         }
-        self.add(stream::encode(rows))
+        self.add(stream::encode(rows)).await
     }
 
-    async fn pending(&mut self, group: &[u8]) -> Result<(), Abort> {
+    async fn pending(&mut self, group: &[u8]) -> Result<(), Stopped<E>> {
         let (mut from, key) = (b"-".to_vec(), &self.key[..]);
         loop {
             let command = |limit: u32| {
@@ -124,7 +115,7 @@ impl<'a> Parts<'a> {
             let (reply, mut rows) = (self.read(command).await?, Vec::new());
             for entry in elements(&reply) {
                 let [id, consumer, Reply::Integer(idle_ms), deliveries] = elements(entry) else { continue };
-                let at_ms = wall_ms().saturating_sub(idle_ms.cast_unsigned()).to_string();
+                let at_ms = self.transactions.wall_ms().saturating_sub(idle_ms.cast_unsigned()).to_string();
                 rows.push(stream::encode([
                     b"pending",
                     group,
@@ -136,14 +127,14 @@ impl<'a> Parts<'a> {
                 from = after(&text(id));
             }
             let is_last = rows.len() < self.limit as usize;
-            self.add(stream::encode(rows))?;
+            self.add(stream::encode(rows)).await?;
             if is_last {
                 return Ok(());
             }
         }
     }
 
-    fn add(&mut self, elements: Bytes) -> Result<(), Abort> {
+    async fn add(&mut self, elements: Bytes) -> Result<(), Stopped<E>> {
         if elements.is_empty() {
             return Ok(());
         }
@@ -151,19 +142,19 @@ impl<'a> Parts<'a> {
         if earlier.is_empty() {
             return Ok(());
         }
-        (self.write)(&Entry::new(self.key.clone(), [self.part.fill(earlier).expiring(self.expires_at_ms)]))
+        (self.write)(self.part.fill(earlier).expiring(self.expires_at_ms)).await.map_err(Stopped::Write)
     }
 
     /// The reply to `command`, which is made for a limit on its elements. It is null if a change of the key has made it fail.
-    async fn read(&mut self, command: impl Fn(u32) -> Instruction) -> Result<Reply, Abort> {
+    async fn read(&mut self, command: impl Fn(u32) -> Instruction) -> Result<Reply, Stopped<E>> {
         let [watch, expiry] = ["WATCH", "PEXPIRETIME"].map(|name| instruction([name.as_bytes(), self.key]));
         let output = loop {
             let commands = [watch.clone(), expiry.clone(), command(self.limit)];
-            let read = async { self.transactions.run(&commands).await.map_err(of_read) };
             match self
-                .session
-                .call(RequestInfo { verb: "export", key: Some(self.key), level: None }, read)
-                .await?
+                .transactions
+                .run(&commands)
+                .await
+                .map_err(|error| Stopped::Read(of_read(error).into()))?
             {
                 Output::Aborted(_) if self.limit > 1 => self.limit /= 2,
                 output => break output,
@@ -181,11 +172,7 @@ impl<'a> Parts<'a> {
                 return Ok(Reply::Null);
             }
         }
-        let why =
-            format!("can't read key {}: {}", quoted_key(self.key), replies(output).err().unwrap_or_default());
-        Err(Problem::new(Exit::Corrupt, why, "restore or delete that key")
-            .answer("export", "the export is incomplete")
-            .into())
+        Err(Stopped::Read(Failure::Rejected(replies(output).err().unwrap_or_default())))
     }
 }
 

@@ -7,18 +7,18 @@ use std::borrow::Cow;
 use std::hash::{BuildHasher as _, RandomState};
 
 use bytes::Bytes;
-use quorate_client::ClientError;
 use quorate_commands::{instruction, transaction_start};
-use quorate_interchange::stream;
+use quorate_interchange::{Part, Value, stream};
 use quorate_types::collection::{Collection, Kind, score_text};
+use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_wire::{Instruction, Output, Reply};
 
 use crate::cluster::bulk::{Patience, Stored};
-use crate::cluster::transactions::{ABSENT, Transactions, replies};
+use crate::cluster::transactions::{ABSENT, Failure, Transactions, check_write, replies, write_bytes};
 use crate::output::text::wall_ms;
 
 /// The most bytes of elements in one step, unless one alone has more.
-pub(super) const STEP_BYTES_MAX: usize = 256 << 10;
+const STEP_BYTES_MAX: usize = 256 << 10;
 /// The most elements in one step. It is halved whenever a step exceeds a limit, as each element may change other pages.
 const STEP_ELEMENTS_MAX: usize = 512;
 /// How often one step is sent.
@@ -26,21 +26,25 @@ const ATTEMPTS_MAX: usize = 200;
 /// How long the temporary key outlives its last step.
 const LIFETIME_MS: u64 = 3_600_000;
 
-/// Why a value was not written.
-pub(super) enum Failure {
-    /// Only this value is concerned.
-    Rejected(String),
-    Cluster(ClientError),
-}
-
-impl From<ClientError> for Failure {
-    fn from(error: ClientError) -> Failure {
-        Failure::Cluster(error)
+/// Makes a whole collection that may be too large for one write its own only part. As pages it can take several times its size.
+pub fn split_if_large(value: &mut Value, value_bytes_max: usize) {
+    if value.bytes.len() > STEP_BYTES_MAX.min(value_bytes_max / 8) {
+        *value = value.clone().into_part();
     }
 }
 
+/// Refuses a key, or a value that is not in parts, if a serial keyspace would.
+pub fn check_serial(key: &[u8], value: &Value, value_bytes_max: usize) -> Result<(), String> {
+    if key.starts_with(&RESERVED_KEY_PREFIX) {
+        return Err(
+            "its key begins with the bytes c1517e9b03e85ad4, which a serial keyspace reserves".to_owned()
+        );
+    }
+    if value.part.is_some() { Ok(()) } else { check_write(write_bytes(key, &value.bytes), value_bytes_max) }
+}
+
 /// A value that is being built.
-pub(super) struct Upload {
+pub struct Upload {
     transactions: Transactions,
     temporary: Bytes,
     /// The expiry that the last applied step has set.
@@ -51,17 +55,18 @@ pub(super) struct Upload {
 }
 
 impl Upload {
-    pub(super) fn new(transactions: Transactions) -> Upload {
+    pub fn new(transactions: Transactions) -> Upload {
         let temporary = format!("kvctl-import-{:016x}", RandomState::new().hash_one(wall_ms())).into();
         Upload { transactions, temporary, applied_ms: ABSENT, sent_ms: 0, step_elements: STEP_ELEMENTS_MAX }
     }
 
-    /// Appends the `elements` of a collection of `kind`, or else rows of a stream.
-    pub(super) async fn add(
-        &mut self,
-        kind: Option<Kind>,
-        mut elements: Collection<'_>,
-    ) -> Result<(), Failure> {
+    /// Appends a part of a collection or of a stream.
+    pub async fn add(&mut self, part: &Value) -> Result<(), Failure> {
+        let (Some(Part { kind, .. }), Ok(Some(mut elements))) =
+            (part.part, Collection::parse_header(&part.bytes))
+        else {
+            return Err(Failure::Rejected("one of its parts has no elements".to_owned()));
+        };
         while !elements.is_empty() {
             let (mut rest, mut count, mut bytes) = (elements, 0, 0);
             let step = rest.take_while(|element| {
@@ -87,7 +92,7 @@ impl Upload {
     }
 
     /// Moves the value to `key` with the command `rename`, which is `RENAME` or `RENAMENX`.
-    pub(super) async fn finish(
+    pub async fn finish(
         &self,
         rename: &str,
         key: &[u8],
@@ -102,14 +107,20 @@ impl Upload {
         };
         let commands =
             [expire, instruction([rename.as_bytes(), temporary, key]), instruction([b"DEL", temporary])];
-        let replies =
-            self.apply(&commands, ABSENT).await?.map(replies).transpose().map_err(Failure::Rejected)?;
+        let output = self.apply(&commands, ABSENT).await?;
+        // If the value has expired during the upload, the first command has deleted it, and there was nothing to rename.
+        if let Some(Output::Finished { replies, .. }) = &output
+            && let [Reply::Integer(1), Reply::Error(_), Reply::Integer(0)] = replies[..]
+        {
+            return Ok(Stored::Written);
+        }
+        let replies = output.map(replies).transpose().map_err(Failure::Rejected)?;
         let is_kept = matches!(replies.as_deref(), Some([_, Reply::Integer(0), _]));
         Ok(if is_kept { Stored::ExistingKept } else { Stored::Written })
     }
 
     /// Deletes what has been built. If that fails, it expires.
-    pub(super) async fn discard(self) {
+    pub async fn discard(self) {
         if self.sent_ms > 0 {
             let _ = self.transactions.run_once(&[instruction([b"DEL", &self.temporary[..]])]).await;
         }
@@ -147,11 +158,7 @@ impl Upload {
 }
 
 /// The commands that append `elements` to `key`.
-pub(super) fn commands(
-    kind: Option<Kind>,
-    key: &[u8],
-    elements: Collection<'_>,
-) -> Result<Vec<Instruction>, String> {
+fn commands(kind: Option<Kind>, key: &[u8], elements: Collection<'_>) -> Result<Vec<Instruction>, String> {
     let Some(kind) = kind else {
         let rows: Vec<_> =
             elements.iter().map(|row| stream::commands(key, row.member)).collect::<Result<_, _>>()?;

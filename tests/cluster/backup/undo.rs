@@ -1,0 +1,149 @@
+//! Restores of some keys beside newer ones, and dry runs that agree with the real ones.
+
+use std::collections::BTreeMap;
+
+use quorate_test_support::cluster::{Cluster, Spec};
+use serde_json::{Value, json};
+
+use super::incomplete::{MARKED, damage};
+use super::{one, run};
+
+/// The line of an export that has a whole collection or stream.
+fn collection(key: &str, kind: &str, elements: &Value) -> String {
+    let value = json!({ "part": 0, "last": true, "type": kind, "elements": elements });
+    format!(
+        "{}\n",
+        json!({ "key": key, "value": value, "encoding": "collection", "expires_at_ms": 4_102_444_800_000_u64 })
+    )
+}
+
+/// A serial keyspace with five large values whose keys begin with `q:` and the strings `q:text` and `other`, and its backup.
+fn backed_up() -> Cluster {
+    let cluster = Cluster::start(&Spec { keyspace: "serial = true", ..one() });
+    cluster.await_members(&[1]);
+    let member = |i| format!("{i:0100}");
+    let pairs: Value = (0..150).map(|i| json!([member(i), i.to_string()])).collect();
+    let stream = json!([
+        ["1-1", "a", "b"],
+        ["state", "3-0", "5", "1-0"],
+        ["group", "g", "1-1", "1"],
+        ["consumer", "g", "c"],
+        ["pending", "g", "c", "1-1", "1700000000000", "4"]
+    ]);
+    let lines = [
+        collection(
+            "q:list",
+            "list",
+            &(0..2_100).map(|i| format!("job-{i}")).chain([MARKED[0].to_owned()]).collect(),
+        ),
+        collection("q:set", "set", &(0..150).map(member).collect()),
+        collection("q:hash", "hash", &pairs),
+        collection("q:zset", "zset", &pairs),
+        collection("q:stream", "stream", &stream),
+        format!(
+            "{}\n{}\n",
+            json!({ "key": "q:text", "value": "t".repeat(30_000) }),
+            json!({ "key": "other", "value": "old" })
+        ),
+    ];
+    cluster.write("in.jsonl", &lines.concat());
+    run(&cluster, "import @/in.jsonl --timeout 30s", 0, "7 records imported");
+    run(&cluster, "backup --to @/b", 0, "");
+    cluster
+}
+
+/// The values and expiries of the keys that begin with `q:` in a backup.
+fn queues(cluster: &Cluster, flags: &str) -> BTreeMap<String, Vec<[Value; 2]>> {
+    let mut keys = BTreeMap::<_, Vec<_>>::new();
+    for line in run(cluster, &format!("snapshot dump --prefix q: {flags}"), 0, "").stdout.lines() {
+        let line: Value = line.parse().expect("JSON");
+        let key = line["key"]["utf8"].as_str().expect("text").to_owned();
+        keys.entry(key).or_default().push([line["value"].clone(), line["expires_at"].clone()]);
+    }
+    keys
+}
+
+#[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
+fn deleted_keys_of_every_type_come_back_and_newer_keys_stay() {
+    let cluster = backed_up();
+    let restore = |flags: &str, code, text| {
+        run(&cluster, &format!("restore --from @/b --into test {flags}"), code, text)
+    };
+    run(&cluster, "put other new", 0, "");
+    restore("--prefix q:", 2, "has keys with that prefix");
+    restore("--prefix none", 0, "has no key with that prefix");
+    run(&cluster, "del --prefix q: --yes", 0, "");
+    restore("--prefix q:s", 0, "2 keys written");
+    run(&cluster, "put q:list newer", 0, "");
+    restore("--if-absent", 0, "3 keys written into cluster test, 4 existed already");
+    run(&cluster, "get q:list", 0, "newer");
+    restore("--prefix q:l --replace", 0, "1 key written");
+    restore("--as whole", 0, "7 keys written");
+    run(&cluster, "get other", 0, "new");
+    run(&cluster, "get other -k whole", 0, "old");
+    run(&cluster, "keyspace create dumped -n 1 --serial", 0, "");
+    cluster.write("dump.jsonl", &run(&cluster, "snapshot dump --from @/b", 0, "").stdout);
+    run(&cluster, "import @/dump.jsonl -k dumped --timeout 30s", 0, "7 records imported");
+
+    run(&cluster, "snapshot create after", 0, "");
+    let before = queues(&cluster, "--from @/b");
+    assert_eq!((before.len(), &before["q:list"][1][0]["elements"][99]), (6, &json!("job-2099")));
+    assert_eq!(
+        before["q:stream"][2][0]["elements"],
+        json!([["pending", "g", "c", "1-1", "1700000000000", "4"]])
+    );
+    for keyspace in ["default", "whole", "dumped"] {
+        assert!(queues(&cluster, &format!("after -k {keyspace}")) == before, "{keyspace}");
+    }
+
+    damage(&cluster.file("b/node-n1"), MARKED[0]);
+    run(&cluster, "snapshot dump --from @/b", 12, "default/q:list");
+    restore("--as rest --dry-run", 12, "default/q:list");
+    restore("--as rest --partial", 8, "default/q:list");
+    run(&cluster, "get q:list -k rest", 1, "");
+}
+
+#[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
+fn a_dry_run_ends_as_the_real_run_does_and_both_name_the_key() {
+    let source = backed_up();
+    let more = "[limits]\nvalue_bytes_max = \"32KiB\"\n";
+    let mut target = Cluster::start(&Spec { nodes: 2, n: 2, more, ..Spec::default() });
+    target.await_members(&[1, 2]);
+    let both = |target: &Cluster, line: &str, code, text: &str| {
+        run(target, &format!("{line} --dry-run"), code, text);
+        run(target, line, code, text).stdout
+    };
+    let restore = format!("restore --from {} --into test", source.file("b").display());
+    both(&target, &restore, 2, "default/q:stream (only a serial keyspace can hold");
+    both(
+        &target,
+        &format!("{restore} --as jobs"),
+        2,
+        "1 key: default/q:text (it exceeds serial_write_bytes_max",
+    );
+    let fewer = "keyspace jobs gets n = 1, fewer copies than default with n = 2";
+    assert!(both(&target, &format!("{restore} --as jobs --partial"), 8, fewer).contains("6 keys written"));
+    // Without that key it is copied as a whole, in batches that fit the limit.
+    run(&source, "del q:text", 0, "");
+    run(&source, "backup --to @/b", 0, "");
+    assert!(both(&target, &format!("{restore} --as whole"), 0, "").contains("6 keys written"));
+    both(&source, "restore --from @/b --replace", 2, "a node is running");
+
+    let faulty = [
+        collection("disordered", "stream", &json!([["2-1", "a", "b"], ["1-1", "a", "b"]])),
+        collection("huge", "list", &json!(["e".repeat(30_000)])),
+    ];
+    target.write("in.jsonl", &(source.text("in.jsonl") + &faulty.concat()));
+    both(&target, "import @/in.jsonl -k jobs --rejects @/rejects --timeout 30s", 8, ", 3 rejected");
+
+    target.kill(2);
+    target.await_peers_up(1, 0);
+    target.write("in.jsonl", r#"{"key":"k","value":"v"}"#);
+    // The real runs would wait half a minute for the node.
+    for line in ["import @/in.jsonl", "import @/in.jsonl -w all", &format!("{restore} --as new")] {
+        run(&target, &format!("{line} --dry-run"), 4, "nothing was written");
+    }
+    both(&target, "import @/in.jsonl -w one", 0, "1 record");
+}
