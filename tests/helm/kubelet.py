@@ -195,6 +195,8 @@ class Pod:
             try:
                 if "projected" in volume:
                     self.project(volume["projected"], at)
+                elif "emptyDir" in volume:
+                    at.chmod(0o1777)
                 elif not self.claim[0]:
                     claim = self.kubelet.api.call("GET", f"persistentvolumeclaims/{volume['persistentVolumeClaim']['claimName']}")
                     folder = self.kubelet.folder / "volumes" / claim["spec"]["volumeName"]

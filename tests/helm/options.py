@@ -175,6 +175,7 @@ def backups_go_to_a_claim_and_on_schedule_to_s3_and_can_be_restored(db: Release)
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     db.api.call("POST", "persistentvolumeclaims", {"metadata": {"name": "backups"}, "spec": claim})
     db.upgrade(monitoring={"podMonitor": True, "rules": True}, backup={"enabled": True, "existingClaim": "backups"})
+    assert "QuorateBackupMissing" in json.dumps(db.api.get("monitoring.coreos.com", f"prometheusrules/{db.name}"))
     run_job(db, "to-claim")
     assert "quorate_last_backup_age_seconds{" in json.dumps(db.api.get("monitoring.coreos.com", f"prometheusrules/{db.name}"))
 

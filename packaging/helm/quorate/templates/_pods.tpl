@@ -63,10 +63,13 @@ spec:
       resources: {{ toJson .root.Values.jobs.resources }}
       volumeMounts:
         - {name: login, mountPath: /etc/quorate, readOnly: true}
+        - {name: tmp, mountPath: /tmp}
         {{- if $backup.existingClaim }}
         - {name: backup, mountPath: /backup}
         {{- end }}
   volumes:
+    # A restore of single keys keeps large collections here.
+    - {name: tmp, emptyDir: {}}
     - name: login
       projected:
         # 0440

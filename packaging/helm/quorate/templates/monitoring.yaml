@@ -38,7 +38,11 @@ data:
 {{- $rules := .Files.Get "alerts.yml" | fromYaml }}
 {{- $label := printf "quorate_cluster=%q" $cluster }}
 {{- range $rules.groups }}
+{{- $group := . }}
 {{- range .rules }}
+{{- if and (eq .alert "QuorateBackupMissing") (not $.Values.backup.enabled) }}
+{{- $_ := set $group "rules" (without $group.rules .) }}
+{{- end }}
 {{- $expr := regexReplaceAll `\b(quorate_\w+)([^\w{]|$)` .expr "${1}{}${2}" }}
 {{- $_ := set . "expr" ($expr | replace "{" (printf "{%s," $label) | replace ",}" "}") }}
 {{- $_ := set .labels "quorate_cluster" $cluster }}
