@@ -253,6 +253,9 @@ impl Runner {
     /// What is done once a second.
     fn check(&mut self, cx: &Context) {
         self.announcements.expire(cx.now.mono);
+        if cx.is_first {
+            self.journal.expire_results(cx.now);
+        }
         if self.upkeep.on_check(cx) && matches!(self.phase, Phase::Idle) {
             exclusive(&mut self.view).clear_cache();
         }

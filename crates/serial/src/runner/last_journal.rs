@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::Stored;
-use quorate_types::{Mono, NodeId, Refusal, Timestamp, Version, mutant};
+use quorate_types::{Mono, NodeId, Now, Refusal, Timestamp, Version, mutant};
 use quorate_wire::{BatchId, WorkResult};
 
 use super::run::Run;
 use super::view::View;
 use crate::journal::{Batches, Journal, Recorded, Times, encode};
 
-/// How long results stay in the journal unless their sender confirms them.
+/// How long results stay in the journal unless their sender confirms them. `kvctl vacuum` waits longer than this.
 const RESULTS_KEPT_FOR_MS: u64 = 30_000;
 /// A larger result is recorded only if its request has written. The others can be asked for again.
 const READ_RESULT_BYTES_MAX: usize = 1 << 10;
@@ -30,6 +30,8 @@ pub(super) struct LastJournal {
     pub(super) is_own: bool,
     /// When to commit, because the record has writes that are stored.
     cleanup_at: Option<Mono>,
+    /// When the oldest results in the record were committed. `batches` lacks those that were confirmed since.
+    oldest_results: Option<Timestamp>,
 }
 
 impl LastJournal {
@@ -51,6 +53,7 @@ impl LastJournal {
         }
         (self.times, self.batches, self.is_own, self.cleanup_at) =
             (journal.times, journal.batches, false, None);
+        self.oldest_results = oldest_results(&self.batches);
         view.replace(journal.writes);
         Ok(true)
     }
@@ -91,6 +94,7 @@ impl LastJournal {
     }
 
     pub(super) fn on_committed(&mut self, times: Times, batches: Batches, version: Option<Version>) {
+        self.oldest_results = oldest_results(&batches);
         *self = LastJournal { times, batches, version, is_current: true, is_own: true, ..*self };
     }
 
@@ -106,6 +110,13 @@ impl LastJournal {
         self.cleanup_at.get_or_insert(now + CLEANUP_DELAY);
     }
 
+    /// Asks for a commit if that would drop results. An idle keyspace would otherwise keep its last popped element on disk.
+    pub(super) fn expire_results(&mut self, now: Now) {
+        if self.oldest_results.is_some_and(|oldest| oldest.wall_ms() + RESULTS_KEPT_FOR_MS < now.wall_ms) {
+            self.clean_up_soon(now.mono);
+        }
+    }
+
     pub(super) fn cleanup_at(&self) -> Option<Mono> {
         self.cleanup_at
     }
@@ -115,6 +126,10 @@ impl LastJournal {
         let is_above = self.version.is_some_and(|version| version.timestamp > self.times.flushed);
         if is_above { self.times.flushed } else { Timestamp(0) }
     }
+}
+
+fn oldest_results(batches: &Batches) -> Option<Timestamp> {
+    batches.values().filter(|batch| !batch.results.is_empty()).map(|batch| batch.committed).min()
 }
 
 fn recorded(result: &WorkResult) -> WorkResult {
@@ -128,4 +143,28 @@ fn recorded(result: &WorkResult) -> WorkResult {
 fn unknown_format() -> WorkResult {
     let what = "this keyspace, whose journal a later release has written; upgrade this node".to_owned();
     WorkResult::Refused(Refusal::Unsupported { what })
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_types::Generation;
+
+    use super::*;
+
+    #[test]
+    fn results_cause_one_commit_after_their_time_even_if_their_sender_has_confirmed_them() {
+        let (mut journal, id) = (LastJournal::default(), |number| BatchId::new(Generation(1), number));
+        let recorded = Recorded { id: id(1), committed: Timestamp(0), results: vec![WorkResult::Forgotten] };
+        journal.on_committed(Times::default(), [(NodeId(1), recorded)].into(), None);
+        journal.on_confirmed(NodeId(1), id(2));
+        let commits_at = |journal: &mut LastJournal, wall_ms| {
+            journal.expire_results(Now { mono: Mono(0), wall_ms });
+            journal.cleanup_at().is_some()
+        };
+        assert!(!commits_at(&mut journal, 30_000));
+        assert!(commits_at(&mut journal, 30_001));
+        journal.on_commit_sent();
+        journal.on_committed(Times::default(), journal.batches.clone(), None);
+        assert!(!commits_at(&mut journal, 90_000));
+    }
 }
