@@ -95,3 +95,14 @@ fn vacuum_erases_runs_log_and_hints_and_names_the_nodes_and_snapshots_that_it_co
         assert_eq!(cluster.get(2, &key.to_string(), Level::All).unwrap().as_deref(), Some(KEPT));
     }
 }
+
+#[test]
+fn a_failed_erasure_shows_until_one_succeeds() {
+    let cluster = start(1, "");
+    let (hints, aside) = (cluster.data_dir(1).join("hints"), cluster.file("hints"));
+    std::fs::create_dir_all(&hints).and_then(|()| std::fs::rename(&hints, &aside)).unwrap();
+    std::fs::write(&hints, "not a directory").unwrap();
+    assert_eq!((cluster.attempt("vacuum --now").code, cluster.counter(1, "erasure_failing")), (4, Some(1)));
+    std::fs::remove_file(&hints).and_then(|()| std::fs::rename(&aside, &hints)).unwrap();
+    assert_eq!((cluster.attempt("vacuum --now").code, cluster.counter(1, "erasure_failing")), (0, Some(0)));
+}

@@ -322,6 +322,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: A checkpoint failed; the log is kept and grows."
           action: "Check disk space and disk errors. The log line shows the file."
+      - alert: QuorateErasureFails
+        expr: "quorate_erasure_failing == 1"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Deleted values can't be erased, so they stay on disk and reach new backups."
+          action: "Check disk space and disk errors, then run `kvctl vacuum`."
       - alert: QuorateBackupOld
         expr: "min without (instance, pod) (quorate_last_backup_age_seconds) > 36 * 3600"
         for: 10m

@@ -21,6 +21,7 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
         ("partitions_behind", state.peer_health.partitions_behind()),
         ("started_empty", state.info.started_empty.into()),
         ("was_behind", state.peer_health.was_behind().into()),
+        ("erasure_failing", state.storage.erasures.lock().failure.is_some().into()),
         ("lost_values", storage.lost_values),
         ("disk_data_bytes", storage.run_bytes + storage.log_bytes),
     ];

@@ -233,6 +233,8 @@ metrics! {
         "How many more files that disk can hold. Absent if its file system has no such limit.";
     Store Gauge "quorate_last_backup_age_seconds" = Found(|s| if_known(s, "last_backup_age_seconds")),
         "Time since the last complete backup began. Absent until one has included this node.";
+    Store Gauge "quorate_erasure_failing" = Found(|s| if_known(s, "erasure_failing")),
+        "1 if the last attempt to erase deleted values from the disk has failed.";
     Log Gauge "quorate_wal_failed" = Found(|s| bare(u64::from(s.status.wal.failed.is_some()))),
         "1 while the node refuses writes: its disk is full, or its log has failed.";
     Store Gauge "quorate_store_keys" ["keyspace"] = Found(|s| per_keyspace(s, |keyspace| keyspace.keys)),
