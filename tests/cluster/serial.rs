@@ -198,14 +198,21 @@ fn commands_over_the_native_port_need_the_permissions_of_their_user() {
 fn pipelines_that_exceed_the_queue_of_a_keyspace_together_wait_and_none_is_refused() {
     let cluster = start(1);
     let command = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$7000\r\n{}\r\n", "v".repeat(7_000));
-    let (pipeline, addr) = (command.repeat(1_000), cluster.at(7379));
+    // One commit lets all pipelines begin.
+    let (pipeline, addr) = (format!("BLPOP gate 0\r\n{}", command.repeat(500)), cluster.at(7379));
     std::thread::scope(|scope| {
-        for _ in 0..20 {
+        for _ in 0..40 {
             scope.spawn(|| {
                 let mut connection = Connection::to(&addr, None);
                 connection.send(pipeline.as_bytes()).expect("sent");
-                (0..1_000).for_each(|_| assert_eq!(connection.line().expect("a reply"), "+OK"));
+                while connection.line().expect("a reply") != "open" {}
+                (0..500).for_each(|_| assert_eq!(connection.line().expect("a reply"), "+OK"));
             });
         }
+        let mut control = Connection::to(&addr, None);
+        cluster.await_that("all clients are blocked", || {
+            control.redis("INFO clients").expect("a reply").contains("blocked_clients:40")
+        });
+        redis(&cluster, &[&format!("RPUSH gate{}", " open".repeat(40))]);
     });
 }

@@ -34,7 +34,7 @@ const READS_MIN: usize = 8;
 const SERIAL_WORK_MAX: usize = 8_192;
 const SHARD_SERIAL_WORK_MIN: usize = 512;
 /// So many small commands of 10,000 clients fit into the other half.
-const SERIAL_SHARE: usize = 4;
+pub(super) const SERIAL_SHARE: usize = 4;
 /// A change holds the old value and the new one.
 const COPIES_PER_CHANGE: u64 = 2;
 /// The least time between two searches for requests that have waited too long.

@@ -31,10 +31,14 @@ use crate::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 use crate::inbox::new_connection::NewRedisClient;
 use crate::shard::connections::NumberHasher;
+use crate::shard::start_queue::SERIAL_SHARE;
 use crate::state::NodeState;
 use crate::state::partial_commands::PartialCommand;
 use key_reports::KeyReports;
 use timeouts::TimeoutCheck;
+
+/// From so many requests that the shard has not taken yet, the clients of serial keyspaces are slowed down.
+const UNCOUNTED_REQUESTS_MAX: usize = 2_048;
 
 mod access;
 mod databases;
@@ -266,7 +270,9 @@ impl RedisConnections {
             return self.on_created(id, &name, &response);
         }
         client.pipeline.on_response();
-        client.machine.set_share(self.share, self.serial_share);
+        // One commit answers many clients at once. Each would start all that it has buffered, before any of that is counted.
+        let is_burst = self.requests.len() >= UNCOUNTED_REQUESTS_MAX;
+        client.machine.set_share(self.share, if is_burst { Some(SERIAL_SHARE) } else { self.serial_share });
         client.machine.on_response(self.now, response, &mut self.effects);
         if self.effects.is_quiet() && !client.machine.awaits_replicas() {
             // The usual case: everything else is done when the replies of this tick are sent.
