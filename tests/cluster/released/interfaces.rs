@@ -80,9 +80,10 @@ fn a_node_has_the_metrics_of_all_releases() {
         .await_that("copies are compared", || metrics(&cluster).contains("quorate_repair_proof_age_seconds"));
     cluster.kill(3);
     cluster.put(1, "missed", "by n3", Level::Quorum).expect("written");
-    cluster.await_that("the hint is shown", || metrics(&cluster).contains("quorate_hints_durable"));
-    let shown = metrics(&cluster);
     let released = listed!("metric-names.txt", "0.1.0", "0.2.0", "0.3.0", "0.4.0");
-    let gone: Vec<&str> = released.into_iter().filter(|name| !shown.contains(*name)).collect();
-    assert_eq!(gone, [LAG_METRIC]);
+    let absent = || {
+        let shown = metrics(&cluster);
+        released.iter().copied().filter(|name| !shown.contains(*name)).collect()
+    };
+    cluster.await_eq(absent, &vec![LAG_METRIC]);
 }
