@@ -67,7 +67,7 @@ impl Pause {
             self.snapshots_took.set(started.elapsed());
             (before, result)
         });
-        // All nodes are told: one may have died, and in a cluster with a node of 0.4.0 each has a pause of its own.
+        // All nodes are asked: one may have died, and in a cluster with a node of 0.4.0 each has a pause of its own.
         let after = self.settle(links, 0);
         let (before, result) = done?;
         let mut stood_still = Ok(());

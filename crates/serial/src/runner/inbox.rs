@@ -50,7 +50,7 @@ impl Arrived {
 #[derive(Clone, Copy, Debug)]
 struct Pause {
     until: Mono,
-    /// When the senders were last told.
+    /// When the senders were last notified.
     noticed: Mono,
 }
 

@@ -151,7 +151,7 @@ impl Eraser {
         }
         let wal = &self.state.info.wal;
         let replay_point = lock_checkpoints(checkpoints).manifest().replay_point;
-        // A node that has written no checkpoint since its start may not have told its log.
+        // A node that has written no checkpoint since its start may not have passed this point to its log.
         wal.checkpoint(replay_point);
         if replay_point < through {
             // One may not be enough, because the replay point stays behind while partitions are loaded.

@@ -1,4 +1,4 @@
-//! Signs a request in its headers. A signed URL could be used again by whoever reads it in a log, so bucket policies may forbid it.
+//! Signs a request in its headers. A signed URL could be used again by anyone who reads it in a log, so bucket policies may forbid it.
 //!
 //! Source: "Authenticating Requests (AWS Signature Version 4)" in the API reference of Amazon S3.
 
