@@ -55,12 +55,13 @@ pub use overlay::{Flag, Overlay};
 pub use quorate_types::ReadRepairPolicy;
 pub use render::{EffectiveValue, reference, render_default};
 pub use section::{KeyInfo, Section};
-pub use security::{AuditConfig, AuthConfig, SecurityConfig, TlsConfig, TlsMode, path_for_node};
+pub use security::path_for_node;
 pub use setting::{ByteSize, Setting, Written, duration_from_text, duration_to_text};
 pub use table::{
-    AdminConfig, CheckpointConfig, ClockConfig, ClusterConfig, ConflictRule, HintsConfig, HttpConfig,
-    KeyspaceConfig, LimitsConfig, LivenessConfig, LogConfig, LogFormat, NodeConfig, ReadsConfig,
-    RepairConfig, RespConfig, ServerConfig, SplitPolicy, SyncPolicy, WalConfig,
+    AdminConfig, AuditConfig, AuthConfig, CheckpointConfig, ClockConfig, ClusterConfig, ConflictRule,
+    HintsConfig, HttpConfig, KeyspaceConfig, LimitsConfig, LivenessConfig, LogConfig, LogFormat, NodeConfig,
+    ReadsConfig, RepairConfig, RespConfig, SecurityConfig, ServerConfig, SplitPolicy, SyncPolicy, TlsConfig,
+    TlsMode, WalConfig,
 };
 
 use address::{Address, Host};
@@ -116,23 +117,11 @@ pub struct Config {
     pub repair: RepairConfig,
     /// Which log lines are written, and in which format.
     pub log: LogConfig,
-    pub(crate) join: table::JoinConfig,
-    pub(crate) trust: security::TrustConfig,
-    pub(crate) gossip: table::GossipConfig,
-    /// One for each of `keyspaces`.
-    options: Vec<table::KeyspaceExtras>,
-    /// One for each of `nodes`.
-    node_options: Vec<table::NodeExtras>,
+    pub(crate) private: PrivateKeys,
     /// Whether flags describe a node that is not in the file.
     has_unlisted_node: bool,
     pub(crate) may_bootstrap: bool,
     pub(crate) kept_zone: Option<String>,
-    faults: table::FaultsConfig,
-    stop: table::StopConfig,
-    memory: table::MemoryConfig,
-    pub(crate) scripts: table::ScriptsConfig,
-    pub(crate) watches: table::WatchesConfig,
-    scrub: table::ScrubConfig,
     file: Option<PathBuf>,
     origins: BTreeMap<String, Origin>,
 }
@@ -231,28 +220,28 @@ impl Config {
 
     /// `admin.faults`: whether operators may inject faults at `admin_addr`.
     pub fn allows_faults(&self) -> bool {
-        self.faults.faults
+        self.private.admin.faults
     }
 
     /// `server.stop_delay`: how long a node still serves after a shutdown was requested.
     pub fn stop_delay(&self) -> Duration {
-        self.stop.stop_delay
+        self.private.server.stop_delay
     }
 
     /// `limits.memory_bytes_max`; 0: by the machine.
     pub fn memory_bytes_max(&self) -> u64 {
-        self.memory.memory_bytes_max.0
+        self.private.limits.memory_bytes_max.0
     }
 
     /// `checkpoint.scrub_interval`: within which every run is read again.
     pub fn scrub_interval(&self) -> Duration {
-        self.scrub.scrub_interval
+        self.private.checkpoint.scrub_interval
     }
 
     /// Whether the values of a keyspace are compressed on disk.
     pub fn is_compressed(&self, keyspace: &str) -> bool {
-        let mut all = self.keyspaces.iter().zip(&self.options);
-        !all.any(|(one, options)| one.name == keyspace && options.compression == table::Compression::None)
+        let mut all = self.keyspaces.iter().zip(&self.private.keyspaces);
+        !all.any(|(one, private)| one.name == keyspace && private.compression == table::Compression::None)
     }
 
     /// Where a listener binds that others reach at `addr`.
@@ -294,13 +283,13 @@ impl Config {
                 node.data_dir = base_dir.join(&node.data_dir).components().collect();
             }
         }
-        let Config { resp, tls, trust, auth, audit, .. } = self;
+        let Config { resp, tls, auth, audit, private, .. } = self;
         let files = [
             &mut resp.password_file,
             &mut tls.ca,
             &mut tls.cert,
             &mut tls.key,
-            &mut trust.client_ca,
+            &mut private.tls.client_ca,
             &mut auth.users_file,
             &mut audit.file,
         ];
@@ -312,8 +301,8 @@ impl Config {
     /// Every table with its path (`limits`, `node.n1`), in the order of the sample file.
     fn tables(&self) -> Vec<(String, &dyn AnySection)> {
         let mut tables: Vec<_> = self.singles().map(|table| (table.name().to_owned(), table)).collect();
-        let nodes = list_tables(&self.nodes, &self.node_options, |node| &node.id);
-        let keyspaces = list_tables(&self.keyspaces, &self.options, |keyspace| &keyspace.name);
+        let nodes = list_tables(&self.nodes, &self.private.nodes, |node| &node.id);
+        let keyspaces = list_tables(&self.keyspaces, &self.private.keyspaces, |keyspace| &keyspace.name);
         let at = tables.iter().take_while(|(name, _)| name == ClusterConfig::NAME).count();
         tables.splice(at..at, nodes.chain(keyspaces));
         tables
@@ -323,11 +312,11 @@ impl Config {
     fn push(&mut self, name: &str) -> usize {
         if name == NodeConfig::NAME {
             self.nodes.push(NodeConfig::default());
-            self.node_options.push(table::NodeExtras::default());
+            self.private.nodes.push(table::node::Private::default());
             self.nodes.len() - 1
         } else {
             self.keyspaces.push(KeyspaceConfig::default());
-            self.options.push(table::KeyspaceExtras::default());
+            self.private.keyspaces.push(table::keyspace::Private::default());
             self.keyspaces.len() - 1
         }
     }
@@ -336,12 +325,15 @@ impl Config {
         if name == NodeConfig::NAME {
             part_with(
                 key,
-                [self.nodes.get_mut(index)? as &mut dyn AnySection, self.node_options.get_mut(index)?],
+                [self.nodes.get_mut(index)? as &mut dyn AnySection, self.private.nodes.get_mut(index)?],
             )
         } else {
             part_with(
                 key,
-                [self.keyspaces.get_mut(index)? as &mut dyn AnySection, self.options.get_mut(index)?],
+                [
+                    self.keyspaces.get_mut(index)? as &mut dyn AnySection,
+                    self.private.keyspaces.get_mut(index)?,
+                ],
             )
         }
     }
@@ -353,47 +345,58 @@ impl Config {
     }
 }
 
-/// Declares the sections that a file has once, in the order in which they are shown.
-///
-/// A section may have several structs, listed one after the other: a new field in a public one would break programs that
-/// construct it.
+/// Lists the sections that a file has once, in the order in which they are shown.
 macro_rules! singles {
-    ($($field:ident),*) => {
+    ($($section:ident),*) => {
+        /// The keys that `table.rs` marks as private, by section.
+        #[derive(Clone, Debug, Default, PartialEq)]
+        pub(crate) struct PrivateKeys {
+            $(pub(crate) $section: table::$section::Private,)*
+            /// One for each of [`Config::nodes`].
+            nodes: Vec<table::node::Private>,
+            /// One for each of [`Config::keyspaces`].
+            keyspaces: Vec<table::keyspace::Private>,
+        }
+
+        /// The settings that follow a reload.
+        fn reloadable() -> impl Iterator<Item = &'static section::Reloadable> {
+            [$(table::$section::RELOADABLE),*].into_iter().flatten().flatten()
+        }
+
         impl Config {
             fn empty(file: Option<&Path>) -> Config {
                 let (file, origins) = (file.map(Path::to_owned), BTreeMap::new());
-                let (nodes, keyspaces, options, node_options, has_unlisted_node, may_bootstrap) = Default::default();
+                let (nodes, keyspaces, private, has_unlisted_node, may_bootstrap, kept_zone) = Default::default();
                 Config {
-                    $($field: Default::default(),)*
-                    nodes, keyspaces, options, node_options, has_unlisted_node, may_bootstrap, file, origins,
-                    kept_zone: None,
+                    $($section: Default::default(),)*
+                    nodes, keyspaces, private, has_unlisted_node, may_bootstrap, kept_zone, file, origins,
                 }
             }
 
             fn singles(&self) -> impl Iterator<Item = &dyn AnySection> {
-                [$(&self.$field as &dyn AnySection),*].into_iter()
+                [$(&self.$section as &dyn AnySection, &self.private.$section),*].into_iter()
             }
 
             fn single(&mut self, name: &str, key: &str) -> Option<&mut dyn AnySection> {
-                let all = [$(&mut self.$field as &mut dyn AnySection),*].into_iter();
+                let all = [$(&mut self.$section as &mut dyn AnySection, &mut self.private.$section),*].into_iter();
                 part_with(key, all.filter(|part| part.name() == name))
             }
         }
     };
 }
 singles!(
-    cluster, join, server, stop, limits, memory, scripts, watches, resp, http, admin, faults, tls, trust,
-    auth, audit, security, reads, liveness, gossip, clock, wal, checkpoint, scrub, hints, repair, log
+    cluster, server, limits, resp, http, admin, tls, auth, audit, security, reads, liveness, clock, wal,
+    checkpoint, hints, repair, log
 );
 
 /// Both structs of each entry of a list, with its path.
 fn list_tables<'a, S: Section>(
     entries: &'a [S],
-    extras: &'a [impl Section],
+    private: &'a [impl Section],
     name_of: fn(&S) -> &String,
 ) -> impl Iterator<Item = (String, &'a dyn AnySection)> {
     entries.iter().enumerate().flat_map(move |(index, entry)| {
-        let parts = [Some(entry as &dyn AnySection), extras.get(index).map(|extras| extras as _)];
+        let parts = [Some(entry as &dyn AnySection), private.get(index).map(|private| private as _)];
         parts.into_iter().flatten().map(move |part| (format!("{}.{}", S::NAME, name_of(entry)), part))
     })
 }
@@ -404,7 +407,7 @@ fn part_with<'a>(
     parts: impl IntoIterator<Item = &'a mut dyn AnySection>,
 ) -> Option<&'a mut dyn AnySection> {
     let distance = |info: &KeyInfo| strsim::damerau_levenshtein(info.name, key);
-    parts.into_iter().min_by_key(|part| part.keys().iter().map(distance).min())
+    parts.into_iter().min_by_key(|part| part.keys().iter().map(distance).min().unwrap_or(usize::MAX))
 }
 
 fn shards_on(cores: usize) -> usize {

@@ -31,8 +31,8 @@ impl Setting for Copies {
 impl Config {
     /// `datacenter` of the node with this id.
     pub fn datacenter(&self, node: &str) -> &str {
-        let mut all = self.nodes.iter().zip(&self.node_options);
-        all.find(|(known, _)| known.id == node).map_or(DEFAULT_DATACENTER, |(_, options)| &options.datacenter)
+        let mut all = self.nodes.iter().zip(&self.private.nodes);
+        all.find(|(known, _)| known.id == node).map_or(DEFAULT_DATACENTER, |(_, private)| &private.datacenter)
     }
 
     /// The same, if the file, a variable or a flag sets it.

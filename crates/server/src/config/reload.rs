@@ -1,4 +1,4 @@
-//! Which settings follow a reload, and what a reload makes of a changed configuration.
+//! What a reload makes of a changed configuration. `table.rs` marks the settings that follow it.
 //!
 //! Invariants:
 //! - the configuration after a reload is one with which the node could have started;
@@ -7,53 +7,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Config, check};
-
-/// Copies one setting into the first configuration.
-type CopySetting = fn(&mut Config, &Config);
-
-/// Declares [`RELOADABLE`] from rows of: section, its struct in [`Config`], keys.
-macro_rules! reloadable {
-    ($($section:literal $part:ident: $($key:ident),+;)+) => {
-        /// The settings that follow a reload. Each must be read from the current policy, or be passed on by `start/reload.rs`.
-        const RELOADABLE: &[(&str, CopySetting)] = &[$($(
-            (concat!($section, ".", stringify!($key)), |to, from| to.$part.$key.clone_from(&from.$part.$key))
-        ),+),+];
-    };
-}
-
-reloadable! {
-    "server" server: drain_timeout;
-    "server" stop: stop_delay;
-    "limits" limits: request_deadline, value_bytes_warn, requests_max, request_bytes_max, peer_requests_max, connections_max;
-    "limits" memory: memory_bytes_max;
-    "limits" scripts: script_time_max, script_memory_max, script_all_digits;
-    "limits" watches: watch_prefixes_max, watch_keys_max, watch_bytes_max, watches_bytes_max, watch_set_bytes_max, watch_idle;
-    "resp" resp: password_file, split, connections_max, arguments_max, command_bytes_max, pipeline_max, reads_max,
-        output_pause_bytes, output_bytes_max, subscriber_bytes_max, write_timeout, command_timeout, pipeline_bytes_max,
-        commands_bytes_max;
-    "http" http: connections_max, requests_max, head_bytes_max, body_bytes_max, bodies_bytes_max, head_timeout, body_timeout,
-        write_timeout, subscribers_max, heartbeat_every;
-    "admin" admin: connections_max;
-    "tls" tls: mode, ca, cert, key, client_certs;
-    "tls" trust: client_ca, allow_unnamed_peers;
-    "auth" auth: users_file, required;
-    "audit" audit: file;
-    "security" security: insecure, reload_interval;
-    "reads" reads: digest_above, hedge_percent_max;
-    "liveness" liveness: silent_after;
-    "liveness" gossip: replace_after;
-    "wal" wal: wal_bytes_max;
-    "checkpoint" checkpoint: checkpoint_interval, checkpoint_slice_bytes;
-    "checkpoint" scrub: scrub_interval;
-    "hints" hints: hint_window, hints_bytes_per_target_max, hints_pending_max, hint_credit_bytes;
-    "repair" repair: repair_interval, background_bytes_per_second;
-    "log" log: filter, slow_request;
-}
+use super::{Config, check, reloadable};
 
 /// Whether the setting with this path, such as `limits.requests_max`, follows a reload.
 pub(super) fn is_reloadable(path: &str) -> bool {
-    RELOADABLE.iter().any(|(known, _)| *known == path)
+    reloadable().any(|(known, _)| *known == path)
 }
 
 /// What a reload makes of a changed configuration.
@@ -110,7 +68,7 @@ impl Started<'_> {
         wanted: &Config,
         left: &mut BTreeMap<String, String>,
     ) -> Option<Config> {
-        let mut changed = RELOADABLE.iter().filter(|(path, _)| left.contains_key(*path));
+        let mut changed = reloadable().filter(|(path, _)| left.contains_key(*path));
         let (path, next) = changed.find_map(|(path, copy)| {
             let mut next = config.clone();
             copy(&mut next, wanted);
@@ -186,6 +144,12 @@ mod tests {
     }
 
     #[test]
+    fn a_private_key_follows_only_if_it_is_marked_as_reloadable() {
+        let both = "[limits]\nwatch_keys_max = 7\nserial_page_bytes = \"1KiB\"";
+        assert_eq!(planned("", both), ["limits.watch_keys_max = 7", "limits.serial_page_bytes"]);
+    }
+
+    #[test]
     fn the_manual_lists_exactly_the_settings_that_follow_a_reload() {
         let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operations/configure.md");
         let page = std::fs::read_to_string(page).unwrap();
@@ -195,6 +159,6 @@ mod tests {
         });
         let shown = config("").shown().into_iter().map(|shown| shown.path).filter(|path| is_reloadable(path));
         let shown: Vec<_> = shown.collect();
-        assert_eq!((listed.collect::<Vec<_>>(), RELOADABLE.len()), (shown.clone(), shown.len()));
+        assert_eq!((listed.collect::<Vec<_>>(), reloadable().count()), (shown.clone(), shown.len()));
     }
 }

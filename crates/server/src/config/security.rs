@@ -1,85 +1,10 @@
-//! The sections for TLS, users and the audit log, and the rule that a node beyond loopback needs them.
+//! What a configuration says about TLS and users, and the rule that a node beyond loopback needs them.
 
 use std::net::ToSocketAddrs as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use super::address::Address;
-use super::section::section;
-use super::setting::word_setting;
-use super::{Config, ConfigError, NodeConfig, ProblemKind};
-
-word_setting! {
-    /// Which connections use TLS.
-    pub enum TlsMode {
-        /// None.
-        Off = "off",
-        /// Both kinds are accepted. Dials try TLS first.
-        Optional = "optional",
-        /// All.
-        Required = "required",
-    }
-    "\"off\", \"optional\" or \"required\""
-}
-
-section! {
-    /// TLS at all addresses of a node, on the same ports. `kvctl cert init` makes the files.
-    pub struct TlsConfig = "tls" {
-        /// "optional" is for turning it on or off without a restart: it accepts connections with and without TLS.
-        mode: TlsMode = TlsMode::Off;
-        /// Certificates of the trusted CAs, PEM. This and the other files are relative to this file.
-        ca: PathBuf = "certs/ca.crt".into();
-        /// Certificate of the node, for the host in its `addr`. {node} is its id.
-        cert: PathBuf = "certs/{node}.crt".into();
-        /// Private key of the node.
-        key: PathBuf = "certs/{node}.key".into();
-        /// Whether clients with TLS need a certificate too.
-        client_certs: bool = false;
-    }
-}
-
-section! {
-    /// Whose certificates are accepted; a part of `[tls]`.
-    pub struct TrustConfig = "tls" {
-        /// Certificates of the CAs that sign client certificates, in PEM format. They are never trusted for nodes. If this is
-        /// empty, clients are verified with `ca`.
-        client_ca: PathBuf = PathBuf::new();
-        /// Whether a peer's certificate may lack the URI urn:quorate:node:ID although that of this node has it. Every server
-        /// certificate of the CA can then join the cluster, so set it only until all nodes have the URI.
-        allow_unnamed_peers: bool = false;
-    }
-}
-
-section! {
-    /// Users.
-    pub struct AuthConfig = "auth" {
-        /// File with the users and their permissions, relative to this file; `kvctl user add` writes it. Empty: no users.
-        users_file: PathBuf = PathBuf::new();
-        /// Whether clients must log in if there is a users file. If false, a client that does not log in has all permissions,
-        /// so use that only while you introduce users in a running cluster.
-        required: bool = true;
-    }
-}
-
-section! {
-    /// The audit log: logins, refusals, requests of operators, reloads.
-    pub struct AuditConfig = "audit" {
-        /// File for the audit log, relative to this file; {node} is the node's id. It is reopened at SIGHUP. If this is empty,
-        /// a node with a users file writes the audit log to standard error, and other nodes write none.
-        file: PathBuf = PathBuf::new();
-    }
-}
-
-section! {
-    /// Safe defaults.
-    pub struct SecurityConfig = "security" {
-        /// Whether the node may listen beyond loopback without TLS and users. Everyone who reaches it can then read and change
-        /// everything.
-        insecure: bool = false;
-        /// Time between two checks whether certificates, users or the password for Redis clients have changed on disk.
-        reload_interval: Duration = Duration::from_secs(30), Duration::from_millis(100) => Duration::from_hours(24);
-    }
-}
+use super::{Config, ConfigError, NodeConfig, ProblemKind, TlsMode};
 
 /// An address of a node that other machines can reach.
 #[derive(Clone, Debug)]
@@ -103,7 +28,7 @@ impl Config {
 
     /// The file with the CAs that sign for clients, if they have their own.
     pub fn client_ca(&self) -> Option<&Path> {
-        Some(self.trust.client_ca.as_path()).filter(|file| !file.as_os_str().is_empty())
+        Some(self.private.tls.client_ca.as_path()).filter(|file| !file.as_os_str().is_empty())
     }
 
     /// The name of the cluster. `None`: the configuration leaves it open, and a node learns it when it joins.

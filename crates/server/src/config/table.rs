@@ -1,6 +1,11 @@
 //! All configuration keys with their types, defaults, ranges and documentation.
 //!
 //! `cluster.toml`, the reference and `kvctl config show` are rendered from this table.
+//!
+//! A row is `key: type = default, least => greatest; [marks]`. The range and the marks are optional.
+//! - `private`: the key is a field of `Config::private`, and is shown after the released ones. Every new key needs this mark,
+//!   because a new field in a released struct would break the programs that construct it.
+//! - `reloadable`: the key follows a reload. It must be read from the current policy, or be passed on by `start/reload.rs`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -97,6 +102,19 @@ word_setting! {
 }
 
 word_setting! {
+    /// Which connections use TLS.
+    pub enum TlsMode {
+        /// None.
+        Off = "off",
+        /// Both kinds are accepted. Dials try TLS first.
+        Optional = "optional",
+        /// All.
+        Required = "required",
+    }
+    "\"off\", \"optional\" or \"required\""
+}
+
+word_setting! {
     /// How log lines are written.
     pub enum LogFormat {
         /// Plain text.
@@ -109,31 +127,25 @@ word_setting! {
 
 section! {
     /// What all nodes must agree on.
-    pub struct ClusterConfig = "cluster" {
+    pub struct ClusterConfig = cluster {
         /// Name of the cluster. It can't change later: its hash is the cluster's id and the seed of the token hash.
         name: String = "demo".to_owned();
-    }
-}
-
-section! {
-    /// How a node joins; a part of `[cluster]`.
-    pub struct JoinConfig = "cluster" {
         /// Addresses of some members, in place of a list of all nodes. A node without data joins through the first one that
         /// answers; the first node of a new cluster needs `replica --bootstrap`. A node with data asks them only while it can't
         /// reach a majority.
-        seeds: Seeds = Seeds::default();
+        seeds: Seeds = Seeds::default(); [private]
         /// How long a node tries to join before it exits.
-        join_timeout: Duration = secs(60), millis(0) => secs(86_400);
+        join_timeout: Duration = secs(60), millis(0) => secs(86_400); [private]
         /// Newest protocol version that this node offers its peers until the cluster is founded. Set it to 2, the version of
         /// release 0.1.0, to postpone the founding of an upgraded cluster. Its members can't change until then.
-        protocol_max: u16 = PROTOCOL_MAX, PROTOCOL_TRACED => PROTOCOL_MAX;
+        protocol_max: u16 = PROTOCOL_MAX, PROTOCOL_TRACED => PROTOCOL_MAX; [private]
     }
 }
 
 section! {
     /// One node. Without `seeds`, the list has the first members, and all of them need the same list. Later, members change by
     /// `replica --join` and `kvctl topology`, not by editing the list.
-    pub struct NodeConfig = "node" {
+    pub struct NodeConfig = node {
         /// Name of the node. It can't change while the node has data.
         id: String = String::new();
         /// Address for other nodes and native clients, host:port. It listens there unless `listen_host` is set.
@@ -151,21 +163,15 @@ section! {
         /// Data directory, relative to this file (or to the symbolic link, if this file is one). The default is
         /// $STATE_DIRECTORY/ID under systemd, /var/lib/quorate/ID if this file is in /etc/quorate, and otherwise data/ID.
         data_dir: PathBuf = PathBuf::new();
-    }
-}
-
-section! {
-    /// The keys of `[[node]]` that the released struct has no fields for.
-    pub struct NodeExtras = "node" {
         /// Its data centre. Each data centre has its own ring and its own zones. A member can't move to another one.
-        datacenter: String = DEFAULT_DATACENTER.to_owned();
+        datacenter: String = DEFAULT_DATACENTER.to_owned(); [private]
     }
 }
 
 section! {
     /// A set of keys with its own replication. Requests without a keyspace use `default`. A new or edited entry changes
     /// the cluster at the next start of any node; only `kvctl keyspace drop` deletes a keyspace.
-    pub struct KeyspaceConfig = "keyspace" {
+    pub struct KeyspaceConfig = keyspace {
         /// Name of the keyspace.
         name: String = "default".to_owned();
         /// Replication factor; at most the number of nodes. With several data centres, set `copies` instead.
@@ -176,6 +182,31 @@ section! {
         hinted_handoff: bool = true;
         /// Whether truncating it (FLUSHALL, FLUSHDB, kvctl truncate, HTTP) needs force.
         protect: bool = false;
+        /// Default consistency level of reads. Scans at LINEARIZABLE are read at QUORUM.
+        read: Consistency = Consistency::Quorum; [private]
+        /// Default consistency level of writes.
+        write: Consistency = Consistency::Quorum; [private]
+        /// Number of copies in each data centre, in place of `n`; at most 15 together. Only `kvctl` removes all copies from a
+        /// data centre.
+        copies: Copies = Copies::default(); [private]
+        /// The data centre whose copies count for compare-and-set and for levels such as QUORUM. With "none", all copies count.
+        home: String = NO_HOME.to_owned(); [private]
+        /// Whether other nodes stand in for replicas that are down (sloppy quorum). More writes succeed, but a read may miss an
+        /// acknowledged write until it is handed over. ALL and LINEARIZABLE never use stand-ins.
+        sloppy: bool = false; [private]
+        /// What becomes of concurrent writes of a key: the newest wins, or all are kept until a client resolves them. Fixed when
+        /// the keyspace is created. Siblings exclude LINEARIZABLE, conditional writes and increments.
+        conflict: ConflictPolicy = ConflictPolicy::Lww; [private]
+        /// How this node compresses its values on disk, from its next start on. Blocks that would not shrink stay as they are.
+        compression: Compression = Compression::Lz4; [private]
+        /// How all nodes compress its values in memory. More values fit, and reading them takes more processor time.
+        memory_compression: quorate_types::Compression = quorate_types::Compression::None; [private]
+        /// Makes the keyspace a cache, which evicts the keys that were written longest ago when one copy of its keys and values
+        /// is larger than this. With "0B" it keeps every key. A keyspace is a cache from its creation on, or never.
+        cache_bytes_max: ByteSize = ByteSize(0); [private]
+        /// Runs all requests of the keyspace one after another, as Redis does. Commands, transactions and scripts may then use any
+        /// keys, and blocking commands, streams and large collections work. Fixed when the keyspace is created.
+        serial: bool = false; [private]
     }
     without_key {
         /// Default level of reads. A level that refers to data centres appears here as ONE or QUORUM.
@@ -188,39 +219,8 @@ section! {
 }
 
 section! {
-    /// The keys of `[[keyspace]]` that the released struct has no fields for.
-    pub struct KeyspaceExtras = "keyspace" {
-        /// Default consistency level of reads. Scans at LINEARIZABLE are read at QUORUM.
-        read: Consistency = Consistency::Quorum;
-        /// Default consistency level of writes.
-        write: Consistency = Consistency::Quorum;
-        /// Number of copies in each data centre, in place of `n`; at most 15 together. Only `kvctl` removes all copies from a
-        /// data centre.
-        copies: Copies = Copies::default();
-        /// The data centre whose copies count for compare-and-set and for levels such as QUORUM. With "none", all copies count.
-        home: String = NO_HOME.to_owned();
-        /// Whether other nodes stand in for replicas that are down (sloppy quorum). More writes succeed, but a read may miss an
-        /// acknowledged write until it is handed over. ALL and LINEARIZABLE never use stand-ins.
-        sloppy: bool = false;
-        /// What becomes of concurrent writes of a key: the newest wins, or all are kept until a client resolves them. Fixed when
-        /// the keyspace is created. Siblings exclude LINEARIZABLE, conditional writes and increments.
-        conflict: ConflictPolicy = ConflictPolicy::Lww;
-        /// How this node compresses its values on disk, from its next start on. Blocks that would not shrink stay as they are.
-        compression: Compression = Compression::Lz4;
-        /// How all nodes compress its values in memory. More values fit, and reading them takes more processor time.
-        memory_compression: quorate_types::Compression = quorate_types::Compression::None;
-        /// Makes the keyspace a cache, which evicts the keys that were written longest ago when one copy of its keys and values
-        /// is larger than this. With "0B" it keeps every key. A keyspace is a cache from its creation on, or never.
-        cache_bytes_max: ByteSize = ByteSize(0);
-        /// Runs all requests of the keyspace one after another, as Redis does. Commands, transactions and scripts may then use any
-        /// keys, and blocking commands, streams and large collections work. Fixed when the keyspace is created.
-        serial: bool = false;
-    }
-}
-
-section! {
     /// The server process.
-    pub struct ServerConfig = "server" {
+    pub struct ServerConfig = server {
         /// Number of threads that own data. 0 means one for every two cores, up to 8. You can change it at a restart.
         shards: usize = 0, 0 => SHARDS_MAX;
         /// Host to listen on, such as "0.0.0.0" or "::" for all addresses of the machine. Others still connect to the hosts in
@@ -229,216 +229,233 @@ section! {
         listen_host: String = String::new();
         /// How long a shutdown waits for requests in progress. Before that, the node keeps serving while it writes a
         /// checkpoint, for up to half of this time.
-        drain_timeout: Duration = secs(10), millis(0) => secs(600);
-    }
-}
-
-section! {
-    /// The shutdown; a part of `[server]`.
-    pub struct StopConfig = "server" {
+        drain_timeout: Duration = secs(10), millis(0) => secs(600); [reloadable]
         /// How long a node still serves after SIGTERM while `/health/ready` fails, so that load balancers stop using it first.
-        stop_delay: Duration = secs(0), millis(0) => secs(600);
+        stop_delay: Duration = secs(0), millis(0) => secs(600); [private, reloadable]
     }
 }
 
 section! {
     /// Limits. A request that exceeds one is refused at once, and the error names the limit.
-    pub struct LimitsConfig = "limits" {
+    pub struct LimitsConfig = limits {
         /// Deadline of a request. A client can ask for a shorter one. A reload raises it only up to purge_delay / 2 - clock_skew_max.
-        request_deadline: Duration = secs(2), millis(1) => secs(600);
+        request_deadline: Duration = secs(2), millis(1) => secs(600); [reloadable]
         /// Maximum size of a value. 0 means the largest size up to 8 MiB that every member allows. A node then
         /// allows at least 1 MiB, and at most a 128th of `memory_bytes_max` and nearly half of `wal.segment_bytes`.
         value_bytes_max: ByteSize = ByteSize(0), ByteSize(0) => ByteSize(VALUE_BYTES_MAX as u64);
         /// Values of this size or more are logged as a warning.
-        value_bytes_warn: ByteSize = kib(64), ByteSize(1) => ByteSize(VALUE_BYTES_MAX as u64);
+        value_bytes_warn: ByteSize = kib(64), ByteSize(1) => ByteSize(VALUE_BYTES_MAX as u64); [reloadable]
         /// Maximum number of requests that this node coordinates at a time. Clients wait for their turn when half of them
         /// are in progress, or sooner if latency rises.
-        requests_max: usize = 16_384, 1 => 1_048_576;
+        requests_max: usize = 16_384, 1 => 1_048_576; [reloadable]
         /// Maximum total size of these requests.
-        request_bytes_max: ByteSize = mib(256), mib(1) => ByteSize(64 << 30);
+        request_bytes_max: ByteSize = mib(256), mib(1) => ByteSize(64 << 30); [reloadable]
         /// Maximum number of requests in progress from other coordinators.
-        peer_requests_max: usize = 16_384, 1 => 1_048_576;
+        peer_requests_max: usize = 16_384, 1 => 1_048_576; [reloadable]
         /// Maximum size of the send queue of one connection. While it has values above 1 MiB, it may be up to eight
         /// times as large, within an eighth of `memory_bytes_max`.
         link_queue_bytes_max: ByteSize = mib(32), mib(16) => ByteSize(4 << 30);
         /// Maximum number of connections from `kvctl` and the Rust client.
-        connections_max: usize = 4_096, 1 => 1_000_000;
+        connections_max: usize = 4_096, 1 => 1_000_000; [reloadable]
         /// Maximum number of batches that other shards can queue for one shard.
         shard_queue_max: usize = 1_024, 1 => 1_048_576;
-    }
-}
-
-section! {
-    /// The memory of a node; a part of `[limits]`.
-    pub struct MemoryConfig = "limits" {
         /// Memory budget of the process, at least 32 MiB. 0 means three quarters of the machine's memory or of the container's
         /// limit. Values that don't fit are read from disk. If the keys alone fill it, new keys are refused. Redis clients
         /// may hold a quarter of it, and the limits on the bytes of all commands, bodies and watches are at most an eighth.
-        memory_bytes_max: ByteSize = ByteSize(0), ByteSize(0) => ByteSize(1 << 50);
-    }
-}
-
-section! {
-    /// Scripts and other programs of Redis clients; a part of `[limits]`.
-    pub struct ScriptsConfig = "limits" {
+        memory_bytes_max: ByteSize = ByteSize(0), ByteSize(0) => ByteSize(1 << 50); [private, reloadable]
         /// Processor time after which a script is stopped. All commands of a transaction share it. Their shard waits meanwhile.
-        script_time_max: Duration = millis(100), millis(20) => secs(5);
+        script_time_max: Duration = millis(100), millis(20) => secs(5); [private, reloadable]
         /// Maximum memory of the scripts of one shard, and maximum size of a script's reply.
-        script_memory_max: ByteSize = mib(32), mib(4) => mib(256);
+        script_memory_max: ByteSize = mib(32), mib(4) => mib(256); [private, reloadable]
         /// Whether `..`, `table.concat` and `%s` in scripts write all digits of a number, instead of 14 as in Redis.
-        script_all_digits: bool = false;
+        script_all_digits: bool = false; [private, reloadable]
         /// Size of the pages in which a serial keyspace keeps a large collection or a stream.
-        serial_page_bytes: ByteSize = kib(2), ByteSize(64) => kib(64);
-    }
-}
-
-section! {
-    /// Watches; a part of `[limits]`.
-    pub struct WatchesConfig = "limits" {
+        serial_page_bytes: ByteSize = kib(2), ByteSize(64) => kib(64); [private]
         /// Maximum number of watches of a prefix that each shard serves.
-        watch_prefixes_max: usize = watches().watch_prefixes_max, 1 => 65_536;
+        watch_prefixes_max: usize = watches().watch_prefixes_max, 1 => 65_536; [private, reloadable]
         /// Maximum number of watches of one key that each shard serves.
-        watch_keys_max: usize = watches().watch_keys_max, 1 => 1_048_576;
+        watch_keys_max: usize = watches().watch_keys_max, 1 => 1_048_576; [private, reloadable]
         /// Maximum memory for the keys and events of one watch. At the limit, the watch pauses until its client has read them.
-        watch_bytes_max: ByteSize = ByteSize(watches().watch_bytes_max as u64), kib(64) => mib(4);
+        watch_bytes_max: ByteSize = ByteSize(watches().watch_bytes_max as u64), kib(64) => mib(4); [private, reloadable]
         /// The same limit for all watches that this node serves.
-        watches_bytes_max: ByteSize = ByteSize(watches().watches_bytes_max as u64), mib(8) => ByteSize(64 << 30);
+        watches_bytes_max: ByteSize = ByteSize(watches().watches_bytes_max as u64), mib(8) => ByteSize(64 << 30); [private, reloadable]
         /// Maximum memory in which a shard collects changed keys for one watch. Beyond it, the shard has to search its keys.
-        watch_set_bytes_max: ByteSize = ByteSize(watches().watch_set_bytes_max as u64), kib(1) => mib(64);
+        watch_set_bytes_max: ByteSize = ByteSize(watches().watch_set_bytes_max as u64), kib(1) => mib(64); [private, reloadable]
         /// A watch whose client has not asked for this long is forgotten. The client then resumes from its cursor.
-        watch_idle: Duration = watches().watch_idle, secs(1) => secs(3600);
+        watch_idle: Duration = watches().watch_idle, secs(1) => secs(3600); [private, reloadable]
     }
 }
 
 section! {
     /// Redis clients. The address is `resp_addr` of each node.
-    pub struct RespConfig = "resp" {
+    pub struct RespConfig = resp {
         /// Keyspace of database 0, in which Redis clients begin.
         keyspace: String = "default".to_owned();
         /// Keyspaces of databases 1, 2 and so on. Beyond this list and up to 15, database N is the keyspace dbN.
         databases: Databases = Databases::default();
         /// File with the password of clients (AUTH) in its first line, relative to this file; empty: no password. With a users file
         /// it is a secret of the user `default`.
-        password_file: PathBuf = PathBuf::new();
+        password_file: PathBuf = PathBuf::new(); [reloadable]
         /// Whether cluster clients get the addresses of all nodes (CLUSTER SLOTS), to distribute their requests.
         cluster: bool = false;
         /// Which MULTI blocks on several keys run key by key, which is not atomic. The others are refused. "writes" allows
         /// blocks that only set, expire and delete unconditionally, or only read; "all" allows any block, and RENAME.
-        split: SplitPolicy = SplitPolicy::Writes;
+        split: SplitPolicy = SplitPolicy::Writes; [reloadable]
         /// Maximum number of connections from Redis clients.
-        connections_max: usize = 10_000, 1 => 1_000_000;
+        connections_max: usize = 10_000, 1 => 1_000_000; [reloadable]
         /// Maximum number of arguments of a command.
-        arguments_max: u32 = redis().arguments_max, 16 => 1_048_576;
+        arguments_max: u32 = redis().arguments_max, 16 => 1_048_576; [reloadable]
         /// Maximum size of a command with its arguments.
-        command_bytes_max: ByteSize = ByteSize(redis().command_bytes_max.into()), mib(1) => ByteSize(2 << 30);
+        command_bytes_max: ByteSize = ByteSize(redis().command_bytes_max.into()), mib(1) => ByteSize(2 << 30); [reloadable]
         /// Maximum number of commands in progress on one connection. Further commands wait.
-        pipeline_max: usize = redis().pipeline_max, 1 => 65_536;
+        pipeline_max: usize = redis().pipeline_max, 1 => 65_536; [reloadable]
         /// Number of reads in progress on one connection from which further commands wait. It bounds the memory for their values.
-        reads_max: usize = redis().reads_max, 1 => 65_536;
+        reads_max: usize = redis().reads_max, 1 => 65_536; [reloadable]
         /// When a client's unsent replies exceed this size, its further commands wait.
-        output_pause_bytes: ByteSize = ByteSize(redis().output_pause_bytes as u64), kib(16) => ByteSize(1 << 30);
+        output_pause_bytes: ByteSize = ByteSize(redis().output_pause_bytes as u64), kib(16) => ByteSize(1 << 30); [reloadable]
         /// Maximum size of the values in one reply. A command with a larger reply is refused.
-        output_bytes_max: ByteSize = ByteSize(redis().output_bytes_max as u64), mib(1) => ByteSize(4 << 30);
+        output_bytes_max: ByteSize = ByteSize(redis().output_bytes_max as u64), mib(1) => ByteSize(4 << 30); [reloadable]
         /// A subscriber is disconnected when the messages that wait for it exceed this size.
-        subscriber_bytes_max: ByteSize = mib(32), kib(64) => ByteSize(4 << 30);
+        subscriber_bytes_max: ByteSize = mib(32), kib(64) => ByteSize(4 << 30); [reloadable]
         /// A client that reads none of its replies for this long is disconnected.
-        write_timeout: Duration = redis().write_timeout, millis(10) => secs(3600);
+        write_timeout: Duration = redis().write_timeout, millis(10) => secs(3600); [reloadable]
         /// Longest time from the first byte of a command to the last.
-        command_timeout: Duration = redis().command_timeout, millis(10) => secs(3600);
+        command_timeout: Duration = redis().command_timeout, millis(10) => secs(3600); [reloadable]
         /// How much a client may send before it reads a reply. Beyond that, the node stops reading from it.
-        pipeline_bytes_max: ByteSize = ByteSize(redis().pipeline_bytes_max as u64), mib(1) => ByteSize(4 << 30);
+        pipeline_bytes_max: ByteSize = ByteSize(redis().pipeline_bytes_max as u64), mib(1) => ByteSize(4 << 30); [reloadable]
         /// Maximum total size of the incomplete and waiting commands of all clients.
-        commands_bytes_max: ByteSize = ByteSize(redis().commands_bytes_max as u64), mib(1) => ByteSize(4 << 30);
+        commands_bytes_max: ByteSize = ByteSize(redis().commands_bytes_max as u64), mib(1) => ByteSize(4 << 30); [reloadable]
     }
 }
 
 section! {
     /// HTTP clients. The address is `http_addr` of each node.
-    pub struct HttpConfig = "http" {
+    pub struct HttpConfig = http {
         /// Keyspace for requests that don't name one.
         keyspace: String = "default".to_owned();
         /// Host names of the nodes in addition to those in their addresses. Requests from web pages for other host names are
         /// refused.
         hosts: HostNames = HostNames::default();
         /// Maximum number of connections from HTTP clients.
-        connections_max: usize = http().connections_max, 1 => 1_000_000;
+        connections_max: usize = http().connections_max, 1 => 1_000_000; [reloadable]
         /// Maximum number of requests in progress.
-        requests_max: usize = http().requests_max, 1 => 1_048_576;
+        requests_max: usize = http().requests_max, 1 => 1_048_576; [reloadable]
         /// Maximum size of the request line and headers.
-        head_bytes_max: ByteSize = ByteSize(http().head_bytes_max as u64), kib(8) => mib(1);
+        head_bytes_max: ByteSize = ByteSize(http().head_bytes_max as u64), kib(8) => mib(1); [reloadable]
         /// Maximum size of a request body.
-        body_bytes_max: ByteSize = ByteSize(http().body_bytes_max as u64), kib(64) => mib(256);
+        body_bytes_max: ByteSize = ByteSize(http().body_bytes_max as u64), kib(64) => mib(256); [reloadable]
         /// Maximum total size of all request bodies in progress.
-        bodies_bytes_max: ByteSize = ByteSize(http().bodies_bytes_max as u64), mib(1) => ByteSize(4 << 30);
+        bodies_bytes_max: ByteSize = ByteSize(http().bodies_bytes_max as u64), mib(1) => ByteSize(4 << 30); [reloadable]
         /// How long a client may take to send the request line and headers, or stay idle between two requests.
-        head_timeout: Duration = http().head_timeout, millis(10) => secs(3600);
+        head_timeout: Duration = http().head_timeout, millis(10) => secs(3600); [reloadable]
         /// How long a client may take to send a request body.
-        body_timeout: Duration = http().body_timeout, millis(10) => secs(3600);
+        body_timeout: Duration = http().body_timeout, millis(10) => secs(3600); [reloadable]
         /// A client that reads nothing of its response for this long is disconnected.
-        write_timeout: Duration = http().write_timeout, millis(10) => secs(3600);
+        write_timeout: Duration = http().write_timeout, millis(10) => secs(3600); [reloadable]
         /// Maximum number of open event streams.
-        subscribers_max: usize = http().subscribers_max, 1 => 65_536;
+        subscribers_max: usize = http().subscribers_max, 1 => 65_536; [reloadable]
         /// Events kept for clients that reconnect. A client that is further behind is disconnected.
         events_kept_max: usize = 1_024, 16 => 65_536;
         /// Time between two heartbeats on an idle event stream.
-        heartbeat_every: Duration = http().heartbeat_every, millis(100) => secs(600);
+        heartbeat_every: Duration = http().heartbeat_every, millis(100) => secs(600); [reloadable]
     }
 }
 
 section! {
     /// Operators. The address is `admin_addr` of each node.
-    pub struct AdminConfig = "admin" {
+    pub struct AdminConfig = admin {
         /// Maximum number of connections to `admin_addr`.
-        connections_max: usize = 16, 1 => 1_024;
+        connections_max: usize = 16, 1 => 1_024; [reloadable]
         /// Whether other machines may reach `admin_addr`. Without users, everyone who reaches it can drain the node.
         allow_remote: bool = false;
+        /// Whether operators may fail, pause or isolate this node at its `admin_addr`, for at most 10 minutes.
+        faults: bool = false; [private]
     }
 }
 
 section! {
-    /// Fault injection; a part of `[admin]`.
-    pub struct FaultsConfig = "admin" {
-        /// Whether operators may fail, pause or isolate this node at its `admin_addr`, for at most 10 minutes.
-        faults: bool = false;
+    /// TLS at all addresses of a node, on the same ports. `kvctl cert init` makes the files.
+    pub struct TlsConfig = tls {
+        /// "optional" is for turning it on or off without a restart: it accepts connections with and without TLS.
+        mode: TlsMode = TlsMode::Off; [reloadable]
+        /// Certificates of the trusted CAs, PEM. This and the other files are relative to this file.
+        ca: PathBuf = "certs/ca.crt".into(); [reloadable]
+        /// Certificate of the node, for the host in its `addr`. {node} is its id.
+        cert: PathBuf = "certs/{node}.crt".into(); [reloadable]
+        /// Private key of the node.
+        key: PathBuf = "certs/{node}.key".into(); [reloadable]
+        /// Whether clients with TLS need a certificate too.
+        client_certs: bool = false; [reloadable]
+        /// Certificates of the CAs that sign client certificates, in PEM format. They are never trusted for nodes. If this is
+        /// empty, clients are verified with `ca`.
+        client_ca: PathBuf = PathBuf::new(); [private, reloadable]
+        /// Whether a peer's certificate may lack the URI urn:quorate:node:ID although that of this node has it. Every server
+        /// certificate of the CA can then join the cluster, so set it only until all nodes have the URI.
+        allow_unnamed_peers: bool = false; [private, reloadable]
+    }
+}
+
+section! {
+    /// Users.
+    pub struct AuthConfig = auth {
+        /// File with the users and their permissions, relative to this file; `kvctl user add` writes it. Empty: no users.
+        users_file: PathBuf = PathBuf::new(); [reloadable]
+        /// Whether clients must log in if there is a users file. If false, a client that does not log in has all permissions,
+        /// so use that only while you introduce users in a running cluster.
+        required: bool = true; [reloadable]
+    }
+}
+
+section! {
+    /// The audit log: logins, refusals, requests of operators, reloads.
+    pub struct AuditConfig = audit {
+        /// File for the audit log, relative to this file; {node} is the node's id. It is reopened at SIGHUP. If this is empty,
+        /// a node with a users file writes the audit log to standard error, and other nodes write none.
+        file: PathBuf = PathBuf::new(); [reloadable]
+    }
+}
+
+section! {
+    /// Safe defaults.
+    pub struct SecurityConfig = security {
+        /// Whether the node may listen beyond loopback without TLS and users. Everyone who reaches it can then read and change
+        /// everything.
+        insecure: bool = false; [reloadable]
+        /// Time between two checks whether certificates, users or the password for Redis clients have changed on disk.
+        reload_interval: Duration = secs(30), millis(100) => secs(86_400); [reloadable]
     }
 }
 
 section! {
     /// Reads.
-    pub struct ReadsConfig = "reads" {
+    pub struct ReadsConfig = reads {
         /// Larger values are read from one replica, and only their digest from the others.
-        digest_above: ByteSize = kib(4), ByteSize(0) => ByteSize(VALUE_BYTES_MAX as u64);
+        digest_above: ByteSize = kib(4), ByteSize(0) => ByteSize(VALUE_BYTES_MAX as u64); [reloadable]
         /// How many of 100 reads may ask an extra replica because another one is slow. 0 turns this off. With any other value,
         /// a replica that has stopped answering is replaced regardless of the limit.
-        hedge_percent_max: u32 = 5, 0 => 100;
+        hedge_percent_max: u32 = 5, 0 => 100; [reloadable]
     }
 }
 
 section! {
     /// Failure detection.
-    pub struct LivenessConfig = "liveness" {
+    pub struct LivenessConfig = liveness {
         /// Time between two pings to a peer. Over a long link it grows to half of silent_after.
         ping_every: Duration = millis(250), millis(10) => secs(60);
         /// Time without a message after which a peer is down. A refused or reset connection shows it at once.
         /// A long link gets four round trips more.
-        silent_after: Duration = secs(2), millis(50) => secs(600);
-    }
-}
-
-section! {
-    /// Gossip; a part of `[liveness]`.
-    pub struct GossipConfig = "liveness" {
+        silent_after: Duration = secs(2), millis(50) => secs(600); [reloadable]
         /// Time between two heartbeats of this node.
-        gossip_every: Duration = millis(500), millis(10) => secs(60);
+        gossip_every: Duration = millis(500), millis(10) => secs(60); [private]
         /// When a majority has not heard from a member for this long, its copies are rebuilt on other nodes. "0s" means never.
         /// It takes effect only if a majority of the members set it, and also needs a majority of that member's data centre.
-        replace_after: Duration = secs(0), secs(0) => secs(30 * 86_400);
+        replace_after: Duration = secs(0), secs(0) => secs(30 * 86_400); [private, reloadable]
     }
 }
 
 section! {
     /// Clocks. The versions of values come from them.
-    pub struct ClockConfig = "clock" {
+    pub struct ClockConfig = clock {
         /// A warning is logged when the clock differs from that of a peer by this much.
         clock_skew_warn: Duration = millis(500), millis(1) => secs(3600);
         /// A node whose clock is ahead of most nodes' clocks by more than this refuses writes.
@@ -450,7 +467,7 @@ section! {
 
 section! {
     /// The write-ahead log.
-    pub struct WalConfig = "wal" {
+    pub struct WalConfig = wal {
         /// When the log is synced to disk: before each write is acknowledged ("always"), every `sync_interval` ("interval"), or
         /// when the operating system decides ("os"). With the last two, a power loss can lose acknowledged writes.
         sync: SyncPolicy = SyncPolicy::Always;
@@ -459,7 +476,7 @@ section! {
         /// Size of a log file. A record can take at most half of it. A node reads two such files when it starts.
         segment_bytes: ByteSize = mib(20), mib(1) => ByteSize(1 << 30);
         /// Size of the log that triggers a checkpoint.
-        wal_bytes_max: ByteSize = ByteSize(1 << 30), mib(4) => ByteSize(1 << 40);
+        wal_bytes_max: ByteSize = ByteSize(1 << 30), mib(4) => ByteSize(1 << 40); [reloadable]
         /// If recent syncs took less than this, an idle shard syncs small batches itself, which saves a switch to the flusher
         /// thread.
         inline_sync_below: Duration = Duration::from_micros(300), Duration::ZERO => secs(1);
@@ -468,46 +485,40 @@ section! {
 
 section! {
     /// Checkpoints write what has changed to sorted files, the runs, after which the log is truncated.
-    pub struct CheckpointConfig = "checkpoint" {
+    pub struct CheckpointConfig = checkpoint {
         /// Time between two checkpoints, if anything has changed. Many changes trigger one earlier.
-        checkpoint_interval: Duration = millis(500), millis(100) => secs(86_400);
+        checkpoint_interval: Duration = millis(500), millis(100) => secs(86_400); [reloadable]
         /// Bytes of runs that a merge or the scrub reads in one step.
-        checkpoint_slice_bytes: ByteSize = kib(256), kib(4) => mib(64);
-    }
-}
-
-section! {
-    /// The scrub; a part of `[checkpoint]`.
-    pub struct ScrubConfig = "checkpoint" {
+        checkpoint_slice_bytes: ByteSize = kib(256), kib(4) => mib(64); [reloadable]
         /// Time within which every run is read and checked again, and deleted values are erased from the disk.
-        scrub_interval: Duration = secs(7 * 86_400), secs(1) => secs(3_650 * 86_400);
+        scrub_interval: Duration = secs(7 * 86_400), secs(1) => secs(3_650 * 86_400); [private, reloadable]
     }
 }
 
 section! {
     /// Hints: writes that a coordinator stores for replicas that missed them.
-    pub struct HintsConfig = "hints" {
+    pub struct HintsConfig = hints {
         /// How long a replica may be down before no more hints are stored for it.
-        hint_window: Duration = secs(3 * 3600), secs(0) => secs(30 * 86_400);
+        hint_window: Duration = secs(3 * 3600), secs(0) => secs(30 * 86_400); [reloadable]
         /// Maximum disk space for the hints for one node. Further hints are dropped.
-        hints_bytes_per_target_max: ByteSize = mib(256), mib(1) => ByteSize(1 << 40);
+        hints_bytes_per_target_max: ByteSize = mib(256), mib(1) => ByteSize(1 << 40); [reloadable]
         /// Maximum number of hints that wait to be written to disk. Beyond that, writes are refused before anything is sent.
         /// As many again may wait for other data centres. Further ones for those are dropped, and no write is refused.
-        hints_pending_max: usize = 16_384, 1 => 1_048_576;
+        hints_pending_max: usize = 16_384, 1 => 1_048_576; [reloadable]
         /// Size of a hint file. A hint above 1 MiB gets a larger file if it would take more than half of it.
         hint_segment_bytes: ByteSize = mib(4), kib(64) => mib(256);
         /// Bytes of hints in transit to one node, unless it grants fewer. A long link gets up to 12 times as many.
-        hint_credit_bytes: ByteSize = mib(1), kib(64) => mib(16);
+        hint_credit_bytes: ByteSize = mib(1), kib(64) => mib(16); [reloadable]
     }
 }
 
 section! {
     /// Anti-entropy repair, and removal of deleted keys.
-    pub struct RepairConfig = "repair" {
+    pub struct RepairConfig = repair {
         /// Time between two comparisons of all replicas.
-        repair_interval: Duration = secs(10), secs(1) => secs(86_400);
+        repair_interval: Duration = secs(10), secs(1) => secs(86_400); [reloadable]
         /// Maximum rate at which this node reads from others for repair and moves.
-        background_bytes_per_second: ByteSize = mib(32), kib(64) => ByteSize(1 << 40);
+        background_bytes_per_second: ByteSize = mib(32), kib(64) => ByteSize(1 << 40); [reloadable]
         /// Deleted and expired keys are removed from memory after about twice this time, or after this time if n = 1. A value
         /// below 2 × (request_deadline + clock_skew_max) is raised to that.
         purge_delay: Duration = secs(30), secs(1) => secs(86_400);
@@ -516,14 +527,14 @@ section! {
 
 section! {
     /// Log lines on standard error.
-    pub struct LogConfig = "log" {
+    pub struct LogConfig = log {
         /// A level, or filters such as "info,quorate_node=debug".
-        filter: String = "info".to_owned();
+        filter: String = "info".to_owned(); [reloadable]
         /// Format of the lines.
         format: LogFormat = LogFormat::Text;
         /// Requests that take at least this long are logged with what they waited for, at most one per second in each shard.
         /// "0s" turns this off.
-        slow_request: Duration = millis(500), millis(0) => secs(600);
+        slow_request: Duration = millis(500), millis(0) => secs(600); [reloadable]
     }
 }
 

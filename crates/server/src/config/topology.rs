@@ -8,19 +8,18 @@ use quorate_ring::{Member, Ring};
 use quorate_types::{ConflictPolicy, Consistency, KeyspacePolicy, Level};
 use quorate_wire::{Endpoints, IS_FOUNDED, KeyspaceSpec, NO_HOME, PROTOCOL_MAX};
 
-use super::table::KeyspaceExtras;
-use super::{Config, KeyspaceConfig, NodeConfig, Origin};
+use super::{Config, KeyspaceConfig, NodeConfig, Origin, table};
 
 impl Config {
     /// `cluster.seeds`: addresses of nodes that know the members.
     pub fn seeds(&self) -> &[String] {
-        &self.join.seeds.0
+        &self.private.cluster.seeds.0
     }
 
     /// `conflict` of the keyspace with this name.
     pub fn conflict(&self, keyspace: &str) -> ConflictPolicy {
-        let mut all = self.keyspaces.iter().zip(&self.options);
-        all.find(|(known, _)| known.name == keyspace).map(|(_, quorum)| quorum.conflict).unwrap_or_default()
+        let mut all = self.keyspaces.iter().zip(&self.private.keyspaces);
+        all.find(|(known, _)| known.name == keyspace).map(|(_, private)| private.conflict).unwrap_or_default()
     }
 
     /// Whether `nodes` are the first members of the cluster. If not, they are only settings of nodes that join it.
@@ -84,12 +83,12 @@ impl Config {
 
     /// Sets the public fields of the keyspaces that follow from other keys.
     pub(super) fn derive_keyspace_fields(&mut self) {
-        for (keyspace, extras) in self.keyspaces.iter_mut().zip(&self.options) {
-            (keyspace.read, keyspace.write) = (extras.read.level(), extras.write.level());
-            if !extras.copies.0.is_empty()
+        for (keyspace, private) in self.keyspaces.iter_mut().zip(&self.private.keyspaces) {
+            (keyspace.read, keyspace.write) = (private.read.level(), private.write.level());
+            if !private.copies.0.is_empty()
                 && !self.origins.contains_key(&format!("keyspace.{}.n", keyspace.name))
             {
-                keyspace.n = extras.copies.total();
+                keyspace.n = private.copies.total();
             }
         }
     }
@@ -115,7 +114,7 @@ impl Config {
 
     /// The newest protocol for links to peers, as a hello has it.
     pub(crate) fn peer_protocol(&self, topology: &Topology) -> u16 {
-        if topology.is_founded() { PROTOCOL_MAX | IS_FOUNDED } else { self.join.protocol_max }
+        if topology.is_founded() { PROTOCOL_MAX | IS_FOUNDED } else { self.private.cluster.protocol_max }
     }
 
     /// Whether the file, a variable or a flag sets `path`.
@@ -125,7 +124,7 @@ impl Config {
 
     fn keyspace_specs(&self) -> Vec<KeyspaceSpec> {
         let spec = |(index, keyspace): (usize, &KeyspaceConfig)| {
-            keyspace.spec(self.options.get(index).cloned().unwrap_or_default())
+            keyspace.spec(self.private.keyspaces.get(index).cloned().unwrap_or_default())
         };
         self.keyspaces.iter().enumerate().map(spec).collect()
     }
@@ -133,40 +132,28 @@ impl Config {
 
 impl KeyspaceConfig {
     /// The settings on which the cluster agrees.
-    fn spec(&self, extras: KeyspaceExtras) -> KeyspaceSpec {
+    fn spec(&self, private: table::keyspace::Private) -> KeyspaceSpec {
         let KeyspaceConfig { n, read_repair, hinted_handoff, protect, .. } = *self;
-        let KeyspaceExtras {
-            read,
-            write,
-            copies,
-            home,
-            sloppy,
-            conflict,
-            memory_compression,
-            cache_bytes_max,
-            serial,
-            ..
-        } = extras;
         let policy = KeyspacePolicy {
             n,
             read_repair,
             hinted_handoff,
             protect,
-            sloppy,
-            conflict,
+            sloppy: private.sloppy,
+            conflict: private.conflict,
             ..KeyspacePolicy::default()
         };
         let mut spec = KeyspaceSpec::new(&self.name, policy);
         // A program may have changed the public fields since the file was read.
         let level = |key: Consistency, field: Level| if key.level() == field { key } else { field.into() };
-        spec.set_levels(level(read, self.read), level(write, self.write));
-        if !copies.0.is_empty() {
-            spec.set_copies(copies);
+        spec.set_levels(level(private.read, self.read), level(private.write, self.write));
+        if !private.copies.0.is_empty() {
+            spec.set_copies(private.copies);
         }
-        spec.options.home = Some(home).filter(|home| !home.is_empty() && home != NO_HOME);
-        spec.options.memory_compression = memory_compression;
-        spec.options.cache_bytes_max = Some(cache_bytes_max.0).filter(|bytes| *bytes > 0);
-        spec.options.serial = serial;
+        spec.options.home = Some(private.home).filter(|home| !home.is_empty() && home != NO_HOME);
+        spec.options.memory_compression = private.memory_compression;
+        spec.options.cache_bytes_max = Some(private.cache_bytes_max.0).filter(|bytes| *bytes > 0);
+        spec.options.serial = private.serial;
         spec
     }
 }

@@ -167,7 +167,7 @@ fn security(state: &NodeState) -> impl Iterator<Item = (&'static str, u64)> {
         ("links_tls", links.1),
         ("clients_plain", clients.0),
         ("clients_tls", clients.1),
-        ("allow_unnamed_peers", (policy.tls.is_some() && policy.config.trust.allow_unnamed_peers).into()),
+        ("allow_unnamed_peers", (policy.tls.is_some() && policy.config.private.tls.allow_unnamed_peers).into()),
         ("reload_failing", security.is_reload_failing.load(Ordering::Relaxed).into()),
     ];
     always.into_iter().chain(certificate)

@@ -9,7 +9,7 @@ use crate::config::Config;
 use crate::state::NodeState;
 
 pub(crate) fn set_interpreter(shard: &mut Shard, config: &Config, state: &NodeState) {
-    let (config, counters) = (&config.scripts, Arc::clone(&state.counters));
+    let (config, counters) = (&config.private.limits, Arc::clone(&state.counters));
     let limits = Limits::new(config.script_time_max, config.script_memory_max.0 as usize);
     let luau = Luau::new(limits, move |limit| match limit {
         Limit::Time => counters.script_time_max_hit.increment(),

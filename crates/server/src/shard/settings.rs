@@ -17,7 +17,7 @@ pub(crate) fn shard_config(
     shard: usize,
     shards: usize,
 ) -> ShardConfig {
-    let Config { limits, reads, liveness, clock, hints, repair, log, watches, .. } = all;
+    let Config { limits, reads, liveness, clock, hints, repair, log, private, .. } = all;
     let mut coordinator = CoordinatorConfig::new(identity.node);
     coordinator.digest_above_bytes = reads.digest_above.0 as u32;
     coordinator.hedge.extra_percent_max = reads.hedge_percent_max;
@@ -31,7 +31,7 @@ pub(crate) fn shard_config(
     config.clock.ahead = clock.clock_ahead;
     config.limits.value_bytes_max = own_value_limit(all).bytes;
     config.limits.record_bytes_max = all.record_bytes_max();
-    config.limits.serial_page_bytes = all.scripts.serial_page_bytes.0 as usize;
+    config.limits.serial_page_bytes = private.limits.serial_page_bytes.0 as usize;
     config.limits.peer_requests_max = limits.peer_requests_max.div_ceil(shards);
     config.limits.hints_pending_max = hints.hints_pending_max.div_ceil(shards) as u64;
     config.liveness.ping_every = liveness.ping_every;
@@ -44,16 +44,16 @@ pub(crate) fn shard_config(
     config.membership.endpoints = all.node(&identity.name).map(NodeConfig::endpoints).unwrap_or_default();
     // The log grows by whole segments.
     config.membership.disk_margin_bytes = 2 * all.wal.segment_bytes.0;
-    config.membership.gossip_every = all.gossip.gossip_every;
-    config.membership.replace_after = Some(all.gossip.replace_after).filter(|after| !after.is_zero());
-    config.watches.watch_prefixes_max = watches.watch_prefixes_max;
-    config.watches.watch_keys_max = watches.watch_keys_max;
-    config.watches.watch_bytes_max = watches.watch_bytes_max.0 as usize;
-    config.watches.watches_bytes_max = within_memory(all, watches.watches_bytes_max) / shards;
-    config.watches.watch_set_bytes_max = watches.watch_set_bytes_max.0 as usize;
+    config.membership.gossip_every = private.liveness.gossip_every;
+    config.membership.replace_after = Some(private.liveness.replace_after).filter(|after| !after.is_zero());
+    config.watches.watch_prefixes_max = private.limits.watch_prefixes_max;
+    config.watches.watch_keys_max = private.limits.watch_keys_max;
+    config.watches.watch_bytes_max = private.limits.watch_bytes_max.0 as usize;
+    config.watches.watches_bytes_max = within_memory(all, private.limits.watches_bytes_max) / shards;
+    config.watches.watch_set_bytes_max = private.limits.watch_set_bytes_max.0 as usize;
     config.watches.watch_sets_bytes_max /= shards;
     config.watches.watch_streams_bytes_max /= shards;
-    config.watches.watch_idle = watches.watch_idle;
+    config.watches.watch_idle = private.limits.watch_idle;
     config.syncs_every_write = all.wal.sync == SyncPolicy::Always;
     config
 }

@@ -159,7 +159,7 @@ impl Joiner<'_> {
             if self.config.may_bootstrap && !has_answer {
                 return self.bootstrap(listen_addr).await;
             }
-            let (why, join_timeout) = (reasons.join("; "), self.config.join.join_timeout);
+            let (why, join_timeout) = (reasons.join("; "), self.config.private.cluster.join_timeout);
             if self.began.elapsed() >= join_timeout {
                 return Err(JoinError::TimedOut { after: join_timeout, why });
             }

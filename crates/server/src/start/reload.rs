@@ -1,4 +1,4 @@
-//! Reloads what can change at run time: the settings that `config/reload.rs` lists, certificates, users and the audit log.
+//! Reloads what can change at run time: the settings that `config/table.rs` marks, certificates, users and the audit log.
 //!
 //! Invariant: everything that can fail comes before the first change, so a reload that fails changes nothing.
 
