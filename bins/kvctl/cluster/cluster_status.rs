@@ -6,9 +6,9 @@ use std::time::Duration;
 use quorate_client::{Client, ClientError, Options, Round, ring_of};
 use quorate_ring::Ring;
 use quorate_status::moves::is_settled;
-use quorate_status::{ClusterStatus, NodeHealth, Topology, counter};
+use quorate_status::{ClusterStatus, NodeHealth, Topology};
 use quorate_types::NodeId;
-use quorate_wire::{Datacenters, NodeStatus, RingNode, RingView};
+use quorate_wire::{Datacenters, Figure, NodeStatus, RingNode, RingView};
 
 use crate::cluster::session::Session;
 use crate::output::answer::Answer;
@@ -62,7 +62,7 @@ async fn newest_placement(session: &Session, last: &ClusterStatus) -> ClusterSta
         .statuses
         .iter()
         .flatten()
-        .max_by_key(|status| (counter(status, "topology_epoch"), peers_up(status)));
+        .max_by_key(|status| (Figure::TopologyEpoch.of(status), peers_up(status)));
     let options = Options::default().deadline(NODE_TIMEOUT).excluding_connection_time().without_retries();
     let options = newest.map(|status| status.node).into_iter().fold(options, Options::coordinator);
     let Ok(reply) = session.client.datacenters(&options).await else { return cluster };
@@ -71,7 +71,7 @@ async fn newest_placement(session: &Session, last: &ClusterStatus) -> ClusterSta
         cluster.ring = only_ring(&reply.value);
     }
     cluster.view = reply.value.all;
-    let epoch = newest.and_then(|status| counter(status, "topology_epoch"));
+    let epoch = newest.and_then(|status| Figure::TopologyEpoch.of(status));
     let is_current = |known: &Arc<Topology>| Some(known.epoch()) == epoch && is_settled(known.view());
     if !(is_same_ring && last.topology.as_ref().is_some_and(is_current)) {
         cluster.topology = session.topology(&options).await.or(cluster.topology);

@@ -5,9 +5,9 @@ use std::fmt::Write;
 use anstyle::Style;
 use quorate_client::{Options, ring_of};
 use quorate_status::moves::state_name;
-use quorate_status::{ClusterStatus, NodeSummary, counter};
+use quorate_status::{ClusterStatus, NodeSummary};
 use quorate_types::PARTITIONS;
-use quorate_wire::{Datacenters, NodeStatus, RingView};
+use quorate_wire::{Datacenters, Figure, NodeStatus, RingView};
 use serde_json::{Value, json};
 
 use crate::cli::Ring;
@@ -131,8 +131,8 @@ pub fn node_json(line: &NodeSummary<'_>) -> Value {
         fields["tombstones"] =
             json!(status.keyspaces.iter().map(|keyspace| keyspace.tombstones).sum::<u64>());
         fields["bytes"] = json!(status.keyspaces.iter().map(|keyspace| keyspace.bytes).sum::<u64>());
-        for name in ["topology_epoch", "partitions_behind"] {
-            fields[name] = json!(counter(status, name).unwrap_or(0));
+        for figure in [Figure::TopologyEpoch, Figure::PartitionsBehind] {
+            fields[figure.name()] = json!(figure.of(status).unwrap_or(0));
         }
         fields["wal"] = wal_json(status);
         let counters = status.counters.iter().map(|(name, value)| (name.clone(), json!(value)));

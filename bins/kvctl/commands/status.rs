@@ -3,8 +3,9 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use quorate_status::{ClusterHealth, ClusterStatus, NodeHealth, counter};
+use quorate_status::{ClusterHealth, ClusterStatus, NodeHealth};
 use quorate_types::PARTITIONS;
+use quorate_wire::Figure;
 use serde_json::{Value, json};
 
 use crate::cli::Status;
@@ -118,7 +119,7 @@ fn text(cluster: &ClusterStatus, health: ClusterHealth) -> String {
 
 /// A node that was skipped or has joined since does not know of the last backup.
 fn last_backup_age_seconds(cluster: &ClusterStatus) -> Option<u64> {
-    cluster.statuses.iter().flatten().filter_map(|status| counter(status, "last_backup_age_seconds")).min()
+    cluster.statuses.iter().flatten().filter_map(|status| Figure::LastBackupAgeSeconds.of(status)).min()
 }
 
 fn rings_text(cluster: &ClusterStatus) -> String {
@@ -159,7 +160,7 @@ fn totals_text(cluster: &ClusterStatus) -> String {
     let statuses = || cluster.statuses.iter().flatten();
     let copies: u64 = statuses().flat_map(|status| &status.keyspaces).map(|keyspace| keyspace.keys).sum();
     let hints: u64 = statuses().flat_map(|status| &status.hints).map(|hint| hint.durable).sum();
-    let clients = match statuses().filter_map(|status| counter(status, "resp_connections")).sum() {
+    let clients = match statuses().filter_map(|status| Figure::RespConnections.of(status)).sum() {
         0 => String::new(),
         clients => format!(", {}", counted(clients, "Redis client")),
     };

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use quorate_types::NodeId;
 use quorate_wire::{
-    Admin, AdminReply, Change, ChangeReport, ClusterChange, ClusterReport, RequestBody, ResponseBody,
+    Admin, AdminReply, Change, ChangeReport, ClusterChange, ClusterReport, Figure, NodeStatus, RequestBody,
+    ResponseBody,
 };
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -79,13 +80,11 @@ impl Client {
         let mut polls = JoinSet::new();
         for node in members.value.all.nodes.iter().filter(|node| node.alive) {
             let (client, options) = (self.clone(), at(node.node));
-            let is_older = move |(name, value): &(String, u64)| name == "topology_epoch" && *value < epoch;
+            let is_older = move |reply: Reply<NodeStatus>| {
+                Figure::TopologyEpoch.of(&reply.value).is_some_and(|known| known < epoch)
+            };
             polls.spawn(async move {
-                while client
-                    .status(&options)
-                    .await
-                    .is_ok_and(|status| status.value.counters.iter().any(is_older))
-                {
+                while client.status(&options).await.is_ok_and(is_older) {
                     sleep(SPREAD_POLL_INTERVAL).await;
                 }
             });

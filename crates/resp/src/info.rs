@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use quorate_auth::Rights;
 use quorate_commands::OwnedArgs;
-use quorate_wire::{CacheFigures, NodeStatus};
+use quorate_wire::{CacheFigures, Figure, NodeStatus};
 
 use crate::settings::{REDIS_VERSION, ServerInfo};
 
@@ -52,7 +52,7 @@ pub(crate) struct View<'a> {
 
 /// Commands of all clients since the start.
 pub(crate) fn commands(status: &NodeStatus) -> u64 {
-    counter(status, "resp_commands")
+    Figure::RespCommands.of(status).unwrap_or(0)
 }
 
 /// The counter in a node's status of the keys with an expiry.
@@ -66,11 +66,7 @@ pub fn expired_counter(keyspace: &str) -> String {
 }
 
 pub(crate) fn counter(status: &NodeStatus, name: &str) -> u64 {
-    find(status, name).unwrap_or(0)
-}
-
-fn find(status: &NodeStatus, name: &str) -> Option<u64> {
-    status.counters.iter().find(|(known, _)| known == name).map(|(_, value)| *value)
+    status.counters.iter().find(|(known, _)| known == name).map_or(0, |(_, value)| *value)
 }
 
 type Field<'a> = (&'a str, String);
@@ -104,6 +100,10 @@ impl View<'_> {
         text
     }
 
+    fn figure(&self, figure: Figure) -> String {
+        figure.of(self.status).unwrap_or(0).to_string()
+    }
+
     fn server(&self) -> Vec<Field<'_>> {
         let seconds = self.status.uptime_ms / 1_000;
         vec![
@@ -129,16 +129,16 @@ impl View<'_> {
 
     fn clients(&self) -> Vec<Field<'_>> {
         vec![
-            ("connected_clients", counter(self.status, "resp_connections").to_string()),
-            ("maxclients", counter(self.status, "resp_connections_max").to_string()),
-            ("blocked_clients", counter(self.status, "requests_blocked").to_string()),
+            ("connected_clients", self.figure(Figure::RespConnections)),
+            ("maxclients", self.figure(Figure::RespConnectionsMax)),
+            ("blocked_clients", self.figure(Figure::RequestsBlocked)),
         ]
     }
 
     /// Resident memory of the process, and the size of keys and values.
     fn memory(&self) -> Vec<Field<'_>> {
         let bytes: u64 = self.status.keyspaces.iter().map(|keyspace| keyspace.bytes).sum();
-        let resident = find(self.status, "process_resident_bytes");
+        let resident = Figure::ProcessResidentBytes.of(self.status);
         let (used, (maxmemory, policy)) = (resident.unwrap_or(bytes), self.about.eviction());
         let mut fields = vec![
             ("used_memory", used.to_string()),
@@ -161,21 +161,20 @@ impl View<'_> {
     }
 
     fn stats(&self) -> Vec<Field<'_>> {
-        let count = |name| counter(self.status, name).to_string();
         let (before, then) = self.since;
         let rate =
             commands(self.status).saturating_sub(before) * 1_000 / self.wall_ms.saturating_sub(then).max(1);
         let evicted: u64 = CacheFigures::all(self.status).map(|(_, cache)| cache.evicted_keys).sum();
         vec![
-            ("total_connections_received", count("resp_connections_accepted")),
-            ("total_commands_processed", count("resp_commands")),
+            ("total_connections_received", self.figure(Figure::RespConnectionsAccepted)),
+            ("total_commands_processed", self.figure(Figure::RespCommands)),
             ("instantaneous_ops_per_sec", rate.to_string()),
-            ("rejected_connections", count("resp_connections_max_hit")),
+            ("rejected_connections", self.figure(Figure::RespConnectionsMaxHit)),
             ("evicted_keys", evicted.to_string()),
-            ("keyspace_hits", count("resp_hits")),
-            ("keyspace_misses", count("resp_misses")),
-            ("total_error_replies", count("resp_errors")),
-            ("acl_access_denied_auth", count("resp_auth_failures")),
+            ("keyspace_hits", self.figure(Figure::RespHits)),
+            ("keyspace_misses", self.figure(Figure::RespMisses)),
+            ("total_error_replies", self.figure(Figure::RespErrors)),
+            ("acl_access_denied_auth", self.figure(Figure::RespAuthFailures)),
         ]
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_membership::Topology;
 use quorate_ring::Ring;
 use quorate_types::NodeId;
-use quorate_wire::{MemberState, NodeStatus, PeerStatus, RepairView, RingNode, RingView};
+use quorate_wire::{Figure, MemberState, NodeStatus, PeerStatus, RepairView, RingNode, RingView};
 use serde::Serialize;
 
 use crate::fault::Fault;
@@ -165,7 +165,7 @@ impl ClusterStatus {
     /// The nodes that started without the data that they had before, and how many milliseconds ago.
     pub fn started_empty(&self) -> Vec<(&str, u64)> {
         let is_set = |status: &&NodeStatus| {
-            ["started_empty", "was_behind"].iter().all(|name| counter(status, name) > Some(0))
+            [Figure::StartedEmpty, Figure::WasBehind].iter().all(|figure| figure.of(status) > Some(0))
         };
         let empty = self.statuses.iter().flatten().filter(is_set);
         let mut empty: Vec<_> = empty.map(|status| (&*status.name, status.uptime_ms)).collect();
@@ -177,8 +177,8 @@ impl ClusterStatus {
     /// known.
     pub fn behind(&self) -> Vec<(&str, u64, Option<u64>)> {
         let behind = self.statuses.iter().flatten().map(|status| {
-            let partitions = counter(status, "partitions_behind").unwrap_or_default();
-            (&*status.name, partitions, counter(status, "catch_up_seconds_left"))
+            let partitions = Figure::PartitionsBehind.of(status).unwrap_or_default();
+            (&*status.name, partitions, Figure::CatchUpSecondsLeft.of(status))
         });
         let mut behind: Vec<_> = behind.filter(|(_, partitions, _)| *partitions > 0).collect();
         behind.sort_unstable();

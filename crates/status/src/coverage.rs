@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_membership::{Placement, ReplicaSets};
 use quorate_types::{Consistency, DatacenterId, NodeId, PARTITIONS, PartitionId};
-use quorate_wire::{KeyspaceSpec, NodeStatus, RingKeyspace};
+use quorate_wire::{Figure, KeyspaceSpec, NodeStatus, RingKeyspace};
 
-use crate::cluster::{ClusterStatus, counter};
+use crate::cluster::ClusterStatus;
 
 /// The availability of a keyspace.
 #[derive(Clone)]
@@ -70,7 +70,7 @@ impl ClusterStatus {
         let lines = self.lines();
         let serving = lines.iter().filter(|line| line.serves_peers && !line.membership.is_lost());
         let up: Vec<NodeId> = serving.map(|line| line.node.node).collect();
-        let is_behind = |status: &&NodeStatus| counter(status, "partitions_behind") > Some(0);
+        let is_behind = |status: &&NodeStatus| Figure::PartitionsBehind.of(status) > Some(0);
         let behind: Vec<NodeId> =
             self.statuses.iter().flatten().filter(is_behind).map(|it| it.node).collect();
         let complete: Vec<NodeId> = up.iter().copied().filter(|node| !behind.contains(node)).collect();

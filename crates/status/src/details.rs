@@ -6,31 +6,30 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_types::{KeyspaceId, NodeId, PARTITIONS, PartitionId};
-use quorate_wire::{NodeStatus, RingKeyspace};
+use quorate_wire::{Figure, LabelledFigure, NodeStatus, RingKeyspace};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::admin_json;
-use crate::cluster::{ClusterStatus, counter};
+use crate::cluster::ClusterStatus;
 use crate::moves::is_settled;
-use crate::reasons::labelled;
 
 /// The figures of a node's status that are passed on under their own names.
-const NODE_FIGURES: [&str; 14] = [
-    "memory_bytes_max",
-    "process_resident_bytes",
-    "index_bytes",
-    "keys_memory_percent",
-    "cache_bytes",
-    "cache_hits",
-    "cache_misses",
-    "run_bytes",
-    "log_bytes",
-    "disk_available_bytes",
-    "scrub_percent",
-    "damage_found",
-    "lost_values",
-    "certificate_ends_at",
+const NODE_FIGURES: [Figure; 14] = [
+    Figure::MemoryBytesMax,
+    Figure::ProcessResidentBytes,
+    Figure::IndexBytes,
+    Figure::KeysMemoryPercent,
+    Figure::CacheBytes,
+    Figure::CacheHits,
+    Figure::CacheMisses,
+    Figure::RunBytes,
+    Figure::LogBytes,
+    Figure::DiskAvailableBytes,
+    Figure::ScrubPercent,
+    Figure::DamageFound,
+    Figure::LostValues,
+    Figure::CertificateEndsAt,
 ];
 
 /// The snapshots of one name on all nodes that answered.
@@ -62,12 +61,12 @@ impl ClusterStatus {
 fn node(status: &NodeStatus) -> Value {
     let mut fields = json!({
         "id": status.name,
-        "version": labelled(status, "version").next().map(|(version, _)| version),
+        "version": LabelledFigure::Version.all(status).next().map(|(version, _)| version),
         "shards": status.shards,
         "sync": status.wal.sync,
     });
-    for name in NODE_FIGURES {
-        fields[name] = json!(counter(status, name));
+    for figure in NODE_FIGURES {
+        fields[figure.name()] = json!(figure.of(status));
     }
     fields
 }
@@ -127,16 +126,16 @@ fn moves(cluster: &ClusterStatus) -> Vec<Value> {
 fn snapshots(cluster: &ClusterStatus) -> Vec<Snapshot<'_>> {
     let mut by_name: BTreeMap<&str, Snapshot<'_>> = BTreeMap::new();
     for status in cluster.statuses.iter().flatten() {
-        for (name, bytes) in labelled(status, "snapshot_bytes") {
+        for (name, bytes) in LabelledFigure::SnapshotBytes.all(status) {
             let snapshot = by_name.entry(name).or_default();
             snapshot.bytes += bytes;
             snapshot.nodes.insert(&status.name);
         }
-        for (name, created_ms) in labelled(status, "snapshot_created_ms") {
+        for (name, created_ms) in LabelledFigure::SnapshotCreatedMs.all(status) {
             let earliest = by_name.entry(name).or_default().created_ms.get_or_insert(created_ms);
             *earliest = created_ms.min(*earliest);
         }
-        for (name, _) in labelled(status, "snapshot_damaged") {
+        for (name, _) in LabelledFigure::SnapshotDamaged.all(status) {
             by_name.entry(name).or_default().damaged.insert(&status.name);
         }
     }

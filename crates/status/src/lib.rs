@@ -57,5 +57,5 @@ pub use quorate_membership::Topology;
 pub use reasons::{Alert, Finding, Reason, Severity};
 pub use repair::total_repair;
 pub use requests::{LATENCY_BOUNDS_US, Rates, Requests};
-pub use security::{CERTIFICATE_WARNING, NEEDS_RESTART_PREFIX, TlsSummary};
+pub use security::{CERTIFICATE_WARNING, TlsSummary};
 pub use view::{NodeView, View};

@@ -2,11 +2,10 @@
 
 use quorate_types::NodeId;
 use quorate_wire::{
-    ClusterReport, GossipRow, KeyspaceSpec, MemberMoves, MemberState, Moves, NodeStatus, TopologyMember,
-    TopologyView,
+    ClusterReport, Figure, GossipRow, KeyspaceSpec, MemberMoves, MemberState, Moves, NodeStatus,
+    TopologyMember, TopologyView,
 };
 
-use crate::cluster::counter;
 use crate::reasons::storage::values_lost;
 use crate::removals::Removals;
 use crate::text::{age, bytes, count, counted};
@@ -212,15 +211,15 @@ pub fn obstacles_of(node: &NodeStatus, moves: &Moves) -> Vec<String> {
 
 pub(crate) fn pause(node: &NodeStatus) -> Option<String> {
     let shortages = [
-        ("moves_wait_for_disk", "its disk is nearly full: free some space"),
-        ("moves_wait_for_memory", "its memory is nearly full: raise memory_bytes_max"),
+        (Figure::MovesWaitForDisk, "its disk is nearly full: free some space"),
+        (Figure::MovesWaitForMemory, "its memory is nearly full: raise memory_bytes_max"),
     ];
-    let (_, why) = shortages.into_iter().find(|(figure, _)| counter(node, figure) > Some(0))?;
+    let (_, why) = shortages.into_iter().find(|(figure, _)| figure.of(node) > Some(0))?;
     Some(format!("moves to {} are paused because {why}, add a node, or run `kvctl topology undo`", node.name))
 }
 
 pub(crate) fn oversized_value(node: &NodeStatus) -> Option<String> {
-    let size = counter(node, "oversized_value_bytes").filter(|size| *size > 0)?;
+    let size = Figure::OversizedValueBytes.of(node).filter(|size| *size > 0)?;
     // A record, which has the key too, must fit into half a segment.
     let segment_mib = size.div_ceil(1 << 19) + 1;
     Some(format!(

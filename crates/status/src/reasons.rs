@@ -14,10 +14,10 @@ pub(crate) mod storage;
 use std::cmp::Reverse;
 
 use quorate_types::PARTITIONS;
-use quorate_wire::NodeStatus;
+use quorate_wire::{Figure, NodeStatus};
 use serde::Serialize;
 
-use crate::cluster::{ClusterHealth, ClusterStatus, NodeHealth, NodeSummary, counter};
+use crate::cluster::{ClusterHealth, ClusterStatus, NodeHealth, NodeSummary};
 use crate::coverage::Coverage;
 use crate::text::{age, count};
 
@@ -101,8 +101,9 @@ impl Reason {
             Check::Node(check) => cluster.statuses.iter().flatten().filter_map(check).collect(),
             Check::Cluster(check) => check(cluster),
         };
-        let peers = cluster.statuses.iter().flatten().flat_map(|node| labelled(node, self.name));
-        cases.extend(peers.map(|(peer, _)| format!("{peer}: {} See `kvctl status`", self.meaning)));
+        let figures = cluster.statuses.iter().flatten().flat_map(|node| &node.counters);
+        let peers = figures.filter_map(|(name, _)| name.strip_prefix(self.name)?.strip_prefix(':'));
+        cases.extend(peers.map(|peer| format!("{peer}: {} See `kvctl status`", self.meaning)));
         cases.sort_unstable();
         cases
     }
@@ -184,15 +185,9 @@ impl ClusterStatus {
     }
 }
 
-/// The figure `name` of a node, unless it is 0 or missing.
-fn nonzero(node: &NodeStatus, name: &str) -> Option<u64> {
-    counter(node, name).filter(|value| *value > 0)
-}
-
-/// The figures of a node that are called `name:LABEL`, each with its label.
-pub(crate) fn labelled<'a>(node: &'a NodeStatus, name: &'a str) -> impl Iterator<Item = (&'a str, u64)> {
-    let figures = node.counters.iter();
-    figures.filter_map(move |(known, value)| Some((known.strip_prefix(name)?.strip_prefix(':')?, *value)))
+/// The value of `figure`, unless it is 0 or missing.
+fn nonzero(node: &NodeStatus, figure: Figure) -> Option<u64> {
+    figure.of(node).filter(|value| *value > 0)
 }
 
 impl NodeSummary<'_> {

@@ -1,9 +1,8 @@
 //! Counts of the requests for keys that a node has answered, and rates between two views.
 
-use quorate_wire::NodeStatus;
+use quorate_wire::{Figure, LabelledFigure, NodeStatus};
 use serde::Serialize;
 
-use crate::cluster::counter;
 use crate::view::NodeView;
 
 /// The inclusive upper bounds of the latency buckets, microseconds. One more bucket has all larger values.
@@ -12,10 +11,6 @@ pub const LATENCY_BOUNDS_US: [u64; 18] = [
     2_500_000, 5_000_000, 10_000_000,
 ];
 pub(crate) const BUCKETS: usize = LATENCY_BOUNDS_US.len() + 1;
-
-const FAILED: &str = "key_requests_failed";
-/// Followed by the number of the bucket. Empty buckets are not sent.
-const BUCKET: &str = "key_requests_latency_bucket_";
 
 /// Gets, puts, deletes and changes of expiry since a node's start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,19 +28,19 @@ impl Requests {
         self.failed += other.failed;
     }
 
-    /// As entries of [`NodeStatus::counters`].
+    /// As entries of [`NodeStatus::counters`]. Empty buckets are left out.
     pub fn counters(self) -> impl Iterator<Item = (String, u64)> {
         let filled = self.latency.into_iter().enumerate().filter(|(_, count)| *count > 0);
-        filled.map(|(at, count)| (format!("{BUCKET}{at}"), count)).chain([(FAILED.to_owned(), self.failed)])
+        let buckets = filled.map(|(at, count)| LabelledFigure::KeyRequestsLatencyBucket.entry(at, count));
+        buckets.chain([Figure::KeyRequestsFailed.entry(self.failed)])
     }
 
     /// The counts in `status`; `None` for a node of release 0.1.0.
     pub fn of(status: &NodeStatus) -> Option<Requests> {
-        let mut requests = Requests { failed: counter(status, FAILED)?, ..Requests::default() };
-        for (name, count) in &status.counters {
-            let at = name.strip_prefix(BUCKET).and_then(|at| at.parse::<usize>().ok());
-            if let Some(bucket) = at.and_then(|at| requests.latency.get_mut(at)) {
-                *bucket = *count;
+        let mut requests = Requests { failed: Figure::KeyRequestsFailed.of(status)?, ..Requests::default() };
+        for (at, count) in LabelledFigure::KeyRequestsLatencyBucket.all(status) {
+            if let Some(bucket) = at.parse::<usize>().ok().and_then(|at| requests.latency.get_mut(at)) {
+                *bucket = count;
             }
         }
         Some(requests)

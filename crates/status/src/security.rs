@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
+use quorate_wire::Figure;
 use serde::Serialize;
 
+use crate::ClusterStatus;
 use crate::text::{age, count};
-use crate::{ClusterStatus, counter};
-
-/// Begins the name of a counter in a status. The rest is a changed setting that needs a restart.
-pub const NEEDS_RESTART_PREFIX: &str = "needs_restart:";
 
 /// How long before a certificate expires the warnings begin, at most. A short lifetime shortens it.
 pub const CERTIFICATE_WARNING: Duration = Duration::from_hours(30 * 24);
@@ -46,15 +44,15 @@ impl ClusterStatus {
     /// `None`: no node has TLS on.
     pub fn tls(&self) -> Option<TlsSummary> {
         let statuses = || self.statuses.iter().flatten();
-        let sum = |name| statuses().filter_map(|status| counter(status, name)).sum::<u64>();
+        let sum = |figure: Figure| statuses().filter_map(|status| figure.of(status)).sum::<u64>();
         let (seconds_left, node) = statuses()
-            .filter_map(|status| Some((counter(status, "certificate_seconds_left")?, &status.name)))
+            .filter_map(|status| Some((Figure::CertificateSecondsLeft.of(status)?, &status.name)))
             .min()?;
         Some(TlsSummary {
-            links: sum("links_plain") + sum("links_tls"),
-            links_tls: sum("links_tls"),
-            clients: sum("clients_plain") + sum("clients_tls"),
-            clients_tls: sum("clients_tls"),
+            links: sum(Figure::LinksPlain) + sum(Figure::LinksTls),
+            links_tls: sum(Figure::LinksTls),
+            clients: sum(Figure::ClientsPlain) + sum(Figure::ClientsTls),
+            clients_tls: sum(Figure::ClientsTls),
             first_to_end: node.clone(),
             seconds_left,
         })

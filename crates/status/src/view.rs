@@ -5,10 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_types::{NodeId, PARTITIONS};
-use quorate_wire::{KeyspaceRepair, MemberState, NodeStatus, PastChange, RingKeyspace};
+use quorate_wire::{Figure, KeyspaceRepair, MemberState, NodeStatus, PastChange, RingKeyspace};
 use serde::{Serialize, Serializer};
 
-use crate::cluster::{ClusterHealth, ClusterStatus, NodeHealth, NodeSummary, counter};
+use crate::cluster::{ClusterHealth, ClusterStatus, NodeHealth, NodeSummary};
 use crate::coverage::Coverage;
 use crate::datacenters::DatacenterSummary;
 use crate::fault::{Fault, FaultAction};
@@ -198,7 +198,7 @@ fn keyspace(covered: &Coverage<'_>) -> Keyspace {
 
 fn node(cluster: &ClusterStatus, line: &NodeSummary<'_>) -> NodeView {
     let NodeSummary { node, status, .. } = *line;
-    let counted = |name| counter(status?, name);
+    let counted = |figure: Figure| figure.of(status?);
     let requests = status.and_then(Requests::of);
     let uptime_ms = status.map(|status| status.uptime_ms);
     let pulled = cluster.repairs.get(&node.node).map(|repair| repair.pulled_records);
@@ -224,12 +224,12 @@ fn node(cluster: &ClusterStatus, line: &NodeSummary<'_>) -> NodeView {
         keys: status.map(|status| status.keyspaces.iter().map(|keyspace| keyspace.keys).sum()),
         bytes: status.map(|status| status.keyspaces.iter().map(|keyspace| keyspace.bytes).sum()),
         sync_us: status.map(|status| status.wal.sync_us),
-        epoch: counted("topology_epoch"),
-        partitions_behind: counted("partitions_behind"),
-        catch_up_seconds_left: counted("catch_up_seconds_left"),
+        epoch: counted(Figure::TopologyEpoch),
+        partitions_behind: counted(Figure::PartitionsBehind),
+        catch_up_seconds_left: counted(Figure::CatchUpSecondsLeft),
         requests: requests.map(|requests| [requests.total(), requests.failed]),
         latency: requests.map(|requests| requests.latency),
-        repairs: counted("repair_acks").zip(pulled).map(Into::into),
+        repairs: counted(Figure::RepairAcks).zip(pulled).map(Into::into),
     }
 }
 

@@ -1,10 +1,6 @@
-//! What a node reports of a cache. [`NodeStatus`] can't get new fields, so the figures are among its counters.
+//! What a node reports of a cache.
 
-use crate::NodeStatus;
-
-/// The counters are called `NAME:KEYSPACE`.
-const NAMES: [&str; 5] =
-    ["cache_bytes_max", "keyspace_hits", "keyspace_misses", "evicted_keys", "oldest_key_age_ms"];
+use crate::{LabelledFigure, NodeStatus};
 
 /// One node's figures of one cache. The counts are since its start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,31 +21,30 @@ pub struct CacheFigures {
 impl CacheFigures {
     /// `None` if the keyspace is no cache.
     pub fn of(status: &NodeStatus, keyspace: &str) -> Option<CacheFigures> {
-        let figure = |name| {
-            let is_wanted = |known: &str| known.split_once(':') == Some((name, keyspace));
-            status.counters.iter().find(|(known, _)| is_wanted(known)).map(|(_, value)| *value)
-        };
-        let [bytes_max, hits, misses, evicted_keys, oldest_age_ms] = NAMES;
         Some(CacheFigures {
-            bytes_max: figure(bytes_max)?,
-            hits: figure(hits)?,
-            misses: figure(misses)?,
-            evicted_keys: figure(evicted_keys)?,
-            oldest_age_ms: figure(oldest_age_ms)?,
+            bytes_max: LabelledFigure::CacheBytesMax.of(status, keyspace)?,
+            hits: LabelledFigure::KeyspaceHits.of(status, keyspace)?,
+            misses: LabelledFigure::KeyspaceMisses.of(status, keyspace)?,
+            evicted_keys: LabelledFigure::EvictedKeys.of(status, keyspace)?,
+            oldest_age_ms: LabelledFigure::OldestKeyAgeMs.of(status, keyspace)?,
         })
     }
 
     /// The figures of all caches, with their names.
     pub fn all(status: &NodeStatus) -> impl Iterator<Item = (&str, CacheFigures)> {
-        let names =
-            status.counters.iter().filter_map(|(name, _)| name.strip_prefix(NAMES[0])?.strip_prefix(':'));
-        names.filter_map(|name| Some((name, CacheFigures::of(status, name)?)))
+        let caches = LabelledFigure::CacheBytesMax.all(status);
+        caches.filter_map(|(name, _)| Some((name, CacheFigures::of(status, name)?)))
     }
 
-    /// Its counters in a status.
-    pub fn counters(self, keyspace: &str) -> impl Iterator<Item = (String, u64)> {
-        let names = NAMES.map(|name| format!("{name}:{keyspace}"));
-        names.into_iter().zip([self.bytes_max, self.hits, self.misses, self.evicted_keys, self.oldest_age_ms])
+    /// Its entries in a status.
+    pub fn counters(self, keyspace: &str) -> [(String, u64); 5] {
+        [
+            LabelledFigure::CacheBytesMax.entry(keyspace, self.bytes_max),
+            LabelledFigure::KeyspaceHits.entry(keyspace, self.hits),
+            LabelledFigure::KeyspaceMisses.entry(keyspace, self.misses),
+            LabelledFigure::EvictedKeys.entry(keyspace, self.evicted_keys),
+            LabelledFigure::OldestKeyAgeMs.entry(keyspace, self.oldest_age_ms),
+        ]
     }
 
     /// Adds the figures of another shard.

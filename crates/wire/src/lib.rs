@@ -68,6 +68,7 @@ mod dots;
 mod encode;
 mod error;
 mod explain;
+mod figure;
 mod frame;
 mod gossip;
 mod handshake;
@@ -120,6 +121,7 @@ pub use dots::{DotRequest, IssuedDot};
 pub use encode::Encode;
 pub use error::{FirstBytes, WireError};
 pub use explain::{CopyView, Explanation, ReplicaView};
+pub use figure::{Figure, LabelledFigure};
 pub use frame::{
     FRAME_HEADER_BYTES, FRAME_VERSION, FrameReader, FrameWriter, MESSAGE_HEADER_BYTES, frame_of,
     handshake_frame, handshake_frame_with_lineage, hello_frame,
@@ -158,7 +160,7 @@ pub use ring_view::{Capacity, RingKeyspace, RingNode, RingView};
 pub use room::Room;
 pub use scanner::{ScanQuery, ScanTicket, ScannedPage, Scanner};
 pub use serial::{Batch, BatchId, BatchReply, Blocked, SerialMessage, Work, WorkResult};
-pub use status::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, REPLICATION_LAG_PREFIX, WalStatus};
+pub use status::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, WalStatus};
 pub use storage::{
     LostKey, READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageFailureKind, StorageReply,
     StorageRequest,

@@ -7,8 +7,7 @@ use std::time::Duration;
 use quorate_types::{ClusterId, Generation, KeyspaceId, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// Followed by the name of a data centre, this names its replication lag in [`NodeStatus::counters`], in milliseconds.
-pub const REPLICATION_LAG_PREFIX: &str = "replication_lag_ms:";
+use crate::LabelledFigure;
 
 /// One node's own view.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,9 +41,7 @@ pub struct NodeStatus {
 impl NodeStatus {
     /// For each other data centre with copies, how far it is behind the writes that this node has coordinated.
     pub fn replication_lag(&self) -> impl Iterator<Item = (&str, Duration)> {
-        self.counters.iter().filter_map(|(name, lag_ms)| {
-            Some((name.strip_prefix(REPLICATION_LAG_PREFIX)?, Duration::from_millis(*lag_ms)))
-        })
+        LabelledFigure::ReplicationLagMs.all(self).map(|(name, lag_ms)| (name, Duration::from_millis(lag_ms)))
     }
 }
 

@@ -1,32 +1,32 @@
 //! The figures of a node's status for [`quorate_status::ClusterStatus::details`].
 
+use quorate_wire::{Figure, LabelledFigure};
+
 use crate::state::NodeState;
 
-/// The figures by name. The version and the name of a snapshot are labels: `NAME:LABEL`.
 pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
     let storage = state.storage.report();
-    let plain = [
-        (concat!("version:", env!("CARGO_PKG_VERSION")), 1),
-        ("memory_bytes_max", storage.memory_bytes_max),
-        ("index_bytes", storage.index_bytes),
-        ("cache_bytes", storage.cache_bytes),
-        ("cache_hits", storage.hits),
-        ("cache_misses", storage.misses),
-        ("run_bytes", storage.run_bytes),
-        ("log_bytes", storage.log_bytes),
-        ("scrub_percent", storage.scrub_percent),
-        ("damage_found", storage.damage_found),
+    let mut figures = vec![
+        LabelledFigure::Version.entry(env!("CARGO_PKG_VERSION"), 1),
+        Figure::MemoryBytesMax.entry(storage.memory_bytes_max),
+        Figure::IndexBytes.entry(storage.index_bytes),
+        Figure::CacheBytes.entry(storage.cache_bytes),
+        Figure::CacheHits.entry(storage.hits),
+        Figure::CacheMisses.entry(storage.misses),
+        Figure::RunBytes.entry(storage.run_bytes),
+        Figure::LogBytes.entry(storage.log_bytes),
+        Figure::ScrubPercent.entry(storage.scrub_percent),
+        Figure::DamageFound.entry(storage.damage_found),
     ];
-    let mut figures = Vec::from(plain.map(|(name, value)| (name.to_owned(), value)));
     let available = state.info.disk_room().available_bytes;
-    figures.extend(available.map(|bytes| ("disk_available_bytes".to_owned(), bytes)));
+    figures.extend(available.map(|bytes| Figure::DiskAvailableBytes.entry(bytes)));
     for snapshot in &*state.storage.snapshots.borrow() {
         let name = &snapshot.name;
         if snapshot.damage.is_some() {
-            figures.push((format!("snapshot_damaged:{name}"), 1));
+            figures.push(LabelledFigure::SnapshotDamaged.entry(name, 1));
         } else {
-            figures.push((format!("snapshot_bytes:{name}"), snapshot.bytes));
-            figures.push((format!("snapshot_created_ms:{name}"), snapshot.created_ms));
+            figures.push(LabelledFigure::SnapshotBytes.entry(name, snapshot.bytes));
+            figures.push(LabelledFigure::SnapshotCreatedMs.entry(name, snapshot.created_ms));
         }
     }
     figures

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use quorate_node::ShardStatus;
 use quorate_status::Reason;
-use quorate_wire::{CacheFigures, KeyspaceRepair, KeyspaceStatus, MemberState};
+use quorate_wire::{CacheFigures, Figure, KeyspaceRepair, KeyspaceStatus, MemberState};
 
 use super::snapshot::{PeerMetrics, Sample, Snapshot, Value};
 use super::table::Source::{Counter, Counters, Found};
@@ -90,12 +90,8 @@ fn connections(snapshot: &Snapshot) -> Vec<Sample> {
     Protocol::WORDS.iter().zip(snapshot.clients).map(|(protocol, open)| Sample::of(protocol, open)).collect()
 }
 
-fn by_tls(snapshot: &Snapshot, plain: &str, tls: &str) -> Vec<Sample> {
-    vec![Sample::of("false", snapshot.counter(plain)), Sample::of("true", snapshot.counter(tls))]
-}
-
-fn if_known(snapshot: &Snapshot, figure: &str) -> Vec<Sample> {
-    snapshot.counters.get(figure).map_or_else(Vec::new, |value| bare(*value))
+fn by_tls(snapshot: &Snapshot, plain: Figure, tls: Figure) -> Vec<Sample> {
+    vec![Sample::of("false", snapshot.figure(plain)), Sample::of("true", snapshot.figure(tls))]
 }
 
 fn oldest_hints(snapshot: &Snapshot) -> Vec<Sample> {
@@ -167,19 +163,19 @@ metrics! {
         "Bytes of the values in their responses, and of the keys in those of scans. The events of watches are not counted.";
     Requests Counter "quorate_requests_begun" = Counter("requests"),
         "Requests of clients that reached the shard of their key, duplicates included.";
-    Requests Gauge "quorate_requests_in_flight" = Found(|s| bare(s.counter("requests_in_flight"))),
+    Requests Gauge "quorate_requests_in_flight" = Found(|s| bare(s.figure(Figure::RequestsInFlight))),
         "Requests in progress that this node coordinates.";
-    Requests Gauge "quorate_requests_blocked" = Found(|s| bare(s.counter("requests_blocked"))),
+    Requests Gauge "quorate_requests_blocked" = Found(|s| bare(s.figure(Figure::RequestsBlocked))),
         "Blocking commands that wait on this node for an element, such as those of idle workers.";
     Requests Gauge "quorate_connections_open" ["door"] = Found(connections),
         "Connections of clients.";
-    Requests Gauge "quorate_sessions" = Found(|s| bare(s.counter("sessions"))),
+    Requests Gauge "quorate_sessions" = Found(|s| bare(s.figure(Figure::Sessions))),
         "Client sessions whose writes are remembered, so that a duplicate is not executed again.";
     Limits Counter "quorate_limit_hits" ["limit"] = Counters(LIMITS),
         "Hits of each limit, by its name in the configuration.";
-    Limits Gauge "quorate_value_bytes_max" = Found(|s| bare(s.counter("value_bytes_max"))),
+    Limits Gauge "quorate_value_bytes_max" = Found(|s| bare(s.figure(Figure::ValueBytesMax))),
         "The largest value that a client of this node may write now.";
-    Limits Counter "quorate_values_too_large" = Found(|s| bare(s.counter("values_too_large"))),
+    Limits Counter "quorate_values_too_large" = Found(|s| bare(s.figure(Figure::ValuesTooLarge))),
         "Values, collections and arguments that were refused for their size.";
     Peers Gauge "quorate_peer_alive" ["peer"] = Found(|s| per_peer(s, |peer| u64::from(peer.alive))),
         "1 while requests are sent to the peer.";
@@ -211,7 +207,7 @@ metrics! {
         "The longest sync since the start.";
     Log Gauge "quorate_wal_sync_recent_seconds" = Found(|s| bare(micros(s.status.wal.sync_us))),
         "Duration of recent syncs: the first quartile of the last 16.";
-    Log Gauge "quorate_wal_wait_seconds" = Found(|s| bare(s.counter("log_wait_ms") as f64 / 1e3)),
+    Log Gauge "quorate_wal_wait_seconds" = Found(|s| bare(s.figure(Figure::LogWaitMs) as f64 / 1e3)),
         "How long the oldest record that is not committed yet has waited for the disk.";
     Log Gauge "quorate_wal_durable_lag_records" = Found(|s| bare(s.wal.1.staged.get().saturating_sub(s.wal.1.durable.get()))),
         "Records appended to the log that are not durable yet.";
@@ -227,13 +223,13 @@ metrics! {
         "Rotations of the log to its next segment.";
     Log Counter "quorate_wal_rotation_stalls" = Found(|s| bare(s.wal.0.rotation_stalls)),
         "Rotations that had to wait until the next segment was created.";
-    Log Gauge "quorate_disk_available_bytes" = Found(|s| if_known(s, "values_disk_free_bytes")),
+    Log Gauge "quorate_disk_available_bytes" = Found(|s| maybe(Figure::ValuesDiskFreeBytes.of(&s.status))),
         "Free space of the data directory's disk that is left before the node refuses values.";
-    Log Gauge "quorate_disk_free_inodes" = Found(|s| if_known(s, "disk_free_inodes")),
+    Log Gauge "quorate_disk_free_inodes" = Found(|s| maybe(Figure::DiskFreeInodes.of(&s.status))),
         "How many more files that disk can hold. Absent if its file system has no such limit.";
-    Store Gauge "quorate_last_backup_age_seconds" = Found(|s| if_known(s, "last_backup_age_seconds")),
+    Store Gauge "quorate_last_backup_age_seconds" = Found(|s| maybe(Figure::LastBackupAgeSeconds.of(&s.status))),
         "Time since the last complete backup began. Absent until one has included this node.";
-    Store Gauge "quorate_erasure_failing" = Found(|s| if_known(s, "erasure_failing")),
+    Store Gauge "quorate_erasure_failing" = Found(|s| maybe(Figure::ErasureFailing.of(&s.status))),
         "1 if the last attempt to erase deleted values from the disk has failed.";
     Log Gauge "quorate_wal_failed" = Found(|s| bare(u64::from(s.status.wal.failed.is_some()))),
         "1 while the node refuses writes: its disk is full, or its log has failed.";
@@ -285,21 +281,21 @@ metrics! {
         "1 until all damaged runs are written again.";
     Store Gauge "quorate_store_lost_values" = Found(|s| bare(s.storage.lost_values)),
         "Values that can't be read from disk, and that no other replica has supplied yet.";
-    Store Gauge "quorate_partitions_behind" = Found(|s| bare(s.counter("partitions_behind"))),
+    Store Gauge "quorate_partitions_behind" = Found(|s| bare(s.figure(Figure::PartitionsBehind))),
         "Partitions whose copies here are incomplete after the loss of a disk. Other replicas answer reads of them.";
-    Store Gauge "quorate_catch_up_seconds_left" = Found(|s| bare(s.counter("catch_up_seconds_left"))),
+    Store Gauge "quorate_catch_up_seconds_left" = Found(|s| bare(s.figure(Figure::CatchUpSecondsLeft))),
         "Estimated time until these copies are complete.";
-    Topology Gauge "quorate_topology_epoch" = Found(|s| bare(s.counter("topology_epoch"))),
+    Topology Gauge "quorate_topology_epoch" = Found(|s| bare(s.figure(Figure::TopologyEpoch))),
         "Epoch of the topology that the members have agreed on; 1: the cluster is not founded.";
     Topology Gauge "quorate_topology_members" ["state"] = Found(members),
         "Members that are active, leaving, lost or absent.";
-    Topology Gauge "quorate_topology_partitions_to_move" = Found(|s| bare(s.counter("partitions_to_move"))),
+    Topology Gauge "quorate_topology_partitions_to_move" = Found(|s| bare(s.figure(Figure::PartitionsToMove))),
         "Partitions of the cluster that are not yet where they belong; each keyspace counts separately.";
     Topology Counter "quorate_topology_copies_moved" = Found(|s| bare(s.topology.view().copies_moved)),
         "Copies of partitions that have moved in the cluster since its founding.";
-    Topology Gauge "quorate_surplus_copies" = Found(|s| bare(s.counter("surplus_copies"))),
+    Topology Gauge "quorate_surplus_copies" = Found(|s| bare(s.figure(Figure::SurplusCopies))),
         "Copies of partitions that this node must still hand over or drop.";
-    Topology Gauge "quorate_stand_in_records" = Found(|s| bare(s.counter("stand_in_records"))),
+    Topology Gauge "quorate_stand_in_records" = Found(|s| bare(s.figure(Figure::StandInRecords))),
         "Records that this node holds for replicas that were down (sloppy quorum).";
     Peers Gauge "quorate_peer_suspicion" ["peer"] = Found(suspicion),
         "Phi of the failure detector, from the peer's heartbeats; above 8 the peer is suspected.";
@@ -311,7 +307,7 @@ metrics! {
         "Bytes on disk of the hints for a target.";
     Hints Gauge "quorate_hints_oldest_age_seconds" ["target"] = Found(oldest_hints),
         "How long the oldest hint for a target has waited.";
-    Hints Gauge "quorate_hints_pending" = Found(|s| bare(s.counter("hints_pending"))),
+    Hints Gauge "quorate_hints_pending" = Found(|s| bare(s.figure(Figure::HintsPending))),
         "Hints that wait for this node's disk.";
     Watches Gauge "quorate_watched_keys" = Found(|s| bare(of_all_shards(s, |shard| shard.watches.keys as u64))),
         "Watches of one key that this node serves.";
@@ -343,13 +339,13 @@ metrics! {
         "Requests of HTTP clients in progress, limited by `http.requests_max`.";
     HttpClients Gauge "quorate_http_bodies_bytes" = Found(|s| bare(s.http.bodies_bytes)),
         "Bytes of request bodies in progress, limited by `http.bodies_bytes_max`.";
-    Security Gauge "quorate_tls_links" ["tls"] = Found(|s| by_tls(s, "links_plain", "links_tls")),
+    Security Gauge "quorate_tls_links" ["tls"] = Found(|s| by_tls(s, Figure::LinksPlain, Figure::LinksTls)),
         "Open links from and to peers, without and with TLS.";
-    Security Gauge "quorate_tls_clients" ["tls"] = Found(|s| by_tls(s, "clients_plain", "clients_tls")),
+    Security Gauge "quorate_tls_clients" ["tls"] = Found(|s| by_tls(s, Figure::ClientsPlain, Figure::ClientsTls)),
         "Open connections of clients, without and with TLS.";
-    Security Gauge "quorate_tls_certificate_expiry_timestamp_seconds" = Found(|s| maybe(s.counters.get("certificate_ends_at").copied())),
+    Security Gauge "quorate_tls_certificate_expiry_timestamp_seconds" = Found(|s| maybe(Figure::CertificateEndsAt.of(&s.status))),
         "When the node's certificate or its CA expires, seconds since the Unix epoch.";
-    Security Gauge "quorate_reload_failing" = Found(|s| bare(s.counter("reload_failing"))),
+    Security Gauge "quorate_reload_failing" = Found(|s| bare(s.figure(Figure::ReloadFailing))),
         "1 if the last reload failed, so that older settings, certificates and users are in force.";
     Node Gauge "quorate_health_reason" ["reason"] = Found(reasons),
         "1 while the node finds this reason for attention, which `kvctl status` shows too.";

@@ -8,7 +8,7 @@ use quorate_node::{ShardStatus, Topology};
 use quorate_status::Finding;
 use quorate_types::{KeyspaceId, NodeId};
 use quorate_wal::{Marks, Stats};
-use quorate_wire::{GossipRow, NodeStatus, RepairView};
+use quorate_wire::{Figure, GossipRow, NodeStatus, RepairView};
 
 use crate::inbox::scatter_gather::ShardMetrics;
 use crate::metrics::keyspace_traffic::Traffic;
@@ -146,6 +146,11 @@ impl Snapshot {
     /// The counter of this name; 0 if there is none.
     pub(crate) fn counter(&self, name: &str) -> u64 {
         self.counters.get(name).copied().unwrap_or(0)
+    }
+
+    /// The same for a figure.
+    pub(crate) fn figure(&self, figure: Figure) -> u64 {
+        self.counter(figure.name())
     }
 }
 

@@ -6,7 +6,9 @@ use std::sync::atomic::Ordering;
 use quorate_node::{PeerView, ShardStatus};
 use quorate_status::Requests;
 use quorate_types::{KeyspaceId, Mono};
-use quorate_wire::{CacheFigures, HintStatus, KeyspaceStatus, NodeStatus, PeerStatus};
+use quorate_wire::{
+    CacheFigures, Figure, HintStatus, KeyspaceStatus, LabelledFigure, NodeStatus, PeerStatus,
+};
 
 use crate::report::{conditions, details};
 use crate::state::NodeState;
@@ -103,27 +105,26 @@ fn hints(state: &NodeState, parts: &[ShardStatus]) -> Vec<HintStatus> {
 fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
     let mut sums: BTreeMap<String, u64> =
         state.counters.entries().map(|(name, count)| (name.to_owned(), count)).collect();
-    sums.insert("resp_connections".to_owned(), state.redis_clients.len() as u64);
-    sums.insert("resp_connections_max".to_owned(), state.client_limits.redis.max() as u64);
-    sums.insert("topology_epoch".to_owned(), state.peer_health.epoch());
-    sums.insert("partitions_to_move".to_owned(), partitions_to_move(&state.info.topology()));
+    sums.extend([
+        Figure::RespConnections.entry(state.redis_clients.len() as u64),
+        Figure::RespConnectionsMax.entry(state.client_limits.redis.max() as u64),
+        Figure::TopologyEpoch.entry(state.peer_health.epoch()),
+        Figure::PartitionsToMove.entry(partitions_to_move(&state.info.topology())),
+    ]);
     sums.extend(conditions::figures(state));
-    if let Some(left) = state.peer_health.catch_up_left(state.clock.mono()) {
-        sums.insert("catch_up_seconds_left".to_owned(), left.as_secs());
-    }
-    sums.extend(security(state).map(|(name, value)| (name.to_owned(), value)));
+    let catch_up_left = state.peer_health.catch_up_left(state.clock.mono());
+    sums.extend(catch_up_left.map(|left| Figure::CatchUpSecondsLeft.entry(left.as_secs())));
+    sums.extend(security(state).map(|(figure, value)| figure.entry(value)));
     let needs_restart = state.security.needs_restart.lock().clone();
-    sums.extend(
-        needs_restart.iter().map(|path| (format!("{}{path}", quorate_status::NEEDS_RESTART_PREFIX), 1)),
-    );
-    if let Some(bytes) = process::resident_bytes() {
-        sums.insert("process_resident_bytes".to_owned(), bytes);
-    }
+    sums.extend(needs_restart.iter().map(|path| LabelledFigure::NeedsRestart.entry(path, 1)));
+    sums.extend(process::resident_bytes().map(|bytes| Figure::ProcessResidentBytes.entry(bytes)));
     for keyspace in state.info.keyspaces() {
-        let of_it = parts.iter().flat_map(|part| &part.expiring).filter(|(id, _)| *id == keyspace.id);
-        sums.insert(quorate_resp::expiring_counter(&keyspace.name), of_it.map(|(_, count)| count).sum());
-        let of_it = parts.iter().flat_map(|part| &part.expired).filter(|(id, _)| *id == keyspace.id);
-        sums.insert(quorate_resp::expired_counter(&keyspace.name), of_it.map(|(_, count)| count).sum());
+        let expiring = parts.iter().flat_map(|part| &part.expiring).filter(|(id, _)| *id == keyspace.id);
+        let expired = parts.iter().flat_map(|part| &part.expired).filter(|(id, _)| *id == keyspace.id);
+        sums.extend([
+            LabelledFigure::KeysExpiring.entry(&keyspace.name, expiring.map(|(_, count)| count).sum()),
+            LabelledFigure::KeysExpired.entry(&keyspace.name, expired.map(|(_, count)| count).sum()),
+        ]);
     }
     for cache in state.info.topology().keyspaces().filter(|keyspace| keyspace.spec().is_cache()) {
         let mut figures = CacheFigures::default();
@@ -137,38 +138,41 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
             *sums.entry((*name).to_owned()).or_default() += value;
         }
         for (datacenter, lag) in &part.replication_lag {
-            let longest =
-                sums.entry(format!("{}{datacenter}", quorate_wire::REPLICATION_LAG_PREFIX)).or_default();
-            *longest = (lag.as_millis() as u64).max(*longest);
+            let (name, lag_ms) = LabelledFigure::ReplicationLagMs.entry(datacenter, lag.as_millis() as u64);
+            let longest = sums.entry(name).or_default();
+            *longest = lag_ms.max(*longest);
         }
         let in_flight = &part.in_flight;
-        for (name, value) in [
-            ("hints_pending", part.hints_pending),
-            ("requests_in_flight", in_flight.load.unanswered as u64),
-            ("requests_blocked", part.blocked),
-            ("log_records_pending", part.log_pending),
-            ("stand_in_records", part.stand_in_records),
-            ("surplus_copies", part.surplus_buckets),
-            ("sessions", part.sessions),
+        for (figure, value) in [
+            (Figure::HintsPending, part.hints_pending),
+            (Figure::RequestsInFlight, in_flight.load.unanswered as u64),
+            (Figure::RequestsBlocked, part.blocked),
+            (Figure::LogRecordsPending, part.log_pending),
+            (Figure::StandInRecords, part.stand_in_records),
+            (Figure::SurplusCopies, part.surplus_buckets),
+            (Figure::Sessions, part.sessions),
         ] {
-            *sums.entry(name.to_owned()).or_default() += value;
+            *sums.entry(figure.name().to_owned()).or_default() += value;
         }
     }
     sums.into_iter().collect()
 }
 
-fn security(state: &NodeState) -> impl Iterator<Item = (&'static str, u64)> {
+fn security(state: &NodeState) -> impl Iterator<Item = (Figure, u64)> {
     let security = &state.security;
     let (links, clients) = (security.links.plain_and_tls(), security.clients.plain_and_tls());
     let policy = security.policy();
-    let certificate = policy.tls.as_ref().map_or_else(Vec::new, |tls| tls.expiry.counters());
+    let certificate = policy.tls.as_ref().map_or_else(Vec::new, |tls| tls.expiry.figures());
     let always = [
-        ("links_plain", links.0),
-        ("links_tls", links.1),
-        ("clients_plain", clients.0),
-        ("clients_tls", clients.1),
-        ("allow_unnamed_peers", (policy.tls.is_some() && policy.config.private.tls.allow_unnamed_peers).into()),
-        ("reload_failing", security.is_reload_failing.load(Ordering::Relaxed).into()),
+        (Figure::LinksPlain, links.0),
+        (Figure::LinksTls, links.1),
+        (Figure::ClientsPlain, clients.0),
+        (Figure::ClientsTls, clients.1),
+        (
+            Figure::AllowUnnamedPeers,
+            (policy.tls.is_some() && policy.config.private.tls.allow_unnamed_peers).into(),
+        ),
+        (Figure::ReloadFailing, security.is_reload_failing.load(Ordering::Relaxed).into()),
     ];
     always.into_iter().chain(certificate)
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_types::limits::{VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX};
 use quorate_types::{Mono, NodeId};
-use quorate_wire::PROTOCOL_VALUE_SIZES;
+use quorate_wire::{Figure, LabelledFigure, PROTOCOL_VALUE_SIZES};
 use tracing::info;
 
 use super::NodeState;
@@ -138,14 +138,14 @@ impl NodeState {
             + counters.changes_too_large.value()
             + counters.resp_argument_bytes_max_hit.value();
         let mut figures = vec![
-            ("value_bytes_max".to_owned(), limit.bytes().into()),
-            ("values_too_large".to_owned(), total),
-            ("values_too_large_recently".to_owned(), limit.refusals.lock().recent(self.clock.mono(), total)),
+            Figure::ValueBytesMax.entry(limit.bytes().into()),
+            Figure::ValuesTooLarge.entry(total),
+            Figure::ValuesTooLargeRecently.entry(limit.refusals.lock().recent(self.clock.mono(), total)),
         ];
         if let Some(peer) = &*limit.limiting_peer.lock() {
-            figures.push((format!("value_limit_of_peer:{peer}"), 1));
+            figures.push(LabelledFigure::ValueLimitOfPeer.entry(peer, 1));
         } else if limit.own.bytes < VALUE_BYTES_MAX as u32 {
-            figures.push((format!("value_limit_of_setting:{}", limit.own.setting), 1));
+            figures.push(LabelledFigure::ValueLimitOfSetting.entry(limit.own.setting, 1));
         }
         figures
     }

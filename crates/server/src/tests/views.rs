@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_wire::Figure;
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, poll};
@@ -144,4 +145,27 @@ fn explain(snapshot: &Snapshot) {
     }
     let nothing = snapshot.get("n3", "/explain?key=nobody");
     assert_eq!(nothing["winner"], Value::Null);
+}
+
+/// Some figures get their names from the fields of counters, which the compiler does not compare with the enum.
+#[test]
+fn a_node_reports_every_figure_that_does_not_depend_on_its_state_or_its_machine() {
+    let conditional = [
+        Figure::CatchUpSecondsLeft,
+        Figure::KeysMemoryFreeBytes,
+        Figure::LastBackupAgeSeconds,
+        Figure::ProcessResidentBytes,
+        Figure::DiskAvailableBytes,
+        Figure::DiskFreeInodes,
+        Figure::ValuesDiskFreeBytes,
+        Figure::CertificateEndsAt,
+        Figure::CertificateSecondsLeft,
+        Figure::CertificateWarningAt,
+        Figure::CertificateWarningSecondsLeft,
+        Figure::CaWarningSecondsLeft,
+    ];
+    let cluster = Cluster::start(1, "[[keyspace]]\nn = 1\n");
+    let status = cluster.client("n1").status();
+    let is_missing = |figure: &Figure| figure.of(&status).is_none() && !conditional.contains(figure);
+    assert_eq!(Figure::ALL.iter().copied().filter(is_missing).collect::<Vec<_>>(), Vec::<Figure>::new());
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_wire::{NodeStatus, PeerStatus};
+use quorate_wire::{Figure, LabelledFigure, NodeStatus, PeerStatus};
 
-use super::{Alert, Check, Reason, Severity, labelled, nonzero};
+use super::{Alert, Check, Reason, Severity, nonzero};
 use crate::cluster::{ClusterStatus, NodeHealth, NodeSummary};
 use crate::coverage::Coverage;
 use crate::text::{age, counted};
@@ -166,7 +166,7 @@ fn rings_differ(cluster: &ClusterStatus) -> Vec<String> {
 }
 
 fn other_lineage(node: &NodeStatus) -> Option<String> {
-    let others: Vec<&str> = labelled(node, "other_lineage").map(|(peer, _)| peer).collect();
+    let others: Vec<&str> = LabelledFigure::OtherLineage.all(node).map(|(peer, _)| peer).collect();
     (!others.is_empty()).then(|| {
         format!(
             "{} is of another lineage than {}: one side was founded separately, or restored without the other; stop the \
@@ -178,7 +178,7 @@ fn other_lineage(node: &NodeStatus) -> Option<String> {
 }
 
 fn separate_cluster(node: &NodeStatus) -> Option<String> {
-    nonzero(node, "separate_cluster")?;
+    nonzero(node, Figure::SeparateCluster)?;
     Some(format!(
         "{} is a cluster of its own, but other nodes have it as a member; check data_dir; if its data is lost, \
          start it with an empty directory and --join",
@@ -187,7 +187,7 @@ fn separate_cluster(node: &NodeStatus) -> Option<String> {
 }
 
 fn not_a_member(node: &NodeStatus) -> Option<String> {
-    nonzero(node, "not_a_member")?;
+    nonzero(node, Figure::NotAMember)?;
     Some(format!(
         "{0} is not a member, and only forwards requests; stop it, or run `kvctl topology add {0}`",
         node.name
@@ -195,13 +195,13 @@ fn not_a_member(node: &NodeStatus) -> Option<String> {
 }
 
 fn shutting_down(node: &NodeStatus) -> Option<String> {
-    nonzero(node, "shutting_down").map(|_| format!("{} is shutting down", node.name))
+    nonzero(node, Figure::ShuttingDown).map(|_| format!("{} is shutting down", node.name))
 }
 
 fn not_reached(node: &NodeStatus) -> Option<String> {
-    let awaited: Vec<&str> = labelled(node, "awaited_peer").map(|(peer, _)| peer).collect();
+    let awaited: Vec<&str> = LabelledFigure::AwaitedPeer.all(node).map(|(peer, _)| peer).collect();
     let problem = if awaited.is_empty() {
-        nonzero(node, "unreached")?;
+        nonzero(node, Figure::Unreached)?;
         format!("no member can connect to {}", node.name)
     } else {
         format!("{} has started, and waits for {} to connect to it", node.name, awaited.join(", "))
@@ -210,6 +210,6 @@ fn not_reached(node: &NodeStatus) -> Option<String> {
 }
 
 fn clock_ahead(node: &NodeStatus) -> Option<String> {
-    let ahead = age(nonzero(node, "clock_ahead_ms")?);
+    let ahead = age(nonzero(node, Figure::ClockAheadMs)?);
     Some(format!("{} takes no writes: its clock is {ahead} ahead of most nodes'; correct it", node.name))
 }

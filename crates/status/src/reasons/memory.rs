@@ -1,8 +1,8 @@
 //! Reasons that concern the room of a node: its memory, and what can't be copied to it.
 
-use quorate_wire::{MemberState, NodeStatus};
+use quorate_wire::{Figure, LabelledFigure, MemberState, NodeStatus};
 
-use super::{Alert, Check, Reason, Severity, labelled, nonzero};
+use super::{Alert, Check, Reason, Severity, nonzero};
 use crate::cluster::{ClusterStatus, NodeSummary};
 use crate::moves;
 use crate::text::{bytes, counted};
@@ -70,14 +70,14 @@ pub(super) const REASONS: &[Reason] = &[
 ];
 
 fn values_refused(node: &NodeStatus) -> Option<String> {
-    let values = counted(nonzero(node, "values_too_large_recently")?, "value");
-    let (name, limit) = (&node.name, bytes(nonzero(node, "value_bytes_max")?));
-    let action = if let Some((peer, _)) = labelled(node, "value_limit_of_peer").next() {
+    let values = counted(nonzero(node, Figure::ValuesTooLargeRecently)?, "value");
+    let (name, limit) = (&node.name, bytes(nonzero(node, Figure::ValueBytesMax)?));
+    let action = if let Some((peer, _)) = LabelledFigure::ValueLimitOfPeer.all(node).next() {
         format!(
             "{peer} is not known to allow more: start or upgrade it, or raise its value_bytes_max, memory_bytes_max or \
              segment_bytes"
         )
-    } else if let Some((setting, _)) = labelled(node, "value_limit_of_setting").next() {
+    } else if let Some((setting, _)) = LabelledFigure::ValueLimitOfSetting.all(node).next() {
         format!("Raise its {setting}, or split or compress the values")
     } else {
         "Split or compress the values".to_owned()
@@ -88,7 +88,7 @@ fn values_refused(node: &NodeStatus) -> Option<String> {
 }
 
 fn memory_full(node: &NodeStatus) -> Option<String> {
-    (nonzero(node, "keys_memory_percent")? >= 100).then(|| {
+    (nonzero(node, Figure::KeysMemoryPercent)? >= 100).then(|| {
         format!(
             "the memory of {} is full, and new keys that need it are refused: delete keys, run `kvctl truncate`, raise \
              memory_bytes_max, or add nodes",
@@ -98,7 +98,7 @@ fn memory_full(node: &NodeStatus) -> Option<String> {
 }
 
 fn memory_fills(node: &NodeStatus) -> Option<String> {
-    let percent = nonzero(node, "keys_memory_percent")?;
+    let percent = nonzero(node, Figure::KeysMemoryPercent)?;
     (KEYS_PERCENT_WARN..100).contains(&percent).then(|| {
         format!(
             "{} uses {percent} % of its memory for keys: raise memory_bytes_max, delete keys, or add nodes",
@@ -112,7 +112,7 @@ fn purges_held_back(cluster: &ClusterStatus) -> Vec<String> {
         .statuses
         .iter()
         .flatten()
-        .filter_map(|it| Some((nonzero(it, "dead_keys_memory_percent")?, &it.name)));
+        .filter_map(|it| Some((nonzero(it, Figure::DeadKeysMemoryPercent)?, &it.name)));
     let Some((percent, fullest)) = dead.max().filter(|(percent, _)| *percent >= DEAD_KEYS_PERCENT_WARN)
     else {
         return Vec::new();

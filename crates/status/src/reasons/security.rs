@@ -1,10 +1,10 @@
 //! Reasons that concern certificates, users, the audit log and reloads.
 
-use quorate_wire::NodeStatus;
+use quorate_wire::{Figure, LabelledFigure, NodeStatus};
 
 use super::{Alert, Check, Reason, Severity, nonzero};
+use crate::CERTIFICATE_WARNING;
 use crate::text::{age, count};
-use crate::{CERTIFICATE_WARNING, NEEDS_RESTART_PREFIX, counter};
 
 const RENEW: &str = "Run `kvctl cert renew`, and copy the file to the node. If it is the CA, change the CA as security.md describes.";
 
@@ -78,17 +78,17 @@ fn certificate_expires(node: &NodeStatus) -> Option<String> {
 fn expiry(node: &NodeStatus) -> Option<(u64, String)> {
     let name = &node.name;
     // Nodes of release 0.2.0 report only the time that is left, and not of which certificate.
-    let unspecified = counter(node, "certificate_seconds_left").filter(|left| {
-        *left < CERTIFICATE_WARNING.as_secs() && counter(node, "certificate_warning_at").is_none()
+    let unspecified = Figure::CertificateSecondsLeft.of(node).filter(|left| {
+        *left < CERTIFICATE_WARNING.as_secs() && Figure::CertificateWarningAt.of(node).is_none()
     });
     let cases = [
         (
-            counter(node, "ca_warning_seconds_left"),
+            Figure::CaWarningSecondsLeft.of(node),
             "CA",
             "change the CA, beginning with `kvctl cert init --dir new`",
         ),
         (
-            counter(node, "certificate_warning_seconds_left"),
+            Figure::CertificateWarningSecondsLeft.of(node),
             "certificate",
             &format!("run `kvctl cert renew {name}`"),
         ),
@@ -101,7 +101,7 @@ fn expiry(node: &NodeStatus) -> Option<(u64, String)> {
 }
 
 fn unnamed_peers_allowed(node: &NodeStatus) -> Option<String> {
-    nonzero(node, "allow_unnamed_peers")?;
+    nonzero(node, Figure::AllowUnnamedPeers)?;
     Some(format!(
         "{} lets every server certificate of its CA join: remove tls.allow_unnamed_peers once all certificates name their node",
         node.name
@@ -109,17 +109,16 @@ fn unnamed_peers_allowed(node: &NodeStatus) -> Option<String> {
 }
 
 fn reload_failing(node: &NodeStatus) -> Option<String> {
-    nonzero(node, "reload_failing")?;
+    nonzero(node, Figure::ReloadFailing)?;
     Some(format!("{} can't reload its configuration, certificates or users: see its log", node.name))
 }
 
 fn restart_needed(node: &NodeStatus) -> Option<String> {
-    let settings: Vec<_> =
-        node.counters.iter().filter_map(|(name, _)| name.strip_prefix(NEEDS_RESTART_PREFIX)).collect();
+    let settings: Vec<_> = LabelledFigure::NeedsRestart.all(node).map(|(path, _)| path).collect();
     (!settings.is_empty()).then(|| format!("{} needs a restart to apply {}", node.name, settings.join(", ")))
 }
 
 fn audit_lines_lost(node: &NodeStatus) -> Option<String> {
-    let lost = count(nonzero(node, "audit_lines_lost")?);
+    let lost = count(nonzero(node, Figure::AuditLinesLost)?);
     Some(format!("{} has lost lines of its audit log since its start: {lost}", node.name))
 }

@@ -1,9 +1,8 @@
 //! Reasons that concern the disk of a node and the data on it.
 
-use quorate_wire::NodeStatus;
+use quorate_wire::{Figure, LabelledFigure, NodeStatus};
 
-use super::{Alert, Check, Reason, Severity, labelled, nonzero};
-use crate::cluster::counter;
+use super::{Alert, Check, Reason, Severity, nonzero};
 use crate::text::{age, bytes, count, counted};
 
 /// The data may take this share of the space that it can use without a warning.
@@ -75,8 +74,8 @@ fn log_stopped(node: &NodeStatus) -> Option<String> {
 
 /// A disk that is full already has the reason `log-stopped`.
 fn disk_fills(node: &NodeStatus) -> Option<String> {
-    let (free, used) = (nonzero(node, "values_disk_free_bytes")?, counter(node, "disk_data_bytes")?);
-    let left = match counter(node, "disk_free_inodes") {
+    let (free, used) = (nonzero(node, Figure::ValuesDiskFreeBytes)?, Figure::DiskDataBytes.of(node)?);
+    let left = match Figure::DiskFreeInodes.of(node) {
         _ if free < DISK_BYTES_WARN || used / DISK_PERCENT_WARN >= used.saturating_add(free) / 100 => {
             bytes(free)
         }
@@ -91,20 +90,21 @@ fn disk_fills(node: &NodeStatus) -> Option<String> {
 
 fn disk_stalled(node: &NodeStatus) -> Option<String> {
     let name = &node.name;
-    if nonzero(node, "disk_stalled").is_some() {
-        let wait = age(nonzero(node, "log_wait_ms").unwrap_or(0));
+    if nonzero(node, Figure::DiskStalled).is_some() {
+        let wait = age(nonzero(node, Figure::LogWaitMs).unwrap_or(0));
         return Some(format!(
             "the disk of {name} has not answered for {wait}, so {name} refuses writes: check the disk"
         ));
     }
-    let wait_ms = count(nonzero(node, "log_slow_commit_ms")?);
+    let wait_ms = count(nonzero(node, Figure::LogSlowCommitMs)?);
     Some(format!(
         "the disk of {name} is slow, and writes wait {wait_ms} ms for it: check the disk and its other users"
     ))
 }
 
 fn shard_stalled(node: &NodeStatus) -> Option<String> {
-    let (shard, seconds) = labelled(node, "shard_stalled_seconds").max_by_key(|(_, seconds)| *seconds)?;
+    let (shard, seconds) =
+        LabelledFigure::ShardStalledSeconds.all(node).max_by_key(|(_, seconds)| *seconds)?;
     Some(format!(
         "on {}, shard {shard} has done nothing for {seconds} s: requests for its keys wait",
         node.name
@@ -112,15 +112,15 @@ fn shard_stalled(node: &NodeStatus) -> Option<String> {
 }
 
 fn catching_up(node: &NodeStatus) -> Option<String> {
-    let partitions = counted(nonzero(node, "partitions_behind")?, "partition");
-    let left = nonzero(node, "catch_up_seconds_left");
-    let left = if nonzero(node, "refill_waits_for_disk").is_some() {
+    let partitions = counted(nonzero(node, Figure::PartitionsBehind)?, "partition");
+    let left = nonzero(node, Figure::CatchUpSecondsLeft);
+    let left = if nonzero(node, Figure::RefillWaitsForDisk).is_some() {
         "; this is paused because its disk is nearly full: free some space".to_owned()
     } else {
         left.map_or(String::new(), |seconds| format!("; about {} left", age(seconds * 1000)))
     };
     let name = &node.name;
-    Some(if counter(node, "started_empty") == Some(0) {
+    Some(if Figure::StartedEmpty.of(node) == Some(0) {
         format!(
             "{name} started with restored or incomplete data, and compares {partitions} with the other replicas: it \
              takes writes, and reads need those replicas{left}"
@@ -133,7 +133,7 @@ fn catching_up(node: &NodeStatus) -> Option<String> {
 }
 
 pub(crate) fn values_lost(node: &NodeStatus) -> Option<String> {
-    let values = counted(nonzero(node, "lost_values")?, "value");
+    let values = counted(nonzero(node, Figure::LostValues)?, "value");
     Some(format!(
         "{} can't read {values} from its disk: `kvctl lost list` shows the keys, and `kvctl lost give-up` deletes \
          those that have no other replica",

@@ -6,6 +6,7 @@ use quorate_status::CERTIFICATE_WARNING;
 use quorate_transport::tls::{
     Authority, ClientTls, Identity, RequiredNames, ServerTls, TlsFileError, TlsPeer, Validity,
 };
+use quorate_wire::Figure;
 
 use crate::config::address::Address;
 use crate::config::{Config, path_for_node};
@@ -130,21 +131,21 @@ impl Expiry {
         self.issuers.iter().filter_map(warning).min()
     }
 
-    /// Its counters in the node's status.
-    pub(crate) fn counters(&self) -> Vec<(&'static str, u64)> {
+    /// Its figures in the node's status.
+    pub(crate) fn figures(&self) -> Vec<(Figure, u64)> {
         let chain = || self.issuers.iter().chain([&self.own]);
         let expires_at = chain().map(|validity| validity.expires_at).min();
         let all = [
-            ("certificate_ends_at", expires_at),
-            ("certificate_seconds_left", expires_at.map(seconds_until)),
+            (Figure::CertificateEndsAt, expires_at),
+            (Figure::CertificateSecondsLeft, expires_at.map(seconds_until)),
             (
-                "certificate_warning_at",
+                Figure::CertificateWarningAt,
                 chain().map(|validity| validity.warning_at(CERTIFICATE_WARNING)).min(),
             ),
-            ("certificate_warning_seconds_left", self.own_warning()),
-            ("ca_warning_seconds_left", self.ca_warning()),
+            (Figure::CertificateWarningSecondsLeft, self.own_warning()),
+            (Figure::CaWarningSecondsLeft, self.ca_warning()),
         ];
-        all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+        all.into_iter().filter_map(|(figure, value)| Some((figure, value?))).collect()
     }
 }
 
