@@ -6,6 +6,7 @@ pub mod datacenter;
 pub mod exit;
 pub mod failure;
 pub mod files;
+pub mod problem;
 pub mod progress;
 pub mod receipt;
 pub mod table;

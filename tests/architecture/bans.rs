@@ -89,12 +89,21 @@ fn disk_crates_ban_clock_chance_and_random_order() {
 }
 
 #[test]
+fn the_crate_of_backups_bans_the_terminal() {
+    let config = toml_of("crates/backup/clippy.toml");
+    let macros = ["std::print", "std::println", "std::eprint", "std::eprintln"];
+    let methods = ["std::io::stdin", "std::io::stdout", "std::io::stderr", "std::process::exit"];
+    hold("backup", &config, "disallowed-macros", &[&macros]);
+    hold("backup", &config, "disallowed-methods", &[&methods]);
+}
+
+#[test]
 fn every_clippy_toml_repeats_the_thresholds_of_the_root() {
     let root = toml_of("clippy.toml");
     let limits = |config: &toml::Table| -> Vec<Option<Value>> {
         THRESHOLDS.iter().map(|key| config.get(*key).cloned()).collect()
     };
-    for one in CRATES.iter().filter(|one| one.kind != Kind::Driver) {
+    for one in CRATES.iter().filter(|one| one.kind != Kind::Driver || one.name == "backup") {
         let own = toml_of(format!("crates/{}/clippy.toml", one.name));
         assert_eq!(limits(&own), limits(&root), "crates/{}/clippy.toml", one.name);
     }

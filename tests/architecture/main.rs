@@ -86,6 +86,22 @@ const CRATES: &[Crate] = &[
             "transport",
         ],
     ),
+    entry(
+        "backup",
+        Kind::Driver,
+        &[
+            "types",
+            "wal",
+            "wire",
+            "membership",
+            "interchange",
+            "commands",
+            "status",
+            "transport",
+            "store",
+            "client",
+        ],
+    ),
     entry("testkit", Kind::Driver, &["transport", "client", "server"]),
     entry("checker", Kind::Pure, &["types", "wire", "coordinator"]),
     entry(

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::io::{self, IsTerminal as _};
 
 use futures_util::stream::{self, FuturesUnordered, LocalBoxStream, StreamExt as _};
+use quorate_backup::bulk::Patience;
 use quorate_client::{ClientError, Options};
 use quorate_types::KeyspaceId;
 use quorate_wire::{DeletionCounts, DeletionQuery, PrefixDeletion, RequestBody, ResponseBody};
@@ -13,7 +14,6 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::cli::Del;
 use crate::cli::key::{Key, quoted_key, to_text};
-use crate::cluster::bulk::Patience;
 use crate::cluster::session::{Session, rejected};
 use crate::output::answer::{Abort, Answer, Ended, Screen};
 use crate::output::confirm::confirm;

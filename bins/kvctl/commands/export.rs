@@ -8,6 +8,7 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures_util::future::try_join_all;
+use quorate_backup::bulk::{Failure, Parts, Patience, Stopped, Transactions, entry_of};
 use quorate_client::{CausalContext, Client, ClientError, Options, Read, ScanOptions};
 use quorate_interchange::{Entry, csv, json};
 use quorate_types::PARTITIONS;
@@ -17,15 +18,12 @@ use tempfile::NamedTempFile;
 
 use crate::cli::interchange::{Export, FileFormat, is_gzip};
 use crate::cli::key::quoted_key;
-use crate::cluster::bulk::{Patience, entry_of};
-use crate::cluster::parts::{Parts, Stopped};
 use crate::cluster::session::{Session, rejected};
-use crate::cluster::transactions::{Failure, Transactions};
-use crate::commands::storage::Problem;
 use crate::output::answer::{Abort, Answer, Ended, Screen};
 use crate::output::exit::Exit;
 use crate::output::failure::RequestInfo;
 use crate::output::files;
+use crate::output::problem::Problem;
 use crate::output::progress::KeyProgress;
 use crate::output::text::counted;
 

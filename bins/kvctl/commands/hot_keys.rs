@@ -12,10 +12,10 @@ use crate::cli::HotKeysArgs;
 use crate::cli::key::{remark, to_text};
 use crate::cluster::hot_keys::gather;
 use crate::cluster::session::Session;
-use crate::commands::storage::Problem;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
 use crate::output::failure::RequestInfo;
+use crate::output::problem::Problem;
 use crate::output::table::Side::{Left, Right};
 use crate::output::table::Table;
 use crate::output::text::{Names, bytes, count, counted, json_bytes, with_causes};
@@ -33,7 +33,8 @@ pub async fn hot_keys(session: &Session, args: &HotKeysArgs) -> Result<Answer, A
         if let HotKeysError::Failed(failure) = why
             && failure.kind == StorageFailureKind::Denied
         {
-            return Err(Problem::of_node(node, failure).answer(VERB, "nothing was changed"));
+            let denied = quorate_backup::Error::Node { node: node.clone(), failure: failure.clone() };
+            return Err(Problem::from(denied).answer(VERB, "nothing was changed"));
         }
     }
     let reasons: Vec<_> =

@@ -19,6 +19,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_backup::bulk::{
+    Destination, Finished, Stored, Transactions, Upload, Writes, check_serial, split_if_large,
+};
 use quorate_client::{ClientError, Options, Refusal};
 use quorate_interchange::{Collections, Entry, Event, is_about_size_or_stream};
 use quorate_types::KeyspaceId;
@@ -33,15 +36,12 @@ use self::redis::Url;
 use self::rejects::Rejects;
 use crate::cli::interchange::Import;
 use crate::cli::key;
-use crate::cluster::bulk::{Destination, Finished, Stored, Writes};
 use crate::cluster::session::{Session, rejected};
-use crate::cluster::transactions::Transactions;
-use crate::cluster::upload::{Upload, check_serial, split_if_large};
-use crate::commands::storage::Problem;
 use crate::output::answer::{Answer, Ended, Screen};
 use crate::output::exit::Exit;
 use crate::output::failure;
 use crate::output::failure::RequestInfo;
+use crate::output::problem::Problem;
 use crate::output::progress::KeyProgress;
 use crate::output::text::{count, counted, wall_ms};
 

@@ -1,12 +1,12 @@
 //! `get` with a range: prints some elements of a collection or a stream in a serial keyspace.
 
+use quorate_backup::bulk::{Transactions, of_read, replies};
 use quorate_commands::{Selection, Slice};
 use serde_json::json;
 
 use crate::cli::Get;
 use crate::cli::key::quoted_key;
 use crate::cluster::session::Session;
-use crate::cluster::transactions::{Transactions, of_read, replies};
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
 use crate::output::failure::RequestInfo;

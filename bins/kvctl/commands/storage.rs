@@ -1,46 +1,28 @@
-//! `info`, `snapshot`, `backup`, `restore` and `lost`. They block: each node has a thread with its own connection.
+//! `info`, `snapshot`, `backup`, `restore`, `lost` and `vacuum`. `quorate_backup` does their work.
 
-mod archive;
+mod advice;
 mod backup;
-mod cleanup;
-mod coverage;
-mod damage;
-mod destination;
 mod dump;
-mod index;
 mod info;
-mod inventory;
-mod link;
 mod load;
-mod location;
 mod lost;
-mod next_backup;
-mod pages;
-mod pause;
-mod problem;
-mod rate;
-mod records;
 mod restore;
-#[cfg(feature = "s3")]
-mod s3;
 mod snapshot;
-mod source;
 mod vacuum;
+mod warning;
 
 use std::path::Path;
 use std::sync::Arc;
 
+use quorate_backup::{Error, Link, Pause, has_data};
 use quorate_client::Options;
 use tokio::runtime::Runtime;
 
-use self::link::Link;
-use self::pause::Pause;
-pub use self::problem::Problem;
-pub use self::rate::RateLimit;
 use crate::cli::Cli;
 use crate::cli::storage::{BackupVerb, BackupsVerb, LostVerb, Nodes, PauseArgs, SnapshotVerb, StorageVerb};
 use crate::cluster::session::{Session, rejected, runtime};
-use crate::output::answer::{Abort, Ended, Screen};
+use crate::output::answer::{Abort, Answer, Ended, Screen};
+use crate::output::problem::Problem;
 use crate::output::text::Names;
 
 /// Runs `verb`.
@@ -65,7 +47,7 @@ pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) 
             let links = if args.from.is_some() { Vec::new() } else { links(&args.nodes)? };
             return dump::dump(&links, args, screen);
         }
-        StorageVerb::Backup(BackupVerb { verb: Some(BackupsVerb::List { from }), .. }) => index::list(from),
+        StorageVerb::Backup(BackupVerb { verb: Some(BackupsVerb::List { from }), .. }) => backup::list(from),
         StorageVerb::Backup(BackupVerb { verb: None, to, backup: args }) => {
             let to = to.as_deref().expect("the grammar requires it without a further verb");
             let nodes = Nodes { only: Vec::new(), skip: args.skip.clone() };
@@ -104,8 +86,8 @@ fn connect_pausing(
 ) -> Result<(Vec<Arc<Link>>, Option<Pause>), Abort> {
     let runtime = runtime()?;
     let (links, session) = connect_on(&runtime, cli, here, nodes)?;
-    let pause = (!args.no_pause).then(|| Pause::new(runtime, session)).transpose();
-    Ok((links, pause.map_err(|problem| problem.answer("connect", "nothing was changed"))?))
+    let pause = (!args.no_pause).then(|| Pause::new(runtime, session.client, session.timeout)).transpose();
+    Ok((links, pause.map_err(failed("connect", "nothing was changed"))?))
 }
 
 fn connect_on(
@@ -124,7 +106,7 @@ fn connect_on(
             session.node(name)?;
         }
         let (topology, dialled) = (session.topology(&options).await, session.client.nodes());
-        let has_data = |node| topology.as_deref().is_none_or(|topology| source::has_data(topology, node));
+        let has_data = |node| topology.as_deref().is_none_or(|topology| has_data(topology, node));
         let mut links = Vec::new();
         for node in &view.nodes {
             let by_default = nodes.only.is_empty() && !nodes.skip.contains(&node.name) && has_data(node.node);
@@ -147,22 +129,7 @@ fn connect_on(
     })
 }
 
-/// The results of `work` for all items, which run in parallel.
-fn each<I: Sync, T: Send>(items: &[I], work: impl Fn(&I) -> T + Sync) -> Vec<T> {
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = items.iter().map(|item| scope.spawn(|| work(item))).collect();
-        let join = |thread: std::thread::ScopedJoinHandle<'_, T>| {
-            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-        };
-        threads.into_iter().map(join).collect()
-    })
-}
-
-/// As [`each`]; fails with all problems if there is one.
-fn all<I: Sync, T: Send>(
-    items: &[I],
-    work: impl Fn(&I) -> Result<T, Problem> + Sync,
-) -> Result<Vec<T>, Problem> {
-    let (done, problem) = problem::partition(each(items, work));
-    problem.map_or(Ok(done), Err)
+/// Makes the answer of `verb` for an error; `state` says what became of the data.
+fn failed<'a>(verb: &'a str, state: &'a str) -> impl Fn(Error) -> Answer + Copy + 'a {
+    move |error| Problem::from(error).answer(verb, state)
 }

@@ -1,18 +1,17 @@
 //! What a dry run checks in place of writing: whether the cluster has the replicas and the room for the keys.
 
 use futures_util::future::join_all;
+use quorate_backup::bulk::{Capacity, Destination, Need};
 use quorate_client::ClientError;
 use quorate_interchange::Entry;
 use quorate_types::KeyspaceId;
 use quorate_wire::KeyspaceSpec;
 
 use crate::cli::interchange::Import;
-use crate::cluster::bulk::Destination;
-use crate::cluster::capacity::{Capacity, Need};
 use crate::cluster::cluster_status::gather;
 use crate::cluster::session::Session;
-use crate::commands::storage::Problem;
 use crate::output::exit::Exit;
+use crate::output::problem::Problem;
 
 /// How many keys are read to find partitions that have too few replicas.
 const PROBES: usize = 64;

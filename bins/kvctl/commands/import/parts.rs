@@ -1,14 +1,12 @@
 //! Follows the parts of a large collection or a stream through the events of a source. Together they count as one record.
 
 use bytes::Bytes;
+use quorate_backup::bulk::{Failure, Finished, Stored, Upload};
 use quorate_interchange::{Entry, Event, Part, Value};
 
 use super::Importer;
 use crate::cli::key::to_text;
-use crate::cluster::bulk::{Finished, Stored};
-use crate::cluster::transactions::Failure;
-use crate::cluster::upload::Upload;
-use crate::commands::storage::Problem;
+use crate::output::problem::Problem;
 use crate::output::text::wall_ms;
 
 const INCOMPLETE: &str = "some of its parts are missing or out of order";

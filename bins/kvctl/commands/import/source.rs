@@ -8,6 +8,7 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 use flate2::read::MultiGzDecoder;
+use quorate_backup::RateLimit;
 use quorate_interchange::json::Shape;
 use quorate_interchange::{Collections, Event, Expiry, Sink, TextOptions, csv, json, rdb};
 use tokio::sync::mpsc;
@@ -16,7 +17,6 @@ use super::manifest;
 use super::redis::Url;
 use super::replay::{Replay, is_log};
 use crate::cli::interchange::{FileFormat, Import, Rate};
-use crate::commands::storage::RateLimit;
 use crate::output::text::wall_ms;
 
 const BATCH_EVENTS_MAX: usize = 512;

@@ -2,16 +2,18 @@
 
 use std::collections::BTreeMap;
 
+use quorate_backup::Link;
 use serde_json::json;
 
-use super::Link;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
+use crate::output::problem::Problem;
 use crate::output::text::{age, bytes, counted, elapsed, time};
 
 /// Asks the node.
 pub fn info(link: &Link) -> Result<Answer, Answer> {
-    let numbers = link.report().map_err(|mut problem| {
+    let numbers = link.report().map_err(|error| {
+        let mut problem = Problem::from(error);
         if problem.exit != Exit::Usage {
             "`kvctl status`".clone_into(&mut problem.advice);
         }

@@ -1,0 +1,137 @@
+//! Compares the keys of a backup or an import with the limits and the free room of a cluster. Nodes of releases up to 0.2.0 tell neither.
+
+use std::collections::BTreeMap;
+
+use quorate_interchange::Value;
+use quorate_status::text::{bytes, count, counted};
+use quorate_status::{ClusterStatus, counter};
+use quorate_types::KeyspaceId;
+use quorate_types::limits::{SIBLINGS_MAX, VALUE_BYTES_MAX};
+use quorate_wire::{KeyspaceSpec, NodeStatus};
+
+/// The least memory that a key takes beside its own bytes.
+const KEY_OVERHEAD_BYTES: u64 = 40;
+
+/// The limits and the free room of the nodes that have answered.
+pub struct Capacity {
+    cluster: ClusterStatus,
+    value_bytes_max: Option<u64>,
+    record_bytes_max: Option<u64>,
+}
+
+/// The least that all copies of some keys take, before compression.
+#[derive(Default)]
+pub struct Need {
+    memory_bytes: u64,
+    disk_bytes: u64,
+    /// How many of the copies that each keyspace has now may still be replaced.
+    replaceable: BTreeMap<KeyspaceId, u64>,
+}
+
+impl Capacity {
+    /// Each limit is the lowest that a node reports.
+    pub fn of(cluster: ClusterStatus) -> Capacity {
+        let least = |name| cluster.statuses.iter().flatten().filter_map(|status| counter(status, name)).min();
+        Capacity {
+            value_bytes_max: least("value_bytes_max"),
+            record_bytes_max: least("record_bytes_max"),
+            cluster,
+        }
+    }
+
+    pub(crate) fn value_bytes_max(&self) -> usize {
+        self.value_bytes_max.map_or(VALUE_BYTES_MAX, |bytes| bytes as usize)
+    }
+
+    /// Why the keyspace `spec` has too few replicas for its levels, if it exists and has.
+    pub fn unavailable(&self, spec: &KeyspaceSpec) -> Option<String> {
+        let coverage = self.cluster.coverage().into_iter().find(|covered| covered.keyspace.id == spec.id)?;
+        coverage.shortage().map(|why| format!("keyspace {}: {why}", spec.name))
+    }
+
+    /// Why some partition of `spec` may have no majority that takes new keys: nodes are full, or are down while it is new.
+    pub fn unwritable(&self, spec: &KeyspaceSpec) -> Option<String> {
+        let is_full = |status: &&NodeStatus| {
+            let lacks = |figure| counter(status, figure) == Some(0);
+            status.wal.failed.is_some()
+                || lacks("values_disk_free_bytes")
+                || (lacks("keys_memory_free_bytes") && !spec.is_cache())
+        };
+        let is_new = self.cluster.view.keyspaces.iter().all(|keyspace| keyspace.id != spec.id);
+        let down = self
+            .cluster
+            .lines()
+            .iter()
+            .filter(|line| is_new && line.down.is_some() && !line.membership.is_lost())
+            .count();
+        let unusable = (self.cluster.statuses.iter().flatten().filter(is_full).count() + down) as u64;
+        (unusable * 2 >= self.copies(spec).max(1) && !spec.policy.sloppy).then(|| {
+            format!(
+                "keyspace {} has too few replicas, with {} full or down",
+                spec.name,
+                counted(unusable, "node")
+            )
+        })
+    }
+
+    /// Why the cluster would refuse the `values` of one key of the keyspace `spec`, if it would.
+    pub fn too_large(&self, spec: &KeyspaceSpec, values: &[Value]) -> Option<String> {
+        let above = |amount: u64, unit, name, limit: Option<u64>| {
+            limit
+                .filter(|limit| amount > *limit)
+                .map(|limit| format!("{} {unit}, {name} is {}", count(amount), count(limit)))
+        };
+        let sibling_bytes_max = self
+            .record_bytes_max
+            .filter(|_| spec.policy.has_siblings())
+            .map(|max| max / (self.copies(spec) + 1));
+        above(lengths(values).max()?, "bytes", "value_bytes_max", self.value_bytes_max)
+            .or_else(|| above(lengths(values).sum(), "bytes", "sibling_bytes_max", sibling_bytes_max))
+            .or_else(|| above(values.len() as u64, "values", "siblings_max", Some(SIBLINGS_MAX as u64)))
+    }
+
+    /// Adds a key that has `bytes` with its values to `need`, unless it may replace one of the cluster.
+    pub fn add(&self, need: &mut Need, spec: &KeyspaceSpec, key: &[u8], bytes: usize) {
+        let stored = self.cluster.statuses.iter().flatten().flat_map(|status| &status.keyspaces);
+        let stored = stored.filter(|keyspace| keyspace.id == spec.id).map(|keyspace| keyspace.keys);
+        let (replaceable, copies) =
+            (need.replaceable.entry(spec.id).or_insert_with(|| stored.sum()), self.copies(spec));
+        // A cache evicts other keys.
+        if *replaceable == 0 && !spec.is_cache() {
+            need.memory_bytes += copies * (key.len() as u64 + KEY_OVERHEAD_BYTES);
+            need.disk_bytes += copies * bytes as u64;
+        }
+        *replaceable = replaceable.saturating_sub(copies);
+    }
+
+    /// What all nodes together have too little of for `need`, if values keep the part `compressed` of their size on disk.
+    pub fn shortages(&self, need: &Need, compressed: f64) -> Vec<String> {
+        let disk_bytes = (need.disk_bytes as f64 * compressed) as u64;
+        let shortage = |(what, needed, figure)| {
+            let add =
+                |sum: u64, status: &Option<_>| Some(sum.saturating_add(counter(status.as_ref()?, figure)?));
+            let free = self.cluster.statuses.iter().try_fold(0, add).filter(|free| *free < needed)?;
+            Some(format!(
+                "the keys need about {} of {what}, and the nodes have {} left",
+                bytes(needed),
+                bytes(free)
+            ))
+        };
+        let needs = [
+            ("memory", need.memory_bytes, "keys_memory_free_bytes"),
+            ("disk space", disk_bytes, "values_disk_free_bytes"),
+        ];
+        needs.into_iter().filter_map(shortage).collect()
+    }
+
+    /// The `n` that the keyspace has in the cluster, or gets there.
+    fn copies(&self, spec: &KeyspaceSpec) -> u64 {
+        let view = &self.cluster.view;
+        let existing = view.keyspaces.iter().find(|keyspace| keyspace.id == spec.id);
+        existing.map_or(spec.policy.n.min(view.nodes.len()) as u64, |keyspace| keyspace.n.into())
+    }
+}
+
+fn lengths(values: &[Value]) -> impl Iterator<Item = u64> {
+    values.iter().map(|value| value.bytes.len() as u64)
+}

@@ -1,0 +1,150 @@
+//! Runs Redis commands in a serial keyspace, over the native port or inside this process.
+
+use std::sync::{Arc, Mutex};
+
+use quorate_client::{Client, ClientError, Options};
+use quorate_types::{KeyspaceId, Refusal};
+use quorate_wire::{Instruction, Output, Program, Reply, RequestBody, ResponseBody};
+
+use super::local_keyspace::LocalKeyspace;
+use super::writes::Patience;
+use crate::clock::wall_ms;
+
+/// The reply to `PEXPIRETIME` for a key that does not exist.
+pub(crate) const ABSENT: i64 = -2;
+/// What a written record counts beside its key and value.
+const WRITE_OVERHEAD_BYTES: usize = 40;
+
+/// Why a large value was not read or written.
+#[derive(Debug, thiserror::Error)]
+pub enum Failure {
+    /// Only this value is concerned.
+    #[error("{0}")]
+    Rejected(String),
+    /// A request has failed.
+    #[error(transparent)]
+    Cluster(#[from] ClientError),
+}
+
+/// A serial keyspace.
+#[derive(Clone)]
+pub enum Transactions {
+    /// One of a cluster.
+    Cluster {
+        /// A client of that cluster.
+        client: Client,
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// Those of each request.
+        options: Options,
+    },
+    /// One inside this process.
+    Local(Arc<Mutex<LocalKeyspace>>),
+}
+
+impl Transactions {
+    /// `keyspace` is `default` if it is not named.
+    pub fn new(client: &Client, keyspace: Option<&str>, options: Options) -> Transactions {
+        Transactions::Cluster {
+            client: client.clone(),
+            keyspace: KeyspaceId::of_name(keyspace.unwrap_or("default")),
+            options,
+        }
+    }
+
+    /// An empty local keyspace that refuses what a cluster with this limit would.
+    pub fn rehearsal(value_bytes_max: usize) -> Transactions {
+        Transactions::Local(Arc::new(Mutex::new(LocalKeyspace::new(value_bytes_max))))
+    }
+
+    /// The time from which ages in its replies count, as far as it is known here.
+    pub(crate) fn wall_ms(&self) -> u64 {
+        match self {
+            Transactions::Cluster { .. } => wall_ms(),
+            Transactions::Local(local) => local.lock().expect("a panic ends the process").wall_ms(),
+        }
+    }
+
+    /// Whether the keyspace is serial. Unlike reading the topology, this needs no permission.
+    pub async fn is_serial(&self) -> Result<bool, ClientError> {
+        match self.run(&[]).await {
+            Err(ClientError::Rejected {
+                reason: Refusal::Unsupported { .. } | Refusal::PeerTooOld { .. },
+                ..
+            }) => Ok(false),
+            ran => ran.map(|_| true),
+        }
+    }
+
+    /// Runs `commands` as one transaction, at most once.
+    pub async fn run_once(&self, commands: &[Instruction]) -> Result<Output, ClientError> {
+        let (client, keyspace, options) = match self {
+            Transactions::Cluster { client, keyspace, options } => (client, *keyspace, options),
+            Transactions::Local(local) => {
+                let failed = |error| {
+                    Output::Aborted(format!("a temporary file of kvctl has failed, so check TMPDIR: {error}"))
+                };
+                return Ok(local
+                    .lock()
+                    .expect("a panic ends the process")
+                    .run(commands)
+                    .unwrap_or_else(failed));
+            }
+        };
+        let program = Box::new(Program { instructions: commands.to_vec(), ..Program::default() });
+        let body = RequestBody::Program { keyspace, key: None, program };
+        match client.forward(body, options).await?.value {
+            ResponseBody::Executed(executed) => Ok(executed.output),
+            _ => Err(ClientError::Nonsense { addr: "a node".to_owned() }),
+        }
+    }
+
+    /// Runs `commands` that are safe to repeat, with [`Patience`].
+    pub async fn run(&self, commands: &[Instruction]) -> Result<Output, ClientError> {
+        let mut patience = Patience::default();
+        loop {
+            match self.run_once(commands).await {
+                Ok(output) => return Ok(output),
+                Err(error) => patience.wait(error).await?,
+            }
+        }
+    }
+}
+
+/// What a record counts against `serial_write_bytes_max`.
+pub(crate) fn write_bytes(key: &[u8], value: &[u8]) -> usize {
+    WRITE_OVERHEAD_BYTES + key.len() + value.len()
+}
+
+/// Refuses a transaction whose records count `bytes`, if a node would.
+pub(crate) fn check_write(bytes: usize, value_bytes_max: usize) -> Result<(), String> {
+    let bytes_max = value_bytes_max / 4 * 3;
+    if bytes <= bytes_max {
+        return Ok(());
+    }
+    Err(format!(
+        "it exceeds serial_write_bytes_max = {bytes_max}, three quarters of value_bytes_max: it needs {bytes} bytes"
+    ))
+}
+
+/// The replies in `output`, or its first error.
+pub fn replies(output: Output) -> Result<Vec<Reply>, String> {
+    match output {
+        Output::Finished { replies, .. } => {
+            let error = |reply: &_| if let Reply::Error(why) = reply { Some(why.clone()) } else { None };
+            replies.iter().find_map(error).map_or(Ok(replies), Err)
+        }
+        Output::WatchFailed => Err("a watched key has changed".to_owned()),
+        Output::Aborted(why) => Err(why),
+    }
+}
+
+/// `error` for commands that only read. The client takes every program for a write.
+pub fn of_read(error: ClientError) -> ClientError {
+    match error {
+        ClientError::Unheard { trail } | ClientError::Indeterminate { trail, .. } => {
+            ClientError::NoAnswer { trail }
+        }
+        other => other,
+    }
+}

@@ -1,0 +1,124 @@
+//! Reads all that a restore would write, and finds what would stop it. Changes nothing.
+
+use std::collections::BTreeSet;
+
+use quorate_types::KeyspaceId;
+
+use super::keys::Prepared;
+use super::{Loader, serial};
+use crate::bulk::{Need, Stopped, Transactions, entry_of};
+use crate::clock::wall_ms;
+use crate::damage::Damage;
+use crate::error::{Damaged, Error, Refused, Unavailable};
+use crate::examples::Examples;
+use crate::pages::Pages;
+use crate::parallel::each;
+use crate::records::{Entry, Records};
+
+/// What reading the whole backup has shown.
+#[derive(Default)]
+pub(crate) struct Survey {
+    pub(crate) damage: Damage,
+    /// The number of selected keys that have a value.
+    pub(crate) selected: u64,
+    /// The keys whose values were lost before the backup was made.
+    pub(crate) lost: Examples,
+    /// The large values that can't be restored. Unlike with other keys, their records do not show that.
+    pub(crate) unusable: BTreeSet<(KeyspaceId, bytes::Bytes)>,
+    refused: Examples,
+    unreadable: Examples,
+    /// The keyspaces that have a record which can't be copied as it is.
+    not_whole: BTreeSet<KeyspaceId>,
+    need: Need,
+}
+
+impl Loader<'_> {
+    pub(super) async fn survey(&mut self, mut damage: Damage) -> Result<Survey, Error> {
+        for (source, verified) in self.sources.iter().zip(each(&self.sources, |source| source.verify())) {
+            if let Err(problem) = verified {
+                damage.report(source.node(), problem);
+            }
+        }
+        let survey = self.survey_records(damage).await?;
+        // A copy that lacks a page would have a key that can't be read. Key by key, that one is named and left out.
+        let mut has_changed = false;
+        for spec in &self.keyspaces {
+            let is_damaged = !survey.damage.missing(&self.sources, std::slice::from_ref(spec)).is_empty();
+            if is_damaged || survey.not_whole.contains(&spec.id) {
+                has_changed |= self.target.copied.remove(&spec.id);
+            }
+        }
+        if has_changed { self.survey_records(survey.damage).await } else { Ok(survey) }
+    }
+
+    async fn survey_records(&self, damage: Damage) -> Result<Survey, Error> {
+        let (mut survey, mut pages) = (Survey::default(), Pages::default());
+        let mut records = Records::of(&self.sources, &self.keyspaces, damage)?;
+        while let Some(entry) = records.next()? {
+            if self.target.copied.contains(&entry.keyspace) {
+                self.survey_copy(&entry, &mut survey);
+            } else if self.is_selected(&entry) {
+                self.survey_key(&entry, &mut pages, &mut survey).await?;
+            }
+        }
+        Ok(Survey { damage: records.into_damage(), ..survey })
+    }
+
+    fn survey_copy(&self, entry: &Entry, survey: &mut Survey) {
+        if serial::is_journal(&entry.key) {
+            return;
+        }
+        let (capacity, live) = (&self.target.capacity, entry_of(&entry.key, &entry.values(wall_ms())));
+        if !serial::can_copy(entry, capacity.value_bytes_max()) {
+            survey.not_whole.insert(entry.keyspace);
+        } else if !live.values.is_empty() {
+            survey.selected += u64::from(self.is_selected(entry));
+            capacity.add(&mut survey.need, &self.target.specs[&entry.keyspace], &entry.key, live.bytes());
+        }
+    }
+
+    async fn survey_key(&self, entry: &Entry, pages: &mut Pages, survey: &mut Survey) -> Result<(), Error> {
+        let (capacity, name) = (&self.target.capacity, || entry.name(&self.keyspaces));
+        if entry.is_lost {
+            survey.lost.add(name());
+        }
+        let Some(prepared) = self.prepare(entry) else { return Ok(()) };
+        survey.selected += 1;
+        let mut add =
+            |bytes| capacity.add(&mut survey.need, &self.target.specs[&entry.keyspace], &entry.key, bytes);
+        match prepared {
+            Prepared::Refused(why) => survey.refused.add(format!("{} ({why})", name())),
+            Prepared::Small(small) => add(small.bytes()),
+            Prepared::Large(value) => {
+                let rehearsal = Transactions::rehearsal(capacity.value_bytes_max());
+                let uploaded = self.upload(entry, &value, pages, rehearsal).await?;
+                survey.unusable.extend(uploaded.is_err().then(|| (entry.keyspace, entry.key.clone())));
+                match uploaded {
+                    Ok((_, bytes)) => add(bytes),
+                    Err(Stopped::Read(_)) => survey.unreadable.add(name()),
+                    Err(Stopped::Write(why)) => survey.refused.add(format!("{} ({why})", name())),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// What can't be restored. It stops the restore, unless that may be partial.
+    pub(super) fn omissions(&self, Survey { damage, refused, unreadable, .. }: &Survey) -> Vec<Error> {
+        let mut missing = damage.missing(&self.sources, &self.keyspaces);
+        missing.extend(unreadable.if_any().map(|keys| Damaged::Pages { keys }));
+        let refused = refused.if_any().map(|keys| Refused::UnfitKeys { keys }.into());
+        missing.into_iter().map(Error::from).chain(refused).collect()
+    }
+
+    /// What the cluster has too little of. These are estimates, so a partial restore ignores them too.
+    pub(super) fn shortages(&self, survey: &Survey) -> Vec<Error> {
+        let stored: u64 = self.sources.iter().map(|source| source.snapshot.bytes()).sum();
+        let keyspaces = self.sources.iter().flat_map(|source| &source.snapshot.catalog.keyspaces);
+        let plain: u64 = keyspaces.map(|one| one.totals.bytes).sum();
+        let capacity = &self.target.capacity;
+        let room = capacity.shortages(&survey.need, (stored as f64 / plain.max(1) as f64).min(1.0));
+        let nodes = self.target.specs.values().filter_map(|spec| capacity.unwritable(spec));
+        room.into_iter().chain(nodes).map(|why| Unavailable::Capacity(why).into()).collect()
+    }
+}

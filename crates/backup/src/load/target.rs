@@ -1,0 +1,205 @@
+//! Finds all that keeps a running cluster from taking the keyspaces of a backup. Changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use quorate_client::{Client, ClientError, ScanOptions};
+use quorate_commands::instruction;
+use quorate_membership::Topology;
+use quorate_status::ClusterStatus;
+use quorate_types::{ConflictPolicy, KeyspaceId, Refusal};
+use quorate_wire::{
+    Change, ClusterChange, Copies, KeyspaceEdit, KeyspaceSettings, KeyspaceSpec, TopologyMember,
+};
+
+use super::{Existing, LoadOptions, destination, options, prefix};
+use crate::bulk::{Capacity, Transactions};
+use crate::error::{Error, Refused, Unavailable};
+use crate::warning::Warning;
+
+/// The cluster that a backup is written into.
+pub(crate) struct Target {
+    /// The changes that create the keyspaces which it lacks.
+    pub(crate) creations: Vec<ClusterChange>,
+    /// For each keyspace of the backup, the one that gets its keys.
+    pub(crate) specs: BTreeMap<KeyspaceId, KeyspaceSpec>,
+    /// The serial keyspaces of the backup that are copied as a whole.
+    pub(crate) copied: BTreeSet<KeyspaceId>,
+    pub(crate) warnings: Vec<Warning>,
+    /// Why it can't take the keys.
+    pub(crate) problems: Vec<Error>,
+    pub(crate) capacity: Capacity,
+    pub(crate) topology: Option<Topology>,
+}
+
+impl Target {
+    /// Inspects the cluster of `client`, which has the status `cluster`.
+    pub(crate) async fn inspect(
+        client: &Client,
+        cluster: ClusterStatus,
+        keyspaces: &[KeyspaceSpec],
+        args: &LoadOptions,
+    ) -> Result<Target, Error> {
+        if cluster.view.cluster_name != args.cluster {
+            return Err(Refused::OtherNodes {
+                found: cluster.view.cluster_name,
+                wanted: args.cluster.clone(),
+            }
+            .into());
+        }
+        let report = client.topology(&options(args)).await?.value;
+        let mut target = Target {
+            creations: Vec::new(),
+            specs: BTreeMap::new(),
+            copied: BTreeSet::new(),
+            warnings: Vec::new(),
+            problems: Vec::new(),
+            topology: Topology::of_view(report.topology.clone(), None).ok(),
+            capacity: Capacity::of(cluster),
+        };
+        let existing = || report.topology.keyspaces.iter().map(|entry| &entry.spec);
+        for ours in keyspaces {
+            let name = args.renamed.as_ref().unwrap_or(&ours.name);
+            let found = existing().find(|spec| spec.name == *name);
+            let mut theirs = found.unwrap_or(ours).clone();
+            (theirs.id, theirs.name) = (KeyspaceId::of_name(name), name.clone());
+            target.check_writes(client, ours, &theirs, args).await;
+            if found.is_some() {
+                target.problems.extend(check_keeps_all(ours, &theirs).err());
+                target.problems.extend(target.check_existing(client, ours, &theirs, args).await.err());
+            } else {
+                match creation(client, &mut theirs, &report.topology.members, args).await {
+                    Ok(change) => target.creations.push(change),
+                    Err(problem) => target.problems.push(problem),
+                }
+                target.warnings.extend(fewer_copies(&theirs, existing()));
+            }
+            target.specs.insert(ours.id, theirs);
+        }
+        if !target.creations.is_empty() {
+            target.problems.extend(check_may_create(client, args).await.err());
+        }
+        Ok(target)
+    }
+
+    /// Decides how `ours` is written into `theirs`, and checks the permissions for that.
+    async fn check_writes(
+        &mut self,
+        client: &Client,
+        ours: &KeyspaceSpec,
+        theirs: &KeyspaceSpec,
+        args: &LoadOptions,
+    ) {
+        self.problems.extend(
+            check_allowed(destination(client, theirs, args).probe(theirs.id, args.timeout).await).err(),
+        );
+        let is_copied = ours.is_serial() && args.prefix.is_none() && args.existing != Existing::Keep;
+        if theirs.is_serial() {
+            self.copied.extend(is_copied.then_some(ours.id));
+            // These write nothing, but need the same permissions as a copy and an upload.
+            let command = if is_copied {
+                instruction(["KV.LOAD"])
+            } else {
+                instruction(["PEXPIRETIME", "kvctl-probe"])
+            };
+            let probe = Transactions::new(client, Some(&theirs.name), options(args).without_retries());
+            self.problems.extend(check_allowed(probe.run_once(&[command]).await).err());
+        }
+    }
+
+    async fn check_existing(
+        &self,
+        client: &Client,
+        ours: &KeyspaceSpec,
+        theirs: &KeyspaceSpec,
+        args: &LoadOptions,
+    ) -> Result<(), Error> {
+        if let Some(why) = self.capacity.unavailable(theirs) {
+            Err(Unavailable::Replicas(why).into())
+        } else if self.copied.contains(&ours.id) {
+            check_empty(client, &theirs.name, args).await
+        } else if args.existing == Existing::Refuse && has_keys(client, &theirs.name, args).await? {
+            Err(Refused::HasKeys { keyspace: theirs.name.clone(), has_prefix: !prefix(args).is_empty() }
+                .into())
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// A warning if the keyspace `new` gets fewer copies than one of the `others`.
+fn fewer_copies<'a>(new: &KeyspaceSpec, others: impl Iterator<Item = &'a KeyspaceSpec>) -> Option<Warning> {
+    let most = others.max_by_key(|other| other.policy.n).filter(|most| most.policy.n > new.policy.n)?;
+    Some(Warning::FewerCopies {
+        keyspace: new.name.clone(),
+        n: new.policy.n,
+        other: most.name.clone(),
+        other_n: most.policy.n,
+    })
+}
+
+/// The change that creates a keyspace like `spec` in a cluster of `members`. If these are in one data centre, the keyspace gets
+/// as many copies as it had in its largest one, and `spec` gets that `n`.
+async fn creation(
+    client: &Client,
+    spec: &mut KeyspaceSpec,
+    members: &[TopologyMember],
+    args: &LoadOptions,
+) -> Result<ClusterChange, Error> {
+    let mut edit = KeyspaceEdit::creating(spec);
+    if members.iter().all(|member| member.datacenter == members[0].datacenter) {
+        edit.settings.n = spec.copies().iter().map(|(_, copies)| copies.min(members.len())).max();
+        (edit.copies, edit.home) = (Copies::default(), None);
+        spec.policy.n = edit.settings.n.unwrap_or(spec.policy.n);
+    }
+    let change = ClusterChange::CreateKeyspace { name: spec.name.clone(), edit };
+    client
+        .dry_run_cluster(change.clone(), &options(args))
+        .await
+        .map_err(|cause| Error::CreateKeyspace { name: spec.name.clone(), cause: Arc::new(cause) })?;
+    Ok(change)
+}
+
+/// Refuses a keyspace of the cluster that would lose what the backup has.
+fn check_keeps_all(ours: &KeyspaceSpec, theirs: &KeyspaceSpec) -> Result<(), Error> {
+    if ours.policy.conflict == ConflictPolicy::Siblings && theirs.policy.conflict != ours.policy.conflict {
+        return Err(Refused::WithoutSiblings { keyspace: theirs.name.clone() }.into());
+    }
+    if theirs.is_cache() && !ours.is_cache() {
+        return Err(Refused::IsCache { keyspace: theirs.name.clone() }.into());
+    }
+    Ok(())
+}
+
+/// Refuses to copy a serial keyspace as a whole into one that has keys.
+pub(crate) async fn check_empty(client: &Client, keyspace: &str, args: &LoadOptions) -> Result<(), Error> {
+    if has_keys(client, keyspace, args).await? {
+        return Err(Refused::SerialHasKeys { keyspace: keyspace.to_owned() }.into());
+    }
+    Ok(())
+}
+
+/// Whether `keyspace` has a key with the prefix of `args`.
+async fn has_keys(client: &Client, keyspace: &str, args: &LoadOptions) -> Result<bool, ClientError> {
+    let mut scan =
+        client.scan_prefix(prefix(args).to_vec(), ScanOptions::default(), &options(args).keyspace(keyspace));
+    while let Some(page) = scan.next().await {
+        if !page?.entries.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Asks for a keyspace without a name, which needs the permission to operate and is always refused.
+async fn check_may_create(client: &Client, args: &LoadOptions) -> Result<(), Error> {
+    let probe = Change::CreateKeyspace { name: String::new(), settings: KeyspaceSettings::default() };
+    check_allowed(client.change_cluster(probe, &options(args).without_retries()).await)
+}
+
+fn check_allowed<T>(probed: Result<T, ClientError>) -> Result<(), Error> {
+    match probed {
+        Err(denied @ ClientError::Rejected { reason: Refusal::Denied { .. }, .. }) => Err(denied.into()),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,152 @@
+//! Pauses the writes of serial keyspaces, so that the snapshots of all nodes have one state of each.
+//!
+//! `KV.SETTLE` is answered when all earlier writes are on a majority of their replicas, with a number that changes whenever the
+//! data does. If that number is the same after the snapshots as before, they are exact, whether or not the pause has held.
+
+use std::cell::Cell;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use quorate_client::{Client, ClientError, Options};
+use quorate_commands::instruction;
+use quorate_membership::Topology;
+use quorate_types::{NodeId, Refusal};
+use quorate_wire::{KeyspaceSpec, Reply};
+use tokio::runtime::Runtime;
+
+use crate::bulk::{Transactions, replies};
+use crate::error::{Error, Refused, Unavailable};
+use crate::link::Link;
+
+/// The replies of all nodes to `KV.SETTLE` in one keyspace.
+type States = Vec<Result<Vec<Reply>, Error>>;
+
+/// Why snapshots may not have one state of a serial keyspace.
+pub(crate) enum Inexact {
+    /// All nodes have answered, and it was written meanwhile. A longer pause may help.
+    Changed(Error),
+    /// A node has not answered.
+    Unknown(Error),
+}
+
+/// The serial keyspaces of a cluster.
+pub struct Pause {
+    runtime: Runtime,
+    client: Client,
+    options: Options,
+    keyspaces: Vec<String>,
+    snapshots_took: Cell<Duration>,
+}
+
+impl Pause {
+    /// Asks the cluster which of its keyspaces are serial. `client` was connected on `runtime`, and `timeout` is for each request.
+    pub fn new(runtime: Runtime, client: Client, timeout: Duration) -> Result<Pause, Error> {
+        let options = Options::default().deadline(timeout);
+        let keyspaces = runtime
+            .block_on(serial_keyspaces(&client, &options))
+            .map_err(|error| problem(&error, "the cluster"))?;
+        Ok(Pause { runtime, client, options, keyspaces, snapshots_took: Cell::default() })
+    }
+
+    /// How long the last snapshots took, without the requests that begin and end their pause.
+    pub fn snapshots_took(&self) -> Duration {
+        self.snapshots_took.get()
+    }
+
+    /// Runs `work`, which takes snapshots over `links`, while writes are held back for up to `pause_ms`. Returns its result, and
+    /// whether the data stood still.
+    pub(crate) fn during<T>(
+        &self,
+        links: &[Arc<Link>],
+        pause_ms: u32,
+        work: impl FnOnce() -> T,
+    ) -> Result<(T, Result<(), Inexact>), Error> {
+        let done = self.begin(links, pause_ms).map(|before| {
+            let (started, result) = (Instant::now(), work());
+            self.snapshots_took.set(started.elapsed());
+            (before, result)
+        });
+        // All nodes are asked: one may have died, and in a cluster with a node of 0.4.0 each has a pause of its own.
+        let after = self.settle(links, 0);
+        let (before, result) = done?;
+        let mut stood_still = Ok(());
+        for ((name, before), after) in self.keyspaces.iter().zip(before).zip(after) {
+            // The first request ends the pause, so the others may see new writes. One unchanged number is proof enough, because
+            // it was read after all snapshots, and a number never comes back.
+            if after.iter().any(|after| before.iter().all(|before| is_same(before, after))) {
+                continue;
+            }
+            if let Some(problem) = after.into_iter().find_map(Result::err) {
+                return Ok((result, Err(Inexact::Unknown(problem))));
+            }
+            let changed = Unavailable::Changed { keyspace: name.clone(), pause_ms };
+            stood_still = Err(Inexact::Changed(changed.into()));
+        }
+        Ok((result, stood_still))
+    }
+
+    /// Begins the pause. Each node must answer, because it does so only when it has logged the last flush.
+    fn begin(&self, links: &[Arc<Link>], pause_ms: u32) -> Result<Vec<States>, Error> {
+        let settle_all = || {
+            let all = self.settle(links, pause_ms);
+            let problem = all.iter().flatten().find_map(|state| state.clone().err());
+            problem.map_or(Ok(all), Err)
+        };
+        let all = settle_all()?;
+        // If the nodes pause one by one, some still write after others have answered. By now all have paused.
+        let differ = all.iter().any(|states| states.iter().any(|state| !is_same(state, &states[0])));
+        if differ && pause_ms > 0 { settle_all() } else { Ok(all) }
+    }
+
+    /// The states of each keyspace.
+    fn settle(&self, links: &[Arc<Link>], pause_ms: u32) -> Vec<States> {
+        let command = [instruction(["KV.SETTLE", &pause_ms.to_string()])];
+        let ask = async |name: &str, node: &str| {
+            let options = self.options.clone().coordinator(NodeId::of_name(node));
+            let what = format!("the serial keyspace {name} on {node}");
+            let output = Transactions::new(&self.client, Some(name), options).run_once(&command).await;
+            replies(output.map_err(|error| problem(&error, &what))?)
+                .map_err(|why| Error::from(Unavailable::Pause { what, why }))
+        };
+        let asked =
+            self.keyspaces.iter().map(|name| join_all(links.iter().map(|link| ask(name, &link.node))));
+        self.runtime.block_on(join_all(asked))
+    }
+}
+
+fn is_same(a: &Result<Vec<Reply>, Error>, b: &Result<Vec<Reply>, Error>) -> bool {
+    matches!((a, b), (Ok(a), Ok(b)) if a == b)
+}
+
+async fn serial_keyspaces(client: &Client, options: &Options) -> Result<Vec<String>, ClientError> {
+    if let Ok(reply) = client.topology(options).await
+        && let Ok(topology) = Topology::of_view(reply.value.topology, None)
+    {
+        return Ok(topology
+            .goal()
+            .keyspaces
+            .into_iter()
+            .filter(KeyspaceSpec::is_serial)
+            .map(|spec| spec.name)
+            .collect());
+    }
+    // The user may lack the permission to observe.
+    let mut names = Vec::new();
+    for keyspace in client.ring(options).await?.value.keyspaces {
+        if Transactions::new(client, Some(&keyspace.name), options.clone()).is_serial().await? {
+            names.push(keyspace.name);
+        }
+    }
+    Ok(names)
+}
+
+fn problem(error: &ClientError, what: &str) -> Error {
+    let (what, why) = (what.to_owned(), error.to_string());
+    match error {
+        ClientError::Rejected { reason: Refusal::Denied { .. }, .. } => {
+            Refused::PauseDenied { what, why }.into()
+        }
+        _ => Unavailable::Pause { what, why }.into(),
+    }
+}
