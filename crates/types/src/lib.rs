@@ -29,6 +29,7 @@
 #![deny(unsafe_code)]
 
 mod causal;
+mod cause;
 mod clock;
 pub mod collection;
 mod compression;
@@ -40,6 +41,7 @@ mod key;
 mod key_text;
 mod keyspace_policy;
 mod level;
+mod limit;
 pub mod limits;
 mod metrics;
 pub mod mutants;
@@ -74,7 +76,7 @@ pub use key::{Key, KeyInvalid};
 pub use key_text::{key_from_text, key_to_text};
 pub use keyspace_policy::{ConflictPolicy, KeyspacePolicy, KeyspaceSettings};
 pub use level::{Level, LevelInvalid, LevelUnmeetable};
-pub use outcome::{DISK_SPACE, NodeTiming, ReadOutcome, ReadRepair, Receipt, Refusal, WriteOutcome};
+pub use outcome::{NodeTiming, ReadOutcome, ReadRepair, Receipt, Refusal, WriteOutcome};
 pub use page_start::PageStart;
 pub use prefetch::{prefetch, prefetch_after};
 pub use read_repair::ReadRepairPolicy;
@@ -96,7 +98,9 @@ pub use vote::{EncodedChain, KeyVote};
 /// What only other crates of Quorate need. It may change with any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::cause::Cause;
     pub use crate::collection::head::Head;
     pub use crate::controls::{escape_controls, is_unicode_control};
+    pub use crate::limit::{CountedBy, Hits, Limit};
     pub use crate::units::{SIZE_EXPECTED, size_from_text, size_to_text};
 }

@@ -6,11 +6,10 @@
 //! - *Indeterminate*: it may survive; a retry is safe only with the same version;
 //! - *Rejected*: it will never be applied.
 
-use std::time::Duration;
-
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::cause::Cause;
 use crate::{LevelUnmeetable, NodeId, Record, Version};
 
 /// Why a node refused a request. That node has not applied a refused write, and never will.
@@ -21,9 +20,9 @@ pub enum Refusal {
     #[error("the deadline had passed before the work began")]
     DeadlinePassed,
     /// A bounded queue or budget is full; `limit` is its name in the config.
-    #[error("{}", overloaded(limit))]
+    #[error("{}", Refusal::describe_overload(limit))]
     Overloaded {
-        /// The name of the limit, or [`DISK_SPACE`].
+        /// The name of the limit, or [`DISK_SPACE`](crate::DISK_SPACE).
         limit: String,
     },
     /// The sender chose the replica by another topology. The coordinator repeats the request until its deadline.
@@ -188,170 +187,6 @@ impl From<LevelUnmeetable> for Refusal {
     }
 }
 
-/// The `limit` of [`Refusal::Overloaded`] when the node's disk is full.
-pub const DISK_SPACE: &str = "disk_space";
-
-/// The `limit` of [`Refusal::disk_stalled`].
-const DISK_STALL: &str = "disk_stall";
-/// The `limit` of [`Refusal::memory_full`].
-const MEMORY: &str = "memory_bytes_max";
-/// The `limit` of [`Refusal::value_unreadable`].
-const UNREADABLE: &str = "unreadable_value";
-
-/// The `what` of [`Refusal::Unsupported`] for a write that comes too late.
-const TOO_LATE: &str = "repeating a write after its partition was purged (purge_delay): it may have been deleted since; send it as a new write";
-
-/// The `limit` of [`Refusal::Overloaded`] for releases without [`Refusal::CatchingUp`].
-const CATCHING_UP: &str = "catching_up";
-/// The `limit` of [`Refusal::truncating`].
-const TRUNCATING: &str = "truncation";
-/// The `limit` of [`Refusal::contended`].
-const CONTENDED: &str = "contention";
-
-/// The `limit` of [`Refusal::Overloaded`] for clients, which can't all decode [`Refusal::Superseded`].
-const NEWER_VERSION: &str = "newer_version";
-/// The `limit` of [`Refusal::repeat_superseded`].
-const SUPERSEDED: &str = "superseded";
-
-/// The `limit` of [`Refusal::behind_session`].
-const BEHIND_SESSION: &str = "session";
-
-/// What stands between the name and the milliseconds in the `limit` of [`Refusal::overloaded_for`].
-const WAIT_MS: &str = "; wait ms: ";
-
-/// How the `limit` of [`Refusal::datacenter_unavailable`] begins.
-const DATACENTER: &str = "datacenter ";
-
-/// How the `what` of [`Refusal::too_many_siblings`] ends.
-const RESOLVE: &str =
-    "nothing was written. Write with the context of a read (`kvctl resolve`), or delete the key";
-
-impl Refusal {
-    /// The node's disk is full: it takes no writes until there is room.
-    pub fn disk_full() -> Refusal {
-        Refusal::Overloaded { limit: DISK_SPACE.to_owned() }
-    }
-
-    /// The `limit` of this name is reached, and the client should `wait` before it sends more. Clients of all releases can decode it.
-    pub fn overloaded_for(limit: &str, wait: Duration) -> Refusal {
-        Refusal::Overloaded { limit: format!("{limit}{WAIT_MS}{}", wait.as_millis()) }
-    }
-
-    /// The name of the limit and the time to wait, if it is [`Refusal::overloaded_for`].
-    pub fn limit_and_wait(&self) -> Option<(&str, Duration)> {
-        let Refusal::Overloaded { limit } = self else { return None };
-        let (name, ms) = limit.split_once(WAIT_MS)?;
-        Some((name, Duration::from_millis(ms.parse().ok()?)))
-    }
-
-    /// The node's disk is too slow for the write, or does not answer.
-    pub fn disk_stalled() -> Refusal {
-        Refusal::Overloaded { limit: DISK_STALL.to_owned() }
-    }
-
-    /// Whether it is [`Refusal::disk_stalled`].
-    pub fn is_disk_stalled(&self) -> bool {
-        matches!(self, Refusal::Overloaded { limit } if limit == DISK_STALL)
-    }
-
-    /// The keys of a replica fill its memory: it takes no new ones.
-    pub fn memory_full() -> Refusal {
-        Refusal::Overloaded { limit: MEMORY.to_owned() }
-    }
-
-    /// Whether it is [`Refusal::memory_full`].
-    pub fn is_memory_full(&self) -> bool {
-        matches!(self, Refusal::Overloaded { limit } if limit == MEMORY)
-    }
-
-    /// A replica can't read a value from its disk.
-    pub fn value_unreadable() -> Refusal {
-        Refusal::Overloaded { limit: UNREADABLE.to_owned() }
-    }
-
-    /// The write is older than the last purge of its partition; the replica does not have it and never will.
-    pub fn too_late() -> Refusal {
-        Refusal::Unsupported { what: TOO_LATE.to_owned() }
-    }
-
-    /// Other changes of the key came first until the deadline.
-    pub fn contended() -> Refusal {
-        Refusal::Overloaded { limit: CONTENDED.to_owned() }
-    }
-
-    /// The replica promises no ballot while it waits for the mark of a truncation.
-    pub fn truncating() -> Refusal {
-        Refusal::Overloaded { limit: TRUNCATING.to_owned() }
-    }
-
-    /// The entry of a receipt that [`Receipt::is_superseded`] looks for.
-    pub fn repeat_superseded() -> Refusal {
-        Refusal::Overloaded { limit: SUPERSEDED.to_owned() }
-    }
-
-    /// Until the deadline, no replica had what the request's context has seen.
-    pub fn behind_session() -> Refusal {
-        Refusal::Overloaded { limit: BEHIND_SESSION.to_owned() }
-    }
-
-    /// The entry of a receipt that [`Receipt::unavailable_datacenter`] returns.
-    pub fn datacenter_unavailable(name: &str, advice: &str) -> Refusal {
-        Refusal::Overloaded { limit: format!("{DATACENTER}{name}; {advice}") }
-    }
-
-    /// A put would leave its key with more siblings, or bytes of them, than the `limit` of this name.
-    pub fn too_many_siblings(limit: &str, max: usize) -> Refusal {
-        Refusal::Unsupported { what: format!("values of one key beyond {limit} = {max}; {RESOLVE}") }
-    }
-
-    /// Whether it is [`Refusal::too_many_siblings`].
-    pub fn is_too_many_siblings(&self) -> bool {
-        matches!(self, Refusal::Unsupported { what } if what.ends_with(RESOLVE))
-    }
-
-    /// Whether it is [`Refusal::too_late`].
-    pub fn is_too_late(&self) -> bool {
-        matches!(self, Refusal::Unsupported { what } if what == TOO_LATE)
-    }
-
-    /// The equivalent refusal that older releases can decode.
-    #[must_use]
-    pub fn for_older(self) -> Refusal {
-        match self {
-            Refusal::CatchingUp => Refusal::Overloaded { limit: CATCHING_UP.to_owned() },
-            Refusal::BelowSeal { .. } => Refusal::too_late(),
-            Refusal::Promised { .. } => Refusal::contended(),
-            Refusal::Superseded { .. } => Refusal::Overloaded { limit: NEWER_VERSION.to_owned() },
-            known => known,
-        }
-    }
-
-    /// Whether it is [`Refusal::disk_full`].
-    pub fn is_disk_full(&self) -> bool {
-        matches!(self, Refusal::Overloaded { limit } if limit == DISK_SPACE)
-    }
-}
-
-fn overloaded(limit: &str) -> String {
-    match limit {
-        DISK_SPACE => "the node's disk is full; it takes writes again when there is room".to_owned(),
-        DISK_STALL => "the node's disk is slow or does not answer (disk_stall); use another node".to_owned(),
-        MEMORY => "the keys of a replica fill its memory_bytes_max, so it takes no new ones; overwrites and deletions work. Raise the limit, delete keys, or add nodes".to_owned(),
-        UNREADABLE => "a replica can't read a value from its disk; `kvctl lost list` shows the keys. Try again; if no other replica has the value, write the key again or run `kvctl lost give-up`".to_owned(),
-        CATCHING_UP => "the replicas of the key that answer are catching up after the loss of their disks; ask again later".to_owned(),
-        CONTENDED => "other changes of the key came first; try again, and send changes of one key to one node".to_owned(),
-        TRUNCATING => "the keyspace is being truncated; try again".to_owned(),
-        NEWER_VERSION => "the replica has a newer version of the key".to_owned(),
-        SUPERSEDED => "the repeated write is superseded by a newer version of the key; it may never have been visible".to_owned(),
-        BEHIND_SESSION => "no replica that answers has what this session has seen of the key; try again, or without the session or context".to_owned(),
-        _ => match (limit.strip_prefix(DATACENTER), limit.split_once(WAIT_MS)) {
-            (Some(name_and_advice), _) => format!("too few replicas answer in data centre {name_and_advice}"),
-            (_, Some((name, ms))) => format!("overloaded: {name} is exhausted; try again in {ms} ms"),
-            _ => format!("overloaded: {limit} is exhausted"),
-        },
-    }
-}
-
 /// The outcome of a put or a delete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WriteOutcome {
@@ -476,16 +311,14 @@ impl Receipt {
     /// Such a write is acknowledged and not made again. Its first attempt may have taken effect and been overwritten, or
     /// it may have lost against an earlier write. Its answer has a receipt even if the request asked for none.
     pub fn is_superseded(&self) -> bool {
-        self.refused
-            .iter()
-            .any(|(_, why)| matches!(why, Refusal::Overloaded { limit } if limit == SUPERSEDED))
+        self.refused.iter().any(|(_, why)| why.cause() == Cause::RepeatSuperseded)
     }
 
     /// If the request failed for lack of replicas in a cluster with several data centres, the entry that names the data
     /// centre and says what to do. Such an answer has a receipt even if the request asked for none.
     pub fn unavailable_datacenter(&self) -> Option<&Refusal> {
         let mut refusals = self.refused.iter().map(|(_, why)| why);
-        refusals.find(|why| matches!(why, Refusal::Overloaded { limit } if limit.starts_with(DATACENTER)))
+        refusals.find(|why| why.cause() == Cause::DatacenterUnavailable)
     }
 
     /// The nodes that answered in place of replicas that were down (sloppy quorum).

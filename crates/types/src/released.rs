@@ -1,5 +1,13 @@
-//! The names of earlier releases.
+//! The names and shapes of earlier releases.
+//!
+//! Clients of all releases must decode a [`Refusal`], so a cause that has no variant travels as text in `Overloaded` or
+//! `Unsupported`. Only this module writes and reads those texts. Everything else decides by [`Refusal::cause`].
 
+use std::time::Duration;
+
+use crate::cause::Cause;
+use crate::limit::Limit;
+use crate::outcome::Refusal;
 use crate::token_range::RangeCount;
 
 /// The former name of [`RangeCount`].
@@ -14,3 +22,278 @@ pub mod points {
         with_failpoints as in_scene,
     };
 }
+
+/// The `limit` of [`Refusal::Overloaded`] when the node's disk is full.
+pub const DISK_SPACE: &str = "disk_space";
+
+/// The `limit` of [`Refusal::disk_stalled`].
+const DISK_STALL: &str = Limit::DiskStall.name();
+/// The `limit` of [`Refusal::memory_full`].
+const MEMORY: &str = Limit::MemoryBytes.name();
+/// The `limit` of [`Refusal::value_unreadable`].
+const UNREADABLE: &str = "unreadable_value";
+
+/// The `what` of [`Refusal::Unsupported`] for a write that comes too late.
+const TOO_LATE: &str = "repeating a write after its partition was purged (purge_delay): it may have been deleted since; send it as a new write";
+
+/// The `limit` of [`Refusal::Overloaded`] for releases without [`Refusal::CatchingUp`].
+const CATCHING_UP: &str = "catching_up";
+/// The `limit` of [`Refusal::truncating`].
+const TRUNCATING: &str = "truncation";
+/// The `limit` of [`Refusal::contended`].
+const CONTENDED: &str = "contention";
+
+/// The `limit` of [`Refusal::Overloaded`] for clients, which can't all decode [`Refusal::Superseded`].
+const NEWER_VERSION: &str = "newer_version";
+/// The `limit` of [`Refusal::repeat_superseded`].
+const SUPERSEDED: &str = "superseded";
+
+/// The `limit` of [`Refusal::frame_too_large`].
+const FRAME: &str = "frame_bytes_max";
+
+/// The `limit` of [`Refusal::behind_session`].
+const BEHIND_SESSION: &str = "session";
+
+/// What stands between the name and the milliseconds in the `limit` of [`Refusal::overloaded_for`].
+const WAIT_MS: &str = "; wait ms: ";
+
+/// How the `limit` of [`Refusal::datacenter_unavailable`] begins.
+const DATACENTER: &str = "datacenter ";
+
+/// How the `what` of [`Refusal::too_many_siblings`] ends.
+const RESOLVE: &str =
+    "nothing was written. Write with the context of a read (`kvctl resolve`), or delete the key";
+
+/// In the `what` of [`Refusal::not_upgraded`].
+const UNTIL_UPGRADED: &str = "until all nodes have run this release";
+/// In the error of a command that reads a stream or a large collection as one value.
+const NOT_ONE_VALUE: &str = "be read as one value";
+
+impl Refusal {
+    /// Why the request was refused.
+    #[doc(hidden)]
+    pub fn cause(&self) -> Cause {
+        match *self {
+            Refusal::Overloaded { ref limit } => match (limit.as_str(), self.limit_and_wait()) {
+                (DISK_SPACE, _) => Cause::DiskFull,
+                (DISK_STALL, _) => Cause::DiskStalled,
+                (MEMORY, _) => Cause::MemoryFull,
+                (UNREADABLE, _) => Cause::ValueUnreadable,
+                (BEHIND_SESSION, _) => Cause::BehindSession,
+                (SUPERSEDED, _) => Cause::RepeatSuperseded,
+                (text, _) if text.starts_with(DATACENTER) => Cause::DatacenterUnavailable,
+                (_, Some((_, wait))) => Cause::QueueFull { wait },
+                // The ending decides, because a later release may have queues that this one does not know.
+                (name, _)
+                    if (name.ends_with("_max") && name != FRAME) || name == Limit::DiskBacklog.name() =>
+                {
+                    Cause::QueueFull { wait: Duration::ZERO }
+                }
+                _ => Cause::Busy,
+            },
+            Refusal::Unsupported { ref what } => match what.as_str() {
+                TOO_LATE => Cause::TooLate,
+                what if what.ends_with(RESOLVE) => Cause::TooManySiblings,
+                what if what.contains(UNTIL_UPGRADED) => Cause::NotUpgraded,
+                what if what.contains(NOT_ONE_VALUE) => Cause::NeedsRanges,
+                _ => Cause::Unsupported,
+            },
+            Refusal::DeadlinePassed => Cause::DeadlinePassed,
+            Refusal::ShuttingDown => Cause::ShuttingDown,
+            Refusal::Unreachable => Cause::Unreachable,
+            Refusal::LogFailed => Cause::LogFailed,
+            Refusal::RingMismatch { .. } | Refusal::NotReplica => Cause::WrongReplica,
+            Refusal::CatchingUp
+            | Refusal::BelowSeal { .. }
+            | Refusal::Promised { .. }
+            | Refusal::Superseded { .. } => Cause::ReplicaState,
+            Refusal::NewestUnknown { .. } => Cause::NewestUnknown,
+            Refusal::ClockSkew { .. } => Cause::TimestampAhead,
+            Refusal::ClockBehind { .. } | Refusal::ClockAhead { .. } => Cause::CoordinatorClock,
+            Refusal::UnknownKeyspace => Cause::UnknownKeyspace,
+            Refusal::KeyLength { .. } => Cause::KeyLength,
+            Refusal::ValueTooLarge { bytes_max, .. } => Cause::ValueTooLarge { bytes_max },
+            Refusal::LevelUnmeetable { required, n } => Cause::LevelUnmeetable { required, n },
+            Refusal::Protected => Cause::Protected,
+            Refusal::Denied { .. } => Cause::Denied,
+            Refusal::PeerTooOld { .. } => Cause::PeerTooOld,
+            Refusal::CursorDamaged => Cause::CursorDamaged,
+            Refusal::CursorForeign => Cause::CursorForeign,
+            Refusal::ListingTooSlow => Cause::ListingTooSlow,
+        }
+    }
+
+    /// The limit that the refusal names in its text.
+    #[doc(hidden)]
+    pub fn limit(&self) -> Option<Limit> {
+        match self {
+            Refusal::Overloaded { limit } => {
+                Limit::from_name(self.limit_and_wait().map_or(limit.as_str(), |(name, _)| name))
+            }
+            Refusal::Unsupported { what } => Limit::exceeded_in(what),
+            _ => None,
+        }
+    }
+
+    /// The queue or budget of `limit` is full.
+    #[doc(hidden)]
+    pub fn overloaded(limit: Limit) -> Refusal {
+        Refusal::Overloaded { limit: limit.name().to_owned() }
+    }
+
+    /// The response does not fit into a frame.
+    #[doc(hidden)]
+    pub fn frame_too_large() -> Refusal {
+        Refusal::Overloaded { limit: FRAME.to_owned() }
+    }
+
+    /// `what` a client asks for needs a `member` that has not yet been started or upgraded.
+    #[doc(hidden)]
+    pub fn not_upgraded(what: &str, member: &str) -> Refusal {
+        Refusal::Unsupported { what: format!("{what} {UNTIL_UPGRADED} together; start or upgrade {member}") }
+    }
+
+    /// The node's disk is full: it takes no writes until there is room.
+    pub fn disk_full() -> Refusal {
+        Refusal::Overloaded { limit: DISK_SPACE.to_owned() }
+    }
+
+    /// The `limit` of this name is reached, and the client should `wait` before it sends more. Clients of all releases can decode it.
+    pub fn overloaded_for(limit: &str, wait: Duration) -> Refusal {
+        Refusal::Overloaded { limit: format!("{limit}{WAIT_MS}{}", wait.as_millis()) }
+    }
+
+    /// The name of the limit and the time to wait, if it is [`Refusal::overloaded_for`].
+    pub fn limit_and_wait(&self) -> Option<(&str, Duration)> {
+        let Refusal::Overloaded { limit } = self else { return None };
+        let (name, ms) = limit.split_once(WAIT_MS)?;
+        Some((name, Duration::from_millis(ms.parse().ok()?)))
+    }
+
+    /// The node's disk is too slow for the write, or does not answer.
+    pub fn disk_stalled() -> Refusal {
+        Refusal::Overloaded { limit: DISK_STALL.to_owned() }
+    }
+
+    /// Whether it is [`Refusal::disk_stalled`].
+    pub fn is_disk_stalled(&self) -> bool {
+        self.cause() == Cause::DiskStalled
+    }
+
+    /// The keys of a replica fill its memory: it takes no new ones.
+    pub fn memory_full() -> Refusal {
+        Refusal::Overloaded { limit: MEMORY.to_owned() }
+    }
+
+    /// Whether it is [`Refusal::memory_full`].
+    pub fn is_memory_full(&self) -> bool {
+        self.cause() == Cause::MemoryFull
+    }
+
+    /// A replica can't read a value from its disk.
+    pub fn value_unreadable() -> Refusal {
+        Refusal::Overloaded { limit: UNREADABLE.to_owned() }
+    }
+
+    /// The write is older than the last purge of its partition; the replica does not have it and never will.
+    pub fn too_late() -> Refusal {
+        Refusal::Unsupported { what: TOO_LATE.to_owned() }
+    }
+
+    /// Other changes of the key came first until the deadline.
+    pub fn contended() -> Refusal {
+        Refusal::Overloaded { limit: CONTENDED.to_owned() }
+    }
+
+    /// The replica promises no ballot while it waits for the mark of a truncation.
+    pub fn truncating() -> Refusal {
+        Refusal::Overloaded { limit: TRUNCATING.to_owned() }
+    }
+
+    /// The entry of a receipt that [`Receipt::is_superseded`](crate::Receipt::is_superseded) looks for.
+    pub fn repeat_superseded() -> Refusal {
+        Refusal::Overloaded { limit: SUPERSEDED.to_owned() }
+    }
+
+    /// Until the deadline, no replica had what the request's context has seen.
+    pub fn behind_session() -> Refusal {
+        Refusal::Overloaded { limit: BEHIND_SESSION.to_owned() }
+    }
+
+    /// The entry of a receipt that [`Receipt::unavailable_datacenter`](crate::Receipt::unavailable_datacenter) returns.
+    pub fn datacenter_unavailable(name: &str, advice: &str) -> Refusal {
+        Refusal::Overloaded { limit: format!("{DATACENTER}{name}; {advice}") }
+    }
+
+    /// A put would leave its key with more siblings, or bytes of them, than the `limit` of this name.
+    pub fn too_many_siblings(limit: &str, max: usize) -> Refusal {
+        Refusal::Unsupported { what: format!("values of one key beyond {limit} = {max}; {RESOLVE}") }
+    }
+
+    /// Whether it is [`Refusal::too_many_siblings`].
+    pub fn is_too_many_siblings(&self) -> bool {
+        self.cause() == Cause::TooManySiblings
+    }
+
+    /// Whether it is [`Refusal::too_late`].
+    pub fn is_too_late(&self) -> bool {
+        self.cause() == Cause::TooLate
+    }
+
+    /// The equivalent refusal that older releases can decode.
+    #[must_use]
+    pub fn for_older(self) -> Refusal {
+        match self {
+            Refusal::CatchingUp => Refusal::Overloaded { limit: CATCHING_UP.to_owned() },
+            Refusal::BelowSeal { .. } => Refusal::too_late(),
+            Refusal::Promised { .. } => Refusal::contended(),
+            Refusal::Superseded { .. } => Refusal::Overloaded { limit: NEWER_VERSION.to_owned() },
+            known => known,
+        }
+    }
+
+    /// Whether it is [`Refusal::disk_full`].
+    pub fn is_disk_full(&self) -> bool {
+        self.cause() == Cause::DiskFull
+    }
+
+    pub(crate) fn describe_overload(limit: &str) -> String {
+        match limit {
+            DISK_SPACE => "the node's disk is full; it takes writes again when there is room".to_owned(),
+            DISK_STALL => "the node's disk is slow or does not answer (disk_stall); use another node".to_owned(),
+            MEMORY => "the keys of a replica fill its memory_bytes_max, so it takes no new ones; overwrites and deletions work. Raise the limit, delete keys, or add nodes".to_owned(),
+            UNREADABLE => "a replica can't read a value from its disk; `kvctl lost list` shows the keys. Try again; if no other replica has the value, write the key again or run `kvctl lost give-up`".to_owned(),
+            CATCHING_UP => "the replicas of the key that answer are catching up after the loss of their disks; ask again later".to_owned(),
+            CONTENDED => "other changes of the key came first; try again, and send changes of one key to one node".to_owned(),
+            TRUNCATING => "the keyspace is being truncated; try again".to_owned(),
+            NEWER_VERSION => "the replica has a newer version of the key".to_owned(),
+            SUPERSEDED => "the repeated write is superseded by a newer version of the key; it may never have been visible".to_owned(),
+            BEHIND_SESSION => "no replica that answers has what this session has seen of the key; try again, or without the session or context".to_owned(),
+            _ => match (limit.strip_prefix(DATACENTER), limit.split_once(WAIT_MS)) {
+                (Some(name_and_advice), _) => format!("too few replicas answer in data centre {name_and_advice}"),
+                (_, Some((name, ms))) => format!("overloaded: {name} is exhausted; try again in {ms} ms"),
+                _ => format!("overloaded: {limit} is exhausted"),
+            },
+        }
+    }
+}
+
+impl Limit {
+    /// The limit that a command or a script has exceeded, if `error` is its error as it crosses the wire.
+    pub fn of_error(error: &str) -> Option<Limit> {
+        Limit::exceeded_in(error.strip_prefix("UNSUPPORTED ")?)
+    }
+
+    /// An error names the exceeded limit first. Further names are advice.
+    fn exceeded_in(text: &str) -> Option<Limit> {
+        // Such a read names `value_bytes_max`, but that is a limit on writes.
+        if text.contains(NOT_ONE_VALUE) {
+            return None;
+        }
+        let words = text.split(|c: char| !c.is_ascii_lowercase() && c != '_');
+        words.filter(|word| word.ends_with("_max")).find_map(Limit::from_name)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,73 @@
+//! Each cause and limit that travels as text is read back as it was written.
+
+use super::*;
+use crate::{NodeId, Timestamp, Version};
+
+const FULL: Cause = Cause::QueueFull { wait: Duration::ZERO };
+
+#[test]
+fn each_overload_has_its_released_text_and_is_read_back() {
+    let (wait, version) = (Duration::from_millis(12), Version::new(Timestamp(1), NodeId(1)));
+    for (refusal, text, cause) in [
+        (Refusal::overloaded(Limit::Requests), "requests_max", FULL),
+        (Refusal::overloaded(Limit::DiskBacklog), "disk_backlog", FULL),
+        (Refusal::Overloaded { limit: "of_a_later_release_max".into() }, "of_a_later_release_max", FULL),
+        (Refusal::overloaded_for("a_max", wait), "a_max; wait ms: 12", Cause::QueueFull { wait }),
+        (Refusal::overloaded(Limit::Loading), "loading", Cause::Busy),
+        (Refusal::frame_too_large(), "frame_bytes_max", Cause::Busy),
+        (Refusal::contended(), "contention", Cause::Busy),
+        (Refusal::truncating(), "truncation", Cause::Busy),
+        (Refusal::CatchingUp.for_older(), "catching_up", Cause::Busy),
+        (Refusal::Superseded { version }.for_older(), "newer_version", Cause::Busy),
+        (Refusal::disk_full(), "disk_space", Cause::DiskFull),
+        (Refusal::disk_stalled(), "disk_stall", Cause::DiskStalled),
+        (Refusal::memory_full(), "memory_bytes_max", Cause::MemoryFull),
+        (Refusal::value_unreadable(), "unreadable_value", Cause::ValueUnreadable),
+        (Refusal::behind_session(), "session", Cause::BehindSession),
+        (Refusal::repeat_superseded(), "superseded", Cause::RepeatSuperseded),
+        (Refusal::datacenter_unavailable("eu", "wait"), "datacenter eu; wait", Cause::DatacenterUnavailable),
+    ] {
+        assert_eq!(refusal, Refusal::Overloaded { limit: text.to_owned() });
+        assert_eq!(refusal.cause(), cause, "{text}");
+    }
+}
+
+#[test]
+fn each_unsupported_request_is_read_back() {
+    let unsupported = |what: &str| Refusal::Unsupported { what: what.to_owned() };
+    let not_upgraded = "watches until all nodes have run this release together; start or upgrade n2";
+    assert_eq!(Refusal::not_upgraded("watches", "n2"), unsupported(not_upgraded));
+    for (refusal, cause) in [
+        (Refusal::too_late(), Cause::TooLate),
+        (Refusal::BelowSeal { sealed_ms: 1 }.for_older(), Cause::TooLate),
+        (Refusal::too_many_siblings("siblings_max", 64), Cause::TooManySiblings),
+        (unsupported(not_upgraded), Cause::NotUpgraded),
+        (unsupported("a stream cannot be read as one value. Use XRANGE"), Cause::NeedsRanges),
+        (unsupported("the context of another key"), Cause::Unsupported),
+    ] {
+        assert_eq!(refusal.cause(), cause, "{refusal}");
+    }
+}
+
+#[test]
+fn each_limit_is_read_back_from_its_refusal() {
+    for &limit in Limit::ALL {
+        assert_eq!(Refusal::overloaded(limit).limit(), Some(limit));
+        assert_eq!(Refusal::overloaded_for(limit.name(), Duration::from_secs(1)).limit(), Some(limit));
+    }
+    assert_eq!(Refusal::contended().limit(), None);
+}
+
+#[test]
+fn an_error_has_exceeded_the_first_limit_that_it_names() {
+    let what = "a write of 9 bytes (serial_write_bytes_max, three quarters of value_bytes_max)";
+    assert_eq!(Refusal::Unsupported { what: what.to_owned() }.limit(), Some(Limit::SerialWriteBytes));
+    assert_eq!(Limit::of_error(&format!("UNSUPPORTED {what}")), Some(Limit::SerialWriteBytes));
+}
+
+#[test]
+fn neither_a_read_that_needs_ranges_nor_the_error_of_a_script_has_exceeded_a_limit() {
+    let read = "UNSUPPORTED the collection is too large to be read as one value (value_bytes_max = 64)";
+    assert_eq!(Limit::of_error(read), None);
+    assert_eq!(Limit::of_error("ERR no field value_bytes_max"), None);
+}
