@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_commands::Environment;
 use quorate_membership::Topology;
+use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, Mono, NodeId, Now, ReadOutcome, Receipt, Record, Refusal, TruncationMark};
 use quorate_wire::{Decision, Response, ResponseBody};
 
@@ -19,7 +20,7 @@ use crate::handover::Handover;
 use crate::head::{Head, Owner};
 use crate::latency::Latencies;
 use crate::limits::{DiskTakes, HedgeBudget};
-use crate::load::{Load, REQUEST_BYTES_MAX, REQUESTS_MAX};
+use crate::load::Load;
 use crate::replicas::{ReplicaMask, Replicas};
 use crate::request::Liveness;
 use crate::slab::Slot;
@@ -202,9 +203,8 @@ impl Context<'_> {
     pub(crate) fn refuse(&mut self, owner: Owner, reason: Refusal) {
         let counters = self.counters();
         counters.refused_at_once += 1;
-        if let Refusal::Overloaded { limit: text } | Refusal::Unsupported { what: text } = &reason {
-            counters.limit_requests += u64::from(text == REQUESTS_MAX);
-            counters.limit_request_bytes += u64::from(text.ends_with(REQUEST_BYTES_MAX));
+        if let Some(limit @ (Limit::Requests | Limit::RequestBytes)) = reason.limit() {
+            counters.hits.add(limit);
         }
         self.end_read(owner, ReadEnd::Refused(reason), None, None);
     }

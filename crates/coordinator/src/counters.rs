@@ -1,9 +1,11 @@
 //! What happened, counted since the start; the server exports it.
 
+use quorate_types::internal::Hits;
+
 quorate_types::counters! {
     /// Counts since the start of the process. Each only grows.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-    pub struct Counters(u64, u64::clone);
+    pub struct Counters(u64, u64::clone, Hits);
 
     /// Writes answered `Written`.
     writes_written,
@@ -47,10 +49,6 @@ quorate_types::counters! {
     unavailable,
     /// Requests refused at once because a limit was reached or their deadline had passed: nothing was sent.
     refused_at_once,
-    /// Requests refused because `requests_max` was reached.
-    limit_requests,
-    /// Requests refused because `request_bytes_max` was reached.
-    limit_request_bytes,
     /// Requests rejected at once because of their keyspace or level: nothing was sent.
     requests_rejected,
     /// Writes to single replicas that were acknowledged.
@@ -63,8 +61,6 @@ quorate_types::counters! {
     write_silences,
     /// Hints passed to the node.
     hints_taken,
-    /// Writes that stopped waiting for their last replicas early, because `stragglers_max` or `request_bytes_max` was reached.
-    stragglers_cut,
     /// Reads answered with a record, a tombstone or nothing found.
     reads_answered,
     /// Reads, pages and blocking repairs that did not get enough answers.
@@ -79,8 +75,6 @@ quorate_types::counters! {
     sibling_reads,
     /// Extra requests because a replica was slow.
     reads_hedged,
-    /// Extra requests not made because of the hedging budget.
-    hedges_withheld,
     /// Second requests for a value whose hash differed.
     digest_mismatches,
     /// Reads that wrote the winner to stale replicas before they answered.
@@ -91,8 +85,6 @@ quorate_types::counters! {
     repair_writes,
     /// Repair writes to single replicas that were acknowledged.
     repair_acks,
-    /// Reads whose replicas were not compared because `background_max` was reached.
-    background_skipped,
     /// Pages of scans that were answered.
     pages_answered,
     /// `explain` requests that were answered.
@@ -112,6 +104,6 @@ mod tests {
         let counters = Counters { hints_taken: 5, write_acks: 1, ..Counters::default() };
         let set: Vec<_> = counters.entries().filter(|&(_, n)| n > 0).collect();
         assert_eq!(set, [("write_acks", 1), ("hints_taken", 5)]);
-        assert_eq!(counters.entries().count() * 8, size_of::<Counters>());
+        assert_eq!(counters.entries().count() * 8 + size_of::<Hits>(), size_of::<Counters>());
     }
 }

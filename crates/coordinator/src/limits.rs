@@ -1,6 +1,7 @@
 //! The limits besides the load: the room on the disk, the time for programs, and the budget for hedged reads.
 
 use quorate_types::Refusal;
+use quorate_types::internal::Limit;
 
 use crate::config::HedgePolicy;
 
@@ -18,7 +19,7 @@ pub enum DiskTakes {
 
 /// The refusal of a program that has waited until its deadline because others were slow.
 pub(crate) fn no_time_for_programs() -> Refusal {
-    Refusal::Overloaded { limit: "script_time_max".to_owned() }
+    Refusal::overloaded(Limit::ScriptTime)
 }
 
 /// The hedging budget, in hundredths of an extra read: reads earn it, hedging spends it.

@@ -4,13 +4,9 @@
 //! answered twice, or whose task is ended before its answer, fails an assertion here and does not falsify the sum.
 
 use quorate_types::Refusal;
+use quorate_types::internal::Limit;
 
 use crate::config::CoordinatorConfig;
-
-/// The name of the limit on requests in flight.
-pub(crate) const REQUESTS_MAX: &str = "requests_max";
-/// The name of the limit on their bytes.
-pub(crate) const REQUEST_BYTES_MAX: &str = "request_bytes_max";
 
 /// Unanswered requests and the bytes that all requests in flight hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,19 +34,18 @@ impl Load {
 
     /// Refuses one more request with `bytes` if a limit is reached.
     pub(crate) fn admits(&self, config: &CoordinatorConfig, bytes: u64) -> Result<(), Refusal> {
-        let full = |limit: &str| Err(Refusal::Overloaded { limit: limit.to_owned() });
         if self.unanswered >= config.requests_max {
-            return full(REQUESTS_MAX);
+            return Err(Refusal::overloaded(Limit::Requests));
         }
         if self.bytes_fit(config, bytes) {
             return Ok(());
         }
         if bytes <= config.request_bytes_max {
-            return full(REQUEST_BYTES_MAX);
+            return Err(Refusal::overloaded(Limit::RequestBytes));
         }
-        let max = config.request_bytes_max;
+        let (max, limit) = (config.request_bytes_max, Limit::RequestBytes);
         let what = format!(
-            "a request of {bytes} bytes, since a shard holds at most {max}; nothing was done. Split it, or raise limits.{REQUEST_BYTES_MAX}"
+            "a request of {bytes} bytes, since a shard holds at most {max}; nothing was done. Split it, or raise limits.{limit}"
         );
         Err(Refusal::Unsupported { what })
     }
@@ -133,6 +128,9 @@ mod tests {
         assert_eq!(load.admits(&config, 99), Ok(()));
         assert!(matches!(load.admits(&config, 100), Err(Refusal::Overloaded { .. })));
         assert!(matches!(load.admits(&config, 101), Err(Refusal::Unsupported { .. })));
+        for bytes in [100, 101] {
+            assert_eq!(load.admits(&config, bytes).unwrap_err().limit(), Some(Limit::RequestBytes));
+        }
     }
 
     #[test]

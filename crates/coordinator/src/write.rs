@@ -23,6 +23,7 @@
 
 use std::collections::VecDeque;
 
+use quorate_types::internal::Limit;
 use quorate_types::{BucketId, NodeId, Refusal, Version, crash_point, mutant};
 
 use self::conflict::Next;
@@ -218,7 +219,7 @@ impl Writes {
             let Some(slot) = self.stragglers.pop_front() else { return };
             if let Some(task) = self.tasks.get_mut(slot) {
                 task.stop_waiting();
-                context.counters().stragglers_cut += 1;
+                context.counters().hits.add(Limit::Stragglers);
                 self.conclude(context, slot);
             }
         }

@@ -7,6 +7,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use quorate_types::internal::Limit;
 
 use crate::frontend::Frontend;
 use crate::node::Counter;
@@ -50,7 +51,7 @@ pub(crate) async fn read(frontend: &Frontend, body: Body) -> Result<BufferedBody
         Ok(Err(failure)) if failure.is::<LengthLimitError>() => Err(too_long(frontend)),
         Ok(Err(failure)) => Err(Problem::bad("body-broken", format!("incomplete body: {failure}"))),
         Err(_) => {
-            frontend.count(Counter::BodyTimeout);
+            frontend.count(Counter::Hit(Limit::HttpBodyTimeout));
             let detail = "the body was incomplete after http.body_timeout; nothing was done";
             Err(Problem::failed(StatusCode::REQUEST_TIMEOUT, "body-timeout", detail)
                 .header(header::CONNECTION, header::HeaderValue::from_static("close")))
@@ -70,7 +71,7 @@ pub(crate) fn refuse(request: Request) -> Result<(), Problem> {
 }
 
 fn too_long(frontend: &Frontend) -> Problem {
-    frontend.count(Counter::BodyBytesMax);
+    frontend.count(Counter::Hit(Limit::HttpBodyBytes));
     let limit = frontend.limits.body_bytes_max();
     let detail = format!("bodies are limited to http.body_bytes_max = {limit} bytes; nothing was done");
     Problem::rejected(StatusCode::PAYLOAD_TOO_LARGE, "body-too-large", detail)

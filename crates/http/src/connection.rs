@@ -14,6 +14,7 @@ use hyper::server::conn::http1;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use quorate_types::internal::Limit;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tracing::debug;
@@ -116,7 +117,7 @@ fn count_failure(frontend: &Frontend, failure: &hyper::Error) {
         .and_then(|source| source.downcast_ref::<io::Error>())
         .is_some_and(|source| source.kind() == io::ErrorKind::TimedOut);
     if timed_out {
-        frontend.count(Counter::WriteTimeout);
+        frontend.count(Counter::Hit(Limit::HttpWriteTimeout));
     } else if failure.is_parse() || failure.is_timeout() {
         frontend.count(Counter::HeadBroken);
     }

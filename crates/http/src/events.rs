@@ -18,6 +18,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
+use quorate_types::internal::Limit;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, interval_at};
@@ -108,7 +109,7 @@ impl Subscriber {
 
     fn cut_off(&mut self) -> Bytes {
         self.ended = true;
-        self.frontend.count(Counter::SubscriberCutOff);
+        self.frontend.count(Counter::Hit(Limit::HttpEventsKept));
         info!("event stream closed: the client is more than http.events_kept_max events behind");
         let detail =
             "this client is further behind than events are kept: reconnect, and read the current state again";

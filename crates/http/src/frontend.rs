@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use bytes::Bytes;
 use quorate_types::KeyspaceId;
+use quorate_types::internal::Limit;
 use quorate_wire::{Request, RequestBody, Response};
 use tokio::sync::{oneshot, watch};
 
@@ -192,10 +193,8 @@ impl Frontend {
         options: RequestOptions,
     ) -> Result<PendingRequest<'_>, Problem> {
         access::authorize(&body)?;
-        let permit = Quota::take(&self.limits.requests, 1).ok_or_else(|| {
-            self.count(Counter::RequestsMax);
-            overloaded("http.requests_max")
-        })?;
+        let permit =
+            Quota::take(&self.limits.requests, 1).ok_or_else(|| self.refuse_for(Limit::HttpRequests))?;
         let lost = if body.is_write() { outcome::write_lost } else { outcome::read_lost };
         let RequestOptions { deadline_ms, want_receipt } = options;
         let request = Request { number: 0, time_left_ms: deadline_ms, want_receipt, body };
@@ -204,25 +203,20 @@ impl Frontend {
 
     /// Reserves memory for a body of `bytes`.
     pub(crate) fn reserve_body(&self, bytes: usize) -> Result<Permit, Problem> {
-        Quota::take(Arc::clone(&self.limits.bodies), bytes).ok_or_else(|| {
-            self.count(Counter::BodiesBytesMax);
-            overloaded("http.bodies_bytes_max")
-        })
+        Quota::take(Arc::clone(&self.limits.bodies), bytes)
+            .ok_or_else(|| self.refuse_for(Limit::HttpBodiesBytes))
     }
 
     /// Admits one more event stream.
     pub(crate) fn reserve_subscriber(&self) -> Result<Permit, Problem> {
-        Quota::take(Arc::clone(&self.limits.subscribers), 1).ok_or_else(|| {
-            self.count(Counter::SubscribersMax);
-            overloaded("http.subscribers_max")
-        })
+        Quota::take(Arc::clone(&self.limits.subscribers), 1)
+            .ok_or_else(|| self.refuse_for(Limit::HttpSubscribers))
     }
 
     /// Admits one more watch or long poll.
     pub(crate) fn reserve_watch(&self) -> Result<Permit, Problem> {
         Quota::take(Arc::clone(&self.limits.watches), 1).ok_or_else(|| {
-            self.count(Counter::WatchesMax);
-            overloaded("http_watches_max")
+            self.refuse_for(Limit::HttpWatches)
                 .with_advice("Use another node, or raise http.connections_max and http.requests_max")
         })
     }
@@ -235,14 +229,21 @@ impl Frontend {
         }
         let unsent = &self.limits.unsent;
         Quota::take(Arc::clone(unsent), bytes.min(unsent.max())).map(Some).ok_or_else(|| {
-            self.count(Counter::UnsentBytesMax);
-            overloaded("http_unsent_bytes_max")
+            self.refuse_for(Limit::HttpUnsentBytes)
                 .with_advice("Try again or resume the watch later, or raise http.bodies_bytes_max")
         })
     }
+
+    /// Counts a hit of `limit`, and returns its error.
+    fn refuse_for(&self, limit: Limit) -> Problem {
+        self.count(Counter::Hit(limit));
+        overloaded(limit)
+    }
 }
 
-pub(crate) fn overloaded(limit: &str) -> Problem {
+pub(crate) fn overloaded(limit: Limit) -> Problem {
     let detail = format!("overloaded: {limit} is exhausted; nothing was done");
-    Problem::failed(StatusCode::TOO_MANY_REQUESTS, "overloaded", detail).with("limit", limit).retry_soon()
+    Problem::failed(StatusCode::TOO_MANY_REQUESTS, "overloaded", detail)
+        .with("limit", limit.name())
+        .retry_soon()
 }

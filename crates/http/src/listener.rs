@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use axum::Router;
 use quorate_transport::tls::Stream;
+use quorate_types::internal::Limit;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -82,12 +83,12 @@ impl Frontend {
     ) {
         self.node.wait_while_paused();
         if open.len() >= ALWAYS_ACCEPTED && !self.node.has_descriptor() {
-            return self.refuse(&stream, "open_files_max");
+            return self.refuse(&stream, Limit::OpenFiles);
         }
         let Some(permit) = Quota::take(Arc::clone(&self.limits.connections), 1) else {
-            self.count(Counter::ConnectionsMax);
+            self.count(Counter::Hit(Limit::HttpConnections));
             info!("HTTP connection refused: http.connections_max reached");
-            return self.refuse(&stream, "http.connections_max");
+            return self.refuse(&stream, Limit::HttpConnections);
         };
         self.count(Counter::Connection);
         // On failure, answers are delayed but correct.
@@ -124,7 +125,7 @@ impl Frontend {
     }
 
     /// A handshake would cost what the limit is to save, so a client with TLS sees only the end of the connection.
-    fn refuse(&self, stream: &TcpStream, limit: &str) {
+    fn refuse(&self, stream: &TcpStream, limit: Limit) {
         if !self.security.as_ref().is_some_and(|security| security.requires_tls()) {
             // On failure the client has disconnected.
             let _ = stream.try_write(too_many_connections(limit).as_bytes());
@@ -132,7 +133,7 @@ impl Frontend {
     }
 }
 
-fn too_many_connections(limit: &str) -> String {
+fn too_many_connections(limit: Limit) -> String {
     let body = format!(
         "{{\"type\":\"urn:quorate:problem:overloaded\",\"title\":\"overloaded\",\"status\":503,\"outcome\":\"failed\",\
          \"limit\":\"{limit}\",\"detail\":\"too many open connections\"}}\n"
@@ -172,7 +173,7 @@ mod tests {
 
     #[test]
     fn the_refusal_of_a_connection_has_the_length_that_it_declares() {
-        let text = too_many_connections("open_files_max");
+        let text = too_many_connections(Limit::OpenFiles);
         let (head, body) = text.split_once("\r\n\r\n").unwrap();
         let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
         assert_eq!(length, body.len().to_string());

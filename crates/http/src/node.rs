@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_status::{ClusterStatus, Fault, FaultAction};
+use quorate_types::internal::Limit;
 use quorate_types::{SpanId, Trace};
 use quorate_wire::{HotKeys, Request, Response, StorageReply, StorageRequest};
 use tokio::sync::oneshot;
@@ -192,7 +193,7 @@ pub type MetricsFuture = BoxFuture<'static, Result<String, MetricsError>>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetricsError {
     /// This limit is reached.
-    Overloaded(&'static str),
+    Overloaded(Limit),
     /// The node ended.
     Ended,
 }
@@ -202,28 +203,10 @@ pub enum MetricsError {
 pub enum Counter {
     /// Accepted connections.
     Connection,
-    /// Connections refused by `http.connections_max`.
-    ConnectionsMax,
     /// Requests.
     Request,
-    /// Requests refused by `http.requests_max`.
-    RequestsMax,
-    /// Bodies refused by `http.body_bytes_max`.
-    BodyBytesMax,
-    /// Bodies refused by `http.bodies_bytes_max`.
-    BodiesBytesMax,
-    /// Bodies that were incomplete after `http.body_timeout`.
-    BodyTimeout,
-    /// Connections closed by `http.write_timeout`.
-    WriteTimeout,
-    /// Event streams refused by `http.subscribers_max`.
-    SubscribersMax,
-    /// Event streams ended because the client was more than `http.events_kept_max` events behind.
-    SubscriberCutOff,
-    /// Watches and long polls refused by `http_watches_max`.
-    WatchesMax,
-    /// Watches ended and reads refused by `http_unsent_bytes_max`.
-    UnsentBytesMax,
+    /// Hits of a limit.
+    Hit(Limit),
     /// Request heads that were invalid, too large, or incomplete after `http.head_timeout`.
     HeadBroken,
     /// Answers with a status from 400 to 499, except 404 for a key without a value.

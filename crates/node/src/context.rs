@@ -7,10 +7,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_coordinator::{Origin, RequestTarget};
+use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, Mono, NodeId, Now, Refusal, Trace};
 use quorate_wire::ReplicaWrite;
 
-use crate::checks::overloaded;
 use crate::clock::Clock;
 use crate::config::ShardConfig;
 use crate::counters::NodeCounters;
@@ -79,8 +79,8 @@ impl Context<'_> {
             return Err(Refusal::Unreachable);
         };
         if !link.has_room(write_bytes(&write), &self.config.limits) {
-            self.counters.limit_link_outstanding += 1;
-            return Err(overloaded("link_outstanding_bytes_max"));
+            self.counters.hits.add(Limit::LinkOutstandingBytes);
+            return Err(Refusal::overloaded(Limit::LinkOutstandingBytes));
         }
         let write = ReplicaWrite::from_record(write.keyspace, write.key, write.record);
         link.push(self.now.mono, ReplicaWrite { purpose, time_left_ms, ..write }, waiter, trace);

@@ -1,30 +1,17 @@
 //! What happened, counted since the start; the server exports it.
 
 use quorate_types::counters;
+use quorate_types::internal::Hits;
 
 counters! {
     /// Counts of one shard since its start. Each only grows.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-    pub struct NodeCounters(u64, u64::clone);
+    pub struct NodeCounters(u64, u64::clone, Hits);
 
     /// Requests of clients received.
     requests,
     /// Requests refused at once by the node, before they reached its coordinator.
     requests_refused,
-    /// Writes refused because their value is larger than `value_bytes_max`.
-    limit_value_bytes,
-    /// Requests refused because their key is empty or too long.
-    limit_key_bytes,
-    /// Writes refused because `hints_pending_max` was reached.
-    limit_hints_pending,
-    /// Writes refused because `clock_parked_max` was reached.
-    limit_clock_parked,
-    /// Peers' writes refused because `peer_requests_max` was reached.
-    limit_peer_requests,
-    /// Peers' writes refused because `peer_bytes_max` was reached.
-    limit_peer_bytes,
-    /// Writes not sent because `link_outstanding_bytes_max` or `link_outstanding_batches_max` was reached.
-    limit_link_outstanding,
     /// Keyspaces truncated for clients.
     truncations,
     /// Evictions that this node began, each of which takes the oldest keys of a cache from all nodes.
@@ -35,12 +22,8 @@ counters! {
     clock_parked,
     /// Ceilings of the clock that were made durable.
     clock_ceilings,
-    /// Writes refused because a clock was further ahead than `clock_skew_max`: the stamp's, or this node's own.
-    clock_skew_refused,
     /// Writes refused because this node's own clock was further ahead of most nodes' than `clock_skew_max`.
     clock_ahead_refused,
-    /// Writes accepted with a timestamp further ahead than `clock_skew_warn`.
-    clock_skew_warned,
     /// Duplicates of a request in flight, dropped.
     duplicates_in_flight,
     /// Duplicates of an answered request, answered again.
@@ -75,24 +58,8 @@ counters! {
     handed_over,
     /// Rounds that this replica began because a proposer left its own unfinished.
     promises_recovered,
-    /// Times that unfinished rounds had to wait, because those in progress took an eighth of `peer_requests_max`.
-    limit_recovery_rounds,
     /// Records dropped because their partition has moved, they were handed over, or their keyspace was dropped.
     records_dropped,
-    /// Requests about the topology that were refused because `admin_requests_max` was reached.
-    limit_admin_requests,
-    /// New keys refused because the index had reached `memory_bytes_max`.
-    limit_memory,
-    /// Values of other nodes refused because they are larger than half of `segment_bytes`.
-    limit_segment_bytes,
-    /// Reads refused because `disk_reads_max` waited for the disk.
-    limit_disk_reads,
-    /// Writes refused because those in progress already take an eighth of the free disk space.
-    limit_disk_backlog,
-    /// Writes refused because the disk was too slow for their deadline, or had not answered for seconds.
-    limit_disk_stall,
-    /// Requests refused after a start, because their partition was not loaded by their deadline.
-    limit_loading,
     /// Times that writes waited for a checkpoint, because too much had changed.
     writes_stalled,
     /// Reads refused because the value could not be read from disk.
@@ -101,12 +68,6 @@ counters! {
     values_restored,
     /// Corrupt values that no other replica had: their records were removed.
     values_given_up,
-    /// Puts refused because their key would have more values than `siblings_max`.
-    limit_siblings,
-    /// Puts refused because the values of their key would be larger than `sibling_bytes_max`.
-    limit_sibling_bytes,
-    /// Puts that left their key with 10 or more siblings.
-    siblings_warned,
     /// Writes to peers that were never answered, or whose link ended.
     writes_lost,
     /// Writes not sent because no link to the replica's shard was up.
@@ -117,18 +78,12 @@ counters! {
     forwards_received,
     /// Forwarded or passed-on writes that became hints because they were not acknowledged or could not be sent.
     forwards_hinted,
-    /// Forwards that became hints because those in flight to their node took half of `link_outstanding_bytes_max`.
-    limit_forward_bytes,
-    /// Forwards refused because half of `hints_pending_max` was reached. Their senders keep them as hints.
-    limit_forward_hints,
     /// Hints passed to the hint logs.
     hints_appended,
     /// Hints that were not stored: the target's log is full or failed, or those for another data centre exceed both `hints_pending_max` and `link_outstanding_bytes_max`.
     hints_refused,
     /// Hints not stored because they were for this node itself, whose log failed or whose disk hung. Repair brings the writes.
     hints_for_self,
-    /// Hints not stored because the target's oldest hint is older than `hint_window`.
-    hints_beyond_window,
     /// Hints that their target, or the current owners, acknowledged.
     hints_replayed,
     /// Hints sent to the current owners because their target is no replica any more.
@@ -153,42 +108,12 @@ counters! {
     watch_keys_reported,
     /// Searches of this replica's store for the keys of a watch that began, resumed or fell behind.
     watch_passes,
-    /// Watches refused because `watch_prefixes_max` was reached.
-    limit_watch_prefixes,
-    /// Watches refused because `watch_keys_max` was reached.
-    limit_watch_keys,
-    /// Times that a watch paused because `watch_bytes_max` was reached.
-    limit_watch_bytes,
-    /// Times that a watch paused or was refused because `watches_bytes_max` was reached.
-    limit_watches_bytes,
-    /// Sets of changed keys dropped because `watch_set_bytes_max` was reached.
-    limit_watch_set_bytes,
-    /// Sets of changed keys dropped because `watch_sets_bytes_max` was reached.
-    limit_watch_sets_bytes,
-    /// Requests for changed keys refused because `watch_streams_bytes_max` was reached.
-    limit_watch_streams_bytes,
     /// Commits of serial keyspaces that this node made as their runner.
     serial_commits,
     /// Runs in serial keyspaces that were discarded because another node had committed.
     serial_conflicts,
     /// Runs in serial keyspaces that were repeated in part, because a key that was not cached turned out to exist.
     serial_reruns,
-    /// Requests refused because they would write more than `serial_write_bytes_max`.
-    limit_serial_write_bytes,
-    /// Requests refused because they found further keys after `serial_runs_max` runs.
-    limit_serial_runs,
-    /// Requests refused because `serial_queue_bytes_max` was reached.
-    limit_serial_queue_bytes,
-    /// Requests refused because they would read more than `serial_read_bytes_max`.
-    limit_serial_read_bytes,
-    /// Requests refused because they are larger than `serial_request_bytes_max`.
-    limit_serial_request_bytes,
-    /// Scripts and transactions refused because `KEYS` would look at more than `serial_keys_listed_max` keys.
-    limit_serial_keys_listed,
-    /// Commands on several keys refused because they would process more than `command_work_bytes_max`.
-    limit_command_work_bytes,
-    /// Commands refused because a group or consumer has a name above `stream_name_bytes_max`.
-    limit_stream_name_bytes,
     /// Peers that came up.
     peers_up,
     /// Peers that went down.
@@ -204,6 +129,6 @@ mod tests {
         let counters = NodeCounters { hints_replayed: 3, ..NodeCounters::default() };
         let set: Vec<_> = counters.entries().filter(|&(_, n)| n > 0).collect();
         assert_eq!(set, [("hints_replayed", 3)]);
-        assert_eq!(counters.entries().count() * 8, size_of::<NodeCounters>());
+        assert_eq!(counters.entries().count() * 8 + size_of::<Hits>(), size_of::<NodeCounters>());
     }
 }

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 
 use quorate_coordinator::WriteResult;
 use quorate_membership::ReplicaSets;
+use quorate_types::internal::Limit;
 use quorate_types::{KeyedRecord, NodeId, mutant};
 use quorate_wire::Purpose;
 
@@ -147,7 +148,7 @@ impl Forwarder<'_> {
         }
         let bytes = bytes.entry(to).or_default();
         if *bytes > 0 && *bytes + write_bytes(&write) > cx.config.limits.link_outstanding_bytes_max / 2 {
-            cx.counters.limit_forward_bytes += 1;
+            cx.counters.hits.add(Limit::ForwardBytes);
             return self.keep_hint(cx, to, write);
         }
         *bytes += write_bytes(&write);

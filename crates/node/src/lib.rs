@@ -124,5 +124,5 @@ pub use replica::log_waits::LogWait;
 pub use shard::Shard;
 pub use slow::{SlowAnswer, Wait, WaitedFor};
 pub use span::{FinishedSpan, Span, SpanKind, SpanOutcome};
-pub use status::{LimitsReached, Queue, ShardStatus};
+pub use status::{Queue, ShardStatus};
 pub use watches::WatchLoad;

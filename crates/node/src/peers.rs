@@ -163,12 +163,7 @@ impl Peers {
         let older = self.links.member_without(feature, topology).and_then(|node| topology.member(node));
         let unseen = || topology.members().iter().find(|member| !self.detector.is_alive(member.node));
         let Some(member) = older.or_else(|| (!topology.is_founded()).then(unseen)?) else { return Ok(()) };
-        Err(Refusal::Unsupported {
-            what: format!(
-                "{what} until all nodes have run this release together; start or upgrade {}",
-                member.name
-            ),
-        })
+        Err(Refusal::not_upgraded(what, &member.name))
     }
 
     /// `refusal`, translated for peers that speak an older protocol.

@@ -31,6 +31,7 @@ use quorate_coordinator::{
 use quorate_membership::Topology;
 use quorate_serial::journal_key;
 use quorate_store::Store;
+use quorate_types::internal::Limit;
 use quorate_types::{
     CausalContext, Consistency, Dot, KeyspaceId, Mono, NodeId, Now, Refusal, Sibling, Siblings, Version,
 };
@@ -46,7 +47,6 @@ use self::stamping::Stamps;
 use self::truncation::{TruncateRequest, Truncator};
 use self::truncation_tasks::Truncations;
 pub(crate) use self::writes::check_new_value;
-use crate::checks::overloaded;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::outcome::Outcome;
@@ -240,8 +240,8 @@ impl Requests {
         } else if store.is_loading()
             && cx.topology.partition_for(&request.body).is_some_and(|partition| !store.is_loaded(partition))
         {
-            cx.counters.limit_loading += 1;
-            Err(overloaded("loading"))
+            cx.counters.hits.add(Limit::Loading);
+            Err(Refusal::overloaded(Limit::Loading))
         } else {
             self.begin(cx, replica, origin, request)
         };
@@ -262,8 +262,11 @@ impl Requests {
             .topology
             .partition_for(&request.body)
             .is_none_or(|it| !cx.topology.owns(it) || replica.storage.load_partition(it));
-        let started =
-            if is_loaded { self.begin(cx, replica, origin, request) } else { Err(overloaded("loading")) };
+        let started = if is_loaded {
+            self.begin(cx, replica, origin, request)
+        } else {
+            Err(Refusal::overloaded(Limit::Loading))
+        };
         if let Err(refusal) = started {
             self.sessions.refuse(cx, origin, refusal);
         }

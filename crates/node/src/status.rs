@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_coordinator::{Counters, InFlight};
+use quorate_coordinator::InFlight;
 use quorate_store::Totals;
 use quorate_types::{KeyspaceId, NodeId};
 use quorate_wire::CacheFigures;
 
-use crate::counters::NodeCounters;
 use crate::event::HintBacklog;
 use crate::peers::liveness::PeerView;
 use crate::watches::WatchLoad;
@@ -54,48 +53,6 @@ pub struct ShardStatus {
     pub log_failed: bool,
     /// All counters by name.
     pub counters: BTreeMap<&'static str, u64>,
-}
-
-/// How often each limit of a shard was reached since its start. Compared after every tick, so it is small and has no names.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LimitsReached([u64; 19]);
-
-// Named after the counter; the limit's own name is in the table of metrics.
-macro_rules! reached {
-    (|$node:ident, $coordinator:ident| $($counters:ident.$counter:ident),+ $(,)?) => {
-        impl LimitsReached {
-            pub(crate) fn new($node: &NodeCounters, $coordinator: &Counters) -> LimitsReached {
-                LimitsReached([$($counters.$counter),+])
-            }
-
-            /// Each count with the name of its counter.
-            pub fn counted(self) -> impl Iterator<Item = (&'static str, u64)> {
-                [$(stringify!($counter)),+].into_iter().zip(self.0)
-            }
-        }
-    };
-}
-
-reached! { |node, coordinator|
-    coordinator.limit_requests,
-    coordinator.limit_request_bytes,
-    node.limit_value_bytes,
-    node.limit_hints_pending,
-    node.limit_clock_parked,
-    node.limit_peer_requests,
-    node.limit_peer_bytes,
-    node.limit_link_outstanding,
-    node.limit_forward_bytes,
-    node.limit_forward_hints,
-    node.limit_memory,
-    node.limit_segment_bytes,
-    node.limit_disk_reads,
-    node.limit_disk_backlog,
-    node.limit_disk_stall,
-    node.limit_loading,
-    node.limit_watch_prefixes,
-    node.limit_watch_keys,
-    node.limit_watch_streams_bytes,
 }
 
 /// A queue, named by the limit that bounds it.

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_coordinator::{HoldersCache, Origin, Watch, WatchContext, WatchEffect, WatchReadResult};
+use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, Mono, NodeId, PartitionId, Refusal, SessionId};
 use quorate_wire::{
     ChangesAsk, ChangesReply, PeerMessage, ResponseBody, WatchFilter, WatchRequest, WatchStart,
@@ -21,7 +22,7 @@ use quorate_wire::{
 
 use self::reads::Reads;
 use self::served::{Served, respond};
-use crate::checks::{check_key, overloaded};
+use crate::checks::check_key;
 use crate::context::Context;
 use crate::cross_shard::{CrossShardMessage, ReadTicket, Recipient, WatchMessage};
 use crate::peers::protocol::Feature;
@@ -208,16 +209,16 @@ impl Watches {
         }
         match &query.filter {
             WatchFilter::Key(_) if self.shared.load.keys >= limits.watch_keys_max => {
-                cx.counters.limit_watch_keys += 1;
-                return Err(overloaded("watch_keys_max"));
+                cx.counters.hits.add(Limit::WatchKeys);
+                return Err(Refusal::overloaded(Limit::WatchKeys));
             }
             WatchFilter::Prefix(_) if self.shared.load.prefixes >= limits.watch_prefixes_max => {
-                cx.counters.limit_watch_prefixes += 1;
-                return Err(overloaded("watch_prefixes_max"));
+                cx.counters.hits.add(Limit::WatchPrefixes);
+                return Err(Refusal::overloaded(Limit::WatchPrefixes));
             }
             filter if self.shared.filter_bytes + filter.bytes().len() > limits.watches_bytes_max / 2 => {
-                cx.counters.limit_watches_bytes += 1;
-                return Err(overloaded("watches_bytes_max"));
+                cx.counters.hits.add(Limit::WatchesBytes);
+                return Err(Refusal::overloaded(Limit::WatchesBytes));
             }
             WatchFilter::Prefix(prefix) if prefix.is_empty() => {}
             filter => check_key(filter.bytes().len())?,
@@ -391,8 +392,8 @@ impl Watches {
         // done so, the watch is forgotten, and its watcher continues from its cursor.
         let limit = cx.config.watches.watches_bytes_max;
         if self.shared.load.bytes > limit && served.has_missed_events() && bytes > limit / self.by_id.len() {
-            cx.counters.limit_watches_bytes += 1;
-            return Err(overloaded("watches_bytes_max"));
+            cx.counters.hits.add(Limit::WatchesBytes);
+            return Err(Refusal::overloaded(Limit::WatchesBytes));
         }
         Ok(())
     }

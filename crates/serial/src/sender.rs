@@ -19,6 +19,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_types::internal::Limit;
 use quorate_types::{Generation, KeyspaceId, Mono, NodeId, Now, Refusal};
 use quorate_wire::{Batch, BatchId, BatchReply, Work, WorkResult};
 
@@ -110,14 +111,12 @@ impl<Ticket> Sender<Ticket> {
             self.pauses.submit(now, self.last_id, request, out);
         } else if request.bytes_with_sources(&mut BTreeSet::new()) > REQUEST_BYTES_MAX {
             let what = format!(
-                "a request of more than {REQUEST_BYTES_MAX} bytes (serial_request_bytes_max); split it"
+                "a request of more than {REQUEST_BYTES_MAX} bytes ({}); split it",
+                Limit::SerialRequestBytes
             );
             request.answer(WorkResult::Refused(Refusal::Unsupported { what }), out);
         } else if self.queue_bytes >= QUEUE_BYTES_MAX {
-            request.answer(
-                WorkResult::Refused(Refusal::Overloaded { limit: "serial_queue_bytes_max".into() }),
-                out,
-            );
+            request.answer(WorkResult::Refused(Refusal::overloaded(Limit::SerialQueueBytes)), out);
         } else {
             self.push(request);
         }

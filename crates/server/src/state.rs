@@ -15,7 +15,6 @@ mod first_inbound_links;
 mod gossip_watch;
 pub(crate) mod heartbeats;
 pub(crate) mod hot_keys;
-pub(crate) mod limits;
 mod lineages;
 pub(crate) mod log_limiter;
 pub(crate) mod memory_budget;
@@ -44,6 +43,7 @@ use quorate_auth::{Action, User};
 use quorate_coordinator::Origin;
 use quorate_http::{Names, NodeEvent};
 use quorate_node::{ActiveTopology, Drain, Event, PeerChange};
+use quorate_types::internal::Limit;
 use quorate_types::{ClusterId, Generation, NodeId, Refusal, SessionId};
 use quorate_wire::{BroadcastReply, ChannelRequest};
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -260,7 +260,7 @@ impl NodeState {
     /// Requests the metrics of all shards. `None`: `scrapes_max` are in progress.
     pub(crate) fn scrape(&self) -> Option<oneshot::Receiver<Vec<ShardMetrics>>> {
         let Ok(permit) = Arc::clone(&self.scrapes).try_acquire_owned() else {
-            self.counters.scrapes_max_hit.increment();
+            self.counters.hits.add(Limit::Scrapes);
             return None;
         };
         let (reply, metrics) = ScrapeReply::new(permit);
@@ -294,7 +294,7 @@ impl NodeState {
     pub(crate) fn has_descriptor_for_client(&self) -> bool {
         let has_one = self.descriptors.has_one_for_client(self.clock.mono());
         if !has_one {
-            self.counters.open_files_max_hit.increment();
+            self.counters.hits.add(Limit::OpenFiles);
         }
         has_one
     }

@@ -50,6 +50,7 @@ macro_rules! limits {
             }
 
             /// Who counts its hits.
+            #[inline]
             pub const fn counted_by(self) -> CountedBy {
                 const COUNTED_BY: &[CountedBy] = &[$(CountedBy::$CountedBy),+];
                 COUNTED_BY[self as usize]
@@ -251,13 +252,6 @@ limits! {
     HttpUnsentBytes = fixed "http_unsent_bytes_max", Server "http_unsent_bytes_max_hit";
 }
 
-impl Limit {
-    /// The limits that the state machine of a shard counts.
-    pub fn of_shards() -> impl Iterator<Item = Limit> {
-        Limit::ALL.iter().copied().filter(|limit| limit.counted_by() != CountedBy::Server)
-    }
-}
-
 impl fmt::Display for Limit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
@@ -291,6 +285,12 @@ impl Hits {
     #[inline]
     pub fn with_event(&self) -> u64 {
         self.with_event
+    }
+
+    /// The name and value of the counter of each limit that shards count.
+    pub fn entries(self) -> impl Iterator<Item = (&'static str, u64)> {
+        let of_shards = Limit::ALL.iter().filter(|limit| limit.counted_by() != CountedBy::Server);
+        of_shards.map(move |&limit| (limit.counter(), self[limit]))
     }
 
     /// The sum of both.

@@ -1,14 +1,18 @@
 //! Macros with which the crates of Quorate declare their counters and label values. They are not a stable interface.
 
 /// Declares a struct of counters whose doc comments are also the help texts of their metrics. The parentheses give the type
-/// of a counter and the function that reads one.
+/// of a counter, the function that reads one, and the type that counts the hits of limits.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! counters {
-    ($(#[$meta:meta])* $vis:vis struct $Name:ident($type:ty, $read:path); $($(#[doc = $doc:literal])+ $name:ident,)*) => {
+    ($(#[$meta:meta])* $vis:vis struct $Name:ident($type:ty, $read:path, $Hits:ty); $($(#[doc = $doc:literal])+ $name:ident,)*) => {
         $(#[$meta])*
         #[non_exhaustive]
-        $vis struct $Name { $($(#[doc = $doc])+ $vis $name: $type,)* }
+        $vis struct $Name {
+            $($(#[doc = $doc])+ $vis $name: $type,)*
+            /// The hits of limits, whose names and descriptions are in their own table.
+            $vis hits: $Hits,
+        }
 
         impl $Name {
             /// The name and description of each counter.

@@ -127,12 +127,16 @@ impl Refusal {
     #[doc(hidden)]
     pub fn limit(&self) -> Option<Limit> {
         match self {
-            Refusal::Overloaded { limit } => {
-                Limit::from_name(self.limit_and_wait().map_or(limit.as_str(), |(name, _)| name))
-            }
             Refusal::Unsupported { what } => Limit::exceeded_in(what),
-            _ => None,
+            _ => Limit::from_name(self.limit_name()?),
         }
+    }
+
+    /// The `limit` of [`Refusal::Overloaded`], without the time to wait.
+    #[doc(hidden)]
+    pub fn limit_name(&self) -> Option<&str> {
+        let Refusal::Overloaded { limit } = self else { return None };
+        Some(self.limit_and_wait().map_or(limit.as_str(), |(name, _)| name))
     }
 
     /// The queue or budget of `limit` is full.
@@ -281,7 +285,8 @@ impl Refusal {
 impl Limit {
     /// The limit that a command or a script has exceeded, if `error` is its error as it crosses the wire.
     pub fn of_error(error: &str) -> Option<Limit> {
-        Limit::exceeded_in(error.strip_prefix("UNSUPPORTED ")?)
+        let (code, text) = error.split_once(' ')?;
+        if matches!(code, "UNSUPPORTED" | "NORESULT") { Limit::exceeded_in(text) } else { None }
     }
 
     /// An error names the exceeded limit first. Further names are advice.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_types::internal::Limit;
 use quorate_types::{Mono, rarely};
 
 use super::progress::Reason;
@@ -53,7 +54,7 @@ impl ReadTask {
             if context.shared.hedges.spend() {
                 self.ask_extra(context, slot);
             } else {
-                context.counters().hedges_withheld += 1;
+                context.counters().hits.add(Limit::HedgePercent);
             }
         }
         self.check_later(context, slot, check_at);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_types::internal::Limit;
 use quorate_types::{
     CausalContext, Mono, NodeId, ReadOutcome, ReadRepairPolicy, Record, RecordKind, Refusal, Version,
     crash_point, mutant, rarely,
@@ -336,7 +337,7 @@ impl ReadTask {
     fn begin_comparing(&mut self, context: &mut Context, slot: Slot) {
         let config = &context.shared.config;
         if context.shared.load.background >= config.background_max {
-            context.counters().background_skipped += 1;
+            context.counters().hits.add(Limit::Background);
             self.phase = Phase::Over;
             return;
         }

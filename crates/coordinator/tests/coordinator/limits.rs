@@ -2,6 +2,7 @@
 
 use quorate_coordinator::{KeyspacePolicy, ReadRepairPolicy};
 use quorate_types::Level;
+use quorate_types::internal::Limit;
 
 use crate::harness::{Harness, Seat, put};
 
@@ -46,7 +47,7 @@ fn answered_writes_give_way_to_new_ones_by_taking_their_hints_early() {
     harness.put(Level::All);
     assert_eq!(harness.put(Level::All)[0], "hint for r2 v5@5");
     assert_eq!(harness.coordinator.in_flight().writes, 2);
-    assert_eq!(harness.coordinator.counters().stragglers_cut, 1);
+    assert_eq!(harness.coordinator.counters().hits[Limit::Stragglers], 1);
 }
 
 #[test]

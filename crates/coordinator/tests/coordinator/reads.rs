@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_coordinator::{HedgePolicy, KeyspacePolicy, ReadRepairPolicy};
+use quorate_types::internal::Limit;
 use quorate_types::{Expiry, Level, Record, Refusal};
 use quorate_wire::ReadResult;
 
@@ -236,7 +237,7 @@ fn without_budget_a_slow_replica_is_not_hedged_and_with_hedging_off_none_is() {
     let mut poor = harness().measured();
     poor.get(Level::One);
     assert_eq!(poor.wait_ms(39), [""; 0]);
-    assert_eq!(poor.coordinator.counters().hedges_withheld, 1);
+    assert_eq!(poor.coordinator.counters().hits[Limit::HedgePercent], 1);
     let off = HedgePolicy { extra_percent_max: 0, ..HedgePolicy::default() };
     let mut harness =
         with_budget(Harness::with(policy(), Seat::Outside, |config| config.hedge = off).measured());

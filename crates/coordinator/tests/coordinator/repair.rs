@@ -1,6 +1,7 @@
 //! Read repair, in each of its strategies.
 
 use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy, ReadRepairPolicy};
+use quorate_types::internal::Limit;
 use quorate_types::{Level, ReadRepair, Record};
 
 use crate::harness::{Harness, Seat, at, put};
@@ -194,7 +195,7 @@ fn with_too_many_reads_in_the_background_the_next_is_answered_but_not_compared()
     assert_eq!(harness.holds(0, &put(5, "v")).len(), 3);
     harness.get(Level::One);
     assert_eq!(harness.holds(0, &put(5, "v")), ["found v@5"]);
-    assert_eq!(harness.coordinator.counters().background_skipped, 1);
+    assert_eq!(harness.coordinator.counters().hits[Limit::Background], 1);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_types::internal::Limit;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::net::TcpListener;
 
@@ -106,7 +107,7 @@ async fn a_client_that_falls_too_far_behind_gets_cut_off() {
     let said = slow.ends().await;
     let last = said.rsplit("event: ").next().unwrap();
     assert!(last.starts_with("cut-off\n") && last.contains("http.events_kept_max"), "{last:.200}");
-    assert_eq!(server.node.counted(Counter::SubscriberCutOff), 1);
+    assert_eq!(server.node.counted(Counter::Hit(Limit::HttpEventsKept)), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -117,7 +118,7 @@ async fn streams_above_the_limit_are_refused_and_one_that_ends_makes_room() {
     let second = server.send("GET /api/v1/events", "", "").await;
     assert_eq!((second.status, second.problem()), (429, ("overloaded".into(), "failed".into())));
     assert!(second.text().contains("http.subscribers_max"), "{}", second.text());
-    assert_eq!(server.node.counted(Counter::SubscribersMax), 1);
+    assert_eq!(server.node.counted(Counter::Hit(Limit::HttpSubscribers)), 1);
     drop(first);
     while server.frontend.reserve_subscriber().is_err() {
         tokio::task::yield_now().await;

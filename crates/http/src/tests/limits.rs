@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_types::internal::Limit;
 use quorate_types::{NodeId, Timestamp, Version, WriteOutcome};
 use quorate_wire::{Response, ResponseBody};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -35,7 +36,7 @@ async fn a_body_is_refused_by_its_length_before_it_is_read_and_by_its_bytes_if_i
         let reply = Reply::parse(&server.exchange(request.as_bytes()).await);
         assert_eq!((reply.status, reply.problem()), (413, ("body-too-large".into(), "rejected".into())));
     }
-    assert_eq!(server.node.counted(Counter::BodyBytesMax), 2);
+    assert_eq!(server.node.counted(Counter::Hit(Limit::HttpBodyBytes)), 2);
     let fits = format!("{head}transfer-encoding: chunked\r\n\r\n3e8\r\n{}\r\n0\r\n\r\n", "x".repeat(1_000));
     assert_eq!(Reply::parse(&server.exchange(fits.as_bytes()).await).status, 201);
 }
@@ -159,7 +160,7 @@ async fn a_client_that_does_not_read_its_answer_is_disconnected() {
     let mut client = server.connect(1_000);
     client.write_all(b"GET /api/v1/store/k HTTP/1.1\r\nhost: h\r\n\r\n").await.unwrap();
     let before = tokio::time::Instant::now();
-    while server.node.counted(Counter::WriteTimeout) == 0 {
+    while server.node.counted(Counter::Hit(Limit::HttpWriteTimeout)) == 0 {
         tokio::time::sleep(Duration::from_millis(100)).await;
         assert!(before.elapsed() < Duration::from_mins(1), "it was not cut off");
     }

@@ -1,6 +1,7 @@
 //! Get, put and delete: bodies, statuses and headers.
 
 use bytes::Bytes;
+use quorate_types::internal::Limit;
 use quorate_types::{
     Consistency, KeyspaceId, NodeId, Refusal, SpanId, Timestamp, Trace, TraceId, Version, WriteOutcome,
 };
@@ -248,7 +249,7 @@ async fn metrics_have_the_requested_format_or_an_error_with_the_reason() {
         assert_eq!(served.header("content-type"), Some(media));
     }
     for (why, status, kind) in [
-        (MetricsError::Overloaded("status_requests_max"), 429, "overloaded"),
+        (MetricsError::Overloaded(Limit::StatusRequests), 429, "overloaded"),
         (MetricsError::Ended, 503, "node-ended"),
     ] {
         *server.node.unmeasured.lock().unwrap() = Some(why);

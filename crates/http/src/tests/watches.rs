@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_types::internal::Limit;
 use quorate_types::{Consistency, ReadOutcome, Record, Refusal, Siblings, Timestamp, Version};
 use quorate_wire::WatchEvent::{self, Delete, Put, Reset, Stalled, Synced};
 use quorate_wire::{RequestBody, ResetReason, ResponseBody, WatchStart, Watched};
@@ -173,7 +174,7 @@ async fn watches_leave_room_for_writes_and_a_closed_connection_frees_its_place()
         sleep(Duration::from_millis(1)).await;
         assert!(matches!(server.node.last().body, RequestBody::Unwatch { .. }), "{line}");
     }
-    assert_eq!(server.node.counted(Counter::WatchesMax), 2);
+    assert_eq!(server.node.counted(Counter::Hit(Limit::HttpWatches)), 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -194,7 +195,8 @@ async fn a_stuck_reader_holds_one_batch_until_the_write_timeout_and_stops_only_o
     sleep(Duration::from_secs(11)).await;
     begin(200_000, "event: put").await;
     assert_eq!(
-        [Counter::UnsentBytesMax, Counter::WriteTimeout].map(|what| server.node.counted(what)),
+        [Counter::Hit(Limit::HttpUnsentBytes), Counter::Hit(Limit::HttpWriteTimeout)]
+            .map(|what| server.node.counted(what)),
         [1, 1]
     );
 }

@@ -14,6 +14,7 @@ mod handoff;
 use quorate_coordinator::WriteResult;
 use quorate_store::disk::SpaceLevel;
 use quorate_store::{Hint, HintNumber};
+use quorate_types::internal::Limit;
 use quorate_types::{KeyedRecord, Mono, NodeId, Refusal, crash_point, rarely};
 use quorate_wire::Purpose;
 
@@ -118,7 +119,7 @@ impl Hints {
             return cx.notify_jobs(JobResult::HintsDropped(target));
         }
         if !self.handoff.is_within_window(cx.now.wall_ms, target) {
-            cx.counters.hints_beyond_window += 1;
+            cx.counters.hits.add(Limit::HintWindow);
             return cx.notify_jobs(JobResult::HintsDropped(target));
         }
         let hint = Hint { keyspace, key, record, created_wall_ms: cx.now.wall_ms };

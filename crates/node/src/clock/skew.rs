@@ -14,6 +14,7 @@
 //! - timestamps follow the fastest clock within `clock_skew_max`, so that a write is newer than an earlier one
 //!   through another node. That only saves second phases: the order of writes does not depend on it (`replica/order.rs`).
 
+use quorate_types::internal::Limit;
 use quorate_types::{ClockSkew, NodeId, Now, Refusal, Timestamp, Version, crash_point};
 
 use super::{Ahead, Clock};
@@ -32,7 +33,7 @@ impl Clock {
     ) -> Result<(), Refusal> {
         let Some(refusal) = self.refusal_if_ahead(now, peers) else { return Ok(()) };
         counters.clock_ahead_refused += 1;
-        counters.clock_skew_refused += 1;
+        counters.hits.add(Limit::ClockSkew);
         Err(refusal)
     }
 
@@ -106,8 +107,8 @@ impl Clock {
     ) -> Result<(), Refusal> {
         let observed = self.observe(now, version.timestamp);
         crash_point!("clock.followed");
-        counters.clock_skew_warned += u64::from(observed == Ok(Ahead::Far));
-        counters.clock_skew_refused += u64::from(observed.is_err());
+        counters.hits.add_many(Limit::ClockSkewWarn, u64::from(observed == Ok(Ahead::Far)));
+        counters.hits.add_many(Limit::ClockSkew, u64::from(observed.is_err()));
         observed.map(|_| ()).map_err(|ClockSkew { theirs_ms, ours_ms, skew_max_ms }| Refusal::ClockSkew {
             ahead_ms: theirs_ms - ours_ms,
             skew_max_ms,

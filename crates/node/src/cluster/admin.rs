@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use quorate_coordinator::Origin;
 use quorate_membership::Topology;
+use quorate_types::internal::Limit;
 use quorate_types::{ConflictPolicy, KeyspaceId, Mono, NodeId, Refusal, Timestamp};
 use quorate_wire::ChangeRefusedKind::{Conflict, Unavailable};
 use quorate_wire::{
@@ -18,7 +19,7 @@ use quorate_wire::{
 
 use self::capacity::Resource;
 use super::{AgreementDriver, Backoff, Cluster};
-use crate::checks::{overloaded, wrong_shard};
+use crate::checks::wrong_shard;
 use crate::context::Context;
 use crate::counters::NodeCounters;
 use crate::peers::Peers;
@@ -55,8 +56,8 @@ impl Cluster {
     ) -> Result<(), Refusal> {
         let agreement = self.agreement.as_mut().ok_or_else(wrong_shard)?;
         if agreement.requests.0.len() >= ADMIN_REQUESTS_MAX {
-            counters.limit_admin_requests += 1;
-            return Err(overloaded("admin_requests_max"));
+            counters.hits.add(Limit::AdminRequests);
+            return Err(Refusal::overloaded(Limit::AdminRequests));
         }
         if admin.applies() && agreement.backoff.attempts > 2 {
             agreement.backoff = Backoff::default();

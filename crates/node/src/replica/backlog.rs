@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use quorate_coordinator::WriteResult;
 use quorate_store::Hint;
+use quorate_types::internal::Limit;
 use quorate_types::{NodeId, Refusal, crash_point, mutant, rarely};
 
-use crate::checks::overloaded;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::effects::HintCommand;
@@ -101,12 +101,12 @@ impl Backlog {
     pub(super) fn check_peer_limits(&self, cx: &mut Context, bytes: usize) -> Result<(), Refusal> {
         let limits = &cx.config.limits;
         if self.peer_writes >= limits.peer_requests_max || rarely!("peer.overloaded") {
-            cx.counters.limit_peer_requests += 1;
-            return Err(overloaded("peer_requests_max"));
+            cx.counters.hits.add(Limit::PeerRequests);
+            return Err(Refusal::overloaded(Limit::PeerRequests));
         }
         if self.peer_writes > 0 && self.peer_bytes + bytes > limits.peer_bytes_max {
-            cx.counters.limit_peer_bytes += 1;
-            return Err(overloaded("peer_bytes_max"));
+            cx.counters.hits.add(Limit::PeerBytes);
+            return Err(Refusal::overloaded(Limit::PeerBytes));
         }
         Ok(())
     }

@@ -1,13 +1,14 @@
 //! The shard's memory: eviction, and the refusal of records that there is no room for.
 
 use quorate_store::{Changes, Store};
+use quorate_types::internal::Limit;
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, RecordKind, Refusal, Timestamp, Token};
 use quorate_wire::PeerMessage;
 
 use super::compression::MemoryCompression;
 use super::headroom::Headroom;
 use super::storage::Storage;
-use crate::checks::overloaded;
+use crate::checks::exhausted;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::counters::NodeCounters;
@@ -106,13 +107,13 @@ impl Memory {
         let (replicas, headroom) = (cx.topology.current().replicas(write.bucket()), &mut self.headroom);
         if !replicas.contains(&cx.config.node) {
             let fits = headroom.admit_moved(write.bytes() as u64);
-            return if fits { Ok(()) } else { Err(overloaded("room for moves")) };
+            return if fits { Ok(()) } else { Err(exhausted("room for moves")) };
         }
         // The writes of clients come first. Other replicas answer reads until the copy is complete.
         if cx.topology.active().behind.contains(write.token.partition())
             && !headroom.admit_refilled(write.bytes() as u64)
         {
-            return Err(overloaded("room for lost copies"));
+            return Err(exhausted("room for lost copies"));
         }
         let by_now = Timestamp::from_parts(cx.now.wall_ms, 0);
         let enables_purge = write.record.view().dead_from().is_some_and(|from| from <= by_now)
@@ -134,7 +135,7 @@ impl Memory {
         let Some(bytes) = record.value.map(<[u8]>::len).filter(|bytes| *bytes > bytes_max) else {
             return Ok(());
         };
-        cx.counters.limit_segment_bytes += 1;
+        cx.counters.hits.add(Limit::SegmentBytes);
         self.headroom.on_oversized(cx.now.mono, bytes as u64);
         Err(if record.kind() == RecordKind::Siblings {
             Refusal::too_many_siblings("half of segment_bytes", bytes_max)
@@ -178,6 +179,6 @@ pub(crate) fn check_has_value(
     if store.held(keyspace, token, key).is_some_and(|it| !it.is_tombstone()) {
         return Ok(());
     }
-    counters.limit_memory += 1;
+    counters.hits.add(Limit::MemoryBytes);
     Err(Refusal::memory_full())
 }

@@ -7,6 +7,7 @@
 //! - work for other coordinators has its own limits, so that neither side starves the other.
 
 use quorate_coordinator::{IfBehind, PageAsk};
+use quorate_types::internal::Limit;
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{
     BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, RecordKind, Refusal, Timestamp, Token,
@@ -25,7 +26,7 @@ use super::voting::pauses::TruncationId;
 use super::voting::reply_vote;
 use super::writes::needs_space;
 use super::{LocalReplica, READ_AHEAD};
-use crate::checks::{check_key, check_value, overloaded, wrong_shard};
+use crate::checks::{check_key, check_value, wrong_shard};
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::event::LinkId;
@@ -160,8 +161,8 @@ impl LocalReplica {
             return Err(Refusal::ShuttingDown);
         }
         if self.backlog.is_half_full_of_hints(cx.config) {
-            cx.counters.limit_forward_hints += 1;
-            return Err(overloaded("hints_pending_max"));
+            cx.counters.hits.add(Limit::ForwardHints);
+            return Err(Refusal::overloaded(Limit::HintsPending));
         }
         if let Some(inbound) = cx.peers.inbound(from.link) {
             inbound.hold(from.batch);

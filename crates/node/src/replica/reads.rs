@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_coordinator::{IfBehind, PageAsk, PageHandle, PageReply, ReadHandle, ReadReply};
 use quorate_store::{Access, Store, Ticket};
+use quorate_types::internal::Limit;
 use quorate_types::{BucketId, KeyVote, KeyspaceId, Record, Refusal, Token, crash_point, mutant};
 use quorate_wire::{ChainedRecord, FullIf, PageResult, PeerMessage, ReadDigest, ReadResult};
 
@@ -17,7 +18,6 @@ use super::incoming::Incoming;
 use super::log_queue::PendingVote;
 use super::recent_promises::RecentPromises;
 use super::truncation::{Marks, send_mark};
-use crate::checks::overloaded;
 use crate::context::Context;
 use crate::counters::NodeCounters;
 use crate::outcome::Outcome;
@@ -184,8 +184,8 @@ impl Reader<'_> {
         if self.reads.waiting.len() < DISK_READS_MAX {
             return Ok(());
         }
-        counters.limit_disk_reads += 1;
-        Err(overloaded("disk_reads_max"))
+        counters.hits.add(Limit::DiskReads);
+        Err(Refusal::overloaded(Limit::DiskReads))
     }
 
     fn result_of(&self, read: &LocalRead, record: Option<Record>) -> ReadResult {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use quorate_store::{Held, Store};
+use quorate_types::internal::Limit;
 use quorate_types::limits::{SIBLINGS_MAX, SIBLINGS_WARN};
 use quorate_types::{
     CausalContext, KeyedRecord, KeyspaceId, Now, RecordRef, Refusal, Siblings, Token, TruncationMark,
@@ -66,14 +67,14 @@ impl Dots {
 fn check_siblings(cx: &mut Context, lengths: &[usize], n: usize) -> Result<(), Refusal> {
     let bytes_max = cx.config.limits.record_bytes_max / (n + 1);
     if lengths.len() > SIBLINGS_MAX {
-        cx.counters.limit_siblings += 1;
-        return Err(Refusal::too_many_siblings("siblings_max", SIBLINGS_MAX));
+        cx.counters.hits.add(Limit::Siblings);
+        return Err(Refusal::too_many_siblings(Limit::Siblings.name(), SIBLINGS_MAX));
     }
     if lengths.iter().sum::<usize>() > bytes_max {
-        cx.counters.limit_sibling_bytes += 1;
-        return Err(Refusal::too_many_siblings("sibling_bytes_max", bytes_max));
+        cx.counters.hits.add(Limit::SiblingBytes);
+        return Err(Refusal::too_many_siblings(Limit::SiblingBytes.name(), bytes_max));
     }
-    cx.counters.siblings_warned += u64::from(lengths.len() >= SIBLINGS_WARN);
+    cx.counters.hits.add_many(Limit::SiblingsWarn, u64::from(lengths.len() >= SIBLINGS_WARN));
     Ok(())
 }
 

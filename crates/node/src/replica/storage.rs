@@ -9,12 +9,12 @@
 
 use quorate_store::disk::{DiskRoom, Runs, SpaceLevel};
 use quorate_store::{Access, LostValue, MemoryLimits, Page, Store};
+use quorate_types::internal::Limit;
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_types::{BucketId, Mono, PageStart, PartitionId, Refusal, crash_point, mutant};
 
 use super::log_queue::LogQueue;
 use super::log_waits::{LogWait, LogWaits};
-use crate::checks::overloaded;
 use crate::context::Context;
 use crate::counters::NodeCounters;
 use crate::effects::Effects;
@@ -47,12 +47,12 @@ impl Storage {
             return Err(Refusal::disk_full());
         }
         if self.is_stalled() {
-            counters.limit_disk_stall += 1;
+            counters.hits.add(Limit::DiskStall);
             return Err(Refusal::disk_stalled());
         }
         if self.store.exceeds_disk_room(self.log.bytes()) {
-            counters.limit_disk_backlog += 1;
-            return Err(overloaded("disk_backlog"));
+            counters.hits.add(Limit::DiskBacklog);
+            return Err(Refusal::overloaded(Limit::DiskBacklog));
         }
         Ok(())
     }

@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_store::Store;
+use quorate_types::internal::Limit;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{KeyspaceId, Mono, Refusal, Timestamp, mutant};
 use quorate_wire::{
@@ -29,7 +30,6 @@ use quorate_wire::{
 use self::holdings::Holdings;
 use self::key_sets::KeySets;
 use self::pass::{Pass, is_own};
-use crate::checks::overloaded;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::event::LinkId;
@@ -223,8 +223,13 @@ impl Streams {
             _ => {
                 self.close(id);
                 if self.bytes + stream_bytes(&request) > cx.config.watches.watch_streams_bytes_max {
-                    cx.counters.limit_watch_streams_bytes += 1;
-                    return reply(cx, id, request.sequence, Err(overloaded("watch_streams_bytes_max")));
+                    cx.counters.hits.add(Limit::WatchStreamsBytes);
+                    return reply(
+                        cx,
+                        id,
+                        request.sequence,
+                        Err(Refusal::overloaded(Limit::WatchStreamsBytes)),
+                    );
                 }
                 self.bytes += stream_bytes(&request);
                 self.by_id.insert(id, Stream::new(request));

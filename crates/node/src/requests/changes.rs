@@ -4,12 +4,12 @@ use quorate_coordinator::{
     BUSY_VALUE_BYTES_MAX, ClientChange, DiskTakes, Head, KeyId, KeylessProgram, OnlyCopy, Owner,
 };
 use quorate_store::disk::SpaceLevel;
+use quorate_types::internal::Limit;
 use quorate_types::{Refusal, Version};
 use quorate_wire::{Command, Program, SENT_ONCE, Writes};
 
 use super::writes::{check_new_value, write_level};
 use super::{Arrival, PendingWrite, Requests};
-use crate::checks::overloaded;
 use crate::context::Context;
 use crate::peers::protocol::Feature;
 use crate::replica::log_queue::value_bytes;
@@ -215,8 +215,8 @@ pub(super) fn check_program(cx: &Context, program: &Program) -> Result<(), Refus
 
 fn check_hints(cx: &mut Context, replica: &LocalReplica) -> Result<(), Refusal> {
     if replica.backlog.is_full_of_hints(cx.config) {
-        cx.counters.limit_hints_pending += 1;
-        return Err(overloaded("hints_pending_max"));
+        cx.counters.hits.add(Limit::HintsPending);
+        return Err(Refusal::overloaded(Limit::HintsPending));
     }
     Ok(())
 }

@@ -17,6 +17,7 @@
 use std::collections::BTreeMap;
 
 use quorate_coordinator::{Head, Origin, Owner, ReadEnd, ReadReply, RecordPart, SlowRequest};
+use quorate_types::internal::Limit;
 use quorate_types::{Consistency, ReadOutcome, Record, Refusal, Trace, WriteOutcome, mutant};
 use quorate_wire::{ExpiryRequest, ReadResult, ResponseBody};
 
@@ -115,7 +116,7 @@ impl Requests {
         let started = if pending.is_looked_up {
             // Memory is full, so a put continues only if its key has a value.
             let has_value = record.is_some() || siblings.is_some_and(|found| !found.values.is_empty());
-            cx.counters.limit_memory += u64::from(!has_value);
+            cx.counters.hits.add_many(Limit::MemoryBytes, u64::from(!has_value));
             if has_value { self.try_write(cx, replica, pending) } else { Err(Refusal::memory_full()) }
         } else if keeps_a_part {
             pending.above = pending.seen().max(record.as_ref().map(Record::newest));

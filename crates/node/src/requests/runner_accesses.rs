@@ -7,11 +7,11 @@ use quorate_coordinator::{
     ClientChange, ClientPage, Environment, Head, KeyId, Owner, RecordPart, RunnerTicket, WriteVersion,
 };
 use quorate_serial::{Access, journal_key};
+use quorate_types::internal::Limit;
 use quorate_types::{Consistency, KeyspaceId, NodeId, Refusal, Timestamp, TruncationMark, Version, mutant};
 use quorate_wire::{Command, Condition, ExpiryRequest, RequestBody, SENT_ONCE};
 
 use super::Requests;
-use crate::checks::overloaded;
 use crate::context::Context;
 use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
@@ -40,7 +40,7 @@ impl Requests {
         let (token, deadline) =
             (cx.topology.checked_key(&key)?, cx.now.mono + timeout + 3 * cx.peers.detector().distance_max());
         if !replica.storage.load_partition(token.partition()) {
-            return Err(overloaded("loading"));
+            return Err(Refusal::overloaded(Limit::Loading));
         }
         let (owner, keyspace, level) = (Owner::Runner(ticket), ticket.keyspace, Some(level));
         let head = Head { owner, keyspace, key, token, level, deadline, want_receipt: false };
@@ -90,7 +90,7 @@ impl Requests {
             unreachable!("a scanner sends only scans")
         };
         if !replica.storage.load_partition(partition) {
-            return Err(overloaded("loading"));
+            return Err(Refusal::overloaded(Limit::Loading));
         }
         let (owner, deadline) =
             (Owner::Runner(ticket), cx.now.mono + TIMEOUT + 3 * cx.peers.detector().distance_max());

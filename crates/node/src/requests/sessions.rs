@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use quorate_coordinator::Origin;
+use quorate_types::internal::Limit;
 use quorate_types::{Mono, Receipt, Refusal, SessionId, Version, WriteOutcome, mutant};
 use quorate_wire::{Changed, CommandResult, Response, ResponseBody};
 
@@ -206,8 +207,8 @@ impl Sessions {
     pub(crate) fn refuse(&mut self, cx: &mut Context, origin: Origin, refusal: Refusal) {
         cx.counters.requests_refused += 1;
         match refusal {
-            Refusal::ValueTooLarge { .. } => cx.counters.limit_value_bytes += 1,
-            Refusal::KeyLength { .. } => cx.counters.limit_key_bytes += 1,
+            Refusal::ValueTooLarge { .. } => cx.counters.hits.add(Limit::ValueBytes),
+            Refusal::KeyLength { .. } => cx.counters.hits.add(Limit::KeyBytes),
             _ => {}
         }
         self.respond(cx, origin, ResponseBody::Refused(refusal));

@@ -10,11 +10,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_types::internal::Limit;
 use quorate_types::{BucketId, Mono, NodeId, Refusal};
 use quorate_wire::{DotRequest, IssuedDot, PeerMessage};
 
 use super::{PendingWrite, Requests};
-use crate::checks::overloaded;
 use crate::context::Context;
 use crate::peers::RemoteRead;
 use crate::peers::protocol::Feature;
@@ -75,10 +75,10 @@ impl Requests {
         };
         let (writes, limits) = (&mut self.siblings, &cx.config.coordinator);
         if writes.waiting.len() >= limits.requests_max {
-            return Err(overloaded("requests_max"));
+            return Err(Refusal::overloaded(Limit::Requests));
         }
         if writes.waiting_bytes + pending.write.bytes() > limits.request_bytes_max {
-            return Err(overloaded("request_bytes_max"));
+            return Err(Refusal::overloaded(Limit::RequestBytes));
         }
         writes.last_number += 1;
         writes.waiting_bytes += pending.write.bytes();

@@ -4,11 +4,12 @@ use std::collections::VecDeque;
 
 use quorate_coordinator::{Head, RequestTarget, StampHandle, WriteVersion};
 use quorate_store::Held;
+use quorate_types::internal::Limit;
 use quorate_types::{Mono, Now, Refusal, Timestamp, Version};
 
 use super::truncation_tasks::{Task, Unstamped};
 use super::{PendingWrite, Requests};
-use crate::checks::overloaded;
+use crate::checks::exhausted;
 use crate::context::Context;
 use crate::replica::LocalReplica;
 use crate::slow::WaitedFor;
@@ -84,8 +85,8 @@ impl Stamps {
 
     pub(super) fn park(&mut self, cx: &mut Context, what: ParkedWrite) -> Result<(), Refusal> {
         if self.parked.len() >= cx.config.limits.clock_parked_max {
-            cx.counters.limit_clock_parked += 1;
-            return Err(overloaded("clock_ceiling"));
+            cx.counters.hits.add(Limit::ClockParked);
+            return Err(exhausted("clock_ceiling"));
         }
         cx.counters.clock_parked += 1;
         self.due = earliest(&[self.next_timer(), what.deadline()]);
@@ -162,7 +163,7 @@ impl Requests {
         self.stamps.due = waiting.iter().filter_map(|parked| parked.what.deadline()).min();
         self.stamps.parked = waiting;
         for parked in late {
-            cx.counters.limit_disk_stall += 1;
+            cx.counters.hits.add(Limit::DiskStall);
             self.refuse_one(cx, parked, Refusal::disk_stalled());
         }
     }
@@ -191,7 +192,7 @@ impl Requests {
         if let Some(why) = cx.clock.refusal_if_ahead(cx.now, cx.peers) {
             let refused = self.stamps.parked.len() as u64;
             cx.counters.clock_ahead_refused += refused;
-            cx.counters.clock_skew_refused += refused;
+            cx.counters.hits.add_many(Limit::ClockSkew, refused);
             return self.refuse_parked(cx, &why);
         }
         if replica.storage.is_stalled() || self.stamps.next_timer().is_some_and(|due| due <= cx.now.mono) {

@@ -28,7 +28,7 @@ use super::sessions::Sessions;
 use super::stamping::{ParkedWrite, Stamps};
 use super::truncation_tasks::query::Query;
 use super::truncation_tasks::{Order, Task, Truncations, Unstamped};
-use crate::checks::overloaded;
+use crate::checks::exhausted;
 use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::event::{LinkId, LinkPeer};
@@ -84,7 +84,7 @@ impl Truncator<'_> {
         let refused = ResponseBody::Refused;
         replica.log().check_running().map_err(refused)?;
         if self.truncations.is_full() {
-            return Err(refused(overloaded("truncations_max")));
+            return Err(refused(exhausted("truncations_max")));
         }
         if request.deadline <= cx.now.mono {
             return Err(refused(Refusal::DeadlinePassed));

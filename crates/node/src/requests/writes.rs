@@ -2,13 +2,14 @@
 
 use quorate_coordinator::machine::ClientWrite;
 use quorate_coordinator::{Head, RecordPart, WriteVersion};
+use quorate_types::internal::Limit;
 use quorate_types::{Consistency, KeyspaceId, Refusal, collection, crash_point, mutant, rarely};
 use quorate_wire::{ExpiryRequest, Request, RequestBody};
 
 use super::causal::check_context;
 use super::stamping::{ParkedWrite, check_retry, stored_future_version};
 use super::{Arrival, Causal, PendingWrite, Requests};
-use crate::checks::{check_value, overloaded};
+use crate::checks::check_value;
 use crate::context::Context;
 use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
@@ -83,8 +84,8 @@ impl Requests {
         replica.storage.check_disk(cx.counters, || pending.write.value.is_some())?;
         replica.storage.check_disk_for_value(pending.write.value.as_deref())?;
         if replica.backlog.is_full_of_hints(cx.config) || rarely!("write.overloaded") {
-            cx.counters.limit_hints_pending += 1;
-            return Err(overloaded("hints_pending_max"));
+            cx.counters.hits.add(Limit::HintsPending);
+            return Err(Refusal::overloaded(Limit::HintsPending));
         }
         // If the other replicas took a new key that a full one refuses, the outcome would be indeterminate.
         if (replica.memory.headroom().is_memory_full() || cx.peers.rooms().is_any_full())

@@ -2,6 +2,7 @@
 
 use quorate_coordinator::Origin;
 use quorate_serial::{Route, may_block};
+use quorate_types::internal::{CountedBy, Limit};
 use quorate_types::{KeyspaceId, ReadOutcome, Refusal, TruncationMark, WriteOutcome};
 use quorate_wire::{
     Changed, Command, CommandResult, Condition, Executed, Instruction, Output, PageOutcome, Program, Reply,
@@ -158,25 +159,16 @@ fn written(changed: &Changed, majority: u8) -> ResponseBody {
     }
 }
 
-/// Counts the limit that a request has exceeded, which its error names.
+/// Counts the limit of serial keyspaces that a request has exceeded. Any other limit is counted where it is reached.
 pub(super) fn count_limit(counters: &mut NodeCounters, result: &WorkResult) {
-    let error = match result {
-        WorkResult::Refused(Refusal::Overloaded { limit: error } | Refusal::Unsupported { what: error }) => {
-            error
+    let limit = match result {
+        WorkResult::Refused(refusal) => refusal.limit(),
+        WorkResult::Executed(executed) if let Output::Aborted(error) = &executed.output => {
+            Limit::of_error(error)
         }
-        WorkResult::Executed(executed) if let Output::Aborted(error) = &executed.output => error,
-        _ => return,
+        _ => None,
     };
-    for (name, counter) in [
-        ("serial_write_bytes_max", &mut counters.limit_serial_write_bytes),
-        ("serial_read_bytes_max", &mut counters.limit_serial_read_bytes),
-        ("serial_runs_max", &mut counters.limit_serial_runs),
-        ("serial_request_bytes_max", &mut counters.limit_serial_request_bytes),
-        ("serial_queue_bytes_max", &mut counters.limit_serial_queue_bytes),
-        ("serial_keys_listed_max", &mut counters.limit_serial_keys_listed),
-        ("command_work_bytes_max", &mut counters.limit_command_work_bytes),
-        ("stream_name_bytes_max", &mut counters.limit_stream_name_bytes),
-    ] {
-        *counter += u64::from(error.contains(name));
+    if let Some(limit) = limit.filter(|limit| limit.counted_by() == CountedBy::SerialSender) {
+        counters.hits.add(limit);
     }
 }

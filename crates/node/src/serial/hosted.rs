@@ -5,11 +5,11 @@ use std::time::Duration;
 use quorate_coordinator::RunnerTicket;
 use quorate_serial::{Access, Caller, Runner, RunnerEffect, Sender, SenderEffect};
 use quorate_store::disk::SpaceLevel;
+use quorate_types::internal::Limit;
 use quorate_types::{BucketId, Mono, NodeId, Refusal, Timestamp, TruncationMark, mutant};
 use quorate_wire::{Batch, BatchReply, SerialMessage, Work, WorkResult};
 
 use super::Steps;
-use crate::checks::overloaded;
 use crate::context::Context;
 use crate::cross_shard::{Form, SerialStep, Ticket};
 use crate::event::LinkId;
@@ -52,7 +52,7 @@ impl Hosted {
     /// Gives a batch to the runner, unless another node would serve it better.
     pub(super) fn on_batch(&mut self, cx: &Context, replica: &LocalReplica, caller: Caller, batch: Batch) {
         let refusal = replica.draining().map(|_| Refusal::ShuttingDown);
-        match refusal.or_else(|| replica.store().is_loading().then(|| overloaded("loading"))) {
+        match refusal.or_else(|| replica.store().is_loading().then(|| Refusal::overloaded(Limit::Loading))) {
             Some(why) if !batch.works.is_empty() && self.replicas(cx).len() > 1 => {
                 // The request that ends a pause would be refused too.
                 self.runner.end_pause(cx.now.mono);

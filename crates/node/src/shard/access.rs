@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_store::disk::DiskRoom;
 use quorate_store::{Changes, LostValue, MemoryLimits, Store};
+use quorate_types::internal::Hits;
 use quorate_types::{KeyspaceId, Mono, NodeId, Now, PartitionId, Timestamp};
 use quorate_wire::CacheFigures;
 use quorate_wire::{GossipRow, PeerMessage, RepairView};
@@ -19,7 +20,7 @@ use crate::outcome::JobResult;
 use crate::peers::protocol::Protocol;
 use crate::replica::headroom::Fullness;
 use crate::replica::log_waits::LogWait;
-use crate::status::{LimitsReached, Queue, ShardStatus};
+use crate::status::{Queue, ShardStatus};
 use crate::timers::mono_at;
 use crate::watches::WatchLoad;
 
@@ -122,6 +123,7 @@ impl Shard {
                 .counters()
                 .entries()
                 .chain(self.requests.coordinator().counters().entries())
+                .chain(self.limit_hits().entries())
                 .collect(),
         }
     }
@@ -158,8 +160,14 @@ impl Shard {
     }
 
     /// How often each limit was reached.
-    pub fn limits_reached(&self) -> LimitsReached {
-        LimitsReached::new(&self.shared.counters, self.requests.coordinator().counters())
+    pub fn limit_hits(&self) -> Hits {
+        self.shared.counters.hits.plus(&self.requests.coordinator().counters().hits)
+    }
+
+    /// [`Hits::with_event`] of [`Shard::limit_hits`], without adding up the counts.
+    #[inline]
+    pub fn limit_hits_with_event(&self) -> u64 {
+        self.shared.counters.hits.with_event() + self.requests.coordinator().counters().hits.with_event()
     }
 
     /// The queues with a strict bound. Excluded are limits that one large item may exceed, and `hints_pending_max`,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_coordinator::{Demand, Origin, Watch};
+use quorate_types::internal::Limit;
 use quorate_types::{Mono, Refusal, SessionId};
 use quorate_wire::{Response, ResponseBody, WatchEvent, WatchRequest};
 
@@ -140,9 +141,9 @@ impl Served {
             return;
         }
         if bytes_max < cx.config.watches.watch_bytes_max {
-            cx.counters.limit_watches_bytes += 1;
+            cx.counters.hits.add(Limit::WatchesBytes);
         } else {
-            cx.counters.limit_watch_bytes += 1;
+            cx.counters.hits.add(Limit::WatchBytes);
         }
     }
 }

@@ -26,6 +26,7 @@ use quorate_store::disk::SpaceLevel;
 use quorate_store::hints::{DamagedHints, HintLogs, HintOptions, HintStatus};
 use quorate_store::{DiskError, Hint, HintNumber};
 use quorate_types::NodeId;
+use quorate_types::internal::Limit;
 use quorate_wal::Io;
 use tracing::{error, warn};
 
@@ -195,12 +196,12 @@ impl HintThread {
         // The free space does not include that of the hints, so a quarter of it is a fifth of both.
         let share = self.state.info.disk_room().available_bytes.map_or(u64::MAX, |free| free / 4);
         if self.logs.bytes() + hint.encoded_len() as u64 > share.max(self.segment_bytes()) {
-            self.state.counters.hints_disk_share_hit.increment();
+            self.state.counters.hits.add(Limit::HintsDiskShare);
             return Err("hints take a fifth of the free disk space (hints_disk_share)".to_owned());
         }
         self.logs.append(target, hint).map(drop).map_err(|failure| {
             if matches!(failure, DiskError::HintsFull { .. }) {
-                self.state.counters.hints_bytes_per_target_max_hit.increment();
+                self.state.counters.hits.add(Limit::HintsBytesPerTarget);
             }
             failure.to_string()
         })
@@ -229,7 +230,7 @@ impl HintThread {
                 failure,
                 "hints deleted because disk space is low; repair brings their writes to the target"
             );
-            self.state.counters.hints_disk_share_hit.add(taken);
+            self.state.counters.hits.add_many(Limit::HintsDiskShare, taken);
             self.report_discarded(target);
         }
     }

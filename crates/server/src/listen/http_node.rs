@@ -7,6 +7,7 @@ use quorate_http::{
     TopologyStatus,
 };
 use quorate_status::ClusterStatus;
+use quorate_types::internal::Limit;
 use quorate_types::{SpanId, Trace};
 use quorate_wire::{Request, Response};
 use tokio::sync::oneshot;
@@ -60,7 +61,7 @@ impl Node for HttpNode {
         let state = Arc::clone(&self.state);
         let metrics = state.scrape();
         Box::pin(async move {
-            let metrics = metrics.ok_or(MetricsError::Overloaded("scrapes_max"))?;
+            let metrics = metrics.ok_or(MetricsError::Overloaded(Limit::Scrapes))?;
             let metrics = metrics.await.map_err(|_| MetricsError::Ended)?;
             Ok(exposition(Snapshot::new(&state, metrics, in_flight)))
         })
@@ -96,7 +97,7 @@ impl Node for HttpNode {
     }
 
     fn limits_reached(&self) -> Vec<(&'static str, u64)> {
-        self.state.events.limit_hits(&self.state.counters)
+        self.state.counters.hits.by_name()
     }
 
     fn wall_ms(&self) -> u64 {
@@ -106,18 +107,9 @@ impl Node for HttpNode {
     fn count(&self, what: Counter) {
         let counters = &self.state.counters;
         let counter = match what {
+            Counter::Hit(limit) => return counters.hits.add(limit),
             Counter::Connection => &counters.http_connections_accepted,
-            Counter::ConnectionsMax => &counters.http_connections_max_hit,
             Counter::Request => &counters.http_requests,
-            Counter::RequestsMax => &counters.http_requests_max_hit,
-            Counter::BodyBytesMax => &counters.http_body_bytes_max_hit,
-            Counter::BodiesBytesMax => &counters.http_bodies_bytes_max_hit,
-            Counter::BodyTimeout => &counters.http_body_timeout_hit,
-            Counter::WriteTimeout => &counters.http_write_timeout_hit,
-            Counter::SubscribersMax => &counters.http_subscribers_max_hit,
-            Counter::SubscriberCutOff => &counters.http_subscribers_cut_off,
-            Counter::WatchesMax => &counters.http_watches_max_hit,
-            Counter::UnsentBytesMax => &counters.http_unsent_bytes_max_hit,
             Counter::HeadBroken => &counters.http_heads_broken,
             Counter::ClientError => &counters.http_client_errors,
             Counter::ServerError => &counters.http_server_errors,

@@ -17,6 +17,7 @@ use quorate_http::LoginRefused;
 use quorate_http::{Permit, Quota};
 use quorate_node::{Direction, LinkPeer};
 use quorate_transport::{Connection, TransportError, handshake};
+use quorate_types::internal::Limit;
 use quorate_types::{NodeId, SessionId};
 use quorate_wire::{
     HandshakeRefusal, Hello, Host, Lineage, Login, PROTOCOL_MAX, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, Role,
@@ -138,7 +139,7 @@ impl NativeListener {
     async fn refuse(&self, connection: Connection, refusal: HandshakeRefusal) {
         let counters = &self.state.counters;
         match refusal {
-            HandshakeRefusal::TooManyConnections { .. } => counters.connections_max_hit.increment(),
+            HandshakeRefusal::TooManyConnections { .. } => counters.hits.add(Limit::Connections),
             _ => counters.handshakes_refused.increment(),
         }
         if self.is_new_refusal(&connection.peer_addr, &refusal) {

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use quorate_http::Quota;
 use quorate_resp::{Peer, Settings};
 use quorate_transport::{DetachedSocket, Socket, Tcp};
+use quorate_types::internal::Limit;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tracing::{debug, info, warn};
@@ -88,7 +89,7 @@ impl RedisListener {
             return refuse_too_many(state, &stream);
         }
         let Some(permit) = Quota::take(Arc::clone(&state.client_limits.redis), 1) else {
-            state.counters.resp_connections_max_hit.increment();
+            state.counters.hits.add(Limit::RespConnections);
             if let Some(passed_over) = self.refusals.allow(state.clock.mono()) {
                 info!(%peer_addr, passed_over, "refused: resp.connections_max clients are connected");
             }

@@ -4,13 +4,13 @@ use std::fmt::Write;
 
 use prometheus_client::registry::Unit;
 use quorate_status::Reason;
+use quorate_types::internal::Limit;
 use quorate_wire::Verb;
 use serde_json::{Value, json};
 
 use super::alerts::{Alert, alerts};
 use super::table::{Group, Kind, Metric, Source, table};
 use crate::metrics::request_labels::{LEVELS, Outcome, Protocol};
-use crate::state::limits::LIMITS;
 
 /// The name of the samples; those of a histogram have further suffixes.
 pub(super) fn sample_name(metric: &Metric) -> String {
@@ -77,7 +77,7 @@ fn reasons() -> String {
 }
 
 fn labels() -> String {
-    let limits: Vec<&str> = LIMITS.iter().map(|(limit, _)| *limit).collect();
+    let limits: Vec<&str> = Limit::ALL.iter().copied().map(Limit::name).collect();
     let labels = [
         ("door", Protocol::WORDS),
         ("verb", Verb::WORDS),

@@ -4,17 +4,21 @@ use std::borrow::Cow;
 
 use quorate_node::ShardStatus;
 use quorate_status::Reason;
+use quorate_types::internal::Limit;
 use quorate_wire::{CacheFigures, Figure, KeyspaceRepair, KeyspaceStatus, MemberState};
 
 use super::snapshot::{PeerMetrics, Sample, Snapshot, Value};
-use super::table::Source::{Counter, Counters, Found};
+use super::table::Source::{Counter, Found};
 use super::table::{Group, Kind, Metric};
 use crate::metrics::keyspace_traffic::Traffic;
 use crate::metrics::latency::LatencyHistogram;
 use crate::metrics::request_counts::AnswerCount;
 use crate::metrics::request_labels::Protocol;
 use crate::report::repair;
-use crate::state::limits::LIMITS;
+
+fn limit_hits(snapshot: &Snapshot) -> Vec<Sample> {
+    Limit::ALL.iter().map(|limit| Sample::of(limit.name(), snapshot.counter(limit.counter()))).collect()
+}
 
 fn bare(value: impl Into<Value>) -> Vec<Sample> {
     vec![Sample::bare(value)]
@@ -171,7 +175,7 @@ metrics! {
         "Connections of clients.";
     Requests Gauge "quorate_sessions" = Found(|s| bare(s.figure(Figure::Sessions))),
         "Client sessions whose writes are remembered, so that a duplicate is not executed again.";
-    Limits Counter "quorate_limit_hits" ["limit"] = Counters(LIMITS),
+    Limits Counter "quorate_limit_hits" ["limit"] = Found(limit_hits),
         "Hits of each limit, by its name in the configuration.";
     Limits Gauge "quorate_value_bytes_max" = Found(|s| bare(s.figure(Figure::ValueBytesMax))),
         "The largest value that a client of this node may write now.";

@@ -103,8 +103,8 @@ fn hints(state: &NodeState, parts: &[ShardStatus]) -> Vec<HintStatus> {
 }
 
 fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
-    let mut sums: BTreeMap<String, u64> =
-        state.counters.entries().map(|(name, count)| (name.to_owned(), count)).collect();
+    let own = state.counters.entries().chain(state.counters.hits.entries());
+    let mut sums: BTreeMap<String, u64> = own.map(|(name, count)| (name.to_owned(), count)).collect();
     sums.extend([
         Figure::RespConnections.entry(state.redis_clients.len() as u64),
         Figure::RespConnectionsMax.entry(state.client_limits.redis.max() as u64),

@@ -43,8 +43,6 @@ pub(crate) enum Group {
 pub(crate) enum Source {
     /// The counter of this name.
     Counter(&'static str),
-    /// Counters, each with its value of the metric's label.
-    Counters(&'static [(&'static str, &'static str)]),
     /// The result of a function.
     Found(fn(&Snapshot) -> Vec<Sample>),
 }
@@ -72,9 +70,6 @@ impl Metric {
     pub(crate) fn samples(&self, snapshot: &Snapshot) -> Vec<Sample> {
         match self.source {
             Source::Counter(name) => vec![Sample::bare(snapshot.counter(name))],
-            Source::Counters(counters) => {
-                counters.iter().map(|(label, name)| Sample::of(label, snapshot.counter(name))).collect()
-            }
             Source::Found(find) => find(snapshot),
         }
     }
@@ -110,7 +105,6 @@ impl Group {
             ("slow_", Group::Requests),
             ("connections", Group::Requests),
             ("handshakes", Group::Requests),
-            ("values_large", Group::Requests),
             ("values_", Group::Store),
             ("merges_", Group::Store),
             ("writes_stalled", Group::Store),
@@ -143,9 +137,5 @@ pub(crate) fn table() -> Vec<Metric> {
 
 /// Whether a row of `rows.rs` shows the counter.
 fn is_shown(counter: &str) -> bool {
-    ROWS.iter().any(|row| match row.source {
-        Source::Counter(name) => name == counter,
-        Source::Counters(names) => names.iter().any(|(_, name)| *name == counter),
-        Source::Found(_) => false,
-    })
+    ROWS.iter().any(|row| matches!(row.source, Source::Counter(name) if name == counter))
 }

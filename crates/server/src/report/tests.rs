@@ -3,80 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_coordinator::Counters as CoordinatorCounters;
-use quorate_node::{LimitsReached, NodeCounters};
+use quorate_node::NodeCounters;
+use quorate_types::internal::Limit;
 
 use super::alerts::alerts;
 use super::pages::{self, sample_name};
 use super::table::{Kind, Source, table};
 use crate::state::counters::Counters;
-use crate::state::limits::LIMITS;
 
 pub(crate) mod openmetrics;
 
-/// Limits that can't be set.
-const FIXED: &[&str] = &[
-    "open_files_max",
-    "tls_handshake_timeout",
-    "failed_logins_max",
-    "key_bytes_max",
-    "peer_bytes_max",
-    "disk_reads_max",
-    "disk_backlog",
-    "disk_stall",
-    "hints_disk_share",
-    "forward_bytes",
-    "forward_hints",
-    "loading",
-    "link_outstanding_bytes_max",
-    "started_work_max",
-    "status_requests_max",
-    "scrapes_max",
-    "http_watches_max",
-    "http_unsent_bytes_max",
-    "clock_parked_max",
-    "stragglers_max",
-    "recovery_rounds",
-    "admin_requests_max",
-    "background_max",
-    "change_commands_max",
-    "change_result_bytes_max",
-    "transaction_size_max",
-    "keys_listed_max",
-    "collection_reply_bytes_max",
-    "match_steps_max",
-    "script_bytes_max",
-    "script_cache_bytes_max",
-    "script_depth_max",
-    "script_pattern_steps_max",
-    "session_keys_max",
-    "serial_write_bytes_max",
-    "serial_read_bytes_max",
-    "serial_runs_max",
-    "serial_request_bytes_max",
-    "serial_queue_bytes_max",
-    "serial_keys_listed_max",
-    "command_work_bytes_max",
-    "stream_name_bytes_max",
-    "siblings_max",
-    "siblings_warn",
-    "sibling_bytes_max",
-    "argument_bytes_max",
-    "channel_bytes_max",
-    "channels_listed_max",
-    "subscriptions_max",
-    "clients_bytes_max",
-    "broadcast_backlog",
-    "message_lag_max",
-    "watch_sets_bytes_max",
-    "watch_streams_bytes_max",
-];
-
 #[test]
 fn every_counter_is_shown_once_and_every_counter_that_is_shown_exists() {
-    let shown = table().into_iter().flat_map(|metric| match metric.source {
-        Source::Counter(name) => vec![name],
-        Source::Counters(counters) => counters.iter().map(|(_, name)| *name).collect(),
-        Source::Found(_) => Vec::new(),
+    let shown = table().into_iter().filter_map(|metric| match metric.source {
+        Source::Counter(name) => Some(name),
+        Source::Found(_) => None,
     });
     let mut shown: Vec<&str> = shown.collect();
     let counted = [CoordinatorCounters::DESCRIPTIONS, NodeCounters::DESCRIPTIONS, Counters::DESCRIPTIONS];
@@ -84,6 +25,9 @@ fn every_counter_is_shown_once_and_every_counter_that_is_shown_exists() {
     shown.sort_unstable();
     counted.sort_unstable();
     assert_eq!(shown, counted);
+    for limit in Limit::ALL {
+        assert!(!counted.contains(&limit.counter()), "another counter has the name of that of {limit}");
+    }
 }
 
 #[test]
@@ -113,17 +57,8 @@ fn limits_are_called_what_the_configuration_calls_them() {
             keys.insert(format!("{section}.{key}"));
         }
     }
-    let unknown: Vec<&str> =
-        LIMITS.iter().map(|(limit, _)| *limit).filter(|limit| !keys.contains(*limit)).collect();
-    let mut fixed = FIXED.to_vec();
-    fixed.sort_unstable();
-    assert_eq!(unknown.into_iter().collect::<BTreeSet<_>>(), fixed.into_iter().collect());
-}
-
-#[test]
-fn every_limit_that_shards_count_has_a_name() {
-    for (counter, _) in LimitsReached::default().counted() {
-        assert!(LIMITS.iter().any(|(_, counts)| *counts == counter), "{counter}");
+    for limit in Limit::ALL {
+        assert_eq!(keys.contains(limit.name()), limit.is_setting(), "{limit}");
     }
 }
 
@@ -152,7 +87,7 @@ fn alert_rules_ask_for_metrics_and_label_values_that_exist() {
         }
         let limits = alert.expr.split("limit=\"").skip(1).filter_map(|rest| rest.split('"').next());
         for limit in limits {
-            assert!(LIMITS.iter().any(|(known, _)| *known == limit), "{}: {limit}", alert.name);
+            assert!(Limit::ALL.iter().any(|known| known.name() == limit), "{}: {limit}", alert.name);
         }
     }
     assert_eq!(named("rate(quorate_x_total{a=\"quorateless\"}[5m])"), ["quorate_x_total"]);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_auth::{Action, Subject};
+use quorate_types::internal::Limit;
 use quorate_types::{Mono, Refusal, key_to_text};
 use quorate_wire::{
     Change, ClusterChange, Command, CommandError, CommandResult, NodeSettings, Request, RequestBody,
@@ -48,7 +49,7 @@ impl Admission {
             RequestBody::CausalWrite { key, value: Some(value), .. } => (key, value.len()),
             // The shard refuses it.
             RequestBody::Change { commands, .. } if commands.len() > Command::PER_CHANGE_MAX => {
-                return counters.change_commands_max_hit.increment();
+                return counters.hits.add(Limit::ChangeCommands);
             }
             RequestBody::Change { key, commands, .. } => {
                 let set =
@@ -58,7 +59,7 @@ impl Admission {
             _ => return,
         };
         if value_bytes >= self.value_bytes_warn {
-            counters.values_large.increment();
+            counters.hits.add(Limit::ValueBytesWarn);
             self.log_large(now, key, value_bytes);
         }
     }
@@ -94,12 +95,13 @@ pub(crate) fn authorize(state: &NodeState, client: &NativeClient, body: &Request
 #[inline(never)]
 pub(crate) fn count_limits(body: &ResponseBody, counters: &Counters) {
     if let ResponseBody::Executed(executed) = body {
-        // The error of a limit names it.
-        for error in executed.errors() {
-            if error.contains("value_bytes_max") {
-                counters.changes_too_large.increment();
-            } else if error.contains("change_result_bytes_max") {
-                counters.change_result_bytes_max_hit.increment();
+        for limit in executed.errors().filter_map(|error| Limit::of_error(error)) {
+            match limit {
+                // The limit on the writes of a serial keyspace is a share of that on values.
+                Limit::ValueBytes | Limit::SerialWriteBytes => counters.changes_too_large.increment(),
+                Limit::ChangeResultBytes => counters.hits.add(limit),
+                // The connection or the shard counts the others.
+                _ => {}
             }
         }
     }
@@ -108,7 +110,7 @@ pub(crate) fn count_limits(body: &ResponseBody, counters: &Counters) {
         match result {
             CommandResult::Failed(CommandError::TooLarge(_)) => counters.changes_too_large.increment(),
             CommandResult::Failed(CommandError::ResultsTooLarge) => {
-                counters.change_result_bytes_max_hit.increment();
+                counters.hits.add(Limit::ChangeResultBytes);
             }
             _ => {}
         }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use quorate_membership::Topology;
 use quorate_node::{Direction, LinkId, LinkPeer};
 use quorate_resp::{DriverReply, HeldMessages};
+use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, Mono, NodeId};
 use quorate_wire::{Broadcast, BroadcastReply, ChannelRequest, PROTOCOL_PROGRAMS, PeerMessage};
 
@@ -149,7 +150,7 @@ impl Broadcasts {
             self.forget_closed_links(connections);
             match new.requester {
                 Some(requester) if self.has_backlog(&new.request, connections) => {
-                    self.state.counters.broadcast_backlog_hit.increment();
+                    self.state.counters.hits.add(Limit::BroadcastBacklog);
                     redis.on_driver_reply(requester, &DriverReply::LinkFull);
                 }
                 _ => self.send(now, new, connections),
@@ -193,7 +194,7 @@ impl Broadcasts {
         for datacenter in datacenters {
             let held = self.held.entry(datacenter.to_owned()).or_default();
             if held.bytes() > bytes_max {
-                self.state.counters.broadcast_backlog_hit.increment();
+                self.state.counters.hits.add(Limit::BroadcastBacklog);
             } else {
                 held.push(last_write, request.clone());
             }
@@ -215,7 +216,7 @@ impl Broadcasts {
             // Many messages can become ready at once. They wait here until the links that answer have room.
             while !links().any(|link| !link.is_late && self.is_full(link, connections)) {
                 let Some(request) = held.pop_ready(unacknowledged) else {
-                    self.state.counters.message_lag_max_hit.add(held.drop_overdue(now) as u64);
+                    self.state.counters.hits.add_many(Limit::MessageLag, held.drop_overdue(now) as u64);
                     break;
                 };
                 let message = PeerMessage::Broadcast { id: UNAWAITED, request: Box::new(request) };
@@ -232,7 +233,7 @@ impl Broadcasts {
     fn send_on(&self, link: &Link, message: &PeerMessage, connections: &mut ConnectionTable) -> bool {
         let is_full = self.is_full(link, connections);
         if is_full {
-            self.state.counters.broadcast_backlog_hit.increment();
+            self.state.counters.hits.add(Limit::BroadcastBacklog);
         } else {
             connections.send(LinkId(link.id.0), message);
         }
@@ -274,7 +275,7 @@ impl Broadcasts {
             Broadcast::LoadScript(source) => {
                 let scripts = &self.state.redis_clients.scripts;
                 scripts.insert(source);
-                self.state.counters.script_cache_bytes_max_hit.add(scripts.take_evictions());
+                self.state.counters.hits.add_many(Limit::ScriptCacheBytes, scripts.take_evictions());
             }
             Broadcast::FlushScripts => self.state.redis_clients.scripts.clear(),
         }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_node::LinkId;
 use quorate_transport::{FrameSink, SendError};
+use quorate_types::internal::Limit;
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_types::{NodeId, Refusal};
 use quorate_wire::{
@@ -135,7 +136,7 @@ impl OpenConnection {
             (Ok(()) | Err(SendError::Closed), _) => {}
             (Err(_), ConnectionKind::Link(..)) => counters.peer_frames_dropped.increment(),
             (Err(_), ConnectionKind::Client(..)) => {
-                counters.link_queue_bytes_max_hit.increment();
+                counters.hits.add(Limit::LinkQueueBytes);
                 warn!(
                     connection = id,
                     "closed: the client does not read its responses (link_queue_bytes_max)"
@@ -275,7 +276,7 @@ impl ConnectionTable {
             open.push(id.0, &response, &mut self.dirty, &self.counters)
         {
             // Impossible with the limits of pages and values. If it happens all the same, the client must not wait for ever.
-            let refusal = Refusal::Overloaded { limit: "frame_bytes_max".to_owned() };
+            let refusal = Refusal::frame_too_large();
             let (number, body) = (response.number, ResponseBody::Refused(refusal));
             let response = Response { number, body, receipt: None };
             let _ = open.push(id.0, &response, &mut self.dirty, &self.counters);

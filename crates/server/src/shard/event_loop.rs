@@ -18,7 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_coordinator::Origin;
-use quorate_node::{Drain, Effects, Event, LimitsReached, Shard};
+use quorate_node::{Drain, Effects, Event, Shard};
+use quorate_types::internal::{CountedBy, Hits, Limit};
 use quorate_types::{Mono, Now};
 use tokio::time::Sleep;
 use tracing::error;
@@ -57,13 +58,6 @@ pub(crate) use input::shard_for;
 const TICK_MESSAGES_MAX: usize = 512;
 const TICK_BYTES_MAX: usize = 4 << 20;
 
-/// The limit of batches of requests between two shards.
-const SHARD_QUEUE_MAX: &str = "shard_queue_max";
-/// The limit of work that a shard has started for its clients.
-const STARTED_WORK_MAX: &str = "started_work_max";
-/// The limit of requests that wait for a status.
-const STATUS_REQUESTS_MAX: &str = "status_requests_max";
-
 /// Drives the state machine of one shard with its sockets, log, store and timers.
 pub(crate) struct ShardLoop {
     pub(crate) index: usize,
@@ -97,7 +91,7 @@ pub(crate) struct ShardLoop {
     /// The time of this tick.
     pub(crate) now: Now,
     /// The shard's limit hits at the time when they were last added to those of the node.
-    pub(crate) limits_reported: LimitsReached,
+    pub(crate) limits_reported: Hits,
 }
 
 /// The progress of a drain.
@@ -202,16 +196,17 @@ impl ShardLoop {
     }
 
     fn report_limit_hits(&mut self) {
-        let hits = self.shard.limits_reached();
-        if hits == self.limits_reported {
+        if self.shard.limit_hits_with_event() == self.limits_reported.with_event() {
             return;
         }
-        let before = std::mem::replace(&mut self.limits_reported, hits);
-        for ((counter, hits), (_, reported)) in hits.counted().zip(before.counted()) {
-            if hits > reported {
-                self.state.events.add_limit_hits(counter, hits - reported);
+        let hits = self.shard.limit_hits();
+        for &limit in Limit::ALL {
+            let new = hits[limit] - self.limits_reported[limit];
+            if new > 0 && limit.counted_by() == CountedBy::Shard {
+                self.state.counters.hits.add_many(limit, new);
             }
         }
+        self.limits_reported = hits;
     }
 
     fn report_drained(&mut self) {

@@ -3,9 +3,10 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use quorate_node::{Budget, Effects, LimitsReached, Shard};
+use quorate_node::{Budget, Effects, Shard};
 use quorate_transport::Transport;
 use quorate_types::Now;
+use quorate_types::internal::Hits;
 
 use crate::disk::hints::HintQueue;
 use crate::disk::topology::TopologyQueue;
@@ -117,7 +118,7 @@ impl ShardThread {
             key_sample: KeySample::new(),
             largest_keys: LargestKeys::default(),
             now: Now::default(),
-            limits_reported: LimitsReached::default(),
+            limits_reported: Hits::default(),
             state,
         }
     }

@@ -2,88 +2,35 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use quorate_types::internal::{CountedBy, Limit};
+
 quorate_types::counters! {
     /// Counts since the start.
     #[derive(Debug, Default)]
-    pub(crate) struct Counters(Counter, Counter::value);
+    pub(crate) struct Counters(Counter, Counter::value, SharedHits);
 
     /// Client connections accepted.
     connections_accepted,
     /// Connections closed during the handshake for any reason other than `connections_max`.
     handshakes_refused,
-    /// Connections refused because `connections_max` were open.
-    connections_max_hit,
-    /// Clients refused because only the file descriptors reserved for the node itself were free: `open_files_max`, the
-    /// process's limit of open files without these.
-    open_files_max_hit,
     /// Connections closed because of an invalid message.
     connections_garbled,
-    /// Connections closed because the client did not read its responses: `link_queue_bytes_max`.
-    link_queue_bytes_max_hit,
     /// Frames for peers dropped because the queue of the link was full: `link_queue_bytes_max`. Their writes become hints.
     peer_frames_dropped,
-    /// Requests refused because the queue to the shard of their key was full: `shard_queue_max`.
-    shard_queue_max_hit,
     /// Requests that waited for their turn, because their shard had started as much work as it can answer soon.
     requests_delayed,
-    /// Requests of HTTP and native clients refused because they would have waited too long for their turn: `started_work_max`.
-    started_work_max_hit,
-    /// Requests for a status refused because `status_requests_max` were waiting.
-    status_requests_max_hit,
-    /// Scrapes refused because `scrapes_max` were in progress.
-    scrapes_max_hit,
     /// Requests answered after `log.slow_request` or later. Each shard logs at most one per second.
     slow_requests,
-    /// Values of at least `value_bytes_warn`.
-    values_large,
     /// Links to peers dialled.
     links_dialled,
     /// Dials to peers that failed.
     dials_failed,
     /// Connections of Redis clients accepted.
     resp_connections_accepted,
-    /// Connections of Redis clients refused because `resp.connections_max` were open.
-    resp_connections_max_hit,
     /// Connections of Redis clients closed because the node is draining.
     resp_refused_draining,
-    /// Commands of Redis clients refused because their reply would have been too large: `resp.output_bytes_max`.
-    resp_output_bytes_max_hit,
-    /// Transactions of Redis clients refused: `transaction_size_max`.
-    resp_transaction_size_max_hit,
-    /// `KEYS` commands refused: `keys_listed_max`.
-    resp_keys_listed_max_hit,
-    /// Commands on collections refused: `collection_reply_bytes_max`.
-    resp_collection_reply_bytes_max_hit,
-    /// Scans of collections refused: `match_steps_max`.
-    resp_match_steps_max_hit,
-    /// Keys that sessions of Redis clients forgot: `session_keys_max`.
-    resp_session_keys_max_hit,
-    /// Scripts stopped: `script_time_max`.
-    script_time_max_hit,
-    /// Scripts stopped: `script_memory_max`.
-    script_memory_max_hit,
-    /// Scripts stopped: `script_depth_max`.
-    script_depth_max_hit,
-    /// Scripts stopped: `script_pattern_steps_max`.
-    script_pattern_steps_max_hit,
-    /// Scripts refused: `script_bytes_max`.
-    script_bytes_max_hit,
-    /// Scripts evicted: `script_cache_bytes_max`.
-    script_cache_bytes_max_hit,
-    /// Changes refused: `change_commands_max`.
-    change_commands_max_hit,
-    /// Values that a change did not return: `change_result_bytes_max`.
-    change_result_bytes_max_hit,
     /// Commands such as `APPEND` that failed because the value would have grown beyond `value_bytes_max`.
     changes_too_large,
-    /// Connections of Redis clients closed because they read none of their replies for `resp.write_timeout`.
-    resp_write_timeout_hit,
-    /// Connections of Redis clients closed because a command was not complete in time: `resp.command_timeout`.
-    resp_command_timeout_hit,
-    /// Times that reading from a Redis client stopped because it did not read its replies: `resp.pipeline_bytes_max`.
-    resp_pipeline_bytes_max_hit,
-    /// Times that a Redis client was closed or not read from because of `resp.commands_bytes_max`.
-    resp_commands_bytes_max_hit,
     /// Connections of Redis clients closed because of an invalid or too large command.
     resp_garbled,
     /// Connections of Redis clients closed because they sent HTTP (`POST`, `Host:`): possibly an attack by a web page.
@@ -102,52 +49,16 @@ quorate_types::counters! {
     resp_misses,
     /// Wrong passwords of Redis clients.
     resp_auth_failures,
-    /// Commands of Redis clients refused: `argument_bytes_max`.
-    resp_argument_bytes_max_hit,
-    /// Commands of Redis clients refused: `channel_bytes_max`.
-    resp_channel_bytes_max_hit,
-    /// Commands of Redis clients refused: `channels_listed_max`.
-    resp_channels_listed_max_hit,
-    /// Commands of Redis clients refused: `subscriptions_max`.
-    resp_subscriptions_max_hit,
-    /// Subscribers closed because they read too slowly: `resp.subscriber_bytes_max`.
-    resp_subscriber_bytes_max_hit,
-    /// Redis clients closed because they held the most memory when all together held `clients_bytes_max`.
-    resp_clients_bytes_max_hit,
     /// Published messages passed to subscribers of this node.
     resp_messages_delivered,
     /// Requests that this node sent to all nodes: publications, `PUBSUB` commands and scripts.
     broadcasts,
     /// Broadcasts that a node did not answer in time. Its subscribers may have missed messages.
     broadcasts_unanswered,
-    /// Broadcasts refused, or not sent to one node, because half of `link_queue_bytes_max` was in use: `broadcast_backlog`.
-    broadcast_backlog_hit,
-    /// Messages that another data centre missed, because it was too far behind the writes of their connection: `message_lag_max`.
-    message_lag_max_hit,
     /// Connections of HTTP clients accepted.
     http_connections_accepted,
-    /// Connections of HTTP clients refused because `http.connections_max` were open.
-    http_connections_max_hit,
     /// Requests of HTTP clients.
     http_requests,
-    /// Requests of HTTP clients refused because `http.requests_max` were in progress.
-    http_requests_max_hit,
-    /// Request bodies refused because they were longer than `http.body_bytes_max`.
-    http_body_bytes_max_hit,
-    /// Request bodies refused because all together would have had more than `http.bodies_bytes_max`.
-    http_bodies_bytes_max_hit,
-    /// Request bodies that were not complete after `http.body_timeout`.
-    http_body_timeout_hit,
-    /// Connections closed because the client read nothing for `http.write_timeout`.
-    http_write_timeout_hit,
-    /// Event streams refused because `http.subscribers_max` were open.
-    http_subscribers_max_hit,
-    /// Event streams closed because the client was more than `http.events_kept_max` events behind.
-    http_subscribers_cut_off,
-    /// Watches and long polls refused because `http_watches_max` were open.
-    http_watches_max_hit,
-    /// Watches ended and reads refused because the events and answers that clients had not read took `http_unsent_bytes_max`.
-    http_unsent_bytes_max_hit,
     /// Connections closed without a valid request head: invalid, above `http.head_bytes_max`, or after `http.head_timeout`.
     http_heads_broken,
     /// Responses to HTTP clients with a 4xx status.
@@ -158,16 +69,12 @@ quorate_types::counters! {
     tls_handshakes,
     /// TLS handshakes of clients and peers that failed.
     tls_handshakes_failed,
-    /// TLS handshakes that were not complete after `tls_handshake_timeout`, 10 seconds.
-    tls_handshake_timeout_hit,
     /// Connections and HTTP requests refused because they had no TLS, no certificate, or that of another node.
     tls_refused,
     /// Logins that succeeded; over HTTP the first of each connection and user.
     logins,
     /// Logins with an unknown user or a wrong secret.
     logins_failed,
-    /// Failed logins that were answered late because their address had `failed_logins_max`, 10, within a minute.
-    failed_logins_max_hit,
     /// Requests and commands refused because their user lacked a permission.
     requests_denied,
     /// Reloads of the configuration, certificates and users.
@@ -190,10 +97,6 @@ quorate_types::counters! {
     log_batches_flushed,
     /// Hint batches written and synced.
     hint_batches,
-    /// Hints not stored because those for their target have `hints_bytes_per_target_max`.
-    hints_bytes_per_target_max_hit,
-    /// Hints not stored because they would take more than a fifth of the free disk space, or deleted because it ran low.
-    hints_disk_share_hit,
     /// Hints not stored because of `hints_bytes_per_target_max`, a full disk or a disk error.
     hints_not_stored,
     /// Hint logs that were damaged and set aside. Repair brings their writes to the target.
@@ -223,5 +126,57 @@ impl Counter {
 
     pub(crate) fn value(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// How often the node has hit each limit: those that the server counts, and those that its shards have reported for events.
+#[derive(Debug)]
+pub(crate) struct SharedHits([Counter; Limit::ALL.len()]);
+
+impl SharedHits {
+    pub(crate) fn add(&self, limit: Limit) {
+        self.add_many(limit, 1);
+    }
+
+    pub(crate) fn add_many(&self, limit: Limit, count: u64) {
+        self.0[limit as usize].add(count);
+    }
+
+    pub(crate) fn value(&self, limit: Limit) -> u64 {
+        self.0[limit as usize].value()
+    }
+
+    /// The name and the hits of each limit.
+    pub(crate) fn by_name(&self) -> Vec<(&'static str, u64)> {
+        Limit::ALL.iter().map(|&limit| (limit.name(), self.value(limit))).collect()
+    }
+
+    /// The name and value of the counter of each limit that the server counts. The shards report the others in their status.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let own = Limit::ALL.iter().filter(|limit| limit.counted_by() == CountedBy::Server);
+        own.map(|&limit| (limit.counter(), self.value(limit)))
+    }
+}
+
+impl Default for SharedHits {
+    fn default() -> SharedHits {
+        SharedHits(std::array::from_fn(|_| Counter::default()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_has_its_configured_name_whoever_counts_its_hits() {
+        let hits = SharedHits::default();
+        hits.add(Limit::Connections);
+        hits.add_many(Limit::ClockParked, 2);
+        hits.add(Limit::ClockParked);
+        let is_hit = |(_, hits): &(&str, u64)| *hits > 0;
+        let named: Vec<_> = hits.by_name().into_iter().filter(is_hit).collect();
+        assert_eq!(named, [("connections_max", 1), ("clock_parked_max", 3)]);
+        assert_eq!(hits.entries().filter(is_hit).collect::<Vec<_>>(), [("connections_max_hit", 1)]);
     }
 }

@@ -19,6 +19,7 @@ use quorate_auth::{Action, Decision, FAILED_LOGINS_MAX, FailedLogins, LOGIN_DELA
 use quorate_http::LoginRefused;
 use quorate_transport::tls::{ClientCertificate, Stream, TlsPeer, TlsTransport, begins_with_tls, explain};
 use quorate_transport::{Tcp, TcpOptions, Transport};
+use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, Refusal};
 use quorate_wire::{HandshakeRefusal, Login};
 use tokio::net::TcpStream;
@@ -141,7 +142,7 @@ impl Security {
         let accepted =
             tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, own.server.accept(stream, certificate)).await;
         let accepted = accepted.unwrap_or_else(|_| {
-            self.counters.tls_handshake_timeout_hit.increment();
+            self.counters.hits.add(Limit::TlsHandshakeTimeout);
             Err(io::ErrorKind::TimedOut.into())
         });
         match accepted {
@@ -226,7 +227,7 @@ impl Security {
             let why = "failed_logins_max: further failures of this address in this minute are answered late, and only counted";
             self.audit.add(&Entry { why: Some(why), ..Entry::of("login-failed", caller, user) });
         }
-        self.counters.failed_logins_max_hit.increment();
+        self.counters.hits.add(Limit::FailedLogins);
         LOGIN_DELAY
     }
 

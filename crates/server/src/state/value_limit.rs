@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
+use quorate_types::internal::Limit;
 use quorate_types::limits::{VALUE_BYTES_DEFAULT, VALUE_BYTES_MAX};
 use quorate_types::{Mono, NodeId};
 use quorate_wire::{Figure, LabelledFigure, PROTOCOL_VALUE_SIZES};
@@ -134,9 +135,9 @@ impl NodeState {
     /// The figures of the limit for `status`. It must be called every second or so, to notice when a value was refused.
     pub(crate) fn value_limit_figures(&self) -> Vec<(String, u64)> {
         let (limit, counters) = (&self.value_limit, &self.counters);
-        let total = self.events.shard_hits("limit_value_bytes")
+        let total = counters.hits.value(Limit::ValueBytes)
             + counters.changes_too_large.value()
-            + counters.resp_argument_bytes_max_hit.value();
+            + counters.hits.value(Limit::ArgumentBytes);
         let mut figures = vec![
             Figure::ValueBytesMax.entry(limit.bytes().into()),
             Figure::ValuesTooLarge.entry(total),

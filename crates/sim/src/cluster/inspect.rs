@@ -12,6 +12,7 @@ use quorate_store::disk::RecoveryReport;
 use quorate_store::{Held, LostValue};
 use quorate_transport::memory::NetworkStatistics;
 use quorate_types::failpoints::Point;
+use quorate_types::internal::Hits;
 use quorate_types::{
     BucketId, KeyVote, KeyspaceId, Mono, NodeId, Now, PARTITIONS, PartitionId, Record, RecordRef, Timestamp,
 };
@@ -37,7 +38,7 @@ const LATE_MESSAGES: &str = "messages of a former life";
 /// The names of all [`Cluster::counters`].
 pub(crate) fn counter_names() -> impl Iterator<Item = &'static str> {
     let shards = NodeCounters::DESCRIPTIONS.iter().chain(Counters::DESCRIPTIONS).map(|(name, _)| *name);
-    shards.chain([HINT_SYNCS_FAILED, LATE_MESSAGES])
+    shards.chain(Hits::default().entries().map(|(name, _)| name)).chain([HINT_SYNCS_FAILED, LATE_MESSAGES])
 }
 
 /// The digest, seal and purge of each bucket that is in use, votes included.

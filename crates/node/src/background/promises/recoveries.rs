@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use quorate_types::internal::Limit;
 use quorate_types::{BucketId, Mono, NodeId, mutant};
 
 use super::CHECK_EVERY;
@@ -52,7 +53,7 @@ impl Recoveries {
         loop {
             let next = self.waiting.first_entry().filter(|next| next.key().0 <= now)?;
             if self.begun.len() >= rounds_max {
-                cx.counters.limit_recovery_rounds += u64::from(self.paused_until.is_none());
+                cx.counters.hits.add_many(Limit::RecoveryRounds, u64::from(self.paused_until.is_none()));
                 self.paused_until.get_or_insert(now + CHECK_EVERY);
                 return None;
             }

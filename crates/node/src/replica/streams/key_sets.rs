@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_store::Journal;
+use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, mutant};
 use quorate_wire::{ChangedKey, NextPage, WatchFilter};
 
@@ -124,10 +125,10 @@ impl<Id: Copy + Ord> KeySets<Id> {
         self.bytes += bytes;
         let is_first = set.keys.len() == 1;
         if set.bytes > limits.watch_set_bytes_max {
-            counters.limit_watch_set_bytes += 1;
+            counters.hits.add(Limit::WatchSetBytes);
             self.close(id);
         } else if self.bytes > limits.watch_sets_bytes_max {
-            counters.limit_watch_sets_bytes += 1;
+            counters.hits.add(Limit::WatchSetsBytes);
             self.close(id);
         }
         is_first

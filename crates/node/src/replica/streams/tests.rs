@@ -298,7 +298,7 @@ fn pages_have_each_key_and_partition_once_even_if_the_set_overflows_or_expires()
         assert_eq!(keys(&pages), all);
         assert!(pages.iter().all(|page| page.keys.len() < 20));
         assert!(pages.into_iter().flat_map(|page| page.coverage.unwrap().vouched).eq(PartitionId::all()));
-        assert_eq!(replica.counters.limit_watch_set_bytes, overflows);
+        assert_eq!(replica.counters.hits[Limit::WatchSetBytes], overflows);
     }
 }
 
@@ -452,8 +452,11 @@ fn memory_is_limited_and_is_freed_with_the_link() {
     replica.resume(position);
     replica.write("a", &put(5));
     replica.stream += 1;
-    assert_eq!(replica.ask(), Some(Err(overloaded("watch_streams_bytes_max"))));
-    assert_eq!((replica.counters.limit_watch_streams_bytes, replica.counters.limit_watch_sets_bytes), (1, 1));
+    assert_eq!(replica.ask(), Some(Err(Refusal::overloaded(Limit::WatchStreamsBytes))));
+    assert_eq!(
+        (replica.counters.hits[Limit::WatchStreamsBytes], replica.counters.hits[Limit::WatchSetsBytes]),
+        (1, 1)
+    );
     replica.tick(|streams, _| streams.on_link_down(LINK));
     assert_eq!((replica.streams.bytes(), replica.streams.next_timer()), (0, None));
     assert!(replica.store().journal_mut().is_none());

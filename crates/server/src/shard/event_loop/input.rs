@@ -7,6 +7,7 @@ use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
 use quorate_node::{CrossShardMessage, Drain, Event, LinkId, LinkLoss, TracedRequest};
 use quorate_resp::DriverReply;
+use quorate_types::internal::Limit;
 use quorate_types::{Now, Refusal, SessionId, Token, Trace};
 use quorate_wire::{PeerMessage, Request, RequestBody, Response, ResponseBody, Target, WireError, decode};
 use tracing::info;
@@ -22,9 +23,7 @@ use crate::report::{repair, status};
 use crate::shard::admission::authorize;
 use crate::shard::connections::ConnectionKind;
 use crate::shard::cross_shard::is_counted;
-use crate::shard::event_loop::{
-    Draining, SHARD_QUEUE_MAX, STATUS_REQUESTS_MAX, ShardLoop, TICK_BYTES_MAX, TICK_MESSAGES_MAX,
-};
+use crate::shard::event_loop::{Draining, ShardLoop, TICK_BYTES_MAX, TICK_MESSAGES_MAX};
 use crate::shard::in_flight::InFlightLimit;
 use crate::shard::native_commands;
 use crate::shard::start_queue::Waiting;
@@ -350,7 +349,7 @@ impl ShardLoop {
             Some(shard) => {
                 if let Err(refused) = self.cross_shard.request(shard, origin, request) {
                     self.start_queue.finish(&refused);
-                    self.refuse(refused, SHARD_QUEUE_MAX);
+                    self.refuse(refused, Limit::ShardQueue);
                 }
             }
             None => match request.body {
@@ -366,7 +365,7 @@ impl ShardLoop {
                 }
                 RequestBody::Status => {
                     if self.state.request_status(origin).is_err() {
-                        self.refuse(origin, STATUS_REQUESTS_MAX);
+                        self.refuse(origin, Limit::StatusRequests);
                     }
                 }
                 _ => unreachable!("the driver answers each request whose target is the node"),

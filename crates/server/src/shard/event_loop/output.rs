@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use quorate_coordinator::Origin;
 use quorate_node::{ActiveTopology, CrossShardMessage, Event, Recipient, SlowAnswer};
+use quorate_types::internal::Limit;
 use quorate_types::{Refusal, WriteOutcome};
 use quorate_wire::{PeerMessage, Response, ResponseBody};
 use tracing::{Span, error, info, warn};
@@ -12,7 +13,7 @@ use crate::connection_id::ConnectionId;
 use crate::disk::hints::Commands;
 use crate::inbox::message::ShardMessage;
 use crate::shard::admission::count_limits;
-use crate::shard::event_loop::{SHARD_QUEUE_MAX, STARTED_WORK_MAX, STATUS_REQUESTS_MAX, ShardLoop};
+use crate::shard::event_loop::ShardLoop;
 use crate::shard::start_queue::Refused;
 use crate::shard::trace_log;
 
@@ -191,20 +192,15 @@ impl ShardLoop {
     }
 
     /// Refuses a request of this shard's connections because `limit` is reached.
-    pub(super) fn refuse(&mut self, origin: Origin, limit: &str) {
-        let counters = &self.state.counters;
-        match limit {
-            STATUS_REQUESTS_MAX => counters.status_requests_max_hit.increment(),
-            _ => counters.shard_queue_max_hit.increment(),
-        }
-        let refusal = Refusal::Overloaded { limit: limit.to_owned() };
-        self.respond_with(origin, ResponseBody::Refused(refusal));
+    pub(super) fn refuse(&mut self, origin: Origin, limit: Limit) {
+        self.state.counters.hits.add(limit);
+        self.respond_with(origin, ResponseBody::Refused(Refusal::overloaded(limit)));
     }
 
     /// Refuses a request that would wait too long for its turn.
     pub(super) fn refuse_to_start(&mut self, refused: &Refused) {
-        self.state.counters.started_work_max_hit.increment();
-        let refusal = Refusal::overloaded_for(STARTED_WORK_MAX, refused.wait);
+        self.state.counters.hits.add(Limit::StartedWork);
+        let refusal = Refusal::overloaded_for(Limit::StartedWork.name(), refused.wait);
         self.respond_with(refused.origin, ResponseBody::Refused(refusal));
     }
 
@@ -216,7 +212,7 @@ impl ShardLoop {
         self.cross_shard.flush(&mut refused);
         for origin in refused.drain(..) {
             self.start_queue.finish(&origin);
-            self.refuse(origin, SHARD_QUEUE_MAX);
+            self.refuse(origin, Limit::ShardQueue);
         }
         self.refused = refused;
     }

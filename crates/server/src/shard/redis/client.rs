@@ -8,6 +8,7 @@ use quorate_http::Permit;
 use quorate_resp::{Connection, Settings};
 use quorate_transport::Socket;
 use quorate_types::Mono;
+use quorate_types::internal::Limit;
 use tokio::task::AbortHandle;
 
 use super::pipelines::Pipeline;
@@ -101,12 +102,7 @@ impl RedisClient {
         let is_full = machine.is_full();
         let was_stopped = std::mem::replace(&mut self.is_read_stopped, is_full || wants && !reads);
         if self.is_read_stopped && !was_stopped {
-            let hit = if is_full {
-                &counters.resp_pipeline_bytes_max_hit
-            } else {
-                &counters.resp_commands_bytes_max_hit
-            };
-            hit.increment();
+            counters.hits.add(if is_full { Limit::RespPipelineBytes } else { Limit::RespCommandsBytes });
         }
         fits || is_paused
     }

@@ -18,6 +18,7 @@ use quorate_coordinator::{Origin, Tag};
 use quorate_node::ActiveTopology;
 use quorate_resp::{Connection, DriverReply, DriverRequest, Effects};
 use quorate_transport::Socket;
+use quorate_types::internal::Limit;
 use quorate_types::{Mono, Now, SessionId};
 use quorate_wire::{Broadcast, Request, Response};
 use tracing::{debug, info, warn};
@@ -321,7 +322,7 @@ impl RedisConnections {
             );
         }
         if !client.update_reading(&self.state.counters) {
-            self.state.counters.resp_commands_bytes_max_hit.increment();
+            self.state.counters.hits.add(Limit::RespCommandsBytes);
             client.machine.refuse_incomplete_command(self.now, &mut self.effects);
             client.update_reading(&self.state.counters);
         }

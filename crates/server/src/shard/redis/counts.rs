@@ -1,6 +1,7 @@
 //! Adds what the connections of Redis clients have counted to the counters of the node.
 
 use quorate_resp::Counts;
+use quorate_types::internal::Limit;
 
 use crate::state::counters::Counters;
 
@@ -34,25 +35,31 @@ pub(super) fn add(counts: Counts, counters: &Counters) {
         (&counters.resp_errors, errors),
         (&counters.resp_hits, hits),
         (&counters.resp_misses, misses),
-        (&counters.resp_output_bytes_max_hit, replies_too_large),
-        (&counters.resp_transaction_size_max_hit, transactions_too_large),
-        (&counters.script_bytes_max_hit, scripts_too_large),
         (&counters.resp_splits, splits),
-        (&counters.resp_keys_listed_max_hit, too_many_keys),
-        (&counters.resp_collection_reply_bytes_max_hit, collection_replies_too_large),
-        (&counters.resp_match_steps_max_hit, patterns_too_slow),
-        (&counters.resp_session_keys_max_hit, session_keys_forgotten),
-        (&counters.resp_command_timeout_hit, overdue),
-        (&counters.resp_argument_bytes_max_hit, arguments_too_large),
-        (&counters.resp_channel_bytes_max_hit, channels_too_long),
-        (&counters.resp_channels_listed_max_hit, too_many_channels),
-        (&counters.resp_subscriptions_max_hit, too_many_subscriptions),
         (&counters.resp_auth_failures, auth_failures),
         (&counters.resp_garbled, garbled),
         (&counters.resp_cross_protocol, cross_protocol),
     ] {
         if count > 0 {
             counter.add(count);
+        }
+    }
+    for (limit, count) in [
+        (Limit::RespOutputBytes, replies_too_large),
+        (Limit::TransactionSize, transactions_too_large),
+        (Limit::ScriptBytes, scripts_too_large),
+        (Limit::KeysListed, too_many_keys),
+        (Limit::CollectionReplyBytes, collection_replies_too_large),
+        (Limit::MatchSteps, patterns_too_slow),
+        (Limit::SessionKeys, session_keys_forgotten),
+        (Limit::RespCommandTimeout, overdue),
+        (Limit::ArgumentBytes, arguments_too_large),
+        (Limit::ChannelBytes, channels_too_long),
+        (Limit::ChannelsListed, too_many_channels),
+        (Limit::Subscriptions, too_many_subscriptions),
+    ] {
+        if count > 0 {
+            counters.hits.add_many(limit, count);
         }
     }
 }

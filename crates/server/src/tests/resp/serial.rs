@@ -88,6 +88,21 @@ fn a_request_above_a_limit_writes_nothing_and_is_counted() {
 }
 
 #[test]
+fn a_refused_read_of_a_large_collection_is_not_counted_as_a_refused_value() {
+    let cluster = three_nodes("value_bytes_max = \"64KiB\"\n");
+    let mut client = Client::new(cluster.resp_addr("n1"));
+    let element = "x".repeat(10_000);
+    for length in 1..=10 {
+        client.assert_reply(&format!("RPUSH jobs {element}"), &format!(":{length}\r\n"));
+    }
+    client.assert_reply("DUMP jobs", "-UNSUPPORTED the collection is too large to be read as one value");
+    client.until("\r\n");
+    assert_eq!(cluster.client("n1").counter("values_too_large"), 0);
+    client.assert_reply("SETRANGE k 65536 x", "-UNSUPPORTED string exceeds maximum allowed size");
+    assert_eq!(cluster.client("n1").counter("values_too_large"), 1);
+}
+
+#[test]
 fn the_clients_of_other_nodes_see_no_error_when_the_runner_is_killed() {
     let mut cluster = three_nodes("");
     let runner = *NODES.iter().max_by_key(|node| cluster.client(node).counter("serial_commits")).unwrap();

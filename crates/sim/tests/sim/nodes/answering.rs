@@ -343,7 +343,8 @@ fn after_the_log_failed_writes_are_refused_those_that_waited_are_not_answered_an
 #[test]
 fn no_counter_of_the_node_hides_one_of_the_coordinator() {
     let all = quorate_node::NodeCounters::default().entries().count()
-        + quorate_coordinator::Counters::default().entries().count();
+        + quorate_coordinator::Counters::default().entries().count()
+        + quorate_types::internal::Hits::default().entries().count();
     assert_eq!(Bench::new(|_| ()).node().shard.status(Now { mono: Mono(0), wall_ms: 0 }).counters.len(), all);
 }
 

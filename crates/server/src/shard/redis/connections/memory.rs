@@ -1,5 +1,6 @@
 //! Reports the memory that Redis clients hold, and closes those that the node has chosen because all hold too much.
 
+use quorate_types::internal::Limit;
 use tracing::warn;
 
 use super::RedisConnections;
@@ -27,7 +28,7 @@ impl RedisConnections {
 
     pub(crate) fn close_for_memory(&mut self, id: ConnectionId, bytes: usize) {
         let Some(client) = self.open.get(&id.0) else { return };
-        self.state.counters.resp_clients_bytes_max_hit.increment();
+        self.state.counters.hits.add(Limit::ClientsBytes);
         warn!(
             connection = id.0,
             peer_addr = client.machine.client_info().peer.addr,

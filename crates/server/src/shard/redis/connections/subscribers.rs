@@ -3,6 +3,7 @@
 
 use quorate_resp::broadcast_of;
 use quorate_types::KeyspaceId;
+use quorate_types::internal::Limit;
 use quorate_wire::{Broadcast, Response, ResponseBody};
 use tracing::warn;
 
@@ -37,7 +38,7 @@ impl RedisConnections {
         let taken =
             self.state.redis_clients.subscriptions.lock().take(id.0, client.machine.room_for_messages());
         let Some((messages, has_more)) = taken else {
-            self.state.counters.resp_subscriber_bytes_max_hit.increment();
+            self.state.counters.hits.add(Limit::RespSubscriberBytes);
             warn!(
                 connection = id.0,
                 "closed: a subscriber reads its messages too slowly (resp.subscriber_bytes_max)"

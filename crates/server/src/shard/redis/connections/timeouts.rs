@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_resp::Limits;
+use quorate_types::internal::Limit;
 use tokio::task::AbortHandle;
 use tracing::warn;
 
@@ -84,7 +85,7 @@ impl RedisConnections {
             && now.since(blocked.since) >= write_timeout
         {
             if !client.is_read_stopped || !client.machine.refuse_pipeline(self.now, &mut self.effects) {
-                self.state.counters.resp_write_timeout_hit.increment();
+                self.state.counters.hits.add(Limit::RespWriteTimeout);
                 warn!(
                     connection = id.0,
                     "closed: the Redis client does not read its replies (resp.write_timeout)"
