@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use quorate_client::{Attempt, ChangeRefusedKind, ClientError, DataState, Failure, Trail};
 use quorate_transport::TransportError;
+use quorate_types::internal::Cause;
 use quorate_types::{Consistency, NodeId, Receipt, Refusal};
 use quorate_wire::HandshakeRefusal;
 use serde_json::{Value, json};
@@ -231,7 +232,7 @@ fn advice(request: RequestInfo<'_>, error: &ClientError) -> String {
             "`kvctl status`".to_owned()
         }
         ClientError::Unavailable { .. } => format!("a lower level ({level_flag} one), or `kvctl status`"),
-        ClientError::Overloaded { reason, .. } if *reason == Refusal::value_unreadable() => "`kvctl lost list`".to_owned(),
+        ClientError::Overloaded { reason, .. } if reason.cause() == Cause::ValueUnreadable => "`kvctl lost list`".to_owned(),
         ClientError::Overloaded { .. } => "again in a moment; `kvctl status` shows which limit was hit".to_owned(),
         ClientError::Indeterminate { .. } | ClientError::Unheard { .. } if request.verb == "truncate" => {
             "again; this also deletes later writes".to_owned()
@@ -309,8 +310,8 @@ fn refusal_advice(verb: &str, reason: &Refusal) -> &'static str {
         Refusal::ValueTooLarge { .. } => {
             "a smaller value; `kvctl status` says whether the limit can be raised"
         }
-        many if many.is_too_many_siblings() => "`kvctl get` to see the siblings",
-        _ if quorate_commands::needs_ranges(reason) => {
+        _ if reason.cause() == Cause::TooManySiblings => "`kvctl get` to see the siblings",
+        _ if reason.cause() == Cause::NeedsRanges => {
             "`kvctl get KEY --limit 100` reads a range, and `kvctl export` all of it"
         }
         Refusal::Unsupported { .. } => {

@@ -3,6 +3,7 @@
 //! A write is repeated only if it was not sent, or with the version that it already has. A new version would overwrite what
 //! others have written since.
 
+use quorate_types::internal::Cause;
 use quorate_types::{ReadOutcome, Refusal, Version, WriteOutcome};
 use quorate_wire::{AdminReply, ChangeRefusedKind, PageOutcome, ResponseBody};
 
@@ -90,21 +91,40 @@ fn after_admin(reply: &AdminReply) -> Decision {
 /// A refused request was not applied; another node may accept it, depending on the reason.
 fn after_refusal(refusal: &Refusal) -> Decision {
     let failure = Failure::Refused(refusal.clone());
-    match refusal {
-        local if local.is_disk_full() || local.is_memory_full() || local.is_disk_stalled() => {
-            Decision::Retry(RetryMode::OtherNode, failure)
-        }
-        Refusal::Overloaded { .. } | Refusal::NewestUnknown { .. } => {
-            Decision::Retry(RetryMode::AfterPause, failure)
-        }
-        Refusal::ShuttingDown
-        | Refusal::LogFailed
-        | Refusal::RingMismatch { .. }
-        | Refusal::NotReplica
-        | Refusal::ClockSkew { .. }
-        | Refusal::ClockBehind { .. }
-        | Refusal::ClockAhead { .. } => Decision::Retry(RetryMode::OtherNode, failure),
-        _ => Decision::Fail(failure),
+    match refusal.cause() {
+        Cause::DiskFull
+        | Cause::DiskStalled
+        | Cause::MemoryFull
+        | Cause::ShuttingDown
+        | Cause::LogFailed
+        | Cause::WrongReplica
+        | Cause::TimestampAhead
+        | Cause::CoordinatorClock => Decision::Retry(RetryMode::OtherNode, failure),
+        Cause::QueueFull { .. }
+        | Cause::Busy
+        | Cause::ValueUnreadable
+        | Cause::BehindSession
+        | Cause::RepeatSuperseded
+        | Cause::DatacenterUnavailable
+        | Cause::NewestUnknown => Decision::Retry(RetryMode::AfterPause, failure),
+        Cause::DeadlinePassed
+        | Cause::Unreachable
+        | Cause::ReplicaState
+        | Cause::NotUpgraded
+        | Cause::PeerTooOld
+        | Cause::Unsupported
+        | Cause::TooLate
+        | Cause::TooManySiblings
+        | Cause::NeedsRanges
+        | Cause::UnknownKeyspace
+        | Cause::KeyLength
+        | Cause::ValueTooLarge { .. }
+        | Cause::LevelUnmeetable { .. }
+        | Cause::Protected
+        | Cause::Denied
+        | Cause::CursorDamaged
+        | Cause::CursorForeign
+        | Cause::ListingTooSlow => Decision::Fail(failure),
     }
 }
 
@@ -116,10 +136,7 @@ pub(crate) fn overload_of(body: &ResponseBody) -> Option<&Refusal> {
     else {
         return None;
     };
-    // The variant also carries other temporary refusals, such as contention for one key. Queues are named by their limits.
-    let Refusal::Overloaded { limit } = reason else { return None };
-    let is_queue = limit.ends_with("_max") && limit != "frame_bytes_max" && !reason.is_memory_full();
-    (is_queue || limit == "disk_backlog" || reason.limit_and_wait().is_some()).then_some(reason)
+    matches!(reason.cause(), Cause::QueueFull { .. }).then_some(reason)
 }
 
 /// The decision after a lost request.

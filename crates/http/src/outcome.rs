@@ -13,6 +13,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use quorate_types::internal::Cause;
 use quorate_types::{ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome};
 use quorate_wire::{PageOutcome, RequestBody, ResponseBody};
 
@@ -184,45 +185,50 @@ pub(crate) fn refused(refusal: &Refusal) -> Problem {
     let detail = format!("{refusal}; nothing was changed");
     let rejected = |status, kind| Problem::rejected(status, kind, detail.clone());
     let failed = |kind| Problem::failed(StatusCode::SERVICE_UNAVAILABLE, kind, detail.clone()).retry_soon();
-    match refusal {
-        full if full.is_disk_full() => {
-            Problem::failed(StatusCode::INSUFFICIENT_STORAGE, "disk-full", detail.clone()).retry_soon()
+    let full = |kind| Problem::failed(StatusCode::INSUFFICIENT_STORAGE, kind, detail.clone()).retry_soon();
+    let overloaded = |wait| {
+        Problem::failed(StatusCode::TOO_MANY_REQUESTS, "overloaded", detail.clone())
+            .with("limit", refusal.limit_name())
+            .retry_after(wait)
+    };
+    match refusal.cause() {
+        Cause::DiskFull => full("disk-full"),
+        Cause::MemoryFull => full("memory-full"),
+        Cause::QueueFull { wait } => overloaded(wait),
+        Cause::Busy
+        | Cause::DiskStalled
+        | Cause::ValueUnreadable
+        | Cause::BehindSession
+        | Cause::RepeatSuperseded
+        | Cause::DatacenterUnavailable => overloaded(Duration::ZERO),
+        Cause::DeadlinePassed => failed("deadline-passed"),
+        Cause::ShuttingDown => failed("shutting-down"),
+        Cause::LogFailed => failed("log-failed"),
+        Cause::KeyLength => rejected(StatusCode::BAD_REQUEST, "key-length"),
+        Cause::ValueTooLarge { bytes_max } => {
+            rejected(StatusCode::PAYLOAD_TOO_LARGE, "value-too-large").with("bytes_max", bytes_max)
         }
-        full if full.is_memory_full() => {
-            Problem::failed(StatusCode::INSUFFICIENT_STORAGE, "memory-full", detail.clone()).retry_soon()
+        Cause::LevelUnmeetable { required, n } => {
+            rejected(StatusCode::BAD_REQUEST, "level-unmeetable").with("needed", required).with("n", n)
         }
-        Refusal::Overloaded { limit } => {
-            let (limit, wait) = refusal.limit_and_wait().unwrap_or((limit, Duration::ZERO));
-            Problem::failed(StatusCode::TOO_MANY_REQUESTS, "overloaded", detail.clone())
-                .with("limit", limit.to_owned())
-                .retry_after(wait)
+        Cause::UnknownKeyspace => rejected(StatusCode::BAD_REQUEST, "unknown-keyspace"),
+        Cause::TooManySiblings => {
+            Problem::rejected(StatusCode::CONFLICT, "too-many-siblings", refusal.to_string())
         }
-        Refusal::DeadlinePassed => failed("deadline-passed"),
-        Refusal::ShuttingDown => failed("shutting-down"),
-        Refusal::LogFailed => failed("log-failed"),
-        Refusal::KeyLength { .. } => rejected(StatusCode::BAD_REQUEST, "key-length"),
-        Refusal::ValueTooLarge { bytes_max, .. } => {
-            rejected(StatusCode::PAYLOAD_TOO_LARGE, "value-too-large").with("bytes_max", *bytes_max)
+        Cause::Unsupported | Cause::TooLate | Cause::NotUpgraded | Cause::NeedsRanges => {
+            rejected(StatusCode::NOT_IMPLEMENTED, "unsupported")
         }
-        Refusal::LevelUnmeetable { required, n } => {
-            rejected(StatusCode::BAD_REQUEST, "level-unmeetable").with("needed", *required).with("n", *n)
-        }
-        Refusal::UnknownKeyspace => rejected(StatusCode::BAD_REQUEST, "unknown-keyspace"),
-        many if many.is_too_many_siblings() => {
-            Problem::rejected(StatusCode::CONFLICT, "too-many-siblings", many.to_string())
-        }
-        Refusal::Unsupported { .. } => rejected(StatusCode::NOT_IMPLEMENTED, "unsupported"),
-        Refusal::Denied { .. } => rejected(StatusCode::FORBIDDEN, "forbidden"),
-        Refusal::CursorDamaged => Problem::bad("bad-cursor", refusal.to_string()),
-        Refusal::CursorForeign => Problem::bad("foreign-cursor", refusal.to_string()),
-        Refusal::ListingTooSlow => {
+        Cause::Denied => rejected(StatusCode::FORBIDDEN, "forbidden"),
+        Cause::CursorDamaged => Problem::bad("bad-cursor", refusal.to_string()),
+        Cause::CursorForeign => Problem::bad("foreign-cursor", refusal.to_string()),
+        Cause::ListingTooSlow => {
             Problem::rejected(StatusCode::CONFLICT, "listing-too-slow", refusal.to_string())
         }
-        Refusal::Protected => rejected(StatusCode::FORBIDDEN, "protected"),
-        Refusal::PeerTooOld { .. } => rejected(StatusCode::NOT_IMPLEMENTED, "peer-too-old"),
-        Refusal::ClockSkew { .. } | Refusal::ClockBehind { .. } | Refusal::ClockAhead { .. } => {
-            failed("clock-skew")
+        Cause::Protected => rejected(StatusCode::FORBIDDEN, "protected"),
+        Cause::PeerTooOld => rejected(StatusCode::NOT_IMPLEMENTED, "peer-too-old"),
+        Cause::TimestampAhead | Cause::CoordinatorClock => failed("clock-skew"),
+        Cause::Unreachable | Cause::WrongReplica | Cause::ReplicaState | Cause::NewestUnknown => {
+            failed("refused")
         }
-        _ => failed("refused"),
     }
 }

@@ -4,7 +4,8 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use quorate_types::collection::{has_mark, type_name};
-use quorate_types::{CausalContext, Consistency, KeyspaceId, ReadOutcome, Record, Refusal};
+use quorate_types::internal::Cause;
+use quorate_types::{CausalContext, Consistency, KeyspaceId, ReadOutcome, Record};
 use quorate_wire::{RequestBody, ResponseBody};
 
 use crate::accept::{self, Format};
@@ -64,11 +65,11 @@ impl KeyRead {
                 reply::empty(StatusCode::NOT_MODIFIED)
             }
             ResponseBody::Siblings(found) => siblings::response(&found, self.format, &names),
-            ResponseBody::Refused(why) if why == Refusal::behind_session() => {
+            ResponseBody::Refused(why) if why.cause() == Cause::BehindSession => {
                 return Err(stale(frontend, self).await);
             }
             ResponseBody::Refused(why) | ResponseBody::Read(ReadOutcome::Rejected { reason: why })
-                if quorate_commands::needs_ranges(&why) =>
+                if why.cause() == Cause::NeedsRanges =>
             {
                 return Err(outcome::refused(&why).with_advice("Over HTTP, GET /api/v1/range reads a range"));
             }

@@ -11,11 +11,9 @@
 //! | `MISCONF` | disk full or log failure; nothing was written |
 //! | `UNSUPPORTED` | the same command will be refused again; nothing was changed |
 
+use quorate_types::internal::Cause;
 use quorate_types::{ReadOutcome, Refusal, WriteOutcome};
 use quorate_wire::{PageOutcome, ResponseBody};
-
-/// In the refusal of a feature that needs a node which is not yet started or upgraded.
-const UNTIL_UPGRADED: &str = "until all nodes have run this release";
 
 /// The error for `body`, if it is a failure.
 pub(crate) fn error(body: &ResponseBody) -> Option<String> {
@@ -64,37 +62,44 @@ fn unavailable(what: &str, required: u8, alive: u8) -> String {
 }
 
 fn refused(refusal: &Refusal) -> String {
-    match refusal {
-        full if full.is_disk_full() => format!("MISCONF {full}: nothing was written"),
-        full if full.is_memory_full() => format!("OOM {full}: nothing was written"),
-        behind if *behind == Refusal::behind_session() => format!("READTIMEOUT {behind}"),
-        many if many.is_too_many_siblings() => {
-            format!("UNSUPPORTED {many}. KV.GET key META returns the context, KV.PUT takes it as CONTEXT")
+    match refusal.cause() {
+        Cause::DiskFull => format!("MISCONF {refusal}: nothing was written"),
+        Cause::MemoryFull => format!("OOM {refusal}: nothing was written"),
+        Cause::BehindSession => format!("READTIMEOUT {refusal}"),
+        Cause::TooManySiblings => {
+            format!("UNSUPPORTED {refusal}. KV.GET key META returns the context, KV.PUT takes it as CONTEXT")
         }
-        Refusal::Overloaded { .. }
-        | Refusal::DeadlinePassed
-        | Refusal::ShuttingDown
-        | Refusal::Unreachable => {
-            format!("TRYAGAIN {refusal}: nothing was sent")
-        }
-        Refusal::LogFailed => format!("MISCONF {refusal}"),
-        Refusal::ValueTooLarge { bytes_max, .. } => {
+        Cause::QueueFull { .. }
+        | Cause::Busy
+        | Cause::DiskStalled
+        | Cause::ValueUnreadable
+        | Cause::RepeatSuperseded
+        | Cause::DatacenterUnavailable
+        | Cause::DeadlinePassed
+        | Cause::ShuttingDown
+        | Cause::Unreachable => format!("TRYAGAIN {refusal}: nothing was sent"),
+        Cause::LogFailed => format!("MISCONF {refusal}"),
+        Cause::ValueTooLarge { bytes_max } => {
             format!("UNSUPPORTED value is too large (limit {bytes_max}): {refusal}")
         }
-        Refusal::Denied { .. } => format!("NOPERM {refusal}"),
-        Refusal::Unsupported { what } if what.contains(UNTIL_UPGRADED) => {
-            format!("TRYAGAIN {refusal}: nothing was changed")
-        }
-        Refusal::UnknownKeyspace
-        | Refusal::KeyLength { .. }
-        | Refusal::LevelUnmeetable { .. }
-        | Refusal::Unsupported { .. }
-        | Refusal::Protected => format!("UNSUPPORTED {refusal}: nothing was changed"),
+        Cause::Denied => format!("NOPERM {refusal}"),
+        Cause::UnknownKeyspace
+        | Cause::KeyLength
+        | Cause::LevelUnmeetable { .. }
+        | Cause::Unsupported
+        | Cause::TooLate
+        | Cause::NeedsRanges
+        | Cause::Protected => format!("UNSUPPORTED {refusal}: nothing was changed"),
         // Their texts end with the state of the data.
-        Refusal::NewestUnknown { .. } | Refusal::ClockBehind { .. } | Refusal::ClockAhead { .. } => {
-            format!("TRYAGAIN {refusal}")
-        }
-        _ => format!("TRYAGAIN {refusal}: nothing was changed"),
+        Cause::NewestUnknown | Cause::CoordinatorClock => format!("TRYAGAIN {refusal}"),
+        Cause::NotUpgraded
+        | Cause::PeerTooOld
+        | Cause::WrongReplica
+        | Cause::ReplicaState
+        | Cause::TimestampAhead
+        | Cause::CursorDamaged
+        | Cause::CursorForeign
+        | Cause::ListingTooSlow => format!("TRYAGAIN {refusal}: nothing was changed"),
     }
 }
 

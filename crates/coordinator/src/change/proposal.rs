@@ -9,7 +9,7 @@ use quorate_wire::{
     Chain, ChainedRecord, Changed, CommandResult, MadeChange, Output, Program, Promise, Watch,
 };
 
-use super::waiter::{DISK_FULL, Waiter};
+use super::waiter::{DiskFull, Run, Waiter};
 use crate::client_change::{ChangeKind, SentPut};
 use crate::context::Context;
 use crate::limits::DiskTakes;
@@ -194,18 +194,18 @@ impl Draft {
             && (watch.exists, watch.expires_at_ms) == (self.state.value.is_some(), self.state.expires_at_ms)
     }
 
-    fn run_program(&mut self, program: &Program, key: &[u8], environment: &mut Environment) -> Output {
+    fn run_program(&mut self, program: &Program, key: &[u8], environment: &mut Environment) -> Run {
         if program.watch.is_some_and(|watch| !self.is_unchanged(watch)) {
-            return Output::WatchFailed;
+            return Ok(Output::WatchFailed);
         }
         let before = (self.disk_takes != DiskTakes::AllValues).then(|| self.state.clone());
         let output = run_program(program, Some(key), &mut self.state, environment);
         // Judged before anything is proposed, so that the refusal is exact. A replica's refusal would leave the outcome open.
         let Some(before) = before.filter(|before| !self.fits_full_disk(before)) else {
-            return output;
+            return Ok(output);
         };
         self.state = before;
-        Output::Aborted(DISK_FULL.to_owned())
+        Err(DiskFull)
     }
 
     /// Whether a full disk has room for what a program has made of the key.
@@ -219,7 +219,10 @@ impl Draft {
         if let Some(program) = waiter.change.program() {
             let run = || Arc::new(self.run_program(program, &waiter.change.head.key, environment));
             waiter.output = Some(waiter.aborted.take().unwrap_or_else(run));
-            waiter.aborted = waiter.output.clone().filter(|output| matches!(**output, Output::Aborted(_)));
+            waiter.aborted = waiter
+                .output
+                .clone()
+                .filter(|output| matches!(**output, Ok(Output::Aborted(_)) | Err(DiskFull)));
         }
         let state = &mut self.state;
         let results = state.run_all(waiter.change.commands());

@@ -17,15 +17,19 @@ use crate::request::WriteHandle;
 use crate::slab::Slot;
 use crate::tracker::Tracker;
 
-/// The error of a program that was aborted for lack of disk space. Its client gets [`Refusal::disk_full`].
-pub(super) const DISK_FULL: &str = "the disk is full";
+/// The disk has no room for what a program has written, so its client gets [`Refusal::disk_full`].
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DiskFull;
+
+/// The result of one run of a program.
+pub(super) type Run = Result<Output, DiskFull>;
 
 /// The result of a request in a round that was proposed.
 #[derive(Debug)]
 pub(super) struct Attempt {
     pub(super) ballot: Version,
     pub(super) changed: Changed,
-    pub(super) output: Option<Arc<Output>>,
+    pub(super) output: Option<Arc<Run>>,
 }
 
 #[derive(Debug)]
@@ -43,9 +47,9 @@ pub(super) struct Waiter {
     /// Its result in this round; `None`: it can't be known whether it was made before.
     pub(super) result: Option<Changed>,
     /// The output of its program in this round.
-    pub(super) output: Option<Arc<Output>>,
+    pub(super) output: Option<Arc<Run>>,
     /// The output with which its program was aborted. It is not run again.
-    pub(super) aborted: Option<Arc<Output>>,
+    pub(super) aborted: Option<Arc<Run>>,
     /// Whether it is a repeated put whose result only says that it is superseded.
     pub(super) is_superseded: bool,
     pub(super) round_trips: u32,
@@ -162,10 +166,10 @@ impl Waiter {
         context.counters().changes_written += u64::from(changed.is_written);
         let body =
             match (self.change.kind, changed.version.filter(|_| changed.is_written), self.take_output()) {
-                (.., Some(Output::Aborted(error))) if error == DISK_FULL => {
+                (.., Some(Err(DiskFull))) => {
                     ResponseBody::Write(WriteOutcome::Rejected { reason: Refusal::disk_full() })
                 }
-                (.., Some(output)) => {
+                (.., Some(Ok(output))) => {
                     context.counters().changes_unmet += u64::from(output == Output::WatchFailed);
                     let (is_written, version) = (changed.is_written, changed.version.or(changed.based_on));
                     ResponseBody::Executed(Box::new(Executed { output, is_written, version }))
@@ -194,13 +198,13 @@ impl Waiter {
     }
 
     /// The output of the attempt that was committed, if the request has a program.
-    fn take_output(&mut self) -> Option<Output> {
+    fn take_output(&mut self) -> Option<Run> {
         let mut output = self.output.take()?;
         let earlier = || self.attempts.iter().filter_map(|attempt| attempt.output.clone());
         mutant!(programs::ReplyOfFailedAttempt => output = earlier().next().unwrap_or(output));
-        mutant!(programs::PublishedBeforeCommit => if let Output::Finished { publications: all, .. } = Arc::make_mut(&mut output) {
+        mutant!(programs::PublishedBeforeCommit => if let Ok(Output::Finished { publications: all, .. }) = Arc::make_mut(&mut output) {
             for failed in earlier() {
-                if let Output::Finished { publications, .. } = &*failed {
+                if let Ok(Output::Finished { publications, .. }) = &*failed {
                     all.extend_from_slice(publications);
                 }
             }

@@ -1,6 +1,7 @@
 //! The labels of requests in metrics and log lines.
 
 use quorate_coordinator::Tag;
+use quorate_types::internal::Cause;
 use quorate_types::{Consistency, ReadOutcome, Refusal, WriteOutcome, labels};
 use quorate_wire::{PageOutcome, Program, ResponseBody, Verb};
 
@@ -108,7 +109,7 @@ impl Outcome {
             | ResponseBody::Page(PageOutcome::Rejected { reason }) => {
                 Outcome::declined(reason, Outcome::Rejected)
             }
-            ResponseBody::Refused(reason) if *reason == Refusal::behind_session() => Outcome::TimedOut,
+            ResponseBody::Refused(reason) if reason.cause() == Cause::BehindSession => Outcome::TimedOut,
             ResponseBody::Refused(reason) => Outcome::declined(reason, Outcome::Refused),
             ResponseBody::Page(PageOutcome::Page { .. } | PageOutcome::WithFurther { .. })
             | ResponseBody::Explain(_)

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_types::internal::Cause;
 use quorate_types::{Mono, Refusal, Version};
 
 use super::{Phase, Rounds, Step};
@@ -56,7 +57,5 @@ impl Rounds {
 fn is_temporary(why: &Refusal) -> bool {
     use Refusal::{CatchingUp, Overloaded, Promised, RingMismatch, Unreachable};
     matches!(why, Promised { .. } | RingMismatch { .. } | CatchingUp | Unreachable | Overloaded { .. })
-        && !why.is_disk_full()
-        && !why.is_memory_full()
-        && *why != Refusal::value_unreadable()
+        && !matches!(why.cause(), Cause::DiskFull | Cause::MemoryFull | Cause::ValueUnreadable)
 }
