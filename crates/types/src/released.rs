@@ -127,7 +127,7 @@ impl Refusal {
     #[doc(hidden)]
     pub fn limit(&self) -> Option<Limit> {
         match self {
-            Refusal::Unsupported { what } => Limit::exceeded_in(what),
+            Refusal::Unsupported { what } => Limit::named_in(what).next(),
             _ => Limit::from_name(self.limit_name()?),
         }
     }
@@ -285,18 +285,20 @@ impl Refusal {
 impl Limit {
     /// The limit that a command or a script has exceeded, if `error` is its error as it crosses the wire.
     pub fn of_error(error: &str) -> Option<Limit> {
-        let (code, text) = error.split_once(' ')?;
-        if matches!(code, "UNSUPPORTED" | "NORESULT") { Limit::exceeded_in(text) } else { None }
+        Limit::all_of_error(error).next()
     }
 
-    /// An error names the exceeded limit first. Further names are advice.
-    fn exceeded_in(text: &str) -> Option<Limit> {
+    /// That limit, and then those from which the error says that it is derived.
+    pub fn all_of_error(error: &str) -> impl Iterator<Item = Limit> {
+        let ours = error.split_once(' ').filter(|(code, _)| matches!(*code, "UNSUPPORTED" | "NORESULT"));
+        Limit::named_in(ours.map_or("", |(_, text)| text))
+    }
+
+    fn named_in(text: &str) -> impl Iterator<Item = Limit> {
         // Such a read names `value_bytes_max`, but that is a limit on writes.
-        if text.contains(NOT_ONE_VALUE) {
-            return None;
-        }
+        let text = if text.contains(NOT_ONE_VALUE) { "" } else { text };
         let words = text.split(|c: char| !c.is_ascii_lowercase() && c != '_');
-        words.filter(|word| word.ends_with("_max")).find_map(Limit::from_name)
+        words.filter(|word| word.ends_with("_max")).filter_map(Limit::from_name)
     }
 }
 

@@ -95,10 +95,9 @@ pub(crate) fn authorize(state: &NodeState, client: &NativeClient, body: &Request
 #[inline(never)]
 pub(crate) fn count_limits(body: &ResponseBody, counters: &Counters) {
     if let ResponseBody::Executed(executed) = body {
-        for limit in executed.errors().filter_map(|error| Limit::of_error(error)) {
+        for limit in executed.errors().flat_map(|error| Limit::all_of_error(error)) {
             match limit {
-                // The limit on the writes of a serial keyspace is a share of that on values.
-                Limit::ValueBytes | Limit::SerialWriteBytes => counters.changes_too_large.increment(),
+                Limit::ValueBytes => counters.changes_too_large.increment(),
                 Limit::ChangeResultBytes => counters.hits.add(limit),
                 // The connection or the shard counts the others.
                 _ => {}

@@ -62,7 +62,9 @@ fn each_limit_is_read_back_from_its_refusal() {
 fn an_error_has_exceeded_the_first_limit_that_it_names() {
     let what = "a write of 9 bytes (serial_write_bytes_max, three quarters of value_bytes_max)";
     assert_eq!(Refusal::Unsupported { what: what.to_owned() }.limit(), Some(Limit::SerialWriteBytes));
-    assert_eq!(Limit::of_error(&format!("UNSUPPORTED {what}")), Some(Limit::SerialWriteBytes));
+    let error = format!("UNSUPPORTED {what}");
+    assert_eq!(Limit::of_error(&error), Some(Limit::SerialWriteBytes));
+    assert_eq!(Limit::all_of_error(&error).collect::<Vec<_>>(), [Limit::SerialWriteBytes, Limit::ValueBytes]);
     assert_eq!(Limit::of_error("NORESULT 8 MiB (change_result_bytes_max)"), Some(Limit::ChangeResultBytes));
 }
 
