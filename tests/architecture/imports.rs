@@ -80,7 +80,8 @@ fn circles(modules: &BTreeMap<String, String>) -> Vec<String> {
 
 #[test]
 fn modules_import_each_other_in_no_circle() {
-    let found = ["commands", "coordinator", "http", "node"].map(|name| (name, circles(&modules(name))));
+    let found =
+        ["commands", "coordinator", "http", "node", "resp"].map(|name| (name, circles(&modules(name))));
     assert!(
         found.iter().all(|(_, circles)| circles.is_empty()),
         "move what they share to a module below them: {found:#?}"

@@ -152,9 +152,9 @@ impl Database {
         self.blocked = None;
     }
 
-    /// Notes that the command `name`, which can write, is about to run.
-    pub(crate) fn on_write(&mut self, name: &str) {
-        self.may_grow = self.may_grow || finish::may_grow(name);
+    /// Notes that a command which can add data is about to run.
+    pub(crate) fn note_growth(&mut self) {
+        self.may_grow = true;
     }
 
     pub(crate) fn keyless(&self) -> &KeyState {

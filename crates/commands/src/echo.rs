@@ -10,7 +10,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "echo" 2 None LOGIN NONE Connection "1.0.0" echo;
         "ECHO message"
         "Returns the message.";
-    "ping" -1 None LOGIN NONE Connection "1.0.0" echo;
+    "ping" -1 None LOGIN NONE Connection [WhileSubscribed] "1.0.0" echo;
         "PING [message]"
         "Returns PONG, or the message.";
 };

@@ -5,7 +5,7 @@ use quorate_wire::Reply;
 use crate::args::Args;
 use crate::database::Database;
 use crate::records::Conditions;
-use crate::spec::{Access, Spec};
+use crate::spec::{Access, Flag, Spec};
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Statement};
 use crate::table::run_statement;
@@ -18,14 +18,21 @@ impl Database {
             // This code aborts the program, whose result is then replaced by the cause.
             return Err("UNSUPPORTED the run has failed".into());
         }
-        if command.access == Access::Write {
-            self.on_write(command.name);
+        if command.access == Access::Write && !command.has(Flag::Drains) {
+            self.note_growth();
         }
         let statement = (command.verb)(args, Context { wall_ms, value_bytes_max: value_bytes_max as usize })?;
         let mut names = command.key_positions(args).map(|at| (at, args.at(at)));
         match statement {
             Statement::Reply(reply) => Ok(reply),
-            Statement::Across(across) => across.run(self),
+            Statement::Across(across) => {
+                assert!(
+                    !across.may_block || command.has(Flag::Blocks),
+                    "{} lacks the flag Blocks",
+                    command.name
+                );
+                across.run(self)
+            }
             Statement::GetEach(_) => {
                 let value = |key: &mut KeyState| key.value.clone().filter(|_| key.string().is_ok()).into();
                 names.map(|(_, name)| self.key(name).map(value)).collect::<Result<_, _>>().map(Reply::Array)

@@ -8,10 +8,12 @@ use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_wire::{ChannelRequest, Program, Publication, Reply, Script};
 
 use crate::args::{Args, wrong_arity};
+use crate::builtins::{Action, Builtin};
 use crate::database::Database;
-use crate::spec::Access;
+use crate::spec::{Access, Flag, Spec};
 use crate::state::KeyState;
-use crate::table::{call_in_sequence, command_of, find, run};
+use crate::statement::Parse;
+use crate::table::{command_of, find, run, unknown_command};
 use crate::{PATTERN_TOO_SLOW, REPLY_TOO_LARGE, used_keys};
 
 /// The limit `change_result_bytes_max`, for the replies of a program and for its messages.
@@ -24,6 +26,7 @@ pub const SECOND_KEY: &str = "UNSUPPORTED a script can use only one key, as each
     Use a serial keyspace, or one script for each key, and in a transaction the key of the other commands";
 /// How the error begins with which a program without a key names the first one that it uses. A character stands for each byte.
 const NEEDS_KEY: &str = "UNSUPPORTED the script must run on the key ";
+const READ_ONLY: &str = "ERR Write commands are not allowed from read-only scripts.";
 
 /// Whether `error` is [`SECOND_KEY`]. Only its beginning is the same on all nodes.
 pub fn is_second_key(error: &str) -> bool {
@@ -132,33 +135,24 @@ impl<'a> Host<'a> {
         if args.len() == 0 {
             return error("ERR Please specify at least one argument for this redis lib call");
         }
-        let command = find(args.at(0));
-        let writes = command.is_some_and(|command| command.access == Access::Write);
-        match command {
-            None if args.is(0, "TIME") || args.is(0, "PUBLISH") => {}
-            None if self.has_all_keys() && (args.is(0, "KEYS") || args.is(0, "MEMORY")) => {}
-            None => {
-                return error(&format!(
+        let Some(command) = find(args.at(0)) else {
+            return match self.builtin(args).filter(|builtin| builtin.has(Flag::InScripts)) {
+                Some(builtin) if builtin.access == Access::Write && self.is_read_only => error(READ_ONLY),
+                Some(builtin) => self.run_builtin(builtin.action, args),
+                None => error(&format!(
                     "UNSUPPORTED Unknown Redis command called from script: '{:.128}'",
                     args.text(0)
-                ));
-            }
-            Some(command) if !command.takes(args.len()) => {
-                return error("ERR Wrong number of args calling Redis command from script");
-            }
-            Some(command) => {
-                command.key_positions(args).try_for_each(|at| self.check_key(args.at(at)))?;
-            }
+                )),
+            };
+        };
+        if !command.takes(args.len()) {
+            return error("ERR Wrong number of args calling Redis command from script");
         }
-        if self.is_read_only && (writes || args.is(0, "PUBLISH")) {
-            return error("ERR Write commands are not allowed from read-only scripts.");
-        }
-        if writes && !self.program.may_write {
-            return Ok(no_permission(args));
-        }
-        match command {
-            Some(command) => self.run_on(|state| run(command, args, state), |all| all.call(command, args)),
-            None => self.run_command(args),
+        command.key_positions(args).try_for_each(|at| self.check_key(args.at(at)))?;
+        match command.access {
+            Access::Write if self.is_read_only => error(READ_ONLY),
+            Access::Write if !self.program.may_write => Ok(no_permission(args)),
+            _ => self.run_statement(command, args),
         }
     }
 
@@ -178,47 +172,42 @@ impl<'a> Host<'a> {
 
     /// Runs a command whose keys and permissions on them have been checked.
     pub fn run_command(&mut self, args: &Args<'_>) -> Result<Reply, Aborted> {
-        if args.is(0, "PUBLISH") {
-            return self.publish(args);
+        match command_of(args) {
+            Ok(command) => self.run_statement(command, args),
+            Err(_) if let Some(builtin) = self.builtin(args) => self.run_builtin(builtin.action, args),
+            Err(error) => Ok(Reply::Error(error)),
         }
-        if args.is(0, "TIME") {
-            return Ok(self.time(args));
-        }
-        if self.has_all_keys() && args.is(0, "KV.LOAD") && !self.program.may_write {
-            return Ok(no_permission(args));
-        }
-        let program = self.program;
-        self.run_on(
-            |state| call_in_sequence(args, state),
-            |all| match command_of(args) {
-                Err(_) if args.is(0, "WATCH") => all.watch(args),
-                Err(_) if args.is(0, "KEYS") => all.list(args),
-                Err(_) if args.is(0, "MEMORY") => all.memory_usage(args),
-                Err(_) if args.is(0, "KV.LOAD") => all.load_record(args),
-                Err(_) if args.is(0, "KV.SLICE") => all.slice(args),
-                Err(_) if args.is(0, used_keys::REPORT) => Ok(used_keys::report(args, program, all)),
-                command => all.call(command?, args),
-            },
-        )
     }
 
-    fn run_on(
-        &mut self,
-        on_one: impl FnOnce(&mut KeyState) -> Reply,
-        on_all: impl FnOnce(&mut Database) -> Result<Reply, String>,
-    ) -> Result<Reply, Aborted> {
+    /// The built-in command that `args` name, if the keyspace offers it.
+    fn builtin(&self, args: &Args<'_>) -> Option<&'static Builtin> {
+        Builtin::find(args.at(0)).filter(|builtin| self.has_all_keys() || !builtin.has(Flag::SerialPrograms))
+    }
+
+    fn run_builtin(&mut self, action: Action, args: &Args<'_>) -> Result<Reply, Aborted> {
+        let result = match (action, &mut self.scope) {
+            (Action::Time, _) => return Ok(self.time(args)),
+            (Action::Publish, _) => return self.publish(args),
+            (Action::LoadRecord, _) if !self.program.may_write => return Ok(no_permission(args)),
+            // A transaction starts only with the first instruction, which `Database::check_watches` removes.
+            (Action::StartTransaction, _) | (_, Scope::One(..)) => Err(unknown_command(args)),
+            (Action::ListKeys, Scope::All(all)) => all.list(args),
+            (Action::LoadRecord, Scope::All(all)) => all.load_record(args),
+            (Action::MemoryUsage, Scope::All(all)) => all.memory_usage(args),
+            (Action::ReportUsedKeys, Scope::All(all)) => Ok(used_keys::report(args, self.program, all)),
+            (Action::Slice, Scope::All(all)) => all.slice(args),
+            (Action::Watch, Scope::All(all)) => all.watch(args),
+        };
+        in_serial_keyspace(result)
+    }
+
+    fn run_statement(&mut self, command: &Spec<Parse>, args: &Args<'_>) -> Result<Reply, Aborted> {
         let state = match &mut self.scope {
             Scope::One(_, state) => state,
-            Scope::All(database) => {
-                return match on_all(database) {
-                    // To a client, this code means that nothing was written.
-                    Err(error) if error.starts_with("UNSUPPORTED ") => Err(Aborted(error)),
-                    result => Ok(result.unwrap_or_else(Reply::Error)),
-                };
-            }
+            Scope::All(database) => return in_serial_keyspace(database.call(command, args)),
         };
         state.is_oversized = false;
-        match on_one(state) {
+        match run(command, args, state) {
             Reply::Error(error) if state.is_oversized => Err(Aborted(error)),
             // It takes long to reach these limits, so a transaction must not do it with each of its commands.
             Reply::Error(error) if error == PATTERN_TOO_SLOW || error == REPLY_TOO_LARGE => {
@@ -273,6 +262,14 @@ impl<'a> Host<'a> {
         }
         self.publications.push(Publication { channel, message });
         Ok(Reply::Integer(0))
+    }
+}
+
+fn in_serial_keyspace(result: Result<Reply, String>) -> Result<Reply, Aborted> {
+    match result {
+        // To a client, this code means that nothing was written.
+        Err(error) if error.starts_with("UNSUPPORTED ") => Err(Aborted(error)),
+        result => Ok(result.unwrap_or_else(Reply::Error)),
     }
 }
 

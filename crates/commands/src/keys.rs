@@ -19,7 +19,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "copy" -3 Write READ_WRITE TWO Generic "6.2.0" copy;
         "COPY source destination [REPLACE]"
         "Copies a key with its expiry, and returns 1 if it did. The option DB is refused. Needs a serial keyspace.";
-    "del" -2 Write WRITE ALL Generic "1.0.0" |_, _| Ok(Statement::Delete);
+    "del" -2 Write WRITE ALL Generic [Drains] "1.0.0" |_, _| Ok(Statement::Delete);
         "DEL key [key ...]"
         "Deletes keys, and returns how many of them existed. From QUORUM up, only one of several clients counts a key.";
     "dump" 2 Read READ ONE Generic "2.6.0" dump;
@@ -31,7 +31,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "object" -2 Read READ SECOND Generic "2.2.3" object;
         "OBJECT ENCODING key | REFCOUNT key | HELP"
         "ENCODING is raw for a string, and listpack for a collection that is one packed value. Large collections of a serial keyspace are hashtable, skiplist or quicklist. REFCOUNT is 1. FREQ and IDLETIME are refused.";
-    "rename" 3 Write READ_WRITE TWO Generic "1.0.0" |args, _| serial(args, Writes::Usually, rename);
+    "rename" 3 Write READ_WRITE TWO Generic [Renames] "1.0.0" |args, _| serial(args, Writes::Usually, rename);
         "RENAME key newkey"
         "Renames a key. Outside a serial keyspace it is not atomic, and is refused unless resp.split is all.";
     "renamenx" 3 Write READ_WRITE TWO Generic "1.0.0" |args, _| serial(args, Writes::Sometimes, rename_if_free);
@@ -49,7 +49,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "type" 2 Read READ ONE Generic "1.0.0" type_of;
         "TYPE key"
         "Returns string, hash, set, zset or list, or none if the key does not exist.";
-    "unlink" -2 Write WRITE ALL Generic "4.0.0" |_, _| Ok(Statement::Unlink);
+    "unlink" -2 Write WRITE ALL Generic [Drains] "4.0.0" |_, _| Ok(Statement::Unlink);
         "UNLINK key [key ...]"
         "Deletes keys, and returns how many of them existed. Unlike with DEL, two clients can both count a key.";
 };
@@ -105,7 +105,7 @@ fn copy(args: &Args<'_>, _: Context) -> Parsed {
 }
 
 fn type_of(_: &Args<'_>, _: Context) -> Parsed {
-    Ok(Statement::read(Part::Value, |key| {
+    Ok(Statement::read(Part::Type, |key| {
         Ok(Reply::Status(key.value.as_deref().map_or("none", type_name).into()))
     }))
 }

@@ -31,6 +31,7 @@ mod apply;
 mod args;
 mod bits;
 mod budget;
+mod builtins;
 mod chunks;
 mod collections;
 mod database;
@@ -61,6 +62,7 @@ pub use args::{
     Args, NOT_A_NUMBER, OwnedArgs, SYNTAX_ERROR, Span, instruction, integer, needs_serial, unsupported,
     wrong_arity,
 };
+pub use builtins::Builtin;
 pub use collections::{REPLY_TOO_LARGE, check_reply_size};
 pub use database::{Database, Finished, LISTED_KEYS_MAX, is_absent_token, listed_prefix, transaction_start};
 pub use expiry::expiry_option;
@@ -70,7 +72,7 @@ pub use program::{Environment, may_block, run_program};
 pub use quorate_wire::{Publication, Reply, Script};
 pub use records::{Conditions, Records, Stored};
 pub use slices::{Selection, Slice, needs_ranges};
-pub use spec::{Access, Group, Keys, Movable, Spec};
+pub use spec::{Access, Flag, Group, Keys, Movable, Spec, script_keys};
 pub use state::{KeyState, WRONG_TYPE};
 pub use statement::{Across, Atomic, Context, Format, Parse, Part, Read, Statement, Write, failure};
 pub use streams::is_map_of_streams;

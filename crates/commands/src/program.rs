@@ -11,10 +11,10 @@ use quorate_wire::{CommandError, Instruction, Output, Program, Reply};
 use crate::args::Args;
 use crate::database::Database;
 use crate::host::{Aborted, Host, Interpreter, RESULT_BYTES_MAX};
-use crate::spec::Access;
+use crate::spec::{Access, Flag};
 use crate::state::KeyState;
 use crate::statement::{Context, Statement};
-use crate::table::{command_of, find};
+use crate::table::find;
 use crate::tree::Cursors;
 
 /// Replies up to this size, such as `OK` and errors, are returned even beyond [`RESULT_BYTES_MAX`].
@@ -80,11 +80,10 @@ impl Environment {
 pub fn may_block(program: &Program) -> bool {
     let [Instruction::Command(buffer, spans)] = &program.instructions[..] else { return false };
     let (args, context) = (Args::new(buffer, 0, spans), Context { wall_ms: 0, value_bytes_max: 0 });
-    // The first letter saves parsing most commands twice.
-    matches!(args.at(0).first(), Some(b'b' | b'B' | b'x' | b'X'))
-        && command_of(&args).is_ok_and(|command| {
-            matches!((command.verb)(&args, context), Ok(Statement::Across(across)) if across.may_block)
-        })
+    // The arguments decide too: `XREAD` waits only with `BLOCK`, and no invalid command waits.
+    find(args.at(0)).filter(|command| command.has(Flag::Blocks) && command.takes(args.len())).is_some_and(
+        |command| matches!((command.verb)(&args, context), Ok(Statement::Across(across)) if across.may_block),
+    )
 }
 
 fn may_be_slow(program: &Program) -> bool {

@@ -60,6 +60,41 @@ pub enum Access {
     Write,
 }
 
+/// What sets a command apart from most others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flag {
+    /// With suitable arguments, it waits for a write of another client.
+    Blocks,
+    /// A script may call it. The commands that are [statements](crate::Statement) need no such flag.
+    InScripts,
+    /// A transaction may have it. Statements need no such flag either.
+    InTransactions,
+    /// `kvctl` may send it over the native port. Statements need no such flag either.
+    FromTools,
+    /// It can be a part of a program only in a serial keyspace.
+    SerialPrograms,
+    /// It works when disk or memory is full, because it empties queues. It may write a few more bytes than before.
+    Drains,
+    /// It may use keys that it does not name, because they match a pattern.
+    FindsKeys,
+    /// Outside a serial keyspace, it may run as a copy and a deletion.
+    Renames,
+    /// It sets a string to the argument at this position.
+    Sets(usize),
+    /// It sends a message on the channel that is its first argument.
+    Publishes,
+    /// It receives messages on the channels or patterns that are its arguments.
+    Subscribes,
+    /// A client of RESP2 may send it while it has subscriptions.
+    WhileSubscribed,
+    /// Its arguments may include a password.
+    Secret,
+    /// Its handler checks the number of arguments, because it has an effect even if that is wrong.
+    ChecksArity,
+    /// It is refused without `resp.cluster`.
+    NeedsCluster,
+}
+
 /// Which arguments are keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keys {
@@ -84,6 +119,18 @@ pub enum Movable {
     Store,
     /// They are the first half of the arguments after `STREAMS`.
     Streams,
+    /// They are the [`script_keys`].
+    Script,
+}
+
+/// The positions of the keys of `EVAL` or one of its variants. They follow the script and their number, which may be 0.
+pub fn script_keys(args: &Args<'_>) -> Result<Range<usize>, &'static str> {
+    const FIRST: usize = 3;
+    let count = usize::try_from(args.number(2)?).map_err(|_| "ERR Number of keys can't be negative")?;
+    if count > args.len() - FIRST {
+        return Err("ERR Number of keys can't be greater than number of args");
+    }
+    Ok(FIRST..FIRST + count)
 }
 
 impl Movable {
@@ -115,6 +162,7 @@ impl Movable {
                 let first = options(1).find(|at| args.is(*at, "STREAMS"))? + 1;
                 Some((first..first.midpoint(args.len())).step_by(1))
             }
+            Movable::Script => Some(script_keys(args).ok()?.step_by(1)),
         }
     }
 }
@@ -148,6 +196,8 @@ impl Keys {
     pub const ONE_AND_STORE: Keys = Keys::ONE.and(Movable::Store);
     /// The keys after `STREAMS`.
     pub const STREAMS: Keys = Keys::NONE.and(Movable::Streams);
+    /// The keys that the call of a script declares.
+    pub const SCRIPT: Keys = Keys::NONE.and(Movable::Script);
 
     const fn fixed(first: i8, last: i8, step: i8) -> Keys {
         Keys { first, last, step, movable: None }
@@ -155,6 +205,18 @@ impl Keys {
 
     const fn and(self, movable: Movable) -> Keys {
         Keys { movable: Some(movable), ..self }
+    }
+
+    /// The positions of the keys among `args`.
+    pub(crate) fn positions(self, args: &Args<'_>) -> impl Iterator<Item = usize> + use<> {
+        let (Keys { first, last, step, movable }, arguments) = (self, args.len());
+        let further = movable.and_then(|movable| movable.positions(args));
+        let end = match last {
+            ..0 => arguments.saturating_sub(usize::from(last.unsigned_abs()) - 1),
+            last => arguments.min(last as usize + 1),
+        };
+        let from = if first == 0 { end } else { first as usize };
+        (from..end).step_by(usize::from(step.unsigned_abs()).max(1)).chain(further.into_iter().flatten())
     }
 }
 
@@ -175,6 +237,8 @@ pub struct Spec<Verb: 'static> {
     pub keys: Keys,
     /// Its section in the docs.
     pub group: Group,
+    /// What sets it apart from most others.
+    pub flags: &'static [Flag],
     /// The first version of Redis with this command; of Quorate for `KV.` commands.
     pub since: &'static str,
     /// The syntax.
@@ -199,6 +263,11 @@ impl<Verb> Spec<Verb> {
         of.map_or_else(|| self.name.to_owned(), |of| format!("{}|{}", of.name, self.name))
     }
 
+    /// Whether it has `flag`.
+    pub fn has(&self, flag: Flag) -> bool {
+        self.flags.contains(&flag)
+    }
+
     /// Whether it can have `arguments` arguments, including its name.
     pub fn takes(&self, arguments: usize) -> bool {
         let wanted = usize::from(self.arity.unsigned_abs());
@@ -207,22 +276,16 @@ impl<Verb> Spec<Verb> {
 
     /// The positions of its keys among `args`.
     pub fn key_positions(&self, args: &Args<'_>) -> impl Iterator<Item = usize> + use<Verb> {
-        let (Keys { first, last, step, movable }, arguments) = (self.keys, args.len());
-        let further = movable.and_then(|movable| movable.positions(args));
-        let end = match last {
-            ..0 => arguments.saturating_sub(usize::from(last.unsigned_abs()) - 1),
-            last => arguments.min(last as usize + 1),
-        };
-        let from = if first == 0 { end } else { first as usize };
-        (from..end).step_by(usize::from(step.unsigned_abs()).max(1)).chain(further.into_iter().flatten())
+        self.keys.positions(args)
     }
 }
 
-/// Rows of: name, arity, access, rights, keys, group, version of Redis, verb, subcommands if any; then syntax and summary.
+/// Rows of: name, arity, access, rights, keys, group, flags if any, version of Redis, verb, subcommands if any; then syntax and
+/// summary.
 #[macro_export]
 macro_rules! commands {
-    ($($name:literal $arity:literal $access:ident $needs:ident $keys:ident $group:ident $since:literal $verb:expr $(, $subcommands:expr)?;
-        $syntax:literal $summary:literal;)*) => {
+    ($($name:literal $arity:literal $access:ident $needs:ident $keys:ident $group:ident $([$($flag:ident $(($at:literal))?),*])?
+        $since:literal $verb:expr $(, $subcommands:expr)?; $syntax:literal $summary:literal;)*) => {
         &[$($crate::Spec {
             name: $name,
             number: 0,
@@ -231,6 +294,7 @@ macro_rules! commands {
             needs: quorate_auth::Rights::$needs,
             keys: $crate::Keys::$keys,
             group: $crate::Group::$group,
+            flags: &[$($($crate::Flag::$flag $(($at))?),*)?],
             since: $since,
             syntax: $syntax,
             summary: $summary,

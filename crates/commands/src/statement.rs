@@ -66,12 +66,12 @@ pub enum Statement {
 }
 
 impl Statement {
-    /// A command that fetches `part` of its key, and computes its reply from it.
-    pub fn read(
+    /// A [`Read::new`] as a statement.
+    pub(crate) fn read(
         part: Part,
         reply: impl Fn(&KeyState) -> Result<Reply, String> + Send + Sync + 'static,
     ) -> Statement {
-        Statement::Read(Read { part, reply: Box::new(reply) })
+        Statement::Read(Read::new(part, reply))
     }
 
     /// A command that nearly always writes. If `apply` fails, it has written nothing.
@@ -175,6 +175,8 @@ impl Statement {
 pub enum Part {
     /// The value.
     Value,
+    /// The type of the value, whose elements may be outdated.
+    Type,
     /// The expiry. The value may be replaced by an empty one, to save memory.
     Expiry,
 }
@@ -189,6 +191,14 @@ pub struct Read {
 }
 
 impl Read {
+    /// A command that fetches `part` of its key, and computes its reply from it.
+    pub fn new(
+        part: Part,
+        reply: impl Fn(&KeyState) -> Result<Reply, String> + Send + Sync + 'static,
+    ) -> Read {
+        Read { part, reply: Box::new(reply) }
+    }
+
     /// The reply for this state of the key.
     pub fn reply(&self, key: &KeyState) -> Reply {
         (self.reply)(key).unwrap_or_else(Reply::Error)

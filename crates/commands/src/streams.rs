@@ -34,25 +34,25 @@ const NAME_BYTES_MAX: usize = 1_024;
 const NO_SUCH_KEY: &str = "ERR no such key";
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
-    "xack" -4 Write WRITE ONE Stream "5.0.0" |args, _| serial(args, Writes::Sometimes, pending::acknowledge);
+    "xack" -4 Write WRITE ONE Stream [Drains] "5.0.0" |args, _| serial(args, Writes::Sometimes, pending::acknowledge);
         "XACK key group id [id ...]"
         "Removes entries from the pending entries of a group, and returns how many were pending.";
-    "xackdel" -6 Write WRITE ONE Stream "8.2.0" |args, _| serial(args, Writes::Sometimes, removal::acknowledge_and_delete);
+    "xackdel" -6 Write WRITE ONE Stream [Drains] "8.2.0" |args, _| serial(args, Writes::Sometimes, removal::acknowledge_and_delete);
         "XACKDEL key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]"
         "Acknowledges pending entries and deletes them; with ACKED, only those that no other group needs.";
     "xadd" -5 Write WRITE ONE Stream "5.0.0" |args, _| serial(args, Writes::Usually, entries::add);
         "XADD key [NOMKSTREAM] [KEEPREF] [MAXLEN | MINID [= | ~] threshold [LIMIT count]] * | id field value [field value ...]"
         "Appends an entry to a stream, trims it as XTRIM does, and returns the id of the entry.";
-    "xautoclaim" -6 Write READ_WRITE ONE Stream "6.2.0" |args, _| serial(args, Writes::Usually, claims::claim_idle);
+    "xautoclaim" -6 Write READ_WRITE ONE Stream [Drains] "6.2.0" |args, _| serial(args, Writes::Usually, claims::claim_idle);
         "XAUTOCLAIM key group consumer min-idle-time start [COUNT count] [JUSTID]"
         "Gives a consumer the pending entries that have been idle for some time, and returns where to continue.";
-    "xclaim" -6 Write READ_WRITE ONE Stream "5.0.0" |args, _| serial(args, Writes::Usually, claims::claim_named);
+    "xclaim" -6 Write READ_WRITE ONE Stream [Drains] "5.0.0" |args, _| serial(args, Writes::Usually, claims::claim_named);
         "XCLAIM key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]"
         "Gives a consumer these pending entries, if they have been idle for some time.";
-    "xdel" -3 Write WRITE ONE Stream "5.0.0" |args, _| serial(args, Writes::Sometimes, removal::delete);
+    "xdel" -3 Write WRITE ONE Stream [Drains] "5.0.0" |args, _| serial(args, Writes::Sometimes, removal::delete);
         "XDEL key id [id ...]"
         "Deletes entries of a stream, and returns how many existed.";
-    "xdelex" -5 Write WRITE ONE Stream "8.2.0" |args, _| serial(args, Writes::Sometimes, removal::delete_each);
+    "xdelex" -5 Write WRITE ONE Stream [Drains] "8.2.0" |args, _| serial(args, Writes::Sometimes, removal::delete_each);
         "XDELEX key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]"
         "Deletes entries of a stream; with DELREF also from the groups, and with ACKED only those that no group needs.";
     "xgroup" -2 Write WRITE SECOND Stream "5.0.0" |args, _| subcommand(args, Writes::Usually, groups::SUBCOMMANDS);
@@ -70,10 +70,10 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "xrange" -4 Read READ ONE Stream "5.0.0" |args, _| serial(args, Writes::Never, entries::range);
         "XRANGE key start end [COUNT count]"
         "Returns the entries between two ids.";
-    "xread" -4 Read READ STREAMS Stream "5.0.0" read::parse;
+    "xread" -4 Read READ STREAMS Stream [Blocks] "5.0.0" read::parse;
         "XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]"
         "Returns the entries after an id for each stream; with BLOCK, waits until there are some.";
-    "xreadgroup" -7 Write READ_WRITE STREAMS Stream "5.0.0" read::parse;
+    "xreadgroup" -7 Write READ_WRITE STREAMS Stream [Blocks, Drains] "5.0.0" read::parse;
         "XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]"
         "Delivers new entries to one consumer of a group, or its pending entries again; with BLOCK, waits for new ones.";
     "xrevrange" -4 Read READ ONE Stream "5.0.0" |args, _| serial(args, Writes::Never, entries::range);
@@ -82,7 +82,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "xsetid" -3 Write WRITE ONE Stream "5.0.0" |args, _| serial(args, Writes::Usually, entries::set_id);
         "XSETID key last-id [ENTRIESADDED count] [MAXDELETEDID id]"
         "Sets the last id and the counters of a stream.";
-    "xtrim" -4 Write WRITE ONE Stream "5.0.0" |args, _| serial(args, Writes::Sometimes, entries::trim);
+    "xtrim" -4 Write WRITE ONE Stream [Drains] "5.0.0" |args, _| serial(args, Writes::Sometimes, entries::trim);
         "XTRIM key MAXLEN | MINID [= | ~] threshold [LIMIT count] [KEEPREF]"
         "Deletes the oldest entries of a stream, and returns how many. With ~, it deletes a multiple of 100, or all.";
 };

@@ -22,7 +22,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "get" 2 Read READ ONE String "1.0.0" |_, _| Ok(Statement::Get);
         "GET key"
         "Returns the value of a key.";
-    "getdel" 2 Write READ_WRITE ONE String "6.2.0" get_del;
+    "getdel" 2 Write READ_WRITE ONE String [Drains] "6.2.0" get_del;
         "GETDEL key"
         "Deletes a key, and returns its value.";
     "getex" -2 Write READ_WRITE ONE String "6.2.0" get_ex;
@@ -46,13 +46,13 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "msetnx" -3 Write READ_WRITE PAIRS String "1.0.1" mset_nx;
         "MSETNX key value [key value ...]"
         "Sets keys if none of them has a value, and returns 1 if it did. Needs a serial keyspace.";
-    "psetex" 4 Write WRITE ONE String "2.6.0" set_ex::<MILLISECONDS>;
+    "psetex" 4 Write WRITE ONE String [Sets(3)] "2.6.0" set_ex::<MILLISECONDS>;
         "PSETEX key milliseconds value"
         "Sets the value of a key and its expiry.";
-    "set" -3 Write WRITE ONE String "1.0.0" set;
+    "set" -3 Write WRITE ONE String [Sets(2)] "1.0.0" set;
         "SET key value [NX | XX | IFEQ value | IFNE value] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL]"
         "Sets the value of a key. Returns nil if the condition is false, or the old value with GET.";
-    "setex" 4 Write WRITE ONE String "2.0.0" set_ex::<SECONDS>;
+    "setex" 4 Write WRITE ONE String [Sets(3)] "2.0.0" set_ex::<SECONDS>;
         "SETEX key seconds value"
         "Sets the value of a key and its expiry.";
     "setnx" 3 Write READ_WRITE ONE String "1.0.0" set_nx;

@@ -77,8 +77,12 @@ pub(crate) fn command_of(args: &Args<'_>) -> Result<&'static Spec<Parse>, String
     match find(args.at(0)) {
         Some(command) if command.takes(args.len()) => Ok(command),
         Some(command) => Err(wrong_arity(command.name)),
-        None => Err(format!("ERR unknown command '{:.128}'", args.text(0))),
+        None => Err(unknown_command(args)),
     }
+}
+
+pub(crate) fn unknown_command(args: &Args<'_>) -> String {
+    format!("ERR unknown command '{:.128}'", args.text(0))
 }
 
 /// [`call_in_sequence`] for a `command` that takes `args`.
@@ -96,7 +100,7 @@ pub(crate) fn run_statement(command: &Spec<Parse>, statement: Statement, key: &m
         if let Some(Chunks::Flat(flat)) = key.chunks.get_mut().map(Box::as_mut) {
             flat.prepare_for(command.access);
         }
-    } else if matches!(statement, Statement::Read(Read { part: Part::Value, .. })) && command.name != "type" {
+    } else if matches!(statement, Statement::Read(Read { part: Part::Value, .. })) {
         // A command such as `DUMP` reads the encoded value.
         key.end_sequence();
     }

@@ -10,11 +10,12 @@ use bytes::Bytes;
 use quorate_wire::{Instruction, Output, Program, Reply};
 
 use crate::args::{Args, instruction};
+use crate::builtins::Builtin;
 use crate::database::Database;
-use crate::spec::Access;
+use crate::spec::{Access, Flag};
 use crate::table::find;
 
-pub(crate) const REPORT: &str = "KV.USED";
+const REPORT: &str = "KV.USED";
 
 /// Adds the keys that a command of the table names, or that a script declares.
 pub fn add_declared<'a>(instruction: &'a Instruction, keys: &mut Vec<(&'a [u8], Access)>) {
@@ -33,20 +34,15 @@ pub fn add_declared<'a>(instruction: &'a Instruction, keys: &mut Vec<(&'a [u8], 
     }
 }
 
-/// The declared keys, or those of a command that only connections and `kvctl` put into a program.
+/// The declared keys, or those of a [`Builtin`].
 pub fn named(instruction: &Instruction) -> Vec<(&[u8], Access)> {
     let mut keys = Vec::new();
     add_declared(instruction, &mut keys);
     if let Instruction::Command(buffer, spans) = instruction {
         let args = Args::new(buffer, 0, spans);
-        let (count, step, access) = match &args.at(0).to_ascii_uppercase()[..] {
-            b"KV.LOAD" => (1, 1, Access::Write),
-            b"KV.SLICE" => (1, 1, Access::Read),
-            b"WATCH" => (args.len(), 1, Access::Read),
-            b"MULTI" => (args.len(), 2, Access::Read),
-            _ => return keys,
-        };
-        keys.extend((1..args.len()).step_by(step).take(count).map(|at| (args.at(at), access)));
+        if let Some(builtin) = Builtin::find(args.at(0)) {
+            keys.extend(builtin.keys.positions(&args).map(|at| (args.at(at), builtin.access)));
+        }
     }
     keys
 }
@@ -57,8 +53,11 @@ pub fn finder(program: &Program) -> Option<&'static str> {
         Instruction::Script(script) => (!script.is_compile_only).then_some("eval"),
         Instruction::Command(buffer, spans) => {
             let args = Args::new(buffer, 0, spans);
-            let name = ["keys", "sort", "sort_ro"].into_iter().find(|name| args.is(0, name))?;
-            (name == "keys" || (2..args.len()).any(|at| args.at(at).contains(&b'*'))).then_some(name)
+            let Some(command) = find(args.at(0)) else {
+                return Builtin::find(args.at(0)).filter(|it| it.has(Flag::FindsKeys)).map(|it| it.name);
+            };
+            let has_pattern = || (2..args.len()).any(|at| args.at(at).contains(&b'*'));
+            (command.has(Flag::FindsKeys) && has_pattern()).then_some(command.name)
         }
         Instruction::Reply(_) => None,
     })

@@ -8,10 +8,12 @@ use quorate_wire::{Broadcast, RequestBody};
 use crate::context::Context;
 use crate::effects::{DriverRequest, Effects};
 use crate::encode::Writer;
-use crate::key_request::{KeyRequest, Operation, RequestOptions};
+use crate::key_request::KeyRequest;
 use crate::login::Login;
+use crate::operation::Operation;
 use crate::pending::{ReplyFormat, Work};
 use crate::pipeline::Pipeline;
+use crate::request_options::RequestOptions;
 use crate::settings::Settings;
 
 /// A handler has replied or started its command, or else returns the text of an error reply.
@@ -24,9 +26,9 @@ pub(crate) type Command = Spec<Verb>;
 pub(crate) enum Verb {
     /// A command of `quorate-commands`, which can be a part of a transaction.
     Statement(Parse),
-    /// A command that runs only outside transactions.
+    /// A command whose handler is called only outside transactions.
     Handler(fn(&mut Call<'_>, &Args<'_>) -> Handled),
-    /// A command that runs at once even after `MULTI`.
+    /// A command whose handler is called even after `MULTI`.
     Unqueued(fn(&mut Call<'_>, &Args<'_>) -> Handled),
     /// A command that does nothing without a subcommand.
     Subcommands,
@@ -84,7 +86,7 @@ impl Call<'_> {
         self.request_from_driver(DriverRequest::Broadcast(broadcast), ReplyFormat::Fixed(reply))
     }
 
-    /// Starts an operation on one key, whose first request `body` makes.
+    /// Starts an operation on one key outside a serial keyspace, whose first request `body` makes.
     #[expect(clippy::inline_always, reason = "the callers know the operation")]
     #[inline(always)]
     pub(crate) fn begin(
@@ -101,12 +103,7 @@ impl Call<'_> {
         let kept = if is_needed { key.clone() } else { Bytes::new() };
         let token = Token::of(&key, *hash_seed).0;
         let body = body(key);
-        let mut request = KeyRequest::new(operation, token, kept, &body, options);
-        if about.is_serial {
-            // It takes another way to the keyspace's queue than the programs before and after it.
-            request.is_alone = true;
-            return self.start(Work::DeferredOne(Box::new((request, body))));
-        }
+        let request = KeyRequest::new(operation, token, kept, &body, options);
         self.pipeline.start_request(request, body, self.context, self.effects);
         Ok(())
     }

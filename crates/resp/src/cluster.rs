@@ -15,10 +15,7 @@ use std::fmt::Write;
 use quorate_types::{ClusterId, NodeId};
 
 use crate::encode::Writer;
-use crate::sections::RingSections;
-
-/// Slots of a cluster, a constant of the protocol.
-pub(crate) const SLOTS: usize = 16_384;
+use crate::sections::{RingSections, SLOTS};
 
 /// The address of a node for Redis clients.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,16 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use crate::call::Command;
+use quorate_commands::{Flag, Group};
+
+/// What statistics know of a command. They refer to it by its number, which is its index among the labels.
+#[derive(Debug)]
+pub(crate) struct Label {
+    /// Its full name, such as `client|kill`.
+    pub(crate) name: String,
+    pub(crate) group: Group,
+    pub(crate) flags: &'static [Flag],
+}
 
 /// The counts of one command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,21 +59,20 @@ impl CommandTotals {
         }
     }
 
-    /// The name and the value of the field of each of `commands` that was used, in the format of Redis.
-    pub(crate) fn fields(&self, commands: &[Command]) -> Vec<(String, String)> {
+    /// The name and the value of the field of each command that was used, in the format of Redis.
+    pub(crate) fn fields(&self, labels: &[Label]) -> Vec<(String, String)> {
         let mut totals = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let field = |(command, of): (&Command, Option<&Command>)| {
-            let Calls { count, nanos, rejected, failed } = *totals.of(command.number);
+        let field = |(number, label): (u16, &Label)| {
+            let Calls { count, nanos, rejected, failed } = *totals.of(number);
             let (usec, per_call) = (nanos / 1_000, nanos as f64 / 1e3 / count.max(1) as f64);
             let value = || {
                 format!(
                     "calls={count},usec={usec},usec_per_call={per_call:.2},rejected_calls={rejected},failed_calls={failed}"
                 )
             };
-            (count + rejected > 0).then(|| (format!("cmdstat_{}", command.full_name(of)), value()))
+            (count + rejected > 0).then(|| (format!("cmdstat_{}", label.name), value()))
         };
-        let subcommands =
-            commands.iter().flat_map(|of| of.subcommands.iter().map(move |sub| (sub, Some(of))));
-        commands.iter().map(|command| (command, None)).chain(subcommands).filter_map(field).collect()
+        // The number 0 stands for whatever is not counted.
+        (0..).zip(labels).skip(1).filter_map(field).collect()
     }
 }

@@ -34,7 +34,7 @@ use crate::command_stats::CommandTotals;
 use crate::context::Context;
 use crate::effects::{DriverReply, Effects};
 use crate::encode::Writer;
-use crate::handlers::{self, oversized, table::COMMANDS};
+use crate::handlers::{self, oversized, table};
 use crate::input::{Input, Parsed};
 use crate::limits::{AuthState, Limits};
 use crate::login::Login;
@@ -97,6 +97,7 @@ impl Connection {
             has_database: true,
             scripts: Arc::default(),
             purges: Arc::default(),
+            labels: &table::LABELS,
             command_totals: Arc::default(),
             slow_commands: Arc::default(),
             peer,
@@ -449,7 +450,8 @@ impl Connection {
         effects.counts.commands += 1;
         let Connection { context, login, pipeline, .. } = self;
         context.begin_command();
-        let mut call = Call { context, login, pipeline, effects, commands: &COMMANDS, value, closes: false };
+        let mut call =
+            Call { context, login, pipeline, effects, commands: &table::COMMANDS, value, closes: false };
         match handlers::dispatch(&mut call, args) {
             Ok(()) if call.closes => self.closing = Closing::Close,
             Ok(()) => {}
@@ -467,7 +469,8 @@ impl Connection {
     fn refuse_large_argument(&mut self, skipped: &Skipped, effects: &mut Effects) {
         if self.context.settings.about.cache_bytes_max.is_some()
             && let Some((command, position)) = skipped.without_large_argument()
-            && oversized::value_position(&command.args()) == Some(position)
+            && let Some(row) = table::command(command.args().at(0))
+            && oversized::value_position(row, &command.args()) == Some(position)
         {
             self.pipeline.begin_source(None, &command.args(), &self.context);
             return self.command(&command.args(), Value::Skipped, effects);

@@ -6,18 +6,17 @@ use quorate_types::{Consistency, KeyspacePolicy, Now, Token};
 use quorate_wire::{Request, RequestBody};
 
 use crate::cluster::ClusterMap;
-use crate::command_stats::CommandTotals;
+use crate::command_stats::{CommandTotals, Label};
 use crate::cursor::Cursor;
-use crate::effects::ClientType;
 use crate::effects::Effects;
-use crate::key_request::RequestOptions;
 use crate::pending::Work;
 use crate::purges::PurgeHorizon;
+use crate::request_options::RequestOptions;
 use crate::scan::{Scan, ScanOptions, ScanReply};
 use crate::script_cache::ScriptCache;
 use crate::sections::RingSections;
 use crate::session::{ReplyMode, Session};
-use crate::settings::{ClientInfo, Peer, Settings};
+use crate::settings::{ClientInfo, ClientType, Peer, Settings};
 use crate::slow_commands::SlowCommands;
 
 /// The settings and the time under which commands run. Handlers may change it; the pipeline only reads it.
@@ -32,6 +31,8 @@ pub(crate) struct Context {
     pub(crate) has_database: bool,
     pub(crate) scripts: Arc<ScriptCache>,
     pub(crate) purges: Arc<PurgeHorizon>,
+    /// The label of each command, by its number.
+    pub(crate) labels: &'static [Label],
     pub(crate) command_totals: Arc<CommandTotals>,
     pub(crate) slow_commands: Arc<SlowCommands>,
     pub(crate) peer: Peer,

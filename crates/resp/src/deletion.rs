@@ -21,8 +21,8 @@ use quorate_types::{
 };
 use quorate_wire::{Command, Condition, RequestBody, ResponseBody};
 
-use crate::key_request::RequestOptions;
 use crate::outcome;
+use crate::request_options::RequestOptions;
 use crate::settings::DatacenterSettings;
 
 /// How keys are deleted by a change.

@@ -8,7 +8,7 @@ use quorate_types::{KeyspaceId, NodeId};
 use quorate_wire::{Broadcast, BroadcastReply, ChannelRequest, Request};
 
 use crate::command_stats::CommandStats;
-use crate::settings::ClientInfo;
+use crate::settings::{ClientInfo, ClientType};
 use crate::subscriptions::{Confirmation, SubscriptionChange};
 
 /// A request to the driver, for connections or peers of this node. Pass its reply to [`Connection::on_driver_reply`](crate::Connection::on_driver_reply).
@@ -91,19 +91,6 @@ impl Names {
         let subject = if matches!(self, Names::Keys(_)) { Subject::Key } else { Subject::Channel };
         names.iter().map(move |name| subject(name)).chain(names.is_empty().then_some(Subject::None))
     }
-}
-
-/// The `TYPE` of a connection.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ClientType {
-    /// It has no subscription.
-    #[default]
-    Normal,
-    /// It has a subscription.
-    Subscriber,
-    /// A link between a Redis and its replica. No connection of a node has this type.
-    Replication,
 }
 
 /// The filter of `CLIENT LIST` and `CLIENT KILL`: connections that match all given fields.

@@ -1,24 +1,29 @@
 //! Looks a command up, checks its arity and the user's permissions, and calls its handler.
+//!
+//! A command on keys runs in one of two ways, between which `selected` chooses by the keyspace: `per_key` or `serial`.
 
 mod acl;
-pub(crate) mod client;
+mod client;
 mod cluster;
 mod database;
+mod help;
 mod introspection;
 mod keys;
 pub(crate) mod keyspace;
 mod kv;
 pub(crate) mod oversized;
+mod per_key;
 mod program;
 mod pubsub;
-pub(crate) mod script;
+mod script;
+mod selected;
 mod serial;
 mod slowlog;
 pub(crate) mod table;
 mod transaction;
 
 use quorate_auth::Rights;
-use quorate_commands::{Args, Group, wrong_arity};
+use quorate_commands::{Args, Flag, Group, Keys, wrong_arity};
 
 use crate::call::{Call, Command, Handled, Verb};
 use crate::effects::Names;
@@ -45,8 +50,7 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if needs_check && !call.login.is_authenticated() {
         return Err(NO_AUTH.into());
     }
-    // `EXEC` checks its own arity, as it ends the transaction in any case.
-    if !command.takes(args.len()) && command.name != "exec" {
+    if !command.takes(args.len()) && !command.has(Flag::ChecksArity) {
         return Err(wrong_arity(&command.full_name(of)));
     }
     if command.group == Group::PubSub {
@@ -57,23 +61,22 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     } else if !call.context.has_database && command.needs.without(Rights::READ_WRITE) != command.needs {
         return Err(database::NO_DATABASE.into());
     } else if needs_check {
-        let keys = if script::is_eval(command) {
-            // Outside a serial keyspace a script uses one key. If that is not its first, the audit log gets it once it is found.
-            let count = if call.context.settings.about.is_serial { usize::MAX } else { 1 };
-            script::key_positions(args).unwrap_or_default().take(count).map(|at| args.bytes(at)).collect()
-        } else {
-            command.key_positions(args).map(|at| args.bytes(at)).collect()
-        };
+        // Outside a serial keyspace a script uses one key. If that is not its first, the audit log gets it once it is found.
+        let count =
+            if command.keys == Keys::SCRIPT && !selected::takes_any_keys(call) { 1 } else { usize::MAX };
+        let keys = command.key_positions(args).take(count).map(|at| args.bytes(at)).collect();
         let name = command.full_name(of);
         call.login.authorize(&name, command.needs, keys, &call.context.settings, call.effects)?;
     }
     if call.context.session.is_subscribed
         && call.context.session.proto == Proto::Resp2
-        && let Some(handled) = pubsub::while_subscribed(call, &command.full_name(of), args)
+        && let Some(handled) = pubsub::while_subscribed(call, command, of, args)
     {
         return handled;
     }
-    if call.context.settings.about.cache_bytes_max.is_some() && oversized::sets_large_value(call, args) {
+    if call.context.settings.about.cache_bytes_max.is_some()
+        && oversized::sets_large_value(call, command, args)
+    {
         return oversized::refuse(call, command, args);
     }
     match command.verb {
@@ -81,7 +84,7 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         _ if call.context.session.transaction.is_some() => transaction::queue(call, command, args),
         Verb::Statement(parse) => {
             let statement = parse(args, call.context.for_parsing())?;
-            keys::start(call, statement, args, command.keys)
+            selected::command(call, statement, args, command)
         }
         Verb::Handler(handler) => handler(call, args),
         Verb::Subcommands => Err(wrong_arity(command.name)),
@@ -122,7 +125,7 @@ fn no_subcommand(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> Han
         return Err(NO_AUTH.into());
     }
     if let Some(error) = refusal(command.name, args, 1) {
-        if command.name == "cluster" {
+        if command.has(Flag::NeedsCluster) {
             cluster::map(call)?;
         }
         return Err(error);

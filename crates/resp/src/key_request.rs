@@ -1,181 +1,19 @@
-//! An operation on one key, from its request to its reply.
-//!
-//! Most operations are one request. Some are several, one after the other: `GETEX` reads and then sets the expiry, and
-//! `DEL` has up to three steps. Other operations on the key wait until the last one is answered.
+//! An operation on one key that has started: its further requests, and what its last response says.
+
+mod reply;
 
 use bytes::Bytes;
-use quorate_commands::{KeyState, Part, Read, Reply, WRONG_TYPE};
+use quorate_commands::{Part, Read, Reply};
 use quorate_types::collection::has_mark;
-use quorate_types::{CausalContext, Consistency, KeyspaceId, ReadOutcome, Record, Version, WriteOutcome};
+use quorate_types::{KeyspaceId, ReadOutcome, Record, Version, WriteOutcome};
 use quorate_wire::{
-    Command, CommandResult, CopyView, Executed, ExpiryRequest, Explanation, Output, Program, RequestBody,
-    ResponseBody, SENT_ONCE, Watch,
+    Command, CommandResult, CopyView, Executed, ExpiryRequest, Explanation, RequestBody, ResponseBody, Watch,
 };
 
-use crate::change::{Change, undecided};
-use crate::deletion::Deletion;
-use crate::effects::Counts;
-use crate::encode::Writer;
+use crate::operation::Operation;
 use crate::order::Mode;
-use crate::outcome;
-use crate::rename::Rename;
-use crate::settings::{ServerInfo, Settings};
-
-/// The operation, and with it the format of the reply.
-#[derive(Debug)]
-pub(crate) enum Operation {
-    Get,
-    /// A get whose reply is computed from the record.
-    Read(Read),
-    /// A get whose reply is 1 if the key exists, and 0 otherwise.
-    Exists,
-    /// A write with the reply `OK`.
-    Set,
-    /// A deletion in place of a `SET` whose value is too large. Its reply is always an error.
-    RefusedSet {
-        value_bytes_max: usize,
-    },
-    /// A write with version and acknowledgements in the reply.
-    PutMeta,
-    Expire,
-    Del(Box<Deletion>),
-    /// A read, then a change of the expiry.
-    GetEx {
-        expiry: ExpiryRequest,
-        found: Option<Box<Record>>,
-    },
-    /// A read, then, if it expires, a change of the expiry.
-    Persist {
-        expires: bool,
-    },
-    Change(Change),
-    /// A program of one command or script.
-    Program,
-    /// A program whose reply is an array.
-    Transaction,
-    /// A command of a serial keyspace whose reply is small, so that many may be in progress.
-    SmallReply,
-    /// A command of a serial keyspace that may wait for an element.
-    Blocking,
-    /// A read of the state that `EXEC` will compare.
-    Watch,
-    /// The same for these keys of a serial keyspace.
-    WatchKeys(Box<[Bytes]>),
-    /// A rename to the key of the request.
-    Rename(Box<Rename>),
-    GetMeta,
-    Explain,
-    /// A read from as many replicas as should have the key, then an explanation to count those that do.
-    CountReplicas {
-        read: bool,
-    },
-}
-
-impl Operation {
-    /// Whether it fetches a value, whose size is unknown.
-    pub(crate) fn reads(&self) -> bool {
-        match self {
-            Operation::Set
-            | Operation::RefusedSet { .. }
-            | Operation::PutMeta
-            | Operation::Expire
-            | Operation::SmallReply => false,
-            // A round holds the whole value, whatever it returns; that of a counter is small.
-            Operation::Change(change) => !change.is_increment,
-            _ => true,
-        }
-    }
-
-    fn is_barrier(&self) -> bool {
-        matches!(
-            self,
-            Operation::Watch | Operation::WatchKeys(_) | Operation::Blocking | Operation::Rename(_)
-        )
-    }
-
-    /// Whether a second request on the key may follow.
-    pub(crate) fn may_need_second_request(&self) -> bool {
-        matches!(
-            self,
-            Operation::Del(_)
-                | Operation::GetEx { .. }
-                | Operation::Persist { .. }
-                | Operation::CountReplicas { .. }
-        )
-    }
-}
-
-/// Keyspace, levels and version of requests.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct RequestOptions {
-    pub(crate) keyspace: KeyspaceId,
-    pub(crate) read: Option<Consistency>,
-    pub(crate) write: Option<Consistency>,
-    /// The version of the first attempt, if this repeats a write.
-    pub(crate) version: Option<Version>,
-    /// Whether requests get the contexts of the session.
-    pub(crate) is_in_session: bool,
-}
-
-impl RequestOptions {
-    pub(crate) fn get(self, key: Bytes) -> RequestBody {
-        if self.is_in_session {
-            return self.causal_get(key, Box::default());
-        }
-        RequestBody::Get { keyspace: self.keyspace, key, level: self.read }
-    }
-
-    pub(crate) fn put(self, key: Bytes, value: Bytes, expiry: ExpiryRequest) -> RequestBody {
-        if self.is_in_session {
-            return self.causal_write(key, Some(value), expiry, Box::default());
-        }
-        let RequestOptions { keyspace, write: level, version, .. } = self;
-        RequestBody::Put { keyspace, key, value, level, expiry, version }
-    }
-
-    pub(crate) fn delete(self, key: Bytes) -> RequestBody {
-        if self.is_in_session {
-            return self.causal_write(key, None, ExpiryRequest::Never, Box::default());
-        }
-        RequestBody::Delete { keyspace: self.keyspace, key, level: self.write, version: self.version }
-    }
-
-    pub(crate) fn causal_get(self, key: Bytes, context: Box<CausalContext>) -> RequestBody {
-        RequestBody::CausalGet { keyspace: self.keyspace, key, level: self.read, context }
-    }
-
-    pub(crate) fn causal_write(
-        self,
-        key: Bytes,
-        value: Option<Bytes>,
-        expiry: ExpiryRequest,
-        context: Box<CausalContext>,
-    ) -> RequestBody {
-        let RequestOptions { keyspace, write: level, version, .. } = self;
-        RequestBody::CausalWrite {
-            keyspace,
-            key,
-            value: value.map(Box::new),
-            level,
-            expiry,
-            version,
-            context,
-        }
-    }
-
-    pub(crate) fn change(self, key: Bytes, commands: Vec<Command>) -> RequestBody {
-        RequestBody::Change { keyspace: self.keyspace, key, commands, id: Some(SENT_ONCE) }
-    }
-
-    pub(crate) fn program(self, key: Option<Bytes>, program: Program) -> RequestBody {
-        RequestBody::Program { keyspace: self.keyspace, key, program: Box::new(program) }
-    }
-
-    pub(crate) fn expire(self, key: Bytes, expiry: ExpiryRequest) -> RequestBody {
-        let RequestOptions { keyspace, read, write, .. } = self;
-        RequestBody::Expire { keyspace, key, expiry, read, write, version: None }
-    }
-}
+use crate::request_options::RequestOptions;
+use crate::settings::Settings;
 
 /// An operation on one key that has started. It keeps the last response until its reply is written.
 #[derive(Debug)]
@@ -208,29 +46,7 @@ impl KeyRequest {
         body: &RequestBody,
         options: RequestOptions,
     ) -> KeyRequest {
-        let mode = match operation {
-            Operation::Get
-            | Operation::Read(_)
-            | Operation::Exists
-            | Operation::GetMeta
-            | Operation::Watch
-            | Operation::WatchKeys(_)
-            | Operation::Explain
-            | Operation::CountReplicas { .. } => Mode::Read,
-            Operation::Set
-            | Operation::RefusedSet { .. }
-            | Operation::PutMeta
-            | Operation::Expire
-            | Operation::Del(_)
-            | Operation::GetEx { .. }
-            | Operation::Persist { .. }
-            | Operation::Program
-            | Operation::Transaction
-            | Operation::SmallReply
-            | Operation::Blocking
-            | Operation::Rename(_)
-            | Operation::Change(_) => Mode::Write,
-        };
+        let mode = operation.mode();
         let sent_bytes = match body {
             RequestBody::Change { commands, .. } => Command::memory_of(commands) as u32,
             RequestBody::Program { program, .. } => program.bytes() as u32,
@@ -407,43 +223,6 @@ impl KeyRequest {
         None
     }
 
-    /// The error, if it failed.
-    #[inline]
-    pub(crate) fn error(&self) -> Option<String> {
-        match (&self.operation, self.answer.as_ref()?) {
-            (Operation::Get, ResponseBody::Read(ReadOutcome::Found { .. }))
-            | (Operation::Set, ResponseBody::Write(WriteOutcome::Written { .. })) => None,
-            (Operation::Change(_), answer) => Change::error(answer),
-            (_, answer) => self.error_of(answer),
-        }
-    }
-
-    /// The less frequent cases of [`KeyRequest::error`].
-    #[inline(never)]
-    fn error_of(&self, answer: &ResponseBody) -> Option<String> {
-        match (&self.operation, answer) {
-            (Operation::Rename(rename), _) => rename.error(answer),
-            (&Operation::RefusedSet { value_bytes_max }, _) => {
-                Some(outcome::after_refused_set(value_bytes_max, answer))
-            }
-            (
-                Operation::Program | Operation::SmallReply | Operation::Blocking | Operation::WatchKeys(_),
-                ResponseBody::Executed(executed),
-            ) => executed.errors().next().cloned(),
-            (_, ResponseBody::Executed(executed)) => match &executed.output {
-                Output::Aborted(error) => {
-                    Some(format!("EXECABORT Transaction discarded, nothing was written: {error}"))
-                }
-                _ => None,
-            },
-            (
-                Operation::Program | Operation::SmallReply | Operation::Blocking | Operation::Transaction,
-                _,
-            ) => undecided(answer),
-            _ => outcome::error(answer),
-        }
-    }
-
     /// Whether a write changed nothing, as the key does not exist or a condition was false.
     pub(crate) fn changed_nothing(&self) -> bool {
         matches!(&self.answer, Some(ResponseBody::Read(_))) && self.error().is_none()
@@ -495,82 +274,6 @@ impl KeyRequest {
             Operation::Exists => i64::from(self.record().is_some()),
             Operation::Del(deletion) => i64::from(deletion.existed),
             _ => 1,
-        }
-    }
-
-    /// Writes the reply at time `wall_ms`. `seed` is for commands that choose at random.
-    pub(crate) fn reply(
-        &self,
-        about: &ServerInfo,
-        wall_ms: u64,
-        seed: u64,
-        counts: &mut Counts,
-        w: &mut Writer<'_>,
-    ) {
-        if let Some(mut error) = self.error() {
-            error.extend(self.cause.as_ref().map(|cause| format!("; {cause}")));
-            return w.error(&error);
-        }
-        let (record, value) = (self.record(), self.value());
-        match &self.operation {
-            Operation::Get | Operation::GetEx { .. } | Operation::GetMeta
-                if value.is_some_and(|value| has_mark(value)) =>
-            {
-                counts.errors += 1;
-                w.error(WRONG_TYPE);
-            }
-            Operation::Get | Operation::GetEx { .. } => w.bulk_or_null(value.map(|value| &value[..])),
-            Operation::Read(read) => {
-                let reply = read.reply(&KeyState {
-                    value: record.map(|_| value.cloned().unwrap_or_default()),
-                    expires_at_ms: record.and_then(|record| record.expiry.at_ms),
-                    wall_ms,
-                    seed,
-                    ..KeyState::default()
-                });
-                if let Reply::Error(error) = &reply {
-                    counts.errors += 1;
-                    counts.add_limit_of(error);
-                }
-                w.reply(&reply);
-            }
-            Operation::Exists | Operation::Del(_) => w.integer(self.count()),
-            Operation::Change(change) => change.reply(self.results(), w),
-            Operation::Program | Operation::SmallReply | Operation::Blocking | Operation::Transaction => {
-                match self.executed().map(|executed| &executed.output) {
-                    Some(Output::Finished { replies, .. }) => {
-                        if matches!(self.operation, Operation::Transaction) {
-                            w.array(replies.len());
-                        }
-                        w.replies(replies);
-                    }
-                    _ => w.reply(&Reply::NullArray),
-                }
-            }
-            Operation::Set
-            | Operation::RefusedSet { .. }
-            | Operation::Watch
-            | Operation::WatchKeys(_)
-            | Operation::Rename(_) => {
-                w.status("OK");
-            }
-            Operation::CountReplicas { .. } => w.count(self.acked().unwrap_or(0).into()),
-            Operation::Expire | Operation::Persist { .. } => w.integer(i64::from(self.acked().is_some())),
-            Operation::PutMeta | Operation::GetMeta | Operation::Explain => self.reply_kv(about, w),
-        }
-    }
-
-    fn reply_kv(&self, about: &ServerInfo, w: &mut Writer<'_>) {
-        let mark = self.is_superseded.then_some(crate::kv_replies::SUPERSEDED);
-        match &self.answer {
-            Some(ResponseBody::Write(outcome)) => crate::kv_replies::written(outcome, None, mark, w),
-            Some(ResponseBody::SiblingWritten { outcome, context }) => {
-                crate::kv_replies::written(outcome, Some(context), mark, w);
-            }
-            Some(ResponseBody::Siblings(siblings)) => crate::kv_replies::siblings(siblings, about, w),
-            Some(ResponseBody::Read(outcome)) => crate::kv_replies::read(outcome, w),
-            Some(ResponseBody::Explain(explanation)) => crate::kv_replies::explained(explanation, about, w),
-            _ => w.null(),
         }
     }
 }

@@ -70,6 +70,7 @@ mod kv_replies;
 mod limits;
 mod login;
 mod multi_key;
+mod operation;
 mod order;
 mod outcome;
 mod parse;
@@ -79,6 +80,7 @@ mod program;
 mod purges;
 mod push;
 mod rename;
+mod request_options;
 mod scan;
 mod script_cache;
 mod sections;
@@ -97,9 +99,7 @@ mod wait;
 pub use cluster::{ClusterEndpoint, ClusterMap};
 pub use command_stats::{CommandStats, CommandTotals};
 pub use connection::Connection;
-pub use effects::{
-    AccessEvent, ClientFilter, ClientType, Counts, DriverReply, DriverRequest, Effects, Names,
-};
+pub use effects::{AccessEvent, ClientFilter, Counts, DriverReply, DriverRequest, Effects, Names};
 pub use encode::{Proto, Writer};
 pub use held_messages::HeldMessages;
 pub use info::{expired_counter, expiring_counter};
@@ -110,7 +110,7 @@ pub use purges::PurgeHorizon;
 pub use push::Push;
 pub use quorate_commands::may_block;
 pub use script_cache::ScriptCache;
-pub use settings::{ClientInfo, DatacenterSettings, Peer, REDIS_VERSION, ServerInfo, Settings};
+pub use settings::{ClientInfo, ClientType, DatacenterSettings, Peer, REDIS_VERSION, ServerInfo, Settings};
 pub use slow_commands::SlowCommands;
 pub use subscriptions::{Confirmation, SubscriptionChange, Subscriptions};
 

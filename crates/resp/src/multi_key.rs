@@ -15,8 +15,10 @@ use crate::deletion::{AtomicPlan, Deletion};
 use crate::effects::Counts;
 use crate::encode::Writer;
 use crate::flow_control::FlowControl;
-use crate::key_request::{KeyRequest, Operation, RequestOptions};
+use crate::key_request::KeyRequest;
+use crate::operation::Operation;
 use crate::outcome;
+use crate::request_options::RequestOptions;
 use crate::split::SplitTransaction;
 use crate::wait::Wait;
 

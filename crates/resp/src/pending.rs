@@ -15,11 +15,11 @@ use crate::Proto;
 use crate::cluster::ClusterView;
 use crate::effects::DriverRequest;
 use crate::info::Sections;
-use crate::key_request::{KeyRequest, Operation};
+use crate::key_request::KeyRequest;
 use crate::multi_key::MultiKey;
+use crate::operation::Operation;
 use crate::scan::Scan;
 use crate::slow_commands::SlowQuery;
-use crate::timing::Started;
 use crate::wait::Wait;
 
 /// Bits for the request index: enough for the maximum number of arguments.
@@ -35,6 +35,15 @@ pub(crate) fn number(position: u64, request: usize) -> u64 {
 /// The command and the request index in a number.
 pub(crate) fn command_and_request(number: u64) -> (u64, usize) {
     (number >> REQUEST_BITS, (number & ((1 << REQUEST_BITS) - 1)) as usize)
+}
+
+/// Which command was started, and where its arguments are.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Started {
+    /// Its number in the table of commands, or 0 if it is not counted.
+    pub(crate) number: u16,
+    /// Its first byte in its buffer.
+    pub(crate) base: u32,
 }
 
 /// One command.

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use quorate_types::{ReadOutcome, WriteOutcome};
 use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
 
-use crate::key_request::RequestOptions;
 use crate::outcome;
+use crate::request_options::RequestOptions;
 
 /// The old key of a `RENAME`, and how far it has come.
 #[derive(Debug)]

@@ -12,7 +12,8 @@ use std::ops::Range;
 
 use quorate_types::PARTITIONS;
 
-use crate::cluster::SLOTS;
+/// Slots of a cluster, a constant of the protocol.
+pub(crate) const SLOTS: usize = 16_384;
 
 /// The number of sections, and the index of the node's own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,8 @@ use quorate_types::{CausalContext, KeyspaceId, ReadOutcome, Token, Version, Writ
 use quorate_wire::{Request, RequestBody, ResponseBody};
 
 use crate::effects::Counts;
-use crate::key_request::{KeyRequest, Operation};
+use crate::key_request::KeyRequest;
+use crate::operation::Operation;
 
 /// Keys that a session remembers. Above, it forgets the least recently used.
 pub(crate) const SESSION_KEYS_MAX: usize = 65_536;

@@ -8,7 +8,8 @@ use quorate_types::{Consistency, Mono, Receipt};
 use quorate_wire::Watch;
 
 use crate::Proto;
-use crate::key_request::{KeyRequest, Operation};
+use crate::key_request::KeyRequest;
+use crate::operation::Operation;
 use crate::seen::SeenKeys;
 use crate::transaction::{Transaction, Watched};
 use crate::unreplicated_writes::UnreplicatedWrites;

@@ -131,6 +131,19 @@ pub struct Peer {
     pub local_addr: String,
 }
 
+/// The `TYPE` of a connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ClientType {
+    /// It has no subscription.
+    #[default]
+    Normal,
+    /// It has a subscription.
+    Subscriber,
+    /// A link between a Redis and its replica. No connection of a node has this type.
+    Replication,
+}
+
 /// A connection, for `CLIENT LIST` and `CLIENT KILL`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClientInfo {
@@ -147,7 +160,7 @@ pub struct ClientInfo {
     /// The number of its database.
     pub database: usize,
     /// Whether it is a subscriber.
-    pub client_type: crate::ClientType,
+    pub client_type: ClientType,
     /// The protocol version.
     pub protocol: u8,
     /// When it was accepted, wall milliseconds.

@@ -146,11 +146,17 @@ impl SlowCommands {
     }
 }
 
+/// Replaces the arguments of a command, which may include a password.
+pub(crate) fn redact(mut words: Words) -> Words {
+    if words.len() > 1 {
+        words.truncate(1);
+        words.push(REDACTED.to_vec());
+    }
+    words
+}
+
 /// What an entry keeps of a command.
 pub(crate) fn abbreviate(args: &Args<'_>) -> Words {
-    if args.len() > 1 && (args.is(0, "AUTH") || args.is(0, "HELLO")) {
-        return vec![args.at(0).to_vec(), REDACTED.to_vec()];
-    }
     let shown = if args.len() > ARGUMENTS_MAX { ARGUMENTS_MAX - 1 } else { args.len() };
     let word = |at| match args.at(at).split_at_checked(ARGUMENT_BYTES_MAX) {
         None | Some((_, [])) => args.at(at).to_vec(),

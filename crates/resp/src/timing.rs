@@ -9,29 +9,20 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use quorate_commands::{Args, Group};
+use quorate_commands::{Args, Flag, Group};
 use quorate_types::{KeyspaceId, Mono};
 
 use crate::command_stats::CommandStats;
 use crate::context::Context;
-use crate::handlers::table;
 use crate::limits::AuthState;
 use crate::parse::{Parser, Step};
-use crate::slow_commands::{SlowCommand, Words, abbreviate};
+use crate::pending::Started;
+use crate::slow_commands::{SlowCommand, Words, abbreviate, redact};
 
 /// The commands of further buffers are abbreviated when they start.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 /// The capacity for sources that an idle connection keeps.
 const IDLE_CAPACITY: usize = 4;
-
-/// Which command was started, and where its arguments are.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Started {
-    /// Its number in the table of commands, or 0 if it is not counted.
-    pub(crate) number: u16,
-    /// Its first byte in its buffer.
-    pub(crate) base: u32,
-}
 
 /// Where the arguments of the commands from a position on are.
 #[derive(Debug)]
@@ -153,12 +144,12 @@ impl Timing {
         let source = self.sources.iter().rfind(|source| source.first_position <= position);
         let Some(source) = source.filter(|_| command.number != 0) else { return };
         let Some(words) = source.words(command.base as usize, context) else { return };
-        let is_on_channels = table::command(&words[0]).is_some_and(|row| row.group == Group::PubSub);
+        let label = &context.labels[usize::from(command.number)];
         context.slow_commands.add(SlowCommand {
             wall_ms: context.now.wall_ms,
             nanos,
-            words,
-            keyspace: if is_on_channels {
+            words: if label.flags.contains(&Flag::Secret) { redact(words) } else { words },
+            keyspace: if label.group == Group::PubSub {
                 context.settings.about.channels_keyspace()
             } else {
                 source.keyspace

@@ -18,7 +18,7 @@ use crate::state::KeyState;
 use crate::statement::{Parse, error_text};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
-    "hdel" -3 Write READ_WRITE ONE Hash "2.0.0" |args, _| removal(args, |args, key| remove_members(args, key, Hash));
+    "hdel" -3 Write READ_WRITE ONE Hash [Drains] "2.0.0" |args, _| removal(args, |args, key| remove_members(args, key, Hash));
         "HDEL key field [field ...]"
         "Removes fields, and returns how many of them existed.";
     "hexists" 3 Read READ ONE Hash "2.0.0" |args, _| read(args, |args, key| field(args, key).map(presence));

@@ -24,7 +24,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "llen" 2 Read READ ONE List "1.0.0" |_, _| length(List);
         "LLEN key"
         "Returns the number of elements.";
-    "lpop" -2 Write READ_WRITE ONE List "1.0.0" |args, _| removal(args, |args, key| pop(args, key, Front));
+    "lpop" -2 Write READ_WRITE ONE List [Drains] "1.0.0" |args, _| removal(args, |args, key| pop(args, key, Front));
         "LPOP key [count]"
         "Removes the first elements, and returns them.";
     "lpos" -3 Read READ ONE List "6.0.6" |args, _| read(args, search);
@@ -39,16 +39,16 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "lrange" 4 Read READ ONE List "1.0.0" |args, _| read(args, range);
         "LRANGE key start stop"
         "Returns the elements between two indexes.";
-    "lrem" 4 Write READ_WRITE ONE List "1.0.0" |args, _| removal(args, remove);
+    "lrem" 4 Write READ_WRITE ONE List [Drains] "1.0.0" |args, _| removal(args, remove);
         "LREM key count element"
         "Removes the first occurrences of an element, the last with a negative count, or all with 0. Returns how many.";
     "lset" 4 Write READ_WRITE ONE List "1.0.0" |args, _| write(args, set);
         "LSET key index element"
         "Replaces the element at an index.";
-    "ltrim" 4 Write READ_WRITE ONE List "1.0.0" |args, _| write(args, trim);
+    "ltrim" 4 Write READ_WRITE ONE List [Drains] "1.0.0" |args, _| write(args, trim);
         "LTRIM key start stop"
         "Keeps only the elements between two indexes.";
-    "rpop" -2 Write READ_WRITE ONE List "1.0.0" |args, _| removal(args, |args, key| pop(args, key, Back));
+    "rpop" -2 Write READ_WRITE ONE List [Drains] "1.0.0" |args, _| removal(args, |args, key| pop(args, key, Back));
         "RPOP key [count]"
         "Removes the last elements, and returns them.";
     "rpush" -3 Write READ_WRITE ONE List "1.0.0" |args, _| write(args, |args, key| push(args, key, Back));

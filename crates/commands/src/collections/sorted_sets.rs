@@ -35,10 +35,10 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "zmscore" -3 Read READ ONE SortedSet "6.2.0" |args, _| read(args, score_of_each);
         "ZMSCORE key member [member ...]"
         "Returns the scores of members.";
-    "zpopmax" -2 Write READ_WRITE ONE SortedSet "5.0.0" |args, _| removal(args, |args, key| pop(args, key, Back));
+    "zpopmax" -2 Write READ_WRITE ONE SortedSet [Drains] "5.0.0" |args, _| removal(args, |args, key| pop(args, key, Back));
         "ZPOPMAX key [count]"
         "Removes the highest members, and returns them with their scores.";
-    "zpopmin" -2 Write READ_WRITE ONE SortedSet "5.0.0" |args, _| removal(args, |args, key| pop(args, key, Front));
+    "zpopmin" -2 Write READ_WRITE ONE SortedSet [Drains] "5.0.0" |args, _| removal(args, |args, key| pop(args, key, Front));
         "ZPOPMIN key [count]"
         "Removes the lowest members, and returns them with their scores.";
     "zrandmember" -2 Read READ ONE SortedSet "6.2.0" |args, _| read(args, |args, key| random::members(args, key, SortedSet));
@@ -61,18 +61,18 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "zrank" -3 Read READ ONE SortedSet "2.0.0" |args, _| read(args, |args, key| rank(args, key, Front));
         "ZRANK key member [WITHSCORE]"
         "Returns the position of a member, counted from the lowest.";
-    "zrem" -3 Write READ_WRITE ONE SortedSet "1.2.0" |args, _| removal(args, |args, key| remove_members(args, key, SortedSet));
+    "zrem" -3 Write READ_WRITE ONE SortedSet [Drains] "1.2.0" |args, _| removal(args, |args, key| remove_members(args, key, SortedSet));
         "ZREM key member [member ...]"
         "Removes members, and returns how many of them existed.";
-    "zremrangebylex" 4 Write READ_WRITE ONE SortedSet "2.8.9"
+    "zremrangebylex" 4 Write READ_WRITE ONE SortedSet [Drains] "2.8.9"
         |args, _| removal(args, |args, key| ranges::remove(args, key, By::Member));
         "ZREMRANGEBYLEX key min max"
         "Removes the members between two strings, and returns how many. All scores must be equal.";
-    "zremrangebyrank" 4 Write READ_WRITE ONE SortedSet "2.0.0"
+    "zremrangebyrank" 4 Write READ_WRITE ONE SortedSet [Drains] "2.0.0"
         |args, _| removal(args, |args, key| ranges::remove(args, key, By::Rank));
         "ZREMRANGEBYRANK key start stop"
         "Removes the members between two ranks, and returns how many.";
-    "zremrangebyscore" 4 Write READ_WRITE ONE SortedSet "1.2.0"
+    "zremrangebyscore" 4 Write READ_WRITE ONE SortedSet [Drains] "1.2.0"
         |args, _| removal(args, |args, key| ranges::remove(args, key, By::Score));
         "ZREMRANGEBYSCORE key min max"
         "Removes the members between two scores, and returns how many.";

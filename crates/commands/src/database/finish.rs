@@ -16,16 +16,6 @@ use crate::tree::{Large, PageId, due_key, is_due_key};
 /// changing back and forth.
 const FLAT_PAGES_MAX: usize = 4;
 
-/// Commands that must work when disk or memory is full, because they empty queues. They may write a few more bytes than before.
-const DRAINING_COMMANDS: &str = "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin del getdel hdel lmove lmpop lpop \
-    lrem ltrim rpop rpoplpush smove spop srem unlink xack xackdel xautoclaim xclaim xdel xdelex xreadgroup xtrim zmpop \
-    zpopmax zpopmin zrem zremrangebylex zremrangebyrank zremrangebyscore";
-
-/// Whether the writing command `name` may be refused for lack of room.
-pub(super) fn may_grow(name: &str) -> bool {
-    !DRAINING_COMMANDS.split(' ').any(|draining| draining == name)
-}
-
 impl Database {
     /// Ends the run.
     pub fn finish(mut self) -> Finished {

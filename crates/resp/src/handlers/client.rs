@@ -4,12 +4,12 @@ use quorate_auth::DEFAULT_USER;
 use quorate_commands::{Args, Reply, SYNTAX_ERROR, unsupported};
 
 use crate::call::{Call, Handled};
-use crate::effects::{AccessEvent, ClientFilter, ClientType, DriverRequest};
+use crate::effects::{AccessEvent, ClientFilter, DriverRequest};
 use crate::encode::Proto;
 use crate::login::Login;
 use crate::pending::ReplyFormat;
 use crate::session::{ReplyMode, Session};
-use crate::settings::REDIS_VERSION;
+use crate::settings::{ClientType, REDIS_VERSION};
 
 const HELLO_WITHOUT_AUTH: &str = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO \
     <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at \

@@ -6,16 +6,25 @@
 use quorate_commands::{Args, NOT_A_NUMBER, Reply, unsupported};
 use quorate_types::is_name;
 
+use super::program;
 use crate::call::{Call, Handled};
 use crate::context::Context;
 use crate::effects::DriverRequest;
 use crate::pending::ReplyFormat;
 use crate::settings::ServerInfo;
+use crate::transaction::NotQueued;
 
 pub(super) const NO_DATABASE: &str = "UNSUPPORTED the last SELECT of this connection was refused, so it has no database; \
     nothing was done. Send that SELECT again to see why";
 
 pub(super) fn select(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    if call.context.session.transaction.is_some() {
+        // A transaction stays in one keyspace.
+        if is_selected(call, args) {
+            return program::queue(call, |open| open.add_reply(Reply::OK));
+        }
+        return program::queue(call, |_| Err(NotQueued::Unsupported("SELECT".into())));
+    }
     call.context.has_database = is_selected(call, args);
     if call.context.has_database {
         return call.ok();
@@ -30,7 +39,7 @@ pub(super) fn select(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 }
 
 /// Whether this `SELECT` would change nothing.
-pub(super) fn is_selected(call: &Call<'_>, args: &Args<'_>) -> bool {
+fn is_selected(call: &Call<'_>, args: &Args<'_>) -> bool {
     let Context { settings, policy, has_database, .. } = &*call.context;
     let about = &settings.about;
     // Since the last `SELECT`, the keyspace may have been dropped, and the user or its rights may have changed.

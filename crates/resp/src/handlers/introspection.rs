@@ -2,10 +2,11 @@
 
 use quorate_auth::Rights;
 use quorate_commands::{
-    Access, Args, Keys, PATTERN_TOO_SLOW, SYNTAX_ERROR, check_reply_size, glob, unsupported,
+    Access, Args, Flag, Keys, Movable, PATTERN_TOO_SLOW, SYNTAX_ERROR, check_reply_size, glob, script_keys,
+    unsupported,
 };
 
-use super::{script, slowlog};
+use super::{pubsub, slowlog};
 use crate::call::{Call, Command, Handled};
 use crate::encode::Writer;
 use crate::info::Sections;
@@ -45,23 +46,6 @@ pub(super) fn describe(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     })
 }
 
-/// The subcommands of a command, in the format of Redis.
-pub(super) fn help(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
-    let Some(command) = Command::find(call.commands, args.at(0)) else { return Ok(()) };
-    if command.name == "cluster" {
-        super::cluster::map(call)?;
-    }
-    let name = command.name.to_uppercase();
-    call.reply(|w| {
-        w.array(1 + 2 * command.subcommands.len());
-        w.status(&format!("{name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"));
-        for sub in command.subcommands {
-            w.status(sub.syntax.strip_prefix(&name).unwrap_or(sub.syntax).trim_start());
-            w.status(&format!("    {}", sub.summary));
-        }
-    })
-}
-
 pub(super) fn docs(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let asked: Vec<_> = asked(call, args)?.into_iter().flatten().collect();
     call.reply(|w| {
@@ -86,14 +70,14 @@ pub(super) fn get_keys(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if !command.takes(arguments) {
         return Err("ERR Invalid number of arguments specified for command".into());
     }
-    let keys: Vec<usize> = if script::is_eval(command) {
-        script::key_positions(&args.skip(2))?.collect()
-    } else {
-        if command.keys.movable.is_some_and(|movable| movable.positions(&args.skip(2)).is_none()) {
+    match command.keys.movable {
+        Some(Movable::Script) => _ = script_keys(&args.skip(2))?,
+        Some(movable) if movable.positions(&args.skip(2)).is_none() => {
             return Err("ERR Invalid arguments specified for command".into());
         }
-        command.key_positions(&args.skip(2)).collect()
-    };
+        _ => {}
+    }
+    let keys: Vec<usize> = command.key_positions(&args.skip(2)).collect();
     if keys.is_empty() {
         return Err("ERR The command has no key arguments".into());
     }
@@ -128,7 +112,7 @@ pub(super) fn config_set(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     };
     call.effects.counts.refused += 1;
     let advice = if args.at(other).eq_ignore_ascii_case(b"notify-keyspace-events") {
-        super::pubsub::USE_A_WATCH
+        pubsub::USE_A_WATCH
     } else {
         "a node takes its settings from its config file"
     };
@@ -204,9 +188,9 @@ fn flags(command: &Command) -> Vec<&'static str> {
     if command.needs == Rights::NONE {
         flags.push("no_auth");
     }
-    if script::is_eval(command) || command.keys.movable.is_some() {
+    if command.keys.movable.is_some() {
         flags.push("movablekeys");
-    } else if command.keys == Keys::ONE || command.keys == Keys::NONE && command.name != "keys" {
+    } else if command.keys == Keys::ONE || command.keys == Keys::NONE && !command.has(Flag::FindsKeys) {
         flags.push("fast");
     }
     flags

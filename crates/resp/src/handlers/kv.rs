@@ -8,8 +8,9 @@ use quorate_commands::{Access, Args, SYNTAX_ERROR, expiry_option, string_argumen
 use quorate_types::{CausalContext, Consistency, Version};
 use quorate_wire::{ExpiryRequest, RequestBody};
 
+use super::selected;
 use crate::call::{Call, Handled};
-use crate::key_request::Operation;
+use crate::operation::Operation;
 use crate::pending::Work;
 
 /// A repeated write must expire when the first one does.
@@ -74,7 +75,7 @@ pub(super) fn get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         Some(context) => options.causal_get(key, context),
         None => options.get(key),
     };
-    call.begin(operation, key, options, body)
+    selected::request(call, operation, key, options, body)
 }
 
 pub(super) fn put(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
@@ -101,7 +102,7 @@ fn write(call: &mut Call<'_>, key: Bytes, value: Option<Bytes>, given: Options) 
         (None, Some(value)) => options.put(key, value, expiry),
         (None, None) => options.delete(key),
     };
-    call.begin(operation, key, options, body)
+    selected::request(call, operation, key, options, body)
 }
 
 pub(super) fn session(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
@@ -154,7 +155,7 @@ pub(super) fn receipt(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 
 pub(super) fn explain(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let (key, options) = (args.bytes(1), call.context.request_options());
-    call.begin(Operation::Explain, key, options, |key| RequestBody::Explain {
+    selected::request(call, Operation::Explain, key, options, |key| RequestBody::Explain {
         keyspace: options.keyspace,
         key,
     })

@@ -1,11 +1,12 @@
 //! The commands for publishing and subscribing.
 
 use bytes::Bytes;
-use quorate_commands::{Args, commands, unsupported};
+use quorate_commands::{Args, Flag, commands, unsupported};
 use quorate_wire::ChannelKind::{self, Pattern, Plain, Sharded};
 use quorate_wire::{Broadcast, ChannelRequest};
 
-use crate::call::Verb::{Handler, Subcommands};
+use super::help::help;
+use crate::call::Verb::{Handler, Statement, Subcommands};
 use crate::call::{Call, Command, Handled};
 use crate::effects::DriverRequest;
 use crate::pending::ReplyFormat;
@@ -19,31 +20,31 @@ pub(super) const USE_A_WATCH: &str =
     "to follow keys, use a watch (kvctl watch, or GET /api/v1/watch; see docs/watch.md)";
 
 pub(super) const COMMANDS: &[Command] = commands! {
-    "psubscribe" -2 None READ NONE PubSub "2.0.0" Handler(|call, args| subscribe(call, args, Pattern));
+    "psubscribe" -2 None READ NONE PubSub [Subscribes, WhileSubscribed] "2.0.0" Handler(|call, args| subscribe(call, args, Pattern));
         "PSUBSCRIBE pattern [pattern ...]"
         "Subscribes to the channels that match the patterns.";
-    "publish" 3 None WRITE NONE PubSub "2.0.0" Handler(|call, args| publish(call, args, Plain));
+    "publish" 3 None WRITE NONE PubSub [Publishes, InTransactions] "2.0.0" Handler(|call, args| publish(call, args, Plain));
         "PUBLISH channel message"
         "Sends a message to the subscribers at all nodes, and returns their number in this data centre.";
     "pubsub" -2 None LOGIN NONE PubSub "2.8.0" Subcommands, PUBSUB;
         "PUBSUB subcommand"
         "Describes the subscriptions at all nodes, or with resp.cluster at this node.";
-    "punsubscribe" -1 None LOGIN NONE PubSub "2.0.0" Handler(|call, args| unsubscribe(call, args, Pattern));
+    "punsubscribe" -1 None LOGIN NONE PubSub [WhileSubscribed] "2.0.0" Handler(|call, args| unsubscribe(call, args, Pattern));
         "PUNSUBSCRIBE [pattern ...]"
         "Unsubscribes from these patterns, or from all.";
-    "spublish" 3 None WRITE NONE PubSub "7.0.0" Handler(|call, args| publish(call, args, Sharded));
+    "spublish" 3 None WRITE NONE PubSub [Publishes] "7.0.0" Handler(|call, args| publish(call, args, Sharded));
         "SPUBLISH channel message"
         "PUBLISH for the channels of SSUBSCRIBE.";
-    "ssubscribe" -2 None READ NONE PubSub "7.0.0" Handler(|call, args| subscribe(call, args, Sharded));
+    "ssubscribe" -2 None READ NONE PubSub [Subscribes, WhileSubscribed] "7.0.0" Handler(|call, args| subscribe(call, args, Sharded));
         "SSUBSCRIBE channel [channel ...]"
         "Subscribes to sharded channels, at any node.";
-    "subscribe" -2 None READ NONE PubSub "2.0.0" Handler(|call, args| subscribe(call, args, Plain));
+    "subscribe" -2 None READ NONE PubSub [Subscribes, WhileSubscribed] "2.0.0" Handler(|call, args| subscribe(call, args, Plain));
         "SUBSCRIBE channel [channel ...]"
         "Subscribes to channels.";
-    "sunsubscribe" -1 None LOGIN NONE PubSub "7.0.0" Handler(|call, args| unsubscribe(call, args, Sharded));
+    "sunsubscribe" -1 None LOGIN NONE PubSub [WhileSubscribed] "7.0.0" Handler(|call, args| unsubscribe(call, args, Sharded));
         "SUNSUBSCRIBE [channel ...]"
         "Unsubscribes from these sharded channels, or from all.";
-    "unsubscribe" -1 None LOGIN NONE PubSub "2.0.0" Handler(|call, args| unsubscribe(call, args, Plain));
+    "unsubscribe" -1 None LOGIN NONE PubSub [WhileSubscribed] "2.0.0" Handler(|call, args| unsubscribe(call, args, Plain));
         "UNSUBSCRIBE [channel ...]"
         "Unsubscribes from these channels, or from all.";
 };
@@ -52,7 +53,7 @@ const PUBSUB: &[Command] = commands! {
     "channels" -2 None READ NONE PubSub "2.8.0" Handler(|call, args| list(call, args, Plain));
         "PUBSUB CHANNELS [pattern]"
         "Returns the channels that have subscribers.";
-    "help" 2 None LOGIN NONE PubSub "6.2.0" Handler(super::introspection::help);
+    "help" 2 None LOGIN NONE PubSub "6.2.0" Handler(help);
         "PUBSUB HELP"
         "Lists the subcommands.";
     "numpat" 2 None READ NONE PubSub "2.8.0" Handler(count_patterns);
@@ -71,26 +72,36 @@ const PUBSUB: &[Command] = commands! {
 
 /// The positions of the channels or patterns on which `command` sends or receives messages.
 pub(super) fn channel_positions(command: &Command, args: &Args<'_>) -> std::ops::Range<usize> {
-    match command.name {
-        "publish" | "spublish" => 1..2,
-        "subscribe" | "psubscribe" | "ssubscribe" => 1..args.len(),
-        _ => 0..0,
+    if command.has(Flag::Publishes) {
+        1..2
+    } else if command.has(Flag::Subscribes) {
+        1..args.len()
+    } else {
+        0..0
     }
 }
 
 /// Handles the commands that differ while a client of RESP2 is subscribed, since it can't tell replies from messages.
 /// Returns `None` for those that run as usual.
 #[cold]
-pub(super) fn while_subscribed(call: &mut Call<'_>, name: &str, args: &Args<'_>) -> Option<Handled> {
-    Some(match (name, args.len()) {
-        ("ping", 1) => call.reply(|w| w.bulks(["pong", ""].iter())),
-        ("ping", 2) => call.reply(|w| w.bulks([b"pong", args.at(1)].iter())),
-        ("ping" | "quit" | "reset", _) => return None,
-        _ if name.ends_with("subscribe") => return None,
-        _ => Err(format!(
+pub(super) fn while_subscribed(
+    call: &mut Call<'_>,
+    command: &Command,
+    of: Option<&Command>,
+    args: &Args<'_>,
+) -> Option<Handled> {
+    if !command.has(Flag::WhileSubscribed) {
+        let name = command.full_name(of);
+        return Some(Err(format!(
             "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
-        )),
-    })
+        )));
+    }
+    // `PING` is the only statement with that flag. Its reply takes the form of a message.
+    match (command.verb, args.len()) {
+        (Statement(_), 1) => Some(call.reply(|w| w.bulks(["pong", ""].iter()))),
+        (Statement(_), 2) => Some(call.reply(|w| w.bulks([b"pong", args.at(1)].iter()))),
+        _ => None,
+    }
 }
 
 fn subscribe(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {

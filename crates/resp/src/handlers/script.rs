@@ -3,30 +3,27 @@
 //! New sources are sent to all nodes, because a client behind a load balancer may load a script at one and call it at another.
 
 use bytes::Bytes;
-use quorate_commands::{Args, Reply, SCRIPT_BYTES_MAX, Script, commands, unsupported};
-use quorate_types::limits::KEY_BYTES_MAX;
-use quorate_wire::Broadcast;
+use quorate_commands::{Access, Args, Reply, SCRIPT_BYTES_MAX, Script, commands, script_keys, unsupported};
+use quorate_wire::{Broadcast, Writes};
 
-use super::{introspection, program};
+use super::help::help;
+use super::{program, selected};
 use crate::call::Verb::{Handler, Subcommands, Unqueued};
 use crate::call::{Call, Command, Handled};
-use crate::key_search::{Declaration, pass_keys_as_arguments};
-use crate::script_cache::{Cached, KeyUse, Sha1, sha1};
-
-/// The position of the first key, after the script and the number of keys.
-const FIRST_KEY: usize = 3;
+use crate::program::Step;
+use crate::script_cache::{Cached, Sha1, sha1};
 
 pub(super) const COMMANDS: &[Command] = commands! {
-    "eval" -3 Write READ NONE Scripting "2.6.0" Unqueued(eval);
+    "eval" -3 Write READ SCRIPT Scripting "2.6.0" Unqueued(|call, args| eval(call, args, Access::Write));
         "EVAL script numkeys [key ...] [arg ...]"
         "Runs a Lua script atomically, on any keys in a serial keyspace and otherwise on at most one. Its writes need the permission to write.";
-    "eval_ro" -3 Read READ NONE Scripting "7.0.0" Unqueued(eval);
+    "eval_ro" -3 Read READ SCRIPT Scripting "7.0.0" Unqueued(|call, args| eval(call, args, Access::Read));
         "EVAL_RO script numkeys [key ...] [arg ...]"
         "Runs a script that may only read.";
-    "evalsha" -3 Write READ NONE Scripting "2.6.0" Unqueued(eval_sha);
+    "evalsha" -3 Write READ SCRIPT Scripting "2.6.0" Unqueued(|call, args| eval_sha(call, args, Access::Write));
         "EVALSHA sha1 numkeys [key ...] [arg ...]"
         "Runs a script that was loaded or run before.";
-    "evalsha_ro" -3 Read READ NONE Scripting "7.0.0" Unqueued(eval_sha);
+    "evalsha_ro" -3 Read READ SCRIPT Scripting "7.0.0" Unqueued(|call, args| eval_sha(call, args, Access::Read));
         "EVALSHA_RO sha1 numkeys [key ...] [arg ...]"
         "Runs a script that was loaded or run before, and that may only read.";
     "script" -2 None LOGIN NONE Scripting "2.6.0" Subcommands, SCRIPT;
@@ -41,7 +38,7 @@ const SCRIPT: &[Command] = commands! {
     "flush" -2 None WRITE NONE Scripting "2.6.0" Handler(flush);
         "SCRIPT FLUSH [ASYNC | SYNC]"
         "Removes all scripts from all nodes.";
-    "help" 2 None LOGIN NONE Scripting "5.0.0" Handler(introspection::help);
+    "help" 2 None LOGIN NONE Scripting "5.0.0" Handler(help);
         "SCRIPT HELP"
         "Lists the subcommands.";
     "kill" 2 None LOGIN NONE Scripting "2.6.0" Handler(|_, _| Err("NOTBUSY No scripts in execution right now.".into()));
@@ -52,35 +49,22 @@ const SCRIPT: &[Command] = commands! {
         "Checks the syntax of a script, sends it to all nodes, and returns its SHA-1.";
 };
 
-/// Whether `command` is `EVAL` or one of its variants, whose keys are at [`key_positions`].
-pub(super) fn is_eval(command: &Command) -> bool {
-    command.name.starts_with("eval")
-}
-
-pub(super) fn key_positions(args: &Args<'_>) -> Result<std::ops::Range<usize>, &'static str> {
-    let count = usize::try_from(args.number(2)?).map_err(|_| "ERR Number of keys can't be negative")?;
-    if count > args.len() - FIRST_KEY {
-        return Err("ERR Number of keys can't be greater than number of args");
-    }
-    Ok(FIRST_KEY..FIRST_KEY + count)
-}
-
-fn eval(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+fn eval(call: &mut Call<'_>, args: &Args<'_>, access: Access) -> Handled {
     let sha = checked_sha(call, args.at(1))?;
     let cached = call.context.scripts.script(sha).unwrap_or_else(|| {
         let source = call.context.scripts.insert(args.at(1));
         call.effects.broadcasts.push(Broadcast::LoadScript(source.clone()));
         Cached::new(source)
     });
-    run(call, args, Some((sha, cached)))
+    run(call, args, access, Some((sha, cached)))
 }
 
-fn eval_sha(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
-    run(call, args, cached(call, args.at(1)))
+fn eval_sha(call: &mut Call<'_>, args: &Args<'_>, access: Access) -> Handled {
+    run(call, args, access, cached(call, args.at(1)))
 }
 
-fn run(call: &mut Call<'_>, args: &Args<'_>, cached: Option<(Sha1, Cached)>) -> Handled {
-    let parsed = key_positions(args).map_err(String::from).and_then(|keys| {
+fn run(call: &mut Call<'_>, args: &Args<'_>, access: Access, cached: Option<(Sha1, Cached)>) -> Handled {
+    let parsed = script_keys(args).map_err(String::from).and_then(|keys| {
         let (sha, cached) = cached.ok_or("NOSCRIPT No matching script. Please use EVAL.")?;
         Ok((keys, parse_header(sha, cached.source)?, cached.key_use))
     });
@@ -88,33 +72,8 @@ fn run(call: &mut Call<'_>, args: &Args<'_>, cached: Option<(Sha1, Cached)>) -> 
         Ok(parsed) => parsed,
         Err(error) => return program::fail(call, error),
     };
-    script.is_read_only |= args.is(0, "EVAL_RO") || args.is(0, "EVALSHA_RO");
-    if call.context.settings.about.is_serial {
-        (script.keys, script.arguments) =
-            (keys.len(), (keys.start..args.len()).map(|at| args.bytes(at)).collect());
-        return program::run_script_on_any_keys(call, script);
-    }
-    script.arguments = (keys.end..args.len()).map(|at| args.bytes(at)).collect();
-    let first_key =
-        keys.clone().next().map(|at| args.bytes(at)).filter(|key| (1..=KEY_BYTES_MAX).contains(&key.len()));
-    let declares_one = keys.clone().all(|at| args.at(at) == args.at(FIRST_KEY));
-    let starts_on_first = call.context.session.transaction.is_some()
-        || key_use == KeyUse::First
-        || key_use == KeyUse::Unknown && declares_one;
-    let key = first_key.clone().filter(|_| starts_on_first);
-    let declaration = Declaration {
-        sha: script.sha,
-        source: script.source.clone(),
-        key_count: keys.len(),
-        first_key,
-        key_use,
-    };
-    if declares_one && key.is_some() {
-        script.keys = keys.len();
-    } else {
-        pass_keys_as_arguments(&mut script, keys.map(|at| args.bytes(at)));
-    }
-    program::run_script(call, key, script, declaration)
+    script.is_read_only |= access == Access::Read;
+    selected::script(call, script, args, keys, key_use)
 }
 
 fn load(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
@@ -125,7 +84,11 @@ fn load(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let muted = std::mem::replace(&mut call.context.muted, true);
     call.broadcast(Broadcast::LoadScript(source), Reply::OK)?;
     call.context.muted = muted;
-    program::compile_script(call, script)
+    let step = Step::script(script, Writes::Never);
+    if call.context.session.transaction.is_some() {
+        return program::queue(call, |open| open.add_step(None, step));
+    }
+    selected::without_key(call, step.into())
 }
 
 fn exists(call: &mut Call<'_>, args: &Args<'_>) -> Handled {

@@ -2,26 +2,36 @@
 //!
 //! All programs of such a keyspace go to one queue of the node, which keeps their order. So none waits here for an earlier one.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use quorate_auth::Rights;
-use quorate_commands::{Access, Args, Reply, Statement, is_absent_token, transaction_start, used_keys};
+use quorate_commands::{
+    Access, Args, Reply, Script, Statement, is_absent_token, transaction_start, used_keys,
+};
+use quorate_types::Token;
 use quorate_wire::{Program, RequestBody, Writes};
 
 use super::program;
-use crate::call::{Call, Handled};
+use crate::call::{Call, Command, Handled};
 use crate::effects::AccessEvent;
-use crate::key_request::{KeyRequest, Operation};
+use crate::key_request::KeyRequest;
+use crate::operation::Operation;
+use crate::pending::Work;
 use crate::program::Step;
-use crate::transaction::Watched;
+use crate::request_options::RequestOptions;
+use crate::script_cache::KeyUse;
+use crate::transaction::{Block, Watched};
 
 /// A part of `transaction_size_max`: the keys that one connection watches, each with some overhead.
 const WATCHED_BYTES_MAX: usize = 1 << 20;
 const WATCHED_KEY_BYTES: usize = 128;
 
-/// Runs a command outside a transaction.
-pub(super) fn run_command(call: &mut Call<'_>, statement: &Statement, args: &Args<'_>) -> Handled {
-    let mut program = Program::from(Step::command(statement, args));
-    let operation = match statement {
+/// Starts a parsed command outside a transaction.
+#[expect(clippy::needless_pass_by_value, reason = "it has the signature of `per_key::command`")]
+pub(super) fn command(call: &mut Call<'_>, statement: Statement, args: &Args<'_>, _: &Command) -> Handled {
+    let mut program = Program::from(Step::command(&statement, args));
+    let operation = match &statement {
         Statement::Reply(reply) => return call.reply(|w| w.reply(reply)),
         Statement::Across(across) if across.may_block && !call.context.eof => Operation::Blocking,
         // Nobody would end the wait of a client that has left already. In a transaction, no command waits.
@@ -47,7 +57,48 @@ pub(super) fn run_command(call: &mut Call<'_>, statement: &Statement, args: &Arg
     begin(call, operation, program)
 }
 
-pub(super) fn begin(call: &mut Call<'_>, operation: Operation, program: Program) -> Handled {
+/// Starts an operation whose first request `body` makes. That takes another way to the keyspace's queue than the programs
+/// before and after it, so it runs alone.
+pub(super) fn request(
+    call: &mut Call<'_>,
+    operation: Operation,
+    key: Bytes,
+    options: RequestOptions,
+    body: impl FnOnce(Bytes) -> RequestBody,
+) -> Handled {
+    let (token, body) = (Token::of(&key, call.context.settings.hash_seed).0, body(key.clone()));
+    let mut request = KeyRequest::new(operation, token, key, &body, options);
+    request.is_alone = true;
+    call.start(Work::DeferredOne(Box::new((request, body))))
+}
+
+pub(super) fn memory_usage(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    begin(call, Operation::SmallReply, Step::without_key(args).into())
+}
+
+/// Starts a program that uses no key.
+pub(super) fn without_key(call: &mut Call<'_>, program: Program) -> Handled {
+    begin(call, Operation::Program, program)
+}
+
+/// Runs or queues a script that declares the arguments at `keys`. Its arguments begin with them.
+pub(super) fn script(
+    call: &mut Call<'_>,
+    mut script: Script,
+    args: &Args<'_>,
+    keys: Range<usize>,
+    _: KeyUse,
+) -> Handled {
+    (script.keys, script.arguments) =
+        (keys.len(), (keys.start..args.len()).map(|at| args.bytes(at)).collect());
+    let step = program::script_step(call, script, keys.map(|at| args.bytes(at)))?;
+    if call.context.session.transaction.is_some() {
+        return program::queue(call, |open| open.add_step(None, step));
+    }
+    begin(call, Operation::Program, step.into())
+}
+
+fn begin(call: &mut Call<'_>, operation: Operation, program: Program) -> Handled {
     let mut body = program::request(call, None, program)?;
     if let RequestBody::Program { keyspace, key, program } = &mut body {
         // This takes the request straight to the shard that has the queue.
@@ -100,8 +151,9 @@ pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     begin(call, Operation::WatchKeys(keys), Step::without_key(args).into())
 }
 
-/// Starts the `program` of a transaction, which depends on the keys that are `watched`.
-pub(super) fn exec(call: &mut Call<'_>, mut program: Program, watched: Option<&Watched>) -> Handled {
+/// Starts the program of a transaction, which depends on the keys that are `watched`.
+pub(super) fn exec(call: &mut Call<'_>, mut block: Block, watched: Option<&Watched>) -> Handled {
+    let (_, mut program) = block.programs.remove(0);
     // The replies of writes can reveal values, and the user may have lost a permission since the commands were queued.
     let needs = if program.writes == Writes::Never { Rights::READ } else { Rights::READ_WRITE };
     if !call.login.rights_in(call.context.settings.keyspace).contains(needs) {

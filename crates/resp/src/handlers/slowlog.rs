@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_auth::Rights;
 use quorate_commands::{Args, commands, wrong_arity};
 
-use super::introspection;
+use super::help::help;
 use crate::call::Verb::Handler;
 use crate::call::{Call, Command, Handled};
 use crate::login::NO_AUTH;
@@ -20,7 +20,7 @@ pub(super) const SUBCOMMANDS: &[Command] = commands! {
     "get" -2 None OBSERVE NONE Server "2.2.12" Handler(get);
         "SLOWLOG GET [count]"
         "Returns the newest slow commands of this node: 10 by default, all with -1. Arguments are shown only for keyspaces that the user may read.";
-    "help" 2 None LOGIN NONE Server "6.2.0" Handler(introspection::help);
+    "help" 2 None LOGIN NONE Server "6.2.0" Handler(help);
         "SLOWLOG HELP"
         "Lists the subcommands.";
     "len" 2 None OBSERVE NONE Server "2.2.12" Handler(|call, _| start(call, SlowQuery::Len));

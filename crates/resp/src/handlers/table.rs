@@ -4,14 +4,16 @@
 
 use std::sync::LazyLock;
 
-use quorate_commands::{Spec, commands};
+use quorate_commands::{Group, Spec, commands};
 
+use super::help::help;
 use super::{
     acl, client, cluster, database, introspection, keys, keyspace, kv, pubsub, script, slowlog, transaction,
 };
 use crate::call::Command;
 use crate::call::Verb::{Handler, Statement, Subcommands, Unqueued};
 use crate::cluster::ClusterView;
+use crate::command_stats::Label;
 
 /// The commands of this crate and of `quorate-commands`, sorted by name.
 pub(crate) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
@@ -19,7 +21,7 @@ pub(crate) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
     all.extend(pubsub::COMMANDS);
     all.extend(script::COMMANDS);
     for row in quorate_commands::COMMANDS.iter() {
-        let Spec { name, arity, access, needs, keys, group, since, syntax, summary, .. } = *row;
+        let Spec { name, arity, access, needs, keys, group, flags, since, syntax, summary, .. } = *row;
         let (verb, subcommands) = (Statement(row.verb), &[]);
         all.push(Spec {
             name,
@@ -29,6 +31,7 @@ pub(crate) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
             needs,
             keys,
             group,
+            flags,
             since,
             syntax,
             summary,
@@ -37,20 +40,32 @@ pub(crate) static COMMANDS: LazyLock<Vec<Command>> = LazyLock::new(|| {
         });
     }
     all.sort_unstable_by_key(|command| command.name);
-    let mut numbers = 1..;
-    for command in &mut all {
+    // `INFO commandstats` lists the subcommands after all commands.
+    let mut numbers_of_subcommands = all.len() as u16 + 1..;
+    for (command, number) in all.iter_mut().zip(1..) {
         // They live as long as the table, which is made once.
         let subcommands = command.subcommands.to_vec().leak();
-        for (row, number) in subcommands.iter_mut().chain([&mut *command]).zip(&mut numbers) {
+        for (row, number) in subcommands.iter_mut().zip(&mut numbers_of_subcommands) {
             row.number = number;
         }
-        command.subcommands = subcommands;
+        (command.number, command.subcommands) = (number, subcommands);
     }
     all
 });
 
+/// The label of each command and subcommand, by its number. No command has the number 0.
+pub(crate) static LABELS: LazyLock<Vec<Label>> = LazyLock::new(|| {
+    let label = |row: &Command, of| Label { name: row.full_name(of), group: row.group, flags: row.flags };
+    let mut labels = vec![Label { name: String::new(), group: Group::Server, flags: &[] }];
+    labels.extend(COMMANDS.iter().map(|command| label(command, None)));
+    for command in COMMANDS.iter() {
+        labels.extend(command.subcommands.iter().map(|sub| label(sub, Some(command))));
+    }
+    labels
+});
+
 /// The supported command of this name, in any case.
-// Its second caller, the slow log, must not cost every command a call.
+// Its second caller, the refusal of a large value, must not cost every command a call.
 #[inline(always)]
 pub(crate) fn command(name: &[u8]) -> Option<&'static Command> {
     static FREQUENT: LazyLock<[Option<&Command>; 3]> =
@@ -68,13 +83,13 @@ const OWN: &[Command] = commands! {
     "acl" -2 None LOGIN NONE Server "6.0.0" Subcommands, ACL;
         "ACL subcommand"
         "Shows the users. They are changed in the users file.";
-    "auth" -2 None NONE NONE Connection "1.0.0" Handler(client::auth);
+    "auth" -2 None NONE NONE Connection [Secret] "1.0.0" Handler(client::auth);
         "AUTH [username] password"
         "Authenticates the connection.";
     "client" -2 None LOGIN NONE Connection "2.4.0" Subcommands, CLIENT;
         "CLIENT subcommand"
         "Inspects and manages the connections of this node.";
-    "cluster" -2 None LOGIN NONE Server "3.0.0" Subcommands, CLUSTER;
+    "cluster" -2 None LOGIN NONE Server [NeedsCluster] "3.0.0" Subcommands, CLUSTER;
         "CLUSTER subcommand"
         "For cluster clients, with `resp.cluster`; without it, answers as a Redis without cluster support.";
     "command" -1 None LOGIN NONE Server "2.8.13" Handler(introspection::describe), COMMAND;
@@ -89,7 +104,7 @@ const OWN: &[Command] = commands! {
     "discard" 1 None LOGIN NONE Transactions "2.0.0" Unqueued(transaction::discard);
         "DISCARD"
         "Drops the commands since MULTI.";
-    "exec" 1 None LOGIN NONE Transactions "1.2.0" Unqueued(transaction::exec);
+    "exec" 1 None LOGIN NONE Transactions [ChecksArity] "1.2.0" Unqueued(transaction::exec);
         "EXEC"
         "Runs the commands since MULTI, atomically if they are on one key.";
     "flushall" -1 Write WRITE NONE Server "1.0.0" Handler(keyspace::flush);
@@ -98,13 +113,13 @@ const OWN: &[Command] = commands! {
     "flushdb" -1 Write WRITE NONE Server "1.0.0" Handler(keyspace::flush);
         "FLUSHDB [ASYNC | SYNC]"
         "Deletes all keys of the keyspace, on all nodes, unless it is protected; memory is freed soon after, either way.";
-    "hello" -1 None NONE NONE Connection "6.0.0" Handler(client::hello);
+    "hello" -1 None NONE NONE Connection [Secret] "6.0.0" Handler(client::hello);
         "HELLO [protover [AUTH username password] [SETNAME name]]"
         "Chooses the protocol version, and returns a description of the server.";
     "info" -1 None LOGIN NONE Server "1.0.0" Handler(introspection::info);
         "INFO [section ...]"
         "Returns information and statistics of this node; without the `observe` permission, only the sections that clients need to connect.";
-    "keys" 2 Read READ NONE Generic "1.0.0" Handler(keyspace::keys);
+    "keys" 2 Read READ NONE Generic [InTransactions, SerialPrograms, FindsKeys] "1.0.0" Handler(keyspace::keys);
         "KEYS pattern"
         "Returns the matching keys of a small store (keys_listed_max); with resp.cluster, of this node's part of the ring.";
     "kv.consistency" -1 None LOGIN NONE Quorate "0.1.0" Handler(kv::consistency);
@@ -137,7 +152,7 @@ const OWN: &[Command] = commands! {
     "multi" 1 None LOGIN NONE Transactions "1.2.0" Unqueued(transaction::multi);
         "MULTI"
         "Begins a transaction.";
-    "quit" -1 None NONE NONE Connection "1.0.0" Unqueued(client::quit);
+    "quit" -1 None NONE NONE Connection [WhileSubscribed] "1.0.0" Unqueued(client::quit);
         "QUIT"
         "Ends the connection.";
     "readonly" 1 None LOGIN NONE Connection "3.0.0" Handler(|call, _| call.ok());
@@ -146,22 +161,22 @@ const OWN: &[Command] = commands! {
     "readwrite" 1 None LOGIN NONE Connection "3.0.0" Handler(|call, _| call.ok());
         "READWRITE"
         "Accepted without effect: every node takes writes.";
-    "reset" 1 None NONE NONE Connection "6.2.0" Unqueued(client::reset);
+    "reset" 1 None NONE NONE Connection [WhileSubscribed] "6.2.0" Unqueued(client::reset);
         "RESET"
         "Resets the connection to its initial state.";
     "scan" -2 Read READ NONE Generic "2.8.0" Handler(keyspace::scan);
         "SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]"
         "Iterates over all keys, with resp.cluster over those of this node's part of the ring. Any node accepts a cursor.";
-    "select" 2 None LOGIN NONE Connection "1.0.0" Handler(database::select);
+    "select" 2 None LOGIN NONE Connection "1.0.0" Unqueued(database::select);
         "SELECT index | keyspace"
         "Selects a database by its number, or by the name of its keyspace.";
     "slowlog" -2 None LOGIN NONE Server "2.2.12" Subcommands, slowlog::SUBCOMMANDS;
         "SLOWLOG subcommand"
         "Shows the slow commands of this node's Redis clients.";
-    "time" 1 None LOGIN NONE Server "2.6.0" Handler(introspection::time);
+    "time" 1 None LOGIN NONE Server [InTransactions] "2.6.0" Handler(introspection::time);
         "TIME"
         "Returns the time of this node.";
-    "unwatch" 1 None LOGIN NONE Transactions "2.2.0" Handler(transaction::unwatch);
+    "unwatch" 1 None LOGIN NONE Transactions "2.2.0" Unqueued(transaction::unwatch);
         "UNWATCH"
         "Forgets the watched key.";
     "wait" 3 None LOGIN NONE Generic "3.0.0" Handler(keys::wait);
@@ -179,7 +194,7 @@ const ACL: &[Command] = commands! {
     "getuser" 3 None OPERATE NONE Server "6.0.0" Handler(acl::get_user);
         "ACL GETUSER username"
         "Returns the permissions of a user at this listener.";
-    "help" 2 None LOGIN NONE Server "6.0.0" Handler(introspection::help);
+    "help" 2 None LOGIN NONE Server "6.0.0" Handler(help);
         "ACL HELP"
         "Lists the subcommands.";
     "list" 2 None OPERATE NONE Server "6.0.0" Handler(acl::list);
@@ -197,7 +212,7 @@ const CLIENT: &[Command] = commands! {
     "getname" 2 None LOGIN NONE Connection "2.6.9" Handler(client::get_name);
         "CLIENT GETNAME"
         "Returns the name of this connection.";
-    "help" 2 None LOGIN NONE Connection "5.0.0" Handler(introspection::help);
+    "help" 2 None LOGIN NONE Connection "5.0.0" Handler(help);
         "CLIENT HELP"
         "Lists the subcommands.";
     "id" 2 None LOGIN NONE Connection "5.0.0" Handler(client::id);
@@ -230,7 +245,7 @@ const CLIENT: &[Command] = commands! {
 };
 
 const CLUSTER: &[Command] = commands! {
-    "help" 2 None LOGIN NONE Server "5.0.0" Handler(introspection::help);
+    "help" 2 None LOGIN NONE Server "5.0.0" Handler(help);
         "CLUSTER HELP"
         "Lists the subcommands.";
     "info" 2 None LOGIN NONE Server "3.0.0" Handler(|call, _| cluster::view(call, ClusterView::Summary));
@@ -263,7 +278,7 @@ const COMMAND: &[Command] = commands! {
     "getkeys" -3 None LOGIN NONE Server "2.8.13" Handler(introspection::get_keys);
         "COMMAND GETKEYS command [argument ...]"
         "Returns the keys among the arguments of a command.";
-    "help" 2 None LOGIN NONE Server "5.0.0" Handler(introspection::help);
+    "help" 2 None LOGIN NONE Server "5.0.0" Handler(help);
         "COMMAND HELP"
         "Lists the subcommands.";
     "info" -2 None LOGIN NONE Server "2.8.13" Handler(introspection::describe);
@@ -278,7 +293,7 @@ const CONFIG: &[Command] = commands! {
     "get" -3 None LOGIN NONE Server "2.0.0" Handler(introspection::config_get);
         "CONFIG GET pattern [pattern ...]"
         "Returns the few settings that clients ask for.";
-    "help" 2 None LOGIN NONE Server "5.0.0" Handler(introspection::help);
+    "help" 2 None LOGIN NONE Server "5.0.0" Handler(help);
         "CONFIG HELP"
         "Lists the subcommands.";
     "set" -4 None LOGIN NONE Server "2.0.0" Handler(introspection::config_set);
@@ -287,7 +302,7 @@ const CONFIG: &[Command] = commands! {
 };
 
 const MEMORY: &[Command] = commands! {
-    "help" 2 None LOGIN NONE Server "5.0.0" Handler(introspection::help);
+    "help" 2 None LOGIN NONE Server "5.0.0" Handler(help);
         "MEMORY HELP"
         "Lists the subcommands.";
     "usage" -3 Read READ SECOND Server "4.0.0" Handler(keys::memory_usage);
@@ -296,7 +311,7 @@ const MEMORY: &[Command] = commands! {
 };
 
 const MODULE: &[Command] = commands! {
-    "help" 2 None LOGIN NONE Server "5.0.0" Handler(introspection::help);
+    "help" 2 None LOGIN NONE Server "5.0.0" Handler(help);
         "MODULE HELP"
         "Lists the subcommands.";
     "list" 2 None LOGIN NONE Server "4.0.0" Handler(|call, _| call.reply(|w| w.array(0)));
@@ -307,6 +322,8 @@ const MODULE: &[Command] = commands! {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+
+    use quorate_commands::{Builtin, Flag};
 
     use super::*;
     use crate::unsupported::UNSUPPORTED;
@@ -341,6 +358,30 @@ mod tests {
     }
 
     #[test]
+    fn the_number_of_a_command_is_the_index_of_its_label() {
+        for command in COMMANDS.iter() {
+            for (row, of) in
+                command.subcommands.iter().map(|sub| (sub, Some(command))).chain([(command, None)])
+            {
+                assert_eq!(LABELS[usize::from(row.number)].name, row.full_name(of));
+            }
+        }
+    }
+
+    #[test]
+    fn a_command_that_a_transaction_may_have_is_a_builtin_of_the_same_keyspaces() {
+        for command in COMMANDS.iter().filter(|command| command.has(Flag::InTransactions)) {
+            let builtin = Builtin::find(command.name.as_bytes()).unwrap();
+            assert_eq!(
+                builtin.has(Flag::SerialPrograms),
+                command.has(Flag::SerialPrograms),
+                "{}",
+                command.name
+            );
+        }
+    }
+
+    #[test]
     fn keys_are_where_the_table_says() {
         for (line, keys) in [
             ("get a", "a"),
@@ -354,6 +395,8 @@ mod tests {
             ("lmpop 9 a b LEFT", ""),
             ("blmpop 0 1 a LEFT", "a"),
             ("zunionstore a 2 b c WEIGHTS 1 2", "a b c"),
+            ("eval s 2 a b c", "a b"),
+            ("evalsha s 0 a", ""),
             ("msetex 2 a 1 b 2 NX", "a b"),
             ("sort a STORE b GET store STORE c BY store ALPHA", "a c"),
         ] {

@@ -9,7 +9,6 @@ use crate::cluster::ClusterMap;
 use crate::context::Context;
 use crate::effects::{AccessEvent, Counts, Effects, Names};
 use crate::encode::Writer;
-use crate::handlers::table::COMMANDS;
 use crate::key_request::KeyRequest;
 use crate::pending::{Flush, PendingCommand, StatusReply, Work};
 use crate::pipeline::{Pipeline, is_error};
@@ -127,7 +126,7 @@ impl Replies<'_> {
     }
 
     fn status(&mut self, reply: &StatusReply, taken_over: usize, status: &NodeStatus, w: &mut Writer<'_>) {
-        let Context { settings, now, command_totals, .. } = self.context;
+        let Context { settings, now, labels, command_totals, .. } = self.context;
         let (keys, expires) = estimated_keys(settings, status, taken_over);
         match reply {
             StatusReply::DbSize => w.count(keys),
@@ -143,7 +142,7 @@ impl Replies<'_> {
                     keys,
                     expires,
                     commands: if sections.has("commandstats") {
-                        command_totals.fields(&COMMANDS)
+                        command_totals.fields(labels)
                     } else {
                         Vec::new()
                     },

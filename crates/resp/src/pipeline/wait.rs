@@ -8,10 +8,10 @@ use quorate_types::Consistency;
 
 use crate::context::Context;
 use crate::effects::Effects;
-use crate::key_request::RequestOptions;
 use crate::multi_key::{ForEach, MultiKey};
 use crate::pending::Work;
 use crate::pipeline::Pipeline;
+use crate::request_options::RequestOptions;
 use crate::wait::Wait;
 
 impl Pipeline {

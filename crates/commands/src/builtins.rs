@@ -1,0 +1,74 @@
+//! The commands that a program can have besides [statements](crate::Statement). The [`Host`](crate::Host) runs them itself.
+//!
+//! Clients send some of them in scripts and transactions. The others get into a program only through a connection or `kvctl`.
+
+use quorate_auth::Rights;
+
+use crate::spec::Flag::{FindsKeys, FromTools, InScripts, SerialPrograms};
+use crate::spec::{Access, Flag, Keys};
+
+/// What the host does for a built-in command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    ListKeys,
+    LoadRecord,
+    MemoryUsage,
+    Publish,
+    ReportUsedKeys,
+    Slice,
+    StartTransaction,
+    Time,
+    Watch,
+}
+
+/// A row of the table of built-in commands.
+#[derive(Clone, Copy, Debug)]
+pub struct Builtin {
+    /// The name in lower case.
+    pub name: &'static str,
+    /// The rights that a user needs for it.
+    pub needs: Rights,
+    pub(crate) access: Access,
+    /// The keys that the audit log gets before it runs.
+    pub(crate) keys: Keys,
+    flags: &'static [Flag],
+    pub(crate) action: Action,
+}
+
+macro_rules! builtins {
+    ($($name:literal $access:ident $needs:expr, $keys:ident $flags:expr, $action:ident;)*) => {
+        &[$(Builtin {
+            name: $name,
+            needs: $needs,
+            access: Access::$access,
+            keys: Keys::$keys,
+            flags: &$flags,
+            action: Action::$action,
+        }),*]
+    };
+}
+
+const BUILTINS: &[Builtin] = builtins! {
+    "keys" Read Rights::READ, NONE [InScripts, SerialPrograms, FindsKeys], ListKeys;
+    // It can write the pages of any collection.
+    "kv.load" Write Rights::WRITE.with(Rights::OPERATE), ONE [FromTools, SerialPrograms], LoadRecord;
+    "kv.slice" Read Rights::READ, ONE [FromTools, SerialPrograms], Slice;
+    "kv.used" None Rights::LOGIN, NONE [SerialPrograms], ReportUsedKeys;
+    "memory" Read Rights::READ, NONE [InScripts, SerialPrograms], MemoryUsage;
+    "multi" Read Rights::READ, PAIRS [FromTools, SerialPrograms], StartTransaction;
+    "publish" Write Rights::WRITE, NONE [InScripts], Publish;
+    "time" None Rights::LOGIN, NONE [InScripts], Time;
+    "watch" Read Rights::READ, ALL [FromTools, SerialPrograms], Watch;
+};
+
+impl Builtin {
+    /// The built-in command of this name, in any case.
+    pub fn find(name: &[u8]) -> Option<&'static Builtin> {
+        BUILTINS.iter().find(|builtin| name.eq_ignore_ascii_case(builtin.name.as_bytes()))
+    }
+
+    /// Whether it has `flag`.
+    pub fn has(&self, flag: Flag) -> bool {
+        self.flags.contains(&flag)
+    }
+}

@@ -1,0 +1,289 @@
+//! Starts commands in a keyspace where each key has its own replicas. What the commands mean is defined in `quorate-commands`.
+//!
+//! A command becomes the cheapest request that has its effect, and a script or a transaction becomes a program on one key.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use quorate_auth::Rights;
+use quorate_commands::{Args, Atomic, Flag, Part, Read, Reply, Script, Statement, unsupported};
+use quorate_types::limits::KEY_BYTES_MAX;
+use quorate_types::{Consistency, Token};
+use quorate_wire::{Instruction, Program, RequestBody, Writes};
+
+use super::program;
+use crate::call::{Call, Command, Handled};
+use crate::change::Change;
+use crate::deletion::AtomicPlan;
+use crate::key_request::KeyRequest;
+use crate::key_search::{Declaration, KeySearch, pass_keys_as_arguments, rights_of};
+use crate::limits::Split;
+use crate::multi_key::{ForEach, MultiKey};
+use crate::operation::Operation;
+use crate::pending::Work;
+use crate::program::Step;
+use crate::rename::Rename;
+use crate::request_options::RequestOptions;
+use crate::script_cache::KeyUse;
+use crate::split::SplitTransaction;
+use crate::transaction::{Block, NotQueued, Watched};
+
+/// Starts a parsed command outside a transaction.
+pub(super) fn command(call: &mut Call<'_>, statement: Statement, args: &Args<'_>, row: &Command) -> Handled {
+    let options = call.context.request_options();
+    match statement {
+        Statement::Reply(reply) => call.reply(|w| w.reply(&reply)),
+        Statement::Get => call.begin(Operation::Get, args.bytes(1), options, |key| options.get(key)),
+        Statement::Read(read) => get(call, Operation::Read(read), args.bytes(row.keys.first as usize)),
+        Statement::GetEx(expiry) => get(call, Operation::GetEx { expiry, found: None }, args.bytes(1)),
+        Statement::Persist => get(call, Operation::Persist { expires: false }, args.bytes(1)),
+        Statement::Put(value, expiry) => {
+            call.begin(Operation::Set, args.bytes(1), options, |key| options.put(key, value, expiry))
+        }
+        Statement::Expire(expiry) => {
+            call.begin(Operation::Expire, args.bytes(1), options, |key| options.expire(key, expiry))
+        }
+        Statement::Atomic(atomic) => begin_change(call, args.bytes(1), atomic),
+        Statement::Across(_) if row.has(Flag::Renames) => rename(call, args),
+        Statement::Across(across) => {
+            call.effects.counts.refused += 1;
+            Err(across.refusal())
+        }
+        Statement::Write(_) => {
+            let key = row.key_positions(args).next().map(|at| args.bytes(at));
+            begin(call, Operation::Program, key, Step::command(&statement, args).into())
+        }
+        Statement::GetEach(_) => on_each(call, ForEach::Get, args),
+        Statement::PutEach(_) => on_each(call, ForEach::Set, args),
+        Statement::CountExisting(_) => on_each(call, ForEach::Exists, args),
+        Statement::Unlink => on_each(call, ForEach::Unlink, args),
+        Statement::Delete => {
+            let datacenters = call.context.settings.about.datacenters.as_ref();
+            let plan =
+                call.context.policy.and_then(|policy| AtomicPlan::of(policy, datacenters, options.write));
+            on_each(call, ForEach::Del(plan), args)
+        }
+    }
+}
+
+/// Starts an operation whose first request `body` makes.
+pub(super) fn request(
+    call: &mut Call<'_>,
+    operation: Operation,
+    key: Bytes,
+    options: RequestOptions,
+    body: impl FnOnce(Bytes) -> RequestBody,
+) -> Handled {
+    call.begin(operation, key, options, body)
+}
+
+/// Estimates the memory of key, value, record header, hash table slot and allocation.
+pub(super) fn memory_usage(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    const HEADER_SLOT_ALLOCATION: usize = 13 + 2 + 18 + 16;
+    let overhead = args.at(2).len() + HEADER_SLOT_ALLOCATION;
+    let usage = Read::new(Part::Value, move |key| {
+        Ok(key.value.as_ref().map_or(Reply::Null, |value| Reply::count(overhead + value.len())))
+    });
+    get(call, Operation::Read(usage), args.bytes(2))
+}
+
+/// Starts an operation whose first request is a read.
+fn get(call: &mut Call<'_>, operation: Operation, key: Bytes) -> Handled {
+    let options = call.context.request_options();
+    call.begin(operation, key, options, |key| options.get(key))
+}
+
+/// Starts one request for each key. `MGET` replies with an array even for one key.
+fn on_each(call: &mut Call<'_>, each: ForEach, args: &Args<'_>) -> Handled {
+    let options = call.context.request_options();
+    if args.len() > 2 || each == ForEach::Get {
+        return call.start(Work::MultiKey(Box::new(MultiKey::new(each, args.owned(), options))));
+    }
+    let (operation, body) = each.begin(args.bytes(1), Bytes::new, options);
+    call.begin(operation, args.bytes(1), options, |_| body)
+}
+
+fn begin_change(call: &mut Call<'_>, key: Bytes, statement: Atomic) -> Handled {
+    let change = Change::of(&statement);
+    if statement.commands.is_empty() {
+        return call.reply(|w| change.reply(&[], w));
+    }
+    let options = call.context.request_options();
+    let body = options.change(key.clone(), statement.commands);
+    call.login.authorize_change(&key, &body, &call.context.settings, call.effects)?;
+    call.begin(Operation::Change(change), key, options, |_| body)
+}
+
+/// Runs alone on its connection, because it must keep its order with the commands on two keys.
+fn rename(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    if call.context.settings.limits.split != Split::All {
+        call.effects.counts.refused += 1;
+        let why = "it would not be atomic, as each key has its own replicas. With resp.split = \"all\", it copies and then deletes";
+        return Err(unsupported("RENAME", why));
+    }
+    call.effects.counts.splits += 1;
+    let (from, to, level) = (args.bytes(1), args.bytes(2), Some(Consistency::Linearizable));
+    let options =
+        RequestOptions { read: level, write: level, is_in_session: false, ..call.context.request_options() };
+    let (token, read) = (Token::of(&to, call.context.settings.hash_seed).0, options.get(from.clone()));
+    let request = KeyRequest::new(Operation::Rename(Box::new(Rename::new(from))), token, to, &read, options);
+    call.start(Work::DeferredOne(Box::new((request, read))))
+}
+
+/// Starts a program that uses no key.
+pub(super) fn without_key(call: &mut Call<'_>, program: Program) -> Handled {
+    begin(call, Operation::Program, None, program)
+}
+
+/// Runs or queues a script that declares the arguments at `keys`. `key_use` is what the node knows of its earlier calls.
+pub(super) fn script(
+    call: &mut Call<'_>,
+    mut script: Script,
+    args: &Args<'_>,
+    keys: Range<usize>,
+    key_use: KeyUse,
+) -> Handled {
+    script.arguments = (keys.end..args.len()).map(|at| args.bytes(at)).collect();
+    let first_key =
+        keys.clone().next().map(|at| args.bytes(at)).filter(|key| (1..=KEY_BYTES_MAX).contains(&key.len()));
+    let declares_one = keys.clone().all(|at| args.at(at) == args.at(keys.start));
+    let starts_on_first = call.context.session.transaction.is_some()
+        || key_use == KeyUse::First
+        || key_use == KeyUse::Unknown && declares_one;
+    let key = first_key.clone().filter(|_| starts_on_first);
+    let declaration = Declaration {
+        sha: script.sha,
+        source: script.source.clone(),
+        key_count: keys.len(),
+        first_key,
+        key_use,
+    };
+    if declares_one && key.is_some() {
+        script.keys = keys.len();
+    } else {
+        pass_keys_as_arguments(&mut script, keys.map(|at| args.bytes(at)));
+    }
+    let step = program::script_step(call, script, key.iter().cloned())?;
+    if call.context.session.transaction.is_some() {
+        return program::queue(call, |open| open.add_script(declaration, step));
+    }
+    begin_search(call, Operation::Program, key, step.into(), vec![declaration])
+}
+
+pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let (keyspace, key) = (call.context.settings.keyspace, Bytes::copy_from_slice(args.at(1)));
+    let wanted = Watched::Key(keyspace, key.clone());
+    // A client that calls `WATCH` again after a failure has started over.
+    let earlier =
+        call.context.session.watched.take_if(|earlier| *earlier != wanted || call.pipeline.watch().is_some());
+    if (2..args.len()).any(|at| args.at(at) != key)
+        || earlier.as_ref().is_some_and(|earlier| *earlier != wanted)
+    {
+        call.context.session.watched = Some(Watched::Refused);
+        call.effects.counts.refused += 1;
+        return Err(format!("UNSUPPORTED {}. Send UNWATCH to start over.", NotQueued::NotWatchedKey));
+    }
+    call.context.session.watched = Some(wanted);
+    if earlier.is_some() {
+        return call.ok();
+    }
+    call.context.session.watched_at = call.context.now.mono;
+    let read = |key| RequestBody::Get { keyspace, key, level: Some(Consistency::Linearizable) };
+    call.begin(Operation::Watch, key, call.context.request_options(), read)
+}
+
+/// Starts the programs of a transaction, which depends on the key that is `watched`.
+pub(super) fn exec(call: &mut Call<'_>, mut block: Block, watched: Option<&Watched>) -> Handled {
+    for (key, program) in &block.programs {
+        audit_scripts(call, key.as_ref(), program)?;
+    }
+    if block.programs.len() > 1 {
+        return split(call, block);
+    }
+    let (key, mut program) = block.programs.remove(0);
+    if key.is_none()
+        && let Some(replies) = program.instructions.iter().map(known_reply).collect()
+    {
+        return call.reply(|w| w.reply(&Reply::Array(replies)));
+    }
+    program.watch = watched.and(call.pipeline.watch());
+    // A key that had a value would have another version now, or none. A missing one may look exactly as it did.
+    if program.watch.is_some_and(|watch| !watch.exists)
+        && call.context.purges.has_passed(call.context.session.watched_at, call.context.now.mono)
+    {
+        return call.reply(|w| w.reply(&Reply::NullArray));
+    }
+    program.needs_upgrade |= program.watch.is_some();
+    begin_transaction(call, key, program, block.declarations)
+}
+
+fn known_reply(instruction: &Instruction) -> Option<Reply> {
+    if let Instruction::Reply(reply) = instruction { Some(reply.clone()) } else { None }
+}
+
+fn split(call: &mut Call<'_>, Block { programs, commands, .. }: Block) -> Handled {
+    let requests = programs.into_iter().map(|(key, program)| program::request(call, key, program));
+    let split = SplitTransaction::new(requests.collect::<Result<_, _>>()?, commands);
+    call.effects.counts.splits += 1;
+    call.start(Work::MultiKey(Box::new(MultiKey::of_transaction(split, call.context.request_options()))))
+}
+
+/// Passes the key of a transaction's program to the audit log, if a script may write it and was not queued on it.
+fn audit_scripts(call: &mut Call<'_>, key: Option<&Bytes>, program: &Program) -> Handled {
+    let writes_undeclared = |instruction: &Instruction| matches!(instruction, Instruction::Script(script) if !script.is_read_only && script.keys == 0);
+    let may_write = program.writes != Writes::Never && call.login.may_write(call.context.settings.keyspace);
+    if key.is_some() && may_write && program.instructions.iter().any(writes_undeclared) {
+        program::audit_write(call, key.cloned().into_iter())?;
+    }
+    Ok(())
+}
+
+/// Starts the only program of a transaction.
+fn begin_transaction(
+    call: &mut Call<'_>,
+    key: Option<Bytes>,
+    program: Program,
+    declarations: Vec<Declaration>,
+) -> Handled {
+    let names_key = |instruction: &Instruction| match instruction {
+        Instruction::Command(buffer, spans) => {
+            quorate_commands::find(Args::new(buffer, 0, spans).at(0)).is_some()
+        }
+        Instruction::Script(_) | Instruction::Reply(_) => false,
+    };
+    if !program.has_script() || program.watch.is_some() || program.instructions.iter().any(names_key) {
+        return begin(call, Operation::Transaction, key, program);
+    }
+    // The permission was checked when the scripts were queued, and the user may have lost it since.
+    if !call.login.rights_in(call.context.settings.keyspace).contains(Rights::READ) {
+        call.login.authorize("eval", Rights::READ, Vec::new(), &call.context.settings, call.effects)?;
+    }
+    begin_search(call, Operation::Transaction, key, program, declarations)
+}
+
+/// Starts scripts that may turn out to use another key.
+fn begin_search(
+    call: &mut Call<'_>,
+    operation: Operation,
+    key: Option<Bytes>,
+    program: Program,
+    declarations: Vec<Declaration>,
+) -> Handled {
+    let body = program::request(call, key.clone(), program)?;
+    if let RequestBody::Program { keyspace, program, .. } = &body {
+        let audited = call.login.audited_user(rights_of(program)).cloned();
+        call.pipeline.search_key(KeySearch::new(
+            *keyspace,
+            key.clone(),
+            Program::clone(program),
+            declarations,
+            audited,
+        ));
+    }
+    call.begin(operation, key.unwrap_or_default(), call.context.request_options(), |_| body)
+}
+
+fn begin(call: &mut Call<'_>, operation: Operation, key: Option<Bytes>, program: Program) -> Handled {
+    let body = program::request(call, key.clone(), program)?;
+    call.begin(operation, key.unwrap_or_default(), call.context.request_options(), |_| body)
+}

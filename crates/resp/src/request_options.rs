@@ -1,0 +1,77 @@
+//! Builds the requests on one key.
+
+use bytes::Bytes;
+use quorate_types::{CausalContext, Consistency, KeyspaceId, Version};
+use quorate_wire::{Command, ExpiryRequest, Program, RequestBody, SENT_ONCE};
+
+/// Keyspace, levels and version of requests.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RequestOptions {
+    pub(crate) keyspace: KeyspaceId,
+    pub(crate) read: Option<Consistency>,
+    pub(crate) write: Option<Consistency>,
+    /// The version of the first attempt, if this repeats a write.
+    pub(crate) version: Option<Version>,
+    /// Whether requests get the contexts of the session.
+    pub(crate) is_in_session: bool,
+}
+
+impl RequestOptions {
+    pub(crate) fn get(self, key: Bytes) -> RequestBody {
+        if self.is_in_session {
+            return self.causal_get(key, Box::default());
+        }
+        RequestBody::Get { keyspace: self.keyspace, key, level: self.read }
+    }
+
+    pub(crate) fn put(self, key: Bytes, value: Bytes, expiry: ExpiryRequest) -> RequestBody {
+        if self.is_in_session {
+            return self.causal_write(key, Some(value), expiry, Box::default());
+        }
+        let RequestOptions { keyspace, write: level, version, .. } = self;
+        RequestBody::Put { keyspace, key, value, level, expiry, version }
+    }
+
+    pub(crate) fn delete(self, key: Bytes) -> RequestBody {
+        if self.is_in_session {
+            return self.causal_write(key, None, ExpiryRequest::Never, Box::default());
+        }
+        RequestBody::Delete { keyspace: self.keyspace, key, level: self.write, version: self.version }
+    }
+
+    pub(crate) fn causal_get(self, key: Bytes, context: Box<CausalContext>) -> RequestBody {
+        RequestBody::CausalGet { keyspace: self.keyspace, key, level: self.read, context }
+    }
+
+    pub(crate) fn causal_write(
+        self,
+        key: Bytes,
+        value: Option<Bytes>,
+        expiry: ExpiryRequest,
+        context: Box<CausalContext>,
+    ) -> RequestBody {
+        let RequestOptions { keyspace, write: level, version, .. } = self;
+        RequestBody::CausalWrite {
+            keyspace,
+            key,
+            value: value.map(Box::new),
+            level,
+            expiry,
+            version,
+            context,
+        }
+    }
+
+    pub(crate) fn change(self, key: Bytes, commands: Vec<Command>) -> RequestBody {
+        RequestBody::Change { keyspace: self.keyspace, key, commands, id: Some(SENT_ONCE) }
+    }
+
+    pub(crate) fn program(self, key: Option<Bytes>, program: Program) -> RequestBody {
+        RequestBody::Program { keyspace: self.keyspace, key, program: Box::new(program) }
+    }
+
+    pub(crate) fn expire(self, key: Bytes, expiry: ExpiryRequest) -> RequestBody {
+        let RequestOptions { keyspace, read, write, .. } = self;
+        RequestBody::Expire { keyspace, key, expiry, read, write, version: None }
+    }
+}
