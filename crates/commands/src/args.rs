@@ -3,27 +3,32 @@
 use bytes::Bytes;
 use quorate_wire::Instruction;
 
-/// The reply to an unknown or incomplete option.
-pub const SYNTAX_ERROR: &str = "ERR syntax error";
-/// The reply to an argument that must be an integer and is not.
-pub const NOT_A_NUMBER: &str = "ERR value is not an integer or out of range";
+use crate::error::{Code, Error};
 
-/// The reply to too few or too many arguments.
-pub fn wrong_arity(name: &str) -> String {
-    format!("ERR wrong number of arguments for '{name}' command")
+/// The error for an unknown or incomplete option.
+pub const SYNTAX_ERROR: &str = "syntax error";
+/// The error for an argument that must be an integer and is not.
+pub const NOT_A_NUMBER: &str = "value is not an integer or out of range";
+
+/// The error for too few or too many arguments.
+pub fn wrong_arity(name: &str) -> Error {
+    Error::new(Code::WrongArity, format!("wrong number of arguments for '{name}' command"))
 }
 
-/// The reply to something that Redis would do and Quorate does not. Its code is not `ERR`, which some libraries turn into a
+/// The error for something that Redis would do and Quorate does not. Its code is not `ERR`, which some libraries turn into a
 /// return value that applications ignore.
-pub fn unsupported(what: &str, why: &str) -> String {
-    format!("UNSUPPORTED {what} is not offered: {why}.")
+pub fn unsupported(what: &str, why: &str) -> Error {
+    Error::new(Code::Unsupported, format!("{what} is not offered: {why}."))
 }
 
-/// The reply to something that only a serial keyspace offers.
-pub fn needs_serial(what: &str) -> String {
-    format!(
-        "UNSUPPORTED {what} is not offered in this keyspace, where each key is one record with its own replicas; nothing was \
-         written. Use a serial keyspace (`kvctl keyspace create NAME --serial`)."
+/// The error for something that only a serial keyspace offers.
+pub fn needs_serial(what: &str) -> Error {
+    Error::new(
+        Code::Unsupported,
+        format!(
+            "{what} is not offered in this keyspace, where each key is one record with its own replicas; nothing \
+             was written. Use a serial keyspace (`kvctl keyspace create NAME --serial`)."
+        ),
     )
 }
 

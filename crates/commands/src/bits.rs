@@ -8,9 +8,11 @@ use quorate_wire::{BitField, Command, CommandError, ExpiryRequest, Overflow, Rep
 use crate::args::{Args, SYNTAX_ERROR, integer};
 use crate::budget::Budget;
 use crate::collections::{self, Outcome};
+use crate::err;
+use crate::error::Error;
 use crate::spec::Spec;
 use crate::state::KeyState;
-use crate::statement::{Context, Parse, Parsed, Part, Statement, array, error_text, first};
+use crate::statement::{Context, Parse, Parsed, Part, Statement, array, first};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "bitcount" -2 Read READ ONE Bitmap "2.6.0" |args, _| collections::read(args, count);
@@ -55,7 +57,7 @@ fn count(args: &Args<'_>, key: &KeyState) -> Outcome {
 }
 
 fn position(args: &Args<'_>, key: &KeyState) -> Outcome {
-    let wanted @ 0..=1 = args.number(2)? else { return Err("ERR The bit argument must be 1 or 0.".into()) };
+    let wanted @ 0..=1 = args.number(2)? else { return Err("The bit argument must be 1 or 0.".into()) };
     let value = key.string()?;
     if key.value.is_none() {
         return Ok(Reply::Integer(if wanted == 0 { 0 } else { -1 }));
@@ -142,9 +144,9 @@ const OPERATORS: [(&str, Operator); 8] = [
 fn combine(args: &Args<'_>, _: Context) -> Parsed {
     let (name, operator) = OPERATORS.into_iter().find(|(name, _)| args.is(1, name)).ok_or(SYNTAX_ERROR)?;
     match (name, args.len() - 3) {
-        ("NOT", 2..) => return Err("ERR BITOP NOT must be called with a single source key.".into()),
+        ("NOT", 2..) => return Err("BITOP NOT must be called with a single source key.".into()),
         ("DIFF" | "DIFF1" | "ANDOR", 1) => {
-            return Err(format!("ERR BITOP {name} must be called with at least two source keys."));
+            return Err(err!("BITOP {name} must be called with at least two source keys."));
         }
         _ => {}
     }
@@ -164,10 +166,10 @@ fn combine(args: &Args<'_>, _: Context) -> Parsed {
         };
         let result: Vec<_> = (0..len).map(|at| operator(byte(values[0], at), others(at))).collect();
         if has_mark(&result) {
-            return Err(error_text(CommandError::ReservedPrefix));
+            return Err(Error::from(CommandError::ReservedPrefix));
         }
         let destination = database.key(args.at(2))?;
-        destination.check_size(len).map_err(error_text)?;
+        destination.check_size(len)?;
         if len > 0 || destination.value.is_some() {
             destination.write((len > 0).then(|| result.into()), ExpiryRequest::Never);
         }
@@ -183,7 +185,7 @@ fn bit(args: &Args<'_>, _: Context) -> Parsed {
         Some(Some(bit @ 0..=1)) => {
             Ok(Statement::atomic([Command::SetBits(field, bit, Overflow::Wrap)], first))
         }
-        Some(_) => Err("ERR bit is not an integer or out of range".into()),
+        Some(_) => Err("bit is not an integer or out of range".into()),
     }
 }
 
@@ -201,7 +203,7 @@ fn fields(args: &Args<'_>, context: Context) -> Parsed {
                     [("WRAP", Overflow::Wrap), ("SAT", Overflow::Saturate), ("FAIL", Overflow::Fail)]
                         .into_iter()
                         .find(|(word, _)| args.is(at + 1, word))
-                        .ok_or("ERR Invalid OVERFLOW type specified")?;
+                        .ok_or("Invalid OVERFLOW type specified")?;
             }
             "GET" => commands.push(Command::GetBits(field(args, at + 1)?)),
             _ => {
@@ -214,21 +216,21 @@ fn fields(args: &Args<'_>, context: Context) -> Parsed {
         at += length;
     }
     if args.is(0, "BITFIELD_RO") && !commands.iter().all(|command| matches!(command, Command::GetBits(_))) {
-        return Err("ERR BITFIELD_RO only supports the GET subcommand".into());
+        return Err("BITFIELD_RO only supports the GET subcommand".into());
     }
     if commands.is_empty() {
-        return Ok(Statement::read(Part::Value, |key| Ok(key.string().map(|_| Reply::Array(Vec::new()))?)));
+        return Ok(Statement::read(Part::Value, |key| key.string().map(|_| Reply::Array(Vec::new()))));
     }
     Ok(Statement::atomic(too_large.map(|at| vec![commands.swap_remove(at)]).unwrap_or(commands), array))
 }
 
 /// A type such as `u8`, and an offset in bits or, after `#`, in fields.
-fn field(args: &Args<'_>, at: usize) -> Result<BitField, String> {
+fn field(args: &Args<'_>, at: usize) -> Result<BitField, Error> {
     let bits = if let [b'i' | b'u', bits @ ..] = args.at(at) { integer(bits) } else { None };
     let bits = bits.and_then(|bits| u8::try_from(bits).ok()).unwrap_or(0);
     let field = BitField { offset: 0, bits, is_signed: args.at(at).starts_with(b"i") };
     if !field.is_valid() {
-        return Err(format!("ERR {}", CommandError::InvalidBitField));
+        return Err(CommandError::InvalidBitField.into());
     }
     let offset = match args.at(at + 1) {
         [b'#', index @ ..] => offset(index, bits)?,
@@ -239,7 +241,7 @@ fn field(args: &Args<'_>, at: usize) -> Result<BitField, String> {
 
 fn offset(text: &[u8], unit: u8) -> Result<u32, &'static str> {
     let offset = integer(text).and_then(|number| u32::try_from(number).ok()?.checked_mul(unit.into()));
-    offset.ok_or("ERR bit offset is not an integer or out of range")
+    offset.ok_or("bit offset is not an integer or out of range")
 }
 
 #[cfg(test)]

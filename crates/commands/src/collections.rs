@@ -11,11 +11,14 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_types::collection::{Builder, Element, Kind, score_text, type_name};
+use quorate_types::internal::Limit;
 use quorate_wire::{ExpiryRequest, Reply, Writes};
 
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::chunks::Chunks;
 use crate::database::Database;
+use crate::err;
+use crate::error::{Code, Error};
 use crate::members::Members;
 use crate::state::KeyState;
 use crate::statement::{Parsed, Part, Statement};
@@ -37,11 +40,15 @@ const REPLY_BYTES_MAX: usize = 32 << 20;
 /// What each element adds to the size of a reply besides its bytes.
 const REPLY_ELEMENT_BYTES: usize = 32;
 /// The reply to a command that asks for too many repeated elements.
-pub const REPLY_TOO_LARGE: &str =
-    "UNSUPPORTED the reply would exceed 32 MiB (collection_reply_bytes_max): request fewer elements";
+pub const REPLY_TOO_LARGE: Error = Error::fixed(
+    Code::Unsupported,
+    "the reply would exceed 32 MiB (collection_reply_bytes_max): request fewer elements",
+)
+.with_limit(Limit::CollectionReplyBytes)
+.aborting();
 
-/// A reply, or the text of an error. After an error nothing was written.
-pub(crate) type Outcome = Result<Reply, String>;
+/// A reply or an error. After an error nothing was written.
+pub(crate) type Outcome = Result<Reply, Error>;
 
 pub(crate) fn read(args: &Args<'_>, run: fn(&Args<'_>, &KeyState) -> Outcome) -> Parsed {
     let args = args.owned();
@@ -140,7 +147,7 @@ fn reply_for_each(
 }
 
 /// Checks a reply with elements of these `lengths`, before it is built. It stops reading them at the limit.
-pub fn check_reply_size(mut lengths: impl Iterator<Item = usize>) -> Result<(), &'static str> {
+pub fn check_reply_size(mut lengths: impl Iterator<Item = usize>) -> Result<(), Error> {
     let left =
         lengths.try_fold(REPLY_BYTES_MAX, |left, length| left.checked_sub(length + REPLY_ELEMENT_BYTES));
     left.map(drop).ok_or(REPLY_TOO_LARGE)
@@ -227,7 +234,7 @@ fn pop<Item>(
     kind: Kind,
     (end, count): (End, usize),
     reply: fn(Element<'_>) -> Item,
-) -> Result<Vec<Item>, String> {
+) -> Result<Vec<Item>, Error> {
     let old = key.collection(kind)?;
     let positions = end.locate(0..count.min(old.len()), old.len());
     let popped = end.collect(old.slice(positions.clone()).map(reply));
@@ -241,7 +248,7 @@ fn pop<Item>(
 fn pop_count(args: &Args<'_>) -> Result<Option<usize>, &'static str> {
     match args.len() {
         2 => Ok(None),
-        3 => at_least(0, args, 2).map(Some).ok_or("ERR value is out of range, must be positive"),
+        3 => at_least(0, args, 2).map(Some).ok_or("value is out of range, must be positive"),
         _ => Err(SYNTAX_ERROR),
     }
 }
@@ -252,9 +259,9 @@ fn at_least(min: i64, args: &Args<'_>, at: usize) -> Option<usize> {
 }
 
 /// Argument `at` as an integer whose sign is an option of its own.
-fn signed_count(args: &Args<'_>, at: usize) -> Result<i64, String> {
+fn signed_count(args: &Args<'_>, at: usize) -> Result<i64, Error> {
     match args.number(at)? {
-        i64::MIN => Err(format!("ERR value is out of range, value must between -{0} and {0}", i64::MAX)),
+        i64::MIN => Err(err!("value is out of range, value must between -{0} and {0}", i64::MAX)),
         count => Ok(count),
     }
 }

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_types::internal::Head;
+use quorate_types::internal::{Head, Limit};
 use quorate_types::limits::{KEY_BYTES_MAX, RESERVED_KEY_PREFIX};
 use quorate_types::{ReadOutcome, Record, Timestamp};
 use quorate_wire::{Blocked, Changed, Command};
@@ -24,6 +24,7 @@ use self::due::Cleanup;
 pub use self::listing::{LISTED_KEYS_MAX, listed_prefix};
 pub use self::watches::{is_absent_token, transaction_start};
 use crate::chunks::Chunks;
+use crate::error::{Code, Error};
 use crate::records::{Conditions, Records, Stored};
 use crate::state::KeyState;
 use crate::tree::{Large, Run, Tree};
@@ -42,7 +43,7 @@ pub struct Finished {
     /// Whether it needs more room than it frees. This is never so for pops, removals and moves between collections.
     pub grows: bool,
     /// If it has exceeded a limit or missed a page: the error that replaces its result. It has no writes then.
-    pub refusal: Option<String>,
+    pub refusal: Option<Error>,
     /// What it waits for, if it is a blocking command that has found nothing.
     pub blocked: Option<Blocked>,
 }
@@ -82,7 +83,7 @@ impl Database {
     }
 
     /// Runs commands of the native protocol on the key `name`.
-    pub fn run_commands(&mut self, name: &[u8], commands: &[Command]) -> Result<Changed, String> {
+    pub fn run_commands(&mut self, name: &[u8], commands: &[Command]) -> Result<Changed, Error> {
         let written = self.run.conditions.version;
         self.may_grow |= !commands.iter().all(|command| matches!(command, Command::Delete(_)));
         let key = self.key(name)?;
@@ -94,7 +95,7 @@ impl Database {
     }
 
     /// The key `name` as a read of the native protocol returns it.
-    pub fn read(&mut self, name: &[u8]) -> Result<ReadOutcome, String> {
+    pub fn read(&mut self, name: &[u8]) -> Result<ReadOutcome, Error> {
         let key = self.key(name)?;
         let (value, versions, expires_at_ms) = (key.whole_value(), key.versions, key.expires_at_ms);
         self.check_failure()?;
@@ -107,7 +108,7 @@ impl Database {
     }
 
     /// The error of a run that has missed a page or exceeded a limit. Its other results mean nothing.
-    pub(crate) fn check_failure(&self) -> Result<(), String> {
+    pub(crate) fn check_failure(&self) -> Result<(), Error> {
         self.run.progress().failure().map_or(Ok(()), Err)
     }
 
@@ -118,7 +119,7 @@ impl Database {
     }
 
     /// The key `name`, which is loaded if this is its first use.
-    pub(crate) fn key(&mut self, name: &[u8]) -> Result<&mut KeyState, String> {
+    pub(crate) fn key(&mut self, name: &[u8]) -> Result<&mut KeyState, Error> {
         if !self.keys.contains_key(name) {
             check_name(name)?;
             let name = Bytes::copy_from_slice(name);
@@ -132,7 +133,7 @@ impl Database {
     pub(crate) fn keys<'n>(
         &mut self,
         names: impl Iterator<Item = &'n [u8]> + Clone,
-    ) -> Result<Vec<&KeyState>, String> {
+    ) -> Result<Vec<&KeyState>, Error> {
         names.clone().try_for_each(|name| self.key(name).map(drop))?;
         Ok(names.map(|name| &*self.keys[name]).collect())
     }
@@ -188,17 +189,21 @@ impl Database {
     }
 }
 
-fn check_name(name: &[u8]) -> Result<(), String> {
+fn check_name(name: &[u8]) -> Result<(), Error> {
     if !(1..=KEY_BYTES_MAX).contains(&name.len()) {
-        return Err(format!(
-            "UNSUPPORTED the key has {} bytes; a key has 1 to {KEY_BYTES_MAX} bytes (key_bytes_max); nothing was written",
-            name.len()
+        return Err(Error::exceeds(
+            Limit::KeyBytes,
+            format!(
+                "the key has {} bytes; a key has 1 to {KEY_BYTES_MAX} bytes (key_bytes_max); nothing was written",
+                name.len()
+            ),
         ));
     }
     if name.starts_with(&RESERVED_KEY_PREFIX) {
-        return Err("UNSUPPORTED in a serial keyspace, keys that begin with the bytes c1517e9b03e85ad4 are reserved; nothing \
-                    was written"
-            .into());
+        return Err(Error::fixed(
+            Code::Unsupported,
+            "in a serial keyspace, keys that begin with the bytes c1517e9b03e85ad4 are reserved; nothing was written",
+        ));
     }
     Ok(())
 }

@@ -4,6 +4,7 @@ use quorate_wire::Reply;
 
 use crate::args::Args;
 use crate::database::Database;
+use crate::error::{Code, Error};
 use crate::records::Conditions;
 use crate::spec::{Access, Flag, Spec};
 use crate::state::KeyState;
@@ -12,11 +13,11 @@ use crate::table::run_statement;
 
 impl Database {
     /// Runs a command whose arity and permissions have been checked.
-    pub(crate) fn call(&mut self, command: &Spec<Parse>, args: &Args<'_>) -> Result<Reply, String> {
+    pub(crate) fn call(&mut self, command: &Spec<Parse>, args: &Args<'_>) -> Result<Reply, Error> {
         let Conditions { wall_ms, value_bytes_max, .. } = self.run.conditions;
         if self.run.progress().is_stopped() {
-            // This code aborts the program, whose result is then replaced by the cause.
-            return Err("UNSUPPORTED the run has failed".into());
+            // The result of the program is then replaced by the cause.
+            return Err(Error::fixed(Code::Unsupported, "the run has failed").aborting());
         }
         if command.access == Access::Write && !command.has(Flag::Drains) {
             self.note_growth();
@@ -52,7 +53,7 @@ impl Database {
         command: &Spec<Parse>,
         names: impl Iterator<Item = (usize, &'n [u8])>,
         statement: fn() -> Statement,
-    ) -> Result<Reply, String> {
+    ) -> Result<Reply, Error> {
         let mut count = 0;
         for (_, name) in names {
             count += i64::from(self.run(command, statement(), name)? == Reply::Integer(1));
@@ -60,10 +61,7 @@ impl Database {
         Ok(Reply::Integer(count))
     }
 
-    fn run(&mut self, command: &Spec<Parse>, statement: Statement, name: &[u8]) -> Result<Reply, String> {
-        match run_statement(command, statement, self.key(name)?) {
-            Reply::Error(error) => Err(error),
-            reply => Ok(reply),
-        }
+    fn run(&mut self, command: &Spec<Parse>, statement: Statement, name: &[u8]) -> Result<Reply, Error> {
+        run_statement(command, statement, self.key(name)?)
     }
 }

@@ -3,6 +3,8 @@
 use quorate_wire::{Command, ExpiryCondition, ExpiryRequest, Reply};
 
 use crate::args::{Args, SYNTAX_ERROR};
+use crate::err;
+use crate::error::Error;
 use crate::spec::Spec;
 use crate::statement::{Context, Parse, Parsed, Part, Statement, count};
 
@@ -67,12 +69,12 @@ fn expire<const UNIT_MS: u32, const IS_RELATIVE: bool>(args: &Args<'_>, context:
 }
 
 /// The options of `EXPIRE` and its relatives.
-fn expire_condition(args: &Args<'_>) -> Result<Option<ExpiryCondition>, String> {
+fn expire_condition(args: &Args<'_>) -> Result<Option<ExpiryCondition>, Error> {
     const WORDS: [&str; 4] = ["NX", "XX", "GT", "LT"];
     if let Some(at) = (3..args.len()).find(|at| !WORDS.iter().any(|word| args.is(*at, word))) {
-        return Err(format!("ERR Unsupported option {}", args.text(at)));
+        return Err(err!("Unsupported option {}", args.text(at)));
     }
-    let incompatible = |options| Err(format!("ERR {options} options at the same time are not compatible"));
+    let incompatible = |options| Err(err!("{options} options at the same time are not compatible"));
     match WORDS.map(|word| (3..args.len()).any(|at| args.is(at, word))) {
         [true, false, false, false] => Ok(Some(ExpiryCondition::Absent)),
         [true, ..] => incompatible("NX and XX, GT or LT"),
@@ -85,7 +87,7 @@ fn expire_condition(args: &Args<'_>) -> Result<Option<ExpiryCondition>, String> 
 }
 
 /// One of `EX`, `PX`, `EXAT`, `PXAT`, `KEEPTTL` and `PERSIST` from argument `from` on. If it is repeated, the last one counts.
-pub fn expiry_option(args: &Args<'_>, from: usize, wall_ms: u64) -> Result<Option<ExpiryRequest>, String> {
+pub fn expiry_option(args: &Args<'_>, from: usize, wall_ms: u64) -> Result<Option<ExpiryRequest>, Error> {
     let (flag, flagged) = if args.is(0, "GETEX") {
         ("PERSIST", ExpiryRequest::Never)
     } else {
@@ -105,12 +107,12 @@ pub fn expiry_option(args: &Args<'_>, from: usize, wall_ms: u64) -> Result<Optio
 }
 
 /// The time to live in argument `at`. Its end must fit in a reply.
-pub(crate) fn ttl(args: &Args<'_>, at: usize, unit_ms: u32, wall_ms: u64) -> Result<ExpiryRequest, String> {
+pub(crate) fn ttl(args: &Args<'_>, at: usize, unit_ms: u32, wall_ms: u64) -> Result<ExpiryRequest, Error> {
     let ms = Some(positive_ms(args, at, unit_ms)?).filter(|ms| ends_in_time(*ms, wall_ms));
     ms.map(ExpiryRequest::TtlMs).ok_or_else(|| invalid_expire_time(args))
 }
 
-fn positive_ms(args: &Args<'_>, at: usize, unit_ms: u32) -> Result<u64, String> {
+fn positive_ms(args: &Args<'_>, at: usize, unit_ms: u32) -> Result<u64, Error> {
     let ms = args.number(at)?.checked_mul(unit_ms.into());
     ms.filter(|ms| *ms > 0).map(i64::unsigned_abs).ok_or_else(|| invalid_expire_time(args))
 }
@@ -119,6 +121,6 @@ fn ends_in_time(ms: u64, wall_ms: u64) -> bool {
     ms.checked_add(wall_ms).is_some_and(|end| i64::try_from(end).is_ok())
 }
 
-fn invalid_expire_time(args: &Args<'_>) -> String {
-    format!("ERR invalid expire time in '{}' command", args.text(0).to_lowercase())
+fn invalid_expire_time(args: &Args<'_>) -> Error {
+    err!("invalid expire time in '{}' command", args.text(0).to_lowercase())
 }

@@ -3,10 +3,19 @@
 //! Invariant: at most (pattern × text) steps, whatever the pattern: after a mismatch only the last star is tried again.
 //! (Redis's own matcher takes exponential time for many stars: CVE-2022-36021.)
 
+use quorate_types::internal::Limit;
+
+use crate::error::{Code, Error};
+
 /// `match_steps_max`. Without it, a long pattern could be tried at each byte of each long key or member.
 pub const STEPS_MAX: usize = 1 << 25;
 /// The reply to a pattern that takes too long to match.
-pub const PATTERN_TOO_SLOW: &str = "UNSUPPORTED matching takes more than 33554432 steps (match_steps_max): use a shorter pattern, or filter in the client";
+pub const PATTERN_TOO_SLOW: Error = Error::fixed(
+    Code::Unsupported,
+    "matching takes more than 33554432 steps (match_steps_max): use a shorter pattern, or filter in the client",
+)
+.with_limit(Limit::MatchSteps)
+.aborting();
 
 /// Whether `text` matches `pattern`. The caller must have bounded the length of both.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {

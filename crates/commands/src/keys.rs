@@ -8,12 +8,14 @@ use quorate_wire::{Command, CommandResult, Condition, ExpiryRequest, Reply, Writ
 use crate::args::{Args, SYNTAX_ERROR, unsupported, wrong_arity};
 use crate::collections::{Outcome, serial};
 use crate::database::Database;
+use crate::err;
+use crate::error::{Code, Error};
 use crate::expiry::{MILLISECONDS, ttl};
 use crate::spec::Spec;
 use crate::statement::{Context, Parse, Parsed, Part, Statement, first};
 
-const NO_SUCH_KEY: &str = "ERR no such key";
-const KEY_EXISTS: &str = "BUSYKEY Target key name already exists.";
+const NO_SUCH_KEY: &str = "no such key";
+const KEY_EXISTS: Error = Error::fixed(Code::BusyKey, "Target key name already exists.");
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "copy" -3 Write READ_WRITE TWO Generic "6.2.0" copy;
@@ -59,7 +61,7 @@ fn exists(args: &Args<'_>, _: Context) -> Parsed {
 }
 
 /// Whether the first key exists, and whether the second does.
-fn existence(args: &Args<'_>, database: &mut Database) -> Result<[bool; 2], String> {
+fn existence(args: &Args<'_>, database: &mut Database) -> Result<[bool; 2], Error> {
     Ok([database.key(args.at(1))?.value.is_some(), database.key(args.at(2))?.value.is_some()])
 }
 
@@ -93,7 +95,7 @@ fn copy(args: &Args<'_>, _: Context) -> Parsed {
     let replaces = args.len() > 3;
     serial(args, Writes::Sometimes, move |args, database| {
         if args.at(1) == args.at(2) {
-            return Err("ERR source and destination objects are the same".into());
+            return Err("source and destination objects are the same".into());
         }
         let [has_source, has_destination] = existence(args, database)?;
         let copies = has_source && (replaces || !has_destination);
@@ -132,7 +134,7 @@ fn object(args: &Args<'_>, _: Context) -> Parsed {
         ("encoding" | "freq" | "help" | "idletime" | "refcount", _) => {
             Err(wrong_arity(&format!("object|{subcommand}")))
         }
-        _ => Err(format!("ERR unknown subcommand '{:.128}'. Try OBJECT HELP.", args.text(1))),
+        _ => Err(err!("unknown subcommand '{:.128}'. Try OBJECT HELP.", args.text(1))),
     }
 }
 
@@ -151,7 +153,7 @@ fn encoding(value: &[u8]) -> &'static str {
 fn dump(_: &Args<'_>, _: Context) -> Parsed {
     Ok(Statement::read(Part::Value, |key| {
         let Some(value) = key.whole_value()? else { return Ok(Reply::Null) };
-        Ok(Reply::Bulk(rdb::to_payload(&value).map_err(|why| format!("ERR {why}"))?.into()))
+        Ok(Reply::Bulk(rdb::to_payload(&value).map_err(|why| err!("{why}"))?.into()))
     }))
 }
 
@@ -170,26 +172,26 @@ fn restore(args: &Args<'_>, context: Context) -> Parsed {
         }
     }
     let expiry = match args.number(2)? {
-        ..0 => return Err("ERR Invalid TTL value, must be >= 0".into()),
+        ..0 => return Err("Invalid TTL value, must be >= 0".into()),
         0 => ExpiryRequest::Never,
         at_ms if is_absolute => ExpiryRequest::AtMs(at_ms.unsigned_abs()),
         _ => ttl(args, 2, MILLISECONDS, context.wall_ms)?,
     };
     let value = rdb::from_payload(args.at(3), context.value_bytes_max).map_err(|why| match why {
-        PayloadError::Rejected(_) => format!("UNSUPPORTED {why}"),
-        _ => format!("ERR {why}"),
+        PayloadError::Rejected(_) => Error::new(Code::Unsupported, why.to_string()),
+        _ => err!("{why}"),
     })?;
     if has_mark(&value) {
         return Ok(Statement::write(move |key| {
             if !key.meets(&condition) {
-                return Err(KEY_EXISTS.into());
+                return Err(KEY_EXISTS);
             }
             key.write(Some(value.clone()), expiry);
             Ok(Reply::OK)
         }));
     }
     Ok(Statement::atomic([Command::Set { value, expiry, condition }], |results| match results {
-        [CommandResult::Unmet] => Reply::Error(KEY_EXISTS.into()),
+        [CommandResult::Unmet] => Reply::from(KEY_EXISTS),
         _ => first(results),
     }))
 }

@@ -15,9 +15,9 @@
 //!
 //! In a cluster these steps happen in different places. `quorate-resp` parses `INCR visits` and sends the wire command
 //! `Increment(1)`, as a native client would. The coordinator applies it in a round of Paxos with [`KeyState::run_all`], and
-//! `Atomic::reply` turns the result into the reply. A [`Read`] such as `STRLEN` needs no round: it is evaluated on the record
+//! a [`Format`] turns the result into the reply. A [`Read`] such as `STRLEN` needs no round: it is evaluated on the record
 //! that a plain get returns. A [`Write`] such as `HSET`, a transaction and a script go to the coordinator as a *program*, which
-//! it passes to [`run_program`].
+//! it passes to [`run_program`]. A command that fails returns an [`Error`], which becomes text only in its reply.
 //!
 //! A round may be attempted several times, so a command depends only on its arguments and the [`KeyState`], which includes the
 //! time. Replicas, connections and the encoding of RESP are left to other crates.
@@ -37,6 +37,7 @@ mod collections;
 mod database;
 mod echo;
 mod elements;
+mod error;
 mod execution;
 mod expiry;
 pub mod glob;
@@ -46,6 +47,7 @@ mod members;
 mod numbers;
 mod program;
 mod records;
+mod released;
 mod slices;
 mod spec;
 mod state;
@@ -65,13 +67,14 @@ pub use args::{
 pub use builtins::Builtin;
 pub use collections::{REPLY_TOO_LARGE, check_reply_size};
 pub use database::{Database, Finished, LISTED_KEYS_MAX, is_absent_token, listed_prefix, transaction_start};
+pub use error::{Code, Error, Reason};
 pub use expiry::expiry_option;
 pub use glob::PATTERN_TOO_SLOW;
-pub use host::{Aborted, Host, Interpreter, SCRIPT_BYTES_MAX, SECOND_KEY, is_second_key, needed_key};
+pub use host::{Host, Interpreter, SCRIPT_BYTES_MAX};
 pub use program::{Environment, may_block, run_program};
 pub use quorate_wire::{Publication, Reply, Script};
 pub use records::{Conditions, Records, Stored};
-pub use slices::{Selection, Slice, needs_ranges};
+pub use slices::{Selection, Slice};
 pub use spec::{Access, Flag, Group, Keys, Movable, Spec, script_keys};
 pub use state::{KeyState, WRONG_TYPE};
 pub use statement::{Across, Atomic, Context, Format, Parse, Part, Read, Statement, Write, failure};

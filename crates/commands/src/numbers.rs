@@ -26,7 +26,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
 
 fn add<const SIGN: i64>(args: &Args<'_>, _: Context) -> Parsed {
     let by = if args.len() == 2 { 1 } else { args.number(2)? };
-    let by = by.checked_mul(SIGN).ok_or("ERR decrement would overflow")?;
+    let by = by.checked_mul(SIGN).ok_or("decrement would overflow")?;
     Ok(Statement::atomic([Command::Increment(by)], first))
 }
 

@@ -1,16 +1,18 @@
 //! Runs a program on the state of its key.
 //!
-//! As in Redis, a command that fails does not undo the commands before it. Only an [`Aborted`] does: the key is then restored
-//! to the state that it had before the program.
+//! As in Redis, a command that fails does not undo the commands before it. Only an error that [aborts](Error::aborts) does:
+//! the key is then restored to the state that it had before the program.
 
 use std::time::Duration;
 
+use quorate_types::internal::Limit;
 use quorate_types::{Mono, mutant};
 use quorate_wire::{CommandError, Instruction, Output, Program, Reply};
 
 use crate::args::Args;
 use crate::database::Database;
-use crate::host::{Aborted, Host, Interpreter, RESULT_BYTES_MAX};
+use crate::error::{Code, Error};
+use crate::host::{Host, Interpreter, RESULT_BYTES_MAX};
 use crate::spec::{Access, Flag};
 use crate::state::KeyState;
 use crate::statement::{Context, Statement};
@@ -25,6 +27,8 @@ const BURST: Duration = Duration::from_millis(10);
 const PAUSE: Duration = Duration::from_millis(10);
 /// A transaction with up to this many commands never waits for time.
 const FEW_INSTRUCTIONS: usize = 2;
+const NO_INTERPRETER: Error =
+    Error::fixed(Code::Unsupported, "this node was built without scripts; nothing was written").aborting();
 
 /// What the programs of one shard share.
 #[derive(Debug, Default)]
@@ -112,11 +116,11 @@ pub fn run_program(
     }
     let output = match replies {
         Ok(replies) => Output::Finished { replies, publications: host.into_publications() },
-        Err(Aborted(error)) => {
+        Err(error) => {
             if let Some(before) = before {
                 *state = before;
             }
-            Output::Aborted(error)
+            Output::Aborted(error.to_string())
         }
     };
     state.end_sequence();
@@ -127,8 +131,8 @@ fn run_instructions(
     instructions: &[Instruction],
     host: &mut Host<'_>,
     environment: &mut Environment,
-) -> Result<Vec<Reply>, Aborted> {
-    let omitted = || Reply::Error(format!("NORESULT {}", CommandError::ResultsTooLarge));
+) -> Result<Vec<Reply>, Error> {
+    let omitted = || Reply::from(Error::from(CommandError::ResultsTooLarge));
     let (mut replies, mut returned) = (Vec::with_capacity(instructions.len()), 0);
     for instruction in instructions {
         let reply = match instruction {
@@ -139,15 +143,15 @@ fn run_instructions(
                 match &mut environment.interpreter {
                     _ if returned > RESULT_BYTES_MAX && only_reads() => omitted(),
                     // Any command may be slow, by its value or by its arguments, and a transaction has a thousand.
-                    Some(interpreter) if instructions.len() > 1 => interpreter.run_timed(&args, host)?,
-                    _ => host.run_command(&args)?,
+                    Some(interpreter) if instructions.len() > 1 => {
+                        interpreter.run_timed(&args, host).or_else(Error::catch)?
+                    }
+                    _ => host.run_command(&args).or_else(Error::catch)?,
                 }
             }
-            Instruction::Script(script) => {
-                let refused =
-                    || Aborted("UNSUPPORTED this node was built without scripts; nothing was written".into());
-                host.run_script(script, environment.interpreter.as_deref_mut().ok_or_else(refused)?)?
-            }
+            Instruction::Script(script) => host
+                .run_script(script, environment.interpreter.as_deref_mut().ok_or(NO_INTERPRETER)?)
+                .or_else(Error::catch)?,
         };
         if host.has_all_keys() {
             // Its program is aborted beyond the limit, so no reply is omitted.
@@ -183,25 +187,24 @@ impl Database {
         if !may_block {
             self.unblock();
         }
-        match self.check_failure().map_err(Aborted).and(replies).and_then(check_result_size) {
+        match self.check_failure().and(replies).and_then(check_result_size) {
             Ok(replies) => Output::Finished { replies, publications },
-            Err(Aborted(error)) => {
+            Err(error) => {
                 self.discard_writes();
-                Output::Aborted(error)
+                Output::Aborted(error.to_string())
             }
         }
     }
 }
 
 /// The results travel between nodes, so they must fit into a frame.
-fn check_result_size(replies: Vec<Reply>) -> Result<Vec<Reply>, Aborted> {
+fn check_result_size(replies: Vec<Reply>) -> Result<Vec<Reply>, Error> {
     if replies.iter().map(Reply::bytes).sum::<usize>() <= RESULT_BYTES_MAX {
         return Ok(replies);
     }
-    Err(Aborted(format!(
-        "UNSUPPORTED the reply would exceed {RESULT_BYTES_MAX} bytes (change_result_bytes_max); nothing was written. Request \
-         fewer elements"
-    )))
+    Err(Error::exceeds(Limit::ChangeResultBytes, format!(
+        "the reply would exceed {RESULT_BYTES_MAX} bytes (change_result_bytes_max); nothing was written. Request fewer elements"
+    )).aborting())
 }
 
 #[cfg(test)]
@@ -217,13 +220,17 @@ mod tests {
     struct SlowCommands;
 
     impl Interpreter for SlowCommands {
-        fn run(&mut self, _: &Script, _: &mut Host<'_>) -> Result<Reply, Aborted> {
+        fn run(&mut self, _: &Script, _: &mut Host<'_>) -> Result<Reply, Error> {
             unreachable!("these programs have no script")
         }
 
-        fn run_timed(&mut self, args: &Args<'_>, host: &mut Host<'_>) -> Result<Reply, Aborted> {
+        fn run_timed(&mut self, args: &Args<'_>, host: &mut Host<'_>) -> Result<Reply, Error> {
             host.time_used += Duration::from_millis(1);
-            if host.time_used.as_millis() < 3 { host.run_command(args) } else { Err(Aborted("slow".into())) }
+            if host.time_used.as_millis() < 3 {
+                host.run_command(args)
+            } else {
+                Err(Error::from("slow").aborting())
+            }
         }
     }
 
@@ -240,7 +247,7 @@ mod tests {
         for lines in [["SETBIT k 8000000 1", "BITCOUNT k", "BITPOS k 1"], ["SADD k a", "SSCAN k 0", "DEL k"]]
         {
             let mut state = KeyState { value_bytes_max: 1 << 20, ..KeyState::default() };
-            assert_eq!(run(&mut state, &lines), Output::Aborted("slow".into()));
+            assert_eq!(run(&mut state, &lines), Output::Aborted("ERR slow".into()));
             assert!(state.value.is_none() && !state.is_written);
         }
     }

@@ -9,12 +9,13 @@
 use bytes::Bytes;
 use quorate_interchange::json::JsonCollection;
 use quorate_interchange::stream;
-use quorate_types::Refusal;
 use quorate_types::collection::{Builder, Element, Kind, type_name};
 use quorate_wire::{Instruction, Reply};
 
 use crate::args::{Args, OwnedArgs, instruction, wrong_arity};
 use crate::database::Database;
+use crate::err;
+use crate::error::{Code, Error};
 use crate::table::command_of;
 
 /// Which elements to read.
@@ -77,13 +78,8 @@ impl Slice {
     }
 }
 
-/// Whether `refusal` says that a value is a stream or too large for a get.
-pub fn needs_ranges(refusal: &Refusal) -> bool {
-    matches!(refusal, Refusal::Unsupported { what } if what.contains("be read as one value"))
-}
-
 impl Database {
-    pub(crate) fn slice(&mut self, args: &Args<'_>) -> Result<Reply, String> {
+    pub(crate) fn slice(&mut self, args: &Args<'_>) -> Result<Reply, Error> {
         if args.len() != 7 {
             return Err(wrong_arity("kv.slice"));
         }
@@ -103,17 +99,17 @@ impl Database {
                 (self.call_words(&[b"XLEN", name])?, self.entries(args)?)
             }
             None if type_name != "stream" => {
-                return Err("WRONGTYPE the value is a string, which has no elements".into());
+                return Err(Error::fixed(Code::WrongType, "the value is a string, which has no elements"));
             }
             _ => {
                 let rule = "from, to and reverse are only for a hash or a stream, and offset is not for a stream or together with those";
-                return Err(format!("ERR the value is a {type_name}; {rule}"));
+                return Err(err!("the value is a {type_name}; {rule}"));
             }
         };
         Ok(Reply::Array(vec![Reply::Status(type_name.into()), length, Reply::Bulk(elements)]))
     }
 
-    fn fields(&mut self, args: &Args<'_>) -> Result<Bytes, String> {
+    fn fields(&mut self, args: &Args<'_>) -> Result<Bytes, Error> {
         let [first, last] = bounds(args, b"[");
         let mut words = vec![b"KV.RANGE", args.at(1), &first, &last, b"LIMIT", args.at(3)];
         words.extend(args.is(4, "1").then_some(&b"REV"[..]));
@@ -122,14 +118,14 @@ impl Database {
         Ok(hash.finish().unwrap_or_default())
     }
 
-    fn entries(&mut self, args: &Args<'_>) -> Result<Bytes, String> {
+    fn entries(&mut self, args: &Args<'_>) -> Result<Bytes, Error> {
         let ([first, last], verb) = (bounds(args, b""), if args.is(4, "1") { "XREVRANGE" } else { "XRANGE" });
         let reply = self.call_words(&[verb.as_bytes(), args.at(1), &first, &last, b"COUNT", args.at(3)])?;
         let entries = if let Reply::Array(entries) = &reply { &entries[..] } else { &[] };
         Ok(stream::encode(entries.iter().map(|entry| stream::encode(strings(entry)))))
     }
 
-    fn call_words(&mut self, words: &[&[u8]]) -> Result<Reply, String> {
+    fn call_words(&mut self, words: &[&[u8]]) -> Result<Reply, Error> {
         let words: OwnedArgs = words.iter().collect();
         self.call(command_of(&words.args())?, &words.args())
     }

@@ -126,9 +126,9 @@ pub enum Movable {
 /// The positions of the keys of `EVAL` or one of its variants. They follow the script and their number, which may be 0.
 pub fn script_keys(args: &Args<'_>) -> Result<Range<usize>, &'static str> {
     const FIRST: usize = 3;
-    let count = usize::try_from(args.number(2)?).map_err(|_| "ERR Number of keys can't be negative")?;
+    let count = usize::try_from(args.number(2)?).map_err(|_| "Number of keys can't be negative")?;
     if count > args.len() - FIRST {
-        return Err("ERR Number of keys can't be greater than number of args");
+        return Err("Number of keys can't be greater than number of args");
     }
     Ok(FIRST..FIRST + count)
 }

@@ -5,14 +5,17 @@ use std::cell::{Cell, OnceCell};
 use bytes::{Bytes, BytesMut};
 use quorate_types::Version;
 use quorate_types::collection::{Collection, Kind, MARK, has_mark};
+use quorate_types::internal::Limit;
 use quorate_wire::{CommandError, CommandResult, Condition, ExpiryRequest};
 
 use crate::args::needs_serial;
 use crate::chunks::{Chunks, Flat};
+use crate::error::{Code, Error};
 use crate::tree::{Large, SortedMap};
 
-/// The reply to a command on a key of another type.
-pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
+/// The error of a command on a key of another type.
+pub const WRONG_TYPE: Error =
+    Error::fixed(Code::WrongType, "Operation against a key holding the wrong kind of value");
 
 /// A key while commands run on it.
 #[derive(Clone, Debug, Default)]
@@ -89,7 +92,7 @@ impl KeyState {
     }
 
     /// The value as a string, which is empty if the key does not exist.
-    pub(crate) fn string(&self) -> Result<&[u8], &'static str> {
+    pub(crate) fn string(&self) -> Result<&[u8], Error> {
         if has_mark(self.bytes()) { Err(WRONG_TYPE) } else { Ok(self.bytes()) }
     }
 
@@ -124,31 +127,31 @@ impl KeyState {
     }
 
     /// The value as an ordinary keyspace would store it, after [`KeyState::end_sequence`].
-    pub(crate) fn whole_value(&self) -> Result<Option<Bytes>, String> {
+    pub(crate) fn whole_value(&self) -> Result<Option<Bytes>, Error> {
         let Some(large) = self.large() else { return Ok(self.value.clone()) };
         if large.kind.is_none() {
-            return Err("UNSUPPORTED a stream cannot be read as one value. Use XRANGE".into());
+            return Err(Error::fixed(Code::Unsupported, "a stream cannot be read as one value. Use XRANGE"));
         }
         large.flatten(self.value_bytes_max as usize).map(Some).ok_or_else(|| {
-            format!(
-                "UNSUPPORTED the collection is too large to be read as one value (value_bytes_max = {}). Read it in ranges, \
+            Error::new(Code::Unsupported, format!(
+                "the collection is too large to be read as one value (value_bytes_max = {}). Read it in ranges, \
                  with LRANGE, ZRANGE, SSCAN or KV.RANGE",
                 self.value_bytes_max
-            )
+            ))
         })
     }
 
     /// The map that holds the stream in this key. It is empty if the key does not exist.
-    pub(crate) fn stream(&self) -> Result<&SortedMap, String> {
+    pub(crate) fn stream(&self) -> Result<&SortedMap, Error> {
         match self.large() {
             Some(Large { kind: None, elements, .. }) => Ok(elements),
-            _ if self.value.is_some() => Err(WRONG_TYPE.into()),
+            _ if self.value.is_some() => Err(WRONG_TYPE),
             _ => self.blank.as_deref().ok_or_else(|| needs_serial("A stream")),
         }
     }
 
     /// Changes the map of the stream and keeps the expiry, or deletes the key if the map becomes empty.
-    pub(crate) fn change_stream<T>(&mut self, change: impl FnOnce(&mut SortedMap) -> T) -> Result<T, String> {
+    pub(crate) fn change_stream<T>(&mut self, change: impl FnOnce(&mut SortedMap) -> T) -> Result<T, Error> {
         let map = self.stream()?;
         if self.value.is_none() {
             let mut stream = Large::new(map, None);
@@ -184,17 +187,17 @@ impl KeyState {
     }
 
     /// The value as a collection of `kind`, which is empty if the key does not exist.
-    pub(crate) fn collection(&self, kind: Kind) -> Result<&Chunks, String> {
+    pub(crate) fn collection(&self, kind: Kind) -> Result<&Chunks, Error> {
         let chunks = if let Some(chunks) = self.chunks.get() {
             chunks
         } else {
             let chunks = self.decode(kind)?;
             self.chunks.get_or_init(|| chunks)
         };
-        if chunks.kind() == Some(kind) || chunks.is_empty() { Ok(chunks) } else { Err(WRONG_TYPE.into()) }
+        if chunks.kind() == Some(kind) || chunks.is_empty() { Ok(chunks) } else { Err(WRONG_TYPE) }
     }
 
-    fn decode(&self, kind: Kind) -> Result<Box<Chunks>, String> {
+    fn decode(&self, kind: Kind) -> Result<Box<Chunks>, Error> {
         let Some(value) = &self.value else {
             return Ok(Box::new(Chunks::new(kind, 0, Bytes::new(), self.seed)));
         };
@@ -202,8 +205,11 @@ impl KeyState {
             if self.is_validated { Collection::parse_header(value) } else { Collection::parse(value) };
         match parsed {
             Ok(Some(found)) => Ok(Box::new(Chunks::new(found.kind(), found.len(), value.clone(), self.seed))),
-            Ok(None) => Err(WRONG_TYPE.into()),
-            Err(invalid) => Err(format!("WRONGTYPE {invalid}; nothing was done. Replace or delete the key")),
+            Ok(None) => Err(WRONG_TYPE),
+            Err(invalid) => Err(Error::new(
+                Code::WrongType,
+                format!("{invalid}; nothing was done. Replace or delete the key"),
+            )),
         }
     }
 
@@ -214,7 +220,7 @@ impl KeyState {
         &mut self,
         kind: Kind,
         change: impl FnOnce(&mut Chunks) -> T,
-    ) -> Result<T, String> {
+    ) -> Result<T, Error> {
         // A read of the absent key may have left an empty collection of another kind.
         if self.value.is_none() {
             self.chunks.take();
@@ -254,12 +260,15 @@ impl KeyState {
     }
 
     /// The error for a collection above [`KeyState::collection_bytes_max`], which aborts the program.
-    pub(crate) fn refuse_collection(&mut self) -> String {
+    pub(crate) fn refuse_collection(&mut self) -> Error {
         self.is_oversized = true;
-        format!(
-            "UNSUPPORTED the collection exceeds maximum allowed size (value_bytes_max = {}); nothing was written. \
-             Remove elements, or spread them over several keys",
-            self.value_bytes_max
+        Error::exceeds(
+            Limit::ValueBytes,
+            format!(
+                "the collection exceeds maximum allowed size (value_bytes_max = {}); nothing was written. Remove \
+                 elements, or spread them over several keys",
+                self.value_bytes_max
+            ),
         )
     }
 

@@ -5,6 +5,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use quorate_types::collection::has_mark;
+use quorate_types::internal::Limit;
 use quorate_wire::{
     Command, CommandError, CommandResult, Condition, ExpiryCondition, ExpiryRequest, Reply, Writes,
 };
@@ -12,11 +13,12 @@ use quorate_wire::{
 use crate::apply::is_unconditional;
 use crate::args::{Args, needs_serial};
 use crate::database::Database;
+use crate::error::{Code, Error};
 use crate::state::{KeyState, WRONG_TYPE};
 
-/// Parses arguments whose number the command's row allows. An error is the text of the reply.
-pub type Parse = fn(&Args<'_>, Context) -> Result<Statement, String>;
-pub(crate) type Parsed = Result<Statement, String>;
+/// Parses arguments whose number the command's row allows.
+pub type Parse = fn(&Args<'_>, Context) -> Result<Statement, Error>;
+pub(crate) type Parsed = Result<Statement, Error>;
 
 /// What arguments are checked against.
 #[derive(Clone, Copy, Debug)]
@@ -69,21 +71,19 @@ impl Statement {
     /// A [`Read::new`] as a statement.
     pub(crate) fn read(
         part: Part,
-        reply: impl Fn(&KeyState) -> Result<Reply, String> + Send + Sync + 'static,
+        reply: impl Fn(&KeyState) -> Result<Reply, Error> + Send + Sync + 'static,
     ) -> Statement {
         Statement::Read(Read::new(part, reply))
     }
 
     /// A command that nearly always writes. If `apply` fails, it has written nothing.
-    pub fn write(
-        apply: impl Fn(&mut KeyState) -> Result<Reply, String> + Send + Sync + 'static,
-    ) -> Statement {
+    pub fn write(apply: impl Fn(&mut KeyState) -> Result<Reply, Error> + Send + Sync + 'static) -> Statement {
         Statement::Write(Write { writes: Writes::Usually, apply: Box::new(apply) })
     }
 
     /// A write that often finds nothing to do, so that its key is read before a round begins.
     pub fn removal(
-        apply: impl Fn(&mut KeyState) -> Result<Reply, String> + Send + Sync + 'static,
+        apply: impl Fn(&mut KeyState) -> Result<Reply, Error> + Send + Sync + 'static,
     ) -> Statement {
         Statement::Write(Write { writes: Writes::Sometimes, apply: Box::new(apply) })
     }
@@ -92,7 +92,7 @@ impl Statement {
     pub(crate) fn across(
         what: impl Into<Cow<'static, str>>,
         writes: Writes,
-        apply: impl Fn(&mut Database) -> Result<Reply, String> + Send + Sync + 'static,
+        apply: impl Fn(&mut Database) -> Result<Reply, Error> + Send + Sync + 'static,
     ) -> Statement {
         Statement::Across(Across { what: what.into(), writes, may_block: false, apply: Box::new(apply) })
     }
@@ -101,7 +101,7 @@ impl Statement {
     pub(crate) fn blocking(
         what: impl Into<Cow<'static, str>>,
         writes: Writes,
-        apply: impl Fn(&mut Database) -> Result<Reply, String> + Send + Sync + 'static,
+        apply: impl Fn(&mut Database) -> Result<Reply, Error> + Send + Sync + 'static,
     ) -> Statement {
         Statement::Across(Across { what: what.into(), writes, may_block: true, apply: Box::new(apply) })
     }
@@ -140,12 +140,12 @@ impl Statement {
     }
 
     /// Runs it on `key`. All keys that it names must be the same.
-    pub(crate) fn run(self, key: &mut KeyState) -> Reply {
+    pub(crate) fn run(self, key: &mut KeyState) -> Result<Reply, Error> {
         let (commands, reply): (_, Format) = match self {
-            Statement::Reply(reply) => return reply,
+            Statement::Reply(reply) => return Ok(reply),
             Statement::Read(read) => return read.reply(key),
-            Statement::Across(across) => return Reply::Error(across.refusal()),
-            Statement::Write(write) => return (write.apply)(key).unwrap_or_else(Reply::Error),
+            Statement::Across(across) => return Err(across.refusal()),
+            Statement::Write(write) => return (write.apply)(key),
             Statement::Atomic(atomic) => (atomic.commands, atomic.reply),
             Statement::Get => (vec![Command::Get], first),
             Statement::GetEx(expiry) => (vec![Command::Get, Command::Expire(expiry)], first),
@@ -157,16 +157,17 @@ impl Statement {
                 (vec![Command::ExpireIf(ExpiryRequest::Never, ExpiryCondition::Exists)], count)
             }
             Statement::GetEach(keys) => {
-                return Reply::Array(vec![key.value.clone().filter(|value| !has_mark(value)).into(); keys]);
+                let value = key.value.clone().filter(|value| !has_mark(value));
+                return Ok(Reply::Array(vec![value.into(); keys]));
             }
             Statement::PutEach(value) => return Statement::Put(value, ExpiryRequest::Never).run(key),
             Statement::CountExisting(keys) => {
-                return Reply::count(if key.value.is_some() { keys } else { 0 });
+                return Ok(Reply::count(if key.value.is_some() { keys } else { 0 }));
             }
             Statement::Delete | Statement::Unlink => (vec![Command::Delete(Condition::Exists)], count),
         };
         let results = key.run_all(&commands);
-        Atomic { commands, reply }.reply(&results)
+        failure(&results).map_or_else(|| Ok(reply(&results)), Err)
     }
 }
 
@@ -181,7 +182,7 @@ pub enum Part {
     Expiry,
 }
 
-type Evaluate = dyn Fn(&KeyState) -> Result<Reply, String> + Send + Sync;
+type Evaluate = dyn Fn(&KeyState) -> Result<Reply, Error> + Send + Sync;
 
 /// A command that writes nothing.
 pub struct Read {
@@ -194,14 +195,14 @@ impl Read {
     /// A command that fetches `part` of its key, and computes its reply from it.
     pub fn new(
         part: Part,
-        reply: impl Fn(&KeyState) -> Result<Reply, String> + Send + Sync + 'static,
+        reply: impl Fn(&KeyState) -> Result<Reply, Error> + Send + Sync + 'static,
     ) -> Read {
         Read { part, reply: Box::new(reply) }
     }
 
     /// The reply for this state of the key.
-    pub fn reply(&self, key: &KeyState) -> Reply {
-        (self.reply)(key).unwrap_or_else(Reply::Error)
+    pub fn reply(&self, key: &KeyState) -> Result<Reply, Error> {
+        (self.reply)(key)
     }
 }
 
@@ -211,7 +212,7 @@ impl fmt::Debug for Read {
     }
 }
 
-type Apply = dyn Fn(&mut KeyState) -> Result<Reply, String> + Send + Sync;
+type Apply = dyn Fn(&mut KeyState) -> Result<Reply, Error> + Send + Sync;
 
 /// A command that may write.
 pub struct Write {
@@ -225,7 +226,7 @@ impl fmt::Debug for Write {
     }
 }
 
-type ApplyAcross = dyn Fn(&mut Database) -> Result<Reply, String> + Send + Sync;
+type ApplyAcross = dyn Fn(&mut Database) -> Result<Reply, Error> + Send + Sync;
 
 /// A command that only a serial keyspace offers.
 pub struct Across {
@@ -238,11 +239,11 @@ pub struct Across {
 
 impl Across {
     /// Its error in other keyspaces.
-    pub fn refusal(&self) -> String {
+    pub fn refusal(&self) -> Error {
         needs_serial(&self.what)
     }
 
-    pub(crate) fn run(&self, database: &mut Database) -> Result<Reply, String> {
+    pub(crate) fn run(&self, database: &mut Database) -> Result<Reply, Error> {
         (self.apply)(database)
     }
 }
@@ -263,13 +264,6 @@ pub struct Atomic {
     pub commands: Vec<Command>,
     /// The reply if none of them fails.
     pub reply: Format,
-}
-
-impl Atomic {
-    /// The reply, given one result for each command.
-    fn reply(&self, results: &[CommandResult]) -> Reply {
-        failure(results).map_or_else(|| (self.reply)(results), Reply::Error)
-    }
 }
 
 /// Replies with the first result.
@@ -293,23 +287,27 @@ pub(crate) fn count(results: &[CommandResult]) -> Reply {
     Reply::count(results.iter().filter(is_counted).count())
 }
 
-/// The reply to a statement, if one of its commands failed.
-pub fn failure(results: &[CommandResult]) -> Option<String> {
+/// The error of a statement, if one of its commands failed.
+pub fn failure(results: &[CommandResult]) -> Option<Error> {
     results.iter().find_map(|result| match result {
-        CommandResult::Failed(error) => Some(error_text(*error)),
+        CommandResult::Failed(error) => Some(Error::from(*error)),
         _ => None,
     })
 }
 
-/// The reply that stands for `error`.
-pub(crate) fn error_text(error: CommandError) -> String {
-    match error {
-        CommandError::TooLarge(max) => {
-            format!("UNSUPPORTED string exceeds maximum allowed size (value_bytes_max = {max})")
+impl From<CommandError> for Error {
+    fn from(error: CommandError) -> Error {
+        match error {
+            CommandError::TooLarge(max) => Error::exceeds(
+                Limit::ValueBytes,
+                format!("string exceeds maximum allowed size (value_bytes_max = {max})"),
+            ),
+            CommandError::ResultsTooLarge => {
+                Error::new(Code::NoResult, error.to_string()).with_limit(Limit::ChangeResultBytes)
+            }
+            CommandError::WrongType => WRONG_TYPE,
+            CommandError::ReservedPrefix => Error::new(Code::Unsupported, error.to_string()),
+            _ => Error::new(Code::Err, error.to_string()),
         }
-        CommandError::ResultsTooLarge => format!("NORESULT {error}"),
-        CommandError::WrongType => WRONG_TYPE.to_owned(),
-        CommandError::ReservedPrefix => format!("UNSUPPORTED {error}"),
-        _ => format!("ERR {error}"),
     }
 }

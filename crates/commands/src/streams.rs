@@ -9,12 +9,15 @@
 use std::iter::once;
 
 use bytes::Bytes;
+use quorate_types::internal::Limit;
 use quorate_wire::{Reply, Writes};
 
 use self::layout::Stream;
 use crate::args::{Args, wrong_arity};
 use crate::collections::{Outcome, check_reply_size, serial};
 use crate::database::Database;
+use crate::err;
+use crate::error::{Code, Error};
 use crate::spec::Spec;
 use crate::statement::{Parse, Parsed, Statement};
 use crate::tree::SortedMap;
@@ -31,7 +34,7 @@ mod removal;
 
 /// The limit `stream_name_bytes_max`, for groups and consumers. Their names are repeated in each pending entry.
 const NAME_BYTES_MAX: usize = 1_024;
-const NO_SUCH_KEY: &str = "ERR no such key";
+const NO_SUCH_KEY: &str = "no such key";
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "xack" -4 Write WRITE ONE Stream [Drains] "5.0.0" |args, _| serial(args, Writes::Sometimes, pending::acknowledge);
@@ -114,7 +117,7 @@ fn subcommand(args: &Args<'_>, writes: Writes, rows: &[Subcommand]) -> Parsed {
     }
     let Some(row) = rows.iter().find(|row| row.syntax.split(' ').next().is_some_and(|word| args.is(1, word)))
     else {
-        return Err(format!("ERR unknown subcommand '{:.128}'. Try {name} HELP.", args.text(1)));
+        return Err(err!("unknown subcommand '{:.128}'. Try {name} HELP.", args.text(1)));
     };
     let words = usize::from(row.arity.unsigned_abs());
     if args.len() < words || (row.arity > 0 && args.len() > words) {
@@ -123,13 +126,13 @@ fn subcommand(args: &Args<'_>, writes: Writes, rows: &[Subcommand]) -> Parsed {
     serial(args, writes, row.run)
 }
 
-fn subcommand_syntax_error(args: &Args<'_>) -> String {
+fn subcommand_syntax_error(args: &Args<'_>) -> Error {
     let (name, subcommand) = (args.text(0).to_uppercase(), args.text(1));
-    format!("ERR unknown subcommand or wrong number of arguments for '{subcommand}'. Try {name} HELP.")
+    err!("unknown subcommand or wrong number of arguments for '{subcommand}'. Try {name} HELP.")
 }
 
 /// The stream at `key`, which may not exist.
-fn open<'d>(database: &'d mut Database, key: &[u8]) -> Result<Stream<&'d SortedMap>, String> {
+fn open<'d>(database: &'d mut Database, key: &[u8]) -> Result<Stream<&'d SortedMap>, Error> {
     database.key(key)?.stream().map(Stream)
 }
 
@@ -137,8 +140,8 @@ fn open<'d>(database: &'d mut Database, key: &[u8]) -> Result<Stream<&'d SortedM
 fn change<T>(
     database: &mut Database,
     key: &[u8],
-    change: impl FnOnce(&mut Stream<&mut SortedMap>) -> Result<T, String>,
-) -> Result<T, String> {
+    change: impl FnOnce(&mut Stream<&mut SortedMap>) -> Result<T, Error>,
+) -> Result<T, Error> {
     database.key(key)?.change_stream(|map| change(&mut Stream(map)))?
 }
 
@@ -147,29 +150,32 @@ fn now_ms(database: &Database) -> u64 {
 }
 
 /// Argument `at` as the name of a group or a consumer.
-fn name<'a>(args: &Args<'a>, at: usize) -> Result<&'a [u8], String> {
+fn name<'a>(args: &Args<'a>, at: usize) -> Result<&'a [u8], Error> {
     Some(args.at(at)).filter(|name| name.len() <= NAME_BYTES_MAX).ok_or_else(|| {
-        format!(
-            "UNSUPPORTED the name of a consumer or its group has at most {NAME_BYTES_MAX} bytes (stream_name_bytes_max); \
+        Error::exceeds(Limit::StreamNameBytes, format!(
+            "the name of a consumer or its group has at most {NAME_BYTES_MAX} bytes (stream_name_bytes_max); \
              nothing was written"
-        )
+        ))
     })
 }
 
 /// The group in the second argument, if the stream in the first has it.
-fn existing_group<'a>(args: &Args<'a>, database: &mut Database) -> Result<&'a [u8], String> {
+fn existing_group<'a>(args: &Args<'a>, database: &mut Database) -> Result<&'a [u8], Error> {
     let group = name(args, 2)?;
     let progress = open(database, args.at(1))?.group(group);
     progress.map(|_| group).ok_or_else(|| no_key_or_group(&args.text(1), &args.text(2)))
 }
 
-fn no_key_or_group(key: &str, group: &str) -> String {
-    format!("NOGROUP No such key '{key}' or consumer group '{group}'")
+fn no_key_or_group(key: &str, group: &str) -> Error {
+    Error::new(Code::NoGroup, format!("No such key '{key}' or consumer group '{group}'"))
 }
 
 /// The error of a subcommand whose stream lacks its group.
-fn no_group(args: &Args<'_>) -> String {
-    format!("NOGROUP No such consumer group '{}' for key name '{}'", args.text(3), args.text(2))
+fn no_group(args: &Args<'_>) -> Error {
+    Error::new(
+        Code::NoGroup,
+        format!("No such consumer group '{}' for key name '{}'", args.text(3), args.text(2)),
+    )
 }
 
 /// A count or a time, for which a negative number means zero.
@@ -189,13 +195,13 @@ struct Budget {
 
 impl Budget {
     /// Counts an element with `bytes` in its strings, and fails at the limit on the size of a reply.
-    fn charge(&mut self, bytes: usize) -> Result<(), &'static str> {
+    fn charge(&mut self, bytes: usize) -> Result<(), Error> {
         self.used_bytes += size_of::<Reply>() + bytes;
         check_reply_size(once(self.used_bytes))
     }
 
     /// Counts an element of the reply.
-    fn admit(&mut self, reply: Reply) -> Result<Reply, String> {
+    fn admit(&mut self, reply: Reply) -> Result<Reply, Error> {
         self.charge(reply.bytes())?;
         Ok(reply)
     }

@@ -8,9 +8,10 @@ use quorate_wire::{Command, CommandError, Condition, ExpiryRequest, Reply, Write
 
 use crate::args::{Args, SYNTAX_ERROR, unsupported, wrong_arity};
 use crate::collections::serial;
+use crate::error::Error;
 use crate::expiry::{EXPIRIES, MILLISECONDS, SECONDS, expiry_option, ttl};
 use crate::spec::Spec;
-use crate::statement::{Context, Parse, Parsed, Part, Statement, count, error_text, first};
+use crate::statement::{Context, Parse, Parsed, Part, Statement, count, first};
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "append" 3 Write READ_WRITE ONE String "2.0.0" append;
@@ -71,8 +72,8 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
 
 /// Argument `at` as a string to write, which must not look like a collection.
 #[inline]
-pub fn string_argument(args: &Args<'_>, at: usize) -> Result<Bytes, String> {
-    if has_mark(args.at(at)) { Err(error_text(CommandError::ReservedPrefix)) } else { Ok(args.bytes(at)) }
+pub fn string_argument(args: &Args<'_>, at: usize) -> Result<Bytes, Error> {
+    if has_mark(args.at(at)) { Err(Error::from(CommandError::ReservedPrefix)) } else { Ok(args.bytes(at)) }
 }
 
 fn set(args: &Args<'_>, context: Context) -> Parsed {
@@ -119,7 +120,7 @@ fn existence(args: &Args<'_>, at: usize) -> Option<Condition> {
 }
 
 /// `IFEQ value` or `IFNE value`, from argument `at` on.
-fn comparison(args: &Args<'_>, at: usize) -> Result<Option<Condition>, String> {
+fn comparison(args: &Args<'_>, at: usize) -> Result<Option<Condition>, Error> {
     let is = |word| args.is(at, word) && at + 1 < args.len();
     if let Some(word) = ["IFDEQ", "IFDNE"].into_iter().find(|word| is(word)) {
         return Err(unsupported(word, "values have no digest. Compare the value itself with IFEQ or IFNE"));
@@ -140,7 +141,7 @@ fn get_set(args: &Args<'_>, _: Context) -> Parsed {
     Ok(Statement::atomic([Command::Get, set_if(args, Condition::Always)?], first))
 }
 
-fn set_if(args: &Args<'_>, condition: Condition) -> Result<Command, String> {
+fn set_if(args: &Args<'_>, condition: Condition) -> Result<Command, Error> {
     Ok(Command::Set { value: string_argument(args, 2)?, expiry: ExpiryRequest::Never, condition })
 }
 
@@ -163,9 +164,9 @@ fn mset_nx(args: &Args<'_>, _: Context) -> Parsed {
 
 fn mset_ex(args: &Args<'_>, context: Context) -> Parsed {
     let count = args.integer(1).filter(|count| (1..=i32::MAX.into()).contains(count));
-    let end = 2 + 2 * count.ok_or("ERR invalid numkeys value")? as usize;
+    let end = 2 + 2 * count.ok_or("invalid numkeys value")? as usize;
     if end > args.len() {
-        return Err("ERR wrong number of key-value pairs".into());
+        return Err("wrong number of key-value pairs".into());
     }
     let (mut condition, mut taken, mut at) = (Condition::Always, Vec::new(), end);
     while at < args.len() {
@@ -192,7 +193,7 @@ fn set_all_if(args: &Args<'_>, pairs: Range<usize>, condition: Condition, expiry
         for at in keys {
             // These errors abort the program, which undoes the writes of the earlier keys.
             let (key, value) = (database.key(args.at(at))?, string_argument(args, at + 1)?);
-            key.check_size(value.len()).map_err(error_text)?;
+            key.check_size(value.len())?;
             key.write(Some(value), expiry);
         }
         Ok(Reply::Integer(1))
@@ -210,7 +211,7 @@ fn get_del(_: &Args<'_>, _: Context) -> Parsed {
 fn del_ex(args: &Args<'_>, _: Context) -> Parsed {
     let condition = match args.len() {
         2 => Condition::Exists,
-        4 => comparison(args, 2)?.ok_or("ERR Invalid condition. Use IFEQ or IFNE")?,
+        4 => comparison(args, 2)?.ok_or("Invalid condition. Use IFEQ or IFNE")?,
         _ => return Err(wrong_arity("delex")),
     };
     Ok(Statement::atomic([Command::Delete(condition)], count))
@@ -244,6 +245,6 @@ fn append(args: &Args<'_>, _: Context) -> Parsed {
 }
 
 fn set_range(args: &Args<'_>, _: Context) -> Parsed {
-    let offset @ 0.. = args.number(2)? else { return Err("ERR offset is out of range".into()) };
+    let offset @ 0.. = args.number(2)? else { return Err("offset is out of range".into()) };
     Ok(Statement::atomic([Command::SetRange(offset.try_into().unwrap_or(u32::MAX), args.bytes(3))], first))
 }

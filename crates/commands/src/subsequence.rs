@@ -6,6 +6,7 @@ use crate::args::{Args, SYNTAX_ERROR};
 use crate::budget::Budget;
 use crate::collections::{Outcome, serial};
 use crate::database::Database;
+use crate::error::Error;
 use crate::spec::Spec;
 use crate::statement::Parse;
 
@@ -18,7 +19,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
 fn compare(args: &Args<'_>, database: &mut Database) -> Outcome {
     let keys = database.keys(args.upto(3).skip(1).iter())?;
     let (Ok(first), Ok(second)) = (keys[0].string(), keys[1].string()) else {
-        return Err("ERR The specified keys must contain string values".into());
+        return Err("The specified keys must contain string values".into());
     };
     let (mut flags, mut len_min, mut rest) = ([false; 3], 0, 3..args.len());
     while let Some(at) = rest.next() {
@@ -30,7 +31,7 @@ fn compare(args: &Args<'_>, database: &mut Database) -> Outcome {
     }
     let [wants_len, wants_positions, wants_match_lens] = flags;
     if wants_len && wants_positions {
-        return Err("ERR If you want both the length and indexes, please just use IDX.".into());
+        return Err("If you want both the length and indexes, please just use IDX.".into());
     }
     let common = common_positions(first, second)?;
     if wants_len {
@@ -53,7 +54,7 @@ fn compare(args: &Args<'_>, database: &mut Database) -> Outcome {
 }
 
 /// The positions in both strings of each byte of a longest common subsequence, from its last byte to its first.
-fn common_positions(first: &[u8], second: &[u8]) -> Result<Vec<[usize; 2]>, &'static str> {
+fn common_positions(first: &[u8], second: &[u8]) -> Result<Vec<[usize; 2]>, Error> {
     let width = second.len() + 1;
     let cells = width.saturating_mul(first.len() + 1);
     Budget::new().spend(cells.saturating_mul(size_of::<u32>()))?;

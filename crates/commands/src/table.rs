@@ -8,10 +8,11 @@ use quorate_wire::Reply;
 use crate::args::{Args, wrong_arity};
 use crate::chunks::Chunks;
 use crate::collections::{algebra, hashes, lists, pops, sets, sort, sorted_sets};
+use crate::error::Error;
 use crate::spec::{Group, Spec};
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Part, Read, Statement};
-use crate::{bits, echo, expiry, keys, numbers, streams, strings, subsequence};
+use crate::{bits, echo, err, expiry, keys, numbers, streams, strings, subsequence};
 
 const FAMILIES: &[&[Spec<Parse>]] = &[
     algebra::COMMANDS,
@@ -69,11 +70,11 @@ pub fn call(args: &Args<'_>, key: &mut KeyState) -> Reply {
 /// Like [`call`], but leaves a collection in a form in which the next command is fast. Call [`KeyState::end_sequence`] after
 /// the last command, before you read the value.
 pub fn call_in_sequence(args: &Args<'_>, key: &mut KeyState) -> Reply {
-    command_of(args).map_or_else(Reply::Error, |command| run(command, args, key))
+    command_of(args).and_then(|command| run(command, args, key)).unwrap_or_else(Reply::from)
 }
 
 /// The command that `args` name, if it takes that many arguments.
-pub(crate) fn command_of(args: &Args<'_>) -> Result<&'static Spec<Parse>, String> {
+pub(crate) fn command_of(args: &Args<'_>) -> Result<&'static Spec<Parse>, Error> {
     match find(args.at(0)) {
         Some(command) if command.takes(args.len()) => Ok(command),
         Some(command) => Err(wrong_arity(command.name)),
@@ -81,20 +82,23 @@ pub(crate) fn command_of(args: &Args<'_>) -> Result<&'static Spec<Parse>, String
     }
 }
 
-pub(crate) fn unknown_command(args: &Args<'_>) -> String {
-    format!("ERR unknown command '{:.128}'", args.text(0))
+pub(crate) fn unknown_command(args: &Args<'_>) -> Error {
+    err!("unknown command '{:.128}'", args.text(0))
 }
 
 /// [`call_in_sequence`] for a `command` that takes `args`.
-pub(crate) fn run(command: &Spec<Parse>, args: &Args<'_>, key: &mut KeyState) -> Reply {
+pub(crate) fn run(command: &Spec<Parse>, args: &Args<'_>, key: &mut KeyState) -> Result<Reply, Error> {
     let context = Context { wall_ms: key.wall_ms, value_bytes_max: key.value_bytes_max as usize };
-    (command.verb)(args, context)
-        .map_or_else(Reply::Error, |statement| run_statement(command, statement, key))
+    run_statement(command, (command.verb)(args, context)?, key)
 }
 
 /// Runs a `statement` that `command` has parsed.
 #[inline]
-pub(crate) fn run_statement(command: &Spec<Parse>, statement: Statement, key: &mut KeyState) -> Reply {
+pub(crate) fn run_statement(
+    command: &Spec<Parse>,
+    statement: Statement,
+    key: &mut KeyState,
+) -> Result<Reply, Error> {
     if matches!(command.group, Group::Hash | Group::Set | Group::SortedSet | Group::List) {
         // The collection has chunks only if an earlier command has used it, so a single command splits nothing.
         if let Some(Chunks::Flat(flat)) = key.chunks.get_mut().map(Box::as_mut) {
@@ -128,7 +132,7 @@ mod tests {
             ("GETRANGE k -10 -50", bulk("")),
             ("GETRANGE k 100 200", bulk("")),
             ("GETRANGE k -9223372036854775808 9223372036854775807", bulk("12345")),
-            ("GETRANGE k", Reply::Error(wrong_arity("getrange"))),
+            ("GETRANGE k", wrong_arity("getrange").into()),
             ("NOPE k", Reply::Error("ERR unknown command 'NOPE'".into())),
             ("DEL k k", Reply::Integer(1)),
             ("MGET k", Reply::Array(vec![Reply::Null])),

@@ -1,7 +1,7 @@
 //! What a handler may use while it starts one command.
 
 use bytes::Bytes;
-use quorate_commands::{Args, Parse, Reply, Spec};
+use quorate_commands::{Args, Error, Parse, Reply, Spec};
 use quorate_types::Token;
 use quorate_wire::{Broadcast, RequestBody};
 
@@ -16,8 +16,8 @@ use crate::pipeline::Pipeline;
 use crate::request_options::RequestOptions;
 use crate::settings::Settings;
 
-/// A handler has replied or started its command, or else returns the text of an error reply.
-pub(crate) type Handled = Result<(), String>;
+/// A handler has replied or started its command, or else returns the error for its reply.
+pub(crate) type Handled = Result<(), Error>;
 
 pub(crate) type Command = Spec<Verb>;
 

@@ -28,7 +28,7 @@ impl Change {
     /// The error, if that is the whole reply.
     pub(crate) fn error(body: &ResponseBody) -> Option<String> {
         match body {
-            ResponseBody::Changed(changed) => failure(&changed.results),
+            ResponseBody::Changed(changed) => failure(&changed.results).map(|error| error.to_string()),
             other => undecided(other),
         }
     }

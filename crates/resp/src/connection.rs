@@ -456,8 +456,8 @@ impl Connection {
             Ok(()) if call.closes => self.closing = Closing::Close,
             Ok(()) => {}
             Err(error) => {
-                self.pipeline.count_refused(&error, &mut effects.commands);
-                self.error(&error, effects);
+                self.pipeline.count_refused(error.code, &mut effects.commands);
+                self.error(&error.to_string(), effects);
             }
         }
         self.pipeline.count_if_answered(&self.context, &mut effects.commands);
@@ -478,7 +478,7 @@ impl Connection {
         effects.counts.commands += 1;
         effects.counts.arguments_too_large += 1;
         self.context.begin_command();
-        self.error(&argument_too_large(self.limits().value_bytes_max), effects);
+        self.error(&argument_too_large(self.limits().value_bytes_max).to_string(), effects);
     }
 
     /// Replies with an error, which aborts an open transaction.

@@ -23,7 +23,7 @@ pub(crate) mod table;
 mod transaction;
 
 use quorate_auth::Rights;
-use quorate_commands::{Args, Flag, Group, Keys, wrong_arity};
+use quorate_commands::{Args, Flag, Group, Keys, err, wrong_arity};
 
 use crate::call::{Call, Command, Handled, Verb};
 use crate::effects::Names;
@@ -48,7 +48,7 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     call.pipeline.timing.current.number = command.number;
     let needs_check = !call.login.unaudited().contains(command.needs);
     if needs_check && !call.login.is_authenticated() {
-        return Err(NO_AUTH.into());
+        return Err(NO_AUTH);
     }
     if !command.takes(args.len()) && !command.has(Flag::ChecksArity) {
         return Err(wrong_arity(&command.full_name(of)));
@@ -59,7 +59,7 @@ pub(crate) fn dispatch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
             Names::Channels(pubsub::channel_positions(command, args).map(|at| args.bytes(at)).collect());
         call.login.authorize_in(keyspace, &command.full_name(of), command.needs, channels, call.effects)?;
     } else if !call.context.has_database && command.needs.without(Rights::READ_WRITE) != command.needs {
-        return Err(database::NO_DATABASE.into());
+        return Err(database::NO_DATABASE);
     } else if needs_check {
         // Outside a serial keyspace a script uses one key. If that is not its first, the audit log gets it once it is found.
         let count =
@@ -101,7 +101,7 @@ fn unsupported(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     }
     call.effects.counts.refused += 1;
     if !call.login.is_authenticated() {
-        return Err(NO_AUTH.into());
+        return Err(NO_AUTH);
     }
     if let Some(error) = refusal("", args, 0) {
         return Err(error);
@@ -115,14 +115,14 @@ fn unsupported(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         beginning.extend(["'", &clipped(args.at(at), left), "' "]);
     }
     let name = clipped(args.at(0), QUOTED_BYTES_MAX);
-    Err(format!("ERR unknown command '{name}', with args beginning with: {beginning}"))
+    Err(err!("unknown command '{name}', with args beginning with: {beginning}"))
 }
 
 #[cold]
 fn no_subcommand(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> Handled {
     call.effects.counts.refused += 1;
     if !call.login.is_authenticated() {
-        return Err(NO_AUTH.into());
+        return Err(NO_AUTH);
     }
     if let Some(error) = refusal(command.name, args, 1) {
         if command.has(Flag::NeedsCluster) {
@@ -131,7 +131,7 @@ fn no_subcommand(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> Han
         return Err(error);
     }
     let (sub, name) = (clipped(args.at(1), QUOTED_BYTES_MAX), command.name.to_uppercase());
-    Err(format!("ERR unknown subcommand '{sub}'. Try {name} HELP."))
+    Err(err!("unknown subcommand '{sub}'. Try {name} HELP."))
 }
 
 /// Whether it is the first line of an HTTP request with a body, or its `Host` header.

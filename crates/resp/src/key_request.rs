@@ -145,6 +145,11 @@ impl KeyRequest {
         if let Some(ResponseBody::Changed(changed)) = &self.answer { &changed.results } else { &[] }
     }
 
+    /// Whether it is a write that has failed, and may be applied nevertheless.
+    pub(crate) fn is_indeterminate(&self) -> bool {
+        matches!(self.answer, Some(ResponseBody::Write(WriteOutcome::Indeterminate { .. })))
+    }
+
     /// Whether it is a change whose outcome a majority has.
     pub(crate) fn is_decided(&self) -> bool {
         matches!(self.answer, Some(ResponseBody::Changed(_) | ResponseBody::Executed(_)))

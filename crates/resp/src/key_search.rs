@@ -16,7 +16,7 @@
 
 use bytes::Bytes;
 use quorate_auth::{Principal, Rights};
-use quorate_commands::{Reply, SECOND_KEY, Script, is_second_key, needed_key};
+use quorate_commands::{Code, Error, Reason, Reply, Script};
 use quorate_types::KeyspaceId;
 use quorate_wire::{Instruction, Output, Program, RequestBody};
 
@@ -25,10 +25,16 @@ use crate::script_cache::{KeyUse, ScriptCache, Sha1, sha1};
 
 /// The most keys that are tried. A key that is computed from the time can change between two runs.
 const KEYS_TRIED_MAX: u8 = 4;
-const CHANGING_KEY: &str = "UNSUPPORTED the script uses another key in each run; nothing was written. Pass the key to it, \
-    instead of computing it from random numbers or the exact time";
-const OVERTAKEN: &str = "TRYAGAIN the script used another key than the first in KEYS, and later commands of the connection had \
-    already started; nothing was written. Send it again";
+const CHANGING_KEY: Error = Error::fixed(
+    Code::Unsupported,
+    "the script uses another key in each run; nothing was written. Pass the key to it, instead of computing it \
+     from random numbers or the exact time",
+);
+const OVERTAKEN: Error = Error::fixed(
+    Code::TryAgain,
+    "the script used another key than the first in KEYS, and later commands of the connection had already \
+     started; nothing was written. Send it again",
+);
 
 /// Moves the first elements of `ARGV` to `KEYS`. The last one is their number. It has no line break, so errors keep their lines.
 const PRELUDE: &[u8] = b"do local last = #ARGV local keys = ARGV[last] + 0 for i = 1, last do \
@@ -109,7 +115,7 @@ pub(crate) struct KeySearch {
 pub(crate) enum Next {
     /// Its output is the reply.
     Reply,
-    Refuse(&'static str),
+    Refuse(Error),
     RunWithoutKey(RequestBody),
     RunOn(Bytes, RequestBody),
 }
@@ -145,22 +151,24 @@ impl KeySearch {
     }
 
     pub(crate) fn on_output(&mut self, output: &Output, later: LaterCommands, scripts: &ScriptCache) -> Next {
-        let error = if let Output::Aborted(error) = output { error } else { "" };
-        if !self.is_running_without_key && is_second_key(error) {
+        let error = if let Output::Aborted(text) = output { Error::from_text(text) } else { None };
+        let reason = error.map(|error| error.reason);
+        if !self.is_running_without_key && reason == Some(Reason::SecondKey) {
             self.is_running_without_key = true;
             self.detach_from_key();
             return Next::RunWithoutKey(self.request(None));
         }
-        let Some(key) = needed_key(error).filter(|_| self.is_running_without_key) else {
+        let Some(Reason::NeedsKey(key)) = reason.filter(|_| self.is_running_without_key) else {
             self.learn_from(output, scripts);
             return Next::Reply;
         };
+        let key = Bytes::from(key);
         for declared in &self.declarations {
             let is_first = declared.first_key.as_ref() == Some(&key);
             declared.remember(if is_first { KeyUse::First } else { KeyUse::Other }, scripts);
         }
         match later {
-            _ if self.key.as_ref() == Some(&key) => Next::Refuse(SECOND_KEY),
+            _ if self.key.as_ref() == Some(&key) => Next::Refuse(Error::of_key(Reason::SecondKey)),
             _ if self.keys_tried == KEYS_TRIED_MAX => Next::Refuse(CHANGING_KEY),
             LaterCommands::Started => Next::Refuse(OVERTAKEN),
             LaterCommands::Waiting => {

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_auth::{Action, Decision, Principal, Rights, Subject, Users};
+use quorate_commands::{Code, Error};
 use quorate_types::KeyspaceId;
 use quorate_wire::RequestBody;
 
 use crate::effects::{AccessEvent, Effects, Names};
 use crate::settings::Settings;
 
-pub(crate) const NO_AUTH: &str = "NOAUTH Authentication required.";
+pub(crate) const NO_AUTH: Error = Error::fixed(Code::NoAuth, "Authentication required.");
 pub(crate) const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 /// The verb of a conditional command or a transaction in the audit log.
 const CHANGE: &str = "change";
@@ -103,7 +104,7 @@ impl Login {
     }
 
     /// Checks that the user may read or write `keyspace`.
-    pub(crate) fn authorize_select(&self, keyspace: &str, effects: &mut Effects) -> Result<(), String> {
+    pub(crate) fn authorize_select(&self, keyspace: &str, effects: &mut Effects) -> Result<(), Error> {
         if self.rights_in(KeyspaceId::of_name(keyspace)).contains(Rights::WRITE) {
             return Ok(());
         }
@@ -124,7 +125,7 @@ impl Login {
         keys: Vec<Bytes>,
         settings: &Settings,
         effects: &mut Effects,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         self.authorize_in(&settings.about.keyspace, name, needs, Names::Keys(keys), effects)
     }
 
@@ -136,7 +137,7 @@ impl Login {
         needs: Rights,
         names: Names,
         effects: &mut Effects,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let (user, keyspace) = (self.user.clone().ok_or(NO_AUTH)?, Some(KeyspaceId::of_name(keyspace_name)));
         let decision = user.decide(&Action { verb: name, needs, keyspace, subject: Subject::None });
         if decision == Decision::Allow {
@@ -147,7 +148,10 @@ impl Login {
         let (user, missing) = (self.user_name(), missing.in_keyspace(Some(keyspace_name)));
         // A change is named by its request, which is no command of Redis.
         let which = if name == CHANGE { "this".to_owned() } else { format!("the '{name}'") };
-        Err(format!("NOPERM User {user} has no permissions to run {which} command: it needs {missing}"))
+        Err(Error::new(
+            Code::NoPerm,
+            format!("User {user} has no permissions to run {which} command: it needs {missing}"),
+        ))
     }
 
     /// Checks the change that a command or a transaction has become: its options may read, and the rights may have changed
@@ -158,7 +162,7 @@ impl Login {
         change: &RequestBody,
         settings: &Settings,
         effects: &mut Effects,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         if self.unaudited.contains(Rights::READ_WRITE) {
             return Ok(());
         }

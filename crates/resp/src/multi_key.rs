@@ -17,7 +17,6 @@ use crate::encode::Writer;
 use crate::flow_control::FlowControl;
 use crate::key_request::KeyRequest;
 use crate::operation::Operation;
-use crate::outcome;
 use crate::request_options::RequestOptions;
 use crate::split::SplitTransaction;
 use crate::wait::Wait;
@@ -327,7 +326,7 @@ impl Results {
             None => {}
         }
         if let Some(error) = request.error() {
-            self.sent |= !outcome::is_unsent(&error);
+            self.sent |= request.is_indeterminate();
             self.failures += 1;
             if self.failed.len() < NAMED_MAX {
                 self.failed.push(Bytes::copy_from_slice(request.key()));

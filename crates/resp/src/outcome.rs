@@ -11,6 +11,7 @@
 //! | `MISCONF` | disk full or log failure; nothing was written |
 //! | `UNSUPPORTED` | the same command will be refused again; nothing was changed |
 
+use quorate_commands::{Code, Error};
 use quorate_types::internal::Cause;
 use quorate_types::{ReadOutcome, Refusal, WriteOutcome};
 use quorate_wire::{PageOutcome, ResponseBody};
@@ -50,11 +51,6 @@ pub(crate) fn error(body: &ResponseBody) -> Option<String> {
         | ResponseBody::Refused(reason) => refused(reason),
         _ => return None,
     })
-}
-
-/// Whether `error` says that nothing was sent.
-pub(crate) fn is_unsent(error: &str) -> bool {
-    !error.starts_with("WRITETIMEOUT")
 }
 
 fn unavailable(what: &str, required: u8, alive: u8) -> String {
@@ -104,7 +100,7 @@ fn refused(refusal: &Refusal) -> String {
 }
 
 /// The error of a command that is not executed, because an argument is too large.
-pub(crate) fn argument_too_large(value_bytes_max: usize) -> String {
+pub(crate) fn argument_too_large(value_bytes_max: usize) -> Error {
     value_too_large(value_bytes_max, "nothing was done")
 }
 
@@ -112,12 +108,16 @@ pub(crate) fn argument_too_large(value_bytes_max: usize) -> String {
 pub(crate) fn after_refused_set(value_bytes_max: usize, answer: &ResponseBody) -> String {
     let failed = |why| format!("the key may keep its old value, because its deletion failed ({why})");
     value_too_large(value_bytes_max, &error(answer).map_or_else(|| "the key was deleted".to_owned(), failed))
+        .to_string()
 }
 
-fn value_too_large(max: usize, result: &str) -> String {
-    format!(
-        "UNSUPPORTED value is too large (limit {max}): {result}. Split or compress it. `kvctl status` says whether \
-         limits.value_bytes_max can be raised"
+fn value_too_large(max: usize, result: &str) -> Error {
+    Error::new(
+        Code::Unsupported,
+        format!(
+            "value is too large (limit {max}): {result}. Split or compress it. `kvctl status` says whether \
+             limits.value_bytes_max can be raised"
+        ),
     )
 }
 
@@ -183,10 +183,9 @@ mod tests {
             WriteOutcome::Indeterminate { acked: 1, required: 2, version: None, expires_at_ms: None };
         let text = error(&ResponseBody::Write(unknown)).unwrap();
         assert!(text.starts_with("WRITETIMEOUT acks=1 needed=2 version=unknown"), "{text}");
-        assert!(!is_unsent(&text));
         let unsent = WriteOutcome::Unavailable { required: 2, alive: 1 };
         let text = error(&ResponseBody::Write(unsent)).unwrap();
-        assert!(text.starts_with("NOREPLICAS") && is_unsent(&text), "{text}");
+        assert!(text.starts_with("NOREPLICAS"), "{text}");
         let full = Refusal::Overloaded { limit: "requests_max".to_owned() };
         let text = error(&ResponseBody::Refused(full)).unwrap();
         assert_eq!(text, "TRYAGAIN overloaded: requests_max is exhausted: nothing was sent");

@@ -15,6 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::{PATTERN_TOO_SLOW, glob};
 use quorate_types::collection::type_name;
+use quorate_types::internal::Limit;
 use quorate_types::{Consistency, KeyspaceId, Mono, PageStart, PartitionId, Record, Token};
 use quorate_wire::{Entries, RequestBody, ResponseBody, ScanQuery, ScanTicket, ScannedPage, Scanner};
 
@@ -60,6 +61,8 @@ pub(crate) struct Scan {
     /// The steps that matching may still take.
     match_steps: usize,
     end: Option<Result<u64, String>>,
+    /// The limit that has ended it with an error.
+    exceeded: Option<Limit>,
 }
 
 /// The arguments of the command.
@@ -125,6 +128,7 @@ impl Scan {
             seen: 0,
             match_steps: glob::STEPS_MAX,
             end: None,
+            exceeded: None,
         }
     }
 
@@ -205,7 +209,8 @@ impl Scan {
             if last_place.is_some_and(|last| self.place(&key) >= last) {
                 self.unfinished.push((key, record));
             } else if self.add(&key, &record).is_none() {
-                self.end = Some(Err(PATTERN_TOO_SLOW.into()));
+                (self.end, self.exceeded) =
+                    (Some(Err(PATTERN_TOO_SLOW.to_string())), Some(Limit::MatchSteps));
                 return;
             }
         }
@@ -283,9 +288,7 @@ impl Scan {
         let too_many = matches!((&self.end, self.wanted.reply), (Some(Ok(1..)), ScanReply::Keys));
         let failed =
             matches!((&self.end, self.wanted.reply), (Some(Err(_)), ScanReply::Page | ScanReply::Keys));
-        if let Some(Err(error)) = &self.end {
-            counts.add_limit_of(error);
-        }
+        counts.add_limit(self.exceeded);
         counts.too_many_keys += u64::from(too_many);
         counts.errors += u64::from(too_many || failed);
     }

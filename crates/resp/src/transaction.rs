@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_commands::{Access, Args, OwnedArgs, Reply, Spec, Statement};
+use quorate_commands::{Access, Args, Code, Error, OwnedArgs, Reply, Spec, Statement};
 use quorate_types::KeyspaceId;
 use quorate_wire::Program;
 
@@ -69,7 +69,7 @@ pub(crate) struct Transaction {
     /// The scripts whose sources `bytes` includes.
     scripts: BTreeSet<Sha1>,
     /// The reply to `EXEC` after a command was refused.
-    aborted: Option<String>,
+    aborted: Option<Error>,
 }
 
 /// Why a transaction that Redis would run is refused.
@@ -100,8 +100,8 @@ pub(crate) enum NotQueued {
 
 impl NotQueued {
     /// The reason in an `error` with the code `UNSUPPORTED`.
-    pub(crate) fn refused(error: &str) -> NotQueued {
-        NotQueued::Refused(error.trim_start_matches("UNSUPPORTED ").trim_end_matches('.').to_owned())
+    pub(crate) fn refused(error: &Error) -> NotQueued {
+        NotQueued::Refused(error.reason.to_string().trim_end_matches('.').to_owned())
     }
 }
 
@@ -237,8 +237,10 @@ impl Transaction {
     /// Drops the commands. `EXEC` repeats the reason, as many clients show only its error.
     pub(crate) fn abort(&mut self, why: Option<&NotQueued>) {
         let aborted = self.aborted.take().unwrap_or_else(|| match why {
-            Some(why) => format!("EXECABORT Transaction discarded, nothing was executed: {why}."),
-            None => "EXECABORT Transaction discarded because of previous errors.".into(),
+            Some(why) => {
+                Error::new(Code::ExecAbort, format!("Transaction discarded, nothing was executed: {why}."))
+            }
+            None => Error::fixed(Code::ExecAbort, "Transaction discarded because of previous errors."),
         });
         *self = Transaction { aborted: Some(aborted), ..Transaction::default() };
     }
@@ -253,7 +255,7 @@ impl Transaction {
     }
 
     /// Its programs, of which there is at least one, or the error of `EXEC`.
-    pub(crate) fn finish(self) -> Result<Block, String> {
+    pub(crate) fn finish(self) -> Result<Block, Error> {
         self.aborted.map_or(Ok(self.block), Err)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! An option that is not offered is refused by the parser of its command. `tests/clients` checks both against a real Redis.
 
-use quorate_commands::{Args, unsupported};
+use quorate_commands::{Args, Error, unsupported};
 
 /// Names that are refused for the same reason.
 pub(crate) struct Refused {
@@ -118,7 +118,7 @@ pub(crate) const UNSUPPORTED: &[Refused] = &[
 ];
 
 /// The error for argument `at`, if Redis has that name after the words `parent` and Quorate does not.
-pub(crate) fn refusal(parent: &str, args: &Args<'_>, at: usize) -> Option<String> {
+pub(crate) fn refusal(parent: &str, args: &Args<'_>, at: usize) -> Option<Error> {
     let has_name = |row: &&Refused| row.parent == parent && is_among(row.names, args.at(at));
     let Refused { why, .. } = UNSUPPORTED.iter().find(has_name)?;
     let name = format!("{parent} {:.64}", args.text(at)).to_uppercase();

@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use bytes::Bytes;
 use mlua::ffi::{self, lua_State};
 use mlua::{Function, Lua, LuaString, Result};
-use quorate_commands::{Aborted, Args, Reply, Span, is_map_of_streams};
+use quorate_commands::{Args, Error, Reply, Span, is_map_of_streams};
 use quorate_types::collection::parse_score;
 use smallvec::SmallVec;
 
@@ -72,15 +72,18 @@ unsafe fn run_command(state: *mut lua_State) -> Reply {
     // Luau can't clean up after a panic.
     let run = AssertUnwindSafe(|| with_host(|host| host.call(&Args::new(&frame, 0, &spans))));
     let panicked =
-        |_| Err(Aborted("ERR a command panicked; nothing was written. Please report this bug.".into()));
-    let reply = catch_unwind(run).unwrap_or_else(panicked).unwrap_or_else(|aborted| {
-        stop(Stop::Aborted(aborted));
-        Reply::Null
-    });
-    if let Reply::Error(error) = &reply {
-        note_refusal(error);
+        |_| Err(Error::from("a command panicked; nothing was written. Please report this bug.").aborting());
+    match catch_unwind(run).unwrap_or_else(panicked) {
+        Ok(reply) => reply,
+        Err(error) if error.aborts => {
+            stop(Stop::Aborted(error));
+            Reply::Null
+        }
+        Err(error) => {
+            note_refusal(&error);
+            error.into()
+        }
     }
-    reply
 }
 
 /// The values on the stack as the arguments of a command, if all are strings or numbers.

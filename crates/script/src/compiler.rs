@@ -9,9 +9,9 @@ use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::Aborted;
+use quorate_commands::{Code, Error};
 
-use crate::limits::{Limit, Stop};
+use crate::limits::{Excess, Stop};
 use crate::{clock, syntax};
 
 const STACK_BYTES_MIN: usize = 2 << 20;
@@ -57,7 +57,7 @@ pub(crate) fn compile(
     }
     *time_used = time_max;
     ABANDONED.set(Some(thread));
-    Err(Stop::Limit(Limit::Time))
+    Err(Stop::Excess(Excess::Time))
 }
 
 fn to_bytecode(source: &[u8]) -> Result<Vec<u8>, String> {
@@ -72,5 +72,5 @@ fn to_bytecode(source: &[u8]) -> Result<Vec<u8>, String> {
 }
 
 fn unavailable(reason: &str) -> Stop {
-    Stop::Aborted(Aborted(format!("TRYAGAIN {reason}; nothing was written")))
+    Stop::Aborted(Error::new(Code::TryAgain, format!("{reason}; nothing was written")))
 }

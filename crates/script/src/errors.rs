@@ -3,14 +3,14 @@
 use std::fmt;
 
 use mlua::{Error, IntoLua, Lua, LuaString, Result, Value};
-use quorate_commands::unsupported;
+use quorate_commands::{self as commands, Code, unsupported};
+use quorate_types::internal::Limit;
 
-use crate::limits::{DEPTH_MAX, Limit, Stop};
+use crate::limits::{DEPTH_MAX, Excess, Stop};
 use crate::running::{LINE, REFUSAL, check_time, stop};
 
 /// The value that Luau raises when an allocation fails.
 const OUT_OF_MEMORY: &str = "not enough memory";
-const UNSUPPORTED: &str = "UNSUPPORTED ";
 
 /// An error that already begins with its code, such as that of a command.
 #[derive(Debug)]
@@ -30,29 +30,29 @@ pub(crate) fn with_code(text: impl Into<String>) -> Error {
 }
 
 /// Remembers `error` if it refuses something that the script asked for, to tell it apart from the script's own errors.
-pub(crate) fn note_refusal(error: &str) {
-    if error.starts_with(UNSUPPORTED) {
-        REFUSAL.set(Some(error.to_owned()));
+pub(crate) fn note_refusal(error: &commands::Error) {
+    if error.code == Code::Unsupported {
+        REFUSAL.set(Some(error.clone()));
     }
 }
 
 /// An error with the code `UNSUPPORTED`, which the script may catch to test whether something is offered.
-pub(crate) fn refusal(error: String) -> Error {
-    note_refusal(&error);
-    with_code(error)
+pub(crate) fn refusal(error: &commands::Error) -> Error {
+    note_refusal(error);
+    with_code(error.to_string())
 }
 
 /// The refusal of data that Redis may be able to encode or decode.
 pub(crate) fn too_deep() -> Error {
     let what = format!("a nesting of more than {DEPTH_MAX} levels (script_depth_max)");
-    refusal(unsupported(&what, "check whether a table contains itself"))
+    refusal(&unsupported(&what, "check whether a table contains itself").with_limit(Limit::ScriptDepth))
 }
 
 /// The refusal to report, if a script got one and then ends with an `error` that contains its code. The script may have
 /// rewritten the text, so an error of its own with that code counts too.
-pub(crate) fn refusal_within(error: &str) -> Option<String> {
-    let refusal = REFUSAL.take().filter(|_| error.contains(UNSUPPORTED))?;
-    Some(if error.starts_with(UNSUPPORTED) { error.to_owned() } else { refusal })
+pub(crate) fn refusal_within(error: &str) -> Option<commands::Error> {
+    let refusal = REFUSAL.take().filter(|refusal| error.contains(&format!("{} ", refusal.code.word())))?;
+    Some(commands::Error::from_text(error).filter(|own| own.code == refusal.code).unwrap_or(refusal))
 }
 
 /// `error` as a script catches it. As in Redis 7, the error of a command is a table with the field `err`.
@@ -93,7 +93,7 @@ fn check_catchable(error: &Value) -> Result<()> {
         Value::Error(error) => matches!(cause(error), Error::MemoryError(_) | Error::StackError),
         _ => false,
     };
-    if is_out_of_memory { Err(stop(Stop::Limit(Limit::Memory))) } else { check_time() }
+    if is_out_of_memory { Err(stop(Stop::Excess(Excess::Memory))) } else { check_time() }
 }
 
 pub(crate) fn error_field(error: &Value) -> Option<LuaString> {

@@ -4,11 +4,12 @@ use std::cell::Cell;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use quorate_commands::{Aborted, Args, Host, Interpreter, Reply, Script};
+use quorate_commands::{Args, Error, Host, Interpreter, Reply, Script, err};
+use quorate_types::internal::Limit;
 
 use crate::clock::thread_time;
 use crate::errors::{one_line, refusal_within};
-use crate::limits::{Limit, Limits, Stop};
+use crate::limits::{Excess, Limits, Stop};
 use crate::sandbox::{Sandbox, name};
 use crate::{compiler, running};
 
@@ -34,6 +35,17 @@ impl Luau {
     #[must_use]
     pub fn with_all_digits(self) -> Luau {
         Luau { writes_all_digits: true, ..self }
+    }
+
+    /// The error that aborts the program. If that is for a limit, the hit is reported.
+    fn error_of(&self, stop: Stop) -> Error {
+        match stop {
+            Stop::Aborted(error) => error.aborting(),
+            Stop::Excess(excess) => {
+                (self.on_limit)(excess.limit());
+                self.limits.error(excess).aborting()
+            }
+        }
     }
 
     fn run_in_sandbox(&self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Stop> {
@@ -75,7 +87,7 @@ impl Luau {
         {
             // To a client, the code of a refusal means that nothing was written.
             Reply::Error(error) => match refusal_within(&error) {
-                Some(refusal) => Err(Stop::Aborted(Aborted(refusal))),
+                Some(refusal) => Err(Stop::Aborted(refusal)),
                 None => Ok(Reply::Error(error)),
             },
             reply => Ok(reply),
@@ -84,10 +96,9 @@ impl Luau {
 }
 
 impl Interpreter for Luau {
-    fn run_timed(&mut self, args: &Args<'_>, host: &mut Host<'_>) -> Result<Reply, Aborted> {
+    fn run_timed(&mut self, args: &Args<'_>, host: &mut Host<'_>) -> Result<Reply, Error> {
         if host.time_used > self.limits.time_max {
-            (self.on_limit)(Limit::Time);
-            return Err(self.limits.error(Limit::Time));
+            return Err(self.error_of(Stop::Excess(Excess::Time)));
         }
         let start = thread_time();
         let reply = host.run_command(args);
@@ -95,18 +106,12 @@ impl Interpreter for Luau {
         reply
     }
 
-    fn run(&mut self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Aborted> {
+    fn run(&mut self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Error> {
         let start = thread_time();
         // mlua panics if its stack can't grow. The sandbox is then dropped, and the caller restores the key.
         let result = catch_unwind(AssertUnwindSafe(|| self.run_in_sandbox(script, host)));
         host.time_used += thread_time().saturating_sub(start);
-        result.unwrap_or_else(|_| Err(failure("it panicked"))).map_err(|stop| match stop {
-            Stop::Aborted(aborted) => aborted,
-            Stop::Limit(limit) => {
-                (self.on_limit)(limit);
-                self.limits.error(limit)
-            }
-        })
+        result.unwrap_or_else(|_| Err(failure("it panicked"))).map_err(|stop| self.error_of(stop))
     }
 }
 
@@ -117,7 +122,5 @@ impl fmt::Debug for Luau {
 }
 
 fn failure(reason: impl fmt::Display) -> Stop {
-    Stop::Aborted(Aborted(format!(
-        "ERR the interpreter failed: {reason}; nothing was written. Please report this bug."
-    )))
+    Stop::Aborted(err!("the interpreter failed: {reason}; nothing was written. Please report this bug."))
 }

@@ -53,4 +53,4 @@ mod syntax;
 mod tests;
 
 pub use interpreter::Luau;
-pub use limits::{Limit, Limits};
+pub use limits::Limits;

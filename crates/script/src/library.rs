@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use mlua::chunk::ChunkMode;
 use mlua::{Error, Function, IntoLuaMulti, Lua, LuaString, MultiValue, Result, Table, Thread, Value};
-use quorate_commands::{Aborted, SCRIPT_BYTES_MAX, unsupported};
+use quorate_commands::{SCRIPT_BYTES_MAX, unsupported};
+use quorate_types::internal::Limit;
 
 use crate::clock::thread_time;
-use crate::limits::{Limit, PATTERN_STEPS_MAX, Stop, VALUES_MAX};
+use crate::limits::{Excess, PATTERN_STEPS_MAX, Stop, VALUES_MAX};
 use crate::numbers::{self, DIGITS, NumberText, append_text};
 use crate::running::{charge, check_limits, stop, time_left};
 use crate::syntax::{PACK, TEXT};
@@ -139,7 +140,7 @@ pub(crate) fn complete(lua: &Lua) -> Result<()> {
     let globals = lua.globals();
     let library = |name: &str| globals.get::<Table>(name);
     let refusing = |name: &'static str, why: &'static str| {
-        lua.create_function(move |_, ()| Err::<(), _>(errors::refusal(unsupported(name, why))))
+        lua.create_function(move |_, ()| Err::<(), _>(errors::refusal(&unsupported(name, why))))
     };
     globals.set("os", lua.create_table()?)?;
     random::install(lua, &library("math")?)?;
@@ -316,10 +317,9 @@ fn loadstring(lua: &Lua, source: &LuaString, name: Option<LuaString>) -> Result<
     let source = source.as_bytes();
     if source.len() > SCRIPT_BYTES_MAX {
         let what = format!("a source of more than {SCRIPT_BYTES_MAX} bytes (script_bytes_max)");
-        return Err(stop(Stop::Aborted(Aborted(unsupported(
-            &what,
-            "load it in parts; nothing was written",
-        )))));
+        let error =
+            unsupported(&what, "load it in parts; nothing was written").with_limit(Limit::ScriptBytes);
+        return Err(stop(Stop::Aborted(error)));
     }
     let mut time_used = Duration::ZERO;
     let compiled = compiler::compile(source.to_vec().into(), &mut time_used, time_left());
@@ -330,7 +330,7 @@ fn loadstring(lua: &Lua, source: &LuaString, name: Option<LuaString>) -> Result<
         Ok(bytecode) => {
             let loaded = lua.load(bytecode).set_name(name).set_mode(ChunkMode::Binary).into_function();
             // The compiler's bytecode is valid, so only an allocation can fail.
-            lua.pack_multi(loaded.map_err(|_| stop(Stop::Limit(Limit::Memory)))?)
+            lua.pack_multi(loaded.map_err(|_| stop(Stop::Excess(Excess::Memory)))?)
         }
         Err(error) => lua.pack_multi((Value::Nil, format!("[string \"{name}\"]:{error}"))),
     }
@@ -368,7 +368,7 @@ fn check_pattern(text: &LuaString, pattern: &LuaString) -> Result<()> {
     if let (Some(first), Some(last)) = (memchr::memchr(b'[', &pattern), memchr::memrchr(b']', &pattern))
         && last.saturating_sub(first).saturating_mul(text.as_bytes().len()) > PATTERN_STEPS_MAX
     {
-        return Err(stop(Stop::Limit(Limit::PatternSteps)));
+        return Err(stop(Stop::Excess(Excess::PatternSteps)));
     }
     Ok(())
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_commands::Aborted;
+use quorate_commands::Error;
+use quorate_types::internal::Limit;
 
 /// The deepest nesting of tables in a reply, in JSON or in MessagePack. It bounds the recursion of the code that converts them.
 pub(crate) const DEPTH_MAX: usize = 128;
@@ -18,24 +19,31 @@ pub struct Limits {
     pub(crate) memory_bytes_max: usize,
 }
 
-/// A limit that stopped a script.
+/// What a script has used too much of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Limit {
-    /// `script_time_max`.
+pub(crate) enum Excess {
     Time,
-    /// `script_memory_max`.
     Memory,
-    /// `script_depth_max`.
     Depth,
-    /// `script_pattern_steps_max`.
     PatternSteps,
+}
+
+impl Excess {
+    pub(crate) fn limit(self) -> Limit {
+        match self {
+            Excess::Time => Limit::ScriptTime,
+            Excess::Memory => Limit::ScriptMemory,
+            Excess::Depth => Limit::ScriptDepth,
+            Excess::PatternSteps => Limit::ScriptPatternSteps,
+        }
+    }
 }
 
 /// Why a script ended without a reply of its own.
 #[derive(Debug)]
 pub(crate) enum Stop {
-    Limit(Limit),
-    Aborted(Aborted),
+    Excess(Excess),
+    Aborted(Error),
 }
 
 impl Limits {
@@ -44,28 +52,27 @@ impl Limits {
         Limits { time_max, memory_bytes_max }
     }
 
-    /// The error reply to a script that reached `limit`.
-    pub(crate) fn error(&self, limit: Limit) -> Aborted {
-        let (what, remedy) = match limit {
-            Limit::Time => (
-                format!("took more than {} ms (script_time_max)", self.time_max.as_millis()),
+    /// The error of a script that was stopped for `excess`.
+    pub(crate) fn error(&self, excess: Excess) -> Error {
+        let (what, remedy) = match excess {
+            Excess::Time => (
+                format!("took more than {} ms", self.time_max.as_millis()),
                 "Do less in one script or transaction, or raise the limit",
             ),
-            Limit::Memory => (
-                format!("needed more than {} bytes (script_memory_max)", self.memory_bytes_max),
+            Excess::Memory => (
+                format!("needed more than {} bytes", self.memory_bytes_max),
                 "Use smaller values, or raise the limit",
             ),
-            Limit::Depth => (
-                format!("returned more than {DEPTH_MAX} nested tables (script_depth_max)"),
+            Excess::Depth => (
+                format!("returned more than {DEPTH_MAX} nested tables"),
                 "Check whether a table contains itself",
             ),
-            Limit::PatternSteps => (
-                format!(
-                    "used a pattern that may need more than {PATTERN_STEPS_MAX} comparisons at once (script_pattern_steps_max)"
-                ),
+            Excess::PatternSteps => (
+                format!("used a pattern that may need more than {PATTERN_STEPS_MAX} comparisons at once"),
                 "Use a shorter string, or shorter sets in the pattern",
             ),
         };
-        Aborted(format!("UNSUPPORTED the script {what}; nothing was written. {remedy}."))
+        let limit = excess.limit();
+        Error::exceeds(limit, format!("the script {what} ({limit}); nothing was written. {remedy}."))
     }
 }

@@ -7,7 +7,7 @@ use quorate_types::collection::score_text;
 
 use crate::errors::one_line;
 use crate::library::as_number;
-use crate::limits::{DEPTH_MAX, Limit, Stop};
+use crate::limits::{DEPTH_MAX, Excess, Stop};
 use crate::running::{USES_RESP3, check_limits, stop};
 
 /// A table with one field, whose name gives the type of a reply.
@@ -41,7 +41,7 @@ impl ReplyBuilder {
                 self.count(text.len())?;
                 Reply::Bulk(Bytes::copy_from_slice(&text))
             }
-            Value::Table(_) if depth == DEPTH_MAX => return Err(stop(Stop::Limit(Limit::Depth))),
+            Value::Table(_) if depth == DEPTH_MAX => return Err(stop(Stop::Excess(Excess::Depth))),
             Value::Table(table) => self.table(table, depth + 1)?,
             other => as_number(other).map_or(Reply::Null, |number| Reply::Integer(number as i64)),
         })

@@ -6,10 +6,10 @@ use std::cell::{Cell, RefCell};
 use std::ptr::NonNull;
 use std::time::Duration;
 
-use quorate_commands::Host;
+use quorate_commands::{Error, Host};
 
 use crate::clock::thread_time;
-use crate::limits::{Limit, Stop};
+use crate::limits::{Excess, Stop};
 
 thread_local! {
     static HOST: Cell<Option<NonNull<()>>> = const { Cell::new(None) };
@@ -26,7 +26,7 @@ thread_local! {
     /// The state of `math.random`, once the script has used it.
     pub(crate) static RANDOM_STATE: Cell<Option<u64>> = const { Cell::new(None) };
     /// The last error with the code `UNSUPPORTED` that the script got and could catch.
-    pub(crate) static REFUSAL: RefCell<Option<String>> = const { RefCell::new(None) };
+    pub(crate) static REFUSAL: RefCell<Option<Error>> = const { RefCell::new(None) };
 }
 
 /// Calls `script` as the running script. If it is stopped, its result is discarded.
@@ -93,10 +93,10 @@ pub(crate) fn stop(reason: Stop) -> mlua::Error {
 
 /// Fails if the script has used up its time, or was stopped for another reason.
 pub(crate) fn check_time() -> mlua::Result<()> {
-    if thread_time() < DEADLINE.get() { Ok(()) } else { Err(stop(Stop::Limit(Limit::Time))) }
+    if thread_time() < DEADLINE.get() { Ok(()) } else { Err(stop(Stop::Excess(Excess::Time))) }
 }
 
 /// Like [`check_time`], and also fails if `bytes` exceed the limit on memory.
 pub(crate) fn check_limits(bytes: usize) -> mlua::Result<()> {
-    if bytes <= memory_bytes_max() { check_time() } else { Err(stop(Stop::Limit(Limit::Memory))) }
+    if bytes <= memory_bytes_max() { check_time() } else { Err(stop(Stop::Excess(Excess::Memory))) }
 }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, LuaOptions, LuaString, Result, StdLib, Table, Value};
-use quorate_commands::{Aborted, Reply, Script};
+use quorate_commands::{self as commands, Code, Reply, Script};
 
 use crate::limits::Stop;
 use crate::running::{LINE, check_limits, memory_bytes_max, stop};
@@ -102,11 +102,14 @@ impl Sandbox {
 /// Refuses a script that ended with the `error` of such a limit. Its own error with the same words is refused too.
 fn check_limits_of_luau(error: &str) -> Result<()> {
     match LIMITS_OF_LUAU.iter().find(|words| error.ends_with(**words)) {
-        Some(words) => Err(stop(Stop::Aborted(Aborted(format!(
-            "UNSUPPORTED the script reached a limit of the interpreter in line {}: {words}; nothing was written. \
-             Use a loop instead of recursion, or a shorter pattern.",
-            LINE.get()
-        ))))),
+        Some(words) => Err(stop(Stop::Aborted(commands::Error::new(
+            Code::Unsupported,
+            format!(
+                "the script reached a limit of the interpreter in line {}: {words}; nothing was written. Use a \
+                 loop instead of recursion, or a shorter pattern.",
+                LINE.get()
+            ),
+        )))),
         None => Ok(()),
     }
 }

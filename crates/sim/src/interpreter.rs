@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_commands::{Aborted, Host, Interpreter, OwnedArgs, Reply, Script};
+use quorate_commands::{Error, Host, Interpreter, OwnedArgs, Reply, Script};
 
 /// Appends a random number to its argument. Pushes, publishes and returns the result.
 pub(crate) const PUSH: &str = "push";
@@ -23,8 +23,10 @@ pub(crate) fn route_of(element: &[u8]) -> &'static str {
     LISTS[element.iter().copied().map(usize::from).sum::<usize>() % LISTS.len()]
 }
 
-fn route(from: &[u8], host: &mut Host<'_>) -> Result<Reply, Aborted> {
-    let mut call = |words: &[&[u8]]| host.call(&words.iter().copied().collect::<OwnedArgs>().args());
+fn route(from: &[u8], host: &mut Host<'_>) -> Result<Reply, Error> {
+    let mut call = |words: &[&[u8]]| {
+        host.call(&words.iter().copied().collect::<OwnedArgs>().args()).or_else(Error::catch)
+    };
     let popped = call(&[b"LPOP", from])?;
     if let Reply::Bulk(element) = &popped {
         call(&[b"RPUSH", route_of(element).as_bytes(), element])?;
@@ -36,18 +38,18 @@ fn route(from: &[u8], host: &mut Host<'_>) -> Result<Reply, Aborted> {
 pub(crate) struct ListScripts;
 
 impl Interpreter for ListScripts {
-    fn run(&mut self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Aborted> {
+    fn run(&mut self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Error> {
         if script.source.starts_with(ROUTE.as_bytes()) {
             let reply = route(&script.arguments[0], host)?;
             return if script.source == ROUTE {
                 Ok(reply)
             } else {
-                Err(Aborted("ERR a limit was hit".into()))
+                Err(Error::from("a limit was hit").aborting())
             };
         }
         if script.source == SORTED_KEYS {
             let words: OwnedArgs = [&b"KEYS"[..], &script.arguments[0]].into_iter().collect();
-            let mut reply = host.call(&words.args())?;
+            let mut reply = host.call(&words.args()).or_else(Error::catch)?;
             if let Reply::Array(keys) = &mut reply {
                 keys.sort_by_key(|key| if let Reply::Bulk(name) = key { Some(name.clone()) } else { None });
             }
@@ -56,13 +58,13 @@ impl Interpreter for ListScripts {
         let element = format!("{}:{:x}", String::from_utf8_lossy(&script.arguments.concat()), host.random());
         for command in ["RPUSH", "PUBLISH"] {
             let words: OwnedArgs = [command.as_bytes(), host.key(), element.as_bytes()].into_iter().collect();
-            host.call(&words.args())?;
+            host.call(&words.args()).or_else(Error::catch)?;
         }
         if script.source == PUSH {
             return Ok(Reply::Bulk(element.into()));
         }
         // This is long enough to make the following scripts wait.
         host.time_used += Duration::from_millis(20);
-        Err(Aborted("ERR the script took too long".into()))
+        Err(Error::from("the script took too long").aborting())
     }
 }

@@ -115,8 +115,9 @@ impl LocalKeyspace {
             .writes
             .iter()
             .map(|(key, stored)| write_bytes(key, stored.value.as_deref().unwrap_or_default()));
+        let refusal = finished.refusal.map(|error| error.to_string());
         if let Some(why) =
-            finished.refusal.or(check_write(sizes.sum(), self.conditions.value_bytes_max as usize).err())
+            refusal.or(check_write(sizes.sum(), self.conditions.value_bytes_max as usize).err())
         {
             return Ok(Output::Aborted(why));
         }

@@ -16,6 +16,8 @@ use super::{
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::budget::Budget;
 use crate::database::Database;
+use crate::err;
+use crate::error::Error;
 use crate::spec::Spec;
 use crate::state::KeyState;
 use crate::statement::{Parse, Parsed, Statement};
@@ -142,25 +144,25 @@ impl<'a> Combination<'a> {
         database: &'a mut Database,
         operation: Operation,
         kind: Kind,
-    ) -> Result<Combination<'a>, String> {
+    ) -> Result<Combination<'a>, Error> {
         let input = |key: &'a KeyState| {
             let set = key.collection(if kind_of(key) == Some(Set) { Set } else { kind })?;
             Ok(Input { key, set, weight: 1.0 })
         };
         let keys = database.keys(keys.map(|at| args.at(at)))?;
-        let inputs = keys.into_iter().map(input).collect::<Result<_, String>>()?;
+        let inputs = keys.into_iter().map(input).collect::<Result<_, Error>>()?;
         Ok(Combination { operation, kind, inputs, aggregate: Aggregate::Sum, limit: usize::MAX })
     }
 
     /// Parses the options of a command on sorted sets from argument `at` on. `WITHSCORES` changes what is `wanted`.
-    fn parse_options(&mut self, args: &Args<'_>, mut at: usize, wanted: &mut Wanted) -> Result<(), String> {
+    fn parse_options(&mut self, args: &Args<'_>, mut at: usize, wanted: &mut Wanted) -> Result<(), Error> {
         let combines = self.operation != Difference && *wanted != Wanted::Count;
         while at < args.len() {
             let is = |word, operands| args.is(at, word) && at + operands < args.len();
             if combines && is("WEIGHTS", self.inputs.len()) {
                 for input in &mut self.inputs {
                     at += 1;
-                    input.weight = parse_score(args.at(at)).ok_or("ERR weight value is not a float")?;
+                    input.weight = parse_score(args.at(at)).ok_or("weight value is not a float")?;
                 }
             } else if combines && is("AGGREGATE", 1) {
                 at += 1;
@@ -179,7 +181,7 @@ impl<'a> Combination<'a> {
     }
 
     /// The result, in the order of its kind.
-    fn result(mut self) -> Result<Vec<Element<'a>>, &'static str> {
+    fn result(mut self) -> Result<Vec<Element<'a>>, Error> {
         if self.operation != Difference {
             // Redis adds the scores in this order too, which decides how they are rounded.
             self.inputs.sort_by_key(|input| input.set.len());
@@ -199,7 +201,7 @@ impl<'a> Combination<'a> {
         input.weight * if has_score { element.score } else { 1.0 }
     }
 
-    fn union(&self) -> Result<Vec<Element<'a>>, &'static str> {
+    fn union(&self) -> Result<Vec<Element<'a>>, Error> {
         let (mut union, mut budget) = (Members::of(self.inputs[0].key, []), Budget::new());
         for input in &self.inputs {
             for element in input.set.iter() {
@@ -216,7 +218,7 @@ impl<'a> Combination<'a> {
     }
 
     /// The members of the first input that all others have, or for a difference that none has.
-    fn filter(&self) -> Result<Vec<Element<'a>>, &'static str> {
+    fn filter(&self) -> Result<Vec<Element<'a>>, Error> {
         let (first, mut result, mut budget) = (&self.inputs[0], Vec::new(), Budget::new());
         for (_, window) in windows(first.set, End::Front, first.set.len()) {
             let weigh =
@@ -250,11 +252,11 @@ fn parse_limit(args: &Args<'_>, at: usize) -> Result<usize, &'static str> {
     if !args.is(at, "LIMIT") || at + 1 == args.len() {
         return Err(SYNTAX_ERROR);
     }
-    let limit = at_least(0, args, at + 1).ok_or("ERR LIMIT can't be negative")?;
+    let limit = at_least(0, args, at + 1).ok_or("LIMIT can't be negative")?;
     Ok(if limit == 0 { usize::MAX } else { limit })
 }
 
-fn members(result: Vec<Element<'_>>) -> Result<Vec<Reply>, &'static str> {
+fn members(result: Vec<Element<'_>>) -> Result<Vec<Reply>, Error> {
     check_reply_size(result.iter().map(|element| element.member.len()))?;
     Ok(result.into_iter().map(member).collect())
 }
@@ -280,9 +282,9 @@ fn store_set(args: &Args<'_>, database: &mut Database, operation: Operation) -> 
 
 /// `SINTERCARD`.
 fn count_common(args: &Args<'_>, database: &mut Database) -> Outcome {
-    let keys = at_least(1, args, 1).ok_or("ERR numkeys should be greater than 0")?;
+    let keys = at_least(1, args, 1).ok_or("numkeys should be greater than 0")?;
     if keys > args.len() - 2 {
-        return Err("ERR Number of keys can't be greater than number of args".into());
+        return Err("Number of keys can't be greater than number of args".into());
     }
     let limit = (2 + keys..args.len()).step_by(2).try_fold(usize::MAX, |_, at| parse_limit(args, at))?;
     let combination = Combination::load(args, 2..2 + keys, database, Intersection, Set)?;
@@ -293,10 +295,7 @@ fn count_common(args: &Args<'_>, database: &mut Database) -> Outcome {
 fn of_sorted_sets(args: &Args<'_>, operation: Operation, wanted: Wanted) -> Parsed {
     let (first, writes) = if wanted == Wanted::Stored { (3, Writes::Usually) } else { (2, Writes::Never) };
     let count @ 1.. = args.number(first - 1)? else {
-        return Err(format!(
-            "ERR at least 1 input key is needed for '{}' command",
-            args.text(0).to_lowercase()
-        ));
+        return Err(err!("at least 1 input key is needed for '{}' command", args.text(0).to_lowercase()));
     };
     let count = usize::try_from(count).ok().filter(|count| *count <= args.len() - first);
     let end = first + count.ok_or(SYNTAX_ERROR)?;

@@ -13,9 +13,10 @@ use super::{
 };
 use crate::apply::decimals;
 use crate::args::{Args, SYNTAX_ERROR, integer, wrong_arity};
+use crate::error::Error;
 use crate::spec::Spec;
 use crate::state::KeyState;
-use crate::statement::{Parse, error_text};
+use crate::statement::Parse;
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "hdel" -3 Write READ_WRITE ONE Hash [Drains] "2.0.0" |args, _| removal(args, |args, key| remove_members(args, key, Hash));
@@ -72,7 +73,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
 };
 
 /// The field that is named after the key.
-fn field<'a>(args: &Args<'_>, key: &'a KeyState) -> Result<Option<Element<'a>>, String> {
+fn field<'a>(args: &Args<'_>, key: &'a KeyState) -> Result<Option<Element<'a>>, Error> {
     Ok(key.collection(Hash)?.find(args.at(2)))
 }
 
@@ -88,7 +89,7 @@ fn get_each(args: &Args<'_>, key: &KeyState) -> Outcome {
     reply_for_each(args, key, Hash, value_or_null)
 }
 
-fn all<Item>(key: &KeyState, reply: fn(Element<'_>) -> Item) -> Result<Vec<Item>, String> {
+fn all<Item>(key: &KeyState, reply: fn(Element<'_>) -> Item) -> Result<Vec<Item>, Error> {
     Ok(key.collection(Hash)?.iter().map(reply).collect())
 }
 
@@ -100,7 +101,7 @@ fn range(args: &Args<'_>, key: &KeyState) -> Outcome {
             from = End::Back;
         } else {
             let count = rest.next().filter(|_| args.is(at, "LIMIT")).ok_or(SYNTAX_ERROR)?;
-            limit = at_least(0, args, count).ok_or("ERR LIMIT must be an integer that is not negative")?;
+            limit = at_least(0, args, count).ok_or("LIMIT must be an integer that is not negative")?;
         }
     }
     let [min, max] = if from == End::Front { [2, 3] } else { [3, 2] }.map(|at| args.at(at));
@@ -145,21 +146,21 @@ fn set_if_absent(args: &Args<'_>, key: &mut KeyState) -> Outcome {
 fn increment(args: &Args<'_>, key: &mut KeyState) -> Outcome {
     let by = args.number(3)?;
     let old = field(args, key)?.map_or(Some(0), |field| integer(field.value));
-    let old = old.ok_or("ERR hash value is not an integer")?;
-    let sum = old.checked_add(by).ok_or_else(|| error_text(CommandError::Overflow))?;
+    let old = old.ok_or("hash value is not an integer")?;
+    let sum = old.checked_add(by).ok_or(CommandError::Overflow)?;
     set_field(key, args.at(2), sum.to_string().as_bytes())?;
     Ok(Reply::Integer(sum))
 }
 
 fn increment_float(args: &Args<'_>, key: &mut KeyState) -> Outcome {
-    let (by, _) = decimals::parse(args.at(3)).ok_or_else(|| error_text(CommandError::NotAFloat))?;
+    let (by, _) = decimals::parse(args.at(3)).ok_or(CommandError::NotAFloat)?;
     if by.is_infinite() {
-        return Err("ERR value is NaN or Infinity".into());
+        return Err("value is NaN or Infinity".into());
     }
     let old = field(args, key)?.map_or(&b"0"[..], |field| field.value);
     let sum = decimals::sum(old, args.at(3)).map_err(|error| match error {
-        CommandError::NotAFloat => "ERR hash value is not a float".into(),
-        other => error_text(other),
+        CommandError::NotAFloat => "hash value is not a float".into(),
+        other => Error::from(other),
     })?;
     set_field(key, args.at(2), sum.as_bytes())?;
     Ok(Reply::Bulk(sum.into()))

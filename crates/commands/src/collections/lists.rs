@@ -61,7 +61,7 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
 
 /// A splice copies a whole list that is one value, so more elements than this are removed from it in one pass.
 const SPLICES_MAX: usize = 16;
-const RANK_IS_ZERO: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
+const RANK_IS_ZERO: &str = "RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
     or use negative to start from the end of the list";
 
 fn get(args: &Args<'_>, key: &KeyState) -> Outcome {
@@ -85,9 +85,9 @@ fn search(args: &Args<'_>, key: &KeyState) -> Outcome {
         if is("RANK") {
             rank = Some(signed_count(args, at + 1)?).filter(|rank| *rank != 0).ok_or(RANK_IS_ZERO)?;
         } else if is("COUNT") {
-            count = Some(at_least(0, args, at + 1).ok_or("ERR COUNT can't be negative")?);
+            count = Some(at_least(0, args, at + 1).ok_or("COUNT can't be negative")?);
         } else if is("MAXLEN") {
-            compared = at_least(0, args, at + 1).ok_or("ERR MAXLEN can't be negative")?;
+            compared = at_least(0, args, at + 1).ok_or("MAXLEN can't be negative")?;
         } else {
             return Err(SYNTAX_ERROR.into());
         }
@@ -156,12 +156,12 @@ fn insert(args: &Args<'_>, key: &mut KeyState) -> Outcome {
 fn set(args: &Args<'_>, key: &mut KeyState) -> Outcome {
     let list = key.collection(List)?;
     if list.is_empty() {
-        return Err("ERR no such key".into());
+        return Err("no such key".into());
     }
     let index = args.number(2)?;
     let replaced = positions(index, index, list.len());
     if replaced.is_empty() {
-        return Err("ERR index out of range".into());
+        return Err("index out of range".into());
     }
     key.change(List, |list| list.splice(replaced, [Element::new(args.at(3))]))?;
     Ok(Reply::OK)

@@ -69,11 +69,11 @@ struct Pop {
 impl Pop {
     /// The arguments of `LMPOP` and its relatives, which have the number of keys at `numkeys_at`.
     fn parse(args: &Args<'_>, kind: Kind, numkeys_at: usize) -> Result<Pop, &'static str> {
-        let keys = at_least(1, args, numkeys_at).ok_or("ERR numkeys should be greater than 0")?;
+        let keys = at_least(1, args, numkeys_at).ok_or("numkeys should be greater than 0")?;
         let at = keys.checked_add(numkeys_at + 1).filter(|at| *at < args.len()).ok_or(SYNTAX_ERROR)?;
         let end = End::parse(args, at, if kind == List { LIST_ENDS } else { ["MIN", "MAX"] })?;
         let (count, used) = if args.len() > at + 2 && args.is(at + 1, "COUNT") {
-            (at_least(1, args, at + 2).ok_or("ERR count should be greater than 0")?, at + 3)
+            (at_least(1, args, at + 2).ok_or("count should be greater than 0")?, at + 3)
         } else {
             (1, at + 1)
         };
@@ -221,11 +221,11 @@ fn blocking(
 /// A timeout in seconds. It is rounded up, because 0 means no timeout.
 fn timeout_ms(text: &[u8], context: Context) -> Result<u64, &'static str> {
     let seconds = str::from_utf8(text).ok().and_then(|text| text.parse::<f64>().ok());
-    let seconds = seconds.filter(|it| !it.is_nan()).ok_or("ERR timeout is not a float or out of range")?;
+    let seconds = seconds.filter(|it| !it.is_nan()).ok_or("timeout is not a float or out of range")?;
     let ms = (seconds * 1_000.0).ceil();
     if ms < 0.0 {
-        return Err("ERR timeout is negative");
+        return Err("timeout is negative");
     }
     let ends_in_time = |ms: &u64| i64::try_from(ms.saturating_add(context.wall_ms)).is_ok();
-    Some(ms as u64).filter(ends_in_time).ok_or("ERR timeout is out of range")
+    Some(ms as u64).filter(ends_in_time).ok_or("timeout is out of range")
 }

@@ -11,6 +11,7 @@ use super::{
     member, signed_count, with_score, with_value,
 };
 use crate::args::{Args, SYNTAX_ERROR};
+use crate::error::Error;
 use crate::state::KeyState;
 
 /// The most elements that a reply can have.
@@ -32,7 +33,7 @@ pub(super) fn members(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
         return Err(SYNTAX_ERROR.into());
     }
     if wants_pairs && count.abs() > i64::MAX / 2 {
-        return Err("ERR value is out of range".into());
+        return Err("value is out of range".into());
     }
     let collection = key.collection(kind)?;
     let chosen = if count < 0 {
@@ -50,11 +51,7 @@ pub(super) fn members(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
     })
 }
 
-fn repeating<'a>(
-    key: &KeyState,
-    count: usize,
-    collection: &'a Chunks,
-) -> Result<Vec<Element<'a>>, &'static str> {
+fn repeating<'a>(key: &KeyState, count: usize, collection: &'a Chunks) -> Result<Vec<Element<'a>>, Error> {
     if collection.is_empty() {
         return Ok(Vec::new());
     }

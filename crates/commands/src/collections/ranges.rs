@@ -9,6 +9,8 @@ use quorate_wire::Reply;
 use super::{Chunks, End, Outcome, encode_result, member, positions, store, with_score};
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::database::Database;
+use crate::err;
+use crate::error::Error;
 use crate::state::KeyState;
 
 /// What the bounds of a range are compared with.
@@ -36,7 +38,7 @@ impl<'a> Bound<'a> {
         let exclusive = text.strip_prefix(b"(");
         let is_after = exclusive.is_some() == (side == End::Front);
         if by == By::Score {
-            let score = lenient_float(exclusive.unwrap_or(text)).ok_or("ERR min or max is not a float")?;
+            let score = lenient_float(exclusive.unwrap_or(text)).ok_or("min or max is not a float")?;
             return Ok(if is_after { Bound::AfterScore(score) } else { Bound::BeforeScore(score) });
         }
         match text {
@@ -44,7 +46,7 @@ impl<'a> Bound<'a> {
             b"+" => Ok(Bound::AfterAll),
             [b'(' | b'[', member @ ..] if is_after => Ok(Bound::AfterMember(member)),
             [b'(' | b'[', member @ ..] => Ok(Bound::BeforeMember(member)),
-            _ => Err("ERR min or max not valid string range item"),
+            _ => Err("min or max not valid string range item"),
         }
     }
 
@@ -74,7 +76,7 @@ fn locate<'a>(
     key: &'a KeyState,
     by: By,
     from: End,
-) -> Result<(&'a Chunks, Range<usize>), String> {
+) -> Result<(&'a Chunks, Range<usize>), Error> {
     if by == By::Rank {
         let (start, stop, set) = (args.number(2)?, args.number(3)?, key.collection(SortedSet)?);
         return Ok((set, from.locate(positions(start, stop, set.len()), set.len())));
@@ -131,7 +133,7 @@ fn select<'a>(
     key: &'a KeyState,
     implied: Option<(By, End)>,
     score_option: Option<&str>,
-) -> Result<Selection<'a>, String> {
+) -> Result<Selection<'a>, Error> {
     let (mut by, mut from) = implied.unzip();
     let (mut wants_scores, mut offset, mut count, mut at) = (false, 0, -1, 4);
     while at < args.len() {
@@ -153,12 +155,12 @@ fn select<'a>(
     }
     let (by, from) = (by.unwrap_or(By::Rank), from.unwrap_or(End::Front));
     if by == By::Rank && count != -1 {
-        return Err(format!(
+        return Err(err!(
             "{SYNTAX_ERROR}, LIMIT is only supported in combination with either BYSCORE or BYLEX"
         ));
     }
     if by == By::Member && wants_scores {
-        return Err(format!("{SYNTAX_ERROR}, WITHSCORES not supported in combination with BYLEX"));
+        return Err(err!("{SYNTAX_ERROR}, WITHSCORES not supported in combination with BYLEX"));
     }
     let (set, mut positions) = locate(args, key, by, from)?;
     if by != By::Rank {

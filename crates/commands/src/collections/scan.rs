@@ -17,7 +17,7 @@ const DEFAULT_COUNT: usize = 10;
 pub(super) fn matching(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
     // Like Redis 7.2, this accepts a negative or empty cursor: some clients send an empty one first.
     if !args.at(2).is_empty() && args.integer(2).is_none() && args.text(2).parse::<u64>().is_err() {
-        return Err("ERR invalid cursor".into());
+        return Err("invalid cursor".into());
     }
     let collection = key.collection(kind)?;
     let Options { pattern, omits_values, count } =

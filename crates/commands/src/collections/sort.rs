@@ -11,6 +11,7 @@ use super::{End, Outcome, check_reply_size, encode_result, kind_of, member, stor
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::budget::Budget;
 use crate::database::Database;
+use crate::error::Error;
 use crate::spec::Spec;
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Parsed, Part, Statement};
@@ -119,7 +120,7 @@ impl Sort {
     }
 
     /// The elements that must be sorted, or without sorting those that are selected.
-    fn candidates<'a>(&self, key: &'a KeyState) -> Result<Vec<Element<'a>>, String> {
+    fn candidates<'a>(&self, key: &'a KeyState) -> Result<Vec<Element<'a>>, Error> {
         // A string or a hash fails as a list.
         let all = key.collection(kind_of(key).filter(|kind| *kind != Kind::Hash).unwrap_or(Kind::List))?;
         if !self.keeps_order {
@@ -133,7 +134,7 @@ impl Sort {
         &self,
         candidates: &[Element<'w>],
         weight: impl Fn(usize) -> Option<&'w [u8]>,
-    ) -> Result<Vec<usize>, &'static str> {
+    ) -> Result<Vec<usize>, Error> {
         if self.keeps_order {
             return Ok((0..candidates.len()).collect());
         }
@@ -142,7 +143,7 @@ impl Sort {
                 return Ok((0.0, weight(at), at));
             }
             let score = lenient_float(weight(at).unwrap_or_default());
-            let score = score.ok_or("ERR One or more scores can't be converted into double")?;
+            let score = score.ok_or("One or more scores can't be converted into double")?;
             // Adding zero turns -0 into 0, so that the two are equal.
             Ok((score + 0.0, Some(candidates[at].member), at))
         };
@@ -161,7 +162,7 @@ fn look_up(
     pattern: &[u8],
     member: &Bytes,
     budget: &mut Budget,
-) -> Result<Option<Bytes>, &'static str> {
+) -> Result<Option<Bytes>, Error> {
     budget.spend(size_of::<Bytes>() + pattern.len() + member.len())?;
     let Some(star) = pattern.iter().position(|byte| *byte == b'*') else {
         return Ok((pattern == ITSELF.as_bytes()).then(|| member.clone()));

@@ -154,13 +154,13 @@ impl AddOptions {
         let [only_new, only_existing, only_greater, only_less, counts_changed, increments] =
             WORDS.map(|word| (2..first).any(|at| args.is(at, word)));
         if only_new && only_existing {
-            return Err("ERR XX and NX options at the same time are not compatible");
+            return Err("XX and NX options at the same time are not compatible");
         }
         if u8::from(only_new) + u8::from(only_greater) + u8::from(only_less) > 1 {
-            return Err("ERR GT, LT, and/or NX options at the same time are not compatible");
+            return Err("GT, LT, and/or NX options at the same time are not compatible");
         }
         if increments && args.len() > first + 2 {
-            return Err("ERR INCR option supports a single increment-element pair");
+            return Err("INCR option supports a single increment-element pair");
         }
         let increments = increments || args.is(0, "ZINCRBY");
         Ok((
@@ -176,7 +176,7 @@ impl AddOptions {
         if self.only_new || self.only_greater && new <= old || self.only_less && new >= old {
             return Ok(None);
         }
-        if new.is_nan() { Err("ERR resulting score is not a number (NaN)") } else { Ok(Some(new)) }
+        if new.is_nan() { Err("resulting score is not a number (NaN)") } else { Ok(Some(new)) }
     }
 }
 
@@ -186,7 +186,7 @@ fn add(args: &Args<'_>, key: &mut KeyState) -> Outcome {
     // Adding zero turns -0 into 0, as Redis does in a small sorted set.
     let parse = |at| Some(Element::scored(args.at(at + 1), parse_score(args.at(at))? + 0.0));
     let given: Option<SmallVec<[_; 2]>> = (first..args.len()).step_by(2).map(parse).collect();
-    let given = given.ok_or("ERR value is not a valid float")?;
+    let given = given.ok_or("value is not a valid float")?;
     let old = Members::found(key, key.collection(SortedSet)?, given.iter().map(|element| element.member));
     let (mut new, mut added, mut changed, mut last) = (Members::of(key, []), 0, 0, None);
     for Element { member, score, .. } in given {

@@ -1,6 +1,7 @@
 //! What a comparison with Redis cannot show: limits, damaged values, and randomness.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use quorate_types::collection::MARK;
 use quorate_wire::{Command, CommandError, CommandResult, Condition};
@@ -20,9 +21,9 @@ fn key_after(line: &str) -> KeyState {
 }
 
 #[track_caller]
-fn assert_refused(key: &mut KeyState, line: &str, words: &str) {
-    let (before, reply) = (key.value.clone(), run(key, line));
-    assert!(matches!(&reply, Reply::Error(error) if error.contains(words)), "{line:.40}: {reply:?}");
+fn assert_refused(key: &mut KeyState, line: &str, words: impl Display) {
+    let (before, reply, words) = (key.value.clone(), run(key, line), format!("{words}"));
+    assert!(matches!(&reply, Reply::Error(error) if error.contains(&words)), "{line:.40}: {reply:?}");
     assert!(key.value == before && !key.is_written, "{line:.40}");
 }
 

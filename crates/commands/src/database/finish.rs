@@ -72,9 +72,9 @@ impl Database {
             expires_at_ms.take_if(|_| value.as_deref().and_then(Head::parse).is_some());
         } else if value.as_deref().and_then(Head::parse).is_some() {
             // Only `KV.LOAD` may write a head as it is. Here it would share its pages with another key.
-            self.run.progress().refuse(
-                "ERR the value is not a valid collection; nothing was written. DEL still works".into(),
-            );
+            self.run
+                .progress()
+                .refuse("the value is not a valid collection; nothing was written. DEL still works".into());
         }
         Stored { value, expires_at_ms, version: Some(self.run.conditions.version) }
     }

@@ -6,11 +6,13 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use quorate_types::internal::Limit;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_wire::Reply;
 
 use super::Database;
 use crate::args::{Args, wrong_arity};
+use crate::error::Error;
 use crate::glob::{self, PATTERN_TOO_SLOW};
 
 /// The most keys that may begin as the pattern does.
@@ -25,7 +27,7 @@ pub fn listed_prefix(key: &Bytes) -> Option<Bytes> {
 }
 
 impl Database {
-    pub(crate) fn list(&mut self, args: &Args<'_>) -> Result<Reply, String> {
+    pub(crate) fn list(&mut self, args: &Args<'_>) -> Result<Reply, Error> {
         if args.len() != 2 {
             return Err(wrong_arity("keys"));
         }
@@ -38,9 +40,12 @@ impl Database {
         let used = self.keys.keys().filter(|name| name.starts_with(prefix)).cloned();
         let names: BTreeSet<Bytes> = used.chain(stored).collect();
         if names.len() > LISTED_KEYS_MAX {
-            return Err(format!(
-                "UNSUPPORTED in a script or transaction, at most {LISTED_KEYS_MAX} keys may begin as the pattern of KEYS does \
-                 (serial_keys_listed_max); nothing was written. Use SCAN outside of it"
+            return Err(Error::exceeds(
+                Limit::SerialKeysListed,
+                format!(
+                    "in a script or transaction, at most {LISTED_KEYS_MAX} keys may begin as the pattern of KEYS \
+                     does (serial_keys_listed_max); nothing was written. Use SCAN outside of it"
+                ),
             ));
         }
         let mut found = Vec::new();

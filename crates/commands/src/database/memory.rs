@@ -5,6 +5,7 @@ use quorate_wire::Reply;
 
 use super::Database;
 use crate::args::{Args, unsupported};
+use crate::error::Error;
 
 /// About what a record takes besides its key and value.
 const RECORD_BYTES: usize = 49;
@@ -12,7 +13,7 @@ const RECORD_BYTES: usize = 49;
 const SAMPLES: usize = 16;
 
 impl Database {
-    pub(crate) fn memory_usage(&mut self, args: &Args<'_>) -> Result<Reply, String> {
+    pub(crate) fn memory_usage(&mut self, args: &Args<'_>) -> Result<Reply, Error> {
         if args.len() < 3 || !args.is(1, "USAGE") {
             return Err(unsupported("this form of MEMORY", "a script may call only MEMORY USAGE key"));
         }

@@ -6,6 +6,7 @@ use quorate_wire::{ExpiryRequest, Reply};
 
 use super::{Database, Stored, check_name};
 use crate::args::{Args, wrong_arity};
+use crate::error::{Code, Error};
 use crate::tree::{Large, PageId, is_due_key};
 
 /// How far the id of a loaded page may be ahead of the clock. All later versions must be above it.
@@ -13,7 +14,7 @@ const PAGE_AHEAD_MS_MAX: u64 = 60_000;
 
 impl Database {
     /// Gives `to` the value and the expiry of `from`, and deletes `from`. A large collection keeps its pages.
-    pub(crate) fn move_value(&mut self, from: &[u8], to: &[u8]) -> Result<(), String> {
+    pub(crate) fn move_value(&mut self, from: &[u8], to: &[u8]) -> Result<(), Error> {
         self.key(to)?;
         let source = self.key(from)?;
         source.end_sequence();
@@ -27,7 +28,7 @@ impl Database {
     }
 
     /// Gives `to` the value and the expiry of `from`. A large collection is read completely, and gets new pages.
-    pub(crate) fn copy_value(&mut self, from: &[u8], to: &[u8]) -> Result<(), String> {
+    pub(crate) fn copy_value(&mut self, from: &[u8], to: &[u8]) -> Result<(), Error> {
         self.key(to)?;
         let (run, source) = (self.run.clone(), self.key(from)?);
         source.end_sequence();
@@ -47,18 +48,18 @@ impl Database {
 
     /// `KV.LOAD key value expires-at-ms`, where 0 means no expiry. It writes a record of a backup as it is, even a page, a head or
     /// `due`, and frees nothing. Only `kvctl restore` sends it, to an empty keyspace.
-    pub(crate) fn load_record(&mut self, args: &Args<'_>) -> Result<Reply, String> {
+    pub(crate) fn load_record(&mut self, args: &Args<'_>) -> Result<Reply, Error> {
         if args.len() != 4 {
             return Err(wrong_arity("kv.load"));
         }
         let (name, value, conditions) = (args.at(1), args.at(2), self.run.conditions);
-        let at_ms: u64 = args.text(3).parse().map_err(|_| "ERR invalid expire time in 'kv.load' command")?;
+        let at_ms: u64 = args.text(3).parse().map_err(|_| "invalid expire time in 'kv.load' command")?;
         match PageId::from_key(name) {
             Some(id) if id.timestamp.wall_ms() > conditions.wall_ms.saturating_add(PAGE_AHEAD_MS_MAX) => {
-                return Err(
-                    "UNSUPPORTED the page was created in the future; nothing was written. Check the clocks"
-                        .into(),
-                );
+                return Err(Error::fixed(
+                    Code::Unsupported,
+                    "the page was created in the future; nothing was written. Check the clocks",
+                ));
             }
             None if !is_due_key(name) => check_name(name)?,
             _ => {}

@@ -10,6 +10,7 @@ use quorate_wire::{Instruction, Reply};
 
 use super::Database;
 use crate::args::{Args, OwnedArgs};
+use crate::error::Error;
 
 /// The first instruction of a transaction that depends on these keys, each with the token that `WATCH` has returned.
 pub fn transaction_start<'a>(watched: impl Iterator<Item = (&'a Bytes, &'a Bytes)>) -> Instruction {
@@ -25,7 +26,7 @@ pub fn is_absent_token(token: &[u8]) -> bool {
 
 impl Database {
     /// The reply to `WATCH`.
-    pub(crate) fn watch(&mut self, args: &Args<'_>) -> Result<Reply, String> {
+    pub(crate) fn watch(&mut self, args: &Args<'_>) -> Result<Reply, Error> {
         let tokens = args.skip(1).iter().map(|name| self.token(name).map(Reply::Bulk));
         tokens.collect::<Result<_, _>>().map(Reply::Array)
     }
@@ -45,7 +46,7 @@ impl Database {
         ((2..start.len()).step_by(2).filter(is_changed).count() == 0).then_some(rest)
     }
 
-    fn token(&mut self, name: &[u8]) -> Result<Bytes, String> {
+    fn token(&mut self, name: &[u8]) -> Result<Bytes, Error> {
         let flushed = self.run.conditions.flushed;
         let key = self.key(name)?;
         let mut token = vec![key.value.is_some().into()];

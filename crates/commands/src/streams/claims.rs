@@ -8,6 +8,8 @@ use super::{Budget, at_least_zero, change, existing_group, name, now_ms};
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::collections::Outcome;
 use crate::database::Database;
+use crate::err;
+use crate::error::Error;
 use crate::tree::SortedMap;
 
 /// The `COUNT` of `XAUTOCLAIM`, unless one is given.
@@ -36,14 +38,14 @@ struct Claim<'a> {
 }
 
 impl<'a> Claim<'a> {
-    fn new(args: &Args<'a>, now_ms: u64) -> Result<Claim<'a>, String> {
+    fn new(args: &Args<'a>, now_ms: u64) -> Result<Claim<'a>, Error> {
         let (group, consumer) = (name(args, 2)?, name(args, 3)?);
         let min_idle_ms = at_least_zero(number(args, 4, "min-idle-time")?);
         Ok(Claim { group, consumer, now_ms, min_idle_ms, ..Claim::default() })
     }
 
     /// Parses the options of `XCLAIM` from argument `from` on, and returns its `LASTID`.
-    fn parse_options(&mut self, args: &Args<'_>, from: usize) -> Result<Id, String> {
+    fn parse_options(&mut self, args: &Args<'_>, from: usize) -> Result<Id, Error> {
         let (mut last_id, mut rest) = (Id::ZERO, from..args.len());
         while let Some(at) = rest.next() {
             let mut has_value = |word: &str| args.is(at, word) && rest.next().is_some();
@@ -62,14 +64,14 @@ impl<'a> Claim<'a> {
             } else if has_value("LASTID") {
                 last_id = Id::parse(args.at(at + 1))?;
             } else {
-                return Err(format!("ERR Unrecognized XCLAIM option '{:.128}'", args.text(at)));
+                return Err(err!("Unrecognized XCLAIM option '{:.128}'", args.text(at)));
             }
         }
         Ok(last_id)
     }
 
     /// Claims the entry `id` if it has been idle for long enough.
-    fn take(&mut self, stream: &mut Stream<&mut SortedMap>, id: Id) -> Result<(), String> {
+    fn take(&mut self, stream: &mut Stream<&mut SortedMap>, id: Id) -> Result<(), Error> {
         let old = stream.delivery(self.group, id);
         let Some(entry) = stream.entry(id) else {
             if stream.remove_pending(self.group, id) {
@@ -104,8 +106,8 @@ impl<'a> Claim<'a> {
     }
 }
 
-fn number(args: &Args<'_>, at: usize, what: &str) -> Result<i64, String> {
-    args.integer(at).ok_or_else(|| format!("ERR Invalid {what} argument for {}", args.text(0).to_uppercase()))
+fn number(args: &Args<'_>, at: usize, what: &str) -> Result<i64, Error> {
+    args.integer(at).ok_or_else(|| err!("Invalid {what} argument for {}", args.text(0).to_uppercase()))
 }
 
 /// `XCLAIM`.
@@ -131,7 +133,7 @@ pub(super) fn claim_idle(args: &Args<'_>, database: &mut Database) -> Outcome {
     while let Some(at) = rest.next() {
         if args.is(at, "COUNT") && rest.next().is_some() {
             let given = args.integer(at + 1).filter(|count| (1..=i64::MAX / 16).contains(count));
-            count = given.ok_or("ERR COUNT must be > 0")?.unsigned_abs();
+            count = given.ok_or("COUNT must be > 0")?.unsigned_abs();
         } else if args.is(at, "JUSTID") {
             claim.returns_only_ids = true;
         } else {

@@ -8,6 +8,8 @@ use super::{Budget, NO_SUCH_KEY, at_least_zero, change, now_ms, open};
 use crate::args::{Args, SYNTAX_ERROR, unsupported, wrong_arity};
 use crate::collections::Outcome;
 use crate::database::Database;
+use crate::err;
+use crate::error::Error;
 use crate::tree::SortedMap;
 
 /// Trimming with `~` waits until this many entries can go, so that most `XADD`s leave the oldest page alone.
@@ -34,7 +36,7 @@ struct Options {
 }
 
 impl Options {
-    fn parse(args: &Args<'_>) -> Result<Options, String> {
+    fn parse(args: &Args<'_>) -> Result<Options, Error> {
         let (mut options, mut at, mut has_policy) = (Options::default(), 2, false);
         let is_add = args.is(0, "XADD");
         while at < args.len() {
@@ -43,8 +45,7 @@ impl Options {
                 at = options.parse_threshold(args, at)?;
             } else if has_value && args.is(at, "LIMIT") {
                 at += 1;
-                let limit =
-                    args.number(at)?.try_into().map_err(|_| "ERR The LIMIT argument must be >= 0.")?;
+                let limit = args.number(at)?.try_into().map_err(|_| "The LIMIT argument must be >= 0.")?;
                 options.limit = Some(limit);
             } else if is_add && args.is(at, "NOMKSTREAM") {
                 options.must_exist = true;
@@ -67,7 +68,7 @@ impl Options {
     /// Parses `MAXLEN` or `MINID` at `at`, and returns the position of its last argument.
     fn parse_threshold(&mut self, args: &Args<'_>, at: usize) -> Result<usize, &'static str> {
         if self.threshold.is_some() {
-            return Err("ERR syntax error, MAXLEN and MINID options at the same time are not compatible");
+            return Err("syntax error, MAXLEN and MINID options at the same time are not compatible");
         }
         let has_sign = at + 2 < args.len() && matches!(args.at(at + 1), b"~" | b"=");
         self.is_approximate = has_sign && args.is(at + 1, "~");
@@ -76,7 +77,7 @@ impl Options {
             Threshold::Id(Id::parse(args.at(value_at))?)
         } else {
             let length = args.number(value_at)?.try_into();
-            Threshold::Length(length.map_err(|_| "ERR The MAXLEN argument must be >= 0.")?)
+            Threshold::Length(length.map_err(|_| "The MAXLEN argument must be >= 0.")?)
         });
         Ok(value_at)
     }
@@ -84,13 +85,13 @@ impl Options {
     fn check_limit(&self, args: &Args<'_>) -> Result<(), &'static str> {
         match (self.limit, self.threshold) {
             (Some(1..), None) => {
-                Err("ERR syntax error, LIMIT cannot be used without specifying a trimming strategy")
+                Err("syntax error, LIMIT cannot be used without specifying a trimming strategy")
             }
             (_, None) if args.is(0, "XTRIM") => {
-                Err("ERR syntax error, XTRIM must be called with a trimming strategy")
+                Err("syntax error, XTRIM must be called with a trimming strategy")
             }
             (Some(_), _) if !self.is_approximate => {
-                Err("ERR syntax error, LIMIT cannot be used without the special ~ option")
+                Err("syntax error, LIMIT cannot be used without the special ~ option")
             }
             _ => Ok(()),
         }
@@ -138,15 +139,14 @@ impl NewId {
 
     /// The id of an entry after `last`. If the clock went back, a generated id stays in the millisecond of `last`.
     fn after(self, last: Id, now_ms: u64) -> Result<Id, &'static str> {
-        let next = last
-            .next()
-            .ok_or("ERR The stream has exhausted the last possible ID, unable to add more items")?;
+        let next =
+            last.next().ok_or("The stream has exhausted the last possible ID, unable to add more items")?;
         let id = match self {
             NewId::Generated => Some(next.max(Id::new(now_ms, 0))),
             NewId::InMillisecond(ms) => Some(next.max(Id::new(ms, 0))).filter(|id| id.ms() == ms),
             NewId::Given(id) => Some(id).filter(|id| *id > last),
         };
-        id.ok_or("ERR The ID specified in XADD is equal or smaller than the target stream top item")
+        id.ok_or("The ID specified in XADD is equal or smaller than the target stream top item")
     }
 }
 
@@ -159,7 +159,7 @@ pub(super) fn add(args: &Args<'_>, database: &mut Database) -> Outcome {
         return Err(wrong_arity("xadd"));
     };
     if matches!(wanted, NewId::Given(Id::ZERO)) {
-        return Err("ERR The ID specified in XADD must be greater than 0-0".into());
+        return Err("The ID specified in XADD must be greater than 0-0".into());
     }
     let now_ms = now_ms(database);
     change(database, args.at(1), |stream| {
@@ -216,11 +216,11 @@ pub(super) fn range(args: &Args<'_>, database: &mut Database) -> Outcome {
 }
 
 pub(super) fn set_id(args: &Args<'_>, database: &mut Database) -> Outcome {
-    let too_small = |than: &str| Err(format!("ERR The ID specified in XSETID is smaller than {than}"));
+    let too_small = |than: &str| Err(err!("The ID specified in XSETID is smaller than {than}"));
     let (last_id, mut entries_added, mut max_deleted_id) = (Id::parse(args.at(2))?, None, Id::ZERO);
     for at in (4..=args.len()).step_by(2) {
         if at < args.len() && args.is(at - 1, "ENTRIESADDED") {
-            let count = u64::try_from(args.number(at)?).map_err(|_| "ERR entries_added must be positive")?;
+            let count = u64::try_from(args.number(at)?).map_err(|_| "entries_added must be positive")?;
             entries_added = Some(count);
         } else if at < args.len() && args.is(at - 1, "MAXDELETEDID") {
             max_deleted_id = Id::parse(args.at(at))?;
@@ -244,7 +244,7 @@ pub(super) fn set_id(args: &Args<'_>, database: &mut Database) -> Outcome {
         }
         if entries_added.is_some_and(|added| added < stream.len() as u64) {
             return Err(
-                "ERR The entries_added specified in XSETID is smaller than the target stream length".into()
+                "The entries_added specified in XSETID is smaller than the target stream length".into()
             );
         }
         stream.set_metadata(Metadata {

@@ -10,9 +10,10 @@ use super::{Budget, Subcommand, change, name, no_group, now_ms, subcommand_synta
 use crate::args::Args;
 use crate::collections::Outcome;
 use crate::database::Database;
+use crate::error::{Code, Error};
 use crate::tree::SortedMap;
 
-const KEY_REQUIRED: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use \
+const KEY_REQUIRED: &str = "The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use \
     the MKSTREAM option to create an empty stream automatically.";
 
 pub(super) const SUBCOMMANDS: &[Subcommand] = &[
@@ -51,7 +52,7 @@ struct Options {
 }
 
 impl Options {
-    fn parse(args: &Args<'_>) -> Result<Options, String> {
+    fn parse(args: &Args<'_>) -> Result<Options, Error> {
         let (mut options, mut rest) = (Options::default(), 5..args.len());
         while let Some(at) = rest.next() {
             if args.is(1, "CREATE") && args.is(at, "MKSTREAM") {
@@ -60,7 +61,7 @@ impl Options {
                 && let Some(at) = rest.next()
             {
                 options.entries_read = match args.number(at)? {
-                    ..-1 => return Err("ERR value for ENTRIESREAD must be positive or -1".into()),
+                    ..-1 => return Err("value for ENTRIESREAD must be positive or -1".into()),
                     count => count.try_into().ok(),
                 };
             } else {
@@ -90,7 +91,7 @@ fn create(args: &Args<'_>, database: &mut Database) -> Outcome {
         }
         let id = (!args.is(4, "$")).then(|| Id::parse(args.at(4))).transpose()?;
         if stream.group(group).is_some() {
-            return Err("BUSYGROUP Consumer Group name already exists".into());
+            return Err(Error::fixed(Code::BusyGroup, "Consumer Group name already exists"));
         }
         if !stream.exists() {
             stream.set_metadata(Metadata::default());

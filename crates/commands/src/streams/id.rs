@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use quorate_wire::Reply;
 
-const INVALID: &str = "ERR Invalid stream ID specified as stream command argument";
+const INVALID: &str = "Invalid stream ID specified as stream command argument";
 /// Redis refuses a longer id, even if it only has leading zeros.
 const TEXT_BYTES_MAX: usize = 127;
 
@@ -64,7 +64,7 @@ impl Id {
     /// Parses the start of a range, which `(` excludes.
     pub fn parse_start(text: &[u8]) -> Result<Id, &'static str> {
         match text {
-            [b'(', id @ ..] => Id::parse(id)?.next().ok_or("ERR invalid start ID for the interval"),
+            [b'(', id @ ..] => Id::parse(id)?.next().ok_or("invalid start ID for the interval"),
             _ => Id::parse_bound(text, 0),
         }
     }
@@ -74,7 +74,7 @@ impl Id {
         let start = Id::parse_start(start)?;
         let end = match end {
             [b'(', id @ ..] => {
-                Id::parse_with(id, u64::MAX)?.previous().ok_or("ERR invalid end ID for the interval")?
+                Id::parse_with(id, u64::MAX)?.previous().ok_or("invalid end ID for the interval")?
             }
             _ => Id::parse_bound(end, u64::MAX)?,
         };

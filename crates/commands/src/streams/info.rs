@@ -10,6 +10,7 @@ use super::{Budget, NO_SUCH_KEY, Subcommand, bulk, name, no_group, now_ms, open,
 use crate::args::Args;
 use crate::collections::Outcome;
 use crate::database::Database;
+use crate::error::Error;
 use crate::tree::SortedMap;
 
 /// The `COUNT` of `FULL`, unless one is given.
@@ -39,7 +40,7 @@ fn map(fields: impl IntoIterator<Item = (&'static str, Reply)>) -> Reply {
     Reply::Map(fields.into_iter().map(|(name, value)| (Reply::Bulk(name.into()), value)).collect())
 }
 
-fn existing<'d>(args: &Args<'_>, database: &'d mut Database) -> Result<Stream<&'d SortedMap>, String> {
+fn existing<'d>(args: &Args<'_>, database: &'d mut Database) -> Result<Stream<&'d SortedMap>, Error> {
     Some(open(database, args.at(2))?).filter(Stream::exists).ok_or_else(|| NO_SUCH_KEY.into())
 }
 
@@ -121,7 +122,7 @@ struct Full<'a> {
 }
 
 impl Full<'_> {
-    fn fields(&mut self) -> Result<[(&'static str, Reply); 2], String> {
+    fn fields(&mut self) -> Result<[(&'static str, Reply); 2], Error> {
         let stream = self.stream;
         let entries =
             self.budget.array(stream.entries(first(0..stream.len(), self.count)).map(Entry::reply))?;
@@ -155,7 +156,7 @@ impl Full<'_> {
     }
 
     /// The number of pending entries of a group or one of its consumers, and the first of them.
-    fn pending(&mut self, group: &[u8], consumer: Option<&[u8]>) -> Result<(Reply, Reply), String> {
+    fn pending(&mut self, group: &[u8], consumer: Option<&[u8]>) -> Result<(Reply, Reply), Error> {
         let positions = self.stream.pending_positions(group, consumer, Id::ALL);
         let listed =
             self.stream.pending(group, first(positions.clone(), self.count)).map(|(id, delivery)| {

@@ -16,6 +16,7 @@ use smallvec::SmallVec;
 use super::id::Id;
 use super::{Budget, bulk};
 use crate::args::Args;
+use crate::error::Error;
 use crate::tree::SortedMap;
 
 const ENTRY: u8 = 1;
@@ -367,7 +368,7 @@ impl Stream<&mut SortedMap> {
         group: &[u8],
         consumer: &[u8],
         budget: &mut Budget,
-    ) -> Result<usize, String> {
+    ) -> Result<usize, Error> {
         let index = self.with_prefix(Member::index(group, consumer));
         let ids = self.0.slice(index.clone()).map(|element| budget.charge(0).map(|()| id_of(element.member)));
         let ids = ids.collect::<Result<Vec<_>, _>>()?;

@@ -11,6 +11,8 @@ use super::{Budget, at_least_zero, bulk, change, name, no_key_or_group, now_ms, 
 use crate::args::{Args, OwnedArgs, SYNTAX_ERROR, unsupported};
 use crate::collections::Outcome;
 use crate::database::Database;
+use crate::err;
+use crate::error::Error;
 use crate::statement::{Context, Parsed, Statement};
 use crate::tree::SortedMap;
 
@@ -32,11 +34,11 @@ struct Options {
 }
 
 impl Options {
-    fn parse(args: &Args<'_>, wall_ms: u64) -> Result<Options, String> {
+    fn parse(args: &Args<'_>, wall_ms: u64) -> Result<Options, Error> {
         let (mut options, mut at) = (Options::default(), 1);
         let only_for_groups = |option: &str| {
             args.is(0, "XREADGROUP").then_some(()).ok_or_else(|| {
-                format!("ERR The {option} option is only supported by XREADGROUP. You called XREAD instead.")
+                err!("The {option} option is only supported by XREADGROUP. You called XREAD instead.")
             })
         };
         loop {
@@ -65,17 +67,17 @@ impl Options {
         }
     }
 
-    fn with_streams(self, args: &Args<'_>, keys_at: usize) -> Result<Options, String> {
+    fn with_streams(self, args: &Args<'_>, keys_at: usize) -> Result<Options, Error> {
         let (words, is_for_group) = (args.len() - keys_at, args.is(0, "XREADGROUP"));
         if !words.is_multiple_of(2) {
             let (name, ids) =
                 if is_for_group { ("xreadgroup", " or '>'") } else { ("xread", ", '+', or '$'") };
-            return Err(format!(
-                "ERR Unbalanced '{name}' list of streams: for each stream key an ID{ids} must be specified."
+            return Err(err!(
+                "Unbalanced '{name}' list of streams: for each stream key an ID{ids} must be specified."
             ));
         }
         if is_for_group && self.group_at.is_none() {
-            return Err("ERR Missing GROUP option for XREADGROUP".into());
+            return Err("Missing GROUP option for XREADGROUP".into());
         }
         Ok(Options { count: all_if_zero(self.count), keys_at, streams: words / 2, ..self })
     }
@@ -89,8 +91,8 @@ impl Options {
         &self,
         args: &Args<'_>,
         database: &mut Database,
-        start: impl Fn(&[u8], &Stream<&SortedMap>, &[u8]) -> Result<Start, String>,
-    ) -> Result<Vec<Start>, String> {
+        start: impl Fn(&[u8], &Stream<&SortedMap>, &[u8]) -> Result<Start, Error>,
+    ) -> Result<Vec<Start>, Error> {
         let streams = self.keys(args).zip(args.skip(self.keys_at + self.streams).iter());
         let starts: Vec<_> = streams.map(|(key, id)| start(key, &open(database, key)?, id)).collect();
         starts.into_iter().collect()
@@ -107,9 +109,9 @@ impl Options {
 }
 
 fn timeout_ms(args: &Args<'_>, at: usize, wall_ms: u64) -> Result<u64, &'static str> {
-    let timeout_ms = args.integer(at).ok_or("ERR timeout is not an integer or out of range")?;
-    timeout_ms.checked_add_unsigned(wall_ms).ok_or("ERR timeout is out of range")?;
-    timeout_ms.try_into().map_err(|_| "ERR timeout is negative")
+    let timeout_ms = args.integer(at).ok_or("timeout is not an integer or out of range")?;
+    timeout_ms.checked_add_unsigned(wall_ms).ok_or("timeout is out of range")?;
+    timeout_ms.try_into().map_err(|_| "timeout is negative")
 }
 
 pub(super) fn parse(args: &Args<'_>, context: Context) -> Parsed {
@@ -128,11 +130,9 @@ fn read(args: &Args<'_>, options: Options, database: &mut Database) -> Outcome {
     let ids = options.starts(args, database, |_, stream, id| match id {
         b"$" => Ok(stream.metadata().last_id),
         b"+" => Ok(stream.last_entry().and_then(|entry| entry.id.previous()).unwrap_or_default()),
-        b">" => Err(
-            "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> \
-                     option."
-                .into(),
-        ),
+        b">" => Err(err!(
+            "The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option."
+        )),
         _ => Ok(Id::parse(id)?),
     })?;
     let (mut found, mut budget) = (Vec::new(), Budget::default());
@@ -162,12 +162,13 @@ fn read_as_consumer(args: &Args<'_>, options: Options, group_at: usize, database
     let ids = options.starts(args, database, |key, stream, id| match id {
         _ if stream.group(group).is_none() => {
             let error = no_key_or_group(&String::from_utf8_lossy(key), &args.text(group_at));
-            Err(format!("{error} in XREADGROUP with GROUP option"))
+            Err(Error::new(error.code, format!("{} in XREADGROUP with GROUP option", error.reason)))
         }
         b">" => Ok(Id::MAX),
-        [sign @ (b'$' | b'+')] => Err(format!(
-            "ERR The {0} ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by \
-             specifying a proper ID, or use the > ID to get new messages. The {0} ID would just return an empty result set.",
+        [sign @ (b'$' | b'+')] => Err(err!(
+            "The {0} ID is meaningless in the context of XREADGROUP: you want to read the history of this \
+             consumer by specifying a proper ID, or use the > ID to get new messages. The {0} ID would just \
+             return an empty result set.",
             char::from(*sign)
         )),
         _ => Ok(Id::parse(id)?),
@@ -197,7 +198,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn read(&mut self, stream: &mut Stream<&mut SortedMap>, after: Id) -> Result<Vec<Reply>, String> {
+    fn read(&mut self, stream: &mut Stream<&mut SortedMap>, after: Id) -> Result<Vec<Reply>, Error> {
         let Reader { group, consumer, now_ms, .. } = *self;
         let entries =
             if after == Id::MAX { self.deliver_new(stream)? } else { self.deliver_again(stream, after)? };
@@ -210,13 +211,13 @@ impl Reader<'_> {
         Ok(entries)
     }
 
-    fn deliver_new(&mut self, stream: &mut Stream<&mut SortedMap>) -> Result<Vec<Reply>, String> {
+    fn deliver_new(&mut self, stream: &mut Stream<&mut SortedMap>) -> Result<Vec<Reply>, Error> {
         let Some(progress) = stream.group(self.group) else { return Ok(Vec::new()) };
         let positions = first(stream.entry_positions(progress.last_delivered_id.later()), self.options.count);
         let count = positions.len();
         let entries =
             stream.entries(positions).map(|entry| Ok((entry.id, self.budget.admit(entry.reply())?)));
-        let (ids, entries): (Vec<_>, Vec<_>) = entries.collect::<Result<_, String>>()?;
+        let (ids, entries): (Vec<_>, Vec<_>) = entries.collect::<Result<_, Error>>()?;
         // If a page is unread, the run is discarded, so its writes would be wasted.
         if count == 0 || ids.len() < count {
             return Ok(entries);
@@ -229,11 +230,7 @@ impl Reader<'_> {
         Ok(entries)
     }
 
-    fn deliver_again(
-        &mut self,
-        stream: &mut Stream<&mut SortedMap>,
-        after: Id,
-    ) -> Result<Vec<Reply>, String> {
+    fn deliver_again(&mut self, stream: &mut Stream<&mut SortedMap>, after: Id) -> Result<Vec<Reply>, Error> {
         let positions = stream.pending_positions(self.group, Some(self.consumer), after.later());
         let (mut entries, mut counts) = (Vec::new(), Vec::new());
         for (id, delivery) in stream.pending(self.group, first(positions, self.options.count)) {
@@ -251,7 +248,7 @@ impl Reader<'_> {
         stream: &mut Stream<&mut SortedMap>,
         id: Id,
         count: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         self.budget.charge(self.group.len() + self.consumer.len())?;
         stream.set_pending(self.group, id, Delivery { consumer: self.consumer, at_ms: self.now_ms, count });
         Ok(())

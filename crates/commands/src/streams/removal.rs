@@ -8,6 +8,7 @@ use super::{Budget, change, name};
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::collections::Outcome;
 use crate::database::Database;
+use crate::error::Error;
 use crate::tree::SortedMap;
 
 const NOT_FOUND: Reply = Reply::Integer(-1);
@@ -52,16 +53,16 @@ impl Policy {
             } else if args.is(at, "IDS") && at + 1 < args.len() {
                 let count = args.integer(at + 1).and_then(|count| usize::try_from(count).ok());
                 let count =
-                    count.filter(|count| *count > 0).ok_or("ERR Number of IDs must be a positive integer")?;
+                    count.filter(|count| *count > 0).ok_or("Number of IDs must be a positive integer")?;
                 if count > args.len() - at - 2 {
-                    return Err("ERR The `numids` parameter must match the number of arguments");
+                    return Err("The `numids` parameter must match the number of arguments");
                 }
                 (ids, at) = (Some(args.skip(at + 2).upto(count)), at + 2 + count);
             } else {
                 return Err(SYNTAX_ERROR);
             }
         }
-        Ok((policy.unwrap_or(Policy::KeepPending), ids.ok_or("ERR IDS option is required")?))
+        Ok((policy.unwrap_or(Policy::KeepPending), ids.ok_or("IDS option is required")?))
     }
 
     /// Prepares the groups for the deletion of `id`, and returns whether it may be deleted.
@@ -70,7 +71,7 @@ impl Policy {
         stream: &mut Stream<&mut SortedMap>,
         id: Id,
         budget: &mut Budget,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Error> {
         if self == Policy::KeepPending {
             return Ok(true);
         }

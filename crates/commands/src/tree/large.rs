@@ -9,6 +9,7 @@ use quorate_types::internal::Head;
 
 use super::inner::separator;
 use super::{PageId, SortedMap, Subtree, Tree};
+use crate::error::Error;
 
 /// What has happened to pages in a run.
 #[derive(Clone, Debug, Default)]
@@ -105,8 +106,8 @@ impl Large {
     }
 
     /// Ends the run with `error`, which names a limit.
-    pub(crate) fn refuse(&self, error: &str) {
-        self.elements.run.progress().refuse(error.into());
+    pub(crate) fn refuse(&self, error: Error) {
+        self.elements.run.progress().refuse(error);
     }
 
     pub(crate) fn find(&self, member: &[u8]) -> Option<Element<'_>> {

@@ -6,9 +6,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use quorate_types::collection::Collection;
+use quorate_types::internal::Limit;
 use quorate_types::{Timestamp, mutant};
 
 use super::{Cursors, PageId};
+use crate::err;
+use crate::error::Error;
 use crate::records::{Conditions, Records};
 
 /// The limit `serial_read_bytes_max`, for the distinct records that one run reads.
@@ -51,15 +54,15 @@ pub(crate) struct Progress {
     pub(crate) guessed: BTreeSet<PageId>,
     pub(crate) new_pages: u32,
     /// The error for the first page that was missing or invalid.
-    pub(crate) damage: Option<String>,
+    pub(crate) damage: Option<Error>,
     /// The error for the first limit that was exceeded.
-    excess: Option<String>,
+    excess: Option<Error>,
     pub(crate) cursors: Cursors,
 }
 
 impl Progress {
     /// The error that replaces the result of the run, if there is one.
-    pub(crate) fn failure(&self) -> Option<String> {
+    pub(crate) fn failure(&self) -> Option<Error> {
         self.damage.as_ref().or(self.excess.as_ref()).cloned()
     }
 
@@ -69,7 +72,7 @@ impl Progress {
     }
 
     /// Ends the run with `error`, which names a limit.
-    pub(crate) fn refuse(&mut self, error: String) {
+    pub(crate) fn refuse(&mut self, error: Error) {
         self.excess.get_or_insert(error);
     }
 
@@ -77,10 +80,10 @@ impl Progress {
     pub(crate) fn count_read(&mut self, bytes: usize) {
         self.read_bytes += bytes;
         if self.read_bytes > READ_BYTES_MAX {
-            self.refuse(format!(
-                "UNSUPPORTED a request reads at most {READ_BYTES_MAX} bytes (serial_read_bytes_max); nothing was written. \
+            self.refuse(Error::exceeds(Limit::SerialReadBytes, format!(
+                "a request reads at most {READ_BYTES_MAX} bytes (serial_read_bytes_max); nothing was written. \
                  Read large collections in ranges"
-            ));
+            )));
         }
     }
 }
@@ -139,7 +142,7 @@ impl Run {
         progress.misses += 1;
         progress.damage.get_or_insert_with(|| {
             let name = name[..name.len().min(128)].escape_ascii();
-            format!("ERR a page of the key '{name}' is {what}; nothing was written. DEL still works")
+            err!("a page of the key '{name}' is {what}; nothing was written. DEL still works")
         });
     }
 
@@ -169,11 +172,14 @@ impl Run {
     }
 
     /// The error of a run that stops early, because its writes can't fit into a commit.
-    pub(crate) fn writes_too_much(&self) -> String {
-        format!(
-            "UNSUPPORTED the request would write more than {} bytes (serial_write_bytes_max is 3/4 of that); nothing was \
-             written. Change fewer elements at a time",
-            self.conditions.value_bytes_max
+    pub(crate) fn writes_too_much(&self) -> Error {
+        Error::exceeds(
+            Limit::SerialWriteBytes,
+            format!(
+                "the request would write more than {} bytes (serial_write_bytes_max is 3/4 of that); nothing was \
+                 written. Change fewer elements at a time",
+                self.conditions.value_bytes_max
+            ),
         )
     }
 

@@ -1,7 +1,7 @@
 //! `ACL` shows the users in the terms of Redis, with their rights in the selected database. It shows no hash.
 
 use quorate_auth::{Rights, User};
-use quorate_commands::{Args, wrong_arity};
+use quorate_commands::{Args, err, wrong_arity};
 
 use crate::call::{Call, Handled};
 use crate::context::Context;
@@ -68,7 +68,7 @@ pub(super) fn category(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         _ => return Err(wrong_arity("acl|cat")),
     }
     let Some(&(_, right)) = CATEGORIES.iter().find(|(name, _)| args.is(2, name)) else {
-        let unknown = || format!("ERR Unknown category '{}'", args.text(2));
+        let unknown = || err!("Unknown category '{}'", args.text(2));
         return Err(refusal("acl cat", args, 2).unwrap_or_else(unknown));
     };
     let mut names = Vec::new();

@@ -1,7 +1,7 @@
 //! Commands for the connection: `HELLO`, `CLIENT` and others.
 
 use quorate_auth::DEFAULT_USER;
-use quorate_commands::{Args, Reply, SYNTAX_ERROR, unsupported};
+use quorate_commands::{Args, Code, Error, Reply, SYNTAX_ERROR, err, unsupported};
 
 use crate::call::{Call, Handled};
 use crate::effects::{AccessEvent, ClientFilter, DriverRequest};
@@ -11,10 +11,12 @@ use crate::pending::ReplyFormat;
 use crate::session::{ReplyMode, Session};
 use crate::settings::{ClientType, REDIS_VERSION};
 
-const HELLO_WITHOUT_AUTH: &str = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO \
-    <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at \
-    the same time";
-const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. Are you \
+const HELLO_WITHOUT_AUTH: Error = Error::fixed(
+    Code::NoAuth,
+    "HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> \
+     option can be used to authenticate the client and select the RESP protocol version at the same time",
+);
+const NO_PASSWORD: &str = "AUTH <password> called without any password configured for the default user. Are you \
     sure your configuration is correct?";
 /// Bytes of the name of a client or library.
 const NAME_BYTES_MAX: usize = 256;
@@ -54,19 +56,19 @@ pub(super) fn list(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         4 if args.is(2, "TYPE") => filter.client_type = Some(client_type(args, 3)?),
         4.. if args.is(2, "ID") => {
             let ids = (3..args.len()).map(|at| args.integer(at).map(i64::cast_unsigned));
-            filter.ids = Some(ids.collect::<Option<_>>().ok_or("ERR Invalid client ID")?);
+            filter.ids = Some(ids.collect::<Option<_>>().ok_or("Invalid client ID")?);
         }
         _ => return Err(SYNTAX_ERROR.into()),
     }
     call.request_from_driver(DriverRequest::Clients(Box::new(filter)), ReplyFormat::AsIs)
 }
 
-fn client_type(args: &Args<'_>, at: usize) -> Result<ClientType, String> {
+fn client_type(args: &Args<'_>, at: usize) -> Result<ClientType, Error> {
     match &*args.text(at).to_lowercase() {
         "normal" => Ok(ClientType::Normal),
         "pubsub" => Ok(ClientType::Subscriber),
         "master" | "replica" | "slave" => Ok(ClientType::Replication),
-        _ => Err(format!("ERR Unknown client type '{:.128}'", args.text(at))),
+        _ => Err(err!("Unknown client type '{:.128}'", args.text(at))),
     }
 }
 
@@ -81,7 +83,7 @@ pub(super) fn set_info(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     } else if args.is(2, "LIB-VER") {
         call.context.session.lib_version = text;
     } else {
-        return Err(format!("ERR Unrecognized option '{}'", args.text(2)));
+        return Err(err!("Unrecognized option '{}'", args.text(2)));
     }
     call.effects.client_info_changed = true;
     call.ok()
@@ -117,18 +119,18 @@ pub(super) fn kill(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         if args.is(at, "ID") {
             let Some(id) = args.integer(at + 1).and_then(|id| u64::try_from(id).ok()).filter(|id| *id > 0)
             else {
-                return Err("ERR client-id should be greater than 0".into());
+                return Err("client-id should be greater than 0".into());
             };
             filter.ids = Some([id].into());
         } else if args.is(at, "TYPE") {
             filter.client_type = Some(client_type(args, at + 1)?);
         } else if args.is(at, "USER") {
             let user = call.login.users().named(args.at(at + 1));
-            let user = user.ok_or_else(|| format!("ERR No such user '{:.128}'", args.text(at + 1)))?;
+            let user = user.ok_or_else(|| err!("No such user '{:.128}'", args.text(at + 1)))?;
             filter.user = Some(user.name().to_owned());
         } else if args.is(at, "MAXAGE") {
-            let seconds = args.integer(at + 1).ok_or("ERR maxage is not an integer or out of range")?;
-            let seconds @ 1.. = seconds else { return Err("ERR maxage should be greater than 0".into()) };
+            let seconds = args.integer(at + 1).ok_or("maxage is not an integer or out of range")?;
+            let seconds @ 1.. = seconds else { return Err("maxage should be greater than 0".into()) };
             let age_ms = seconds.unsigned_abs().saturating_mul(1_000);
             filter.since_ms_max = Some(call.context.now.wall_ms.saturating_sub(age_ms));
         } else if args.is(at, "ADDR") {
@@ -160,9 +162,9 @@ pub(super) fn hello(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         (1, _) => call.context.session.proto,
         (_, Some(2)) => Proto::Resp2,
         (_, Some(3)) => Proto::Resp3,
-        (_, Some(_)) => return Err("NOPROTO unsupported protocol version".into()),
+        (_, Some(_)) => return Err(Error::fixed(Code::NoProto, "unsupported protocol version")),
         (_, None) => {
-            return Err("ERR Protocol version is not an integer or out of range".into());
+            return Err("Protocol version is not an integer or out of range".into());
         }
     };
     let (mut at, mut named, mut login) = (2, None, None);
@@ -175,7 +177,7 @@ pub(super) fn hello(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
             at += 2;
         } else {
             let option = args.text(at);
-            return Err(format!("ERR Syntax error in HELLO option '{option}'"));
+            return Err(err!("Syntax error in HELLO option '{option}'"));
         }
     }
     // As in Redis, only the last `AUTH` counts. Each login costs a hash and an entry in the audit log.
@@ -185,7 +187,7 @@ pub(super) fn hello(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         return refuse_login(call, user);
     }
     if !call.login.is_authenticated() {
-        return Err(HELLO_WITHOUT_AUTH.into());
+        return Err(HELLO_WITHOUT_AUTH);
     }
     call.context.session.proto = proto;
     if let Some(named) = named {
@@ -212,9 +214,9 @@ fn reply_hello(call: &mut Call<'_>) -> Handled {
 }
 
 /// Checks a name: printable ASCII without blanks, at most [`NAME_BYTES_MAX`]. `what` is for the error.
-fn name(text: &[u8], what: &str) -> Result<String, String> {
+fn name(text: &[u8], what: &str) -> Result<String, Error> {
     if !text.iter().all(u8::is_ascii_graphic) {
-        return Err(format!("ERR {what} cannot contain spaces, newlines or special characters."));
+        return Err(err!("{what} cannot contain spaces, newlines or special characters."));
     }
     if text.len() > NAME_BYTES_MAX {
         return Err(unsupported(&format!("a name of more than {NAME_BYTES_MAX} bytes"), "use a shorter one"));

@@ -8,7 +8,7 @@ use crate::effects::DriverRequest;
 use crate::pending::ReplyFormat;
 
 pub(super) fn map<'a>(call: &'a Call<'_>) -> Result<&'a ClusterMap, &'static str> {
-    call.context.settings.cluster.as_ref().ok_or("ERR This instance has cluster support disabled")
+    call.context.settings.cluster.as_ref().ok_or("This instance has cluster support disabled")
 }
 
 pub(super) fn my_id(call: &mut Call<'_>, _: &Args<'_>) -> Handled {

@@ -3,7 +3,7 @@
 //! Some libraries ignore an error of `SELECT`, and would go on to write or flush the database that they were in. So after such
 //! an error the connection has no database until a `SELECT` succeeds.
 
-use quorate_commands::{Args, NOT_A_NUMBER, Reply, unsupported};
+use quorate_commands::{Args, Code, Error, NOT_A_NUMBER, Reply, unsupported};
 use quorate_types::is_name;
 
 use super::program;
@@ -14,8 +14,10 @@ use crate::pending::ReplyFormat;
 use crate::settings::ServerInfo;
 use crate::transaction::NotQueued;
 
-pub(super) const NO_DATABASE: &str = "UNSUPPORTED the last SELECT of this connection was refused, so it has no database; \
-    nothing was done. Send that SELECT again to see why";
+pub(super) const NO_DATABASE: Error = Error::fixed(
+    Code::Unsupported,
+    "the last SELECT of this connection was refused, so it has no database; nothing was done. Send that SELECT again to see why",
+);
 
 pub(super) fn select(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if call.context.session.transaction.is_some() {
@@ -49,13 +51,13 @@ fn is_selected(call: &Call<'_>, args: &Args<'_>) -> bool {
 }
 
 /// The name of the keyspace that a `SELECT` asks for.
-fn keyspace(about: &ServerInfo, args: &Args<'_>) -> Result<String, String> {
+fn keyspace(about: &ServerInfo, args: &Args<'_>) -> Result<String, Error> {
     let number = match args.integer(1) {
         None => return Some(args.text(1)).filter(|name| is_name(name)).ok_or_else(|| NOT_A_NUMBER.into()),
         Some(0) => return Ok(about.listener_keyspace().to_owned()),
         Some(number) => usize::try_from(number).unwrap_or(usize::MAX),
     };
-    let name = about.databases.get(number).ok_or("ERR DB index is out of range")?;
+    let name = about.databases.get(number).ok_or("DB index is out of range")?;
     if about.databases[..number].contains(name) {
         let why = format!(
             "its keyspace {name} belongs to another database. Name a different one in resp.databases"

@@ -2,8 +2,8 @@
 
 use quorate_auth::Rights;
 use quorate_commands::{
-    Access, Args, Flag, Keys, Movable, PATTERN_TOO_SLOW, SYNTAX_ERROR, check_reply_size, glob, script_keys,
-    unsupported,
+    Access, Args, Error, Flag, Keys, Movable, PATTERN_TOO_SLOW, SYNTAX_ERROR, check_reply_size, glob,
+    script_keys, unsupported,
 };
 
 use super::{pubsub, slowlog};
@@ -66,20 +66,20 @@ pub(super) fn get_keys(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         _ if args.len() < 4 => None,
         subcommands => Command::find(subcommands, args.at(3)),
     });
-    let (command, arguments) = (command.ok_or("ERR Invalid command specified")?, args.len() - 2);
+    let (command, arguments) = (command.ok_or("Invalid command specified")?, args.len() - 2);
     if !command.takes(arguments) {
-        return Err("ERR Invalid number of arguments specified for command".into());
+        return Err("Invalid number of arguments specified for command".into());
     }
     match command.keys.movable {
         Some(Movable::Script) => _ = script_keys(&args.skip(2))?,
         Some(movable) if movable.positions(&args.skip(2)).is_none() => {
-            return Err("ERR Invalid arguments specified for command".into());
+            return Err("Invalid arguments specified for command".into());
         }
         _ => {}
     }
     let keys: Vec<usize> = command.key_positions(&args.skip(2)).collect();
     if keys.is_empty() {
-        return Err("ERR The command has no key arguments".into());
+        return Err("The command has no key arguments".into());
     }
     call.reply(|w| w.bulks(keys.iter().map(|at| args.at(at + 2))))
 }
@@ -154,13 +154,13 @@ pub(super) fn config_get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 }
 
 /// Counts the hit of a limit, and returns its error.
-fn refuse(call: &mut Call<'_>, error: &str) -> String {
-    call.effects.counts.add_limit_of(error);
-    error.into()
+fn refuse(call: &mut Call<'_>, error: Error) -> Error {
+    call.effects.counts.add_limit(error.limit);
+    error
 }
 
 /// The commands and subcommands that the arguments name, or else all commands, with their full names.
-fn asked(call: &mut Call<'_>, args: &Args<'_>) -> Result<Vec<Option<(&'static Command, String)>>, String> {
+fn asked(call: &mut Call<'_>, args: &Args<'_>) -> Result<Vec<Option<(&'static Command, String)>>, Error> {
     let commands = call.commands;
     if args.len() <= 2 {
         return Ok(commands.iter().map(|command| Some((command, command.full_name(None)))).collect());

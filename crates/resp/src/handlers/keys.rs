@@ -16,7 +16,7 @@ pub(super) fn memory_usage(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 
 pub(super) fn wait(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let wanted = args.number(1)?;
-    let timeout_ms = args.integer(2).ok_or("ERR timeout is not an integer or out of range")?;
-    let timeout_ms = u64::try_from(timeout_ms).or(Err("ERR timeout is negative"))?;
+    let timeout_ms = args.integer(2).ok_or("timeout is not an integer or out of range")?;
+    let timeout_ms = u64::try_from(timeout_ms).or(Err("timeout is negative"))?;
     call.start(Work::Wait(Wait::new(wanted, call.context.settings.about.replicas, timeout_ms)))
 }

@@ -16,7 +16,7 @@ pub(super) fn scan(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let cursor = std::str::from_utf8(args.at(1)).ok().and_then(|text| text.parse::<u64>().ok());
     let known = cursor.and_then(Cursor::from_number);
     if cursor != Some(0) && known.is_none() {
-        return Err("ERR invalid cursor".into());
+        return Err("invalid cursor".into());
     }
     let cursor = known.filter(|_| cursor != Some(0));
     let mut wanted = ScanOptions { cursor, count: SCAN_COUNT_DEFAULT, ..ScanOptions::all(ScanReply::Page) };

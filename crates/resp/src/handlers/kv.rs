@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use bytes::Bytes;
-use quorate_commands::{Access, Args, SYNTAX_ERROR, expiry_option, string_argument};
+use quorate_commands::{Access, Args, Error, SYNTAX_ERROR, err, expiry_option, string_argument};
 use quorate_types::{CausalContext, Consistency, Version};
 use quorate_wire::{ExpiryRequest, RequestBody};
 
@@ -15,7 +15,7 @@ use crate::pending::Work;
 
 /// A repeated write must expire when the first one does.
 const RELATIVE_EXPIRY: &str =
-    "ERR VERSION repeats a write: use PXAT with expires_at_ms of the first answer instead of EX or PX";
+    "VERSION repeats a write: use PXAT with expires_at_ms of the first answer instead of EX or PX";
 
 /// The options behind the fixed arguments of a `KV.` command.
 struct Options {
@@ -27,7 +27,7 @@ struct Options {
 }
 
 /// The options from argument `from` on.
-fn parse_options(args: &Args<'_>, from: usize, access: Access, wall_ms: u64) -> Result<Options, String> {
+fn parse_options(args: &Args<'_>, from: usize, access: Access, wall_ms: u64) -> Result<Options, Error> {
     let mut options = Options { level: None, expiry: None, version: None, context: None, meta: false };
     let mut at = from;
     while at < args.len() {
@@ -56,8 +56,8 @@ fn parse_options(args: &Args<'_>, from: usize, access: Access, wall_ms: u64) -> 
     Ok(options)
 }
 
-fn parse<T: FromStr<Err: Display>>(text: &str) -> Result<T, String> {
-    text.parse().map_err(|invalid| format!("ERR {invalid}"))
+fn parse<T: FromStr<Err: Display>>(text: &str) -> Result<T, Error> {
+    text.parse().map_err(|invalid| err!("{invalid}"))
 }
 
 /// The context of a request that needs one: only its response has siblings and a context for `META`.

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_auth::Rights;
-use quorate_commands::{Args, Atomic, Flag, Part, Read, Reply, Script, Statement, unsupported};
+use quorate_commands::{Args, Atomic, Code, Error, Flag, Part, Read, Reply, Script, Statement, unsupported};
 use quorate_types::limits::KEY_BYTES_MAX;
 use quorate_types::{Consistency, Token};
 use quorate_wire::{Instruction, Program, RequestBody, Writes};
@@ -181,7 +181,10 @@ pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     {
         call.context.session.watched = Some(Watched::Refused);
         call.effects.counts.refused += 1;
-        return Err(format!("UNSUPPORTED {}. Send UNWATCH to start over.", NotQueued::NotWatchedKey));
+        return Err(Error::new(
+            Code::Unsupported,
+            format!("{}. Send UNWATCH to start over.", NotQueued::NotWatchedKey),
+        ));
     }
     call.context.session.watched = Some(wanted);
     if earlier.is_some() {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_auth::Rights;
-use quorate_commands::{Reply, Script};
+use quorate_commands::{Code, Error, Script};
 use quorate_wire::{Program, RequestBody, Writes};
 
 use crate::call::{Call, Handled};
@@ -14,7 +14,7 @@ pub(super) fn script_step(
     call: &mut Call<'_>,
     mut script: Script,
     keys: impl Iterator<Item = Bytes>,
-) -> Result<Step, String> {
+) -> Result<Step, Error> {
     let may_write = !script.is_read_only && call.login.may_write(call.context.settings.keyspace);
     if may_write {
         audit_write(call, keys)?;
@@ -37,11 +37,11 @@ pub(super) fn audit_write(call: &mut Call<'_>, keys: impl Iterator<Item = Bytes>
 }
 
 /// Replies with an error. In a transaction, it becomes an element of the reply to `EXEC`.
-pub(super) fn fail(call: &mut Call<'_>, error: String) -> Handled {
+pub(super) fn fail(call: &mut Call<'_>, error: Error) -> Handled {
     if call.context.session.transaction.is_none() {
         return Err(error);
     }
-    queue(call, |open| open.add_reply(Reply::Error(error)))
+    queue(call, |open| open.add_reply(error.into()))
 }
 
 /// Adds a command to the open transaction, or aborts that.
@@ -57,7 +57,7 @@ pub(super) fn queue(
         call.effects.counts.refused += 1;
         call.effects.counts.transactions_too_large += u64::from(why == NotQueued::TooLarge);
         call.effects.counts.arguments_too_large += u64::from(matches!(why, NotQueued::ValueTooLarge(_)));
-        return Err(format!("UNSUPPORTED {why}."));
+        return Err(Error::new(Code::Unsupported, format!("{why}.")));
     }
     call.reply(|w| w.status("QUEUED"))
 }
@@ -67,7 +67,7 @@ pub(super) fn request(
     call: &mut Call<'_>,
     key: Option<Bytes>,
     mut program: Program,
-) -> Result<RequestBody, String> {
+) -> Result<RequestBody, Error> {
     let options = call.context.request_options();
     program.may_write = program.writes != Writes::Never && call.login.may_write(options.keyspace);
     let channels = call.context.settings.about.channels_keyspace();

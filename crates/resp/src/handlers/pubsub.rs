@@ -1,7 +1,7 @@
 //! The commands for publishing and subscribing.
 
 use bytes::Bytes;
-use quorate_commands::{Args, Flag, commands, unsupported};
+use quorate_commands::{Args, Error, Flag, commands, err, unsupported};
 use quorate_wire::ChannelKind::{self, Pattern, Plain, Sharded};
 use quorate_wire::{Broadcast, ChannelRequest};
 
@@ -92,8 +92,8 @@ pub(super) fn while_subscribed(
 ) -> Option<Handled> {
     if !command.has(Flag::WhileSubscribed) {
         let name = command.full_name(of);
-        return Some(Err(format!(
-            "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+        return Some(Err(err!(
+            "Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
         )));
     }
     // `PING` is the only statement with that flag. Its reply takes the form of a message.
@@ -135,8 +135,8 @@ fn publish(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
 
 fn list(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
     if args.len() > 3 {
-        return Err(format!(
-            "ERR unknown subcommand or wrong number of arguments for '{}'. Try PUBSUB HELP.",
+        return Err(err!(
+            "unknown subcommand or wrong number of arguments for '{}'. Try PUBSUB HELP.",
             args.text(1)
         ));
     }
@@ -168,12 +168,12 @@ fn ask(call: &mut Call<'_>, request: ChannelRequest, format: ReplyFormat) -> Han
     call.request_in_order(request, format)
 }
 
-fn names(call: &mut Call<'_>, args: &Args<'_>, from: usize) -> Result<Vec<Bytes>, String> {
+fn names(call: &mut Call<'_>, args: &Args<'_>, from: usize) -> Result<Vec<Bytes>, Error> {
     (from..args.len()).map(|at| name(call, args.at(at))).collect()
 }
 
 /// Checks a channel or pattern and copies it, as a subscription outlives the buffer of its command.
-fn name(call: &mut Call<'_>, name: &[u8]) -> Result<Bytes, String> {
+fn name(call: &mut Call<'_>, name: &[u8]) -> Result<Bytes, Error> {
     if name.len() > ChannelRequest::NAME_BYTES_MAX {
         call.effects.counts.channels_too_long += 1;
         let what =

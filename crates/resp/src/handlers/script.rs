@@ -3,7 +3,9 @@
 //! New sources are sent to all nodes, because a client behind a load balancer may load a script at one and call it at another.
 
 use bytes::Bytes;
-use quorate_commands::{Access, Args, Reply, SCRIPT_BYTES_MAX, Script, commands, script_keys, unsupported};
+use quorate_commands::{
+    Access, Args, Code, Error, Reply, SCRIPT_BYTES_MAX, Script, commands, err, script_keys, unsupported,
+};
 use quorate_wire::{Broadcast, Writes};
 
 use super::help::help;
@@ -12,6 +14,8 @@ use crate::call::Verb::{Handler, Subcommands, Unqueued};
 use crate::call::{Call, Command, Handled};
 use crate::program::Step;
 use crate::script_cache::{Cached, Sha1, sha1};
+
+const NOT_BUSY: Error = Error::fixed(Code::NotBusy, "No scripts in execution right now.");
 
 pub(super) const COMMANDS: &[Command] = commands! {
     "eval" -3 Write READ SCRIPT Scripting "2.6.0" Unqueued(|call, args| eval(call, args, Access::Write));
@@ -41,7 +45,7 @@ const SCRIPT: &[Command] = commands! {
     "help" 2 None LOGIN NONE Scripting "5.0.0" Handler(help);
         "SCRIPT HELP"
         "Lists the subcommands.";
-    "kill" 2 None LOGIN NONE Scripting "2.6.0" Handler(|_, _| Err("NOTBUSY No scripts in execution right now.".into()));
+    "kill" 2 None LOGIN NONE Scripting "2.6.0" Handler(|_, _| Err(NOT_BUSY));
         "SCRIPT KILL"
         "Replies NOTBUSY, because a script is stopped at its time limit.";
     "load" 3 None READ NONE Scripting "2.6.0" Unqueued(load);
@@ -64,8 +68,9 @@ fn eval_sha(call: &mut Call<'_>, args: &Args<'_>, access: Access) -> Handled {
 }
 
 fn run(call: &mut Call<'_>, args: &Args<'_>, access: Access, cached: Option<(Sha1, Cached)>) -> Handled {
-    let parsed = script_keys(args).map_err(String::from).and_then(|keys| {
-        let (sha, cached) = cached.ok_or("NOSCRIPT No matching script. Please use EVAL.")?;
+    let parsed = script_keys(args).map_err(Error::from).and_then(|keys| {
+        let (sha, cached) =
+            cached.ok_or(Error::fixed(Code::NoScript, "No matching script. Please use EVAL."))?;
         Ok((keys, parse_header(sha, cached.source)?, cached.key_use))
     });
     let (keys, mut script, key_use) = match parsed {
@@ -99,13 +104,13 @@ fn exists(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 
 fn flush(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if args.len() > 3 || args.len() == 3 && !args.is(2, "SYNC") && !args.is(2, "ASYNC") {
-        return Err("ERR SCRIPT FLUSH only support SYNC|ASYNC option".into());
+        return Err("SCRIPT FLUSH only support SYNC|ASYNC option".into());
     }
     call.broadcast(Broadcast::FlushScripts, Reply::OK)
 }
 
 /// The name of `source`, unless that is too long.
-fn checked_sha(call: &mut Call<'_>, source: &[u8]) -> Result<Sha1, String> {
+fn checked_sha(call: &mut Call<'_>, source: &[u8]) -> Result<Sha1, Error> {
     if source.len() > SCRIPT_BYTES_MAX {
         call.effects.counts.scripts_too_large += 1;
         let what = format!("a script of more than {SCRIPT_BYTES_MAX} bytes (script_bytes_max)");
@@ -121,27 +126,26 @@ fn cached(call: &Call<'_>, name: &[u8]) -> Option<(Sha1, Cached)> {
 }
 
 /// A script without arguments. A first line such as `#!lua flags=no-writes` is applied and removed.
-fn parse_header(sha: Sha1, source: Bytes) -> Result<Script, String> {
+fn parse_header(sha: Sha1, source: Bytes) -> Result<Script, Error> {
     let mut script = Script { source, sha, ..Script::default() };
     if !script.source.starts_with(b"#!") {
         return Ok(script);
     }
-    let end = script.source.iter().position(|byte| *byte == b'\n').ok_or("ERR Invalid script shebang")?;
+    let end = script.source.iter().position(|byte| *byte == b'\n').ok_or("Invalid script shebang")?;
     let header = script.source.split_to(end);
     let header = String::from_utf8_lossy(&header);
     let mut words = header.split_whitespace();
     if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
-        return Err(format!("ERR Unexpected engine in script shebang: {engine}"));
+        return Err(err!("Unexpected engine in script shebang: {engine}"));
     }
     for option in words {
-        let flags = option
-            .strip_prefix("flags=")
-            .ok_or_else(|| format!("ERR Unknown lua shebang option: {option}"))?;
+        let flags =
+            option.strip_prefix("flags=").ok_or_else(|| err!("Unknown lua shebang option: {option}"))?;
         for flag in flags.split_terminator(',') {
             match flag {
                 "no-writes" => script.is_read_only = true,
                 "allow-cross-slot-keys" | "allow-oom" | "allow-stale" | "no-cluster" => {}
-                _ => return Err(format!("ERR Unexpected flag in script shebang: {flag}")),
+                _ => return Err(err!("Unexpected flag in script shebang: {flag}")),
             }
         }
     }

@@ -7,9 +7,10 @@ use std::ops::Range;
 use bytes::Bytes;
 use quorate_auth::Rights;
 use quorate_commands::{
-    Access, Args, Reply, Script, Statement, is_absent_token, transaction_start, used_keys,
+    Access, Args, Error, Reply, Script, Statement, is_absent_token, transaction_start, used_keys,
 };
 use quorate_types::Token;
+use quorate_types::internal::Limit;
 use quorate_wire::{Program, RequestBody, Writes};
 
 use super::program;
@@ -143,9 +144,12 @@ pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         call.context.session.watched = Some(Watched::Refused);
         call.effects.counts.refused += 1;
         call.effects.counts.transactions_too_large += u64::from(is_too_large);
-        return Err(format!(
-            "UNSUPPORTED a connection watches at most {WATCHED_BYTES_MAX} bytes of keys (transaction_size_max), all in one database. \
-             Send UNWATCH to start over."
+        return Err(Error::exceeds(
+            Limit::TransactionSize,
+            format!(
+                "a connection watches at most {WATCHED_BYTES_MAX} bytes of keys (transaction_size_max), all in \
+                 one database. Send UNWATCH to start over."
+            ),
         ));
     }
     begin(call, Operation::WatchKeys(keys), Step::without_key(args).into())

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_auth::Rights;
-use quorate_commands::{Args, commands, wrong_arity};
+use quorate_commands::{Args, commands, err, wrong_arity};
 
 use super::help::help;
 use crate::call::Verb::Handler;
@@ -37,7 +37,7 @@ fn get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         3 => args
             .integer(2)
             .filter(|count| *count >= -1)
-            .ok_or("ERR count should be greater than or equal to -1")?,
+            .ok_or("count should be greater than or equal to -1")?,
         _ => return Err(wrong_arity("slowlog|get")),
     };
     let user = call.login.user().ok_or(NO_AUTH)?.clone();
@@ -57,8 +57,7 @@ pub(super) fn configure(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         return Ok(());
     }
     call.login.authorize("config|set", Rights::OPERATE, Vec::new(), &call.context.settings, call.effects)?;
-    let invalid =
-        |name, what| format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {what}");
+    let invalid = |name, what| err!("CONFIG SET failed (possibly related to argument '{name}') - {what}");
     let threshold =
         threshold.map(|us| us.ok_or_else(|| invalid(THRESHOLD, "it must be an integer".to_owned())));
     let len_max = len_max.map(|len| {

@@ -1,7 +1,7 @@
 //! Opens, fills and ends transactions, and watches their keys.
 
 use bytes::Bytes;
-use quorate_commands::{Args, Flag, Reply, Statement};
+use quorate_commands::{Args, Code, Error, Flag, Reply, Statement};
 
 use super::{program, selected};
 use crate::call::{Call, Command, Handled, Verb};
@@ -11,7 +11,7 @@ use crate::transaction::{NotQueued, Transaction, Watched};
 
 pub(super) fn multi(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     if call.context.session.transaction.is_some() {
-        return fail_without_abort(call, "ERR MULTI calls can not be nested");
+        return fail_without_abort(call, "MULTI calls can not be nested");
     }
     let Settings { limits, keyspace, .. } = &*call.context.settings;
     let mut open = if selected::takes_any_keys(call) {
@@ -33,34 +33,38 @@ pub(super) fn multi(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
 }
 
 /// Replies with one of the errors after which Redis keeps the transaction. An error that a handler returns would abort it.
-fn fail_without_abort(call: &mut Call<'_>, error: &str) -> Handled {
+fn fail_without_abort(call: &mut Call<'_>, error: &'static str) -> Handled {
     call.effects.counts.errors += 1;
-    call.reply(|w| w.error(error))
+    call.reply(|w| w.reply(&Error::from(error).into()))
 }
 
 pub(super) fn exec(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let open = call.context.session.transaction.take();
     let watched = call.context.session.watched.take_if(|_| open.is_some() || args.len() > 1);
     if args.len() > 1 {
-        return Err(
-            "EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command".into(),
-        );
+        return Err(Error::fixed(
+            Code::ExecAbort,
+            "Transaction discarded because of: wrong number of arguments for 'exec' command",
+        ));
     }
-    let open = open.ok_or("ERR EXEC without MULTI")?;
+    let open = open.ok_or("EXEC without MULTI")?;
     if !open.is_aborted() && open.takes_any_keys() != selected::takes_any_keys(call) {
-        return Err("EXECABORT Transaction discarded, nothing was executed: its keyspace was dropped.".into());
+        return Err(Error::fixed(
+            Code::ExecAbort,
+            "Transaction discarded, nothing was executed: its keyspace was dropped.",
+        ));
     }
     selected::exec(call, open.finish()?, watched.as_ref())
 }
 
 pub(super) fn discard(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
-    call.context.session.transaction.take().ok_or("ERR DISCARD without MULTI")?;
+    call.context.session.transaction.take().ok_or("DISCARD without MULTI")?;
     unwatch(call, args)
 }
 
 pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if call.context.session.transaction.is_some() {
-        return fail_without_abort(call, "ERR WATCH inside MULTI is not allowed");
+        return fail_without_abort(call, "WATCH inside MULTI is not allowed");
     }
     selected::watch(call, args)
 }
@@ -93,9 +97,9 @@ pub(super) fn queue(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> 
             }
             Ok(statement) => open.add_command(command, &statement, args),
             // Redis would run this command, and the later ones may rely on it, as a `DEL` does after `SORT … STORE`.
-            Err(error) if error.starts_with("UNSUPPORTED ") => Err(NotQueued::refused(&error)),
+            Err(error) if error.code == Code::Unsupported => Err(NotQueued::refused(&error)),
             // As in Redis, an invalid argument fails only its own command, in the reply to `EXEC`.
-            Err(error) => open.add_reply(Reply::Error(error)),
+            Err(error) => open.add_reply(error.into()),
         },
         _ if command.has(Flag::InTransactions)
             && (open.takes_any_keys() || !command.has(Flag::SerialPrograms)) =>

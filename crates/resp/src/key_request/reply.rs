@@ -70,7 +70,7 @@ impl KeyRequest {
                 if value.is_some_and(|value| has_mark(value)) =>
             {
                 counts.errors += 1;
-                w.error(WRONG_TYPE);
+                w.reply(&WRONG_TYPE.into());
             }
             Operation::Get | Operation::GetEx { .. } => w.bulk_or_null(value.map(|value| &value[..])),
             Operation::Read(read) => {
@@ -81,11 +81,11 @@ impl KeyRequest {
                     seed,
                     ..KeyState::default()
                 });
-                if let Reply::Error(error) = &reply {
+                w.reply(&reply.unwrap_or_else(|error| {
                     counts.errors += 1;
-                    counts.add_limit_of(error);
-                }
-                w.reply(&reply);
+                    counts.add_limit(error.limit);
+                    error.into()
+                }));
             }
             Operation::Exists | Operation::Del(_) => w.integer(self.count()),
             Operation::Change(change) => change.reply(self.results(), w),

@@ -1,14 +1,14 @@
 //! Tells the [`Timing`](crate::timing::Timing) of a connection when commands start, and counts those that end at once.
 
 use bytes::Bytes;
-use quorate_commands::Args;
+use quorate_commands::{Args, Code};
 
 use crate::command_stats::CommandStats;
 use crate::context::Context;
 use crate::pipeline::Pipeline;
 
-/// How the errors begin for which Redis counts a call as rejected instead of failed.
-const REJECTIONS: [&str; 3] = ["NOAUTH", "NOPERM", "ERR wrong number of arguments"];
+/// The errors for which Redis counts a call as rejected instead of failed.
+const REJECTIONS: [Code; 3] = [Code::NoAuth, Code::NoPerm, Code::WrongArity];
 
 impl Pipeline {
     /// Notes that the command `args` starts, which begins at byte `base` of `buffer`.
@@ -44,11 +44,11 @@ impl Pipeline {
         self.timing.count(command, self.pending.next_position(), 0, context, stats);
     }
 
-    /// Counts the current command, which did not start because of `error`. It never enters the slow log, as its arguments
-    /// may be anything, such as a misplaced password.
-    pub(crate) fn count_refused(&mut self, error: &str, stats: &mut CommandStats) {
+    /// Counts the current command, which did not start because of an error with `code`. It never enters the slow log, as
+    /// its arguments may be anything, such as a misplaced password.
+    pub(crate) fn count_refused(&mut self, code: Code, stats: &mut CommandStats) {
         let calls = stats.of(std::mem::take(&mut self.timing.current).number);
-        if REJECTIONS.iter().any(|start| error.starts_with(start)) {
+        if REJECTIONS.contains(&code) {
             calls.rejected += 1;
         } else {
             (calls.count, calls.failed) = (calls.count + 1, calls.failed + 1);

@@ -126,7 +126,7 @@ fn error(reply: &DriverReply, format: &ReplyFormat, counts: &mut Counts) -> Opti
             let what = format!(
                 "listing more than {CHANNELS_LISTED_MAX} channels of a node, or with so slow a pattern (channels_listed_max)"
             );
-            unsupported(&what, "use a narrower or simpler pattern")
+            unsupported(&what, "use a narrower or simpler pattern").to_string()
         }
         _ => return None,
     })

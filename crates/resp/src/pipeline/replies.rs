@@ -2,7 +2,8 @@
 
 use bytes::BytesMut;
 use quorate_auth::{Principal, Rights};
-use quorate_commands::{PATTERN_TOO_SLOW, REPLY_TOO_LARGE};
+use quorate_commands::Error;
+use quorate_types::internal::Limit;
 use quorate_wire::{NodeStatus, ResponseBody};
 
 use crate::cluster::ClusterMap;
@@ -179,15 +180,18 @@ impl Counts {
         }
     }
 
-    /// Counts the limit on replies or patterns that a command has hit, if `error` is about one.
-    pub(crate) fn add_limit_of(&mut self, error: &str) {
-        self.collection_replies_too_large += u64::from(error.starts_with(REPLY_TOO_LARGE));
-        self.patterns_too_slow += u64::from(error.starts_with(PATTERN_TOO_SLOW));
+    /// Counts the hit of a limit on replies or patterns. Other limits are counted where their programs run.
+    pub(crate) fn add_limit(&mut self, limit: Option<Limit>) {
+        self.collection_replies_too_large += u64::from(limit == Some(Limit::CollectionReplyBytes));
+        self.patterns_too_slow += u64::from(limit == Some(Limit::MatchSteps));
     }
 
     fn of(&mut self, request: &KeyRequest) {
         if let Some(executed) = request.executed() {
-            executed.errors().for_each(|error| self.add_limit_of(error));
+            executed
+                .errors()
+                .filter_map(|text| Error::from_text(text))
+                .for_each(|error| self.add_limit(error.limit));
         }
         match request.hit() {
             Some(true) => self.hits += 1,

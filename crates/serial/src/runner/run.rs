@@ -9,9 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Conditions, Database, Finished, Records, Stored, is_due_key};
+use quorate_commands::{Code, Conditions, Database, Error, Finished, Records, Stored, is_due_key};
+use quorate_types::internal::Limit;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{NodeId, Refusal, Timestamp, Version, mutant};
+use quorate_types::{NodeId, Timestamp, Version, mutant};
 use quorate_wire::{Blocked, Executed, Output, Work, WorkResult};
 
 use super::Context;
@@ -325,15 +326,22 @@ fn refusal(
     let error = if let Some(error) = finished.refusal.take() {
         error
     } else if written > 0 && !work.is_none_or(Work::may_write) {
-        "NOPERM the user may not write; nothing was written".into()
+        Error::fixed(Code::NoPerm, "the user may not write; nothing was written")
     } else if written > cx.write_bytes_max() {
-        format!(
-            "UNSUPPORTED the request would write {written} bytes, and a serial keyspace allows {} (serial_write_bytes_max, three \
-             quarters of value_bytes_max); nothing was written. Split it",
-            cx.write_bytes_max()
+        Error::exceeds(
+            Limit::SerialWriteBytes,
+            format!(
+                "the request would write {written} bytes, and a serial keyspace allows {} \
+                 (serial_write_bytes_max, three quarters of value_bytes_max); nothing was written. Split it",
+                cx.write_bytes_max()
+            ),
         )
     } else if result.bytes() > RESULT_BYTES_MAX {
-        "UNSUPPORTED the replies and messages are too large together (change_result_bytes_max); nothing was written".into()
+        Error::fixed(
+            Code::Unsupported,
+            "the replies and messages are too large together (change_result_bytes_max); nothing was written",
+        )
+        .with_limit(Limit::ChangeResultBytes)
     } else {
         return cx.shortage.clone().filter(|_| finished.grows).map(WorkResult::Refused);
     };
@@ -341,19 +349,22 @@ fn refusal(
 }
 
 fn too_many_runs(work: Option<&Work>) -> WorkResult {
-    let error = format!(
-        "UNSUPPORTED the request still finds further keys after {ATTEMPTS_MAX} runs (serial_runs_max); nothing was written. Split \
-         it, or let it name its keys earlier"
+    let error = Error::exceeds(
+        Limit::SerialRuns,
+        format!(
+            "the request still finds further keys after {ATTEMPTS_MAX} runs (serial_runs_max); nothing was \
+             written. Split it, or let it name its keys earlier"
+        ),
     );
     aborted(work, error)
 }
 
-/// An `error` in the words of Redis, as the result of `work`.
-fn aborted(work: Option<&Work>, error: String) -> WorkResult {
+/// An `error` as the result of `work`.
+fn aborted(work: Option<&Work>, error: Error) -> WorkResult {
     if let Some(Work::Program(_)) = work {
-        return executed(Output::Aborted(error));
+        return executed(Output::Aborted(error.to_string()));
     }
-    WorkResult::Refused(Refusal::Unsupported { what: error.trim_start_matches("UNSUPPORTED ").to_owned() })
+    WorkResult::Refused(error.into())
 }
 
 fn executed(output: Output) -> WorkResult {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use quorate_node::Shard;
 use quorate_script::{Limits, Luau};
-use quorate_types::internal::Limit;
 
 use crate::config::Config;
 use crate::state::NodeState;
@@ -12,13 +11,6 @@ use crate::state::NodeState;
 pub(crate) fn set_interpreter(shard: &mut Shard, config: &Config, state: &NodeState) {
     let (config, counters) = (&config.private.limits, Arc::clone(&state.counters));
     let limits = Limits::new(config.script_time_max, config.script_memory_max.0 as usize);
-    let luau = Luau::new(limits, move |limit| {
-        counters.hits.add(match limit {
-            quorate_script::Limit::Time => Limit::ScriptTime,
-            quorate_script::Limit::Memory => Limit::ScriptMemory,
-            quorate_script::Limit::Depth => Limit::ScriptDepth,
-            quorate_script::Limit::PatternSteps => Limit::ScriptPatternSteps,
-        });
-    });
+    let luau = Luau::new(limits, move |limit| counters.hits.add(limit));
     shard.set_interpreter(Box::new(if config.script_all_digits { luau.with_all_digits() } else { luau }));
 }

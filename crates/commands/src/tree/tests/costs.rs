@@ -1,5 +1,8 @@
 //! What requests on large collections read and write.
 
+use quorate_types::Refusal;
+use quorate_types::internal::{Cause, Limit};
+
 use super::*;
 
 /// An element of 250 bytes.
@@ -36,14 +39,20 @@ fn a_scan_of_unread_pages_needs_few_runs_and_ends_at_the_limit() {
     keyspace.fill("RPUSH k", &"#".repeat(290), 17_000);
     keyspace.forget();
     let error = error_of(keyspace.call("LPOS k absent"));
-    assert!(error.contains("serial_read_bytes_max") && keyspace.last.refusal == Some(error));
+    let refusal = keyspace.last.refusal.clone().unwrap();
+    assert!(error.contains("serial_read_bytes_max") && refusal.to_string() == error);
+    assert_eq!([refusal.limit, Limit::of_error(&error)], [Some(Limit::SerialReadBytes); 2]);
     assert!(keyspace.runs <= 20, "{}", keyspace.runs);
-    assert!(keyspace.commit(|database, _| database.read(b"k")).unwrap_err().contains("Read it in ranges"));
+    let refusal = keyspace.commit(|database, _| database.read(b"k")).unwrap_err();
+    assert!(refusal.to_string().contains("Read it in ranges"));
+    assert_eq!([refusal.limit, Limit::of_error(&refusal.to_string())], [None; 2]);
+    assert_eq!(Refusal::from(refusal).cause(), Cause::NeedsRanges);
     assert!(error_of(keyspace.call("DUMP k")).contains("Read it in ranges"));
     assert!(
         keyspace
             .commit(|database, _| database.copy_value(b"k", b"l"))
             .unwrap_err()
+            .to_string()
             .contains("serial_write_bytes_max")
     );
 }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use quorate_types::Refusal;
 use quorate_types::collection::Kind;
-use quorate_types::internal::Head;
+use quorate_types::internal::{Cause, Head};
 
 use super::*;
 use crate::KeyState;
@@ -169,7 +170,9 @@ fn the_map_of_a_stream_behaves_like_an_ordered_map() {
             }
         }
         assert!(error_of(keyspace.call("HLEN a")).starts_with("WRONGTYPE"));
-        assert!(keyspace.commit(|database, _| database.read(b"a")).unwrap_err().contains("XRANGE"));
+        let refusal = keyspace.commit(|database, _| database.read(b"a")).unwrap_err();
+        assert!(refusal.to_string().contains("XRANGE"));
+        assert_eq!(Refusal::from(refusal).cause(), Cause::NeedsRanges);
         keyspace.commit(|database, _| database.copy_value(b"a", b"b")).unwrap();
         assert_eq!(
             keyspace.commit(|database, _| database.key(b"b").unwrap().stream().unwrap().len()),

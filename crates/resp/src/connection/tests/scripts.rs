@@ -1,6 +1,6 @@
 //! The order of a script whose key is not known beforehand. `tests/cluster/redis/script_keys.rs` runs real scripts.
 
-use quorate_commands::{Aborted, Environment, Host, Interpreter, OwnedArgs, Reply, Script};
+use quorate_commands::{Environment, Error, Host, Interpreter, OwnedArgs, Reply, Script};
 use quorate_wire::RequestBody;
 
 use super::node::TestClient;
@@ -10,7 +10,7 @@ use super::node::TestClient;
 struct Increment;
 
 impl Interpreter for Increment {
-    fn run(&mut self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Aborted> {
+    fn run(&mut self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Error> {
         let key =
             script.arguments.iter().rfind(|argument| argument.first().is_some_and(u8::is_ascii_lowercase));
         let Some(key) = key else { return Ok(Reply::Null) };
