@@ -18,14 +18,14 @@ use bytes::Bytes;
 use quorate_types::internal::{Head, Limit};
 use quorate_types::limits::{KEY_BYTES_MAX, RESERVED_KEY_PREFIX};
 use quorate_types::{ReadOutcome, Record, Timestamp};
-use quorate_wire::{Blocked, Changed, Command};
+use quorate_wire::{Blocked, Changed, Command, Reply};
 
 use self::due::Cleanup;
 pub use self::listing::{LISTED_KEYS_MAX, listed_prefix};
 pub use self::watches::{is_absent_token, transaction_start};
 use crate::chunks::Chunks;
 use crate::error::{Code, Error};
-use crate::records::{Conditions, Records, Stored};
+use crate::records::{Conditions, NoRecords, Records, Stored};
 use crate::state::KeyState;
 use crate::tree::{Large, Run, Tree};
 
@@ -80,6 +80,22 @@ impl Database {
             loaded: BTreeMap::new(),
             may_grow: false,
         }
+    }
+
+    /// Lends `keys` to `run`, in a keyspace that has no records. Their collections never become trees.
+    pub(crate) fn with_keys(
+        keys: &mut BTreeMap<Bytes, Box<KeyState>>,
+        conditions: Conditions,
+        run: impl FnOnce(&mut Database) -> Result<Reply, Error>,
+    ) -> Result<Reply, Error> {
+        let mut database =
+            Database { keys: std::mem::take(keys), ..Database::new(Arc::new(NoRecords), conditions) };
+        let result = run(&mut database);
+        for name in &database.guessed {
+            database.keys.remove(name);
+        }
+        *keys = database.keys;
+        if database.guessed.is_empty() { result } else { Err("it uses keys that it does not name".into()) }
     }
 
     /// Runs commands of the native protocol on the key `name`.

@@ -1,5 +1,9 @@
 //! Runs one command on the keys of a [`Database`].
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_types::{NodeId, Timestamp, Version};
 use quorate_wire::Reply;
 
 use crate::args::Args;
@@ -9,9 +13,28 @@ use crate::records::Conditions;
 use crate::spec::{Access, Flag, Spec};
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Statement};
-use crate::table::run_statement;
+use crate::table::{command_of, run_statement};
 
 impl Database {
+    /// Runs a command on `keys`, which has an entry for each key that it names, as a part of a sequence like that of
+    /// [`call_in_sequence`](crate::call_in_sequence). It can't use streams. After an error, its earlier writes stay.
+    pub fn call_on(
+        keys: &mut BTreeMap<Bytes, Box<KeyState>>,
+        args: &Args<'_>,
+        context: Context,
+    ) -> Result<Reply, Error> {
+        let (command, Context { wall_ms, value_bytes_max }) = (command_of(args)?, context);
+        let value_bytes_max = value_bytes_max as u32;
+        for key in keys.values_mut() {
+            (key.wall_ms, key.value_bytes_max) = (wall_ms, value_bytes_max);
+            // A list that only gets elements by `LMOVE` would otherwise be copied whole for each of them.
+            key.prepare_for(command.access);
+        }
+        let (version, flushed) = (Version::new(Timestamp(0), NodeId(0)), Timestamp(0));
+        let conditions = Conditions { wall_ms, value_bytes_max, page_bytes: usize::MAX, version, flushed };
+        Database::with_keys(keys, conditions, |database| database.call(command, args))
+    }
+
     /// Runs a command whose arity and permissions have been checked.
     pub(crate) fn call(&mut self, command: &Spec<Parse>, args: &Args<'_>) -> Result<Reply, Error> {
         let Conditions { wall_ms, value_bytes_max, .. } = self.run.conditions;

@@ -27,6 +27,16 @@ pub trait Records: Debug + Send + Sync {
     }
 }
 
+/// The records of a run whose caller provides the keys.
+#[derive(Debug)]
+pub(crate) struct NoRecords;
+
+impl Records for NoRecords {
+    fn get(&self, _: &[u8]) -> Option<&Stored> {
+        None
+    }
+}
+
 /// What a run depends on besides the records.
 #[derive(Clone, Copy, Debug)]
 pub struct Conditions {

@@ -11,6 +11,7 @@ use quorate_wire::{CommandError, CommandResult, Condition, ExpiryRequest};
 use crate::args::needs_serial;
 use crate::chunks::{Chunks, Flat};
 use crate::error::{Code, Error};
+use crate::spec::Access;
 use crate::tree::{Large, SortedMap};
 
 /// The error of a command on a key of another type.
@@ -114,6 +115,15 @@ impl KeyState {
             }
             self.chunks.take();
             self.is_validated = true;
+        }
+    }
+
+    /// Splits the collection into chunks, if that makes a further command with this `access` faster. It has chunks only if an
+    /// earlier command has used it, so a single command splits nothing.
+    #[inline]
+    pub(crate) fn prepare_for(&mut self, access: Access) {
+        if let Some(Chunks::Flat(flat)) = self.chunks.get_mut().map(Box::as_mut) {
+            flat.prepare_for(access);
         }
     }
 

@@ -6,7 +6,6 @@ use hashbrown::HashTable;
 use quorate_wire::Reply;
 
 use crate::args::{Args, wrong_arity};
-use crate::chunks::Chunks;
 use crate::collections::{algebra, hashes, lists, pops, sets, sort, sorted_sets};
 use crate::error::Error;
 use crate::spec::{Group, Spec};
@@ -100,10 +99,7 @@ pub(crate) fn run_statement(
     key: &mut KeyState,
 ) -> Result<Reply, Error> {
     if matches!(command.group, Group::Hash | Group::Set | Group::SortedSet | Group::List) {
-        // The collection has chunks only if an earlier command has used it, so a single command splits nothing.
-        if let Some(Chunks::Flat(flat)) = key.chunks.get_mut().map(Box::as_mut) {
-            flat.prepare_for(command.access);
-        }
+        key.prepare_for(command.access);
     } else if matches!(statement, Statement::Read(Read { part: Part::Value, .. })) {
         // A command such as `DUMP` reads the encoded value.
         key.end_sequence();

@@ -1,7 +1,8 @@
 //! Runs a log of Redis commands in memory, to find the keys that it leaves.
 //!
-//! A command on one key runs with the code that a node uses. Commands that move data between keys are made of those. A key
-//! that any other command writes has an unknown value from then on, and is rejected unless the log replaces or deletes it.
+//! A command runs with the code of a serial keyspace, on the keys that it names. Only those that move whole keys, which may
+//! be between databases, are done here. A key that an unknown command writes has an unknown value from then on, and is
+//! rejected unless the log replaces or deletes it. So is a key whose value is computed from such a key.
 //!
 //! As when Redis loads its log, no key expires meanwhile, because a later command may extend its life.
 
@@ -9,7 +10,9 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead};
 
 use bytes::Bytes;
-use quorate_commands::{Access, KeyState, OwnedArgs, Reply, call_in_sequence, find};
+use quorate_commands::{
+    Access, Context, Database, Flag, Group, KeyState, OwnedArgs, Parse, Reply, Spec, find,
+};
 use quorate_interchange::aof::Commands;
 use quorate_interchange::rdb::{self, Item};
 use quorate_interchange::{Collections, Event, Sink, Value, is_about_size_or_stream};
@@ -26,8 +29,9 @@ const ADVICE: &str = "load it into Redis, and import that server or its snapshot
 const IGNORED: &str =
     "auth client config echo function hello info keys ping publish quit script unwatch wait watch";
 /// Commands that may change other keys than their first argument.
-const REFUSED: &str = "blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin discard eval evalsha fcall json.mset \
-                       migrate msetex";
+const REFUSED: &str = "discard eval evalsha fcall json.mset migrate mset";
+/// Commands whose last key gets an element of the first.
+const MOVES: [&str; 3] = ["lmove", "rpoplpush", "smove"];
 
 /// A database and a key in it.
 type Place = (u64, Bytes);
@@ -133,7 +137,6 @@ impl Replay {
 
     /// `None` if it is not known which keys the command changes.
     fn on_command(&mut self, name: &str, words: &[Bytes]) -> Option<()> {
-        let word = |text: &'static str| Bytes::from(text);
         let is_among = |names: &str| names.split(' ').any(|known| known == name);
         match (name, &words[1..]) {
             ("select", [database]) => self.selected = number(database)?,
@@ -145,7 +148,10 @@ impl Replay {
             ("msetnx", pairs)
                 if pairs.iter().step_by(2).any(|key| self.keys.contains_key(&self.place(key))) => {}
             ("mset" | "msetnx", pairs) if pairs.len() % 2 == 0 => {
-                pairs.chunks(2).for_each(|pair| drop(self.run("set", &[&[word("set")], pair].concat())));
+                // A value that is too large must not keep the others from being set.
+                for pair in pairs.chunks(2) {
+                    self.on_command("set", &[&[Bytes::from("set")], pair].concat())?;
+                }
             }
             ("renamenx", [_, to]) if self.keys.contains_key(&self.place(to)) => {}
             ("rename" | "renamenx", [from, to]) => self.rename(&self.place(from), self.place(to)),
@@ -156,93 +162,80 @@ impl Replay {
                 }
             }
             ("copy", [from, to, options @ ..]) => self.copy(from, to, options)?,
-            ("rpoplpush", [from, to]) => self.move_element([from, to], "rpop", "lpush"),
-            ("lmove", [from, to, pop, push]) => {
-                let is_left = |end: &Bytes| end.eq_ignore_ascii_case(b"left");
-                let (pop, push) = (
-                    if is_left(pop) { "lpop" } else { "rpop" },
-                    if is_left(push) { "lpush" } else { "rpush" },
-                );
-                self.move_element([from, to], pop, push);
-            }
-            ("smove", [from, to, member]) => {
-                match self.run("srem", &[word("srem"), from.clone(), member.clone()]) {
-                    Some(Reply::Integer(0)) => {}
-                    Some(_) => drop(self.run("sadd", &[word("sadd"), to.clone(), member.clone()])),
-                    None => self.lose(to, name),
-                }
-            }
             ("function", _) => self.add_note(Item::Note("a library of functions is not imported")),
             _ if is_among(IGNORED) => {}
-            _ if is_among(REFUSED) || name == "mset" => return None,
-            (_, arguments) => match (find(name.as_bytes()), after(arguments, "store"), arguments) {
-                (_, Some(key), _) if name == "sort" || name.starts_with("georadius") => self.lose(key, name),
-                (Some(command), ..) if command.access != Access::Write => {}
-                (_, _, [_, key, ..]) if ["bitop", "xgroup"].contains(&name) => self.lose(key, name),
-                (_, _, [key, ..]) if name.ends_with("store") && name != "restore" => self.lose(key, name),
-                (Some(command), _, [key, ..]) if command.keys.first == 1 && name.starts_with('x') => {
-                    self.lose(key, name);
+            _ if is_among(REFUSED) => return None,
+            (_, arguments) => match find(name.as_bytes()) {
+                Some(command) if command.access != Access::Write => {}
+                Some(command) if command.has(Flag::Blocks) || command.keys.first == 0 => return None,
+                Some(command) => self.run(command, words)?,
+                None => {
+                    let stored = after(arguments, "store").filter(|_| name.starts_with("georadius"));
+                    self.lose(stored.or(arguments.first())?, name);
                 }
-                (Some(command), _, [_, ..]) if command.keys.first == 1 => drop(self.run(name, words)),
-                (None, _, [key, ..]) => self.lose(key, name),
-                _ => return None,
             },
         }
         Some(())
     }
 
-    /// Runs a command on the key that is its first argument. Returns its reply, unless the value of the key is unknown now.
-    fn run(&mut self, name: &str, words: &[Bytes]) -> Option<Reply> {
+    /// Runs a command that writes. If its effect is not known, the key that gets its result is lost. `None`: it has no key.
+    fn run(&mut self, command: &Spec<Parse>, words: &[Bytes]) -> Option<()> {
+        let (name, args) = (command.name, words.iter().collect::<OwnedArgs>());
+        let mut others: Vec<&Bytes> = command.key_positions(&args.args()).map(|at| &words[at]).collect();
+        let last = others.len().checked_sub(1)?;
+        let target = others.remove(if MOVES.contains(&name) || name == "sort" { last } else { 0 });
+        let is_unknown = |key: &&Bytes| self.keys.get(&self.place(key)).is_some_and(Result::is_err);
+        if command.group == Group::Stream || others.iter().any(is_unknown) {
+            self.lose(target, name);
+            return Some(());
+        }
         let has = |option: &str| words[2..].iter().any(|word| word.eq_ignore_ascii_case(option.as_bytes()));
         let replaces = match name {
             "set" => words.len() == 3 || !["nx", "xx", "keepttl"].into_iter().any(has),
             "restore" => has("replace"),
-            _ => ["setex", "psetex", "getset", "getdel"].contains(&name),
+            "setex" | "psetex" | "getset" | "getdel" => true,
+            _ => !others.is_empty() && !MOVES.contains(&name),
         };
         let counts_from_now = match name {
             "set" | "getex" => has("ex") || has("px"),
             "restore" => !has("absttl"),
             _ => ["expire", "pexpire", "setex", "psetex"].contains(&name),
         };
-        let place = self.place(&words[1]);
-        if !replaces && self.keys.get(&place).is_some_and(Result::is_err) {
-            return None;
+        // An unknown target counts as absent, so that a move still takes its element from the source.
+        let (mut keys, mut lost) = (BTreeMap::new(), None);
+        for key in others.into_iter().chain([target]) {
+            keys.entry(key.clone()).or_insert_with(|| {
+                let stored = self.take(&self.place(key)).unwrap_or_else(|| Ok(KeyState::default()));
+                let state = stored.map_err(|why| lost = Some(why).filter(|_| !replaces)).unwrap_or_default();
+                Box::new(KeyState { is_validated: true, ..state })
+            });
         }
-        let mut state = KeyState {
-            wall_ms: if counts_from_now { self.now_ms } else { 0 },
-            value_bytes_max: self.value_bytes_max as u32,
-            is_validated: true,
-            ..self.take(&place).and_then(Result::ok).unwrap_or_default()
+        let wall_ms = if counts_from_now { self.now_ms } else { 0 };
+        let result = Database::call_on(
+            &mut keys,
+            &args.args(),
+            Context { wall_ms, value_bytes_max: self.value_bytes_max },
+        );
+        for (key, mut state) in keys {
+            if state.value_bytes() < SMALL_VALUE_BYTES {
+                state.end_sequence();
+            }
+            self.put((self.selected, key), state.value.is_some().then_some(Ok(*state)));
+        }
+        let failure = match result.unwrap_or_else(Reply::from) {
+            Reply::Error(why) => Some(format!("the command \"{name}\" fails on it: {why}")),
+            _ => None,
         };
-        let reply = call_in_sequence(&words.iter().collect::<OwnedArgs>().args(), &mut state);
-        if state.value_bytes() < SMALL_VALUE_BYTES {
-            state.end_sequence();
+        if let Some(why) = lost.or(failure) {
+            self.put(self.place(target), Some(Err(why)));
         }
-        if let Reply::Error(why) = reply {
-            self.put(place, Some(Err(format!("the command \"{name}\" fails on it: {why}"))));
-            return None;
-        }
-        self.put(place, state.value.is_some().then_some(Ok(state)));
-        Some(reply)
+        Some(())
     }
 
     fn lose(&mut self, key: &Bytes, command: &str) {
         let reason =
             format!("it was written by \"{command:.40}\", which can't be replayed; import a snapshot");
         self.put(self.place(key), Some(Err(reason)));
-    }
-
-    fn move_element(&mut self, [from, to]: [&Bytes; 2], pop: &'static str, push: &'static str) {
-        let expiry = self.keys.get(&self.place(to)).and_then(|stored| stored.as_ref().ok()?.expires_at_ms);
-        match self.run(pop, &[pop.into(), from.clone()]) {
-            Some(Reply::Bulk(element)) => drop(self.run(push, &[push.into(), to.clone(), element])),
-            Some(_) => {}
-            None => self.lose(to, "lmove"),
-        }
-        // A list of one element that is rotated has been empty in between.
-        if let Some(Ok(value)) = self.keys.get_mut(&self.place(to)) {
-            value.expires_at_ms = expiry;
-        }
     }
 
     fn rename(&mut self, from: &Place, to: Place) {
@@ -361,7 +354,15 @@ mod tests {
             ),
             ("sadd s a;smove s t a;smove s t b", r#"t=["a"]"#),
             ("pfadd h x;expire h 5;rename h i;xadd s * a b;del s;sunionstore u a b;set u 1", "i? u=1"),
-            ("set a 1;bitop not b a;sort l store c;lpush a x;setrange d 64 x", "a? b? c? d?"),
+            ("set a 1;bitop or b a;sort l store c;lpush a x;setrange d 64 x", "a? b=1 d?"),
+            ("sadd s b a;pfadd u x;sunionstore u s t;sort u alpha desc store l;del s u", r#"l=["b","a"]"#),
+            (
+                "pfadd h x;bitop not b h;sunionstore h h;lmove h m left left;xgroup create s g 0",
+                "b? h? m? s?",
+            ),
+            ("rpush l 1 2;sort l by w* store c;pfadd m x;lmove l m left left", r#"c? l=["2"] m?"#),
+            (&format!("mset a {} b 2", "x".repeat(65)), "a? b=2"),
+            (&format!("rpush l {0} b;rpush m {0};lmove l m left left", "x".repeat(40)), r#"l=["b"] m?"#),
         ] {
             assert_eq!(replayed(log).unwrap(), keys, "{log}");
         }
@@ -372,6 +373,7 @@ mod tests {
         for (log, cause) in [
             ("set a 1;eval x 0", "\"eval\" in line 2"),
             ("msetex 1 a v", "msetex"),
+            ("blpop a 0", "blpop"),
             ("multi;set a 1", "transaction"),
             ("set", "line 1"),
         ] {
