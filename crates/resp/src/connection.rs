@@ -26,6 +26,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use quorate_auth::{Rights, Users};
 use quorate_commands::Args;
+use quorate_types::internal::Limit;
 use quorate_types::{KeyspacePolicy, Mono, Now};
 use quorate_wire::Response;
 
@@ -248,7 +249,7 @@ impl Connection {
         }
         let timeout = self.limits().command_timeout;
         if self.input.incomplete_since().is_some_and(|since| now.mono.since(since) >= timeout) {
-            effects.counts.overdue += 1;
+            effects.counts.limits.push(Limit::RespCommandTimeout);
             let ms = timeout.as_millis();
             let text = format!("ERR incomplete command after {ms} ms (resp.command_timeout)");
             self.close_with_error(&text, effects);
@@ -476,7 +477,7 @@ impl Connection {
             return self.command(&command.args(), Value::Skipped, effects);
         }
         effects.counts.commands += 1;
-        effects.counts.arguments_too_large += 1;
+        effects.counts.limits.push(Limit::ArgumentBytes);
         self.context.begin_command();
         self.error(&argument_too_large(self.limits().value_bytes_max).to_string(), effects);
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use quorate_auth::{Principal, Rights, Subject};
+use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, NodeId};
 use quorate_wire::{Broadcast, BroadcastReply, ChannelRequest, Request};
 
@@ -186,7 +187,7 @@ impl Effects {
 }
 
 /// Counters of connections.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Commands executed or refused.
     pub commands: u64,
@@ -198,36 +199,14 @@ pub struct Counts {
     pub hits: u64,
     /// Reads that did not.
     pub misses: u64,
-    /// Commands refused because their reply would have been too large.
-    pub replies_too_large: u64,
-    /// Transactions above `transaction_size_max`.
-    pub transactions_too_large: u64,
-    /// Scripts refused: `script_bytes_max`.
-    pub scripts_too_large: u64,
     /// Transactions and renames that ran as separate steps on several keys.
     pub splits: u64,
-    /// `KEYS` commands above `keys_listed_max`.
-    pub too_many_keys: u64,
-    /// Commands refused because of `collection_reply_bytes_max`.
-    pub collection_replies_too_large: u64,
-    /// Commands refused because of `match_steps_max`.
-    pub patterns_too_slow: u64,
-    /// Keys that sessions forgot: `session_keys_max`.
-    pub session_keys_forgotten: u64,
-    /// Commands that exceeded `command_timeout`.
-    pub overdue: u64,
-    /// Commands with an argument above `argument_bytes_max`.
-    pub arguments_too_large: u64,
-    /// Commands with a channel above `channel_bytes_max`.
-    pub channels_too_long: u64,
-    /// Commands above `channels_listed_max`.
-    pub too_many_channels: u64,
-    /// Commands above `subscriptions_max`.
-    pub too_many_subscriptions: u64,
     /// Wrong passwords.
     pub auth_failures: u64,
     /// Protocol errors.
     pub garbled: u64,
     /// Connections closed because the client spoke HTTP.
     pub cross_protocol: u64,
+    /// One entry for each hit of a limit. Hits are rare, so a list costs less than a counter for each limit.
+    pub limits: Vec<Limit>,
 }

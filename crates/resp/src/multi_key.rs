@@ -8,6 +8,7 @@
 use bytes::Bytes;
 use quorate_commands::OwnedArgs;
 use quorate_types::collection::has_mark;
+use quorate_types::internal::Limit;
 use quorate_types::{Token, key_to_text};
 use quorate_wire::{ExpiryRequest, Publication, RequestBody};
 
@@ -255,7 +256,9 @@ impl MultiKey {
         counts.hits += hits;
         counts.misses += misses;
         counts.errors += failures as u64 + u64::from(too_large);
-        counts.replies_too_large += u64::from(too_large);
+        if too_large {
+            counts.limits.push(Limit::RespOutputBytes);
+        }
     }
 
     /// The deadline of each request, milliseconds; 0 for the default.

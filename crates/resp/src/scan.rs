@@ -289,7 +289,9 @@ impl Scan {
         let failed =
             matches!((&self.end, self.wanted.reply), (Some(Err(_)), ScanReply::Page | ScanReply::Keys));
         counts.add_limit(self.exceeded);
-        counts.too_many_keys += u64::from(too_many);
+        if too_many {
+            counts.limits.push(Limit::KeysListed);
+        }
         counts.errors += u64::from(too_many || failed);
     }
 }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_types::internal::Limit;
 use quorate_types::{CausalContext, KeyspaceId, ReadOutcome, Token, Version, WriteOutcome};
 use quorate_wire::{Request, RequestBody, ResponseBody};
 
@@ -81,7 +82,7 @@ impl SeenKeys {
             && let Some((_, oldest)) = self.tokens_by_use.pop_first()
         {
             self.by_token.remove(&oldest);
-            counts.session_keys_forgotten += 1;
+            counts.limits.push(Limit::SessionKeys);
         }
         let seen = self.by_token.entry(token).or_default();
         self.tokens_by_use.remove(&seen.used);

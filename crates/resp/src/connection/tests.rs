@@ -15,6 +15,7 @@ mod sessions;
 mod statistics;
 
 use bytes::Bytes;
+use quorate_types::internal::Limit;
 
 use self::node::TestClient;
 
@@ -430,5 +431,5 @@ fn keys_sees_earlier_writes_of_its_pipeline_and_refuses_a_large_store() {
     let entries = vec![("b".into(), record); crate::scan::KEYS_LISTED_MAX + 1];
     client.answer_with(ResponseBody::Page(PageOutcome::Page { entries, next: None }));
     assert!(client.output().contains("(keys_listed_max), and there are more. Use SCAN"));
-    assert_eq!(client.counts.too_many_keys, 1);
+    assert_eq!(client.hits(Limit::KeysListed), 1);
 }

@@ -2,6 +2,7 @@
 //! libraries hide the error and would go on reading the old value.
 
 use quorate_commands::{Args, Flag, Statement};
+use quorate_types::internal::Limit;
 
 use super::selected;
 use crate::call::{Call, Command, Handled, Value, Verb};
@@ -25,7 +26,7 @@ pub(super) fn sets_large_value(call: &Call<'_>, command: &Command, args: &Args<'
 #[cold]
 pub(super) fn refuse(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> Handled {
     let value_bytes_max = call.context.settings.limits.value_bytes_max;
-    call.effects.counts.arguments_too_large += 1;
+    call.effects.counts.limits.push(Limit::ArgumentBytes);
     let is_unconditional = matches!(command.verb, Verb::Statement(parse)
         if matches!(parse(args, call.context.for_parsing()), Ok(Statement::Put(..))));
     if !is_unconditional {

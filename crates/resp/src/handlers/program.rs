@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use quorate_auth::Rights;
 use quorate_commands::{Code, Error, Script};
+use quorate_types::internal::Limit;
 use quorate_wire::{Program, RequestBody, Writes};
 
 use crate::call::{Call, Handled};
@@ -55,8 +56,12 @@ pub(super) fn queue(
     {
         open.abort(Some(&why));
         call.effects.counts.refused += 1;
-        call.effects.counts.transactions_too_large += u64::from(why == NotQueued::TooLarge);
-        call.effects.counts.arguments_too_large += u64::from(matches!(why, NotQueued::ValueTooLarge(_)));
+        if why == NotQueued::TooLarge {
+            call.effects.counts.limits.push(Limit::TransactionSize);
+        }
+        if matches!(why, NotQueued::ValueTooLarge(_)) {
+            call.effects.counts.limits.push(Limit::ArgumentBytes);
+        }
         return Err(Error::new(Code::Unsupported, format!("{why}.")));
     }
     call.reply(|w| w.status("QUEUED"))

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use quorate_commands::{Args, Error, Flag, commands, err, unsupported};
+use quorate_types::internal::Limit;
 use quorate_wire::ChannelKind::{self, Pattern, Plain, Sharded};
 use quorate_wire::{Broadcast, ChannelRequest};
 
@@ -150,7 +151,7 @@ fn count_patterns(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
 
 fn count(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
     if args.len() - 2 > CHANNELS_LISTED_MAX {
-        call.effects.counts.too_many_channels += 1;
+        call.effects.counts.limits.push(Limit::ChannelsListed);
         let what = format!("counting more than {CHANNELS_LISTED_MAX} channels (channels_listed_max)");
         return Err(unsupported(&what, "send several commands"));
     }
@@ -175,7 +176,7 @@ fn names(call: &mut Call<'_>, args: &Args<'_>, from: usize) -> Result<Vec<Bytes>
 /// Checks a channel or pattern and copies it, as a subscription outlives the buffer of its command.
 fn name(call: &mut Call<'_>, name: &[u8]) -> Result<Bytes, Error> {
     if name.len() > ChannelRequest::NAME_BYTES_MAX {
-        call.effects.counts.channels_too_long += 1;
+        call.effects.counts.limits.push(Limit::ChannelBytes);
         let what =
             format!("a channel of more than {} bytes (channel_bytes_max)", ChannelRequest::NAME_BYTES_MAX);
         return Err(unsupported(&what, "use a shorter name"));

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use quorate_commands::{
     Access, Args, Code, Error, Reply, SCRIPT_BYTES_MAX, Script, commands, err, script_keys, unsupported,
 };
+use quorate_types::internal::Limit;
 use quorate_wire::{Broadcast, Writes};
 
 use super::help::help;
@@ -112,7 +113,7 @@ fn flush(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
 /// The name of `source`, unless that is too long.
 fn checked_sha(call: &mut Call<'_>, source: &[u8]) -> Result<Sha1, Error> {
     if source.len() > SCRIPT_BYTES_MAX {
-        call.effects.counts.scripts_too_large += 1;
+        call.effects.counts.limits.push(Limit::ScriptBytes);
         let what = format!("a script of more than {SCRIPT_BYTES_MAX} bytes (script_bytes_max)");
         return Err(unsupported(&what, "it could take too long to compile. Pass its data as arguments"));
     }

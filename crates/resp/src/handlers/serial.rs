@@ -143,7 +143,9 @@ pub(super) fn watch(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     {
         call.context.session.watched = Some(Watched::Refused);
         call.effects.counts.refused += 1;
-        call.effects.counts.transactions_too_large += u64::from(is_too_large);
+        if is_too_large {
+            call.effects.counts.limits.push(Limit::TransactionSize);
+        }
         return Err(Error::exceeds(
             Limit::TransactionSize,
             format!(

@@ -5,6 +5,7 @@
 
 use bytes::BytesMut;
 use quorate_commands::unsupported;
+use quorate_types::internal::Limit;
 use quorate_wire::BroadcastReply;
 
 use crate::context::Context;
@@ -115,14 +116,14 @@ fn error(reply: &DriverReply, format: &ReplyFormat, counts: &mut Counts) -> Opti
             "TRYAGAIN the queue to another node is full (broadcast_backlog): nothing was sent".into()
         }
         (DriverReply::Subscriptions(None), _) => {
-            counts.too_many_subscriptions += 1;
+            counts.limits.push(Limit::Subscriptions);
             format!(
                 "TRYAGAIN a node has at most {CHANNELS_MAX} subscriptions to channels and {PATTERNS_MAX} to patterns \
                  (subscriptions_max), and long ones count as several: none was added. Use another node"
             )
         }
         (DriverReply::Broadcast(BroadcastReply { is_truncated: true, .. }), _) => {
-            counts.too_many_channels += 1;
+            counts.limits.push(Limit::ChannelsListed);
             let what = format!(
                 "listing more than {CHANNELS_LISTED_MAX} channels of a node, or with so slow a pattern (channels_listed_max)"
             );

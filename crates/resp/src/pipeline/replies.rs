@@ -182,8 +182,8 @@ impl Counts {
 
     /// Counts the hit of a limit on replies or patterns. Other limits are counted where their programs run.
     pub(crate) fn add_limit(&mut self, limit: Option<Limit>) {
-        self.collection_replies_too_large += u64::from(limit == Some(Limit::CollectionReplyBytes));
-        self.patterns_too_slow += u64::from(limit == Some(Limit::MatchSteps));
+        self.limits
+            .extend(limit.filter(|limit| matches!(limit, Limit::CollectionReplyBytes | Limit::MatchSteps)));
     }
 
     fn of(&mut self, request: &KeyRequest) {

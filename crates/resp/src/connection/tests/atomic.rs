@@ -1,5 +1,6 @@
 //! Transactions, and changes with an unknown outcome. tests/clients compares the replies of all commands with Redis.
 
+use quorate_types::internal::Limit;
 use quorate_types::{Consistency, Refusal};
 use quorate_wire::{RequestBody, ResponseBody};
 
@@ -48,7 +49,7 @@ fn nothing_of_a_transaction_runs_if_a_command_is_refused() {
                 .ends_with("-ERR EXEC without MULTI\r\n")
         );
     }
-    assert_eq!((client.asked, client.counts.transactions_too_large), (0, 2));
+    assert_eq!((client.asked, client.hits(Limit::TransactionSize)), (0, 2));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The contexts that the requests of a session carry.
 
+use quorate_types::internal::Limit;
 use quorate_types::{NodeId, ReadOutcome, Timestamp, Version, WriteOutcome};
 use quorate_wire::{RequestBody, ResponseBody};
 
@@ -49,5 +50,5 @@ fn a_session_forgets_the_least_recently_used_key_and_counts_it() {
     };
     assert!(!(0..SESSION_KEYS_MAX).any(&mut is_known));
     assert_eq!([0, SESSION_KEYS_MAX, 0, 2, 1].map(is_known), [true, false, true, true, false]);
-    assert_eq!(client.counts.session_keys_forgotten, 2);
+    assert_eq!(client.hits(Limit::SessionKeys), 2);
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_types::internal::Limit;
 use quorate_types::{Mono, Now};
 
 use super::node::{TestClient, now};
@@ -132,7 +133,7 @@ fn a_reply_that_would_be_too_large_is_an_error_and_its_values_are_not_kept() {
         client.output(),
         "-UNSUPPORTED the reply exceeds 100000 bytes (resp.output_bytes_max) and is not sent: request fewer keys\r\n+PONG\r\n"
     );
-    assert_eq!(client.counts.replies_too_large, 1);
+    assert_eq!(client.hits(Limit::RespOutputBytes), 1);
     assert_eq!(client.call(&format!("EXISTS{}", " k".repeat(500))), ":500\r\n", "of these no value is kept");
     large(&mut client, "l", 50_000);
     let replies = client.call("MULTI\r\nGET k\r\nGET l\r\nGET l\r\nEXEC");
@@ -281,7 +282,7 @@ fn an_incomplete_command_times_out_and_frees_its_memory() {
         "-ERR incomplete command after 10000 ms (resp.command_timeout); the commands were not executed, the connection is closed\r\n"
     );
     assert!(client.connection.is_over() && client.connection.incomplete_command_bytes() == 0);
-    assert_eq!(client.counts.overdue, 1);
+    assert_eq!(client.hits(Limit::RespCommandTimeout), 1);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::{KeyState, run_program};
+use quorate_types::internal::Limit;
 use quorate_types::{
     ClusterId, Consistency, Expiry, Generation, KeyspaceId, NodeId, Now, PageStart, PartitionId, ReadOutcome,
     Receipt, Record, Timestamp, Token, Version, WriteOutcome,
@@ -214,6 +215,11 @@ impl TestClient {
         self.take(effects);
     }
 
+    /// How often its commands have hit `limit`.
+    pub fn hits(&self, limit: Limit) -> usize {
+        self.counts.limits.iter().filter(|hit| **hit == limit).count()
+    }
+
     /// The replies so far, taken out as if they were sent.
     pub fn output(&mut self) -> String {
         let output = self.connection.output().split();
@@ -256,11 +262,7 @@ impl TestClient {
         self.waiting.extend(effects.asks);
         self.counts.splits += effects.counts.splits;
         self.counts.refused += effects.counts.refused;
-        self.counts.transactions_too_large += effects.counts.transactions_too_large;
-        self.counts.too_many_keys += effects.counts.too_many_keys;
-        self.counts.session_keys_forgotten += effects.counts.session_keys_forgotten;
-        self.counts.overdue += effects.counts.overdue;
-        self.counts.replies_too_large += effects.counts.replies_too_large;
+        self.counts.limits.extend_from_slice(&effects.counts.limits);
         self.counts.cross_protocol += effects.counts.cross_protocol;
         for (number, request) in effects.driver_requests {
             let mut more = Effects::default();

@@ -1,7 +1,6 @@
 //! Adds what the connections of Redis clients have counted to the counters of the node.
 
 use quorate_resp::Counts;
-use quorate_types::internal::Limit;
 
 use crate::state::counters::Counters;
 
@@ -12,22 +11,11 @@ pub(super) fn add(counts: Counts, counters: &Counters) {
         errors,
         hits,
         misses,
-        replies_too_large,
-        transactions_too_large,
-        scripts_too_large,
         splits,
-        too_many_keys,
-        collection_replies_too_large,
-        patterns_too_slow,
-        session_keys_forgotten,
-        overdue,
-        arguments_too_large,
-        channels_too_long,
-        too_many_channels,
-        too_many_subscriptions,
         auth_failures,
         garbled,
         cross_protocol,
+        limits,
     } = counts;
     for (counter, count) in [
         (&counters.resp_commands, commands),
@@ -44,22 +32,7 @@ pub(super) fn add(counts: Counts, counters: &Counters) {
             counter.add(count);
         }
     }
-    for (limit, count) in [
-        (Limit::RespOutputBytes, replies_too_large),
-        (Limit::TransactionSize, transactions_too_large),
-        (Limit::ScriptBytes, scripts_too_large),
-        (Limit::KeysListed, too_many_keys),
-        (Limit::CollectionReplyBytes, collection_replies_too_large),
-        (Limit::MatchSteps, patterns_too_slow),
-        (Limit::SessionKeys, session_keys_forgotten),
-        (Limit::RespCommandTimeout, overdue),
-        (Limit::ArgumentBytes, arguments_too_large),
-        (Limit::ChannelBytes, channels_too_long),
-        (Limit::ChannelsListed, too_many_channels),
-        (Limit::Subscriptions, too_many_subscriptions),
-    ] {
-        if count > 0 {
-            counters.hits.add_many(limit, count);
-        }
+    for limit in limits {
+        counters.hits.add(limit);
     }
 }
