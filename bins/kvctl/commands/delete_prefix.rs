@@ -7,7 +7,8 @@ use futures_util::stream::{self, FuturesUnordered, LocalBoxStream, StreamExt as 
 use quorate_backup::bulk::Patience;
 use quorate_client::{ClientError, Options};
 use quorate_types::KeyspaceId;
-use quorate_wire::{DeletionCounts, DeletionQuery, PrefixDeletion, RequestBody, ResponseBody};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{DeletionCounts, DeletionQuery, PrefixDeletion};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep_until};

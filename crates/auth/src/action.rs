@@ -1,7 +1,8 @@
 //! What each request of the native protocol needs. HTTP requests become such requests; Redis commands have their own table.
 
 use quorate_types::KeyspaceId;
-use quorate_wire::{Admin, Command, RequestBody, StorageRequest, Writes};
+use quorate_wire::internal::RequestBody;
+use quorate_wire::{Admin, Command, StorageRequest, Writes};
 
 use crate::Rights;
 
@@ -40,45 +41,13 @@ impl<'a> Action<'a> {
     }
 
     /// The action of a request.
-    pub fn of_request(body: &'a RequestBody) -> Action<'a> {
-        let mut subject = body.key().map_or(Subject::None, |key| Subject::Key(key));
-        let (verb, needs) = match body {
-            RequestBody::Get { .. } | RequestBody::CausalGet { .. } => ("get", Rights::READ),
-            RequestBody::Put { .. } | RequestBody::CausalWrite { value: Some(_), .. } => {
-                ("put", Rights::WRITE)
-            }
-            RequestBody::Delete { .. } | RequestBody::CausalWrite { .. } => ("delete", Rights::WRITE),
-            RequestBody::Expire { .. } => ("expire", Rights::WRITE),
-            RequestBody::Change { commands, .. } => ("change", needs_of_change(commands)),
-            RequestBody::Program { key: None, .. } => ("change", Rights::LOGIN),
-            RequestBody::Program { program, .. } if program.writes == Writes::Never => {
-                ("change", Rights::READ)
-            }
-            RequestBody::Program { .. } => ("change", Rights::READ_WRITE),
-            RequestBody::Explain { .. } => ("explain", Rights::READ),
-            RequestBody::Page { .. } | RequestBody::Scan { .. } => ("scan", Rights::READ),
-            RequestBody::Watch(watch) => {
-                subject = Subject::Key(watch.query.filter.bytes());
-                ("watch", Rights::READ)
-            }
-            RequestBody::Unwatch { .. } => ("watch", Rights::READ),
-            RequestBody::Outline { .. } => ("diff", Rights::READ),
-            RequestBody::Truncate { force: false, .. } => ("truncate", Rights::WRITE),
-            RequestBody::Truncate { force: true, .. } => ("truncate", Rights::WRITE.with(Rights::OPERATE)),
-            RequestBody::Ring | RequestBody::Datacenters => ("ring", Rights::LOGIN),
-            RequestBody::Status => ("status", Rights::OBSERVE),
-            RequestBody::Repair { start: false } => ("repair", Rights::OBSERVE),
-            RequestBody::Repair { start: true } => ("repair --now", Rights::OPERATE),
-            RequestBody::Admin(admin) if **admin == Admin::Show => ("topology", Rights::OBSERVE),
-            RequestBody::Admin(admin) => {
-                subject = Subject::Change(admin);
-                if admin.applies() {
-                    ("topology change", Rights::OPERATE)
-                } else {
-                    ("dry run", Rights::OBSERVE)
-                }
-            }
+    pub fn of_body(body: &'a RequestBody) -> Action<'a> {
+        let subject = match body {
+            RequestBody::Watch(watch) => Subject::Key(watch.query.filter.bytes()),
+            RequestBody::Admin(admin) if **admin != Admin::Show => Subject::Change(admin),
+            _ => body.key().map_or(Subject::None, |key| Subject::Key(key)),
         };
+        let (verb, needs) = verb_and_needs(body);
         Action { verb, needs, keyspace: body.keyspace(), subject }
     }
 
@@ -103,6 +72,34 @@ impl<'a> Action<'a> {
             }
         };
         Action::new(verb, needs, name.map_or(Subject::None, |name| Subject::Text(name)))
+    }
+}
+
+/// The name of a request in the audit log, and the rights that it needs.
+pub(crate) fn verb_and_needs(body: &RequestBody) -> (&'static str, Rights) {
+    match body {
+        RequestBody::Get { .. } | RequestBody::CausalGet { .. } => ("get", Rights::READ),
+        RequestBody::Put { .. } | RequestBody::CausalWrite { value: Some(_), .. } => ("put", Rights::WRITE),
+        RequestBody::Delete { .. } | RequestBody::CausalWrite { .. } => ("delete", Rights::WRITE),
+        RequestBody::Expire { .. } => ("expire", Rights::WRITE),
+        RequestBody::Change { commands, .. } => ("change", needs_of_change(commands)),
+        RequestBody::Program { key: None, .. } => ("change", Rights::LOGIN),
+        RequestBody::Program { program, .. } if program.writes == Writes::Never => ("change", Rights::READ),
+        RequestBody::Program { .. } => ("change", Rights::READ_WRITE),
+        RequestBody::Settle { .. } => ("kv.settle", Rights::OPERATE),
+        RequestBody::Explain { .. } => ("explain", Rights::READ),
+        RequestBody::Page { .. } | RequestBody::Scan { .. } => ("scan", Rights::READ),
+        RequestBody::Watch(_) | RequestBody::Unwatch { .. } => ("watch", Rights::READ),
+        RequestBody::Outline { .. } => ("diff", Rights::READ),
+        RequestBody::Truncate { force: false, .. } => ("truncate", Rights::WRITE),
+        RequestBody::Truncate { force: true, .. } => ("truncate", Rights::WRITE.with(Rights::OPERATE)),
+        RequestBody::Ring | RequestBody::Datacenters => ("ring", Rights::LOGIN),
+        RequestBody::Status => ("status", Rights::OBSERVE),
+        RequestBody::Repair { start: false } => ("repair", Rights::OBSERVE),
+        RequestBody::Repair { start: true } => ("repair --now", Rights::OPERATE),
+        RequestBody::Admin(admin) if **admin == Admin::Show => ("topology", Rights::OBSERVE),
+        RequestBody::Admin(admin) if admin.applies() => ("topology change", Rights::OPERATE),
+        RequestBody::Admin(_) => ("dry run", Rights::OBSERVE),
     }
 }
 

@@ -32,6 +32,7 @@
 mod action;
 mod failed_logins;
 mod file;
+mod released;
 mod rights;
 mod secret;
 mod users;

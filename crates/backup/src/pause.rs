@@ -1,6 +1,6 @@
 //! Pauses the writes of serial keyspaces, so that the snapshots of all nodes have one state of each.
 //!
-//! `KV.SETTLE` is answered when all earlier writes are on a majority of their replicas, with a number that changes whenever the
+//! A `Settle` request is answered when all earlier writes are on a majority of their replicas, with a number that changes whenever the
 //! data does. If that number is the same after the snapshots as before, they are exact, whether or not the pause has held.
 
 use std::cell::Cell;
@@ -9,17 +9,17 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use quorate_client::{Client, ClientError, Options};
-use quorate_commands::instruction;
 use quorate_membership::Topology;
-use quorate_types::{NodeId, Refusal};
+use quorate_types::{KeyspaceId, NodeId, Refusal};
+use quorate_wire::internal::RequestBody;
 use quorate_wire::{KeyspaceSpec, Reply};
 use tokio::runtime::Runtime;
 
-use crate::bulk::{Transactions, replies};
+use crate::bulk::{Transactions, execute, replies};
 use crate::error::{Error, Refused, Unavailable};
 use crate::link::Link;
 
-/// The replies of all nodes to `KV.SETTLE` in one keyspace.
+/// The replies of all nodes to a `Settle` request in one keyspace.
 type States = Vec<Result<Vec<Reply>, Error>>;
 
 /// Why snapshots may not have one state of a serial keyspace.
@@ -101,11 +101,11 @@ impl Pause {
 
     /// The states of each keyspace.
     fn settle(&self, links: &[Arc<Link>], pause_ms: u32) -> Vec<States> {
-        let command = [instruction(["KV.SETTLE", &pause_ms.to_string()])];
         let ask = async |name: &str, node: &str| {
             let options = self.options.clone().coordinator(NodeId::of_name(node));
             let what = format!("the serial keyspace {name} on {node}");
-            let output = Transactions::new(&self.client, Some(name), options).run_once(&command).await;
+            let body = RequestBody::Settle { keyspace: KeyspaceId::of_name(name), journal: None, pause_ms };
+            let output = execute(&self.client, body, &options).await;
             replies(output.map_err(|error| problem(&error, &what))?)
                 .map_err(|why| Error::from(Unavailable::Pause { what, why }))
         };

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use quorate_types::NodeId;
+use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{
-    Admin, AdminReply, Change, ChangeReport, ClusterChange, ClusterReport, Figure, NodeStatus, RequestBody,
-    ResponseBody,
+    Admin, AdminReply, Change, ChangeReport, ClusterChange, ClusterReport, Figure, NodeStatus,
 };
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};

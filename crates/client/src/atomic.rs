@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use quorate_types::{Key, Version};
-use quorate_wire::{Changed, Command, CommandError, CommandResult, Condition, RequestBody, ResponseBody};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Changed, Command, CommandError, CommandResult, Condition};
 
 use crate::client::keyspace;
 use crate::{Client, ClientError, Options, Reply};

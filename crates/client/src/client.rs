@@ -8,7 +8,8 @@ use quorate_transport::Transport;
 use quorate_types::{
     Key, KeyspaceId, NodeId, PartitionId, ReadOutcome, Receipt, Record, Version, WriteOutcome,
 };
-use quorate_wire::{Datacenters, Explanation, NodeStatus, PageOutcome, RequestBody, ResponseBody, RingView};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Datacenters, Explanation, NodeStatus, PageOutcome, RingView};
 use tokio::task::AbortHandle;
 
 use crate::call::Call;

@@ -1,8 +1,7 @@
 //! Requests that nodes of earlier releases can answer in an older form.
 
-use quorate_wire::{
-    Datacenters, PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_ORDER, RequestBody, ResponseBody,
-};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Datacenters, PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_ORDER};
 
 /// Replaces `body` by an older request if a node with `protocol` does not know it.
 pub(crate) fn downgrade(body: &mut RequestBody, protocol: u16) {

@@ -5,7 +5,8 @@
 
 use quorate_types::internal::Cause;
 use quorate_types::{ReadOutcome, Refusal, Version, WriteOutcome};
-use quorate_wire::{AdminReply, ChangeRefusedKind, PageOutcome, ResponseBody};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{AdminReply, ChangeRefusedKind, PageOutcome};
 
 use crate::error::Failure;
 use crate::pipeline::{Lost, NoAnswer};

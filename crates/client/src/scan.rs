@@ -12,7 +12,8 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use quorate_types::{PARTITIONS, PartitionId, Record};
-use quorate_wire::{ResponseBody, ScanQuery, ScanTicket, Scanner};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{ScanQuery, ScanTicket, Scanner};
 use tokio::task::JoinHandle;
 
 use crate::client::keyspace;

@@ -8,7 +8,8 @@ use quorate_commands::Environment;
 use quorate_membership::Topology;
 use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, Mono, NodeId, Now, ReadOutcome, Receipt, Record, Refusal, TruncationMark};
-use quorate_wire::{Decision, Response, ResponseBody};
+use quorate_wire::Decision;
+use quorate_wire::internal::{Response, ResponseBody};
 
 use crate::answer::{Findings, NotServed, PlanError, ReadEnd, WatchReadResult};
 use crate::caches::Caches;

@@ -13,7 +13,8 @@ use quorate_types::{
     BucketId, CausalContext, Consistency, KeyspaceId, Mono, NodeId, Now, ReadOutcome, Record, Refusal,
     TruncationMark, Version, WriteOutcome, mutant,
 };
-use quorate_wire::{CacheFigures, ChainedRecord, PageOutcome, Promise, ReadResult, ResponseBody};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{CacheFigures, ChainedRecord, PageOutcome, Promise, ReadResult};
 
 use crate::answer::{NotServed, PlanError, ReadEnd};
 use crate::caches::Caches;

@@ -2,9 +2,8 @@
 
 use bytes::Bytes;
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Token, Version};
-use quorate_wire::{
-    CombinedProposal, Decision, Delegation, FullIf, Proposal, Purpose, Response, ResponseBody, ScanScope,
-};
+use quorate_wire::internal::{Response, ResponseBody};
+use quorate_wire::{CombinedProposal, Decision, Delegation, FullIf, Proposal, Purpose, ScanScope};
 
 use crate::answer::{ReadEnd, WatchReadResult};
 use crate::client_change::ClientChange;

@@ -13,7 +13,8 @@
 
 use quorate_membership::ReplicaSets;
 use quorate_types::{BucketId, Consistency, Mono, NodeId, PartitionId, mutant};
-use quorate_wire::{Entries, PageOutcome, PageResult, ResponseBody};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{Entries, PageOutcome, PageResult};
 
 use self::merge::{Bounds, ReplicaPage, entry_bytes, merge};
 use crate::context::Context;

@@ -173,7 +173,9 @@ impl Effect {
             },
             machine::Effect::ReadPage { to, handle, ask } => Effect::ReadPage { to, handle, ask },
             machine::Effect::Stamp { handle, above } => Effect::Stamp { handle, above },
-            machine::Effect::Answer { origin, response } => Effect::Answer { origin, response },
+            machine::Effect::Answer { origin, response } => {
+                Effect::Answer { origin, response: response.into() }
+            }
             machine::Effect::Slow(request) => Effect::Slow(request),
             machine::Effect::Hint { target, hint } => Effect::Hint { target, hint },
             _ => return None,

@@ -13,7 +13,8 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_auth::{Action, Principal, Rights, Subject};
 use quorate_transport::tls::Stream;
 use quorate_types::{KeyspaceId, Refusal};
-use quorate_wire::{HandshakeRefusal, Login, RequestBody};
+use quorate_wire::internal::RequestBody;
+use quorate_wire::{HandshakeRefusal, Login};
 use tokio::net::TcpStream;
 
 use crate::node::BoxFuture;
@@ -117,7 +118,7 @@ pub(crate) fn authorize(body: &RequestBody) -> Result<(), Problem> {
         let Some(caller) = caller else { return Ok(()) };
         USER.with(|user| {
             let user = user.as_ref().ok_or_else(|| refused(&HandshakeRefusal::LoginRequired, BASIC))?;
-            let action = Action::of_request(body);
+            let action = Action::of_body(body);
             // Its route is in the audit log already.
             if action.keyspace.is_none() && user.rights(None).contains(action.needs) {
                 return Ok(());

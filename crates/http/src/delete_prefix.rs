@@ -11,7 +11,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use quorate_types::WriteOutcome;
-use quorate_wire::{DeletionQuery, PrefixDeletion, ResponseBody};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{DeletionQuery, PrefixDeletion};
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 

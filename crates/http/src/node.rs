@@ -8,7 +8,8 @@ use std::time::Duration;
 use quorate_status::{ClusterStatus, Fault, FaultAction};
 use quorate_types::internal::Limit;
 use quorate_types::{SpanId, Trace};
-use quorate_wire::{HotKeys, Request, Response, StorageReply, StorageRequest};
+use quorate_wire::internal::{Request, Response};
+use quorate_wire::{HotKeys, StorageReply, StorageRequest};
 use tokio::sync::oneshot;
 
 use crate::feed::Feed;

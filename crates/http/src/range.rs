@@ -5,7 +5,8 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use quorate_commands::{Selection, Slice};
 use quorate_types::{Refusal, WriteOutcome};
-use quorate_wire::{KeyspaceSpec, Program, RequestBody, ResponseBody};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{KeyspaceSpec, Program};
 
 use crate::frontend::{RequestOptions, Shared};
 use crate::params::{self, Params};

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_types::collection::{has_mark, type_name};
 use quorate_types::internal::Cause;
 use quorate_types::{CausalContext, Consistency, KeyspaceId, ReadOutcome, Record};
-use quorate_wire::{RequestBody, ResponseBody};
+use quorate_wire::internal::{RequestBody, ResponseBody};
 
 use crate::accept::{self, Format};
 use crate::context::Seen;
@@ -41,7 +41,10 @@ impl KeyRead {
     }
 
     /// Asks the node.
-    pub(crate) async fn send(&self, frontend: &Frontend) -> Result<quorate_wire::Response, Problem> {
+    pub(crate) async fn send(
+        &self,
+        frontend: &Frontend,
+    ) -> Result<quorate_wire::internal::Response, Problem> {
         let (keyspace, key, level) = (self.keyspace, self.key.clone(), self.level);
         let body = match causal_context(frontend, keyspace, &self.seen) {
             Some(context) => RequestBody::CausalGet { keyspace, key, level, context },
@@ -54,7 +57,7 @@ impl KeyRead {
     pub(crate) async fn response(
         &self,
         frontend: &Frontend,
-        reply: quorate_wire::Response,
+        reply: quorate_wire::internal::Response,
         headers: &HeaderMap,
     ) -> Result<Response, Problem> {
         let names = frontend.node.names();

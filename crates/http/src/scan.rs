@@ -16,7 +16,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use quorate_types::{Consistency, PARTITIONS, PartitionId, Record};
-use quorate_wire::{RequestBody, ResponseBody, ScanQuery, ScanTicket, ScannedPage, Scanner};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{ScanQuery, ScanTicket, ScannedPage, Scanner};
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::Instant;
@@ -53,7 +54,7 @@ struct Scan<'a> {
     deadline_ms: u32,
     left: u64,
     lines: Vec<u8>,
-    pending: FuturesUnordered<BoxFuture<'a, (ScanTicket, Result<quorate_wire::Response, Problem>)>>,
+    pending: FuturesUnordered<BoxFuture<'a, (ScanTicket, Result<quorate_wire::internal::Response, Problem>)>>,
 }
 
 #[derive(Serialize)]

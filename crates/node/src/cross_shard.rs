@@ -7,7 +7,8 @@ use quorate_coordinator::{Origin, RequestTarget, RunnerTicket, WatchRead, WatchR
 use quorate_membership::{Contacts, PartitionSet, Topology};
 use quorate_serial::{Access, Accessed, Route};
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Timestamp, Token, TruncationMark};
-use quorate_wire::{ChangesAsk, ChangesReply, PeerMessage, PlaceId, Request, Work, WorkResult};
+use quorate_wire::internal::Request;
+use quorate_wire::{ChangesAsk, ChangesReply, PeerMessage, PlaceId, Work, WorkResult};
 
 /// The active topology, as shard 0 sends it to the other shards and to the driver.
 #[derive(Clone, Debug, PartialEq)]

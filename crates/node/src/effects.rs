@@ -11,7 +11,8 @@ use quorate_coordinator::Origin;
 use quorate_membership::TopologyInvalid;
 use quorate_store::{Fetch, Hint, HintNumber};
 use quorate_types::{NodeId, prefetch_after};
-use quorate_wire::{ChangeRefused, PeerMessage, Response};
+use quorate_wire::internal::Response;
+use quorate_wire::{ChangeRefused, PeerMessage};
 
 use crate::cross_shard::{CrossShardMessage, Recipient};
 use crate::event::{DialFailure, LinkId, LinkLoss};
@@ -35,16 +36,16 @@ pub struct Effects {
     pub unanswered: Vec<Origin>,
     /// Commands for the hint logs, in order.
     pub hints: Vec<HintCommand>,
-    /// Reads from disk, for any thread; each is answered by [`Event::Fetched`](crate::Event::Fetched).
+    /// Reads from disk, for any thread; each is answered by [`Event::Fetched`](crate::internal::Event::Fetched).
     pub fetches: Vec<Fetch>,
     /// Peers to dial now: a message came from them, but they count as down here.
     pub redial: Vec<NodeId>,
     /// Links to close. No `LinkDown` is needed for them.
     pub close: Vec<LinkId>,
-    /// Messages for other shards of this node, in order, as [`Event::CrossShard`](crate::Event::CrossShard).
+    /// Messages for other shards of this node, in order, as [`Event::CrossShard`](crate::internal::Event::CrossShard).
     pub cross_shard: Vec<(Recipient, CrossShardMessage)>,
     /// The state of the agreement to save, replacing the last one; answered by
-    /// [`Event::TopologySaved`](crate::Event::TopologySaved). Retry if it fails: the agreement waits for it.
+    /// [`Event::TopologySaved`](crate::internal::Event::TopologySaved). Retry if it fails: the agreement waits for it.
     pub topology: Option<TopologyState>,
     /// Peers whose topology was refused, and why: to be logged, each once.
     pub topologies_refused: Vec<(NodeId, TopologyInvalid)>,

@@ -3,7 +3,7 @@
 //! Invariants that the driver keeps:
 //! - a [`LinkId`] identifies one connection and is never reused; `LinkUp` is the first event of a link and `LinkDown`
 //!   the last;
-//! - everything appended by [`Effects::log`](crate::Effects) is answered by `Logged` (in order, cumulative) or by
+//! - everything appended by [`Effects::log`](crate::internal::Effects) is answered by `Logged` (in order, cumulative) or by
 //!   `LogFailed` (once, permanently);
 //! - each `Append` of a hint is counted in one `HintsStored`; each `ReadPage` is answered by one `HintPage` or
 //!   `HintPageFailed`.
@@ -14,7 +14,8 @@ use quorate_coordinator::Origin;
 use quorate_store::disk::Runs;
 use quorate_store::{Fetched, Hint, HintNumber};
 use quorate_types::{Generation, NodeId, SessionId, Trace};
-use quorate_wire::{ClusterReport, LinkEpoch, PeerMessage, Request};
+use quorate_wire::internal::Request;
+use quorate_wire::{ClusterReport, LinkEpoch, PeerMessage};
 
 use crate::cross_shard::CrossShardMessage;
 
@@ -163,7 +164,7 @@ pub enum Event {
         /// The message.
         message: PeerMessage,
     },
-    /// A message from another shard of this node ([`Effects::cross_shard`](crate::Effects::cross_shard)).
+    /// A message from another shard of this node ([`Effects::cross_shard`](crate::internal::Effects::cross_shard)).
     CrossShard {
         /// The sender.
         shard: usize,
@@ -172,7 +173,7 @@ pub enum Event {
     },
     /// For shard 0: the answer of a seed, if the node reaches none of the members that it knows.
     Seed(Box<ClusterReport>),
-    /// The agreement's state `number` is durable ([`Effects::topology`](crate::Effects::topology)).
+    /// The agreement's state `number` is durable ([`Effects::topology`](crate::internal::Effects::topology)).
     TopologySaved {
         /// Its number.
         number: u64,
@@ -217,11 +218,11 @@ pub enum Event {
         /// The node that they are for.
         target: NodeId,
     },
-    /// One of [`Effects::fetches`](crate::Effects::fetches) is done.
+    /// One of [`Effects::fetches`](crate::internal::Effects::fetches) is done.
     Fetched(Box<Fetched>),
     /// A checkpoint or merge is published.
     Runs(Box<Runs>),
-    /// Time passed: send it when [`Shard::next_timer`](crate::Shard::next_timer) is due.
+    /// Time passed: send it when [`Shard::next_timer`](crate::internal::Shard::next_timer) is due.
     Tick,
     /// Refuse new requests; those in flight are finished.
     Drain(Drain),

@@ -90,6 +90,7 @@ mod forwards;
 mod loading;
 mod outcome;
 mod peers;
+mod released;
 mod replica;
 mod report;
 mod requests;
@@ -110,19 +111,25 @@ pub use config::{
 };
 pub use counters::NodeCounters;
 pub use cross_shard::{ActiveTopology, CachePart, CrossShardMessage, Recipient};
-pub use effects::{DownReason, Effects, HintCommand, LogBuffer, LogRecord, PeerChange, TopologyState};
-pub use event::{
-    DialFailure, Direction, Drain, Event, HintBacklog, LinkId, LinkLoss, LinkPeer, TracedRequest,
-};
+pub use effects::{DownReason, HintCommand, LogBuffer, LogRecord, PeerChange, TopologyState};
+pub use event::{DialFailure, Direction, Drain, HintBacklog, LinkId, LinkLoss, LinkPeer, TracedRequest};
 pub use peers::liveness::PeerView;
 pub use quorate_antientropy::RepairConfig;
 pub use quorate_membership::{
     Contacts, Founder, KnownContact, LineageGuard, Placement, ReplicaSets, Saved, Topology, TopologyInvalid,
 };
+pub use released::{Effects, Event, Shard};
 pub use replica::headroom::{Fullness, Shortage};
 pub use replica::log_waits::LogWait;
-pub use shard::Shard;
 pub use slow::{SlowAnswer, Wait, WaitedFor};
 pub use span::{FinishedSpan, Span, SpanKind, SpanOutcome};
 pub use status::{Queue, ShardStatus};
 pub use watches::WatchLoad;
+
+/// The whole shard, which the server and the simulator drive. The released types of the same names wrap a part of it.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::effects::Effects;
+    pub use crate::event::Event;
+    pub use crate::shard::Shard;
+}

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use quorate_types::{Mono, Now, PARTITIONS, PartitionId};
-use quorate_wire::{PeerMessage, Request, RequestBody};
+use quorate_wire::PeerMessage;
+use quorate_wire::internal::{Request, RequestBody};
 
 use crate::context::Context;
 use crate::event::Event;

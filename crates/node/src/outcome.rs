@@ -8,7 +8,8 @@ use quorate_store::log::PartitionMark;
 use quorate_types::{
     BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark,
 };
-use quorate_wire::{Admin, ChangesReply, Promise, Request, ResponseBody, WatchRequest};
+use quorate_wire::internal::{Request, ResponseBody};
+use quorate_wire::{Admin, ChangesReply, Promise, WatchRequest};
 
 use crate::cross_shard::ActiveTopology;
 use crate::waiter::{PeerWrite, ReadKind, Waiter};

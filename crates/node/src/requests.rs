@@ -35,7 +35,8 @@ use quorate_types::internal::Limit;
 use quorate_types::{
     CausalContext, Consistency, Dot, KeyspaceId, Mono, NodeId, Now, Refusal, Sibling, Siblings, Version,
 };
-use quorate_wire::{ExpiryRequest, Request, RequestBody, Response, Target};
+use quorate_wire::internal::{Request, RequestBody, Response};
+use quorate_wire::{ExpiryRequest, Target};
 
 use self::causal::check_context;
 use self::changes::check_program;
@@ -302,6 +303,7 @@ impl Requests {
                 self.queue_change(cx, replica, change);
             }
             RequestBody::Program { key: None, program, .. } => self.begin_keyless(cx, arrival, program)?,
+            RequestBody::Settle { keyspace, .. } => return Err(not_serial(cx, keyspace)),
             RequestBody::Change { keyspace, key, commands, id } => {
                 let head = arrival.head(cx, keyspace, key, None)?;
                 if let Some(change) = self.admit_commands(cx, replica, head, commands, id)? {
@@ -413,11 +415,22 @@ fn is_serial(cx: &Context, body: &RequestBody) -> bool {
         && body.keyspace().is_some_and(|keyspace| cx.topology.is_serial(keyspace))
 }
 
+/// Why a request that needs a serial keyspace is refused in another one.
+#[cold]
+fn not_serial(cx: &Context, keyspace: KeyspaceId) -> Refusal {
+    match cx.topology.current().keyspace(keyspace) {
+        Some(_) => Refusal::Unsupported { what: "this needs a serial keyspace".to_owned() },
+        None => Refusal::UnknownKeyspace,
+    }
+}
+
 /// What the report of a slow request names. Operators' requests are never reported as slow.
 pub(crate) fn target_of(body: &RequestBody) -> Option<RequestTarget> {
     Some(match (body.target(), body) {
         // The programs of a serial keyspace have the key of its journal.
-        (Target::Key(keyspace, key), RequestBody::Program { .. }) if *key == journal_key(keyspace) => {
+        (Target::Key(keyspace, key), RequestBody::Program { .. } | RequestBody::Settle { .. })
+            if *key == journal_key(keyspace) =>
+        {
             RequestTarget::Keyspace
         }
         (Target::Key(_, key), _) => RequestTarget::Key(key.clone()),

@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use quorate_coordinator::{Origin, RunnerTicket};
 use quorate_serial::{Accessed, Caller, Route, SenderEffect, journal_key};
 use quorate_types::{BucketId, Consistency, KeyspaceId, Mono, NodeId, Refusal, Timestamp, TruncationMark};
-use quorate_wire::{PeerMessage, Request, RequestBody, ResponseBody, SerialMessage, Work, WorkResult};
+use quorate_wire::internal::{Request, RequestBody, ResponseBody};
+use quorate_wire::{PeerMessage, SerialMessage, Work, WorkResult};
 
 use self::hosted::Hosted;
 use crate::context::Context;

@@ -311,12 +311,6 @@ impl Shard {
         cx.report.flush_spans(cx.out);
     }
 
-    /// The name of [`Shard::end_tick`] in release 0.1.0.
-    #[deprecated(note = "renamed to `end_tick`")]
-    pub fn end_turn(&mut self, now: Now, out: &mut Effects) {
-        self.end_tick(now, out);
-    }
-
     /// Sets the interpreter for scripts. A shard without one refuses them.
     pub fn set_interpreter(&mut self, interpreter: Box<dyn quorate_coordinator::Interpreter>) {
         self.requests.set_interpreter(interpreter);

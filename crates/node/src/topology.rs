@@ -18,7 +18,8 @@ use quorate_store::LostValue;
 use quorate_types::{
     BucketId, KeyspaceId, NodeId, PARTITIONS, PartitionId, Refusal, Timestamp, Token, mutant,
 };
-use quorate_wire::{LOCAL_READ_MARK, RequestBody, Target};
+use quorate_wire::internal::RequestBody;
+use quorate_wire::{LOCAL_READ_MARK, Target};
 
 use self::inventories::Inventories;
 use crate::checks::{check_key, wrong_shard};

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use quorate_commands::{Args, Error, Parse, Reply, Spec};
 use quorate_types::Token;
-use quorate_wire::{Broadcast, RequestBody};
+use quorate_wire::Broadcast;
+use quorate_wire::internal::RequestBody;
 
 use crate::context::Context;
 use crate::effects::{DriverRequest, Effects};

@@ -4,7 +4,8 @@
 
 use quorate_commands::{Atomic, Format, failure};
 use quorate_types::{Refusal, WriteOutcome};
-use quorate_wire::{Command, CommandResult, ResponseBody};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{Command, CommandResult};
 
 use crate::encode::Writer;
 use crate::outcome;

@@ -28,7 +28,7 @@ use quorate_auth::{Rights, Users};
 use quorate_commands::Args;
 use quorate_types::internal::Limit;
 use quorate_types::{KeyspacePolicy, Mono, Now};
-use quorate_wire::Response;
+use quorate_wire::internal::Response;
 
 use crate::call::{Call, Value};
 use crate::command_stats::CommandTotals;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_types::{Consistency, KeyspacePolicy, Now, Token};
-use quorate_wire::{Request, RequestBody};
+use quorate_wire::internal::{Request, RequestBody};
 
 use crate::cluster::ClusterMap;
 use crate::command_stats::{CommandTotals, Label};

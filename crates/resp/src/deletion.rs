@@ -19,7 +19,8 @@ use bytes::Bytes;
 use quorate_types::{
     Consistency, KeyspacePolicy, ReadOutcome, ReadRepairPolicy, Refusal, Version, WriteOutcome,
 };
-use quorate_wire::{Command, Condition, RequestBody, ResponseBody};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Command, Condition};
 
 use crate::outcome;
 use crate::request_options::RequestOptions;

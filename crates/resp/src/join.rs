@@ -11,9 +11,10 @@
 
 use quorate_types::WriteOutcome;
 use quorate_types::collection::has_mark;
+use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{
     Changed, Command, CommandError, CommandResult, Executed, ExpiryRequest, Instruction, Output, Program,
-    RequestBody, ResponseBody, Writes,
+    Writes,
 };
 
 /// The most bytes of commands in a joined change or program.

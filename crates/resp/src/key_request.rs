@@ -6,9 +6,8 @@ use bytes::Bytes;
 use quorate_commands::{Part, Read, Reply};
 use quorate_types::collection::has_mark;
 use quorate_types::{KeyspaceId, ReadOutcome, Record, Version, WriteOutcome};
-use quorate_wire::{
-    Command, CommandResult, CopyView, Executed, ExpiryRequest, Explanation, RequestBody, ResponseBody, Watch,
-};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Command, CommandResult, CopyView, Executed, ExpiryRequest, Explanation, Watch};
 
 use crate::operation::Operation;
 use crate::order::Mode;

@@ -18,7 +18,8 @@ use bytes::Bytes;
 use quorate_auth::{Principal, Rights};
 use quorate_commands::{Code, Error, Reason, Reply, Script};
 use quorate_types::KeyspaceId;
-use quorate_wire::{Instruction, Output, Program, RequestBody};
+use quorate_wire::internal::RequestBody;
+use quorate_wire::{Instruction, Output, Program};
 
 use crate::effects::{AccessEvent, Names};
 use crate::script_cache::{KeyUse, ScriptCache, Sha1, sha1};

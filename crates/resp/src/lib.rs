@@ -79,6 +79,7 @@ mod pipeline;
 mod program;
 mod purges;
 mod push;
+mod released;
 mod rename;
 mod request_options;
 mod scan;
@@ -98,8 +99,7 @@ mod wait;
 
 pub use cluster::{ClusterEndpoint, ClusterMap};
 pub use command_stats::{CommandStats, CommandTotals};
-pub use connection::Connection;
-pub use effects::{AccessEvent, ClientFilter, Counts, DriverReply, DriverRequest, Effects, Names};
+pub use effects::{AccessEvent, ClientFilter, Counts, DriverReply, DriverRequest, Names};
 pub use encode::{Proto, Writer};
 pub use held_messages::HeldMessages;
 pub use info::{expired_counter, expiring_counter};
@@ -109,6 +109,7 @@ pub use program::broadcast_of;
 pub use purges::PurgeHorizon;
 pub use push::Push;
 pub use quorate_commands::may_block;
+pub use released::{Connection, Effects};
 pub use script_cache::ScriptCache;
 pub use settings::{ClientInfo, ClientType, DatacenterSettings, Peer, REDIS_VERSION, ServerInfo, Settings};
 pub use slow_commands::SlowCommands;
@@ -117,3 +118,10 @@ pub use subscriptions::{Confirmation, SubscriptionChange, Subscriptions};
 /// The former name of [`ServerInfo`].
 #[deprecated(note = "renamed to `ServerInfo`")]
 pub type About = ServerInfo;
+
+/// The whole connection, which the server and the simulator drive. The released types of the same names wrap a part of it.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::connection::Connection;
+    pub use crate::effects::Effects;
+}

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_auth::{Action, Decision, Principal, Rights, Subject, Users};
 use quorate_commands::{Code, Error};
 use quorate_types::KeyspaceId;
-use quorate_wire::RequestBody;
+use quorate_wire::internal::RequestBody;
 
 use crate::effects::{AccessEvent, Effects, Names};
 use crate::settings::Settings;
@@ -166,7 +166,7 @@ impl Login {
         if self.unaudited.contains(Rights::READ_WRITE) {
             return Ok(());
         }
-        let action = Action::of_request(change);
+        let action = Action::of_body(change);
         let is_allowed = |user: &Principal| !matches!(user.decide(&action), Decision::Deny { .. });
         if self.user.as_ref().is_some_and(is_allowed) {
             return Ok(());

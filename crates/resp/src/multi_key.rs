@@ -10,7 +10,8 @@ use quorate_commands::OwnedArgs;
 use quorate_types::collection::has_mark;
 use quorate_types::internal::Limit;
 use quorate_types::{Token, key_to_text};
-use quorate_wire::{ExpiryRequest, Publication, RequestBody};
+use quorate_wire::internal::RequestBody;
+use quorate_wire::{ExpiryRequest, Publication};
 
 use crate::deletion::{AtomicPlan, Deletion};
 use crate::effects::Counts;

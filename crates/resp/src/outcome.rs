@@ -14,7 +14,8 @@
 use quorate_commands::{Code, Error};
 use quorate_types::internal::Cause;
 use quorate_types::{ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::{PageOutcome, ResponseBody};
+use quorate_wire::PageOutcome;
+use quorate_wire::internal::ResponseBody;
 
 /// The error for `body`, if it is a failure.
 pub(crate) fn error(body: &ResponseBody) -> Option<String> {

@@ -68,11 +68,15 @@ pub(crate) enum Work {
     /// A scan or status request that waits for earlier commands.
     Deferred(Box<Work>),
     /// An operation and its first request, which wait for all earlier commands.
-    DeferredOne(Box<(KeyRequest, quorate_wire::RequestBody)>),
+    DeferredOne(Box<(KeyRequest, quorate_wire::internal::RequestBody)>),
     /// A scan.
     Scan(Box<Scan>),
     /// A request for the node's status, on a node that replaces `taken_over` others.
-    Status { reply: StatusReply, taken_over: usize, answer: Option<Box<quorate_wire::ResponseBody>> },
+    Status {
+        reply: StatusReply,
+        taken_over: usize,
+        answer: Option<Box<quorate_wire::internal::ResponseBody>>,
+    },
     /// A request to the driver that waits for earlier commands.
     DeferredDriver(Box<DriverRequest>, ReplyFormat),
     /// A request to the driver, and its encoded reply.
@@ -95,7 +99,7 @@ pub(crate) enum Flush {
     /// Waits for earlier commands.
     Waiting,
     Sent,
-    Answered(Box<quorate_wire::ResponseBody>),
+    Answered(Box<quorate_wire::internal::ResponseBody>),
 }
 
 /// The format of a driver reply.

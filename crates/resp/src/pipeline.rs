@@ -21,7 +21,8 @@ use bytes::{Bytes, BytesMut};
 use quorate_commands::Reply;
 use quorate_types::collection::has_mark;
 use quorate_types::{Mono, ReadOutcome, Refusal, WriteOutcome};
-use quorate_wire::{CommandResult, Output, Request, RequestBody, Response, ResponseBody, Watch};
+use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
+use quorate_wire::{CommandResult, Output, Watch};
 
 use crate::context::Context;
 use crate::effects::Effects;

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use quorate_types::{CausalContext, Consistency, KeyspaceId, Version};
-use quorate_wire::{Command, ExpiryRequest, Program, RequestBody, SENT_ONCE};
+use quorate_wire::internal::RequestBody;
+use quorate_wire::{Command, ExpiryRequest, Program, SENT_ONCE};
 
 /// Keyspace, levels and version of requests.
 #[derive(Clone, Copy, Debug)]

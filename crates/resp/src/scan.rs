@@ -17,7 +17,8 @@ use quorate_commands::{PATTERN_TOO_SLOW, glob};
 use quorate_types::collection::type_name;
 use quorate_types::internal::Limit;
 use quorate_types::{Consistency, KeyspaceId, Mono, PageStart, PartitionId, Record, Token};
-use quorate_wire::{Entries, RequestBody, ResponseBody, ScanQuery, ScanTicket, ScannedPage, Scanner};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Entries, ScanQuery, ScanTicket, ScannedPage, Scanner};
 
 use crate::cursor::Cursor;
 use crate::effects::Counts;

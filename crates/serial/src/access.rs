@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use quorate_commands::Stored;
 use quorate_types::{ReadOutcome, Refusal, Timestamp, Version, WriteOutcome};
-use quorate_wire::{PageOutcome, RequestBody, ResponseBody, WorkResult};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{PageOutcome, WorkResult};
 
 /// An operation on records.
 #[derive(Clone, Debug, PartialEq, Eq)]

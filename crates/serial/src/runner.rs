@@ -32,7 +32,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::Environment;
 use quorate_types::{KeyspaceId, Mono, NodeId, Now, Refusal, Timestamp, Version, mutant};
-use quorate_wire::{Batch, BatchId, BatchReply, CommandResult, ResponseBody, Work, WorkResult};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{Batch, BatchId, BatchReply, CommandResult, Work, WorkResult};
 
 use self::announcements::Announcements;
 use self::inbox::Inbox;

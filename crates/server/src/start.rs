@@ -23,7 +23,8 @@ use std::sync::mpsc;
 
 use quorate_http::Frontend;
 use quorate_http::NodeEvent;
-use quorate_node::{AgreementStart, Shard, Topology};
+use quorate_node::internal::Shard;
+use quorate_node::{AgreementStart, Topology};
 use quorate_store::Store;
 use quorate_store::disk::{
     self, Catalog, Checkpoints, DiskSpace, FirstTopology, Manifest, OpenOptions, Opened, SpaceLimits,

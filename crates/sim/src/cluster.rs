@@ -10,7 +10,7 @@
 //! replicas return as events, and the tick that completes the quorum answers the client.
 //!
 //! [`Cluster`] holds the parts and passes results between them. Each part owns its state: `links` the network, `replica`
-//! the machines and their processes, `client` the responses, and `invariants` what the checks have seen.
+//! the machines and their processes, `responses` the answers to clients, and `invariants` what the checks have seen.
 
 mod backups;
 mod bandwidth;
@@ -32,6 +32,7 @@ mod members;
 pub mod probe;
 mod process;
 mod replica;
+pub(crate) mod responses;
 mod run_files;
 mod spec;
 mod storage;
@@ -40,7 +41,8 @@ mod tasks;
 use std::fmt;
 use std::time::Duration;
 
-use quorate_node::{Effects, Topology};
+use quorate_node::Topology;
+use quorate_node::internal::Effects;
 use quorate_store::DiskError;
 use quorate_transport::memory::{LinkFaults, Network};
 use quorate_types::{Mono, NodeId};
@@ -55,9 +57,9 @@ use crate::random::Streams;
 pub use crate::released::cluster::*;
 pub use capacity::Capacity;
 use changes::Changes;
-use client::Clients;
 pub(crate) use client::put_body;
 pub use client::{ClientResponse, WriteResult};
+pub(crate) use control::SESSION;
 pub use datacenters::Datacenters;
 pub use disks::DiskImage;
 pub(crate) use disks::{files, is_run};
@@ -75,6 +77,7 @@ use probe::Probe;
 pub(crate) use process::RESERVE_BYTES;
 use process::{Process, Start};
 use replica::Replicas;
+use responses::Clients;
 use run_files::{schedule_interval, schedule_space_check};
 pub(crate) use spec::{CACHE_BYTES_MAX, REPAIR_INTERVAL_MS, WATCH_BYTES_MAX};
 pub use spec::{ClusterSpec, KeyspaceSpec, Tuning};

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_coordinator::{CoordinatorConfig, KeyspacePolicy};
-use quorate_node::{Direction, Effects, Event, LinkId, LinkLoss, LinkPeer, Shard, ShardConfig};
+use quorate_node::internal::{Effects, Event, Shard};
+use quorate_node::{Direction, LinkId, LinkLoss, LinkPeer, ShardConfig};
 use quorate_ring::Ring;
 use quorate_store::{Store, StoreConfig};
 use quorate_types::{Generation, KeyspaceId, Mono, NodeId, Now, Timestamp};

@@ -1,8 +1,10 @@
-//! The names of earlier releases. Each module here is re-exported by the one of the same name.
+//! The names and shapes of earlier releases. Each inline module here is re-exported by the one of the same name.
 //!
 //! An enum is re-exported, without a warning, because its variants can't be imported through a type alias.
 
 #![allow(missing_docs, deprecated)]
+
+pub mod requests;
 
 use std::ops::Range;
 

@@ -43,7 +43,8 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_types::Mono;
-use quorate_wire::{Entries, PageOutcome, Response, ResponseBody};
+use quorate_wire::internal::{Response, ResponseBody};
+use quorate_wire::{Entries, PageOutcome};
 
 use crate::observe::{Observer, RunEvent};
 use crate::plan::{Action, ClientRequest, Condition, FIRST_RELAY_CLIENT, Plan, RequestKind};
@@ -265,7 +266,7 @@ impl<'a> Run<'a> {
 
     /// Passes each new answer to the client that has asked.
     fn take_answers(&mut self) {
-        for mut answer in self.cx.cluster.take_responses() {
+        for mut answer in self.cx.cluster.drain_responses() {
             if self.bursts.on_answer(&mut self.cx, &answer)
                 || self.redis.on_answer(&mut self.cx, &answer)
                 || self.caches.on_answer(&self.cx, &answer)

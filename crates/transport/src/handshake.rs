@@ -10,9 +10,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_wire::internal::{Message, Messages, decode};
 use quorate_wire::{
-    HandshakeRefusal, Hello, HelloReply, Lineage, Login, Message, Messages, Welcome, WireError, decode,
-    handshake_frame, handshake_frame_with_lineage, hello_frame,
+    HandshakeRefusal, Hello, HelloReply, Lineage, Login, Welcome, WireError, handshake_frame,
+    handshake_frame_with_lineage, hello_frame,
 };
 
 use crate::{Connection, TransportError};
@@ -165,7 +166,7 @@ async fn first_frame(
 }
 
 fn unexpected(message: &Message, expected: &'static str) -> TransportError {
-    WireError::Unexpected { kind: message.kind(), expected }.into()
+    WireError::Unexpected { kind: message.kind().into(), expected }.into()
 }
 
 /// The former name of [`initiate`].

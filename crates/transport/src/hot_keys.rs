@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use quorate_types::{ClusterId, NodeId};
+use quorate_wire::internal::decode;
 use quorate_wire::{
     Hello, HotKeys, Login, PROTOCOL_HOT_KEYS, PROTOCOL_MAX, PROTOCOL_MIN, Role, StorageFailure, StorageReply,
-    StorageRequest, decode, frame_of,
+    StorageRequest, frame_of,
 };
 
 use crate::{Transport, TransportError, handshake};

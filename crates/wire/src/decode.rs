@@ -14,9 +14,9 @@ use bytes::Bytes;
 
 use self::body::Body;
 use crate::frame::{FRAME_HEADER_BYTES, FRAME_VERSION, MESSAGE_HEADER_BYTES, PREFIX_BYTES};
+use crate::internal::{Kind, Message};
 use crate::lineage::LINEAGE_HEADER;
-use crate::message::{COMMANDS_TYPE, Later, REPLIES_TYPE};
-use crate::{Kind, Lineage, Message, WireError};
+use crate::{Lineage, WireError};
 
 /// The messages of `frame`, which is a whole frame with its header.
 ///
@@ -64,7 +64,7 @@ impl Messages {
             return Ok(None);
         }
         let (kind, body) = split_message(&self.frame[self.at..])?;
-        let message = Body { kind, frame: &self.frame, rest: body }.message(self.frame[self.at])?;
+        let message = Body { kind, frame: &self.frame, rest: body }.message()?;
         self.at += MESSAGE_HEADER_BYTES + body.len();
         Ok(Some(message))
     }
@@ -86,14 +86,9 @@ fn split_message(rest: &[u8]) -> Result<(Kind, &[u8]), WireError> {
 
 /// The kind of a message that begins with these bytes, if this build reads it.
 fn known_kind(byte: u8, version: u8) -> Result<Kind, WireError> {
-    let later = || match byte {
-        COMMANDS_TYPE => Some(Kind::Request),
-        REPLIES_TYPE => Some(Kind::Response),
-        _ => Later::of_byte(byte).map(Later::kind),
-    };
-    let kind = Kind::of_byte(byte).or_else(later).ok_or(WireError::UnknownType { found: byte })?;
+    let kind = Kind::of_byte(byte).ok_or(WireError::UnknownType { found: byte })?;
     if version != kind.version() {
-        return Err(WireError::UnknownVersion { kind, found: version, known: kind.version() });
+        return Err(WireError::UnknownVersion { kind: kind.into(), found: version, known: kind.version() });
     }
     Ok(kind)
 }

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use quorate_types::{KeyspaceId, Receipt, Record, Version};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::{Command, Executed, Program, ResponseBody};
+use crate::internal::ResponseBody;
+use crate::{Command, Executed, Program};
 
 /// A change or a program of a client of the sender.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -15,7 +15,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PartitionId, WriteOutcome};
 
-use crate::{PageOutcome, RequestBody, ResponseBody, ScanQuery, ScanTicket, Scanner};
+use crate::internal::{RequestBody, ResponseBody};
+use crate::{PageOutcome, ScanQuery, ScanTicket, Scanner};
 
 /// The records of one page.
 const PAGE_LIMIT: u32 = 1_000;

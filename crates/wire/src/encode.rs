@@ -2,14 +2,12 @@
 
 use bytes::BytesMut;
 use postcard::ser_flavors::Flavor;
-use quorate_types::Trace;
+use quorate_types::{KeyspaceId, Trace};
 use serde::Serialize;
 
-use crate::message::{COMMANDS_TYPE, REPLIES_TYPE};
-use crate::{
-    Hello, HelloReply, Instruction, Kind, Login, Message, PeerMessage, Request, RequestBody, Response,
-    ResponseBody, StorageReply, StorageRequest, Traced,
-};
+use crate::internal::{Kind, Message, Request, RequestBody, Response, ResponseBody};
+use crate::request::settle;
+use crate::{Hello, HelloReply, Instruction, Login, PeerMessage, StorageReply, StorageRequest, Traced};
 
 /// A message that can be pushed into a frame.
 pub trait Encode: sealed::Body {}
@@ -58,9 +56,6 @@ pub(crate) mod sealed {
     /// A message's kind and the encoder of its body.
     pub trait Body {
         fn body_kind(&self) -> Kind;
-        fn body_type(&self) -> u8 {
-            self.body_kind() as u8
-        }
         fn body(&self, out: &mut BoundedBuffer<'_>) -> postcard::Result<()>;
     }
 }
@@ -83,31 +78,39 @@ whole!(Hello, HelloReply, Login, StorageRequest, StorageReply);
 
 impl sealed::Body for Request {
     fn body_kind(&self) -> Kind {
-        Kind::Request
+        self.kind()
     }
 
-    fn body_type(&self) -> u8 {
-        if matches!(self.body, RequestBody::Program { .. }) { COMMANDS_TYPE } else { Kind::Request as u8 }
-    }
-
-    /// Of a program, only the commands are sent, so that a client can't claim permissions.
     fn body(&self, out: &mut BoundedBuffer<'_>) -> postcard::Result<()> {
-        let RequestBody::Program { keyspace, program, .. } = &self.body else { return out.put(self) };
-        out.put(&(self.number, self.time_left_ms, keyspace, program.instructions.len()))?;
-        program.instructions.iter().try_for_each(|instruction| match instruction {
-            Instruction::Command(buffer, spans) => out.put(&(buffer, spans)),
-            _ => Err(postcard::Error::SerdeSerCustom),
-        })
+        match self.body {
+            RequestBody::Program { keyspace, ref program, .. } => {
+                commands_body(self, keyspace, &program.instructions, out)
+            }
+            RequestBody::Settle { keyspace, pause_ms, .. } => {
+                commands_body(self, keyspace, &[settle::command(pause_ms)], out)
+            }
+            _ => out.put(self),
+        }
     }
+}
+
+/// Of a program, only the commands are sent, so that a client can't claim permissions.
+fn commands_body(
+    request: &Request,
+    keyspace: KeyspaceId,
+    commands: &[Instruction],
+    out: &mut BoundedBuffer<'_>,
+) -> postcard::Result<()> {
+    out.put(&(request.number, request.time_left_ms, keyspace, commands.len()))?;
+    commands.iter().try_for_each(|instruction| match instruction {
+        Instruction::Command(buffer, spans) => out.put(&(buffer, spans)),
+        _ => Err(postcard::Error::SerdeSerCustom),
+    })
 }
 
 impl sealed::Body for Response {
     fn body_kind(&self) -> Kind {
-        Kind::Response
-    }
-
-    fn body_type(&self) -> u8 {
-        if matches!(self.body, ResponseBody::Executed(_)) { REPLIES_TYPE } else { Kind::Response as u8 }
+        self.kind()
     }
 
     fn body(&self, out: &mut BoundedBuffer<'_>) -> postcard::Result<()> {
@@ -119,10 +122,6 @@ impl sealed::Body for Response {
 }
 
 impl sealed::Body for PeerMessage {
-    fn body_type(&self) -> u8 {
-        self.type_byte()
-    }
-
     fn body_kind(&self) -> Kind {
         self.kind()
     }
@@ -213,17 +212,17 @@ fn traced_body(traced: &Traced, out: &mut BoundedBuffer<'_>) -> postcard::Result
 }
 
 impl sealed::Body for Message {
-    fn body_type(&self) -> u8 {
-        match self {
-            Message::Peer(message) => message.type_byte(),
-            Message::Request(message) => message.body_type(),
-            Message::Response(message) => message.body_type(),
-            _ => self.kind() as u8,
-        }
-    }
-
     fn body_kind(&self) -> Kind {
-        self.kind()
+        match self {
+            Message::Hello(message) => message.body_kind(),
+            Message::HelloReply(message) => message.body_kind(),
+            Message::Login(message) => message.body_kind(),
+            Message::Peer(message) => message.body_kind(),
+            Message::Request(message) => message.body_kind(),
+            Message::Response(message) => message.body_kind(),
+            Message::StorageRequest(message) => message.body_kind(),
+            Message::StorageReply(message) => message.body_kind(),
+        }
     }
 
     fn body(&self, out: &mut BoundedBuffer<'_>) -> postcard::Result<()> {

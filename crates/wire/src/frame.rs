@@ -62,14 +62,17 @@ impl FrameWriter {
             self.buffer.truncate(frame_bytes);
         }
         pushed.map_err(|_| match frame_bytes {
-            0 => WireError::MessageTooLarge { kind: message.body_kind(), bytes_max: self.bytes_max as u64 },
+            0 => WireError::MessageTooLarge {
+                kind: message.body_kind().into(),
+                bytes_max: self.bytes_max as u64,
+            },
             bytes => WireError::FrameFull { bytes: bytes as u64 },
         })
     }
 
     fn push_message(&mut self, message: &impl Encode) -> postcard::Result<()> {
         let kind = message.body_kind();
-        self.buffer.put_slice(&[message.body_type(), kind.version(), 0, 0, 0, 0]);
+        self.buffer.put_slice(&[kind as u8, kind.version(), 0, 0, 0, 0]);
         let body_at = self.buffer.len();
         message.body(&mut BoundedBuffer { buffer: &mut self.buffer, bytes_max: self.bytes_max })?;
         let body_bytes = (self.buffer.len() - body_at) as u32;
@@ -122,8 +125,10 @@ pub fn handshake_frame_with_lineage(message: &impl Encode, lineage: &Lineage) ->
     let mut writer = FrameWriter::new(HANDSHAKE_BYTES_MAX);
     writer.push(message)?;
     let mut room = vec![0; HANDSHAKE_BYTES_MAX.saturating_sub(writer.bytes_len() + MESSAGE_HEADER_BYTES)];
-    let too_large =
-        WireError::MessageTooLarge { kind: message.body_kind(), bytes_max: HANDSHAKE_BYTES_MAX as u64 };
+    let too_large = WireError::MessageTooLarge {
+        kind: message.body_kind().into(),
+        bytes_max: HANDSHAKE_BYTES_MAX as u64,
+    };
     let body = postcard::to_slice(lineage, &mut room).map_err(|_| too_large)?;
     writer
         .buffer

@@ -81,6 +81,7 @@ mod peer;
 mod program;
 mod proposal;
 mod reading;
+mod released;
 mod repair;
 mod repair_view;
 mod replication;
@@ -114,7 +115,6 @@ pub use changed_keys::{
 pub use cluster_change::ClusterChange;
 pub use confirm::{ConfirmReads, UnconfirmedRead};
 pub use datacenter_view::{DatacenterView, Datacenters};
-pub use decode::{Messages, decode};
 pub use delegation::{Decision, Delegation};
 pub use deletion::{DeletionCounts, DeletionQuery, DeletionTicket, PrefixDeletion};
 pub use dots::{DotRequest, IssuedDot};
@@ -138,7 +138,6 @@ pub use hot_keys::{BusyKey, HotKeys, KeyName, LargeKey};
 pub use keyspace::{Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME};
 pub use lineage::Lineage;
 pub use login::Login;
-pub use message::{Kind, Message};
 pub use peer::{MarkArrival, PeerMessage};
 pub use program::{Executed, Instruction, Output, Program, Publication, Script, Watch, Writes};
 pub use proposal::{
@@ -146,6 +145,7 @@ pub use proposal::{
 };
 pub use quorate_types::KeyspaceSettings;
 pub use reading::{Entries, FURTHER_PARTITIONS_MAX, FullIf, PageResult, ReadDigest, ReadResult, ScanScope};
+pub use released::{Kind, Message, Request, RequestBody, Response, ResponseBody, decode};
 pub use repair::{
     BucketSummary, Compare, CompareSum, Difference, DifferenceKind, Inventory, Outline, OutlineRequest,
     Outlined, Stage,
@@ -153,9 +153,9 @@ pub use repair::{
 pub use repair_view::{DifferingPartition, DifferingReplica, KeyspaceRepair, RepairView};
 pub use replication::{Acks, BatchRange, LinkEpoch, PartialBatch, Purpose, ReplicaWrite, WriteBatch};
 pub use reply::Reply;
+pub use request::ExpiryRequest;
 pub use request::description::{Target, Verb};
-pub use request::{ExpiryRequest, Request, RequestBody};
-pub use response::{PageOutcome, Response, ResponseBody};
+pub use response::PageOutcome;
 pub use ring_view::{Capacity, RingKeyspace, RingNode, RingView};
 pub use room::Room;
 pub use scanner::{ScanQuery, ScanTicket, ScannedPage, Scanner};
@@ -175,3 +175,13 @@ pub use watch::{
     CURSOR_BYTES_MAX, ResetReason, WatchEvent, WatchFilter, WatchQuery, WatchRequest, WatchStart, Watched,
 };
 pub use watcher::Watcher;
+
+/// The requests, responses and messages that Quorate itself uses. Unlike the released types of the same names, they may grow.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::decode::{Messages, decode};
+    pub use crate::message::{Kind, Message};
+    pub use crate::request::settle::settle_bytes;
+    pub use crate::request::{Request, RequestBody};
+    pub use crate::response::{Response, ResponseBody};
+}

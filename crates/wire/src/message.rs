@@ -5,55 +5,28 @@
 //! - the version of a kind changes when a byte of its body changes its meaning; fields are never added in place,
 //!   enum variants never reordered (postcard is not self-describing).
 
-use std::fmt;
+use crate::encode::sealed::Body;
+use crate::internal::{Request, RequestBody, Response, ResponseBody};
+use crate::{Hello, HelloReply, Login, PeerMessage, StorageReply, StorageRequest, WireError, handshake};
 
-use crate::{
-    Hello, HelloReply, Login, PeerMessage, Request, Response, StorageReply, StorageRequest, WireError,
-    handshake,
-};
-
-/// Defines [`Kind`] and the mappings to it from one table: variants of [`Message`], then those of [`PeerMessage`], then
-/// the [`Later`] ones.
+/// Defines [`Kind`] from one table: the messages of handshakes and clients, then the variants of [`PeerMessage`].
 macro_rules! kinds {
-    ($($name:ident = $byte:literal),*; $($peer:ident = $peer_byte:literal),*; $($later:ident = $later_byte:literal like $like:ident,)*) => {
-        /// The type byte of a message. Those that were added with protocol 7 or later have the kind of a related message.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    ($($name:ident = $byte:literal),*; $($peer:ident = $peer_byte:literal,)*) => {
+        /// The type byte of a message.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[repr(u8)]
         pub enum Kind {
-            $(#[doc = concat!("[`", stringify!($name), "`].")] $name = $byte,)*
+            $(#[doc = concat!("`", stringify!($name), "`.")] $name = $byte,)*
             $(#[doc = concat!("[`PeerMessage::", stringify!($peer), "`].")] $peer = $peer_byte,)*
         }
 
-        /// The type byte of a message that is newer than [`Kind`], which programs may match without a wildcard.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[repr(u8)]
-        pub(crate) enum Later {
-            $($later = $later_byte,)*
-        }
-
-        impl Later {
-            pub(crate) fn of_byte(byte: u8) -> Option<Later> {
+        impl Kind {
+            /// The kind whose type byte is `byte`, if this build knows it.
+            pub fn of_byte(byte: u8) -> Option<Kind> {
                 match byte {
-                    $($later_byte => Some(Later::$later),)*
+                    $($byte => Some(Kind::$name),)*
+                    $($peer_byte => Some(Kind::$peer),)*
                     _ => None,
-                }
-            }
-
-            pub(crate) fn kind(self) -> Kind {
-                match self {
-                    $(Later::$later => Kind::$like,)*
-                }
-            }
-        }
-
-        const KINDS: &[Kind] = &[$(Kind::$name,)* $(Kind::$peer,)*];
-
-        impl Message {
-            /// Its type.
-            pub fn kind(&self) -> Kind {
-                match self {
-                    $(Message::$name(_) => Kind::$name,)*
-                    Message::Peer(message) => message.kind(),
                 }
             }
         }
@@ -63,14 +36,6 @@ macro_rules! kinds {
             pub fn kind(&self) -> Kind {
                 match self {
                     $(PeerMessage::$peer { .. } => Kind::$peer,)*
-                    $(PeerMessage::$later { .. } => Kind::$like,)*
-                }
-            }
-
-            pub(crate) fn type_byte(&self) -> u8 {
-                match self {
-                    $(PeerMessage::$later { .. } => Later::$later as u8,)*
-                    _ => self.kind() as u8,
                 }
             }
         }
@@ -82,7 +47,8 @@ kinds! {
     Hello = 1, HelloReply = 2,
     Request = 32, Response = 33,
     Login = 42,
-    StorageRequest = 44, StorageReply = 45;
+    StorageRequest = 44, StorageReply = 45,
+    Commands = 96, Replies = 97;
 
     Ping = 16, Pong = 17,
     Writes = 18, Acks = 19,
@@ -107,18 +73,28 @@ kinds! {
     Identical = 61,
     ProposeCombined = 62, Accepted = 63,
     ConfirmReads = 64, ReadsConfirmed = 65,
-    Changes = 66, Changed = 67;
-
-    Resume = 80 like Truncate, Resumed = 81 like Truncated,
-    Delegate = 82 like Propose, Decided = 83 like ProposeReply,
-    ValueSizes = 84 like Room,
-    Serial = 85 like Propose,
+    Changes = 66, Changed = 67,
+    Resume = 80, Resumed = 81,
+    Delegate = 82, Decided = 83,
+    ValueSizes = 84,
+    Serial = 85,
 }
 
-/// The type byte of a [`Request`] with a program, which [`RequestBody`](crate::RequestBody) can't encode.
-pub(crate) const COMMANDS_TYPE: u8 = 96;
-/// The type byte of a [`Response`] with the result of a program.
-pub(crate) const REPLIES_TYPE: u8 = 97;
+impl Request {
+    /// Its type. A program has one of its own, which has no room for permissions.
+    pub(crate) fn kind(&self) -> Kind {
+        match self.body {
+            RequestBody::Program { .. } | RequestBody::Settle { .. } => Kind::Commands,
+            _ => Kind::Request,
+        }
+    }
+}
+
+impl Response {
+    pub(crate) fn kind(&self) -> Kind {
+        if matches!(self.body, ResponseBody::Executed(_)) { Kind::Replies } else { Kind::Response }
+    }
+}
 
 impl PeerMessage {
     /// The first protocol in which a node can decode it.
@@ -155,24 +131,13 @@ impl PeerMessage {
 }
 
 impl Kind {
-    /// The kind whose type byte is `byte`, if this build knows it.
-    pub fn of_byte(byte: u8) -> Option<Kind> {
-        KINDS.iter().copied().find(|kind| *kind as u8 == byte)
-    }
-
     /// The version of its body that this build writes and reads.
     pub fn version(self) -> u8 {
         match self {
             // 2: the level LINEARIZABLE, its refusals, and the queried in a receipt.
-            Kind::Request | Kind::Response => 2,
+            Kind::Request | Kind::Response | Kind::Commands | Kind::Replies => 2,
             _ => 1,
         }
-    }
-}
-
-impl fmt::Display for Kind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(self, f)
     }
 }
 
@@ -197,6 +162,13 @@ pub enum Message {
     StorageReply(StorageReply),
 }
 
+impl Message {
+    /// Its type.
+    pub fn kind(&self) -> Kind {
+        self.body_kind()
+    }
+}
+
 macro_rules! try_from_message {
     ($variant:ident, $type:ty, $expected:literal) => {
         impl TryFrom<Message> for $type {
@@ -205,7 +177,7 @@ macro_rules! try_from_message {
             fn try_from(message: Message) -> Result<Self, WireError> {
                 match message {
                     Message::$variant(message) => Ok(message),
-                    other => Err(WireError::Unexpected { kind: other.kind(), expected: $expected }),
+                    other => Err(WireError::Unexpected { kind: other.kind().into(), expected: $expected }),
                 }
             }
         }

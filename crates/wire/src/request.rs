@@ -7,6 +7,7 @@
 //!   configuration may be lower and is the node's to check.
 
 pub(crate) mod description;
+pub(crate) mod settle;
 
 use bytes::Bytes;
 use quorate_types::{
@@ -217,7 +218,8 @@ pub enum RequestBody<B = Bytes> {
         /// The id of the watch.
         id: u64,
     },
-    /// Runs a program atomically, at most once. It has a message type of its own, and must stay the last variant so that it takes no number.
+    /// Runs a program atomically, at most once. This and `Settle` have a message type of their own. They must stay the last
+    /// variants, so that they take no number.
     #[serde(skip)]
     Program {
         /// The keyspace.
@@ -226,6 +228,17 @@ pub enum RequestBody<B = Bytes> {
         key: Option<B>,
         /// The program.
         program: Box<Program>,
+    },
+    /// Waits until all earlier writes of a serial keyspace are in their records, and holds later ones back, for a backup. The answer
+    /// is an [`Executed`](crate::Executed) with one integer, which changes only with the data.
+    #[serde(skip)]
+    Settle {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// The key of its journal, which leads to the shard that has it. It is not sent; without it, shard 0 passes the request on.
+        journal: Option<B>,
+        /// The longest time for which writes are held back, in milliseconds; 0 ends a pause.
+        pause_ms: u32,
     },
 }
 

@@ -16,7 +16,8 @@ use bytes::Bytes;
 use quorate_types::limits::KEY_BYTES_MAX;
 use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PageStart, PartitionId};
 
-use crate::{Entries, FURTHER_PARTITIONS_MAX, PageOutcome, RequestBody, ResponseBody, ScanScope};
+use crate::internal::{RequestBody, ResponseBody};
+use crate::{Entries, FURTHER_PARTITIONS_MAX, PageOutcome, ScanScope};
 
 /// The most requests of one scan in flight, apart from that for its next page.
 const REQUESTS_MAX: usize = 16;

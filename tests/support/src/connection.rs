@@ -8,8 +8,9 @@ use std::sync::Arc;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_transport::tls::read_certificates;
 use quorate_types::NodeId;
+use quorate_wire::internal::{Message, decode};
 use quorate_wire::{
-    Encode, FrameReader, Hello, HelloReply, Login, Message, PROTOCOL_MAX, Role, decode, frame_of, hello_frame,
+    Encode, FrameReader, Hello, HelloReply, Login, PROTOCOL_MAX, Role, frame_of, hello_frame,
 };
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{PrivateKeyDer, ServerName};

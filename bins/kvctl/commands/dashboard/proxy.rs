@@ -7,7 +7,8 @@ use quorate_client::{Client, ClientError, DataState, Options};
 use quorate_http::{BoxFuture, ClusterHotKeys, Feed, Frontend, Names, Node, ServerInfo};
 use quorate_status::{ClusterStatus, NodeHealth};
 use quorate_types::{NodeId, ReadOutcome, Trace, WriteOutcome};
-use quorate_wire::{CopyView, Explanation, Request, RequestBody, Response, ResponseBody};
+use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
+use quorate_wire::{CopyView, Explanation};
 use tokio::sync::{oneshot, watch};
 
 use crate::cluster::cluster_status::{NODE_TIMEOUT, refresh};

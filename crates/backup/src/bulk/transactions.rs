@@ -4,7 +4,8 @@ use std::sync::{Arc, Mutex};
 
 use quorate_client::{Client, ClientError, Options};
 use quorate_types::{KeyspaceId, Refusal};
-use quorate_wire::{Instruction, Output, Program, Reply, RequestBody, ResponseBody};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Instruction, Output, Program, Reply};
 
 use super::local_keyspace::LocalKeyspace;
 use super::writes::Patience;
@@ -92,11 +93,7 @@ impl Transactions {
             }
         };
         let program = Box::new(Program { instructions: commands.to_vec(), ..Program::default() });
-        let body = RequestBody::Program { keyspace, key: None, program };
-        match client.forward(body, options).await?.value {
-            ResponseBody::Executed(executed) => Ok(executed.output),
-            _ => Err(ClientError::Nonsense { addr: "a node".to_owned() }),
-        }
+        execute(client, RequestBody::Program { keyspace, key: None, program }, options).await
     }
 
     /// Runs `commands` that are safe to repeat, with [`Patience`].
@@ -108,6 +105,18 @@ impl Transactions {
                 Err(error) => patience.wait(error).await?,
             }
         }
+    }
+}
+
+/// Sends a request that is answered with the output of a program.
+pub(crate) async fn execute(
+    client: &Client,
+    body: RequestBody,
+    options: &Options,
+) -> Result<Output, ClientError> {
+    match client.forward(body, options).await?.value {
+        ResponseBody::Executed(executed) => Ok(executed.output),
+        _ => Err(ClientError::Nonsense { addr: "a node".to_owned() }),
     }
 }
 

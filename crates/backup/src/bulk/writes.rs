@@ -9,7 +9,8 @@ use futures_util::future::join_all;
 use quorate_client::{CausalContext, ChangeRefusedKind, Client, ClientError, Conditional, Options, Record};
 use quorate_interchange::{Entry, Value};
 use quorate_types::{KeyspaceId, Refusal, Token};
-use quorate_wire::{ExpiryRequest, RequestBody};
+use quorate_wire::ExpiryRequest;
+use quorate_wire::internal::RequestBody;
 use tokio::task::JoinSet;
 
 use crate::clock::wall_ms;

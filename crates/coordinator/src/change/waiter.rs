@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use quorate_commands::{Environment, is_unconditional};
 use quorate_types::{Mono, ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome, mutant, prefetch};
-use quorate_wire::{Changed, Command, CommandResult, Executed, Output, ResponseBody, Writes};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{Changed, Command, CommandResult, Executed, Output, Writes};
 
 use crate::answer::{NotServed, ReadEnd};
 use crate::client_change::{ChangeKind, ClientChange, Work};

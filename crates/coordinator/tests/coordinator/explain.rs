@@ -2,7 +2,8 @@
 
 use quorate_coordinator::KeyspacePolicy;
 use quorate_types::{Expiry, Record, Refusal};
-use quorate_wire::{CopyView, Explanation, ResponseBody};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{CopyView, Explanation};
 
 use crate::harness::{Harness, at, put};
 

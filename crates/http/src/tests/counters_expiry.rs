@@ -1,7 +1,8 @@
 //! Increments and changes of expiry whose outcome is unknown, and mistakes in their requests.
 
 use quorate_types::{Timestamp, Version, WriteOutcome};
-use quorate_wire::{Changed, CommandResult, ResponseBody};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{Changed, CommandResult};
 use serde_json::Value;
 
 use super::TestServer;

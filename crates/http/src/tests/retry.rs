@@ -1,7 +1,8 @@
 //! Repeated writes.
 
 use quorate_types::{NodeId, Timestamp, Version, WriteOutcome};
-use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
+use quorate_wire::ExpiryRequest;
+use quorate_wire::internal::{RequestBody, ResponseBody};
 
 use super::{Reply, TestServer};
 

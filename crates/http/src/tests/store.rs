@@ -5,7 +5,8 @@ use quorate_types::internal::Limit;
 use quorate_types::{
     Consistency, KeyspaceId, NodeId, Refusal, SpanId, Timestamp, Trace, TraceId, Version, WriteOutcome,
 };
-use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
+use quorate_wire::ExpiryRequest;
+use quorate_wire::internal::{RequestBody, ResponseBody};
 
 use super::TestServer;
 use super::node::WALL_MS;

@@ -2,9 +2,10 @@
 
 use axum::http::HeaderMap;
 use quorate_types::{Level, NodeId, NodeTiming};
+use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{
     Admin, AdminReply, Change, ChangeRefusedKind, ChangeReport, ClusterChange, Copies, KeyspaceEdit,
-    KeyspaceSettings, Moves, NodeSettings, RequestBody, ResponseBody,
+    KeyspaceSettings, Moves, NodeSettings,
 };
 
 use super::{Reply, TestServer, admin, node};

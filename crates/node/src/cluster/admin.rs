@@ -12,9 +12,10 @@ use quorate_membership::Topology;
 use quorate_types::internal::Limit;
 use quorate_types::{ConflictPolicy, KeyspaceId, Mono, NodeId, Refusal, Timestamp};
 use quorate_wire::ChangeRefusedKind::{Conflict, Unavailable};
+use quorate_wire::internal::{Response, ResponseBody};
 use quorate_wire::{
     Admin, AdminReply, Change, ChangeRefused, ChangeReport, ClusterChange, ClusterReport, GoalChange,
-    MemberState, Moves, Response, ResponseBody, Step,
+    MemberState, Moves, Step,
 };
 
 use self::capacity::Resource;

@@ -2,7 +2,8 @@
 
 use quorate_store::Store;
 use quorate_types::{AsOf, BucketId, RangeCount, Refusal, Timestamp};
-use quorate_wire::{Outline, Outlined, ResponseBody};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{Outline, Outlined};
 
 use crate::checks::wrong_shard;
 use crate::context::Context;

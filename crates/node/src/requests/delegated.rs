@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use quorate_coordinator::{ClientChange, Delegator, Owner, ReadHandle};
 use quorate_types::Refusal;
-use quorate_wire::{Decision, Delegation, PeerMessage, ResponseBody};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{Decision, Delegation, PeerMessage};
 
 use super::changes::check_program;
 use super::{Arrival, Requests};

@@ -19,7 +19,8 @@ use std::collections::BTreeMap;
 use quorate_coordinator::{Head, Origin, Owner, ReadEnd, ReadReply, RecordPart, SlowRequest};
 use quorate_types::internal::Limit;
 use quorate_types::{Consistency, ReadOutcome, Record, Refusal, Trace, WriteOutcome, mutant};
-use quorate_wire::{ExpiryRequest, ReadResult, ResponseBody};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{ExpiryRequest, ReadResult};
 
 use super::causal::deleted_by;
 use super::{PendingWrite, Requests};

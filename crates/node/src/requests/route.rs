@@ -5,7 +5,8 @@ use quorate_coordinator::{
     Origin, PageReply, ProposeReply, ReadHandle, ReadReply, RoundAsk, WriteReply, WriteResult,
 };
 use quorate_types::{NodeId, Now, ReadOutcome, Refusal, Token};
-use quorate_wire::{PageOutcome, PageResult, PeerMessage, Promise, ReadResult, Response, ResponseBody};
+use quorate_wire::internal::{Response, ResponseBody};
+use quorate_wire::{PageOutcome, PageResult, PeerMessage, Promise, ReadResult};
 
 use super::Requests;
 use super::delegated::send_decision;

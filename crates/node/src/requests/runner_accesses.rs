@@ -9,7 +9,8 @@ use quorate_coordinator::{
 use quorate_serial::{Access, journal_key};
 use quorate_types::internal::Limit;
 use quorate_types::{Consistency, KeyspaceId, NodeId, Refusal, Timestamp, TruncationMark, Version, mutant};
-use quorate_wire::{Command, Condition, ExpiryRequest, RequestBody, SENT_ONCE};
+use quorate_wire::internal::RequestBody;
+use quorate_wire::{Command, Condition, ExpiryRequest, SENT_ONCE};
 
 use super::Requests;
 use crate::context::Context;

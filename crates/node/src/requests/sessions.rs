@@ -17,7 +17,8 @@ use std::time::Duration;
 use quorate_coordinator::Origin;
 use quorate_types::internal::Limit;
 use quorate_types::{Mono, Receipt, Refusal, SessionId, Version, WriteOutcome, mutant};
-use quorate_wire::{Changed, CommandResult, Response, ResponseBody};
+use quorate_wire::internal::{Response, ResponseBody};
+use quorate_wire::{Changed, CommandResult};
 
 use crate::context::Context;
 

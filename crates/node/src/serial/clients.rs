@@ -4,9 +4,10 @@ use quorate_coordinator::Origin;
 use quorate_serial::{Route, may_block};
 use quorate_types::internal::{CountedBy, Limit};
 use quorate_types::{KeyspaceId, ReadOutcome, Refusal, TruncationMark, WriteOutcome};
+use quorate_wire::internal::{Request, RequestBody, ResponseBody};
 use quorate_wire::{
-    Changed, Command, CommandResult, Condition, Executed, Instruction, Output, PageOutcome, Program, Reply,
-    Request, RequestBody, ResponseBody, SENT_ONCE, Work, WorkResult,
+    Changed, Command, CommandResult, Condition, Executed, Output, PageOutcome, Reply, SENT_ONCE, Work,
+    WorkResult,
 };
 
 use crate::checks::check_key;
@@ -50,11 +51,8 @@ pub(super) fn work_of(
             (Form::Write, Work::Change(key, vec![Command::Expire(expiry)]))
         }
         RequestBody::Change { key, commands, .. } => (Form::Change, Work::Change(key, commands)),
-        RequestBody::Program { program, .. } => (
-            Form::Change,
-            pause_ms(&program)
-                .map_or(Work::Program(program), |pause_ms| pause(cx, pause_ms.min(PAUSE_MS_MAX))),
-        ),
+        RequestBody::Program { program, .. } => (Form::Change, Work::Program(program)),
+        RequestBody::Settle { pause_ms, .. } => (Form::Change, pause(cx, pause_ms.min(PAUSE_MS_MAX))),
         RequestBody::Truncate { force, .. } => {
             let is_protected = cx.topology.current().keyspace(keyspace).is_some_and(|it| it.policy().protect);
             if is_protected && !force {
@@ -90,14 +88,6 @@ fn check_commands(cx: &Context, keyspace: KeyspaceId, work: &Work) -> Result<(),
 fn pause(cx: &Context, pause_ms: u32) -> Work {
     let has_older = cx.peers.links().peers_without(Feature::RunnerPauses).any(|peer| cx.peers.is_alive(peer));
     if has_older { Work::Settle(Some(pause_ms)) } else { Work::Pause(pause_ms) }
-}
-
-/// The argument of `KV.SETTLE`, if that is the program. Only the tools for backups send it.
-fn pause_ms(program: &Program) -> Option<u32> {
-    let [Instruction::Command(buffer, spans)] = &program.instructions[..] else { return None };
-    let [name, pause_ms] =
-        <[_; 2]>::try_from(&spans[..]).ok()?.map(|(from, to)| &buffer[from as usize..to as usize]);
-    str::from_utf8(Some(pause_ms).filter(|_| name.eq_ignore_ascii_case(b"KV.SETTLE"))?).ok()?.parse().ok()
 }
 
 /// The answer to a request of this `form`. `majority` is the number of replicas that have a committed write.

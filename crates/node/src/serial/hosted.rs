@@ -145,7 +145,7 @@ impl Hosted {
                 SenderEffect::Answer(ticket, mut result) => {
                     if let WorkResult::Settled { flushed, .. } = result {
                         self.truncate(cx, replica, flushed);
-                        // A snapshot of this node follows `KV.SETTLE`. It has only the marks that are applied, and without
+                        // A snapshot of this node follows a `Settle`. It has only the marks that are applied, and without
                         // that of the last flush it would show some of the deleted records.
                         let mut waits =
                             matches!(ticket.form, Form::Change) && replica.marks.is_pending(ticket.keyspace);

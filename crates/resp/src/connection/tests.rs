@@ -420,7 +420,8 @@ fn invalid_input_is_a_protocol_error() {
 
 #[test]
 fn keys_sees_earlier_writes_of_its_pipeline_and_refuses_a_large_store() {
-    use quorate_wire::{PageOutcome, ResponseBody};
+    use quorate_wire::PageOutcome;
+    use quorate_wire::internal::ResponseBody;
     let mut client = TestClient::new();
     client.sends("MSET a 1 b 2\r\nKEYS a*\r\n".into());
     assert_eq!(client.waiting.len(), 2, "only the writes");

@@ -9,7 +9,8 @@ use quorate_auth::Rights;
 use quorate_commands::{Args, Atomic, Code, Error, Flag, Part, Read, Reply, Script, Statement, unsupported};
 use quorate_types::limits::KEY_BYTES_MAX;
 use quorate_types::{Consistency, Token};
-use quorate_wire::{Instruction, Program, RequestBody, Writes};
+use quorate_wire::internal::RequestBody;
+use quorate_wire::{Instruction, Program, Writes};
 
 use super::program;
 use crate::call::{Call, Command, Handled};

@@ -4,7 +4,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_commands::{Args, Script, Statement};
-use quorate_wire::{Program, RequestBody};
+use quorate_wire::Program;
+use quorate_wire::internal::RequestBody;
 
 use super::{per_key, serial};
 use crate::call::{Call, Command, Handled};

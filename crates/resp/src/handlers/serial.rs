@@ -11,7 +11,8 @@ use quorate_commands::{
 };
 use quorate_types::Token;
 use quorate_types::internal::Limit;
-use quorate_wire::{Program, RequestBody, Writes};
+use quorate_wire::internal::RequestBody;
+use quorate_wire::{Program, Writes};
 
 use super::program;
 use crate::call::{Call, Command, Handled};

@@ -3,7 +3,8 @@
 use quorate_commands::{KeyState, Reply, WRONG_TYPE};
 use quorate_types::collection::has_mark;
 use quorate_types::{ReadOutcome, WriteOutcome};
-use quorate_wire::{Output, ResponseBody};
+use quorate_wire::Output;
+use quorate_wire::internal::ResponseBody;
 
 use super::KeyRequest;
 use crate::change::{Change, undecided};

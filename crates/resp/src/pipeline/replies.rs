@@ -4,7 +4,8 @@ use bytes::BytesMut;
 use quorate_auth::{Principal, Rights};
 use quorate_commands::Error;
 use quorate_types::internal::Limit;
-use quorate_wire::{NodeStatus, ResponseBody};
+use quorate_wire::NodeStatus;
+use quorate_wire::internal::ResponseBody;
 
 use crate::cluster::ClusterMap;
 use crate::context::Context;

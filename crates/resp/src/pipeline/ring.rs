@@ -1,6 +1,6 @@
 //! Runs the commands that concern all keys: `SCAN`, `KEYS`, `DBSIZE`, `INFO` and `FLUSHDB`.
 
-use quorate_wire::{RequestBody, ResponseBody};
+use quorate_wire::internal::{RequestBody, ResponseBody};
 
 use super::replies::estimated_keys;
 use super::request_pages;

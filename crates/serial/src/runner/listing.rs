@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use quorate_commands::LISTED_KEYS_MAX;
 use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PageStart, Refusal};
-use quorate_wire::{ResponseBody, ScanQuery, ScanTicket, Scanner, WorkResult};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{ScanQuery, ScanTicket, Scanner, WorkResult};
 
 use super::{RunnerEffect, Tickets};
 use crate::access::{Access, failure};

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{Mono, Timestamp, Version, WriteOutcome, mutant};
-use quorate_wire::{BatchReply, ResponseBody, WorkResult};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{BatchReply, WorkResult};
 
 use super::inbox::Arrived;
 use super::view::View;

@@ -9,7 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::{Stored, listed_prefix};
 use quorate_types::{KeyspaceId, Mono, Refusal, Timestamp, mutant};
-use quorate_wire::{ResponseBody, WorkResult};
+use quorate_wire::WorkResult;
+use quorate_wire::internal::ResponseBody;
 
 use super::listing::Listing;
 use super::view::View;

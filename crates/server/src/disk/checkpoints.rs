@@ -14,7 +14,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use quorate_http::{Checkpointed, NodeEvent};
-use quorate_node::Event;
+use quorate_node::internal::Event;
 use quorate_store::disk::{Checkpoints, SpaceLevel, lock_checkpoints};
 use quorate_store::{Changes, DiskError};
 use thiserror::Error;

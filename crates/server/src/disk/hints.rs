@@ -21,7 +21,8 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use quorate_http::NodeEvent;
-use quorate_node::{Event, HintBacklog, HintCommand};
+use quorate_node::internal::Event;
+use quorate_node::{HintBacklog, HintCommand};
 use quorate_store::disk::SpaceLevel;
 use quorate_store::hints::{DamagedHints, HintLogs, HintOptions, HintStatus};
 use quorate_store::{DiskError, Hint, HintNumber};

@@ -7,7 +7,8 @@ use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use quorate_node::{Event, TopologyState};
+use quorate_node::TopologyState;
+use quorate_node::internal::Event;
 use quorate_store::disk::publish_topology;
 use quorate_wal::Io;
 use tracing::error;

@@ -9,7 +9,7 @@ use quorate_http::{
 use quorate_status::ClusterStatus;
 use quorate_types::internal::Limit;
 use quorate_types::{SpanId, Trace};
-use quorate_wire::{Request, Response};
+use quorate_wire::internal::{Request, Response};
 use tokio::sync::oneshot;
 use tracing::Span;
 

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use quorate_auth::Action;
 use quorate_transport::{Connection, Detached};
-use quorate_wire::{StorageFailureKind, StorageReply, StorageRequest, decode, frame_of};
+use quorate_wire::internal::decode;
+use quorate_wire::{StorageFailureKind, StorageReply, StorageRequest, frame_of};
 use tracing::{debug, error, warn};
 
 use crate::disk::snapshots::Snapshots;

@@ -5,10 +5,8 @@
 
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{Consistency, KeyspaceId, ReadOutcome};
-use quorate_wire::{
-    Command, CommandResult, Entries, Instruction, KeyspaceEntry, PageOutcome, Reply, RequestBody,
-    ResponseBody, Verb,
-};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Command, CommandResult, Entries, Instruction, KeyspaceEntry, PageOutcome, Reply, Verb};
 
 use super::request_labels::Labels;
 
@@ -131,6 +129,7 @@ pub(super) fn request_bytes(body: &RequestBody) -> usize {
     };
     match body {
         RequestBody::Program { program, .. } => program.instructions.iter().map(of_instruction).sum(),
+        RequestBody::Settle { pause_ms, .. } => quorate_wire::internal::settle_bytes(*pause_ms),
         RequestBody::Change { key, commands, .. } => {
             key.len() + commands.iter().map(Command::bytes).sum::<usize>() - size_of_val(&commands[..])
         }

@@ -3,7 +3,8 @@
 use quorate_coordinator::Tag;
 use quorate_types::internal::Cause;
 use quorate_types::{Consistency, ReadOutcome, Refusal, WriteOutcome, labels};
-use quorate_wire::{PageOutcome, Program, ResponseBody, Verb};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{PageOutcome, Program, Verb};
 
 use crate::connection_id::ConnectionId;
 

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use quorate_transport::{Connection, Transport, TransportError, handshake};
 use quorate_types::Refusal;
+use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody, decode};
 use quorate_wire::{
     Admin, AdminReply, ClusterReport, FrameWriter, Hello, NodeStatus, PROTOCOL_MAX, PROTOCOL_TOPOLOGY,
-    RepairView, Request, RequestBody, Response, ResponseBody, Role, WireError, decode,
+    RepairView, Role, WireError,
 };
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;

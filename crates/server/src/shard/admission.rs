@@ -5,10 +5,8 @@ use std::time::Duration;
 use quorate_auth::{Action, Subject};
 use quorate_types::internal::Limit;
 use quorate_types::{Mono, Refusal, key_to_text};
-use quorate_wire::{
-    Change, ClusterChange, Command, CommandError, CommandResult, NodeSettings, Request, RequestBody,
-    ResponseBody,
-};
+use quorate_wire::internal::{Request, RequestBody, ResponseBody};
+use quorate_wire::{Change, ClusterChange, Command, CommandError, CommandResult, NodeSettings};
 use tracing::warn;
 
 use crate::config::Config;
@@ -76,7 +74,7 @@ impl Admission {
 
 /// Checks that the user of `client` may send `body`, and writes that to the audit log.
 pub(crate) fn authorize(state: &NodeState, client: &NativeClient, body: &RequestBody) -> Result<(), Refusal> {
-    let (NativeClient { caller, user, .. }, action) = (client, Action::of_request(body));
+    let (NativeClient { caller, user, .. }, action) = (client, Action::of_body(body));
     if let Subject::Change(admin) = action.subject
         && let Some(ClusterChange::Basic(Change::Add(nodes)) | ClusterChange::AddToDatacenter { nodes, .. }) =
             admin.change()

@@ -16,9 +16,10 @@ use quorate_transport::{FrameSink, SendError};
 use quorate_types::internal::Limit;
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_types::{NodeId, Refusal};
+use quorate_wire::internal::{Response, ResponseBody};
 use quorate_wire::{
     AdminReply, CommandError, CommandResult, Encode, FrameWriter, PROTOCOL_CACHES, PROTOCOL_DATACENTERS,
-    PROTOCOL_PROGRAMS, PeerMessage, Response, ResponseBody, WireError,
+    PROTOCOL_PROGRAMS, PeerMessage, WireError,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;

@@ -7,7 +7,7 @@ use std::hash::BuildHasherDefault;
 
 use quorate_coordinator::{Origin, Tag};
 use quorate_types::SessionId;
-use quorate_wire::Response;
+use quorate_wire::internal::Response;
 use tracing::Span;
 
 use crate::connection_id::ConnectionId;

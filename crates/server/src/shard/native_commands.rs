@@ -3,21 +3,12 @@
 use std::collections::BTreeMap;
 
 use quorate_auth::{Action, Rights, Subject};
-use quorate_commands::{Args, find, transaction_start, used_keys};
+use quorate_commands::{Args, Builtin, Flag, find, transaction_start, used_keys};
 use quorate_types::{KeyspaceId, Refusal};
 use quorate_wire::{Instruction, Program, Writes};
 
 use crate::inbox::new_connection::NativeClient;
 use crate::state::NodeState;
-
-/// The commands that are in no table. `KV.SETTLE` delays all writes, and `KV.LOAD` can write the pages of any collection.
-const INTERNAL: [(&str, Rights); 5] = [
-    ("kv.load", Rights::WRITE.with(Rights::OPERATE)),
-    ("kv.settle", Rights::OPERATE),
-    ("kv.slice", Rights::READ),
-    ("multi", Rights::READ),
-    ("watch", Rights::READ),
-];
 
 /// Gives `program` the permissions that its commands need, if the user of `client` has them.
 #[cold]
@@ -56,8 +47,8 @@ pub(crate) fn admit(
     }
     program.may_write = needs.contains(Rights::WRITE);
     program.writes = if program.may_write { Writes::Usually } else { Writes::Never };
-    // In a transaction no command blocks. `KV.SETTLE` is recognised only if it stands alone.
-    if !matches!(commands[..], [("multi", _), ..] | [("kv.settle", _)]) {
+    // In a transaction no command blocks.
+    if !matches!(commands[..], [("multi", _), ..]) {
         program.instructions.insert(0, transaction_start(std::iter::empty()));
     }
     Ok(())
@@ -80,9 +71,9 @@ fn audited_keys(program: &Program, unaudited: Rights) -> BTreeMap<(&[u8], &'stat
 fn name_and_rights(instruction: &Instruction) -> Option<(&'static str, Rights)> {
     let Instruction::Command(buffer, spans) = instruction else { return None };
     let args = Args::new(buffer, 0, spans);
-    INTERNAL
-        .into_iter()
-        .find(|(name, _)| args.is(0, name))
+    Builtin::find(args.at(0))
+        .filter(|row| row.has(Flag::FromTools))
+        .map(|row| (row.name, row.needs))
         .or_else(|| find(args.at(0)).map(|row| (row.name, row.needs)))
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_node::Shard;
+use quorate_node::internal::Shard;
 use quorate_script::{Limits, Luau};
 
 use crate::config::Config;

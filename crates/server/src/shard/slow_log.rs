@@ -11,7 +11,8 @@ use std::time::Duration;
 use quorate_coordinator::{Replies, RequestTarget};
 use quorate_node::{SlowAnswer, Wait, WaitedFor};
 use quorate_types::{Mono, NodeId, NodeTiming, PageStart, ReadRepair, key_to_text};
-use quorate_wire::{ResponseBody, Verb};
+use quorate_wire::Verb;
+use quorate_wire::internal::ResponseBody;
 use tracing::warn;
 
 use crate::connection_id::ConnectionId;

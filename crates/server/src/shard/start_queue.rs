@@ -19,7 +19,8 @@ use quorate_coordinator::{Origin, Tag};
 use quorate_node::Budget;
 use quorate_types::limits::VALUE_BYTES_MAX;
 use quorate_types::{Mono, Trace};
-use quorate_wire::{Request, Verb};
+use quorate_wire::Verb;
+use quorate_wire::internal::Request;
 
 use crate::connection_id::ConnectionId;
 use crate::metrics::request_labels::Labels;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_node::{Effects, Shard};
+use quorate_node::internal::{Effects, Shard};
 use quorate_types::Mono;
 use tracing::error;
 

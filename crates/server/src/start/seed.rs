@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_node::Event;
+use quorate_node::internal::Event;
 use quorate_transport::Transport;
 use quorate_wire::ClusterReport;
 use tracing::debug;

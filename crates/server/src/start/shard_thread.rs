@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use quorate_node::{Budget, Effects, Shard};
+use quorate_node::Budget;
+use quorate_node::internal::{Effects, Shard};
 use quorate_transport::Transport;
 use quorate_types::Now;
 use quorate_types::internal::Hits;

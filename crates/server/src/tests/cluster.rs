@@ -11,9 +11,9 @@ use bytes::Bytes;
 use quorate_transport::internal::ReservedPorts;
 use quorate_transport::{Connection, Tcp, Transport, TransportError, handshake};
 use quorate_types::{ClusterId, Consistency, KeyspaceId};
+use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody, decode};
 use quorate_wire::{
-    ExpiryRequest, FrameWriter, HandshakeRefusal, Hello, NodeStatus, PROTOCOL_MAX, PROTOCOL_MIN, Request,
-    RequestBody, Response, ResponseBody, Role, decode,
+    ExpiryRequest, FrameWriter, HandshakeRefusal, Hello, NodeStatus, PROTOCOL_MAX, PROTOCOL_MIN, Role,
 };
 use tokio::runtime::Runtime;
 

@@ -4,40 +4,43 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
-use quorate_node::{Event, TracedRequest};
+use quorate_node::TracedRequest;
+use quorate_node::internal::Event;
 use quorate_store::{DiskError, LostValue};
 use quorate_transport::memory::{Delay, LinkFaults};
 use quorate_types::failpoints::{Kind, Point};
 use quorate_types::{Consistency, Mono, ReadOutcome, SessionId, Trace};
 use quorate_wal::testkit::SplitMix;
-use quorate_wire::{Admin, AdminReply, Explanation, Request, RequestBody, Response, ResponseBody, Target};
+use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
+use quorate_wire::{Admin, AdminReply, Explanation, Target};
 
 use super::client::put_body;
 use super::disks::{DiskImage, SECTOR_BYTES, files, flip_bit, hint_segments, is_run, sector_of};
 use super::machine::{DiskEvent, Moment};
 use super::process::Process;
+use super::responses::ClientResponse;
 use super::run_files::{schedule_interval, schedule_space_check};
-use super::{Capacity, ClientResponse, Cluster, Storage, WriteResult, backups, node_id};
+use super::{Capacity, Cluster, Storage, WriteResult, backups, node_id};
 use crate::history::HintCounts;
 use crate::kernel::TraceEvent;
 use crate::observe::MessageEvent;
 
 /// The session of the cluster's own client.
-const SESSION: u64 = 0;
+pub(crate) const SESSION: u64 = 0;
 /// The longest wait for a response. The timeout in the request is two seconds.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// # Requests
 impl Cluster {
     /// The responses since the last call.
-    pub fn take_responses(&mut self) -> Vec<ClientResponse> {
+    pub(crate) fn drain_responses(&mut self) -> Vec<ClientResponse> {
         self.clients.take_responses()
     }
 
     /// Writes through replica `k`, and waits for the response.
     pub fn put(&mut self, k: usize, key: &str, value: &str, level: impl Into<Consistency>) -> WriteResult {
-        let request = self.put_request(key, value, level);
-        self.write(k, request)
+        let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), Bytes::copy_from_slice(value.as_bytes()));
+        self.write(k, put_body(self.keyspace(), key, value, level.into()))
     }
 
     /// Deletes through replica `k`, and waits for the response.
@@ -45,12 +48,11 @@ impl Cluster {
         let key = Bytes::copy_from_slice(key.as_bytes());
         let body =
             RequestBody::Delete { keyspace: self.keyspace(), key, level: Some(level.into()), version: None };
-        let request = self.request(body);
-        self.write(k, request)
+        self.write(k, body)
     }
 
-    fn write(&mut self, k: usize, request: Request) -> WriteResult {
-        match self.ask(k, request).body {
+    fn write(&mut self, k: usize, body: RequestBody) -> WriteResult {
+        match self.execute(k, body) {
             ResponseBody::Write(outcome) => WriteResult::Outcome(outcome),
             ResponseBody::Refused(refusal) => WriteResult::Refused(refusal),
             other => panic!("{other:?} answers a write"),
@@ -60,7 +62,8 @@ impl Cluster {
     /// Reads through replica `k`, and waits for the response.
     pub fn get(&mut self, k: usize, key: &str, level: impl Into<Consistency>) -> ReadOutcome {
         let key = Bytes::copy_from_slice(key.as_bytes());
-        match self.call(k, RequestBody::Get { keyspace: self.keyspace(), key, level: Some(level.into()) }) {
+        match self.execute(k, RequestBody::Get { keyspace: self.keyspace(), key, level: Some(level.into()) })
+        {
             ResponseBody::Read(outcome) => outcome,
             other => panic!("{other:?} answers a get"),
         }
@@ -79,7 +82,7 @@ impl Cluster {
     /// The copies of `key`, as replica `k` reports them.
     pub fn explain(&mut self, k: usize, key: &str) -> Explanation {
         let key = Bytes::copy_from_slice(key.as_bytes());
-        match self.call(k, RequestBody::Explain { keyspace: self.keyspace(), key }) {
+        match self.execute(k, RequestBody::Explain { keyspace: self.keyspace(), key }) {
             ResponseBody::Explain(explanation) => *explanation,
             other => panic!("{other:?} answers an explain request"),
         }
@@ -87,47 +90,33 @@ impl Cluster {
 
     /// Sends an operator's request to node `k`, and waits for the reply.
     pub fn admin(&mut self, k: usize, admin: Admin) -> AdminReply {
-        match self.call(k, RequestBody::Admin(Box::new(admin))) {
+        match self.execute(k, RequestBody::Admin(Box::new(admin))) {
             ResponseBody::Admin(reply) => *reply,
             other => panic!("{other:?} answers an operator's request"),
         }
     }
 
-    /// A put request to send with [`Cluster::send`], also more than once.
-    pub fn put_request(&mut self, key: &str, value: &str, level: impl Into<Consistency>) -> Request {
-        let (key, value) = (Bytes::copy_from_slice(key.as_bytes()), Bytes::copy_from_slice(value.as_bytes()));
-        self.request(put_body(self.keyspace(), key, value, level.into()))
-    }
-
-    /// A request with the next number, to send with [`Cluster::send`].
-    pub fn request(&mut self, body: RequestBody) -> Request {
+    /// A request with the next number of the cluster's own client.
+    #[doc(hidden)]
+    pub fn new_request(&mut self, body: RequestBody) -> Request {
         self.clients.request(body)
     }
 
-    /// Sends a new request with this body to replica `k`, and waits for the response.
-    pub fn call(&mut self, k: usize, body: RequestBody) -> ResponseBody {
-        let request = self.request(body);
-        self.ask(k, request).body
+    /// Sends a new request with this body to replica `k`, and waits for the answer.
+    #[doc(hidden)]
+    pub fn execute(&mut self, k: usize, body: RequestBody) -> ResponseBody {
+        let request = self.new_request(body);
+        self.exchange(k, request).body
     }
 
     /// Sends a request to replica `k`, and waits for the response.
-    pub fn ask(&mut self, k: usize, request: Request) -> Response {
+    pub(crate) fn exchange(&mut self, k: usize, request: Request) -> Response {
         let number = request.number;
-        self.send(k, request);
-        self.answer(number)
+        self.send_traced(SESSION, k, request, None);
+        self.await_response(number)
     }
 
-    /// Sends a request to replica `k`. [`Cluster::answer`] waits for the response.
-    pub fn send(&mut self, k: usize, request: Request) {
-        self.send_in(SESSION, k, request);
-    }
-
-    /// Sends a request to replica `k` in another session. [`Cluster::take_responses`] has the response.
-    pub fn send_in(&mut self, session: u64, k: usize, request: Request) {
-        self.send_traced(session, k, request, None);
-    }
-
-    /// [`Cluster::send_in`], of a client that may name a trace.
+    /// Sends a request to replica `k` in this session, for a client that may name a trace.
     #[doc(hidden)]
     pub fn send_traced(&mut self, session: u64, k: usize, request: Request, trace: Option<Trace>) {
         let shard = self.shard_of(k, &request.body);
@@ -163,7 +152,7 @@ impl Cluster {
     }
 
     /// Waits for the response to the request with this number.
-    pub fn answer(&mut self, number: u64) -> Response {
+    pub(crate) fn await_response(&mut self, number: u64) -> Response {
         let key = (SESSION, number);
         self.run_until("a request is answered", TIMEOUT, |cluster| cluster.clients.is_answered(key))
             .unwrap_or_else(|late| panic!("request {number}: {late}"));
@@ -500,7 +489,6 @@ impl Cluster {
         set_weather = set_all_links(&mut Self, faults: LinkFaults);
         take_dark = take_power_losses(&mut Self) -> Vec<usize>;
         take_fall = take_crash_point(&mut Self, k: usize) -> Option<Point>;
-        take_heard = take_responses(&mut Self) -> Vec<ClientResponse>;
         take_sights = take_events(&mut Self) -> (Vec<TraceEvent>, Vec<MessageEvent>);
         unite = heal_partition(&mut Self, left: &[usize], right: &[usize]);
     }

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_node::{Event, HintBacklog, HintCommand};
+use quorate_node::internal::Event;
+use quorate_node::{HintBacklog, HintCommand};
 use quorate_store::hints::HintLogs;
 use quorate_store::{DiskError, Hint};
 use quorate_types::NodeId;

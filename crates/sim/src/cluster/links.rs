@@ -7,10 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_node::{DialFailure, Direction, Effects, Event, LinkId, LinkLoss, LinkPeer};
+use quorate_node::internal::{Effects, Event};
+use quorate_node::{DialFailure, Direction, LinkId, LinkLoss, LinkPeer};
 use quorate_transport::memory::{Endpoint, Network};
 use quorate_types::{Mono, NodeId};
-use quorate_wire::{LinkEpoch, Message, PeerMessage, decode};
+use quorate_wire::internal::{Message, decode};
+use quorate_wire::{LinkEpoch, PeerMessage};
 
 use super::bandwidth::{Frame, SendQueues};
 use super::capacity::{Capacity, transfer_time};
@@ -224,7 +226,7 @@ impl Links {
             let Some(from) = self.sender(link, (k, shard)) else { continue };
             let Ok(Message::Peer(message)) = message else { panic!("{message:?} between nodes") };
             if let Some(messages) = &mut self.messages {
-                let (at, kind) = (kernel.now(), message.kind());
+                let (at, kind) = (kernel.now(), message.kind().into());
                 messages.push(MessageEvent { at, from, to: k, kind, bytes: 0, arrived: true });
             }
             if !self.up.contains_key(&link) {
@@ -264,7 +266,7 @@ impl Links {
             let Some((to, to_shard)) = self.other_end(link, (k, shard)) else { continue };
             let frame = quorate_wire::frame_of(&message).expect("within the frame's limit");
             if let Some(messages) = &mut self.messages {
-                let (kind, bytes) = (message.kind(), frame.len());
+                let (kind, bytes) = (message.kind().into(), frame.len());
                 messages.push(MessageEvent { at: now, from: k, to, kind, bytes, arrived: false });
             }
             // The simulated network has no connections, so each frame begins with the id of its link.

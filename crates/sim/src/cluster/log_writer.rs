@@ -9,7 +9,7 @@
 
 use std::collections::VecDeque;
 
-use quorate_node::{Effects, Event};
+use quorate_node::internal::{Effects, Event};
 use quorate_wal::{Lsn, Underway, Wal};
 
 use super::machine::Host;

@@ -8,7 +8,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate_node::{CrossShardMessage, Event, Shard};
+use quorate_node::CrossShardMessage;
+use quorate_node::internal::{Event, Shard};
 use quorate_store::DiskError;
 use quorate_types::failpoints::{self, Crash, Failpoints, Point, Seeds};
 use quorate_types::{Mono, NodeId};
@@ -412,7 +413,10 @@ fn describe(event: &Event) -> (&'static str, [u64; 2]) {
         Event::Fetched(fetched) => ("fetched", [fetched.ticket().0, 0]),
         Event::Runs(runs) => ("runs", [runs.checkpoint(), 0]),
         Event::CrossShard { shard, message } => match &**message {
-            CrossShardMessage::Truncation(message) => ("sibling", [*shard as u64, message.kind() as u64]),
+            CrossShardMessage::Truncation(message) => {
+                // The released kind, so that a seed keeps its trace.
+                ("sibling", [*shard as u64, quorate_wire::Kind::from(message.kind()) as u64])
+            }
             _ => ("standing", [0, 0]),
         },
         Event::Seed(_) => ("standing", [0, 0]),

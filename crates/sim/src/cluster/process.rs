@@ -5,9 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_node::{
-    AgreementStart, Effects, Event, LineageGuard, Queue, Shard, ShardConfig, Topology, TopologyState,
-};
+use quorate_node::internal::{Effects, Event, Shard};
+use quorate_node::{AgreementStart, LineageGuard, Queue, ShardConfig, Topology, TopologyState};
 use quorate_store::disk::{
     self, DiskSpace, Identity, OpenOptions, RecoveryReport, SpaceLimits, publish_topology,
 };

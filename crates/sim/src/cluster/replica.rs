@@ -2,7 +2,8 @@
 
 use std::ops::{Index, IndexMut};
 
-use quorate_node::{Shard, Topology};
+use quorate_node::Topology;
+use quorate_node::internal::Shard;
 use quorate_store::disk::RecoveryReport;
 use quorate_store::{DiskError, LostValue, MemoryLimits};
 use quorate_types::{NodeId, PartitionId};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use quorate_node::{Event, Shard};
+use quorate_node::internal::{Event, Shard};
 use quorate_store::disk::{Checkpoints, DiskSpace, MergeStep, Merger, Scrub, SpaceLevel, lock_checkpoints};
 use quorate_store::{Changes, DiskError, Fetch};
 use quorate_wal::Wal;

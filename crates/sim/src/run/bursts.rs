@@ -18,11 +18,13 @@ use bytes::Bytes;
 use quorate_coordinator::CoordinatorConfig;
 use quorate_node::Budget;
 use quorate_types::{Mono, ReadOutcome, WriteOutcome};
-use quorate_wire::{Command, CommandResult, RequestBody, ResponseBody, SENT_ONCE};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Command, CommandResult, SENT_ONCE};
 
 use super::context::Context;
 use super::programs::push_script;
-use crate::cluster::{ClientResponse, node_id, put_body};
+use crate::cluster::responses::ClientResponse;
+use crate::cluster::{node_id, put_body};
 use crate::observe::RunEvent;
 use crate::plan::{Burst, BurstKind, Change, Fault};
 

@@ -7,14 +7,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{Consistency, Mono, ReadOutcome, Timestamp, WriteOutcome};
-use quorate_wire::{Command, ExpiryRequest, Instruction, RequestBody, ResponseBody, Writes};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Command, ExpiryRequest, Instruction, Writes};
 
 use self::rules::{Kind, Operation, Seen, Usage};
 use super::context::Context;
 use super::programs::program;
 use super::recorder::Key;
 use super::watches::read_by;
-use crate::cluster::{CACHE_BYTES_MAX, ClientResponse};
+use crate::cluster::CACHE_BYTES_MAX;
+use crate::cluster::responses::ClientResponse;
 use crate::plan::CacheClients;
 use crate::random::{Stream, Streams, pick};
 

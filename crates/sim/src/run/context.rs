@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_transport::memory::LinkFaults;
 use quorate_types::{BucketId, Consistency, Mono, Record, Timestamp};
-use quorate_wire::{Request, RequestBody};
+use quorate_wire::internal::{Request, RequestBody};
 
 use super::Tally;
 use super::pairs::{Judged, OF_PLAIN_KEYS};
@@ -181,7 +181,7 @@ impl<'a> Context<'a> {
         let request = Request { number: self.requests_sent, time_left_ms, want_receipt: false, body };
         let incarnation = self.cluster.incarnation(by);
         let session = client << 32 | (by as u64) << 24 | incarnation;
-        self.cluster.send_in(session, by, request.clone());
+        self.cluster.send_traced(session, by, request.clone(), None);
         Sent { by, incarnation, session, request }
     }
 

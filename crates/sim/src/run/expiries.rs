@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_wire::{ExpiryRequest, RequestBody};
+use quorate_wire::ExpiryRequest;
+use quorate_wire::internal::RequestBody;
 
 use super::context::Context;
 use super::recorder::Key;
 use super::requests::value;
 use super::watches::read;
-use crate::cluster::{ClientResponse, put_body};
+use crate::cluster::put_body;
+use crate::cluster::responses::ClientResponse;
 use crate::plan::{ClientRequest, RequestKind};
 
 pub(super) struct Expiries {

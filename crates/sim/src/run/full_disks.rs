@@ -8,7 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_types::{Consistency, KeyspaceId, ReadOutcome};
 use quorate_wal::testkit::SplitMix;
-use quorate_wire::{Admin, Change, KeyspaceSettings, RequestBody, ResponseBody};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Admin, Change, KeyspaceSettings};
 
 use super::retry::{self, is_applied, is_written};
 use crate::cluster::{Cluster, RESERVE_BYTES, Remedy, files, node_id, put_body};
@@ -95,7 +96,7 @@ impl Client<'_> {
         let keys_max = 20 * FREE_BYTES as usize / VALUE_BYTES;
         for number in 0..keys_max {
             let k = self.members[number % self.members.len()];
-            let reply = self.cluster.call(k, put(FILLER, number));
+            let reply = self.cluster.execute(k, put(FILLER, number));
             if matches!(reply, ResponseBody::Refused(why) if why.is_disk_full()) {
                 return Ok((k, number));
             }

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use quorate_node::Topology;
 use quorate_types::{Mono, PartitionId};
-use quorate_wire::{Admin, AdminReply, ChangeRefusedKind, RequestBody, ResponseBody};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Admin, AdminReply, ChangeRefusedKind};
 
 use super::context::Context;
 use super::datacenters::record_layout;
-use crate::cluster::{ClientResponse, node_id};
+use crate::cluster::node_id;
+use crate::cluster::responses::ClientResponse;
 use crate::history::{Event, NodeEventKind, PlacementEvent};
 use crate::observe::RunEvent;
 use crate::plan::Change;

@@ -13,14 +13,13 @@ use bytes::Bytes;
 use quorate_commands::OwnedArgs;
 use quorate_types::collection::Collection;
 use quorate_types::{Consistency, Mono, ReadOutcome, WriteOutcome};
-use quorate_wire::{
-    Executed, Instruction, Output, Program, Reply, RequestBody, ResponseBody, Script, Watch, Writes,
-};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Executed, Instruction, Output, Program, Reply, Script, Watch, Writes};
 
 use super::atomic::{keeps_changes, truncations_of};
 use super::context::Context;
 use super::recorder::{Key, Truncation};
-use crate::cluster::ClientResponse;
+use crate::cluster::responses::ClientResponse;
 use crate::interpreter::{PUSH, PUSH_AND_ABORT};
 use crate::observe::RunEvent;
 use crate::pairs::Feature;
@@ -132,7 +131,7 @@ impl Programs {
             }
             cx.judges(key, &[Feature::Programs]);
             let (body, running) = (read(cx, key), cx.running().collect::<Vec<_>>());
-            let left = running.into_iter().find_map(|by| match cx.cluster.call(by, body.clone()) {
+            let left = running.into_iter().find_map(|by| match cx.cluster.execute(by, body.clone()) {
                 ResponseBody::Read(outcome) => elements(&outcome),
                 _ => None,
             });

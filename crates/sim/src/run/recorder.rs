@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use quorate_types::{Consistency, Mono, Record, Version, WriteOutcome};
-use quorate_wire::{Response, ResponseBody};
+use quorate_wire::internal::{Response, ResponseBody};
 
 use super::Tally;
 use super::requests::{Intent, Op};
-use crate::cluster::{ClientResponse, Cluster, KeyspaceSpec, node_id};
+use crate::cluster::responses::ClientResponse;
+use crate::cluster::{Cluster, KeyspaceSpec, node_id};
 use crate::history::{
     Complete, CopyEvent, CopyTime, Counter, Duplicate, Event, FORMAT_VERSION, Header, History, Initial,
     Invoke, Limits, NodeEvent, NodeEventKind, NodeName, Outcome, Promise, StateTime, StoredRecord,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_types::Mono;
 
-use crate::cluster::ClientResponse;
+use crate::cluster::responses::ClientResponse;
 use crate::plan::ClientRequest;
 
 /// The time between an answer and the next request. At equal times they would count as concurrent.

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{Consistency, PageStart, PartitionId, Version};
-use quorate_wire::{ExpiryRequest, FURTHER_PARTITIONS_MAX, RequestBody, ResponseBody, ScanScope};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{ExpiryRequest, FURTHER_PARTITIONS_MAX, ScanScope};
 
 use super::atomic::AtomicKeys;
 use super::context::{Context, Sent};
 use super::recorder::{Key, Recorder, retry_version};
-use crate::cluster::ClientResponse;
+use crate::cluster::responses::ClientResponse;
 use crate::history::{self, Outcome, Value};
 use crate::plan::{ClientRequest, Expect, RequestKind};
 
@@ -165,7 +166,7 @@ impl Requests {
             cx.count("request sent twice");
             cx.recorder.duplicate(cx.now(), op);
             self.must_fail.remove(&op);
-            cx.cluster.send_in(session, by, request);
+            cx.cluster.send_traced(session, by, request, None);
         }
     }
 

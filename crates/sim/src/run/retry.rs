@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use quorate_types::{ReadOutcome, WriteOutcome};
-use quorate_wire::{AdminReply, RequestBody, ResponseBody};
+use quorate_wire::AdminReply;
+use quorate_wire::internal::{RequestBody, ResponseBody};
 
 use crate::cluster::Cluster;
 
@@ -20,7 +21,7 @@ pub(super) fn repeat(
 ) -> Result<ResponseBody, String> {
     let mut last = None;
     for _ in 0..REPEAT_FOR.as_millis() / pause.as_millis() {
-        match cluster.call(by, body.clone()) {
+        match cluster.execute(by, body.clone()) {
             response if is_success(&response) => return Ok(response),
             response => last = Some(response),
         }

@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{Mono, ReadOutcome, Record, WriteOutcome};
-use quorate_wire::{CommandResult, Output, PageOutcome, Reply, Response, ResponseBody};
+use quorate_wire::internal::{Response, ResponseBody};
+use quorate_wire::{CommandResult, Output, PageOutcome, Reply};
 
 use self::backups::Backup;
 use self::history::{Moment, NEVER, Operation, Outcome};
@@ -20,7 +21,7 @@ use self::model::describe;
 use self::workload::{Form, Program, STRINGS, draw_program};
 use super::context::{Context, Sent};
 use super::recorder::Key;
-use crate::cluster::ClientResponse;
+use crate::cluster::responses::ClientResponse;
 use crate::observe::RunEvent;
 use crate::plan::{SerialClients, SerialKind};
 use crate::random::{Stream, Streams, pick};

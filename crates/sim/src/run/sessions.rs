@@ -6,12 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_types::{CausalContext, Consistency, ReadOutcome, Version, WriteOutcome};
-use quorate_wire::{ExpiryRequest, RequestBody, ResponseBody};
+use quorate_wire::ExpiryRequest;
+use quorate_wire::internal::{RequestBody, ResponseBody};
 
 use super::context::Context;
 use super::pairs::OF_PLAIN_KEYS;
 use super::recorder::Key;
-use crate::cluster::{ClientResponse, node_id};
+use crate::cluster::node_id;
+use crate::cluster::responses::ClientResponse;
 use crate::history::NodeEventKind;
 use crate::observe::RunEvent;
 use crate::pairs::Feature;

@@ -15,14 +15,15 @@ use std::time::Duration;
 
 use quorate_node::WatchLoad;
 use quorate_types::{Consistency, Mono, ReadOutcome, Sibling, Siblings};
-use quorate_wire::{RequestBody, ResponseBody};
+use quorate_wire::internal::{RequestBody, ResponseBody};
 
 use super::context::Context;
 use super::datacenters::{has_hidden_faults, local_time_max, time_of_first};
 use super::recorder::Key;
 use super::retry::{is_read, repeat};
 use super::serial::Serial;
-use crate::cluster::{ClientResponse, WATCH_BYTES_MAX};
+use crate::cluster::WATCH_BYTES_MAX;
+use crate::cluster::responses::ClientResponse;
 use crate::plan::{Action, RequestKind, WatchAction};
 use client::Client;
 

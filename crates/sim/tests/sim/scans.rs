@@ -5,10 +5,8 @@ use std::time::Duration;
 use quorate_sim::cluster::{Cluster, ClusterSpec, Membership};
 use quorate_transport::memory::LinkFaults;
 use quorate_types::{Consistency, PARTITIONS, PageStart, PartitionId};
-use quorate_wire::{
-    Change, NodeSettings, PROTOCOL_CHANGES, PageOutcome, RequestBody, ResponseBody, ScanQuery, ScanScope,
-    Scanner,
-};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Change, NodeSettings, PROTOCOL_CHANGES, PageOutcome, ScanQuery, ScanScope, Scanner};
 
 use crate::keyspaces::{KEYS, apply, put_all};
 
@@ -24,7 +22,7 @@ fn scan(cluster: &mut Cluster, k: usize, prefix: &'static str, limit: u32) -> (V
         let round: Vec<_> = std::iter::from_fn(|| scanner.next_request()).collect();
         // In reverse, so that later partitions are answered first.
         for (ticket, body) in round.into_iter().rev() {
-            scanner.on_response(ticket, cluster.call(k, body), |failure| failure);
+            scanner.on_response(ticket, cluster.execute(k, body), |failure| failure);
             requests += 1;
         }
         while let Some(page) = scanner.next_page() {
@@ -115,7 +113,8 @@ fn a_scan_does_not_count_a_new_disk_for_the_partitions_that_it_has_not_pulled() 
             level: LEVEL,
             scope,
         };
-        if let ResponseBody::Page(PageOutcome::WithFurther { further, is_cut, .. }) = cluster.call(3, body) {
+        if let ResponseBody::Page(PageOutcome::WithFurther { further, is_cut, .. }) = cluster.execute(3, body)
+        {
             assert!(further.iter().all(|(_, entries)| !entries.is_empty()), "{further:?}");
             cut += usize::from(is_cut);
         }

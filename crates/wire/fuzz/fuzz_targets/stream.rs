@@ -3,7 +3,8 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use quorate_wire::{FrameReader, decode};
+use quorate_wire::internal::decode;
+use quorate_wire::FrameReader;
 
 fuzz_target!(|stream: &[u8]| {
     let mut reader = FrameReader::from_handshake(1 << 16);

@@ -9,12 +9,11 @@ use quorate_types::{Expiry, KeyspaceId, PageStart, PartitionId, ReadOutcome, Rec
 use serde::Deserialize;
 use serde_bytes::Bytes as Slice;
 
-use crate::message::{COMMANDS_TYPE, Later, REPLIES_TYPE};
+use crate::internal::{Kind, Message, Request, RequestBody, Response, ResponseBody};
 use crate::{
     Acks, BatchRange, ChangesAsk, ChangesReply, CombinedProposal, Compare, CompareSum, ConfirmReads, FullIf,
-    Inventory, Kind, LinkEpoch, Message, OutlineRequest, PageOutcome, PageResult, PeerMessage, ReadResult,
-    ReplicaWrite, Request, RequestBody, Response, ResponseBody, ScanScope, UnconfirmedRead, WireError,
-    WriteBatch,
+    Inventory, LinkEpoch, OutlineRequest, PageOutcome, PageResult, PeerMessage, ReadResult, ReplicaWrite,
+    ScanScope, UnconfirmedRead, WireError, WriteBatch,
 };
 
 /// The fewest bytes of a write in a batch: keyspace, key of one byte, version, no value, no expiry, purpose, time.
@@ -39,43 +38,26 @@ pub(super) struct Body<'a> {
 }
 
 impl<'a> Body<'a> {
-    pub(super) fn message(mut self, type_byte: u8) -> Result<Message, WireError> {
+    pub(super) fn message(mut self) -> Result<Message, WireError> {
         let message = match self.kind {
             Kind::Hello => Message::Hello(self.take()?),
             Kind::HelloReply => Message::HelloReply(self.take()?),
             Kind::Login => Message::Login(self.take()?),
-            Kind::Request if type_byte == COMMANDS_TYPE => Message::Request(self.commands()?),
-            Kind::Response if type_byte == REPLIES_TYPE => Message::Response(self.replies()?),
+            Kind::Commands => Message::Request(self.commands()?),
+            Kind::Replies => Message::Response(self.replies()?),
             Kind::Request => Message::Request(self.request()?),
             Kind::Response => Message::Response(self.response()?),
             Kind::StorageRequest => Message::StorageRequest(self.take()?),
             Kind::StorageReply => Message::StorageReply(self.take()?),
-            _ => Message::Peer(match Later::of_byte(type_byte) {
-                Some(later) => self.later_message(later)?,
-                None => self.peer_message()?,
-            }),
+            _ => Message::Peer(self.peer_message()?),
         };
         match self.rest.len() {
             0 => Ok(message),
-            bytes => Err(WireError::TrailingBytes { kind: self.kind, bytes: bytes as u64 }),
+            bytes => Err(WireError::TrailingBytes { kind: self.kind.into(), bytes: bytes as u64 }),
         }
     }
 
-    fn later_message(&mut self, later: Later) -> Result<PeerMessage, WireError> {
-        match later {
-            Later::Resume => {
-                self.take().map(|(id, keyspace, mark)| PeerMessage::Resume { id, keyspace, mark })
-            }
-            Later::Resumed => self.take().map(|(id, arrival)| PeerMessage::Resumed { id, arrival }),
-            Later::Delegate => self.delegate(),
-            Later::Decided => self.decided(),
-            Later::Serial => self.serial(),
-            Later::ValueSizes => {
-                self.take().map(|(bytes_max, large_bytes)| PeerMessage::ValueSizes { bytes_max, large_bytes })
-            }
-        }
-    }
-
+    #[expect(clippy::too_many_lines, reason = "an arm for each kind")]
     pub(super) fn peer_message(&mut self) -> Result<PeerMessage, WireError> {
         match self.kind {
             Kind::Ping => self.take().map(|(number, wall_ms)| PeerMessage::Ping { number, wall_ms }),
@@ -130,20 +112,34 @@ impl<'a> Body<'a> {
             Kind::Topology => self.take().map(PeerMessage::Topology),
             Kind::Gossip => self.take().map(PeerMessage::Gossip),
             Kind::Vote => self.take().map(|vote| PeerMessage::Vote(Box::new(vote))),
-            kind @ (Kind::Hello
+            Kind::Resume => {
+                self.take().map(|(id, keyspace, mark)| PeerMessage::Resume { id, keyspace, mark })
+            }
+            Kind::Resumed => self.take().map(|(id, arrival)| PeerMessage::Resumed { id, arrival }),
+            Kind::Delegate => self.delegate(),
+            Kind::Decided => self.decided(),
+            Kind::ValueSizes => {
+                self.take().map(|(bytes_max, large_bytes)| PeerMessage::ValueSizes { bytes_max, large_bytes })
+            }
+            Kind::Serial => self.serial(),
+            Kind::Hello
             | Kind::HelloReply
             | Kind::Request
             | Kind::Response
+            | Kind::Commands
+            | Kind::Replies
             | Kind::Login
             | Kind::StorageRequest
-            | Kind::StorageReply) => Err(WireError::Unexpected { kind, expected: "a message between nodes" }),
+            | Kind::StorageReply => {
+                Err(WireError::Unexpected { kind: self.kind.into(), expected: "a message between nodes" })
+            }
         }
     }
 
     #[inline]
     pub(super) fn take<T: Deserialize<'a>>(&mut self) -> Result<T, WireError> {
         let (value, rest) = postcard::take_from_bytes(self.rest)
-            .map_err(|source| WireError::Body { kind: self.kind, source })?;
+            .map_err(|source| WireError::Body { kind: self.kind.into(), source })?;
         self.rest = rest;
         Ok(value)
     }
@@ -308,7 +304,10 @@ impl<'a> Body<'a> {
             && let Ok((.., REQUEST_CHANGE, _, _, ADMIN_BYTES_MAX..)) =
                 postcard::from_bytes::<(u64, u32, bool, u32, KeyspaceId, &Slice, usize)>(self.rest)
         {
-            return Err(WireError::Body { kind: self.kind, source: postcard::Error::DeserializeBadEncoding });
+            return Err(WireError::Body {
+                kind: self.kind.into(),
+                source: postcard::Error::DeserializeBadEncoding,
+            });
         }
         let Request { number, time_left_ms, want_receipt, body }: Request<&'a Slice> = self.take()?;
         Ok(Request { number, time_left_ms, want_receipt, body: self.request_body(&body)? })
@@ -376,7 +375,9 @@ impl<'a> Body<'a> {
             RequestBody::Status => RequestBody::Status,
             RequestBody::Ring => RequestBody::Ring,
             RequestBody::Datacenters => RequestBody::Datacenters,
-            RequestBody::Program { .. } => unreachable!("a program has a message type of its own"),
+            RequestBody::Program { .. } | RequestBody::Settle { .. } => {
+                unreachable!("these are of the kind `Commands`")
+            }
         })
     }
 

@@ -3,7 +3,8 @@
 use serde_bytes::Bytes as Slice;
 
 use super::body::Body;
-use crate::{Instruction, Program, Request, RequestBody, Response, ResponseBody, WireError};
+use crate::internal::{Request, RequestBody, Response, ResponseBody};
+use crate::{Instruction, Program, WireError};
 
 /// The most commands in one request.
 const COMMANDS_MAX: usize = 4_096;
@@ -26,7 +27,7 @@ impl Body<'_> {
             self.check_encoding(end.is_some_and(|end| end as usize <= buffer.len()))?;
             program.instructions.push(Instruction::Command(self.frame.slice_ref(buffer), spans));
         }
-        let body = RequestBody::Program { keyspace, key: None, program };
+        let body = RequestBody::of_program(keyspace, None, program);
         Ok(Request { number, time_left_ms, want_receipt: false, body })
     }
 

@@ -3,7 +3,8 @@
 use quorate_types::{SpanId, Trace, TraceId};
 
 use super::body::Body;
-use crate::{Kind, PeerMessage, Traced, WireError};
+use crate::internal::Kind;
+use crate::{PeerMessage, Traced, WireError};
 
 /// Index, trace, span, flags.
 const TRACE_BYTES_MIN: usize = 26;
@@ -21,7 +22,7 @@ impl Body<'_> {
             Some((last, _)) if rising && u64::from(*last) < asked => {
                 Ok(PeerMessage::Traced(Box::new(Traced { traces, request })))
             }
-            _ => Err(WireError::TracesMisplaced { kind: Kind::Traced, asked }),
+            _ => Err(WireError::TracesMisplaced { kind: Kind::Traced.into(), asked }),
         }
     }
 
@@ -31,7 +32,7 @@ impl Body<'_> {
         for _ in 0..count {
             let (index, id, parent, flags): (u32, [u8; 16], [u8; 8], u8) = self.take()?;
             let (Some(id), Some(parent)) = (TraceId::new(id), SpanId::new(parent)) else {
-                return Err(WireError::TraceOfZeros { kind: self.kind, index });
+                return Err(WireError::TraceOfZeros { kind: self.kind.into(), index });
             };
             traces.push((index, Trace { id, parent, flags }));
         }
@@ -43,7 +44,7 @@ impl Body<'_> {
         let (byte, version): (u8, u8) = self.take()?;
         let kind = super::known_kind(byte, version)?;
         if !matches!(kind, Kind::Writes | Kind::Read | Kind::ReadPage) {
-            return Err(WireError::Unexpected { kind, expected: "a traceable request" });
+            return Err(WireError::Unexpected { kind: kind.into(), expected: "a traceable request" });
         }
         self.kind = kind;
         self.peer_message()

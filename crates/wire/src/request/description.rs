@@ -10,7 +10,7 @@ use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PartitionId, Version};
 use super::ExpiryRequest;
 use super::RequestBody::{
     self, Admin, CausalGet, CausalWrite, Change, Datacenters, Delete, Expire, Explain, Get, Outline, Page,
-    Program, Put, Repair, Ring, Scan, Status, Truncate, Unwatch, Watch,
+    Program, Put, Repair, Ring, Scan, Settle, Status, Truncate, Unwatch, Watch,
 };
 use crate::{PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_MIN, PROTOCOL_REPAIR};
 
@@ -49,12 +49,15 @@ impl<B> RequestBody<B> {
             | CausalGet { keyspace, key, .. }
             | CausalWrite { keyspace, key, .. }
             | Program { keyspace, key: Some(key), .. }
+            | Settle { keyspace, journal: Some(key), .. }
             | Explain { keyspace, key } => Target::Key(*keyspace, key),
             Page { keyspace, partition, .. } | Scan { keyspace, partition, .. } => {
                 Target::Partition(*keyspace, *partition)
             }
             Outline { bucket, .. } => Target::Partition(bucket.keyspace, bucket.partition),
-            Truncate { keyspace, .. } | Program { keyspace, key: None, .. } => Target::Keyspace(*keyspace),
+            Truncate { keyspace, .. }
+            | Program { keyspace, key: None, .. }
+            | Settle { keyspace, journal: None, .. } => Target::Keyspace(*keyspace),
             Watch(watch) => Target::Partition(watch.query.keyspace, partition_of_watch(watch.id)),
             Unwatch { keyspace, id } => Target::Partition(*keyspace, partition_of_watch(*id)),
             Admin(_) => Target::Topology,
@@ -92,7 +95,7 @@ impl<B> RequestBody<B> {
             Page { level, .. } | Scan { level, .. } => (Verb::Page, level.or_else(default)),
             Expire { write, .. } => (Verb::Expire, write.or_else(default)),
             Truncate { level, .. } => (Verb::Truncate, level.or_else(default)),
-            Change { .. } | Program { .. } => (Verb::Change, None),
+            Change { .. } | Program { .. } | Settle { .. } => (Verb::Change, None),
             Explain { .. } => (Verb::Explain, None),
             Status => (Verb::Status, None),
             Ring | Datacenters => (Verb::Ring, None),
@@ -120,7 +123,7 @@ impl<B> RequestBody<B> {
             | Expire { .. } => PROTOCOL_MIN,
             Truncate { .. } | Repair { .. } | Outline { .. } => PROTOCOL_REPAIR,
             Change { .. } | CausalGet { .. } | CausalWrite { .. } => PROTOCOL_CHANGES,
-            Program { .. } => crate::handshake::PROTOCOL_COMMANDS,
+            Program { .. } | Settle { .. } => crate::handshake::PROTOCOL_COMMANDS,
             Scan { .. } => crate::PROTOCOL_ORDER,
             Datacenters => PROTOCOL_DATACENTERS,
             Watch(_) | Unwatch { .. } => crate::PROTOCOL_WATCH,
@@ -143,8 +146,8 @@ macro_rules! write_fields {
             Delete { version, .. } | Truncate { version, .. } | Change { id: version, .. } => Some((version, None)),
             Get { .. } | CausalGet { .. } | Page { .. } | Scan { .. } | Explain { .. } | Outline { .. } => None,
             Watch(_) | Unwatch { .. } => None,
-            // A program is never sent again.
-            Program { .. } => None,
+            // These are never sent again.
+            Program { .. } | Settle { .. } => None,
             // A change of the topology has an id from its first attempt on, by which the nodes recognise a repetition.
             Admin(_) | Status | Ring | Datacenters | Repair { .. } => None,
         }
@@ -152,10 +155,10 @@ macro_rules! write_fields {
 }
 
 impl<B> RequestBody<B> {
-    /// Whether it may write records.
+    /// Whether it may write records or hold writes back.
     #[inline]
     pub fn is_write(&self) -> bool {
-        write_fields!(self).is_some() || matches!(self, Program { .. })
+        write_fields!(self).is_some() || matches!(self, Program { .. } | Settle { .. })
     }
 
     /// Whether it may be sent again after its answer was lost. A write without a version may not: the second attempt would get

@@ -6,7 +6,8 @@ use std::cell::Cell;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_types::KeyspaceId;
-use quorate_wire::{Admin, Change, Command, Kind, Request, RequestBody, WireError, decode, frame_of};
+use quorate_wire::internal::{Request, RequestBody, decode};
+use quorate_wire::{Admin, Change, Command, Kind, WireError, frame_of};
 
 use crate::frames::{framed, message};
 use crate::samples;

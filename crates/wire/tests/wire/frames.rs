@@ -3,10 +3,10 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use quorate_types::limits::{FRAME_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{KeyspaceId, PageStart, PartitionId, Record, Refusal};
+use quorate_wire::internal::{Message, Request, RequestBody, Response, ResponseBody, decode};
 use quorate_wire::{
     FrameReader, FrameWriter, HANDSHAKE_BYTES_MAX, HandshakeRefusal, HelloReply, Kind, LinkEpoch, MAGIC,
-    Message, PeerMessage, ReplicaWrite, Request, RequestBody, Response, ResponseBody, WireError, WriteBatch,
-    decode, frame_of, handshake_frame,
+    PeerMessage, ReplicaWrite, WireError, WriteBatch, frame_of, handshake_frame,
 };
 
 use crate::samples;
@@ -239,7 +239,8 @@ fn a_message_at_the_wrong_place_is_named() {
 
 #[test]
 fn a_client_can_send_neither_permissions_nor_words_that_are_out_of_place() {
-    use quorate_wire::{Instruction, Message, Program, Request, RequestBody};
+    use quorate_wire::internal::{Message, Request, RequestBody};
+    use quorate_wire::{Instruction, Program};
     let request = |spans: &[(u32, u32)], may_write| {
         let instructions = vec![Instruction::Command("DELk".into(), spans.into())];
         let program = Box::new(Program { instructions, may_write, ..Program::default() });

@@ -4,9 +4,10 @@ use std::fmt::Write;
 
 use bytes::Bytes;
 use quorate_types::{Consistency, DiskId, Level};
+use quorate_wire::internal::{Kind, Message, decode};
 use quorate_wire::{
-    FrameWriter, HandshakeRefusal, Hello, HelloReply, Kind, Lineage, Message, PeerMessage, Purpose,
-    ReadResult, Role, WireError, decode, frame_of, handshake_frame, handshake_frame_with_lineage,
+    FrameWriter, HandshakeRefusal, Hello, HelloReply, Lineage, PeerMessage, Purpose, ReadResult, Role,
+    WireError, frame_of, handshake_frame, handshake_frame_with_lineage,
 };
 
 use crate::samples;
@@ -76,7 +77,7 @@ fn of_a_hash_of_128_bits_the_low_64_are_read() {
 fn every_kind_is_frozen() {
     let frozen: Vec<Kind> = samples::all().iter().map(|(_, message)| message.kind()).collect();
     for kind in (0..=u8::MAX).filter_map(Kind::of_byte) {
-        assert!(frozen.contains(&kind), "{kind}");
+        assert!(frozen.contains(&kind), "{kind:?}");
     }
 }
 

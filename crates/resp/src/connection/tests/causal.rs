@@ -2,7 +2,7 @@
 
 use quorate_types::internal::Limit;
 use quorate_types::{NodeId, ReadOutcome, Timestamp, Version, WriteOutcome};
-use quorate_wire::{RequestBody, ResponseBody};
+use quorate_wire::internal::{RequestBody, ResponseBody};
 
 use super::node::TestClient;
 use crate::seen::SESSION_KEYS_MAX;

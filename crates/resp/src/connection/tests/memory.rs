@@ -7,7 +7,8 @@ use quorate_types::internal::Limit;
 use quorate_types::{Mono, Now};
 
 use super::node::{TestClient, now};
-use crate::{Effects, Limits};
+use crate::Limits;
+use crate::internal::Effects;
 
 fn limits() -> Limits {
     Limits { reads_max: 32, output_pause_bytes: 32 << 10, output_bytes_max: 100_000, ..Limits::default() }

@@ -11,14 +11,16 @@ use quorate_types::{
     ClusterId, Consistency, Expiry, Generation, KeyspaceId, NodeId, Now, PageStart, PartitionId, ReadOutcome,
     Receipt, Record, Timestamp, Token, Version, WriteOutcome,
 };
+use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
 use quorate_wire::{
     Changed, CopyView, Executed, ExpiryRequest, Explanation, KeyspaceStatus, NodeStatus, PageOutcome,
-    Program, ReplicaView, Request, RequestBody, Response, ResponseBody, WalStatus,
+    Program, ReplicaView, WalStatus,
 };
 
+use crate::internal::{Connection, Effects};
 use crate::{
-    ClusterEndpoint, ClusterMap, CommandTotals, Connection, Counts, DriverReply, DriverRequest, Effects,
-    Limits, Peer, ServerInfo, Settings,
+    ClusterEndpoint, ClusterMap, CommandTotals, Counts, DriverReply, DriverRequest, Limits, Peer, ServerInfo,
+    Settings,
 };
 
 pub const SEED: u64 = 7;
@@ -334,16 +336,7 @@ impl TestClient {
                     ..Changed::default()
                 }))
             }),
-            other @ (RequestBody::Ring
-            | RequestBody::Page { .. }
-            | RequestBody::Datacenters
-            | RequestBody::Watch(_)
-            | RequestBody::Unwatch { .. }
-            | RequestBody::Repair { .. }
-            | RequestBody::CausalGet { .. }
-            | RequestBody::CausalWrite { .. }
-            | RequestBody::Outline { .. }
-            | RequestBody::Admin(_)) => {
+            other => {
                 panic!("unexpected request: {other:?}")
             }
         }

@@ -9,7 +9,8 @@ use quorate_auth::{SecretHash, Users};
 use quorate_types::KeyspaceId;
 
 use super::node::TestClient;
-use crate::{Effects, Limits};
+use crate::Limits;
+use crate::internal::Effects;
 
 fn array(words: &[&str]) -> String {
     words.iter().fold(format!("*{}\r\n", words.len()), |mut text, word| {

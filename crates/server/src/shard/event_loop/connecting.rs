@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use quorate_node::{Direction, Event, LinkId, LinkLoss};
+use quorate_node::internal::Event;
+use quorate_node::{Direction, LinkId, LinkLoss};
 use quorate_types::{NodeId, Now, SessionId};
 use tracing::debug;
 

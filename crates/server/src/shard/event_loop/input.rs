@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
-use quorate_node::{CrossShardMessage, Drain, Event, LinkId, LinkLoss, TracedRequest};
+use quorate_node::internal::Event;
+use quorate_node::{CrossShardMessage, Drain, LinkId, LinkLoss, TracedRequest};
 use quorate_resp::DriverReply;
 use quorate_types::internal::Limit;
 use quorate_types::{Now, Refusal, SessionId, Token, Trace};
-use quorate_wire::{PeerMessage, Request, RequestBody, Response, ResponseBody, Target, WireError, decode};
+use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody, decode};
+use quorate_wire::{PeerMessage, Target, WireError};
 use tracing::info;
 
 use crate::connection_id::ConnectionId;

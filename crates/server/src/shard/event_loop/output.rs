@@ -3,10 +3,12 @@
 use std::sync::atomic::Ordering;
 
 use quorate_coordinator::Origin;
-use quorate_node::{ActiveTopology, CrossShardMessage, Event, Recipient, SlowAnswer};
+use quorate_node::internal::Event;
+use quorate_node::{ActiveTopology, CrossShardMessage, Recipient, SlowAnswer};
 use quorate_types::internal::Limit;
 use quorate_types::{Refusal, WriteOutcome};
-use quorate_wire::{PeerMessage, Response, ResponseBody};
+use quorate_wire::PeerMessage;
+use quorate_wire::internal::{Response, ResponseBody};
 use tracing::{Span, error, info, warn};
 
 use crate::connection_id::ConnectionId;

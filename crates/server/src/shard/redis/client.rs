@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
 use quorate_http::Permit;
-use quorate_resp::{Connection, Settings};
+use quorate_resp::Settings;
+use quorate_resp::internal::Connection;
 use quorate_transport::Socket;
 use quorate_types::Mono;
 use quorate_types::internal::Limit;

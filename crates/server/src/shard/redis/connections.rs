@@ -16,11 +16,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
 use quorate_node::ActiveTopology;
-use quorate_resp::{Connection, DriverReply, DriverRequest, Effects};
+use quorate_resp::internal::{Connection, Effects};
+use quorate_resp::{DriverReply, DriverRequest};
 use quorate_transport::Socket;
 use quorate_types::internal::Limit;
 use quorate_types::{Mono, Now, SessionId};
-use quorate_wire::{Broadcast, Request, Response};
+use quorate_wire::Broadcast;
+use quorate_wire::internal::{Request, Response};
 use tracing::{debug, info, warn};
 
 use super::client::{Blocked, Closing, RedisClient};

@@ -1,7 +1,8 @@
 use bytes::Bytes;
 use quorate_coordinator::Tag;
 use quorate_types::{KeyspaceId, SessionId};
-use quorate_wire::{ExpiryRequest, RequestBody};
+use quorate_wire::ExpiryRequest;
+use quorate_wire::internal::RequestBody;
 
 use super::*;
 

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::Consistency;
-use quorate_wire::{Admin, Capacity, ClusterChange, NodeSettings, RequestBody};
+use quorate_wire::internal::RequestBody;
+use quorate_wire::{Admin, Capacity, ClusterChange, NodeSettings};
 
-use crate::cluster::{Cluster, node_id};
+use crate::cluster::{Cluster, node_id, put_body};
 use crate::pairs::Feature;
 use crate::random::{Stream, Streams, pick};
 use crate::run::context::Context;
@@ -139,7 +140,10 @@ fn check_values(cx: &mut Context<'_>, members: &[usize], expected: Vec<(Key, Val
 
 /// Writes a key at ALL with its name as the value.
 fn put(cx: &mut Context<'_>, by: usize, name: &str) -> Result<(Key, Values), String> {
-    let body = cx.cluster.put_request(name, name, Consistency::All).body;
+    let put =
+        put_body(cx.cluster.keyspace(), name.to_owned().into(), name.to_owned().into(), Consistency::All);
+    // It uses up the number of a request, so that a seed keeps its trace.
+    let body = cx.cluster.new_request(put).body;
     repeat(&mut cx.cluster, by, &body, PAUSE, is_written).map_err(|why| format!("a put of {name} {why}"))?;
     Ok((Key { space: 0, name: name.to_owned() }, vec![(name.to_owned().into(), None)]))
 }

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_resp::{Connection, DriverReply, DriverRequest, Effects, Limits, Peer, ServerInfo, Settings};
+use quorate_resp::internal::{Connection, Effects};
+use quorate_resp::{DriverReply, DriverRequest, Limits, Peer, ServerInfo, Settings};
 use quorate_types::{Consistency, Mono};
-use quorate_wire::{Broadcast, BroadcastReply, Response};
+use quorate_wire::internal::Response;
+use quorate_wire::{Broadcast, BroadcastReply};
 
-use crate::cluster::ClientResponse;
+use crate::cluster::responses::ClientResponse;
 use crate::run::context::Context;
 
 /// The client that sends the requests of all connections.

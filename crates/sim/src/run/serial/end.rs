@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use quorate_serial::{Journal, journal_key};
 use quorate_types::{Mono, Refusal};
-use quorate_wire::{Output, ResponseBody};
+use quorate_wire::Output;
+use quorate_wire::internal::ResponseBody;
 
 use super::history::{self, NEVER, Operation, Outcome, WAKE_WITHIN};
 use super::records::Records;

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use quorate_commands::{OwnedArgs, transaction_start};
 use quorate_serial::journal_key;
 use quorate_types::{KeyspaceId, PageStart, PartitionId};
-use quorate_wire::{Command, ExpiryRequest, Instruction, RequestBody, Script, Writes};
+use quorate_wire::internal::RequestBody;
+use quorate_wire::{Command, ExpiryRequest, Instruction, Script, Writes};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::interpreter::{LISTS, ROUTE, ROUTE_AND_ABORT, SORTED_KEYS};
@@ -110,6 +111,10 @@ impl Program {
         let key = Bytes::copy_from_slice(words.get(1).map_or(&[][..], |key| key.as_bytes()));
         let value = || Bytes::copy_from_slice(words[2].as_bytes());
         match (self.form, words[0]) {
+            (_, "KV.SETTLE") => {
+                let pause_ms = words[1].parse().expect("a pause is a number");
+                RequestBody::Settle { keyspace, journal: Some(journal_key(keyspace)), pause_ms }
+            }
             (Form::Redis | Form::Watch, _) => RequestBody::Program {
                 keyspace,
                 key: Some(journal_key(keyspace)),

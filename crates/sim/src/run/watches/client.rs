@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_types::{Mono, Refusal};
-use quorate_wire::{
-    RequestBody, ResetReason, ResponseBody, WatchEvent, WatchFilter, WatchQuery, WatchStart, Watcher,
-};
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{ResetReason, WatchEvent, WatchFilter, WatchQuery, WatchStart, Watcher};
 
 use super::view::{View, nodes_of_lost_disks};
-use crate::cluster::{ClientResponse, node_id};
+use crate::cluster::node_id;
+use crate::cluster::responses::ClientResponse;
 use crate::observe::RunEvent;
 use crate::plan::WatchSpec;
 use crate::random::Streams;
@@ -223,7 +223,7 @@ impl Client {
 
     pub fn check_after_restore(&mut self, cx: &mut Context<'_>, by: usize) {
         let first = (0..EMPTY_ANSWERS_MAX).find_map(|_| {
-            let ResponseBody::Watched(watched) = cx.cluster.call(by, self.watcher.next_request(WAIT_MS))
+            let ResponseBody::Watched(watched) = cx.cluster.execute(by, self.watcher.next_request(WAIT_MS))
             else {
                 return None;
             };

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_node::{Direction, Event, LinkId, LinkPeer, ShardConfig};
+use quorate_node::internal::Event;
+use quorate_node::{Direction, LinkId, LinkPeer, ShardConfig};
 use quorate_ring::{Member, Ring};
 use quorate_sim::manual::{Driver, EPOCH_MS, Node};
 use quorate_types::{

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use quorate_coordinator::{KeyspacePolicy, ReadRepairPolicy};
 use quorate_types::{Level, ReadOutcome};
-use quorate_wire::{CopyView, Purpose, ResponseBody};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{CopyView, Purpose};
 
 use super::harness::{Cluster, MS, Plan, WALL_START_MS, explain_body, faults, is_written, keyspace};
 

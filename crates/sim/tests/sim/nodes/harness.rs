@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_coordinator::{KeyspacePolicy, RequestTarget};
-use quorate_node::{Event, FinishedSpan, Shard, ShardConfig, SlowAnswer};
+use quorate_node::internal::{Event, Shard};
+use quorate_node::{FinishedSpan, ShardConfig, SlowAnswer};
 use quorate_ring::Ring;
 use quorate_sim::clocks::ClockError;
 use quorate_sim::cluster::probe::Setup;
@@ -17,9 +18,8 @@ use quorate_transport::memory::{Delay, LinkFaults, Probability};
 use quorate_types::{
     KeyspaceId, Level, NodeId, Now, PageStart, PartitionId, ReadOutcome, Record, Trace, Version, WriteOutcome,
 };
-use quorate_wire::{
-    ExpiryRequest, PROTOCOL_MAX, PageOutcome, Purpose, Request, RequestBody, Response, ResponseBody,
-};
+use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
+use quorate_wire::{ExpiryRequest, PROTOCOL_MAX, PageOutcome, Purpose};
 
 pub const MS: Duration = Duration::from_millis(1);
 pub const SECOND: Duration = Duration::from_secs(1);
@@ -162,7 +162,7 @@ impl Cluster {
             let asked = Asked(it.session as usize, it.number);
             it.response
                 .into_iter()
-                .for_each(|response| self.answers.entry(asked).or_default().push(response));
+                .for_each(|response| self.answers.entry(asked).or_default().push(response.into()));
         }
         let output = self.sim.take_output();
         for slow in &output.slow {
@@ -265,7 +265,7 @@ impl Cluster {
 impl Cluster {
     /// Sends a request to a node; see [`Cluster::answer`].
     pub fn ask(&mut self, node: usize, body: RequestBody) -> Asked {
-        let asked = Asked(node, self.sim.request(body.clone()).number);
+        let asked = Asked(node, self.sim.new_request(body.clone()).number);
         self.ask_again(asked, body);
         asked
     }
@@ -277,7 +277,7 @@ impl Cluster {
 
     /// [`Cluster::ask`], of a client that names a trace.
     pub fn ask_traced(&mut self, node: usize, body: RequestBody, trace: Trace) -> Asked {
-        let asked = Asked(node, self.sim.request(body.clone()).number);
+        let asked = Asked(node, self.sim.new_request(body.clone()).number);
         self.send(asked, body, Some(trace));
         asked
     }

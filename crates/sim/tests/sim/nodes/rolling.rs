@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use quorate_coordinator::KeyspacePolicy;
 use quorate_types::{KeyspaceId, Level, ReadOutcome, WriteOutcome};
-use quorate_wire::{KeyspaceSpec, RequestBody, ResponseBody};
+use quorate_wire::KeyspaceSpec;
+use quorate_wire::internal::{RequestBody, ResponseBody};
 
 use super::harness::{Cluster, Plan, get_body, is_written, put_body};
 

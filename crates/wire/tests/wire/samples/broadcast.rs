@@ -1,6 +1,7 @@
 //! Requests to all nodes, and a reply.
 
-use quorate_wire::{Broadcast, BroadcastReply, ChannelKind, ChannelRequest, Message, PeerMessage};
+use quorate_wire::internal::Message;
+use quorate_wire::{Broadcast, BroadcastReply, ChannelKind, ChannelRequest, PeerMessage};
 
 pub fn all() -> Vec<Message> {
     let channels = |request| Broadcast::Channels(super::KS, request);

@@ -1,6 +1,7 @@
 //! The confirmation of direct reads.
 
-use quorate_wire::{ConfirmReads, Message, PeerMessage, ReadResult};
+use quorate_wire::internal::Message;
+use quorate_wire::{ConfirmReads, PeerMessage, ReadResult};
 
 pub fn all() -> Vec<Message> {
     let mut entries = Vec::new();

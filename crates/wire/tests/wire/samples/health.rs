@@ -1,7 +1,8 @@
 //! Lost values, backups, and what nodes report to each other about themselves.
 
 use quorate_types::Token;
-use quorate_wire::{LostKey, Message, PeerMessage, StorageReply, StorageRequest};
+use quorate_wire::internal::Message;
+use quorate_wire::{LostKey, PeerMessage, StorageReply, StorageRequest};
 
 pub fn all() -> Vec<Message> {
     let lost = LostKey { keyspace: super::KS, token: Token(7), key: "k".into(), is_only_copy: true };

@@ -1,9 +1,8 @@
 //! The messages of a scan of many partitions.
 
 use quorate_types::{PageStart, PartitionId};
-use quorate_wire::{
-    Message, PageOutcome, PageResult, PeerMessage, Request, RequestBody, Response, ResponseBody, ScanScope,
-};
+use quorate_wire::internal::{Message, Request, RequestBody, Response, ResponseBody};
+use quorate_wire::{PageOutcome, PageResult, PeerMessage, ScanScope};
 
 use super::{KS, read_page, record};
 

@@ -1,9 +1,10 @@
 //! The batches of serial keyspaces, and their results.
 
 use quorate_types::{Generation, ReadOutcome, Refusal, Timestamp};
+use quorate_wire::internal::Message;
 use quorate_wire::{
-    Batch, BatchId, BatchReply, Blocked, Command, Executed, Instruction, Message, Output, PeerMessage,
-    Program, Reply, SerialMessage, Work, WorkResult,
+    Batch, BatchId, BatchReply, Blocked, Command, Executed, Instruction, Output, PeerMessage, Program, Reply,
+    SerialMessage, Work, WorkResult,
 };
 
 use super::KS;

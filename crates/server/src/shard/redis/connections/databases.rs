@@ -5,9 +5,8 @@ use std::hash::{BuildHasher, RandomState};
 use quorate_auth::{Action, Principal};
 use quorate_resp::DriverReply;
 use quorate_types::KeyspaceId;
-use quorate_wire::{
-    Admin, AdminReply, ClusterChange, KeyspaceEdit, Request, RequestBody, Response, ResponseBody,
-};
+use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
+use quorate_wire::{Admin, AdminReply, ClusterChange, KeyspaceEdit};
 
 use super::{RedisConnections, Requester};
 use crate::connection_id::ConnectionId;
@@ -35,7 +34,7 @@ impl RedisConnections {
         edit.cache_bytes_max = None;
         let change = ClusterChange::CreateKeyspace { name: name.clone(), edit };
         let body = RequestBody::Admin(Box::new(Admin::apply(RandomState::new().hash_one(id.0), change)));
-        if self.state.authorize(&client.caller, creator, &Action::of_request(&body)).is_err() {
+        if self.state.authorize(&client.caller, creator, &Action::of_body(&body)).is_err() {
             return Some(DriverReply::NoKeyspace(name));
         }
         client.creating = Some(name);

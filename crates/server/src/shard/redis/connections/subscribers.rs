@@ -4,7 +4,8 @@
 use quorate_resp::broadcast_of;
 use quorate_types::KeyspaceId;
 use quorate_types::internal::Limit;
-use quorate_wire::{Broadcast, Response, ResponseBody};
+use quorate_wire::Broadcast;
+use quorate_wire::internal::{Response, ResponseBody};
 use tracing::warn;
 
 use super::{NewBroadcast, RedisConnections};
