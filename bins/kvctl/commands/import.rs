@@ -27,6 +27,7 @@ use quorate_interchange::{Collections, Entry, Event, is_about_size_or_stream};
 use quorate_types::KeyspaceId;
 use quorate_types::collection::has_mark;
 use quorate_types::limits::{SIBLINGS_MAX, VALUE_BYTES_MAX};
+use quorate_wire::Figure;
 use serde_json::json;
 
 use self::duplicates::Duplicates;
@@ -94,7 +95,7 @@ fn database_note(args: &Import) -> Option<String> {
 /// The limit of one node, or the highest possible one if the user may not read its status.
 async fn value_bytes_max(session: &Session) -> usize {
     let status = session.client.status(&Options::default().deadline(session.timeout)).await.ok();
-    let limit = status.and_then(|reply| quorate_status::counter(&reply.value, "value_bytes_max"));
+    let limit = status.and_then(|reply| Figure::ValueBytesMax.of(&reply.value));
     limit.map_or(VALUE_BYTES_MAX, |bytes| bytes as usize)
 }
 

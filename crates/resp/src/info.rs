@@ -55,20 +55,6 @@ pub(crate) fn commands(status: &NodeStatus) -> u64 {
     Figure::RespCommands.of(status).unwrap_or(0)
 }
 
-/// The counter in a node's status of the keys with an expiry.
-pub fn expiring_counter(keyspace: &str) -> String {
-    format!("keys_expiring_{keyspace}")
-}
-
-/// The counter of expired keys that are still stored.
-pub fn expired_counter(keyspace: &str) -> String {
-    format!("keys_expired_{keyspace}")
-}
-
-pub(crate) fn counter(status: &NodeStatus, name: &str) -> u64 {
-    status.counters.iter().find(|(known, _)| known == name).map_or(0, |(_, value)| *value)
-}
-
 type Field<'a> = (&'a str, String);
 
 impl View<'_> {

@@ -102,7 +102,6 @@ pub use command_stats::{CommandStats, CommandTotals};
 pub use effects::{AccessEvent, ClientFilter, Counts, DriverReply, DriverRequest, Names};
 pub use encode::{Proto, Writer};
 pub use held_messages::HeldMessages;
-pub use info::{expired_counter, expiring_counter};
 pub use limits::{Limits, Split};
 pub use parse::ProtocolError;
 pub use program::broadcast_of;

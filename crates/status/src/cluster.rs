@@ -208,11 +208,6 @@ impl ClusterStatus {
     }
 }
 
-/// The counter `name` of a node, if it reports one.
-pub fn counter(status: &NodeStatus, name: &str) -> Option<u64> {
-    status.counters.iter().find(|(known, _)| known == name).map(|(_, value)| *value)
-}
-
 impl ClusterHealth {
     /// Its name in texts and JSON.
     pub fn name(self) -> &'static str {

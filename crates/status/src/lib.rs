@@ -47,7 +47,7 @@ pub mod text;
 mod view;
 
 pub use caches::CacheSummary;
-pub use cluster::{ClusterHealth, ClusterStatus, NodeHealth, NodeSummary, counter};
+pub use cluster::{ClusterHealth, ClusterStatus, NodeHealth, NodeSummary};
 pub use coverage::Coverage;
 pub use datacenters::{DatacenterSummary, answers_by_datacenter};
 pub use events::{Event, EventKind, EventLog};

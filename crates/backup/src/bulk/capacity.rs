@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use quorate_interchange::Value;
+use quorate_status::ClusterStatus;
 use quorate_status::text::{bytes, count, counted};
-use quorate_status::{ClusterStatus, counter};
 use quorate_types::KeyspaceId;
 use quorate_types::limits::{SIBLINGS_MAX, VALUE_BYTES_MAX};
-use quorate_wire::{KeyspaceSpec, NodeStatus};
+use quorate_wire::{Figure, KeyspaceSpec, NodeStatus};
 
 /// The least memory that a key takes beside its own bytes.
 const KEY_OVERHEAD_BYTES: u64 = 40;
@@ -31,10 +31,11 @@ pub struct Need {
 impl Capacity {
     /// Each limit is the lowest that a node reports.
     pub fn of(cluster: ClusterStatus) -> Capacity {
-        let least = |name| cluster.statuses.iter().flatten().filter_map(|status| counter(status, name)).min();
+        let least =
+            |figure: Figure| cluster.statuses.iter().flatten().filter_map(|status| figure.of(status)).min();
         Capacity {
-            value_bytes_max: least("value_bytes_max"),
-            record_bytes_max: least("record_bytes_max"),
+            value_bytes_max: least(Figure::ValueBytesMax),
+            record_bytes_max: least(Figure::RecordBytesMax),
             cluster,
         }
     }
@@ -52,10 +53,10 @@ impl Capacity {
     /// Why some partition of `spec` may have no majority that takes new keys: nodes are full, or are down while it is new.
     pub fn unwritable(&self, spec: &KeyspaceSpec) -> Option<String> {
         let is_full = |status: &&NodeStatus| {
-            let lacks = |figure| counter(status, figure) == Some(0);
+            let lacks = |figure: Figure| figure.of(status) == Some(0);
             status.wal.failed.is_some()
-                || lacks("values_disk_free_bytes")
-                || (lacks("keys_memory_free_bytes") && !spec.is_cache())
+                || lacks(Figure::ValuesDiskFreeBytes)
+                || (lacks(Figure::KeysMemoryFreeBytes) && !spec.is_cache())
         };
         let is_new = self.cluster.view.keyspaces.iter().all(|keyspace| keyspace.id != spec.id);
         let down = self
@@ -107,9 +108,8 @@ impl Capacity {
     /// What all nodes together have too little of for `need`, if values keep the part `compressed` of their size on disk.
     pub fn shortages(&self, need: &Need, compressed: f64) -> Vec<String> {
         let disk_bytes = (need.disk_bytes as f64 * compressed) as u64;
-        let shortage = |(what, needed, figure)| {
-            let add =
-                |sum: u64, status: &Option<_>| Some(sum.saturating_add(counter(status.as_ref()?, figure)?));
+        let shortage = |(what, needed, figure): (&str, u64, Figure)| {
+            let add = |sum: u64, status: &Option<_>| Some(sum.saturating_add(figure.of(status.as_ref()?)?));
             let free = self.cluster.statuses.iter().try_fold(0, add).filter(|free| *free < needed)?;
             Some(format!(
                 "the keys need about {} of {what}, and the nodes have {} left",
@@ -118,8 +118,8 @@ impl Capacity {
             ))
         };
         let needs = [
-            ("memory", need.memory_bytes, "keys_memory_free_bytes"),
-            ("disk space", disk_bytes, "values_disk_free_bytes"),
+            ("memory", need.memory_bytes, Figure::KeysMemoryFreeBytes),
+            ("disk space", disk_bytes, Figure::ValuesDiskFreeBytes),
         ];
         needs.into_iter().filter_map(shortage).collect()
     }

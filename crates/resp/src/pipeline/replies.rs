@@ -4,8 +4,8 @@ use bytes::BytesMut;
 use quorate_auth::{Principal, Rights};
 use quorate_commands::Error;
 use quorate_types::internal::Limit;
-use quorate_wire::NodeStatus;
 use quorate_wire::internal::ResponseBody;
+use quorate_wire::{LabelledFigure, NodeStatus};
 
 use crate::cluster::ClusterMap;
 use crate::context::Context;
@@ -163,8 +163,8 @@ pub(super) fn estimated_keys(settings: &Settings, status: &NodeStatus, taken_ove
     let covered = sections.covered(taken_over) as u64;
     let estimate = |copies: u64| (copies * covered).checked_div(about.partitions_held as u64).unwrap_or(0);
     let held = status.keyspaces.iter().find(|held| held.id == *keyspace).map_or(0, |held| held.keys);
-    let expiring = info::counter(status, &info::expiring_counter(&about.keyspace));
-    let expired = info::counter(status, &info::expired_counter(&about.keyspace));
+    let expiring = LabelledFigure::KeysExpiring.of(status, &about.keyspace).unwrap_or(0);
+    let expired = LabelledFigure::KeysExpired.of(status, &about.keyspace).unwrap_or(0);
     (estimate(held.saturating_sub(expired)), estimate(expiring.saturating_sub(expired)))
 }
 

@@ -505,8 +505,8 @@ impl TestClient {
             counters: vec![
                 ("resp_commands".into(), 9),
                 ("process_resident_bytes".into(), 4_096),
-                (crate::expiring_counter("default"), expiring),
-                (crate::expired_counter("default"), expired),
+                ("keys_expiring_default".into(), expiring),
+                ("keys_expired_default".into(), expired),
             ],
         }
     }
