@@ -33,7 +33,7 @@ pub struct Reads {
     /// All that were answered.
     pub answered: u64,
     /// Those that returned an older version than some write that was acknowledged, at any level, before they began. At
-    /// weak levels that is no violation.
+    /// weak levels that is no violation. A read that finds nothing where a deletion or expiry may have been purged is not stale.
     pub stale: u64,
 }
 
@@ -114,7 +114,7 @@ impl Statistics {
             }
             let reads = self.reads.entry(read.level.to_string()).or_default();
             reads.answered += 1;
-            reads.stale += u64::from(read.version < newest);
+            reads.stale += u64::from(read.newest() < newest);
         }
     }
 }

@@ -305,6 +305,17 @@ fn levels_that_do_not_overlap_promise_nothing_and_stale_reads_are_only_counted()
 }
 
 #[test]
+fn finding_nothing_is_not_stale_once_the_deletion_may_have_been_purged() {
+    let deletion = put(1, "QUORUM", (10, 20))
+        .map(|line| line.replace("\"put\"", "\"delete\"").replace(",\"value\":\"v1\"", ""));
+    for (begun, stale) in [(21, 1), (5_000_000_000, 0)] {
+        let (_, report) =
+            check_lines(3, &[deletion.clone(), get_nothing(2, "ALL", (begun, begun + 10))].concat());
+        assert_eq!(report.figures.reads["ALL"].stale, stale, "at {begun} ns");
+    }
+}
+
+#[test]
 fn a_read_that_touches_the_write_is_concurrent_with_it() {
     for (begun, expected) in [(20, Ruling::Holds), (21, Ruling::Violated)] {
         let lines = [put(1, "QUORUM", (10, 20)), get_nothing(2, "QUORUM", (begun, 30))].concat();
