@@ -15,6 +15,7 @@
 //!
 //! A tick is any number of [`Shard::on_event`] calls and one [`Shard::end_tick`]. The driver then carries out the effects
 //! (sends, log, answers, hints) in batches. [`Shard::next_timer`] returns when a `Tick` is due if nothing else happens.
+//! The requests of clients pass a [`StartQueue`] first, where they wait while the shard has enough to do.
 //!
 //! ```
 //! use std::{collections::BTreeMap, sync::Arc};
@@ -87,7 +88,9 @@ mod cross_shard;
 mod effects;
 mod event;
 mod forwards;
+mod labels;
 mod loading;
+mod number_hasher;
 mod outcome;
 mod peers;
 mod released;
@@ -98,6 +101,7 @@ mod serial;
 mod shard;
 mod slow;
 mod span;
+mod start_queue;
 mod status;
 mod timers;
 mod topology;
@@ -113,6 +117,8 @@ pub use counters::NodeCounters;
 pub use cross_shard::{ActiveTopology, CachePart, CrossShardMessage, Recipient};
 pub use effects::{DownReason, HintCommand, LogBuffer, LogRecord, PeerChange, TopologyState};
 pub use event::{DialFailure, Direction, Drain, HintBacklog, LinkId, LinkLoss, LinkPeer, TracedRequest};
+pub use labels::{LEVELS, Labels};
+pub use number_hasher::NumberHasher;
 pub use peers::liveness::PeerView;
 pub use quorate_antientropy::RepairConfig;
 pub use quorate_membership::{
@@ -123,6 +129,7 @@ pub use replica::headroom::{Fullness, Shortage};
 pub use replica::log_waits::LogWait;
 pub use slow::{SlowAnswer, Wait, WaitedFor};
 pub use span::{FinishedSpan, Span, SpanKind, SpanOutcome};
+pub use start_queue::{Refused, SERIAL_SHARE, StartQueue, ValueRoom, Waiting};
 pub use status::{Queue, ShardStatus};
 pub use watches::WatchLoad;
 

@@ -107,7 +107,6 @@ pub use parse::ProtocolError;
 pub use program::broadcast_of;
 pub use purges::PurgeHorizon;
 pub use push::Push;
-pub use quorate_commands::may_block;
 pub use released::{Connection, Effects};
 pub use script_cache::ScriptCache;
 pub use settings::{ClientInfo, ClientType, DatacenterSettings, Peer, REDIS_VERSION, ServerInfo, Settings};

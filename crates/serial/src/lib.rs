@@ -49,5 +49,6 @@ mod sender;
 
 pub use access::{Access, Accessed};
 pub use journal::{Journal, journal_key};
+pub use quorate_commands::may_block as program_may_block;
 pub use runner::{Caller, Context, Runner, RunnerCounters, RunnerEffect};
 pub use sender::{Route, Sender, SenderEffect, may_block};

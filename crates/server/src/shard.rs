@@ -4,7 +4,6 @@
 //! |---|---|
 //! | `event_loop` | takes messages from the inbox, passes them to the state machine, carries out the effects |
 //! | `connections`, `redis`, `http_requests` | open connections and requests by protocol |
-//! | `start_queue` | the budget of started requests, and those that wait for their turn |
 //! | `peer_links` | outgoing connections to peers |
 //! | `broadcasts` | requests of Redis clients to all nodes |
 //! | `cross_shard` | requests for keys of other shards, and their answers |
@@ -30,6 +29,5 @@ pub(crate) mod scripts;
 pub(crate) mod settings;
 pub(crate) mod slow_log;
 pub(crate) mod standby;
-pub(crate) mod start_queue;
 pub(crate) mod storage;
 mod trace_log;

@@ -370,5 +370,7 @@ pub mod load {
         QueuedPhaseRepeated: "a phase of a round is repeated while its messages still wait in queues",
         RecoveryRoundsFlood: "a replica begins the rounds for thousands of abandoned promises at once",
         ProgramsNotProlonged: "a program whose outcome is open at its deadline gets no more time",
+        TurnNeverEnds: "a connection keeps its turn in the start queue for as long as it has requests",
+        SerialTakesBudget: "the commands of a busy serial keyspace use up the budget of the other keyspaces",
     }
 }

@@ -3,12 +3,10 @@
 //! Each keyspace has a slot, whose number travels in the tags of its requests, so that a response needs no lookup. A slot keeps
 //! its number while other keyspaces are created and dropped.
 
-use quorate_types::limits::RESERVED_KEY_PREFIX;
+use quorate_node::Labels;
 use quorate_types::{Consistency, KeyspaceId, ReadOutcome};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{Command, CommandResult, Entries, Instruction, KeyspaceEntry, PageOutcome, Reply, Verb};
-
-use super::request_labels::Labels;
 
 /// The counts of one keyspace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,14 +53,7 @@ impl Slot {
     /// The labels of any request in this keyspace.
     #[inline(never)]
     pub(super) fn labels_of(&self, body: &RequestBody) -> Labels {
-        if let RequestBody::Program { key: Some(key), program, .. } = body
-            && key.starts_with(&RESERVED_KEY_PREFIX)
-        {
-            return Labels::of_serial(program);
-        }
-        let default = if body.is_write() { self.write } else { self.read };
-        let (verb, level) = body.verb_and_level(|| default);
-        Labels::new(verb, level)
+        Labels::of_request(body, || if body.is_write() { self.write } else { self.read })
     }
 }
 

@@ -9,6 +9,7 @@
 //! for its turn is not included.
 
 use quorate_coordinator::{Origin, Tag};
+use quorate_node::{LEVELS, Labels};
 use quorate_status::Requests;
 use quorate_types::{Consistency, KeyspaceId, Mono};
 use quorate_wire::internal::{RequestBody, ResponseBody};
@@ -16,7 +17,7 @@ use quorate_wire::{KeyspaceEntry, Verb};
 
 use super::keyspace_traffic::{Slots, Traffic, request_bytes, response_bytes};
 use super::latency::LatencyHistogram;
-use super::request_labels::{LEVELS, Labels, Outcome, Protocol};
+use super::request_labels::{Outcome, Protocol};
 use crate::connection_id::ConnectionId;
 
 const PROTOCOLS: usize = Protocol::ALL.len();

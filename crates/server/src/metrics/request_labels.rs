@@ -1,10 +1,9 @@
 //! The labels of requests in metrics and log lines.
 
-use quorate_coordinator::Tag;
 use quorate_types::internal::Cause;
-use quorate_types::{Consistency, ReadOutcome, Refusal, WriteOutcome, labels};
+use quorate_types::{ReadOutcome, Refusal, WriteOutcome, labels};
 use quorate_wire::internal::ResponseBody;
-use quorate_wire::{PageOutcome, Program, Verb};
+use quorate_wire::{PageOutcome, Verb};
 
 use crate::connection_id::ConnectionId;
 
@@ -24,45 +23,6 @@ labels! {
     pub(crate) Outcome: Found = "found", Deleted = "deleted", NotFound = "not_found", Written = "written", Answered = "answered",
         Unavailable = "unavailable", TimedOut = "timed_out", Indeterminate = "indeterminate", Rejected = "rejected",
         Overloaded = "overloaded", Refused = "refused", Duplicate = "duplicate", Unchanged = "unchanged"
-}
-
-/// The label values of consistency levels; `none`: the verb has no level.
-pub(crate) const LEVELS: [&str; 18] = [
-    "none",
-    "ONE",
-    "TWO",
-    "THREE",
-    "QUORUM",
-    "ALL",
-    "LINEARIZABLE",
-    "1",
-    "2",
-    "3",
-    "4",
-    "5",
-    "6",
-    "7",
-    "LOCAL_ONE",
-    "LOCAL_QUORUM",
-    "EACH_QUORUM",
-    "other",
-];
-
-fn level_at(level: Option<Consistency>) -> u8 {
-    match level {
-        None => 0,
-        Some(Consistency::One) => 1,
-        Some(Consistency::Two) => 2,
-        Some(Consistency::Three) => 3,
-        Some(Consistency::Quorum) => 4,
-        Some(Consistency::All) => 5,
-        Some(Consistency::Linearizable) => 6,
-        Some(Consistency::Exactly(k @ 1..=7)) => 6 + k,
-        Some(Consistency::LocalOne) => 14,
-        Some(Consistency::LocalQuorum) => 15,
-        Some(Consistency::EachQuorum) => 16,
-        Some(_) => 17,
-    }
 }
 
 impl Protocol {
@@ -150,41 +110,5 @@ impl Outcome {
             Verb::Page => &[Answered, Unavailable, TimedOut, Rejected, Overloaded, Refused],
             _ => &[Answered, Overloaded, Refused],
         }
-    }
-}
-
-/// Verb and level of a request, as one byte of its [`Tag`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Labels(pub(crate) u8);
-
-const _: () = assert!(Verb::ALL.len() * LEVELS.len() <= 256, "`Labels` has one byte");
-
-impl Labels {
-    /// Those of a Redis command in a serial keyspace. One that may block waits on purpose, like the request of a watch.
-    pub(crate) fn of_serial(program: &Program) -> Labels {
-        let verb = if quorate_resp::may_block(program) { Verb::Watch } else { Verb::Change };
-        Labels::new(verb, Some(Consistency::Linearizable))
-    }
-
-    /// Whether they are those of [`Labels::of_serial`] for a command that does not block. No other change has a level.
-    #[inline]
-    pub(crate) fn is_serial(self) -> bool {
-        self.0 == Labels::new(Verb::Change, Some(Consistency::Linearizable)).0
-    }
-
-    pub(crate) fn new(verb: Verb, level: Option<Consistency>) -> Labels {
-        Labels(verb as u8 * LEVELS.len() as u8 + level_at(level))
-    }
-
-    pub(crate) fn of(tag: Tag) -> Labels {
-        Labels(tag.own())
-    }
-
-    pub(crate) fn verb(self) -> usize {
-        usize::from(self.0) / LEVELS.len()
-    }
-
-    pub(crate) fn level(self) -> usize {
-        usize::from(self.0) % LEVELS.len()
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use prometheus_client::registry::Unit;
+use quorate_node::LEVELS;
 use quorate_status::Reason;
 use quorate_types::internal::Limit;
 use quorate_wire::Verb;
@@ -10,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::alerts::{Alert, alerts};
 use super::table::{Group, Kind, Metric, Source, table};
-use crate::metrics::request_labels::{LEVELS, Outcome, Protocol};
+use crate::metrics::request_labels::{Outcome, Protocol};
 
 /// The name of the samples; those of a histogram have further suffixes.
 pub(super) fn sample_name(metric: &Metric) -> String {

@@ -6,12 +6,12 @@
 //!   and become hints.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, Hasher};
+use std::hash::BuildHasherDefault;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_node::LinkId;
+use quorate_node::{LinkId, NumberHasher};
 use quorate_transport::{FrameSink, SendError};
 use quorate_types::internal::Limit;
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
@@ -337,25 +337,5 @@ impl ConnectionTable {
             open.sink.close();
             open.reader.abort();
         }
-    }
-}
-
-/// For connection numbers, which count up: one multiplication is enough.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct NumberHasher(u64);
-
-impl Hasher for NumberHasher {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.write_u64(u64::from(*byte));
-        }
-    }
-
-    fn write_u64(&mut self, number: u64) {
-        self.0 = (self.0.rotate_left(8) ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     }
 }

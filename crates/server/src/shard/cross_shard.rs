@@ -13,12 +13,12 @@
 use std::sync::Arc;
 
 use quorate_coordinator::Origin;
+use quorate_node::Labels;
 use quorate_wire::Verb;
 use quorate_wire::internal::{Request, Response};
 
 use crate::inbox::Inbox;
 use crate::inbox::message::{CrossShardResponses, ShardMessage};
-use crate::metrics::request_labels::Labels;
 
 /// The queues from one shard to the others.
 #[derive(Debug)]

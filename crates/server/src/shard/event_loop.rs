@@ -18,8 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_coordinator::Origin;
-use quorate_node::Drain;
 use quorate_node::internal::{Effects, Event, Shard};
+use quorate_node::{Drain, StartQueue};
 use quorate_types::internal::{CountedBy, Hits, Limit};
 use quorate_types::{Mono, Now};
 use tokio::time::Sleep;
@@ -40,7 +40,6 @@ use crate::shard::log::ShardLog;
 use crate::shard::peer_links::PeerLinks;
 use crate::shard::redis::connections::RedisConnections;
 use crate::shard::slow_log::SlowLog;
-use crate::shard::start_queue::StartQueue;
 use crate::shard::storage::StoreDriver;
 use crate::state::NodeState;
 use crate::state::peer_protocols::PeerProtocols;

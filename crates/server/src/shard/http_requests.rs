@@ -6,13 +6,13 @@ use std::collections::HashMap;
 use std::hash::BuildHasherDefault;
 
 use quorate_coordinator::{Origin, Tag};
+use quorate_node::NumberHasher;
 use quorate_types::SessionId;
 use quorate_wire::internal::Response;
 use tracing::Span;
 
 use crate::connection_id::ConnectionId;
 use crate::inbox::message::HttpReply;
-use crate::shard::connections::NumberHasher;
 
 /// Remembers where to send the response to each HTTP request. Bounded by `http.requests_max`.
 #[derive(Debug, Default)]

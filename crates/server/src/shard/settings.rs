@@ -1,12 +1,11 @@
 //! Derives the settings of a shard from the configuration. Limits of the node are divided among its shards here.
 
 use quorate_coordinator::CoordinatorConfig;
-use quorate_node::ShardConfig;
+use quorate_node::{ShardConfig, ValueRoom};
 use quorate_types::limits::SMALL_VALUE_BYTES_MAX;
 
 use crate::config::value_limit::OwnValueLimit;
 use crate::config::{ByteSize, Config, NodeConfig, SplitPolicy, SyncPolicy};
-use crate::shard::start_queue::ValueRoom;
 use crate::state::NodeIdentity;
 use crate::state::memory_budget::MemoryBudget;
 

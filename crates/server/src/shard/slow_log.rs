@@ -9,14 +9,14 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use quorate_coordinator::{Replies, RequestTarget};
-use quorate_node::{SlowAnswer, Wait, WaitedFor};
+use quorate_node::{LEVELS, Labels, SlowAnswer, Wait, WaitedFor};
 use quorate_types::{Mono, NodeId, NodeTiming, PageStart, ReadRepair, key_to_text};
 use quorate_wire::Verb;
 use quorate_wire::internal::ResponseBody;
 use tracing::warn;
 
 use crate::connection_id::ConnectionId;
-use crate::metrics::request_labels::{LEVELS, Labels, Outcome, Protocol};
+use crate::metrics::request_labels::{Outcome, Protocol};
 use crate::state::log_limiter::LogLimiter;
 use crate::state::node_info::NodeInfo;
 

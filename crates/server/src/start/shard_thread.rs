@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use quorate_node::Budget;
 use quorate_node::internal::{Effects, Shard};
+use quorate_node::{Budget, StartQueue};
 use quorate_transport::Transport;
 use quorate_types::Now;
 use quorate_types::internal::Hits;
@@ -28,7 +28,6 @@ use crate::shard::redis::connections::RedisConnections;
 use crate::shard::settings;
 use crate::shard::slow_log::SlowLog;
 use crate::shard::standby::Task;
-use crate::shard::start_queue::StartQueue;
 use crate::shard::storage::StoreDriver;
 use crate::start::{differences, seed, zone};
 use crate::state::NodeState;

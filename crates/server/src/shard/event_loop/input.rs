@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
 use quorate_node::internal::Event;
-use quorate_node::{CrossShardMessage, Drain, LinkId, LinkLoss, TracedRequest};
+use quorate_node::{CrossShardMessage, Drain, LinkId, LinkLoss, TracedRequest, Waiting};
 use quorate_resp::DriverReply;
 use quorate_types::internal::Limit;
 use quorate_types::{Now, Refusal, SessionId, Token, Trace};
@@ -28,7 +28,6 @@ use crate::shard::cross_shard::is_counted;
 use crate::shard::event_loop::{Draining, ShardLoop, TICK_BYTES_MAX, TICK_MESSAGES_MAX};
 use crate::shard::in_flight::InFlightLimit;
 use crate::shard::native_commands;
-use crate::shard::start_queue::Waiting;
 use crate::state::NodeState;
 
 /// How long connected clients may send one more request when the node drains. A little longer than for HTTP clients, so that
@@ -72,8 +71,8 @@ impl ShardLoop {
             self.refuse_to_start(&refused);
         }
         for _ in 0..TICK_MESSAGES_MAX {
-            let is_open = |connection: ConnectionId| !connection.is_redis() || self.redis.is_open(connection);
-            let Some(Waiting { origin, request, trace }) = self.start_queue.start_next(now.mono, is_open)
+            let is_open = |id| !ConnectionId(id).is_redis() || self.redis.is_open(ConnectionId(id));
+            let Some(Waiting { origin, request, trace, .. }) = self.start_queue.start_next(now.mono, is_open)
             else {
                 break;
             };
@@ -321,7 +320,8 @@ impl ShardLoop {
         } else if self.start_queue.try_start(&origin, &request) {
             self.start(now, origin, request, trace);
         } else {
-            self.wait_for_turn(now, Waiting { origin, request, trace: trace.map(Box::new) });
+            let is_refusable = !ConnectionId(origin.connection).is_redis();
+            self.wait_for_turn(now, Waiting { origin, request, trace: trace.map(Box::new), is_refusable });
             return self.start_queue.cost_of_waiting();
         }
         1

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use quorate_coordinator::Origin;
 use quorate_node::internal::Event;
-use quorate_node::{ActiveTopology, CrossShardMessage, Recipient, SlowAnswer};
+use quorate_node::{ActiveTopology, CrossShardMessage, Recipient, Refused, SlowAnswer};
 use quorate_types::internal::Limit;
 use quorate_types::{Refusal, WriteOutcome};
 use quorate_wire::PeerMessage;
@@ -16,7 +16,6 @@ use crate::disk::hints::Commands;
 use crate::inbox::message::ShardMessage;
 use crate::shard::admission::count_limits;
 use crate::shard::event_loop::ShardLoop;
-use crate::shard::start_queue::Refused;
 use crate::shard::trace_log;
 
 impl ShardLoop {
@@ -202,8 +201,7 @@ impl ShardLoop {
     /// Refuses a request that would wait too long for its turn.
     pub(super) fn refuse_to_start(&mut self, refused: &Refused) {
         self.state.counters.hits.add(Limit::StartedWork);
-        let refusal = Refusal::overloaded_for(Limit::StartedWork.name(), refused.wait);
-        self.respond_with(refused.origin, ResponseBody::Refused(refusal));
+        self.respond_with(refused.origin, ResponseBody::Refused(refused.refusal()));
     }
 
     pub(super) fn flush_cross_shard(&mut self) {

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_coordinator::{Origin, Tag};
-use quorate_node::ActiveTopology;
+use quorate_node::{ActiveTopology, NumberHasher, SERIAL_SHARE};
 use quorate_resp::internal::{Connection, Effects};
 use quorate_resp::{DriverReply, DriverRequest};
 use quorate_transport::Socket;
@@ -33,8 +33,6 @@ use super::settings::CurrentSettings;
 use crate::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 use crate::inbox::new_connection::NewRedisClient;
-use crate::shard::connections::NumberHasher;
-use crate::shard::start_queue::SERIAL_SHARE;
 use crate::state::NodeState;
 use crate::state::partial_commands::PartialCommand;
 use key_reports::KeyReports;

@@ -4,27 +4,28 @@
 //! - the requests of one connection start in the order of their arrival;
 //! - connections with waiting requests take turns, so a long pipeline gets no more than a short one;
 //! - a connection with nothing waiting may start one small request beside the budget, so a light client does not wait for the
-//!   others. At most [`EXTRA_REQUESTS_MAX`] are in progress;
+//!   others. At most `EXTRA_REQUESTS_MAX` are in progress;
 //! - the size of a value is unknown until it is read, so only as many reads start as the memory has room for the largest values
 //!   that are stored. The same holds for changes, if the large values together would not fit;
 //! - a request of a Redis client waits as long as it takes, since such a client can't repeat one command of a pipeline. Its
 //!   deadline begins when it starts. Any other request is refused if it would have less than half of its time left.
 
-use std::collections::hash_map::Entry;
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::hash::BuildHasherDefault;
 use std::time::Duration;
 
+use hashbrown::HashMap;
+use hashbrown::hash_map::Entry;
 use quorate_coordinator::{Origin, Tag};
-use quorate_node::Budget;
+use quorate_types::internal::Limit;
 use quorate_types::limits::VALUE_BYTES_MAX;
-use quorate_types::{Mono, Trace};
+use quorate_types::{Mono, Refusal, Trace, mutant};
 use quorate_wire::Verb;
 use quorate_wire::internal::Request;
 
-use crate::connection_id::ConnectionId;
-use crate::metrics::request_labels::Labels;
-use crate::shard::connections::NumberHasher;
+use crate::budget::Budget;
+use crate::labels::Labels;
+use crate::number_hasher::NumberHasher;
 
 /// The work that a connection starts in one turn. Its replies then share a write.
 const TURN_WORK: u32 = 32;
@@ -34,8 +35,8 @@ const READS_MIN: usize = 8;
 /// each unit, that is half of `serial_queue_bytes_max`.
 const SERIAL_WORK_MAX: usize = 8_192;
 const SHARD_SERIAL_WORK_MIN: usize = 512;
-/// So many small commands of 10,000 clients fit into the other half.
-pub(super) const SERIAL_SHARE: usize = 4;
+/// The commands that each such client may then have in progress. So many small ones of 10,000 clients fit into the other half.
+pub const SERIAL_SHARE: usize = 4;
 /// A change holds the old value and the new one.
 const COPIES_PER_CHANGE: u64 = 2;
 /// The least time between two searches for requests that have waited too long.
@@ -48,17 +49,24 @@ type NumberMap<K, V> = HashMap<K, V, BuildHasherDefault<NumberHasher>>;
 
 /// A request that has not started. Its tag has the time of its arrival.
 #[derive(Debug)]
-pub(crate) struct Waiting {
-    pub(crate) origin: Origin,
-    pub(crate) request: Request,
-    pub(crate) trace: Option<Box<Trace>>,
+pub struct Waiting {
+    /// Where its answer goes.
+    pub origin: Origin,
+    /// The request.
+    pub request: Request,
+    /// The trace that its client has named.
+    pub trace: Option<Box<Trace>>,
+    /// Whether its client can repeat it. That is true of all but Redis clients.
+    pub is_refusable: bool,
 }
 
 /// A request that will not start, and how long its client should wait before it sends another.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Refused {
-    pub(crate) origin: Origin,
-    pub(crate) wait: Duration,
+pub struct Refused {
+    /// Where the refusal goes.
+    pub origin: Origin,
+    /// The advised wait.
+    pub wait: Duration,
 }
 
 impl Refused {
@@ -66,36 +74,39 @@ impl Refused {
     fn new(origin: Origin, queueing: Duration) -> Refused {
         Refused { origin, wait: ADVISED_WAIT_MIN.max(queueing / 4) }
     }
+
+    /// What its client is told.
+    pub fn refusal(&self) -> Refusal {
+        Refusal::overloaded_for(Limit::StartedWork.name(), self.wait)
+    }
 }
 
 impl Waiting {
-    fn is_refusable(&self) -> bool {
-        !ConnectionId(self.origin.connection).is_redis()
-    }
-
     fn wait_max(&self) -> Duration {
         Duration::from_millis(self.request.time_left_ms.into()) / 2
     }
 
     fn is_overdue(&self, now: Mono) -> bool {
-        self.is_refusable() && self.origin.tag.elapsed(now) > self.wait_max()
+        self.is_refusable && self.origin.tag.elapsed(now) > self.wait_max()
     }
 
     /// What it counts for the limit on waiting bytes. Those of Redis clients are limited by their connections.
     fn counted_bytes(&self) -> usize {
         let key_bytes = self.request.body.key().map_or(0, bytes::Bytes::len);
         let bytes = size_of::<Waiting>() + key_bytes + Budget::bytes_of(&self.request.body);
-        if self.is_refusable() { bytes } else { 0 }
+        if self.is_refusable { bytes } else { 0 }
     }
 }
 
 /// The memory of a node for the values of the reads that it has started.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ValueRoom {
-    pub(crate) bytes: u64,
-    pub(crate) shards: usize,
+pub struct ValueRoom {
+    /// Its size.
+    pub bytes: u64,
+    /// The shards that share it.
+    pub shards: usize,
     /// The size that a read counts for while no larger value is stored.
-    pub(crate) value_bytes_least: u64,
+    pub value_bytes_least: u64,
 }
 
 impl ValueRoom {
@@ -116,7 +127,7 @@ impl ValueRoom {
 
 /// The started work of a shard's connections, and their requests that wait.
 #[derive(Debug)]
-pub(crate) struct StartQueue {
+pub struct StartQueue {
     budget: Budget,
     value_room: ValueRoom,
     /// The started reads and changes within the budget, and their limits.
@@ -144,7 +155,8 @@ pub(crate) struct StartQueue {
 }
 
 impl StartQueue {
-    pub(crate) fn new(budget: Budget, value_room: ValueRoom, waiting_bytes_max: usize) -> StartQueue {
+    /// An empty queue, in which refusable requests of up to `waiting_bytes_max` may wait.
+    pub fn new(budget: Budget, value_room: ValueRoom, waiting_bytes_max: usize) -> StartQueue {
         StartQueue {
             budget,
             value_room,
@@ -167,7 +179,7 @@ impl StartQueue {
     }
 
     /// Changes what [`StartQueue::new`] and [`Budget::new`] were given. Call [`StartQueue::set_large_bytes`] afterwards.
-    pub(crate) fn set_limits(
+    pub fn set_limits(
         &mut self,
         (requests_max, deadline): (usize, Duration),
         value_room: ValueRoom,
@@ -178,14 +190,14 @@ impl StartQueue {
     }
 
     /// Sets the total size of the stored values above 1 MiB. It is at least 1 MiB unless all values are known to be small.
-    pub(crate) fn set_large_bytes(&mut self, bytes: u64) {
+    pub fn set_large_bytes(&mut self, bytes: u64) {
         (self.reads_max, self.changes_max) =
             (self.value_room.reads_max(bytes), self.value_room.changes_max(bytes));
     }
 
     /// Sets the time of this tick.
     #[inline]
-    pub(crate) fn set_time(&mut self, now: Mono) {
+    pub fn set_time(&mut self, now: Mono) {
         self.now = now;
         self.budget.on_time(now);
         if !self.is_empty() {
@@ -194,12 +206,14 @@ impl StartQueue {
     }
 
     /// Whether no request waits.
-    pub(crate) fn is_empty(&self) -> bool {
+    #[inline]
+    pub fn is_empty(&self) -> bool {
         self.turns.is_empty()
     }
 
     /// Whether a waiting request can start.
-    pub(crate) fn is_due(&self) -> bool {
+    #[inline]
+    pub fn is_due(&self) -> bool {
         !self.is_empty() && self.has_room()
     }
 
@@ -209,7 +223,7 @@ impl StartQueue {
     }
 
     /// The tick has started as many waiting requests as it will.
-    pub(crate) fn end_tick(&mut self) {
+    pub fn end_tick(&mut self) {
         self.is_room_unused = self.is_due();
     }
 
@@ -217,24 +231,27 @@ impl StartQueue {
     ///
     /// While the budget is full it counts nothing, so the tick goes on to the messages of peers behind it. Otherwise a tick adds
     /// half as many as it starts. The queue then empties, and later requests avoid the copies that it costs.
-    pub(crate) fn cost_of_waiting(&self) -> usize {
+    #[inline]
+    pub fn cost_of_waiting(&self) -> usize {
         if self.is_room_unused { 2 } else { 0 }
     }
 
     /// When [`StartQueue::take_overdue`] must be called.
-    pub(crate) fn next_timer(&self) -> Option<Mono> {
+    #[inline]
+    pub fn next_timer(&self) -> Option<Mono> {
         self.overdue_check
     }
 
     /// While requests wait: how many commands a Redis connection needs to have in progress to use its turns.
-    pub(crate) fn share(&self) -> Option<usize> {
+    #[inline]
+    pub fn share(&self) -> Option<usize> {
         let share = (2 * self.budget.limit() as usize).checked_div(self.turns.len())?;
         Some(share.max(TURN_WORK as usize))
     }
 
     /// While many commands wait in serial keyspaces: how many each of their clients may have in progress.
     #[inline]
-    pub(crate) fn serial_share(&self) -> Option<usize> {
+    pub fn serial_share(&self) -> Option<usize> {
         let work = self.serial_work;
         (work >= SHARD_SERIAL_WORK_MIN && work * self.value_room.shards >= SERIAL_WORK_MAX)
             .then_some(SERIAL_SHARE)
@@ -242,7 +259,7 @@ impl StartQueue {
 
     /// Whether a request that has just arrived starts now. If so, [`StartQueue::finish`] must follow.
     #[inline]
-    pub(crate) fn try_start(&mut self, origin: &Origin, request: &Request) -> bool {
+    pub fn try_start(&mut self, origin: &Origin, request: &Request) -> bool {
         if !takes_budget(origin) {
             self.start_beside_budget(origin, request);
             return true;
@@ -299,7 +316,7 @@ impl StartQueue {
 
     /// A request that had started has ended.
     #[inline]
-    pub(crate) fn finish(&mut self, origin: &Origin) {
+    pub fn finish(&mut self, origin: &Origin) {
         if !takes_budget(origin) {
             if Labels::of(origin.tag).is_serial() {
                 self.serial_work -= self.take_weight(origin).unwrap_or(1) as usize;
@@ -324,9 +341,9 @@ impl StartQueue {
     }
 
     /// Lets a request wait, or refuses it.
-    pub(crate) fn push(&mut self, now: Mono, waiting: Waiting) -> Result<(), Refused> {
+    pub fn push(&mut self, now: Mono, waiting: Waiting) -> Result<(), Refused> {
         let (connection, bytes) = (waiting.origin.connection, waiting.counted_bytes());
-        if waiting.is_refusable() {
+        if waiting.is_refusable {
             // If earlier requests of its connection have waited for long, the client learns of the overload at once.
             let oldest = self.queues.get(&connection).and_then(VecDeque::front);
             let queueing = oldest.map_or(Duration::ZERO, |it| it.origin.tag.elapsed(now));
@@ -345,17 +362,13 @@ impl StartQueue {
     }
 
     /// Starts the request whose turn it is, if there is room. Drops those of connections that are not `is_open`.
-    pub(crate) fn start_next(
-        &mut self,
-        now: Mono,
-        is_open: impl Fn(ConnectionId) -> bool,
-    ) -> Option<Waiting> {
+    pub fn start_next(&mut self, now: Mono, is_open: impl Fn(u64) -> bool) -> Option<Waiting> {
         while self.has_room() {
             let mut next = self.pop()?;
-            if !is_open(ConnectionId(next.origin.connection)) {
+            if !is_open(next.origin.connection) {
                 continue;
             }
-            if next.is_refusable() {
+            if next.is_refusable {
                 let waited_ms = u32::try_from(next.origin.tag.elapsed(now).as_millis()).unwrap_or(u32::MAX);
                 next.request.time_left_ms = next.request.time_left_ms.saturating_sub(waited_ms).max(1);
             }
@@ -379,6 +392,7 @@ impl StartQueue {
             self.turns.pop_front();
             self.turn_work = 0;
         } else if self.turn_work >= TURN_WORK {
+            mutant!(load::TurnNeverEnds => return Some(next));
             self.turns.rotate_left(1);
             self.turn_work = 0;
         }
@@ -386,19 +400,22 @@ impl StartQueue {
     }
 
     /// Removes the requests that have waited too long, if it is time to look for them.
-    pub(crate) fn take_overdue(&mut self, now: Mono) -> Vec<Refused> {
+    pub fn take_overdue(&mut self, now: Mono) -> Vec<Refused> {
         let mut overdue = Vec::new();
         if self.overdue_check.take_if(|due| *due <= now).is_none() {
             return overdue;
         }
-        self.queues.retain(|_, queue| {
+        // The order of a hash table differs between processors, and that of the refusals must not.
+        self.turns.retain(|connection| {
+            let queue =
+                self.queues.get_mut(connection).expect("each connection that takes turns has a queue");
             while let Some(late) = queue.pop_front_if(|waiting| waiting.is_overdue(now)) {
                 self.waiting_bytes -= late.counted_bytes();
                 overdue.push(Refused::new(late.origin, late.wait_max()));
             }
             !queue.is_empty()
         });
-        self.turns.retain(|connection| self.queues.contains_key(connection));
+        self.queues.retain(|_, queue| !queue.is_empty());
         self.overdue_check = (self.waiting_bytes > 0).then(|| now + OVERDUE_CHECK_EVERY);
         overdue
     }
@@ -410,6 +427,7 @@ impl StartQueue {
 fn takes_budget(origin: &Origin) -> bool {
     use Verb::{Change, Delete, Expire, Get, Page, Put};
     let labels = Labels::of(origin.tag);
+    mutant!(load::SerialTakesBudget if labels.is_serial() => return true);
     [Get, Put, Delete, Expire, Page, Change].iter().any(|counted| *counted as usize == labels.verb())
         && !labels.is_serial()
 }

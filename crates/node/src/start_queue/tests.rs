@@ -1,6 +1,6 @@
 use bytes::Bytes;
 use quorate_coordinator::Tag;
-use quorate_types::{KeyspaceId, SessionId};
+use quorate_types::{Consistency, KeyspaceId, SessionId};
 use quorate_wire::ExpiryRequest;
 use quorate_wire::internal::RequestBody;
 
@@ -26,11 +26,14 @@ fn at(ms: u64) -> Mono {
     Mono(ms * 1_000_000)
 }
 
-fn redis(serial: u64) -> ConnectionId {
-    ConnectionId::redis(serial, 0)
+/// The only connection whose requests may be refused.
+const NATIVE: u64 = 0;
+
+fn redis(serial: u64) -> u64 {
+    1 + serial
 }
 
-fn put(connection: ConnectionId, number: u64, bytes: usize, now: Mono) -> Waiting {
+fn put(connection: u64, number: u64, bytes: usize, now: Mono) -> Waiting {
     let body = RequestBody::Put {
         keyspace: KeyspaceId(1),
         key: Bytes::from_static(b"k"),
@@ -40,16 +43,17 @@ fn put(connection: ConnectionId, number: u64, bytes: usize, now: Mono) -> Waitin
         version: None,
     };
     let tag = Tag::new(now, Labels::new(Verb::Put, None).0);
-    let origin = Origin { connection: connection.0, session: SessionId::NONE, number, tag };
+    let origin = Origin { connection, session: SessionId::NONE, number, tag };
     Waiting {
         origin,
         request: Request { number, time_left_ms: 2_000, want_receipt: false, body },
         trace: None,
+        is_refusable: connection == NATIVE,
     }
 }
 
 /// Offers `count` small requests, and returns those that start at once.
-fn offer(queue: &mut StartQueue, connection: ConnectionId, count: u64, now: Mono) -> Vec<Origin> {
+fn offer(queue: &mut StartQueue, connection: u64, count: u64, now: Mono) -> Vec<Origin> {
     let mut started = Vec::new();
     for waiting in (0..count).map(|number| put(connection, number, 1, now)) {
         if queue.try_start(&waiting.origin, &waiting.request) {
@@ -62,11 +66,11 @@ fn offer(queue: &mut StartQueue, connection: ConnectionId, count: u64, now: Mono
 }
 
 /// Starts and finishes all that wait, and returns the connection and number of each.
-fn serve(queue: &mut StartQueue, is_open: impl Fn(ConnectionId) -> bool) -> Vec<(ConnectionId, u64)> {
+fn serve(queue: &mut StartQueue, is_open: impl Fn(u64) -> bool) -> Vec<(u64, u64)> {
     let mut order = Vec::new();
     while let Some(Waiting { origin, .. }) = queue.start_next(at(0), &is_open) {
         queue.finish(&origin);
-        order.push((ConnectionId(origin.connection), origin.number));
+        order.push((origin.connection, origin.number));
     }
     order
 }
@@ -100,7 +104,7 @@ fn a_light_client_does_not_wait_behind_a_pipeline_but_many_of_them_do() {
 #[test]
 fn commands_of_serial_keyspaces_take_no_budget_but_slow_down_their_clients_by_their_size() {
     let mut queue = queue(4);
-    let tag = Tag::new(at(0), Labels::of_serial(&quorate_wire::Program::default()).0);
+    let tag = Tag::new(at(0), Labels::new(Verb::Change, Some(Consistency::Linearizable)).0);
     let mut started = Vec::new();
     while queue.serial_share().is_none() {
         let Waiting { origin, request, .. } = put(redis(1), started.len() as u64, 12 << 10, at(0));
@@ -127,7 +131,7 @@ fn a_large_request_takes_the_room_of_many_and_gives_it_back() {
 
 #[test]
 fn only_requests_of_other_clients_than_redis_are_refused_and_long_before_their_deadline() {
-    let (mut queue, native) = (queue(1), ConnectionId::new(1, 0));
+    let (mut queue, native) = (queue(1), NATIVE);
     offer(&mut queue, redis(1), 5, at(0));
     offer(&mut queue, native, 2, at(0));
     let late = put(native, 3, 1, at(501));
@@ -141,7 +145,7 @@ fn only_requests_of_other_clients_than_redis_are_refused_and_long_before_their_d
     let overdue = queue.take_overdue(at(1_001));
     assert_eq!(
         overdue.iter().map(|it| (it.origin.connection, it.origin.number)).collect::<Vec<_>>(),
-        [0, 1].map(|n| (native.0, n))
+        [0, 1].map(|n| (native, n))
     );
     assert_eq!(queue.next_timer(), None);
     assert!(!queue.is_empty());
@@ -151,7 +155,7 @@ fn only_requests_of_other_clients_than_redis_are_refused_and_long_before_their_d
 fn the_time_that_a_request_has_waited_counts_for_its_deadline_unless_it_is_from_redis() {
     let mut queue = queue(1);
     let first = offer(&mut queue, redis(1), 3, at(0))[0];
-    offer(&mut queue, ConnectionId::http(0), 1, at(0));
+    offer(&mut queue, NATIVE, 1, at(0));
     let mut finished = first;
     let left = [(); 2].map(|()| {
         queue.finish(&finished);
@@ -184,7 +188,7 @@ fn no_more_reads_start_than_the_memory_has_room_for() {
 
 #[test]
 fn the_bytes_of_waiting_requests_are_limited() {
-    let (mut queue, native) = (queue(1), ConnectionId::new(1, 0));
+    let (mut queue, native) = (queue(1), NATIVE);
     offer(&mut queue, redis(1), 1, at(0));
     let waits = [0, 1, 2].map(|number| queue.push(at(0), put(native, number, 600_000, at(0))).is_ok());
     assert_eq!(waits, [true, true, false]);
