@@ -273,10 +273,12 @@ impl Runner {
         let now = cx.now.mono;
         let needs_upkeep = self.upkeep_at(cx.now).is_some_and(|at| at <= now);
         let has_work = needs_upkeep || self.inbox.ready().next().is_some();
+        // A run on a journal that is known to be outdated could only be discarded.
         if self.upkeep.take_journal_read() || has_work && !self.journal.is_current {
             self.phase = Phase::ReadingJournal(self.tickets.ask(Access::ReadJournal, out), None);
             return;
         }
+        // This precedes every run, also one after a conflict: the other runner may have committed a copy of the same batch.
         self.inbox.answer_recorded(&self.journal, out);
         if self.inbox.ready().next().is_none() && !needs_upkeep {
             return;
@@ -286,12 +288,14 @@ impl Runner {
             self.resume_at = Some(cx.environment.free_at());
             return;
         }
+        // The clock of the last runner may be ahead of this one, and replicas refuse whatever is not above their seal.
         let mut above = self.journal.times.top.max(self.puts.sealed().unwrap_or_default());
         mutant!(serial::VersionNotAboveTop => above = Timestamp(0));
         let commits = needs_upkeep || self.inbox.ready().any(|batch| batch.may_write);
         let stamp = match commits.then(|| (cx.stamp)(above)) {
             Some(Ok(None)) => return,
             Some(Ok(stamp)) => stamp,
+            // Without a timestamp nothing can be committed, but the batches that only read can still run.
             Some(Err(why)) => {
                 self.upkeep.on_failure(now);
                 self.inbox.refuse(&WorkResult::Refused(why), |batch| batch.may_write, out);
@@ -353,7 +357,9 @@ impl Runner {
             return;
         }
         mutant!(serial::ErrorsUnconfirmed if run.has_only_errors() => return self.succeed(cx.now, *run, out));
+        run.assert_committable(&self.view);
         if run.stamp.is_none() {
+            // Another runner may have acknowledged a write that this run has not seen. Only an unchanged journal rules that out.
             mutant!(serial::ReadsUnconfirmed => return self.succeed(cx.now, *run, out));
             if !run.batches.is_empty() {
                 self.phase = Phase::ReadingJournal(self.tickets.ask(Access::ReadJournal, out), Some(run));
@@ -392,6 +398,7 @@ impl Runner {
                     self.puts.begin_now();
                 }
             }
+            // The run may have read outdated states. None of its results has left, so it can simply run again.
             (Ok(true), run) => {
                 self.counters.conflicts += u64::from(run.is_some());
                 self.inbox.restore(run.map(|run| run.batches).unwrap_or_default());
@@ -424,6 +431,7 @@ impl Runner {
             })),
             other => Some(failure(other)),
         };
+        // After any failure, the journal may be this commit, the one before it or that of another runner.
         self.journal.is_current = false;
         self.journal.clean_up_soon(now.mono);
         self.counters.conflicts += u64::from(why.is_none());
@@ -432,6 +440,7 @@ impl Runner {
             run.batches.into_iter().partition(|batch| batch.may_write && why.is_some());
         self.inbox.restore(repeated);
         if let Some(why) = why {
+            // A commit that may have succeeded must not be called `NotRun`: its sender would tell clients that nothing was written.
             let reply =
                 if why == WorkResult::Unknown { BatchReply::Unknown } else { BatchReply::NotRun(why) };
             out.extend(failed.iter().map(|batch| batch.reply(reply.clone())));
@@ -449,6 +458,7 @@ impl Runner {
     ) {
         self.counters.commits += 1;
         self.journal.on_committed(run.times(), batches, version);
+        // Records are truncated and written only from here on, so a commit that fails leaves no trace in them.
         if run.is_flush {
             *exclusive(&mut self.view) = View::default();
             out.push(RunnerEffect::Truncate(self.journal.mark()));
@@ -477,6 +487,8 @@ impl Runner {
                     _ => {}
                 }
             }
+            assert!(!results.is_empty(), "batch {:?} has not started, and must stay in the inbox", batch.id);
+            // Scans and backups read the records, which lack the writes that are only in the journal.
             let mut waits = batch.settles() && !self.view.unstored.is_empty();
             mutant!(serial::SettledEarly => waits = false);
             if waits {

@@ -129,6 +129,7 @@ impl<Ticket> Sender<Ticket> {
     }
 
     fn push(&mut self, request: Request<Ticket>) {
+        assert!(request.is_open(), "a request that was answered must not run");
         self.queue_bytes += request.bytes;
         if matches!(request.work, Work::Settle(_)) { &mut self.settling } else { &mut self.queue }
             .push_back(request);
@@ -165,6 +166,7 @@ impl<Ticket> Sender<Ticket> {
                 (self.flight, self.last_progress) = (Some(flight), now);
                 return;
             }
+            // Another copy may still run, so the requests get no result before each runner has refused it.
             other => {
                 flight.on_failure(now, from, other, &mut self.runners);
                 self.flight = Some(flight);
@@ -191,6 +193,7 @@ impl<Ticket> Sender<Ticket> {
         out: &mut Vec<SenderEffect<Ticket>>,
     ) {
         let rest = flight.requests.split_off(results.len().min(flight.requests.len()));
+        // A runner executes a beginning of the batch, so the rest has not run. It returns to the front to keep its order.
         let has_abandoned = rest.iter().any(Request::is_abandoned);
         for request in rest.into_iter().rev().filter(Request::is_open) {
             self.queue_bytes += request.bytes;
@@ -315,6 +318,8 @@ impl<Ticket> Sender<Ticket> {
             request.on_sent(now.mono);
             requests.push(request);
         }
+        let is_drained = self.queue.is_empty() && self.settling.is_empty();
+        assert_eq!(is_drained, self.queue_bytes == 0, "the queue is counted as {} bytes", self.queue_bytes);
         // The wall clock keeps the numbers of two processes apart even if a lost disk has given them one generation.
         self.last_id.number = (self.last_id.number + 1).max(now.wall_ms << 16);
         self.has_settled = settles;

@@ -289,6 +289,8 @@ fn part_lengths(mut sizes: Vec<usize>, page_bytes: usize, items_min: usize, plac
         bytes += size;
     }
     lengths.extend((start < sizes.len()).then(|| sizes.len() - start));
+    let is_complete = lengths.iter().sum::<usize>() == sizes.len() && !lengths.contains(&0);
+    assert!(is_complete, "{} items are split into parts of {lengths:?}", sizes.len());
     if place == Place::Front {
         lengths.reverse();
     }

@@ -71,7 +71,10 @@ impl LastJournal {
         for (batch, results) in run.results().filter(|(batch, _)| batch.may_write) {
             let results: Vec<_> = results.map(recorded).collect();
             mutant!(serial::IdleBatchNotRecorded if !results.iter().any(WorkResult::is_written) => continue);
-            batches.insert(batch.caller.node, Recorded { id: batch.id, committed: times.top, results });
+            let last =
+                batches.insert(batch.caller.node, Recorded { id: batch.id, committed: times.top, results });
+            let last = last.map(|last| last.id);
+            assert!(last < Some(batch.id), "batch {:?} has run after batch {last:?} of its node", batch.id);
         }
         let mut keeps_writes = !run.is_flush;
         mutant!(serial::FlushKeepsWrites => keeps_writes = true);
@@ -79,6 +82,7 @@ impl LastJournal {
             let value = encode(times, &batches, view.journal_writes().filter(|_| keeps_writes));
             let bytes =
                 |recorded: &&mut Recorded| recorded.results.iter().map(WorkResult::bytes).sum::<usize>();
+            // Results may be dropped, since a sender without them reports an unknown outcome. Writes and ids may not.
             match batches.values_mut().max_by_key(bytes) {
                 Some(largest) if value.len() > value_bytes_max && !largest.results.is_empty() => {
                     largest.results.clear();

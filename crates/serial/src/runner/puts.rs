@@ -109,7 +109,8 @@ impl Puts {
                     .insert(tickets.ask(Access::Put(key.clone(), state.clone()), out), (key, state.version));
             }
         }
-        let Pass { failure, held, .. } = self.pass.take_if(|pass| pass.sent.is_empty())?;
+        let Pass { unsent, failure, held, .. } = self.pass.take_if(|pass| pass.sent.is_empty())?;
+        assert!(unsent.is_empty(), "a pass ends before {} of its keys were put", unsent.len());
         for (batch, mut results) in held {
             // A flush during the pass has kept some of its writes from being put.
             set_mark(&mut results, mark);
@@ -133,6 +134,7 @@ impl Puts {
             }
             other => failure(other),
         });
+        // Replicas refuse such a put for good, so repeating it would keep the write in the journal for ever.
         if version.is_some_and(|version| version.timestamp <= accessed.sealed) {
             self.sealed = self.sealed.max(Some(accessed.sealed));
         }

@@ -271,6 +271,32 @@ impl Run {
         }
     }
 
+    /// Asserts what must hold before its results are confirmed or its writes in `view` are committed.
+    pub(super) fn assert_committable(&self, view: &View) {
+        assert!(
+            self.steps.iter().all(|step| step.guessed.is_empty()),
+            "a result rests on a guess that is not confirmed"
+        );
+        assert!(
+            !self.is_flush || self.steps.len() == 1,
+            "a flush shares its commit with {} steps",
+            self.steps.len() - 1
+        );
+        let Some(stamp) = self.stamp else {
+            let is_read_only =
+                view.uncommitted.is_empty() && self.batches.iter().all(|batch| !batch.may_write);
+            return assert!(is_read_only, "a run without a timestamp may write");
+        };
+        assert!(stamp > self.before.top, "commit {stamp:?} does not follow journal {:?}", self.before.top);
+        for (_, state) in view.uncommitted.iter() {
+            let version = state.version;
+            assert!(
+                version.is_some_and(|it| it.timestamp == stamp),
+                "commit {stamp:?} has a write of {version:?}"
+            );
+        }
+    }
+
     /// Removes the batches of which no request has run.
     pub(super) fn take_unstarted(&mut self) -> Vec<Arrived> {
         let started = self.results().count();

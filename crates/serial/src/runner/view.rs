@@ -120,6 +120,7 @@ impl View {
 
     /// A majority has acknowledged `version` of `key`. Returns whether that is its newest state, which may now leave the journal.
     pub(super) fn on_stored(&mut self, key: &[u8], version: Option<Version>) -> bool {
+        // The acknowledgement of an older state says nothing about a write that was committed while the put was under way.
         let mut is_newest = self.unstored.get(key).is_some_and(|state| state.version == version);
         mutant!(serial::OlderAckCounts => is_newest = true);
         let Some((key, state)) = is_newest.then(|| self.unstored.by_key.remove_entry(key)).flatten() else {

@@ -78,6 +78,7 @@ impl<Ticket> Flight<Ticket> {
         requests: Vec<Request<Ticket>>,
         fence_until: Mono,
     ) -> Flight<Ticket> {
+        assert!(!requests.is_empty(), "batch {id:?} is empty, which a runner takes for a confirmation");
         let (tried, first_runner, failure) = Default::default();
         Flight {
             id,
@@ -128,6 +129,7 @@ impl<Ticket> Flight<Ticket> {
         let preferred = runners.preferred.filter(|(node, until)| now < *until && replicas.contains(node));
         let mut order = preferred.map(|(node, _)| node).into_iter().chain(replicas.iter().copied());
         let Some(runner) = order.find(|runner| !self.tried.contains(runner)) else {
+            // Only now is it certain that the requests have not run. Otherwise it goes round again until their deadlines.
             if self.copies == 0 {
                 return Some(
                     self.failure.take().unwrap_or(WorkResult::Unavailable { required: 1, alive: 0 }),
