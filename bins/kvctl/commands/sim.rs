@@ -12,7 +12,7 @@ use std::sync::{Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_sim::plan::{Plan, PlanInvalid, RUN_MS_MAX, Shape};
+use quorate_sim::plan::{Plan, PlanInvalid, RUN_MS_MAX, SeedRange, Shape};
 use quorate_sim::run::{Report, run as run_plan, run_observed, silence_panics};
 use quorate_sim::scenarios::{Scenario, all};
 use quorate_sim::shrink::shrink;
@@ -100,6 +100,9 @@ impl Job {
             (self.run_many(args.jobs, screen)?, Vec::new())
         };
         results.took = begun.elapsed();
+        let [first, last] = [self.seeds.start, self.seeds.end.saturating_sub(1)].map(SeedRange::of);
+        results.range = (self.plans.is_empty() && first == last).then_some(first);
+        results.has_usual_shape = self.shape == Shape::default();
         let name = self.name.as_deref();
         let again = self.again(results.reports.first().map(|report| report.seed));
         let is_printed = self.plans.first().is_some_and(|(_, plan)| plan.is_scenario()) && self.runs() == 1;
@@ -182,6 +185,10 @@ struct Results {
     /// The hash of the last run's trace.
     hash: u64,
     took: Duration,
+    /// The range of all seeds, if the plans are random.
+    range: Option<SeedRange>,
+    /// Whether the plans have the shape for which the floors of the rules were recorded.
+    has_usual_shape: bool,
 }
 
 impl Results {

@@ -4,7 +4,7 @@
 //! Nothing happens by itself. [`Cluster::step`] moves the clock to the next task, frame or timer and runs it. The seed
 //! decides everything random, also the order of simultaneous events, so the same seed gives the same [`Cluster::trace`].
 //!
-//! For example, a put through n1 waits in the inbox of a shard until its next tick. The invariants see the effects of that
+//! For example, a put through n1 waits in the inbox of a shard until its next tick, and passes its start queue. The invariants see the effects of that
 //! tick first. Then the links encode and send its messages, and the log writes its record, in the order of a real server.
 //! The sync is a later task, so a power cut can come in between and tear the record. The sync and the replies of the other
 //! replicas return as events, and the tick that completes the quorum answers the client.
@@ -35,6 +35,7 @@ mod replica;
 pub(crate) mod responses;
 mod run_files;
 mod spec;
+mod start_queues;
 mod storage;
 mod tasks;
 
@@ -81,6 +82,7 @@ use responses::Clients;
 use run_files::{schedule_interval, schedule_space_check};
 pub(crate) use spec::{CACHE_BYTES_MAX, REPAIR_INTERVAL_MS, WATCH_BYTES_MAX};
 pub use spec::{ClusterSpec, KeyspaceSpec, Tuning};
+pub(crate) use start_queues::ClientKind;
 pub use storage::{Remedy, Storage};
 use tasks::{Task, Work};
 
@@ -185,7 +187,7 @@ impl Cluster {
         faults: LinkFaults,
     ) -> Cluster {
         let streams = Streams::new(seed);
-        let serial = kinds.of(&spec.keyspaces[0]).is_serial().then(|| spec.keyspaces[0].id());
+        let serial = kinds.serial_space(&spec.keyspaces).map(|space| spec.keyspaces[space].id());
         let mut cluster = Cluster {
             membership,
             storage: Storage::default(),
@@ -354,6 +356,7 @@ impl Cluster {
         }
         let slow_after = self.probe.as_ref().map_or(spec::SLOW_AFTER, |probe| probe.setup.slow_after);
         self.invariants.check_slow_requests(self.kernel.now(), slow_after, out);
+        out.answers.extend(self.replicas[k].running_mut().start_queues.take_refusals());
         self.replicas[k].running_mut().counts.answered += (out.answers.len() + out.unanswered.len()) as u64;
         for (origin, response) in out.answers.drain(..) {
             self.clients.respond(&mut self.kernel, origin, Some(response));

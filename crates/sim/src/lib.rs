@@ -51,6 +51,7 @@ mod pairs;
 pub mod plan;
 pub mod random;
 mod released;
+pub mod rules;
 pub mod run;
 pub mod scenarios;
 pub mod shrink;

@@ -7,9 +7,11 @@
 use std::sync::LazyLock;
 
 use Feature::{
-    Datacenters, Eviction, Expiry, Messages, Moves, Programs, Purges, Restores, Rounds, Serial, Sessions,
-    Siblings, Sloppy, Truncation, Watches,
+    Bursts, Datacenters, Eviction, Expiry, FullDisks, Messages, Moves, Programs, Purges, Restores, Rounds,
+    Serial, Sessions, Siblings, Sloppy, Truncation, Watches,
 };
+
+use crate::plan::SeedRange;
 
 /// What can happen to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,9 +31,11 @@ pub(crate) enum Feature {
     Messages,
     Eviction,
     Serial,
+    Bursts,
+    FullDisks,
 }
 
-const FEATURES: [Feature; 15] = [
+const FEATURES: [Feature; 17] = [
     Rounds,
     Programs,
     Expiry,
@@ -47,6 +51,8 @@ const FEATURES: [Feature; 15] = [
     Messages,
     Eviction,
     Serial,
+    Bursts,
+    FullDisks,
 ];
 
 /// Pairs that no run judges: a feature, those that it is paired with, and a page of the manual with its words about them.
@@ -83,12 +89,25 @@ static JUDGED: LazyLock<Vec<([Feature; 2], String)>> = LazyLock::new(|| {
     let is_excepted = |a, b| EXCEPTIONS.iter().any(|(one, others, ..)| *one == a && others.contains(&b));
     let pairs = FEATURES.into_iter().flat_map(|a| FEATURES.map(|b| [a, b]));
     let judged = pairs.filter(|&[a, b]| a < b && !is_excepted(a, b) && !is_excepted(b, a));
-    judged.map(|[a, b]| ([a, b], format!("{a:?} with {b:?} judged").to_lowercase())).collect()
+    judged
+        .map(|[a, b]| {
+            ([a, b], format!("{a:?} with {b:?} judged").replace("FullDisks", "full disks").to_lowercase())
+        })
+        .collect()
 });
 
 /// The pairs that a sweep must judge, each with the name of its counter.
 pub(crate) fn all() -> impl Iterator<Item = ([Feature; 2], &'static str)> {
     JUDGED.iter().map(|(pair, name)| (*pair, name.as_str()))
+}
+
+/// The range whose seeds must judge `pair`.
+pub(crate) fn range_of(pair: [Feature; 2]) -> SeedRange {
+    match pair {
+        [_, Bursts | FullDisks] => SeedRange::Mixed,
+        [_, Serial] => SeedRange::Serial,
+        _ => SeedRange::General,
+    }
 }
 
 #[cfg(test)]
@@ -103,6 +122,6 @@ mod tests {
             assert!(text.contains(words), "docs/{page}.md does not say: {words}");
         }
         let excepted: usize = EXCEPTIONS.iter().map(|(_, others, ..)| others.len()).sum();
-        assert_eq!((all().count(), excepted), (85, 20));
+        assert_eq!((all().count(), excepted), (116, 20));
     }
 }

@@ -20,6 +20,7 @@ mod inspections;
 mod kinds;
 mod limits;
 mod load;
+mod mixed;
 mod programs;
 mod redis;
 mod references;
@@ -44,7 +45,7 @@ pub use crate::released::plan::*;
 pub use bursts::{Burst, BurstKind};
 pub use cache::CacheClients;
 pub use changes::Change;
-pub use draw::{FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED, Shape};
+pub use draw::{FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED, SeedRange, Shape};
 pub use expect::{Condition, Expect};
 pub use fault::{Fault, LinkConditions, Restart};
 pub use limits::{RUN_MS_MAX, STEPS_MAX, VALUE_BYTES_MAX};
@@ -408,6 +409,7 @@ impl Plan {
             && !self.has_changes()
             && !self.has_bursts()
             && !self.has_cache()
+            && self.serial_space().is_none()
             && !self.requests().any(|request| request.what.is_atomic())
             && self.run_ms * 2 < tuning.hint_window_ms
             && !self.faults().any(|(_, fault)| fault.may_lose_state() || expires_hints(fault))
@@ -454,7 +456,9 @@ mod tests {
 
     #[test]
     fn a_plan_is_the_same_after_it_was_written_to_a_file_and_read() {
-        let late = [FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED].into_iter().flat_map(|first| first..first + 5);
+        let late = [FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED, SeedRange::Mixed.first_seed()]
+            .into_iter()
+            .flat_map(|first| first..first + 5);
         for seed in (0..15).chain((100..200).step_by(5)).chain(late) {
             let plan = Plan::draw(seed, Shape::default());
             assert_eq!(Plan::parse(&plan.to_toml()).unwrap(), plan, "seed {seed}");

@@ -21,6 +21,7 @@ mod faults;
 mod full_disks;
 mod full_memory;
 mod liveness;
+mod losses;
 mod operator;
 mod pairs;
 mod processes;
@@ -200,7 +201,7 @@ impl<'a> Run<'a> {
             self.run_for(CHECK_INTERVAL);
         }
         self.quiesce();
-        if self.cx.plan.is_serial() {
+        if self.cx.plan.serial_space() == Some(0) {
             self.check_with_serial_keyspace();
         } else {
             self.check();
@@ -306,7 +307,7 @@ impl<'a> Run<'a> {
                 || self.watchers.on_answer(&mut self.cx, &answer))
                 && let Some(op) = self.requests.on_answer(&mut self.cx, &answer)
             {
-                self.lags.on_answer(&self.cx, op);
+                self.lags.on_answer(&mut self.cx, op);
             }
         }
     }

@@ -35,7 +35,7 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "dc-witness", "dc-new-disk", "dc-new-disk-unregistered", "dc-lag-without-handoff", "delay",
     "delete-half", "drop", "duplicate", "fail-put-recover", "gossip-stale-heartbeat",
     "handoff-by-coordinating", "load-abandoned-rounds", "load-clients-wait", "load-counters", "load-far-backlog",
-    "load-far-batch", "load-far-late-answers", "load-hung-disk", "load-patient-script",
+    "load-far-batch", "load-far-late-answers", "load-hung-disk", "load-patient-script", "load-serial-neighbour",
     "lock-under-pauses", "majority-lost", "membership-half", "membership-loss-10",
     "membership-single", "memory-full", "merkle-minimal", "partition-lww", "partition-siblings",
     "primary-down-forward", "read-invalid", "read-nonreplica-failed", "read-one-failed", "read-repair-only",

@@ -6,7 +6,7 @@
 
 use crate::cluster::{ClusterSpec, KeyspaceSpec, Membership, Storage, Tuning};
 use crate::plan::Change::{Alter, Place};
-use crate::plan::{Action, ClientRequest, Plan, SessionRequest, WatchAction, WatchSpec};
+use crate::plan::{Action, Burst, CacheClients, ClientRequest, Plan, SessionRequest, WatchAction, WatchSpec};
 
 /// The outcome of shrinking.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -145,6 +145,8 @@ fn without_space(plan: &Plan, gone: usize) -> Plan {
         Action::Ask(ClientRequest { space, .. })
         | Action::Session(SessionRequest { ask: ClientRequest { space, .. }, .. })
         | Action::Watch { what: WatchAction::Start(WatchSpec { space, .. }), .. }
+        | Action::Burst(Burst { space, .. })
+        | Action::Cache(CacheClients { space, .. })
         | Action::Change { what: Alter { space, .. } | Place { space, .. }, .. } => {
             std::mem::replace(space, *space - usize::from(*space > gone)) != gone
         }

@@ -5,7 +5,7 @@
 
 use quorate_types::failpoints::Point;
 
-use crate::plan::Fault;
+use crate::plan::{Fault, SeedRange};
 
 /// The names of all faults, recoveries, reachable limits and named points.
 pub fn names() -> impl Iterator<Item = &'static str> {
@@ -14,6 +14,20 @@ pub fn names() -> impl Iterator<Item = &'static str> {
         .flatten()
         .copied()
         .chain(Point::all().map(Point::name))
+}
+
+/// Those of them that the seeds of `range` are meant to have.
+pub fn names_in(range: SeedRange) -> impl Iterator<Item = &'static str> {
+    names().filter(move |name| {
+        let (of_bursts, of_serial) = (OF_BURSTS.contains(name), OF_SERIAL.contains(name));
+        let is_slow_disk = *name == "disk slow";
+        match range {
+            SeedRange::General => !of_bursts && !of_serial && !is_slow_disk,
+            SeedRange::Bursts => of_bursts || is_slow_disk,
+            SeedRange::Serial => of_serial,
+            SeedRange::Mixed => of_bursts || of_serial || OF_CACHES.contains(name),
+        }
+    })
 }
 
 /// Counters of plans with data centres.

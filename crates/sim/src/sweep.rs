@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::plan::Fault;
+use crate::plan::{Fault, SeedRange};
+use crate::rules::Share;
 use crate::run::{Ending, Report};
 use crate::{pairs, sometimes};
 
@@ -96,6 +97,17 @@ impl Sweep {
     /// The pairs of features that no run has judged, although the manual makes no exception for them.
     pub fn unjudged_pairs(&self) -> Vec<&'static str> {
         pairs::all().map(|(_, name)| name).filter(|name| self.count(name) == 0).collect()
+    }
+
+    /// The rare events and the pairs of features that the seeds of `range` are meant to have, and that these runs have not had.
+    pub fn missed_in(&self, range: SeedRange) -> Vec<&'static str> {
+        let pairs = pairs::all().filter(|(pair, _)| pairs::range_of(*pair) == range).map(|(_, name)| name);
+        sometimes::names_in(range).chain(pairs).filter(|name| self.count(name) == 0).collect()
+    }
+
+    /// How often each rule with conditions was judged.
+    pub fn shares(&self) -> Vec<Share> {
+        Share::all(&self.sometimes)
     }
 
     /// Adds another sweep.

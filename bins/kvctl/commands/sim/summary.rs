@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use quorate_sim::rules::Share;
 use quorate_sim::run::{Ending, Violation};
 use quorate_sim::sweep::Sweep;
 use serde_json::{Value, json};
@@ -13,7 +14,9 @@ use crate::output::exit::Exit;
 use crate::output::text::{count, counted};
 
 /// Counters on one line.
-const PER_LINE: usize = 4;
+const PER_LINE: usize = 6;
+/// How many of the events that never happened are named.
+const MISSED_NAMED_MAX: usize = 5;
 
 /// The summary after a run that was printed as it went.
 pub fn after_printed_run(results: &Results, name: Option<&str>, again: Option<String>) -> Answer {
@@ -49,10 +52,8 @@ pub fn of(results: &Results, name: Option<&str>, again: Option<String>) -> Answe
         let _ = writeln!(text, "trace: {hash}: the same on every machine for this plan and version");
     }
     // A single run or a scenario need not have every rare event.
-    let never: Vec<&str> =
-        if total.runs > 1 && name.is_none() { total.never_fired().collect() } else { Vec::new() };
-    if !never.is_empty() {
-        let _ = writeln!(text, "never:       {}: more seeds or longer runs may have it", never.join(", "));
+    if let Some(range) = results.range.filter(|_| total.runs > 1) {
+        write_missed(&total.missed_in(range), &mut text);
     }
     if results.sweeps.len() > 1 {
         write_variants(&results.sweeps, &mut text);
@@ -67,13 +68,43 @@ pub fn of(results: &Results, name: Option<&str>, again: Option<String>) -> Answe
             total.events as f64 / seconds / 1e3
         );
     }
+    let fallen = fallen_shares(results, &total);
     let exit = match total.ending() {
+        Ending::Well if !fallen.is_empty() => Exit::Undecided,
         Ending::Well => Exit::Ok,
         Ending::Undecided => Exit::Undecided,
         Ending::Violated => Exit::Violated,
     };
-    write_ending(&total, again, &mut text);
+    if exit == Exit::Undecided && total.ending() == Ending::Well {
+        let _ = writeln!(text, "undecided: no violation, but {}", fallen.join("; "));
+    } else {
+        write_ending(&total, again, &mut text);
+    }
     Answer::new(exit, text, fields(results, &total, hash.as_deref(), name))
+}
+
+/// The rules that were judged less often than their recorded floors allow.
+fn fallen_shares(results: &Results, total: &Sweep) -> Vec<String> {
+    let Some(range) = results.range.filter(|_| results.has_usual_shape) else { return Vec::new() };
+    let describe = |share: &Share| {
+        let floor = share.missed_floor(range)?;
+        Some(format!(
+            "{} was judged in {:.0} % of its cases, and its floor is {floor} %",
+            share.rule,
+            share.percent()
+        ))
+    };
+    total.shares().iter().filter_map(describe).collect()
+}
+
+fn write_missed(missed: &[&str], text: &mut String) {
+    if missed.is_empty() {
+        return;
+    }
+    let (named, others) = missed.split_at(missed.len().min(MISSED_NAMED_MAX));
+    let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    let _ =
+        writeln!(text, "never:       {}{others}; more seeds or longer runs may have them", named.join(", "));
 }
 
 fn write_ending(total: &Sweep, again: Option<String>, text: &mut String) {
@@ -105,15 +136,15 @@ fn write_totals(total: &Sweep, text: &mut String) {
     let hours = total.simulated.as_secs_f64() / 3_600.0;
     let _ = writeln!(
         text,
-        "simulated: {:.1} s ({hours:.2} h), {} events",
+        "simulated: {:.1} s ({hours:.2} h), {} events, {} faults; -o json has all counters",
         total.simulated.as_secs_f64(),
-        total.events
+        total.events,
+        total.faults.values().sum::<u64>()
     );
-    write_tally("faults", &total.faults, text);
     write_tally("operations", &total.operations, text);
-    write_tally("network", &total.network, text);
     write_tally("judged", &total.judged, text);
-    write_tally("happened", &total.sometimes, text);
+    let describe = |share: &Share| format!("{} {} ({:.0} %)", share.rule, share.judged, share.percent());
+    write_list("rules", &total.shares().iter().map(describe).collect::<Vec<_>>(), text);
     for (level, (answered, stale)) in &total.reads {
         let share = *stale as f64 * 100.0 / (*answered).max(1) as f64;
         let _ = writeln!(text, "reads at {level}: {answered}, of which {stale} stale ({share:.3} %)");
@@ -126,6 +157,10 @@ fn write_tally(name: &str, tally: &BTreeMap<&'static str, u64>, text: &mut Strin
         .filter(|(_, count)| **count > 0)
         .map(|(name, count)| format!("{name} {count}"))
         .collect();
+    write_list(name, &entries, text);
+}
+
+fn write_list(name: &str, entries: &[String], text: &mut String) {
     for (at, line) in entries.chunks(PER_LINE).enumerate() {
         let head = if at == 0 { format!("{name}:") } else { String::new() };
         let _ = writeln!(text, "{head:<12} {}", line.join(", "));
@@ -159,11 +194,15 @@ fn fields(results: &Results, total: &Sweep, hash: Option<&str>, name: Option<&st
         .iter()
         .map(|(level, (answered, stale))| (level, json!({ "answered": answered, "stale": stale })))
         .collect();
+    let of_rule =
+        |share: &Share| (share.rule, json!({ "judged": share.judged, "not_judged": share.excused }));
+    let rules: BTreeMap<&str, Value> = total.shares().iter().map(of_rule).collect();
     json!({
         "verb": "sim", "scenario": name, "runs": total.runs, "bad_seeds": total.bad, "undecided_seeds": total.undecided, "violations": violations,
         "undecided": undecided,
         "trace_hash": hash, "simulated_s": total.simulated.as_secs_f64(), "events": total.events, "took_s": results.took.as_secs_f64(),
         "faults": total.faults, "operations": total.operations, "network": total.network, "judged": total.judged,
         "never_fired": total.never_fired().collect::<Vec<_>>(), "happened": total.sometimes, "reads": reads,
+        "rules": rules, "missed": results.range.map(|range| total.missed_in(range)),
     })
 }

@@ -20,6 +20,7 @@ use super::machine::{DiskEvent, Moment};
 use super::process::Process;
 use super::responses::ClientResponse;
 use super::run_files::{schedule_interval, schedule_space_check};
+use super::start_queues::{ClientKind, Started};
 use super::{Capacity, Cluster, Storage, WriteResult, backups, node_id};
 use crate::history::HintCounts;
 use crate::kernel::TraceEvent;
@@ -136,6 +137,16 @@ impl Cluster {
             None => Event::Request { origin, request },
         };
         self.replicas[k].machine.feed(&mut self.kernel, shard, event);
+    }
+
+    /// Tells replica `k` how to treat the requests of a session, until it stops.
+    pub(crate) fn set_client_kind(&mut self, session: u64, k: usize, kind: ClientKind) {
+        self.in_process(k, |process, _| process.start_queues.set_kind(session, kind));
+    }
+
+    /// The requests of such sessions that replica `k` has started since the last call.
+    pub(crate) fn take_started(&mut self, k: usize) -> Vec<Started> {
+        self.in_process(k, |process, _| process.start_queues.take_started()).unwrap_or_default()
     }
 
     /// Tells replica `k`, which runs, that the connection of a session was closed.

@@ -99,6 +99,12 @@ impl Cluster {
         self.spec.keyspaces[0].id()
     }
 
+    /// The index and the id of the serial keyspace, which must exist.
+    pub(crate) fn serial_keyspace(&self) -> (usize, KeyspaceId) {
+        let space = self.kinds.serial_space(&self.spec.keyspaces).expect("the plan has a serial keyspace");
+        (space, self.spec.keyspaces[space].id())
+    }
+
     /// The replicas of `key` in keyspace number `space`, in the order of the ring, as node numbers from 1.
     pub fn replicas_in(&self, space: usize, key: &[u8]) -> Vec<usize> {
         self.topology()

@@ -15,7 +15,7 @@ pub enum KeyspaceKind {
     Ordinary,
     /// It evicts keys above 64 KiB.
     Cache,
-    /// It runs its requests one after another. Only the first keyspace can be serial.
+    /// It runs its requests one after another. A cluster has at most one such keyspace.
     Serial {
         /// The size of its pages; `None`: that of a real node.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -64,6 +64,11 @@ impl Kinds {
         self.by_name.get(&keyspace.name).copied().unwrap_or_else(|| KeyspaceKind::of_name(&keyspace.name))
     }
 
+    /// The index of the serial one among `keyspaces`.
+    pub(crate) fn serial_space(&self, keyspaces: &[KeyspaceSpec]) -> Option<usize> {
+        keyspaces.iter().position(|space| self.of(space).is_serial())
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }
@@ -74,8 +79,8 @@ impl Kinds {
         {
             return Err(format!("a kind is set for {name:?}, but there is no such keyspace"));
         }
-        if keyspaces.iter().skip(1).any(|space| self.of(space).is_serial()) {
-            return Err("only the first keyspace can be serial".to_owned());
+        if keyspaces.iter().filter(|space| self.of(space).is_serial()).count() > 1 {
+            return Err("only one keyspace can be serial".to_owned());
         }
         Ok(())
     }

@@ -25,7 +25,7 @@ use crate::random::{Stream, Streams};
 
 pub(super) const DIR: &str = "/data";
 /// The most events in a tick if they cost time, as in a server.
-const TICK_EVENTS_MAX: u64 = 512;
+pub(super) const TICK_EVENTS_MAX: u64 = 512;
 
 /// When in a tick a replica crashes that has reached its crash point. In a step of a checkpoint or of hint logs, which
 /// sends no frames, both later moments are the end of the step.
@@ -208,6 +208,12 @@ impl Machine {
         }
         inbox.busy_until = now + Duration::from_micros(event_us * events);
         Some(inbox.events.drain(..taken))
+    }
+
+    /// The tick that has begun handles `more` events than it has taken: a request costs its time when it starts.
+    pub fn add_to_tick(&mut self, shard: usize, more: i64) {
+        let (inbox, event_ns) = (&mut self.inboxes[shard], 1_000 * self.capacity.event_us.unwrap_or(0));
+        inbox.busy_until.0 = inbox.busy_until.0.saturating_add_signed(more * event_ns.cast_signed());
     }
 
     pub fn set_timer(&mut self, shard: usize, timer: Option<Mono>) {

@@ -24,6 +24,7 @@ use super::log_writer::LogWriter;
 use super::machine::{DIR, DiskEvent, Host, Machine};
 use super::probe::Setup;
 use super::run_files::{RETRY_AFTER, RunFiles};
+use super::start_queues::StartQueues;
 use super::tasks::Work;
 use super::{ClusterSpec, KeyspaceKind, Kinds, Membership};
 use crate::interpreter::ListScripts;
@@ -36,6 +37,7 @@ pub(crate) const RESERVE_BYTES: u64 = 512 << 10;
 pub(crate) struct Process {
     pub log: LogWriter,
     shards: Vec<Shard>,
+    pub start_queues: StartQueues,
     pub lineage: LineageGuard,
     pub files: RunFiles,
     /// While it loads: all its data, read from a copy of the disk. Only for inspection.
@@ -116,7 +118,8 @@ impl Process {
         let agreement = agreement.expect("its checksum is right, so a node wrote it");
         let shard = |(shard, store)| {
             let mut config = spec.shard_config(node, opened.generation, shard, shards);
-            if let KeyspaceKind::Serial { page_bytes: Some(bytes) } = kinds.of(&spec.keyspaces[0]) {
+            let serial = kinds.serial_space(&spec.keyspaces).map(|space| kinds.of(&spec.keyspaces[space]));
+            if let Some(KeyspaceKind::Serial { page_bytes: Some(bytes) }) = serial {
                 config.limits.serial_page_bytes = bytes;
             }
             let config = setup.map(|setup| setup.shard_config(&config)).unwrap_or(config);
@@ -127,6 +130,7 @@ impl Process {
         };
         let process = Process {
             shards: opened.stores.into_iter().enumerate().map(shard).collect(),
+            start_queues: StartQueues::new(node, shards),
             log: LogWriter::new(opened.wal, shards),
             lineage: agreement.lineage_guard(node, &node.to_string()),
             files: RunFiles::new(opened.checkpoints, space),
@@ -178,13 +182,17 @@ impl Process {
 
     fn handle_events(&mut self, machine: &mut Machine, index: usize, now: Now) -> Option<Effects> {
         let (shard, mut out) = (&mut self.shards[index], Effects::new());
-        machine.begin_tick(now.mono, index)?.for_each(|event| shard.on_event(now, event, &mut out));
+        let events = machine.begin_tick(now.mono, index)?;
+        let more =
+            self.start_queues.run((index, now.mono), events, |event| shard.on_event(now, event, &mut out));
+        machine.add_to_tick(index, more);
         if shard.next_timer().is_some_and(|at| at <= now.mono) {
             shard.on_event(now, Event::Tick, &mut out);
         }
         shard.on_log_durable(self.log.wal().durable_lsn().get());
         shard.end_tick(now, &mut out);
-        machine.set_timer(index, shard.next_timer());
+        let queue_timer = self.start_queues.end_tick((index, now.mono), &out);
+        machine.set_timer(index, shard.next_timer().into_iter().chain(queue_timer).min());
         for queue in shard.queues() {
             let fullest = self.counts.queues.entry(queue.limit).or_insert(queue);
             fullest.depth = fullest.depth.max(queue.depth);

@@ -9,7 +9,7 @@ use crate::cluster::Tuning;
 use crate::history::text;
 use crate::random::{Stream, pick};
 
-/// More requests at once than the cluster can take, each for a key of its own in the first keyspace.
+/// More requests at once than the cluster can take, each for a key of its own.
 ///
 /// The capacity for such requests is measured before the burst, and again after it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +18,9 @@ use crate::random::{Stream, pick};
 pub struct Burst {
     /// The operation of its requests.
     pub what: BurstKind,
+    /// The index of the keyspace. In a serial one, the requests are Redis commands.
+    #[serde(skip_serializing_if = "is_first")]
+    pub space: usize,
     /// The level of gets and puts.
     #[serde(with = "text")]
     pub level: Consistency,
@@ -25,18 +28,23 @@ pub struct Burst {
     pub bytes: usize,
     /// Its size, as the time that its requests take at the measured capacity.
     pub work_ms: u64,
-    /// The requests that its clients start at one shard at a time; `None`: as many as the budget of a server allows.
+    /// The requests that its clients start at one shard at a time; `None`: they all wait in its start queue.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub started_max: Option<usize>,
     /// The nodes that receive the requests; empty: all.
     pub by: Vec<usize>,
 }
 
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_first(space: &usize) -> bool {
+    *space == 0
+}
+
 impl Default for Burst {
     /// As many puts at QUORUM as arrive in half a second at ten times the capacity.
     fn default() -> Burst {
         let (what, level) = (BurstKind::Put, Consistency::Quorum);
-        Burst { what, level, bytes: 0, work_ms: 5_000, started_max: None, by: Vec::new() }
+        Burst { what, space: 0, level, bytes: 0, work_ms: 5_000, started_max: None, by: Vec::new() }
     }
 }
 

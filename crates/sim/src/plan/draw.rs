@@ -6,7 +6,7 @@ use quorate_types::Consistency;
 
 use super::{
     Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart, Step, bursts, changes,
-    combinations, crash_points, datacenters, disks, inspections, relays, serial, watches,
+    combinations, crash_points, datacenters, disks, inspections, mixed, relays, serial, watches,
 };
 use crate::clocks::ClockError;
 use crate::cluster::{ClusterSpec, KeyspaceSpec, ReadRepairPolicy, Tuning};
@@ -25,8 +25,43 @@ const FIRST_CACHE_SEED: u64 = 500_000_000;
 /// The plans of this seed and all later ones, up to [`FIRST_SERIAL_SEED`], have a limited capacity and a burst.
 pub const FIRST_CAPACITY_SEED: u64 = 1_000_000_000;
 
-/// The plans of this seed and all later ones have a serial keyspace.
+/// The plans of this seed and all later ones have a serial keyspace, except for those of [`SeedRange::Mixed`].
 pub const FIRST_SERIAL_SEED: u64 = 2_000_000_000;
+
+/// The seeds whose plans are drawn in one way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SeedRange {
+    /// Ordinary keyspaces under all kinds of fault. The seed says whether there are data centres, watchers, Redis clients or a cache.
+    General,
+    /// A burst, and few faults.
+    Bursts,
+    /// A serial keyspace alone.
+    Serial,
+    /// Each feature is drawn independently of the others.
+    Mixed,
+}
+
+/// The first seed of each range. A seed keeps its plan, so new kinds of plan get a new range.
+const RANGES: [(u64, SeedRange); 5] = [
+    (0, SeedRange::General),
+    (FIRST_CAPACITY_SEED, SeedRange::Bursts),
+    (FIRST_SERIAL_SEED, SeedRange::Serial),
+    (3_000_000_000, SeedRange::Mixed),
+    (4_000_000_000, SeedRange::Serial),
+];
+
+impl SeedRange {
+    /// The range of `seed`.
+    pub fn of(seed: u64) -> SeedRange {
+        RANGES[RANGES.partition_point(|(first, _)| *first <= seed) - 1].1
+    }
+
+    /// Its smallest seed.
+    pub fn first_seed(self) -> u64 {
+        RANGES.iter().find(|(_, range)| *range == self).expect("each range is in the table").0
+    }
+}
 
 /// The fixed parameters of a random plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,6 +178,28 @@ const SERIAL_STAGES: &[(&str, Stage)] = &[
     ("plan: serial faults", serial::faults),
 ];
 
+/// The stages of a plan that may have any features together. Each stage draws by itself whether it adds its feature.
+const MIXED_STAGES: &[(&str, Stage)] = &[
+    ("plan: mixed keyspace", mixed::keyspace),
+    ("plan: serial data centres", serial::datacenters),
+    ("plan: clients", asks),
+    ("plan: truncations", inspections::truncations),
+    ("plan: atomic", super::atomic::requests),
+    ("plan: sessions", super::sessions::requests),
+    ("plan: programs", super::programs::requests),
+    ("plan: mixed redis", mixed::redis_clients),
+    ("plan: mixed serial keyspace", mixed::serial_keyspace),
+    ("plan: mixed watchers", mixed::watchers),
+    ("plan: mixed cache", mixed::cache),
+    ("plan: mixed stand-ins", mixed::stand_ins),
+    ("plan: serial moves", serial::moves),
+    ("plan: mixed burst", mixed::burst),
+    ("plan: mixed restore", mixed::restore),
+    ("plan: mixed full disks", mixed::full_disks),
+    ("plan: mixed faults", mixed::faults),
+    ("plan: mixed steps", mixed::reconcile),
+];
+
 impl Plan {
     /// Whether the plan of a seed has data centres, unless the number of nodes is given: every fifth from 100 on.
     pub fn draws_datacenters(seed: u64) -> bool {
@@ -166,12 +223,15 @@ impl Plan {
 
     /// The plan of a seed.
     pub fn draw(seed: u64, shape: Shape) -> Plan {
-        if seed >= FIRST_SERIAL_SEED {
-            return Plan::draw_stages(seed, shape, SERIAL_STAGES);
+        match SeedRange::of(seed) {
+            SeedRange::General => Plan::draw_general(seed, shape),
+            SeedRange::Bursts => Plan::draw_stages(seed, shape, CAPACITY_STAGES),
+            SeedRange::Serial => Plan::draw_stages(seed, shape, SERIAL_STAGES),
+            SeedRange::Mixed => Plan::draw_stages(seed, shape, MIXED_STAGES),
         }
-        if seed >= FIRST_CAPACITY_SEED {
-            return Plan::draw_stages(seed, shape, CAPACITY_STAGES);
-        }
+    }
+
+    fn draw_general(seed: u64, shape: Shape) -> Plan {
         let first =
             if Plan::draws_datacenters(seed) && shape.nodes.is_none() { DATACENTER_STAGES } else { STAGES };
         let last = if Plan::draws_watchers(seed) { WATCH_STAGES } else { &[] };

@@ -35,12 +35,16 @@ impl Plan {
             if matches!(action, Action::Burst(_)) && self.capacity.event_us.is_none() {
                 return Err(wrong("a burst needs capacity.event_us".to_owned()));
             }
-            let has_other_clients = action.request().is_some()
-                || matches!(action, Action::Burst(_) | Action::Redis(_) | Action::Cache(_));
-            if self.is_serial() && (has_other_clients || !self.loads.is_empty()) {
-                return Err(wrong(
-                    "a plan with a serial keyspace has only watchers and the clients of `serial`".to_owned(),
-                ));
+            let has_other_clients = match action {
+                Action::Redis(_) | Action::Cache(_) => self.serial_space() == Some(0),
+                _ => action
+                    .request()
+                    .is_some_and(|ask| [Some(0), Some(ask.space)].contains(&self.serial_space())),
+            };
+            if has_other_clients || self.serial_space() == Some(0) && !self.loads.is_empty() {
+                let what = "a serial keyspace has only watchers, bursts and the clients of `serial`; other clients need an ordinary \
+                            keyspace as the first one";
+                return Err(wrong(what.to_owned()));
             }
             if let Some(name) =
                 datacenter_of(action).filter(|name| self.datacenters.nodes_in(name).is_empty())
@@ -114,6 +118,9 @@ impl EarlierRequests {
             Action::Change { by, what } => [what.nodes(), vec![*by]].concat(),
             Action::Session(request) => request.ask.retry_by.into_iter().chain([request.ask.by]).collect(),
             Action::Watch { what, .. } => what.check(cluster)?.into_iter().collect(),
+            Action::Burst(burst) if burst.space >= cluster.keyspaces.len() => {
+                return Err(format!("there is no keyspace {}", burst.space));
+            }
             Action::Burst(burst) => burst.by.clone(),
             Action::Redis(clients) => clients.readers.iter().copied().chain([clients.writer]).collect(),
             Action::Cache(clients) => clients.check(plan).map(|()| Vec::new())?,

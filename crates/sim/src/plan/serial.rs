@@ -9,7 +9,7 @@ use crate::clocks::ClockError;
 use crate::cluster::{ClusterSpec, KeyspaceSpec, Tuning, node_id};
 use crate::random::{Stream, pick};
 
-/// Random requests for the first keyspace, which must be serial.
+/// Random requests for the serial keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -60,13 +60,17 @@ pub enum SerialKind {
     Backups,
     /// The deletion of all keys.
     Flushes,
+    /// Writes and reads of sets, also of two at once.
+    Sets,
+    /// Writes and reads of a stream, and of its consumer group.
+    Streams,
 }
 
 impl SerialClients {
     /// Returns the nodes that it names.
     pub(super) fn check(&self, plan: &Plan) -> Result<Vec<usize>, String> {
-        if !plan.is_serial() {
-            return Err("the first keyspace is not serial; set its kind in [kinds]".to_owned());
+        if plan.serial_space().is_none() {
+            return Err("no keyspace is serial; set its kind in [kinds]".to_owned());
         }
         if self.what.is_empty() {
             return Err("`what` is empty".to_owned());
@@ -76,33 +80,39 @@ impl SerialClients {
 }
 
 impl Plan {
-    /// Whether its first keyspace is serial. Then it has no other clients than [`SerialClients`] and watchers.
-    pub(crate) fn is_serial(&self) -> bool {
-        self.kinds.of(&self.cluster.keyspaces[0]).is_serial()
+    /// The index of its serial keyspace.
+    pub(crate) fn serial_space(&self) -> Option<usize> {
+        self.kinds.serial_space(&self.cluster.keyspaces)
     }
 
-    pub(super) fn flushes(&self) -> bool {
-        self.steps
-            .iter()
-            .any(|step| matches!(&step.act, Action::Serial(it) if it.what.contains(&SerialKind::Flushes)))
+    /// Whether any client of the serial keyspace sends one of `kinds`.
+    pub(crate) fn has_serial_clients(&self, kinds: &[SerialKind]) -> bool {
+        let is_meant = |kind| kinds.contains(kind);
+        self.steps.iter().any(|step| matches!(&step.act, Action::Serial(it) if it.what.iter().any(is_meant)))
     }
 
-    /// The first replicas of the journal, in the order in which they become its runner.
-    fn journal_replicas(&self) -> Vec<usize> {
+    /// The first replicas of the journal, in the order in which they become its runner. Without a serial keyspace, they are those of some key.
+    pub(super) fn journal_replicas(&self) -> Vec<usize> {
         let topology = self.first_topology().expect("a drawn cluster is valid");
-        let keyspace = self.cluster.keyspaces[0].id();
+        let keyspace = self.cluster.keyspaces[self.serial_space().unwrap_or(0)].id();
         let partition = topology.ring().token(&quorate_serial::journal_key(keyspace)).partition();
         let number = |node: &_| (1..=self.cluster.nodes).find(|k| node_id(*k) == *node);
         topology.replicas(BucketId { keyspace, partition }).iter().filter_map(number).collect()
     }
 }
 
-/// Replaces the keyspaces by a serial one. Most of these plans purge within seconds.
+/// Replaces the keyspaces by a serial one.
 pub(super) fn keyspace(draw: &mut Stream, plan: &mut Plan) {
-    let ClusterSpec { nodes, keyspaces, tuning, .. } = &mut plan.cluster;
+    let ClusterSpec { nodes, keyspaces, .. } = &mut plan.cluster;
     let name = pick(draw, &["serial-64", "serial-64", "serial-128", "serial-256", "serial"]).to_owned();
     let n = pick(draw, &[1, 2, 3, 3, 3, 3, 3, 3]).min(*nodes);
     *keyspaces = vec![KeyspaceSpec { name, n, ..keyspaces[0].clone() }];
+    settings(draw, plan);
+}
+
+/// Draws the settings of the nodes and of their storage. Most of these plans purge within seconds.
+pub(super) fn settings(draw: &mut Stream, plan: &mut Plan) {
+    let tuning = &mut plan.cluster.tuning;
     // This limits the journal to 31 KiB, which a burst can fill.
     tuning.wal_segment_bytes = 256 << 10;
     tuning.sync_us_most = tuning.sync_us_most.min(20_000);
@@ -188,7 +198,11 @@ pub(super) fn moves(draw: &mut Stream, plan: &mut Plan) {
         let next = if draw.one_in(2) {
             Change::Remove { node, lost: false }
         } else {
-            Change::Alter { space: 0, n: Some(if n == 3 { 2 } else { n + 1 }), sloppy: None }
+            Change::Alter {
+                space: plan.serial_space().unwrap_or(0),
+                n: Some(if n == 3 { 2 } else { n + 1 }),
+                sloppy: None,
+            }
         };
         plan.add_change(draw, at_ms, Change::Add { node: nodes });
         let next_ms = at_ms + 1 + draw.below(plan.run_ms / 3);

@@ -95,7 +95,7 @@ impl Plan {
     pub(crate) fn truncates(&self, space: usize) -> bool {
         let mut requests = self.steps.iter().filter_map(|step| step.act.request());
         requests.any(|ask| ask.space == space && ask.what == RequestKind::Truncate)
-            || space == 0 && self.flushes()
+            || self.serial_space() == Some(space) && self.has_serial_clients(&[super::SerialKind::Flushes])
     }
 
     /// Whether its only faults are cuts between data centres, and restarts or lost disks of one replica at a time.

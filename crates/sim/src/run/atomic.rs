@@ -11,7 +11,7 @@
 //! answer (O3). Until such a put is acknowledged it may move to another version, so reads and false conditions that may
 //! have seen it under an earlier one are left out.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_checker::atomic::{Action, Answer, OPERATIONS_MAX, Operation, is_linearizable};
@@ -22,12 +22,13 @@ use quorate_wire::internal::{RequestBody, Response, ResponseBody};
 use quorate_wire::{Changed, Command, CommandResult, Condition, ExpiryRequest, SENT_ONCE};
 
 use super::context::Context;
+use super::losses::may_lose_changes;
 use super::recorder::{Key, Truncation};
 use crate::cluster::put_body;
 use crate::cluster::responses::ClientResponse;
-use crate::history::NodeEventKind;
 use crate::observe::RunEvent;
 use crate::plan::{ClientRequest, Expect, RequestKind};
+use crate::rules::{Excuse, Rule};
 
 pub(super) struct AtomicKeys {
     keys: BTreeMap<Key, AtomicKey>,
@@ -204,24 +205,12 @@ fn ordered_reads(cx: &Context<'_>, key: &Key) -> &'static [Consistency] {
 }
 
 /// Changes survive the loss of one disk. Puts and older copies of disks are promised less.
-fn must_be_linearizable(cx: &Context<'_>, key: &Key, known: &AtomicKey) -> bool {
+fn must_be_linearizable(cx: &mut Context<'_>, key: &Key, known: &AtomicKey) -> bool {
     let mut puts =
         known.requests.iter().filter(|one| matches!(one.operation.action, Action::Put(_))).peekable();
-    keeps_changes(cx, key, puts.peek().is_none().into())
-        && puts.all(|put| majorities(cx, key).contains(&put.request.level))
-}
-
-/// Whether no acknowledged change of the key may be lost, if a key with several replicas survives `lost_disks_max`.
-pub(super) fn keeps_changes(cx: &Context<'_>, key: &Key, lost_disks_max: usize) -> bool {
-    let voters: Vec<_> = cx.groups_ever_counted(key, Consistency::Quorum, 1).collect();
-    let is_replicated = voters.iter().all(|group| group.len() > 1);
-    // Disks outside the home do not matter.
-    let datacenters: BTreeSet<_> = voters.iter().flatten().map(|k| cx.plan.datacenters.of(*k)).collect();
-    let may_vote = |node| datacenters.contains(cx.plan.datacenters.of(cx.cluster.number_of(node)));
-    let events = &cx.recorder.history.observed().nodes;
-    let count = |what| events.iter().filter(|event| event.what == what && may_vote(event.node)).count();
-    count(NodeEventKind::Wipe) <= lost_disks_max * usize::from(is_replicated)
-        && count(NodeEventKind::OldDisk) == 0
+    let may_be_lost = may_lose_changes(cx, key, puts.peek().is_none().into());
+    let has_weak_put = puts.any(|put| !majorities(cx, key).contains(&put.request.level));
+    cx.must_judge(Rule::C2, [(Excuse::LostDisks, may_be_lost), (Excuse::Settings, has_weak_put)])
 }
 
 impl AtomicKey {

@@ -3,7 +3,8 @@
 //! - B1: no request fails, and successes never fall below half of the capacity;
 //! - B2: five seconds after the burst, the cluster has its capacity again;
 //! - B3: no node declares a peer down;
-//! - B4: each request that was started is answered by its deadline.
+//! - B4: each request that was started is answered by its deadline;
+//! - B5: no connection waits for a second while the others of its shard are served.
 //!
 //! The capacity is measured, not computed: it is the rate of successes while each shard has a few requests at a time.
 //!
@@ -11,32 +12,25 @@
 //! measuring ─► bursting ─► resting ─► measuring again
 //! ```
 
-use std::collections::{BTreeMap, VecDeque};
+mod clients;
+
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::Bytes;
-use quorate_coordinator::CoordinatorConfig;
-use quorate_node::Budget;
 use quorate_types::{Mono, ReadOutcome, WriteOutcome};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Command, CommandResult, SENT_ONCE};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{CommandResult, Output};
 
+use self::clients::Clients;
 use super::context::Context;
-use super::programs::push_script;
 use crate::cluster::responses::ClientResponse;
-use crate::cluster::{node_id, put_body};
 use crate::observe::RunEvent;
-use crate::plan::{Burst, BurstKind, Change, Fault};
+use crate::plan::{Burst, Change, Fault, SerialKind};
+use crate::rules::{Excuse, Rule};
 
 /// The beginning of the keys of bursts, which are not in the history.
 pub(super) const BURST_KEYS: &str = "burst:";
-/// The client of all their requests. That of a plan has a smaller number.
-const CLIENT: u64 = u32::MAX as u64 - 1;
-const TIME_LEFT: Duration = Duration::from_secs(2);
-/// How long a request may wait in an inbox, before its deadline begins and after it has passed.
-const INBOX_WAIT_MAX: Duration = Duration::from_millis(500);
-/// The requests at each shard while the capacity is measured, and how long that takes.
-const MEASURING_REQUESTS: usize = 16;
+/// How long the capacity is measured.
 const MEASURING: Duration = Duration::from_millis(500);
 /// The time over which successes are counted.
 const WINDOW: Duration = Duration::from_secs(1);
@@ -55,7 +49,8 @@ pub(super) struct Bursts {
     healthy_from: Mono,
     /// Whether a change may have lowered the capacity itself, by fewer members or more copies.
     is_resized: bool,
-    last_key: u64,
+    /// How many bursts have begun.
+    begun: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,9 +74,7 @@ struct Running {
     rate_min: u64,
     /// How often nodes had declared a peer down when it began.
     peers_down: u64,
-    shards: Vec<ShardClients>,
-    /// The requests without an answer, by number and so in the order of sending.
-    started: BTreeMap<u64, Started>,
+    clients: Clients,
 }
 
 /// The replies since some time.
@@ -90,25 +83,6 @@ struct Replies {
     successes: u64,
     failures: u64,
     last_failure: Option<ResponseBody>,
-}
-
-/// The clients of one shard.
-struct ShardClients {
-    node: usize,
-    shard: usize,
-    /// The requests of the burst that wait to be started.
-    waiting: u64,
-    started: usize,
-    budget: Budget,
-}
-
-#[derive(Clone, Copy)]
-struct Started {
-    /// The index of its shard.
-    shard: usize,
-    at: Mono,
-    incarnation: u64,
-    weight: u32,
 }
 
 impl Bursts {
@@ -143,7 +117,7 @@ impl Bursts {
 
     /// Returns whether the answer is for a burst.
     pub fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) -> bool {
-        let is_of_burst = answer.session >> 32 == CLIENT;
+        let is_of_burst = Clients::owns(answer.session);
         if let Some(running) = self.running.as_mut().filter(|_| is_of_burst) {
             running.on_answer(cx, answer);
         }
@@ -153,14 +127,19 @@ impl Bursts {
     /// Judges what is over, and starts the requests that have room.
     pub fn advance(&mut self, cx: &mut Context<'_>) {
         if self.running.is_none() {
-            self.running = self.queued.pop_front().map(|burst| Running::new(cx, burst));
+            self.running = self.queued.pop_front().map(|burst| Running::new(cx, burst, self.begun));
+            self.begun += u64::from(self.running.is_some());
         }
         let Some(running) = &mut self.running else { return };
-        running.give_up_unanswered(cx);
+        running.clients.check_deadlines(cx, &running.burst);
         // Three copies instead of one are three times the writes, and they turn each increment into a round of two phases.
         running.rate_min = running.capacity.div_ceil(if self.is_resized { 2 * 6 } else { 2 });
         if running.advance(cx, self.healthy_from) {
-            running.start_requests(cx, &mut self.last_key);
+            match running.phase {
+                Phase::Measuring | Phase::MeasuringAgain => running.clients.send_few(cx, &running.burst),
+                Phase::Bursting => running.clients.send_burst(cx, &running.burst),
+                Phase::Resting => {}
+            }
         } else {
             self.running = None;
             self.advance(cx);
@@ -179,12 +158,9 @@ impl Replies {
 }
 
 impl Running {
-    fn new(cx: &Context<'_>, burst: Burst) -> Running {
-        let nodes = cx.nodes().filter(|node| burst.by.is_empty() || burst.by.contains(node));
-        let of_node =
-            |node| (0..cx.cluster.shards(node)).map(move |shard| ShardClients::new(cx, node, shard));
+    fn new(cx: &Context<'_>, burst: Burst, number: u64) -> Running {
         Running {
-            shards: nodes.flat_map(of_node).collect(),
+            clients: Clients::new(cx, &burst, number),
             burst,
             phase: Phase::Measuring,
             begun: cx.now(),
@@ -193,7 +169,6 @@ impl Running {
             capacity: 0,
             rate_min: 0,
             peers_down: peers_down(cx),
-            started: BTreeMap::new(),
         }
     }
 
@@ -208,8 +183,8 @@ impl Running {
             }
             // The rate does not show what the cluster can do while its queues first fill, or once a shard has run out of requests.
             // Without a budget, the answers come in waves that may be more than a second apart.
-            let is_steady = !is_first && self.shards.iter().all(|shard| shard.waiting > 0);
-            if is_healthy && is_steady && self.burst.started_max.is_none() {
+            let is_steady = !is_first && self.clients.have_backlogs(cx);
+            if is_healthy && is_steady && self.burst.started_max.is_none() && !self.meets_slow_commands(cx) {
                 self.check_rate(cx, rate, "in one second of");
             }
         }
@@ -218,27 +193,27 @@ impl Running {
             Phase::Measuring if lasted >= MEASURING => {
                 self.capacity = self.in_phase.per_second(now);
                 cx.report(RunEvent::Text(&format!("the capacity is {} requests a second", self.capacity)));
-                let each = (self.capacity * self.burst.work_ms / 1_000).div_ceil(self.shards.len() as u64);
-                self.shards.iter_mut().for_each(|shard| shard.waiting = each);
+                self.clients.begin_burst(self.capacity * self.burst.work_ms / 1_000);
                 Phase::Bursting
             }
-            Phase::Bursting if self.started.is_empty() && self.shards.iter().all(|it| it.waiting == 0) => {
-                if is_healthy {
-                    self.check_burst(cx);
-                }
+            Phase::Bursting if self.clients.are_done() => {
+                self.check_burst(cx, healthy_from);
                 Phase::Resting
             }
             // A lasting fault leaves nothing to measure.
-            Phase::Resting if healthy_from == Mono(u64::MAX) => return false,
+            Phase::Resting if healthy_from == Mono(u64::MAX) => {
+                self.check_recovery(cx, healthy_from);
+                return false;
+            }
             Phase::Resting if lasted >= REST && now >= healthy_from => Phase::MeasuringAgain,
             Phase::MeasuringAgain if lasted >= MEASURING => {
                 let may_catch_up = healthy_from > Mono(0)
                     && now < healthy_from + CATCHING_UP
                     && 4 * self.in_phase.per_second(now) >= self.capacity;
-                if healthy_from > self.in_phase.since {
-                    return false;
-                } else if !may_catch_up || self.in_phase.failures > 0 || self.has_its_capacity(cx) {
-                    self.check_recovery(cx);
+                let has_recovered = healthy_from <= self.in_phase.since;
+                if !has_recovered || !may_catch_up || self.in_phase.failures > 0 || self.has_its_capacity(cx)
+                {
+                    self.check_recovery(cx, healthy_from);
                     return false;
                 }
                 Phase::Resting
@@ -258,16 +233,35 @@ impl Running {
         }
     }
 
-    /// B1 and B3.
-    fn check_burst(&self, cx: &mut Context<'_>) {
+    /// Whether other clients send what the manual allows to hold it up: `KEYS` in a script, which reads all partitions, or the pause of
+    /// a backup in its keyspace.
+    fn meets_slow_commands(&self, cx: &Context<'_>) -> bool {
+        let is_serial = cx.plan.serial_space() == Some(self.burst.space);
+        cx.plan.has_serial_clients(&[SerialKind::Scripts])
+            || is_serial && cx.plan.has_serial_clients(&[SerialKind::Backups])
+    }
+
+    /// B1, B3 and B5.
+    fn check_burst(&self, cx: &mut Context<'_>, healthy_from: Mono) {
+        let (faults, waiting) =
+            ((Excuse::Faults, healthy_from > self.begun), (Excuse::Waiting, self.meets_slow_commands(cx)));
+        if cx.must_judge(Rule::B3, [faults]) && peers_down(cx) > self.peers_down {
+            cx.fail("a live peer is declared down in a burst (B3)".to_owned());
+        }
+        let silence = self.clients.longest_passed_over();
+        if self.burst.started_max.is_none() && cx.must_judge(Rule::B5, [faults]) && silence > WINDOW {
+            cx.fail(format!(
+                "in a burst, a connection gets no answer for {silence:?}, while others are served (B5)"
+            ));
+        }
+        if !cx.must_judge(Rule::B1, [faults, waiting]) {
+            return;
+        }
         cx.count("burst checked");
         if let Replies { successes, failures, last_failure: Some(last), .. } = &self.in_phase {
             cx.fail(format!("in a burst, {successes} requests succeed and {failures} fail: {last:?} (B1)"));
         }
         self.check_rate(cx, self.in_phase.per_second(cx.now()), "over the whole of");
-        if peers_down(cx) > self.peers_down {
-            cx.fail("a live peer is declared down in a burst (B3)".to_owned());
-        }
     }
 
     /// A change of members changes the capacity too.
@@ -276,7 +270,14 @@ impl Running {
     }
 
     /// B2.
-    fn check_recovery(&self, cx: &mut Context<'_>) {
+    fn check_recovery(&self, cx: &mut Context<'_>, healthy_from: Mono) {
+        let has_recovered = healthy_from <= self.in_phase.since;
+        if !cx.must_judge(
+            Rule::B2,
+            [(Excuse::Faults, !has_recovered), (Excuse::Waiting, self.meets_slow_commands(cx))],
+        ) {
+            return;
+        }
         cx.count("recovery from a burst checked");
         let (rate, capacity) = (self.in_phase.per_second(cx.now()), self.capacity);
         if let Some(failure) = &self.in_phase.last_failure {
@@ -287,21 +288,24 @@ impl Running {
     }
 
     fn on_answer(&mut self, cx: &mut Context<'_>, answer: &ClientResponse) {
-        let Some(started) = self.started.remove(&answer.number) else { return };
-        self.shards[started.shard].finish(cx.now(), &started);
+        if !self.clients.on_answer(cx.now(), answer) {
+            return;
+        }
         let body = &answer.response.as_ref().expect("no request of a burst is sent twice").body;
         if let ResponseBody::Changed(changed) = body
             && changed.results != [CommandResult::Integer(1)]
         {
             cx.fail(format!("the only increment of a key returns {:?}", changed.results));
         }
-        let is_success = matches!(
-            body,
+        let is_success = match body {
             ResponseBody::Read(ReadOutcome::NotFound { .. })
-                | ResponseBody::Write(WriteOutcome::Written { .. })
-                | ResponseBody::Changed(_)
-                | ResponseBody::Executed(_)
-        );
+            | ResponseBody::Write(WriteOutcome::Written { .. })
+            | ResponseBody::Changed(_) => true,
+            // A key that was never written reads as the tombstone of the last truncation.
+            ResponseBody::Read(ReadOutcome::Deleted { .. }) => cx.plan.truncates(self.burst.space),
+            ResponseBody::Executed(executed) => matches!(executed.output, Output::Finished { .. }),
+            _ => false,
+        };
         for replies in [&mut self.in_phase, &mut self.in_window] {
             if is_success {
                 replies.successes += 1;
@@ -309,104 +313,6 @@ impl Running {
                 replies.failures += 1;
                 replies.last_failure = Some(body.clone());
             }
-        }
-    }
-
-    /// B4. A change that may have been applied gets its time twice. A node that stops or pauses owes no answer.
-    fn give_up_unanswered(&mut self, cx: &mut Context<'_>) {
-        let is_change = matches!(self.burst.what, BurstKind::Increment | BurstKind::Script);
-        // Without a budget, a request also waits for all that were started with it.
-        let others_us = self.burst.started_max.unwrap_or(0) as u64 * cx.plan.capacity.event_us.unwrap_or(0);
-        let limit = if is_change { 2 * TIME_LEFT } else { TIME_LEFT }
-            + INBOX_WAIT_MAX
-            + Duration::from_micros(others_us);
-        // A quorum goes on without its slowest replica, whose inbox then fills with writes until these reach their deadline.
-        let has_weaker_node = cx.running().any(|k| cx.cluster.shards(k) < cx.plan.cluster.shards);
-        let limit = if has_weaker_node { limit + 2 * TIME_LEFT } else { limit };
-        while let Some(oldest) = self.started.first_entry().filter(|it| it.get().at + limit < cx.now()) {
-            let started @ Started { shard, incarnation, .. } = oldest.remove();
-            self.shards[shard].finish(cx.now(), &started);
-            let node = self.shards[shard].node;
-            let may_pause =
-                cx.plan.faults().any(|(_, it)| matches!(it, Fault::Pause { node: k, .. } if *k == node));
-            if cx.cluster.is_up(node)
-                && cx.cluster.incarnation(node) == incarnation
-                && !may_pause
-                && cx.has_passed()
-            {
-                cx.fail(format!("n{node} has not answered a request of a burst after {limit:?} (B4)"));
-            }
-        }
-    }
-
-    fn start_requests(&mut self, cx: &mut Context<'_>, last_key: &mut u64) {
-        for (index, clients) in self.shards.iter_mut().enumerate() {
-            if !cx.takes_requests(clients.node) || clients.shard >= cx.cluster.shards(clients.node) {
-                clients.waiting = 0;
-                continue;
-            }
-            clients.budget.on_time(cx.now());
-            while clients.may_start(self.phase, &self.burst) {
-                let body = request(cx, &self.burst, clients.next_key(cx, last_key));
-                let weight = Budget::weight(Budget::bytes_of(&body));
-                let sent = cx.send(CLIENT, clients.node, TIME_LEFT.as_millis() as u32, body);
-                let started = Started { shard: index, at: cx.now(), incarnation: sent.incarnation, weight };
-                self.started.insert(sent.request.number, started);
-                clients.budget.start(weight);
-                (clients.started, clients.waiting) = (clients.started + 1, clients.waiting.saturating_sub(1));
-            }
-            if clients.waiting > 0 {
-                clients.budget.on_waiting();
-            }
-        }
-    }
-}
-
-impl ShardClients {
-    fn new(cx: &Context<'_>, node: usize, shard: usize) -> ShardClients {
-        let requests_max = CoordinatorConfig::new(node_id(node)).requests_max;
-        let budget = Budget::new(requests_max, TIME_LEFT, cx.cluster.shards(node));
-        ShardClients { node, shard, waiting: 0, started: 0, budget }
-    }
-
-    fn may_start(&self, phase: Phase, burst: &Burst) -> bool {
-        match phase {
-            Phase::Measuring | Phase::MeasuringAgain => self.started < MEASURING_REQUESTS,
-            Phase::Bursting => {
-                self.waiting > 0
-                    && burst.started_max.map_or(self.budget.has_room(), |most| self.started < most)
-            }
-            Phase::Resting => false,
-        }
-    }
-
-    fn finish(&mut self, now: Mono, started: &Started) {
-        self.started -= 1;
-        self.budget.finish(started.weight, now.0 - started.at.0);
-    }
-
-    /// A new key of this shard.
-    fn next_key(&self, cx: &Context<'_>, last_key: &mut u64) -> Bytes {
-        loop {
-            *last_key += 1;
-            let key = Bytes::from(format!("{BURST_KEYS}{last_key}"));
-            if cx.cluster.partition_of(&key).shard(cx.cluster.shards(self.node)) == self.shard {
-                return key;
-            }
-        }
-    }
-}
-
-fn request(cx: &Context<'_>, burst: &Burst, key: Bytes) -> RequestBody {
-    let keyspace = cx.cluster.keyspace();
-    match burst.what {
-        BurstKind::Get => RequestBody::Get { keyspace, key, level: Some(burst.level) },
-        BurstKind::Put => put_body(keyspace, key, vec![b'.'; burst.bytes].into(), burst.level),
-        BurstKind::Increment => {
-            RequestBody::Change { keyspace, key, commands: vec![Command::Increment(1)], id: Some(SENT_ONCE) }
-        }
-        BurstKind::Script => {
-            RequestBody::Program { keyspace, key: Some(key), program: Box::new(push_script()) }
         }
     }
 }

@@ -19,6 +19,7 @@ use crate::cluster::CACHE_BYTES_MAX;
 use crate::cluster::responses::ClientResponse;
 use crate::plan::CacheClients;
 use crate::random::{Stream, Streams, pick};
+use crate::rules::{Excuse, Rule};
 
 const CLIENT: u64 = 15;
 const KEYS: u64 = 99;
@@ -97,11 +98,15 @@ impl Caches {
     }
 
     pub fn check(&self, cx: &mut Context<'_>) {
+        let has_wrong_clock = cx.plan.faults().any(|(_, fault)| fault.clock_error_ms(cx.plan.run_ms) > 0);
         for (key, (usage, operations)) in &self.operations {
             let is_truncated =
                 self.groups.iter().any(|it| it.clients.space == key.space && it.clients.truncate);
             rules::check_replies(cx, key, *usage, operations);
-            if !is_truncated {
+            if cx.must_judge(
+                Rule::E5,
+                [(Excuse::Truncations, is_truncated), (Excuse::WrongClocks, has_wrong_clock)],
+            ) {
                 rules::check_age(cx, key, operations, &self.newest[&key.space]);
             }
         }

@@ -29,6 +29,9 @@ const SYNC_MAX: Duration = Duration::from_secs(1);
 impl Run<'_> {
     /// All checks. Their order matters, because some change the data that later ones look at.
     pub(super) fn check(&mut self) {
+        if self.cx.plan.serial_space().is_some() {
+            self.check_serial();
+        }
         self.requests.check_expectations(&mut self.cx, &self.atomic);
         datacenters::check(&mut self.cx);
         self.redis.check(&mut self.cx);
@@ -87,7 +90,7 @@ impl Run<'_> {
         }
     }
 
-    /// All checks of a plan with a serial keyspace. Its requests are not in the history.
+    /// All checks of a plan whose first keyspace is serial. Its requests are not in the history.
     pub(super) fn check_with_serial_keyspace(&mut self) {
         self.cx.report_cluster_violations();
         self.check_serial();
@@ -113,7 +116,9 @@ impl Run<'_> {
                 self.cx.cluster.restart(k);
             }
         }
-        if self.cx.plan.ends_with_restore() && self.cx.has_passed() {
+        if self.cx.plan.serial_space().is_some() {
+            self.check_serial_restore();
+        } else if self.cx.plan.ends_with_restore() && self.cx.has_passed() {
             restore::check(&mut self.cx, &mut self.watchers, self.caches.names().cloned().collect());
         }
         if let Some(remedy) = storage.full_disks.filter(|_| self.cx.has_passed()) {

@@ -19,6 +19,7 @@ use crate::kernel::TraceEvent;
 use crate::observe::{Observer, RunEvent};
 use crate::pairs::Feature;
 use crate::plan::Plan;
+use crate::rules::{Cases, Excuse, Rule};
 
 pub(super) struct Context<'a> {
     pub plan: Plan,
@@ -40,6 +41,7 @@ pub(super) struct Context<'a> {
 #[derive(Default)]
 pub(super) struct Findings {
     pub tally: Tally,
+    pub cases: Cases,
     pub judged: Judged,
     /// The features of the keys whose requests are not steps of the plan.
     pub had: Judged,
@@ -203,6 +205,13 @@ impl<'a> Context<'a> {
 
     pub fn add(&mut self, what: &'static str, times: u64) {
         *self.findings.tally.entry(what).or_default() += times;
+    }
+
+    /// Counts a case of `rule`, and returns whether it must be judged. It is not if the condition of an excuse is true.
+    pub fn must_judge<const N: usize>(&mut self, rule: Rule, excuses: [(Excuse, bool); N]) -> bool {
+        let excuse = excuses.into_iter().find_map(|(excuse, applies)| applies.then_some(excuse));
+        self.findings.cases.add(rule, excuse);
+        excuse.is_none()
     }
 
     /// Notes that the checks of `features` apply to a key. Call it only after all conditions that turn them off.

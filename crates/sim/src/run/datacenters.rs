@@ -13,12 +13,14 @@ use quorate_types::{Consistency, Mono, Version};
 use quorate_wire::MemberState;
 
 use super::context::Context;
+use super::losses::Losses;
 use super::recorder::Key;
 use super::requests::{Intent, Op};
 use crate::cluster::{REPAIR_INTERVAL_MS, Tuning, node_id};
 use crate::cuts::Cut;
-use crate::history::{DatacentersEvent, Event, NodeEventKind, NodeLocation, Outcome};
+use crate::history::{DatacentersEvent, Event, NodeLocation, Outcome};
 use crate::plan::{Action, Fault, RequestKind};
+use crate::rules::{Excuse, Rule};
 
 /// Longer than a request takes within one data centre, apart from its syncs and ticks.
 const LOCAL_DELAY: Duration = Duration::from_millis(10);
@@ -57,20 +59,27 @@ pub(super) fn check(cx: &mut Context<'_>) {
     for (id, op) in cx.recorder.ops.clone().iter().enumerate() {
         let recorded = &cx.recorder.history.ops()[id];
         let (begun, Some(answer)) = (recorded.begun, recorded.answers.first().cloned()) else { continue };
-        if answer.at >= first_other_fault || has_hidden_faults(cx) || !is_local(cx, op) {
+        if op.retry_of.is_some() || !is_local(cx, op) {
             continue;
         }
-        check_availability(cx, id, answer.at.since(begun), first_change);
+        let small_limits = (Excuse::SmallLimits, has_hidden_faults(cx));
+        if op.time_left >= local_time_max(cx)
+            && cx.must_judge(Rule::G2, [small_limits, (Excuse::Faults, answer.at >= first_other_fault)])
+        {
+            check_availability(cx, id, answer.at.since(begun), first_change);
+        }
+        let arrived = answer.at + cx.plan.datacenters.round_trip() + local_time_max(cx);
         if let Outcome::Written { version, .. } = answer.outcome
-            && op.retry_of.is_none()
-            && answer.at + cx.plan.datacenters.round_trip() + local_time_max(cx)
-                < first_fault.min(first_change)
+            && cx.must_judge(
+                Rule::G3,
+                [small_limits, (Excuse::Faults, arrived >= first_fault.min(first_change))],
+            )
         {
             check_crossings(cx, op, version);
         }
     }
     check_reads_stay_local(cx);
-    if first_other_fault == Mono(u64::MAX) {
+    if cx.must_judge(Rule::G5, [(Excuse::Faults, first_other_fault != Mono(u64::MAX))]) {
         check_nobody_absent(cx);
     }
 }
@@ -109,9 +118,6 @@ pub(super) fn has_hidden_faults(cx: &Context<'_>) -> bool {
 /// G2. From `first_change` on, a request may wait for a new topology.
 fn check_availability(cx: &mut Context<'_>, id: usize, took: Duration, first_change: Mono) {
     let (op, begun) = (cx.recorder.ops[id].clone(), cx.recorder.history.ops()[id].begun);
-    if op.retry_of.is_some() || op.time_left < local_time_max(cx) {
-        return;
-    }
     cx.count("local request checked");
     if !cx.recorder.succeeded(id) || (took > local_time_max(cx) && begun + took < first_change) {
         let (Op { level, by, .. }, outcome) = (&op, cx.recorder.outcome(id));
@@ -170,7 +176,8 @@ fn check_nobody_absent(cx: &mut Context<'_>) {
 /// G4: follows each acknowledged write until every data centre with copies has logged it.
 pub(super) struct Lags {
     /// Wrong clocks make the lag wrong, and a truncation replaces writes without a record for each.
-    is_checked: bool,
+    excuses: [(Excuse, bool); 2],
+    has_failed: bool,
     missing: Vec<MissingWrite>,
 }
 
@@ -186,16 +193,23 @@ struct MissingWrite {
 
 impl Lags {
     pub fn new(cx: &Context<'_>) -> Lags {
-        let is_checked = !cx.plan.faults().any(|(_, fault)| matches!(fault, Fault::Clock { .. }))
-            && !cx.plan.requests().any(|request| request.what == RequestKind::Truncate);
-        Lags { is_checked, missing: Vec::new() }
+        let has_wrong_clock = cx.plan.faults().any(|(_, fault)| matches!(fault, Fault::Clock { .. }));
+        let truncates = cx.plan.requests().any(|request| request.what == RequestKind::Truncate);
+        let excuses = [(Excuse::WrongClocks, has_wrong_clock), (Excuse::Truncations, truncates)];
+        Lags { excuses, has_failed: false, missing: Vec::new() }
     }
 
     /// The operation `id` was answered just now.
-    pub fn on_answer(&mut self, cx: &Context<'_>, id: usize) {
+    pub fn on_answer(&mut self, cx: &mut Context<'_>, id: usize) {
         let Some(&Outcome::Written { version, .. }) = cx.recorder.outcome(id) else { return };
+        let ([clocks, truncations], losses) = (self.excuses, Losses::of_cluster(cx).count());
+        if cx.plan.datacenters.is_default()
+            || !cx.must_judge(Rule::G4, [clocks, truncations, (Excuse::LostDisks, losses > 0)])
+        {
+            return;
+        }
         let (Op { key, by, .. }, datacenters) = (&cx.recorder.ops[id], &cx.plan.datacenters);
-        let others = datacenters.copies.keys().filter(|name| self.is_checked && *name != datacenters.of(*by));
+        let others = datacenters.copies.keys().filter(|name| *name != datacenters.of(*by));
         self.missing.extend(others.map(|name| MissingWrite {
             datacenter: name.clone(),
             key: key.clone(),
@@ -210,10 +224,7 @@ impl Lags {
     /// Compares the lag that each coordinator reports with the age of its oldest missing write.
     pub fn check(&mut self, cx: &mut Context<'_>) {
         // A write may be gone everywhere after the loss of a disk, and then no data centre is behind.
-        let mut events = cx.recorder.history.observed().nodes.iter();
-        if self.missing.is_empty()
-            || events.any(|it| matches!(it.what, NodeEventKind::Wipe | NodeEventKind::OldDisk))
-        {
+        if self.missing.is_empty() || Losses::of_cluster(cx).count() > 0 {
             return self.missing.clear();
         }
         self.missing.retain(|write| write.is_missing(cx));
@@ -223,7 +234,7 @@ impl Lags {
             let (lag, age) =
                 (cx.cluster.lag(*coordinator, datacenter), cx.now().since(write.acknowledged.min(cx.now())));
             cx.count("lag checked");
-            if lag + LAG_RESOLUTION < age && std::mem::take(&mut self.is_checked) {
+            if lag + LAG_RESOLUTION < age && !std::mem::replace(&mut self.has_failed, true) {
                 let what = format!(
                     "n{coordinator} reports a lag of {lag:?}, though {datacenter} lacks {version} since {age:?} (G4)"
                 );

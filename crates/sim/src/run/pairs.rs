@@ -7,7 +7,7 @@ use quorate_types::Timestamp;
 use super::context::Context;
 use super::recorder::Key;
 use crate::pairs::{self, Feature};
-use crate::plan::{Action, RequestKind};
+use crate::plan::{Action, Fault, RequestKind};
 
 /// What the history and the sessions are judged with. These features have no check of their own.
 pub(super) const OF_PLAIN_KEYS: &[Feature] = &[
@@ -17,6 +17,8 @@ pub(super) const OF_PLAIN_KEYS: &[Feature] = &[
     Feature::Sloppy,
     Feature::Datacenters,
     Feature::Moves,
+    Feature::Bursts,
+    Feature::FullDisks,
 ];
 
 /// For each judged key, the features whose checks have judged it.
@@ -27,9 +29,13 @@ pub(super) fn count(cx: &mut Context<'_>) {
     let (mut of_requests, mut names) = (features_of_requests(cx), BTreeSet::new());
     let truncated: Vec<bool> =
         (0..cx.plan.cluster.keyspaces.len()).map(|space| cx.plan.truncates(space)).collect();
+    let has_full_disk = cx.plan.faults().any(|(_, fault)| matches!(fault, Fault::Full { .. }));
+    let of_plan: Vec<_> =
+        present([(Feature::Bursts, cx.plan.has_bursts()), (Feature::FullDisks, has_full_disk)]).collect();
     for (key, checked) in &cx.findings().judged {
         let mut had = of_requests.remove(key).unwrap_or_default();
         had.extend(features_of_bucket(cx, key).chain(truncated[key.space].then_some(Feature::Truncation)));
+        had.extend(&of_plan);
         had.extend(checked.iter().filter(|feature| !OF_PLAIN_KEYS.contains(feature)));
         let is_judged = |pair: &[Feature; 2]| {
             pair.iter().all(|it| had.contains(it)) && pair.iter().any(|it| checked.contains(it))

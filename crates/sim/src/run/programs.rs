@@ -16,8 +16,9 @@ use quorate_types::{Consistency, Mono, ReadOutcome, WriteOutcome};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{Executed, Instruction, Output, Program, Reply, Script, Watch, Writes};
 
-use super::atomic::{keeps_changes, truncations_of};
+use super::atomic::truncations_of;
 use super::context::Context;
+use super::losses::may_lose_changes;
 use super::recorder::{Key, Truncation};
 use crate::cluster::responses::ClientResponse;
 use crate::interpreter::{PUSH, PUSH_AND_ABORT};
@@ -25,6 +26,7 @@ use crate::observe::RunEvent;
 use crate::pairs::Feature;
 use crate::plan::ClientRequest;
 use crate::plan::ListProgram::{self, AbortedScript, Drain, Pop, Push};
+use crate::rules::{Excuse, Rule};
 
 #[derive(Default)]
 pub(super) struct Programs {
@@ -126,7 +128,7 @@ impl Programs {
             if !list.pushed.is_empty() {
                 cx.judges(key, &[Feature::Messages]);
             }
-            if !keeps_changes(cx, key, 1) {
+            if !cx.must_judge(Rule::L1, [(Excuse::LostDisks, may_lose_changes(cx, key, 1))]) {
                 continue;
             }
             cx.judges(key, &[Feature::Programs]);

@@ -19,13 +19,14 @@ use quorate_wire::{Broadcast, ChannelRequest};
 use self::connection::RedisConnection;
 use super::context::Context;
 use super::datacenters::{has_hidden_faults, time_of_first};
+use super::losses::Losses;
 use super::recorder::Key;
 use super::watches::read_by;
 use crate::cluster::responses::ClientResponse;
 use crate::cluster::{ReadRepairPolicy, Tuning};
 use crate::cuts::Cut;
-use crate::history::NodeEventKind;
 use crate::plan::{Action, ClientRequest, Fault, RedisClients, RequestKind};
+use crate::rules::{Excuse, Rule};
 
 /// The reads of each reader in the time between two writes.
 const READS_PER_WRITE: u32 = 4;
@@ -140,17 +141,19 @@ impl Redis {
     }
 
     pub fn check(&self, cx: &mut Context<'_>) {
-        if cx.plan.may_be_sloppy(0) {
-            return;
-        }
-        // A lost disk or a truncation can remove an acknowledged write.
-        let mut events = cx.recorder.history.observed().nodes.iter();
-        let loss = events.find(|it| matches!(it.what, NodeEventKind::Wipe | NodeEventKind::OldDisk));
         let truncates = |ask: &ClientRequest| ask.what == RequestKind::Truncate && ask.space == 0;
         let truncation = time_of_first(cx, |action| action.request().is_some_and(truncates));
-        let until = truncation.min(Mono(loss.map_or(u64::MAX, |it| it.at_ns)));
+        let (is_sloppy, loss) = (cx.plan.may_be_sloppy(0), Losses::of_cluster(cx).first_at());
+        // Each of these can hide or remove an acknowledged write.
+        let excuses = |at: Mono| {
+            [
+                (Excuse::Settings, is_sloppy),
+                (Excuse::LostDisks, at >= loss),
+                (Excuse::Truncations, at >= truncation),
+            ]
+        };
         for group in &self.groups {
-            group.readers.iter().for_each(|reader| group.check(cx, reader, until));
+            group.readers.iter().for_each(|reader| group.check(cx, reader, excuses));
         }
     }
 }
@@ -243,15 +246,14 @@ impl Group {
         }
     }
 
-    fn check(&self, cx: &mut Context<'_>, reader: &Reader, until: Mono) {
+    fn check(&self, cx: &mut Context<'_>, reader: &Reader, excuses: impl Fn(Mono) -> [(Excuse, bool); 3]) {
         let (from, to) = (self.writer.node, reader.connection.node);
         let is_far = cx.plan.datacenters.of(from) != cx.plan.datacenters.of(to);
         let is_monotonic = cx.plan.cluster.keyspaces[0].read_repair == ReadRepairPolicy::Blocking;
         let fresh_until = if is_far { self.ordered_until(cx, to) } else { Mono(u64::MAX) };
-        for &Read { at, number, announced, returned } in
-            reader.reads.iter().take_while(|read| read.at < until)
-        {
-            if is_monotonic {
+        for &Read { at, number, announced, returned } in &reader.reads {
+            let [sloppy, loss, truncation] = excuses(at);
+            if cx.must_judge(Rule::R1, [sloppy, loss, truncation, (Excuse::Settings, !is_monotonic)]) {
                 cx.count("pipelined read checked");
                 if number < returned {
                     return cx.fail_key(
@@ -260,7 +262,9 @@ impl Group {
                     );
                 }
             }
-            if at < fresh_until && self.acknowledged.contains(&announced) {
+            if self.acknowledged.contains(&announced)
+                && cx.must_judge(Rule::R2, [sloppy, loss, truncation, (Excuse::Faults, at >= fresh_until)])
+            {
                 cx.count(if is_far {
                     "read after a far message checked"
                 } else {

@@ -82,7 +82,7 @@ impl Report {
             trace: cx.cluster.trace().clone(),
             violations: findings.violations.clone(),
             checked: findings.checked.clone(),
-            tally: findings.tally.clone(),
+            tally: findings.tally.clone().into_iter().chain(findings.cases.counters()).collect(),
             text,
         }
     }

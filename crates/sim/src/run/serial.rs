@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{Mono, ReadOutcome, Record, WriteOutcome};
-use quorate_wire::internal::{Response, ResponseBody};
+use quorate_wire::internal::{RequestBody, Response, ResponseBody};
 use quorate_wire::{CommandResult, Output, PageOutcome, Reply};
 
 use self::backups::Backup;
@@ -69,8 +69,13 @@ struct Unanswered {
 
 impl Serial {
     /// The keys whose values are strings.
-    pub fn strings() -> impl Iterator<Item = Key> {
-        STRINGS.into_iter().map(|name| Key { space: 0, name: name.to_owned() })
+    pub fn strings(space: usize) -> impl Iterator<Item = Key> {
+        STRINGS.into_iter().map(move |name| Key { space, name: name.to_owned() })
+    }
+
+    /// The request of a Redis connection for one command.
+    pub fn request(cx: &Context<'_>, command: String) -> RequestBody {
+        Program::of([command]).body(&cx.cluster)
     }
 
     pub fn begin(&mut self, cx: &Context<'_>, clients: &SerialClients) {
@@ -179,7 +184,7 @@ impl Requests {
         disconnects_at: Option<Mono>,
     ) -> usize {
         let (id, is_blocking) = (self.operations.len(), !program.awaited_keys().is_empty());
-        let body = program.body(cx.cluster.keyspace(), |key| cx.cluster.partition_of(key));
+        let body = program.body(&cx.cluster);
         let client = if is_blocking { FIRST_BLOCKING_CLIENT + id as u64 } else { CLIENT };
         cx.report(RunEvent::Text(&format!("#{id} through n{by}: {:.300}", program.commands.join("; "))));
         let sent = cx.send(client, by, cx.plan.longest_deadline_ms(), body);

@@ -10,14 +10,15 @@ use quorate_wire::ExpiryRequest;
 use quorate_wire::internal::{RequestBody, ResponseBody};
 
 use super::context::Context;
+use super::losses::Losses;
 use super::pairs::OF_PLAIN_KEYS;
 use super::recorder::Key;
 use crate::cluster::node_id;
 use crate::cluster::responses::ClientResponse;
-use crate::history::NodeEventKind;
 use crate::observe::RunEvent;
 use crate::pairs::Feature;
 use crate::plan::{ClientRequest, Expect, RequestKind, SessionRequest};
+use crate::rules::{Excuse, Rule};
 use guarantees::{Circumstances, Ending, Operation};
 
 /// The number of all sessions as a client of the nodes.
@@ -135,7 +136,7 @@ impl Sessions {
     /// Checks all answers for a key.
     pub fn check(&self, cx: &mut Context<'_>, key: &Key, circumstances: &Circumstances) {
         let operations = &self.keys[key];
-        if circumstances.lost_disks == 0 {
+        if cx.must_judge(Rule::S3, [(Excuse::LostDisks, circumstances.lost_disks > 0)]) {
             cx.judges(key, OF_PLAIN_KEYS);
             cx.judges(key, &[Feature::Sessions]);
             cx.judges(key, circumstances.has_siblings.then_some(Feature::Siblings).as_slice());
@@ -148,15 +149,11 @@ impl Sessions {
 }
 
 pub(super) fn circumstances(cx: &Context<'_>, key: &Key) -> Circumstances {
-    let (bucket, events) = (cx.bucket_of(key), &cx.recorder.history.observed().nodes);
-    let running = cx.running();
+    let (bucket, running) = (cx.bucket_of(key), cx.running());
     let topologies = || cx.topologies().after(0);
     Circumstances {
         has_siblings: cx.plan.cluster.keyspaces[key.space].has_siblings(),
-        lost_disks: events
-            .iter()
-            .filter(|it| matches!(it.what, NodeEventKind::Wipe | NodeEventKind::OldDisk))
-            .count(),
+        lost_disks: Losses::of_cluster(cx).count(),
         replicas: cx
             .groups_ever_counted(key, Consistency::EachQuorum, 1)
             .map(|group| group.len())

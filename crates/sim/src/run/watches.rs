@@ -25,6 +25,7 @@ use super::serial::Serial;
 use crate::cluster::WATCH_BYTES_MAX;
 use crate::cluster::responses::ClientResponse;
 use crate::plan::{Action, RequestKind, WatchAction};
+use crate::rules::{Excuse, Rule};
 use client::Client;
 
 /// A watcher has caught up if it has received `synced`, and no event for this long.
@@ -98,7 +99,7 @@ impl Watchers {
     /// W1: compares the keys of each watcher with reads at ALL.
     pub fn check_keys(&self, cx: &mut Context<'_>) {
         let asked = cx.plan.steps.iter().filter_map(|step| step.act.request());
-        let serial = Serial::strings().filter(|_| cx.plan.is_serial());
+        let serial = cx.plan.serial_space().into_iter().flat_map(Serial::strings);
         let keys: BTreeSet<Key> = asked.map(|ask| cx.key(ask.space, &ask.key)).chain(serial).collect();
         for key in keys {
             let views: Vec<_> =
@@ -172,16 +173,21 @@ fn largest_value(cx: &Context<'_>) -> usize {
 /// W4: until the first fault or change, a write takes no longer than its syncs and ticks. With data centres, G2 says so.
 pub(super) fn check_write_times(cx: &mut Context<'_>) {
     let storage = cx.plan.storage;
-    let waits_for_disk = storage.memory_bytes_max.or(storage.changes_bytes_max).is_some();
-    if !cx.plan.datacenters.is_default() || waits_for_disk || has_hidden_faults(cx) {
+    let is_limited =
+        storage.memory_bytes_max.or(storage.changes_bytes_max).is_some() || has_hidden_faults(cx);
+    if !cx.plan.datacenters.is_default() {
         return;
     }
     let end = time_of_first(cx, |action| matches!(action, Action::Fault(_) | Action::Change { .. }));
     for (id, op) in cx.recorder.ops.clone().iter().enumerate() {
         let recorded = &cx.recorder.history.ops()[id];
         let due = recorded.begun + local_time_max(cx);
-        if op.writes() && due < end && cx.ballots(&op.key).is_none() {
-            if recorded.answers.first().is_none_or(|answer| answer.at > due) {
+        let is_late = recorded.answers.first().is_none_or(|answer| answer.at > due);
+        if op.writes()
+            && cx.ballots(&op.key).is_none()
+            && cx.must_judge(Rule::W4, [(Excuse::SmallLimits, is_limited), (Excuse::Faults, due >= end)])
+        {
+            if is_late {
                 cx.fail_key(
                     &op.key,
                     format!("#{id} takes more than {:?} beside watchers (W4)", local_time_max(cx)),

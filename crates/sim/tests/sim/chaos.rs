@@ -3,15 +3,15 @@
 //! `CHAOS_SEED=17 cargo test -p quorate-sim --test sim chaos` runs one seed, `CHAOS_SEEDS=500` that many, from
 //! `CHAOS_FROM=1000` on. `CHAOS_FIRST=1` stops at the first failure, `CHAOS_MS=100000` sets the duration of each run.
 //! `CHAOS_DATACENTERS=1` runs only the seeds whose plans have data centres, and `CHAOS_WATCHES=1` those with watchers.
-//! `CHAOS_CAPACITY=1` runs the seeds whose plans have a limited capacity and a burst, and `CHAOS_SERIAL=1` those with a serial
-//! keyspace.
+//! `CHAOS_CAPACITY=1` runs the seeds whose plans have a limited capacity and a burst, `CHAOS_SERIAL=1` those with a serial
+//! keyspace alone, and `CHAOS_MIXED=1` those that mix all features.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use quorate_sim::plan::{FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED, Fault, Plan, Shape};
+use quorate_sim::plan::{Fault, Plan, SeedRange, Shape};
 use quorate_sim::run::run;
-use quorate_sim::sometimes::{OF_BURSTS, OF_CACHES, OF_DATACENTERS, OF_REDIS, OF_SERIAL, OF_WATCHERS};
+use quorate_sim::sometimes::{self, OF_CACHES, OF_DATACENTERS, OF_REDIS, OF_WATCHERS};
 use quorate_sim::sweep::Sweep;
 
 use crate::number;
@@ -44,8 +44,13 @@ fn sweep_from(next: &AtomicUsize, seeds: &[u64]) -> Sweep {
 #[test]
 fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_holds() {
     let one = number("CHAOS_SEED");
-    let offset = number("CHAOS_CAPACITY").map_or(0, |_| FIRST_CAPACITY_SEED);
-    let offset = number("CHAOS_SERIAL").map_or(offset, |_| FIRST_SERIAL_SEED);
+    let ranges = [
+        ("CHAOS_CAPACITY", SeedRange::Bursts),
+        ("CHAOS_SERIAL", SeedRange::Serial),
+        ("CHAOS_MIXED", SeedRange::Mixed),
+    ];
+    let offset =
+        ranges.iter().find(|(name, _)| number(name).is_some()).map_or(0, |(_, range)| range.first_seed());
     let from = one.unwrap_or(offset + number("CHAOS_FROM").unwrap_or(1));
     let count = if one.is_some() { 1 } else { number("CHAOS_SEEDS").unwrap_or(SEEDS) };
     let only_datacenters = number("CHAOS_DATACENTERS").is_some();
@@ -68,42 +73,34 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
     }
     assert!(sweep.bad.is_empty(), "{} of {count} seeds: {:?}", sweep.bad.len(), sweep.bad);
     assert!(sweep.undecided.is_empty(), "undecided: {:?}", sweep.undecided);
-    let is_serial = from >= FIRST_SERIAL_SEED;
-    let has_all_kinds = from < FIRST_CAPACITY_SEED && !only_datacenters && !only_watchers;
-    if count >= SEEDS_FOR_ALL_PAIRS && (has_all_kinds || is_serial) {
-        let mut unjudged = sweep.unjudged_pairs();
-        unjudged.retain(|pair| pair.contains("serial") == is_serial);
-        assert_eq!(unjudged, [""; 0], "these never happened");
+    let (range, is_filtered) = (SeedRange::of(from), only_datacenters || only_watchers);
+    // The floors are those of whole ranges, and of runs of the usual length.
+    for share in sweep.shares().iter().filter(|_| !is_filtered && number("CHAOS_MS").is_none()) {
+        assert_eq!(share.missed_floor(range), None, "only {:.0} % are judged: {share:?}", share.percent());
     }
-    if one.is_none() && count >= SEEDS_FOR_ALL_EVENTS {
-        let needs_datacenters = |name| {
-            OF_DATACENTERS.contains(&name)
-                || ["data centre cut off", "read after a far message checked"].contains(&name)
-        };
-        let with_redis = seeds.iter().filter(|seed| Plan::draws_redis(**seed)).count() as u64;
-        let with_cache = seeds.iter().filter(|seed| Plan::draws_cache(**seed)).count() as u64;
-        let is_expected = |name| {
-            if is_serial || OF_SERIAL.contains(&name) {
-                return is_serial && OF_SERIAL.contains(&name);
-            }
-            let needs_capacity = OF_BURSTS.contains(&name) || name == "disk slow";
-            if needs_capacity || from >= FIRST_CAPACITY_SEED {
-                return needs_capacity && from >= FIRST_CAPACITY_SEED;
-            }
-            if (OF_REDIS.contains(&name) && with_redis < SEEDS_FOR_ALL_EVENTS)
-                || (OF_CACHES.contains(&name) && with_cache < SEEDS_FOR_ALL_EVENTS)
-                // A plan with a cache needs repair.
-                || (name == "converged by hints alone" && with_cache == count)
-            {
-                return false;
-            }
-            needs_datacenters(name) == only_datacenters
-                && OF_WATCHERS.contains(&name) == only_watchers
-                && !RARE.contains(&name)
-        };
-        let missing: Vec<_> = sweep.never_fired().filter(|name| is_expected(*name)).collect();
-        assert!(missing.is_empty(), "never happened: {missing:?}");
-    }
+    let is_expected = |name: &str| match range {
+        _ if sometimes::names().all(|event| event != name) => count >= SEEDS_FOR_ALL_PAIRS && !is_filtered,
+        SeedRange::General => count >= SEEDS_FOR_ALL_EVENTS && is_in_general_sweep(name, &seeds),
+        SeedRange::Mixed => count >= SEEDS_FOR_ALL_PAIRS,
+        _ => count >= SEEDS_FOR_ALL_EVENTS,
+    };
+    let missing: Vec<_> = sweep.missed_in(range).into_iter().filter(|name| is_expected(name)).collect();
+    assert!(missing.is_empty(), "never happened: {missing:?}");
+}
+
+/// Whether the event `name` must happen in these `seeds` of the general range.
+fn is_in_general_sweep(name: &str, seeds: &[u64]) -> bool {
+    let with = |draws: fn(u64) -> bool| seeds.iter().filter(|seed| draws(**seed)).count() as u64;
+    let needs_datacenters = OF_DATACENTERS.contains(&name)
+        || ["data centre cut off", "read after a far message checked"].contains(&name);
+    let is_unlikely = RARE.contains(&name)
+        || (OF_REDIS.contains(&name) && with(Plan::draws_redis) < SEEDS_FOR_ALL_EVENTS)
+        || (OF_CACHES.contains(&name) && with(Plan::draws_cache) < SEEDS_FOR_ALL_EVENTS)
+        // A plan with a cache needs repair.
+        || (name == "converged by hints alone" && with(Plan::draws_cache) == seeds.len() as u64);
+    !is_unlikely
+        && needs_datacenters == number("CHAOS_DATACENTERS").is_some()
+        && OF_WATCHERS.contains(&name) == number("CHAOS_WATCHES").is_some()
 }
 
 /// `LOST_PLANS=20` asks for that many plans in which a value is given up.

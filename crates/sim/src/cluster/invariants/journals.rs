@@ -17,7 +17,7 @@ use quorate_wire::WorkResult;
 use super::{Context, counted_groups};
 use crate::cluster::node_id;
 
-/// The journal of the first keyspace, if that is serial.
+/// The journal of the serial keyspace, if there is one.
 #[derive(Default)]
 pub(crate) struct Journals {
     keyspace: Option<(KeyspaceId, Bytes)>,

@@ -14,8 +14,9 @@ use quorate_wire::ExpiryRequest;
 
 use crate::cluster::{CACHE_BYTES_MAX, ReadRepairPolicy};
 use crate::pairs::Feature;
-use crate::run::atomic::keeps_changes;
+use crate::rules::{Excuse, Rule};
 use crate::run::context::Context;
+use crate::run::losses::may_lose_changes;
 use crate::run::recorder::Key;
 
 /// The age of E5, less what the nodes may get wrong about each other's clocks.
@@ -76,12 +77,15 @@ impl Operation {
 
 /// E1 to E4.
 pub(super) fn check_replies(cx: &mut Context<'_>, key: &Key, usage: Usage, operations: &[Operation]) {
-    let (has_all_disks, has_enough_disks) = (keeps_changes(cx, key, 0), keeps_changes(cx, key, 1));
+    let has_all_disks = !may_lose_changes(cx, key, 0);
+    let has_enough_disks = cx.must_judge(Rule::E1, [(Excuse::LostDisks, may_lose_changes(cx, key, 1))]);
     let is_monotonic = cx.plan.cluster.keyspaces[key.space].read_repair == ReadRepairPolicy::Blocking;
+    let are_reads_binding =
+        cx.must_judge(Rule::E3, [(Excuse::Settings, !is_monotonic), (Excuse::LostDisks, !has_all_disks)]);
     // Whether every later read of a majority must find its version or a newer one.
     let is_binding = |operation: &&Operation| match (operation.kind, operation.level) {
         (Kind::Expire | Kind::Truncate, _) | (_, Consistency::One) => false,
-        (Kind::Get, _) => is_monotonic && has_all_disks,
+        (Kind::Get, _) => are_reads_binding,
         (_, Consistency::Quorum) => has_all_disks,
         _ => has_enough_disks,
     };
@@ -148,7 +152,7 @@ fn outdated(
     Some(format!("misses {newer:?} ({rule})"))
 }
 
-/// E5, in plans with right clocks. `newest` has the newest timestamp that a node had in the cache, at each time of a request.
+/// E5. `newest` has the newest timestamp that a node had in the cache, at each time of a request.
 ///
 /// A mark can be older than its timestamp says, because a node that restarts issues timestamps from its clock ceiling on.
 pub(super) fn check_age(
@@ -157,9 +161,6 @@ pub(super) fn check_age(
     operations: &[Operation],
     newest: &[(Mono, Timestamp)],
 ) {
-    if cx.plan.faults().any(|(_, fault)| fault.clock_error_ms(cx.plan.run_ms) > 0) {
-        return;
-    }
     for Seen { at, version, .. } in operations.iter().filter_map(|it| it.seen) {
         let Some(mark) = version.filter(|version| version.is_of_mark()) else { continue };
         let age_ms = at.wall_ms.saturating_sub(mark.timestamp.wall_ms());

@@ -9,6 +9,7 @@ use quorate_types::{Consistency, Mono};
 use quorate_wire::internal::Response;
 use quorate_wire::{Broadcast, BroadcastReply};
 
+use crate::cluster::ClientKind;
 use crate::cluster::responses::ClientResponse;
 use crate::run::context::Context;
 
@@ -91,8 +92,9 @@ impl RedisConnection {
             self.machine.on_driver_reply(cx.cluster.now_at(self.node), id, &reply, &mut effects);
         }
         for request in effects.asks {
-            self.numbers
-                .insert(cx.send(CLIENT, self.node, DEADLINE_MS, request.body).request.number, request.number);
+            let sent = cx.send(CLIENT, self.node, DEADLINE_MS, request.body);
+            cx.cluster.set_client_kind(sent.session, self.node, ClientKind::Redis);
+            self.numbers.insert(sent.request.number, request.number);
         }
     }
 }

@@ -9,12 +9,13 @@ use quorate_types::Mono;
 use quorate_wire::PROTOCOL_RUNNER_PAUSES;
 
 use super::Requests;
-use super::end::first_fault;
+use super::end::excuses_at;
 use super::history::{Moment, NEVER, Operation, Outcome};
 use super::records::Records;
 use super::workload::{Program, draw_program};
 use crate::plan::SerialKind;
 use crate::random::{Stream, pick};
+use crate::rules::{Excuse, Rule};
 use crate::run::context::Context;
 
 /// After a request has taken so long, its sender may have turned to a second runner, and prefers that for some seconds.
@@ -107,24 +108,24 @@ impl Backup {
     }
 
     /// Whether J6 applies to a backup that ends now.
-    fn must_be_exact(&self, cx: &Context<'_>, requests: &Requests, paused_at: Mono) -> bool {
+    fn must_be_exact(&self, cx: &mut Context<'_>, requests: &Requests, paused_at: Mono) -> bool {
         let was_slow = |it: &Operation| {
             let ended = it.ended.0.min(paused_at);
             it.program.awaited_keys().is_empty()
                 && it.sent.0 + SLOW <= ended
                 && paused_at < ended + RIVALS_END_WITHIN
         };
-        let tuning = &cx.plan.cluster.tuning;
-        cx.now() < first_fault(cx).min(self.begun.0 + self.pause)
-            && tuning.protocol >= PROTOCOL_RUNNER_PAUSES
-            && !tuning.rare_branches
-            && !requests.operations.iter().any(was_slow)
+        let [limits, faults] = excuses_at(cx, cx.now());
+        let has_waited = cx.now() >= self.begun.0 + self.pause || requests.operations.iter().any(was_slow);
+        let is_older = cx.plan.cluster.tuning.protocol < PROTOCOL_RUNNER_PAUSES;
+        cx.must_judge(Rule::J6, [limits, faults, (Excuse::Settings, is_older), (Excuse::Waiting, has_waited)])
     }
 
     /// `changed` is a first reply that differs from the last.
     fn end(&self, cx: &mut Context<'_>, requests: &mut Requests, paused_at: Mono, changed: Option<&String>) {
+        let must_be_exact = self.must_be_exact(cx, requests, paused_at);
         if let Some(state) = changed {
-            if self.must_be_exact(cx, requests, paused_at) {
+            if must_be_exact {
                 cx.fail(format!("a write has followed that of {state} during the pause of a backup (J6)"));
             }
             return cx.count("backup overtaken by a write");

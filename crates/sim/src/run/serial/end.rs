@@ -16,7 +16,8 @@ use super::records::Records;
 use super::workload::{LAST_LIST, Program};
 use super::{Serial, restore};
 use crate::pairs::Feature;
-use crate::plan::{Action, Fault};
+use crate::plan::{Action, Fault, SerialKind};
+use crate::rules::{Excuse, Rule};
 use crate::run::Run;
 use crate::run::context::Context;
 use crate::run::datacenters::time_of_first;
@@ -63,7 +64,8 @@ impl Run<'_> {
             return self.cx.fail(format!("in the restore of a backup, {what}"));
         }
         self.cx.count("serial backup restored");
-        Serial::strings().for_each(|key| self.cx.judges(&key, &[Feature::Restores]));
+        Serial::strings(self.cx.cluster.serial_keyspace().0)
+            .for_each(|key| self.cx.judges(&key, &[Feature::Restores]));
     }
 
     /// Pushes elements for several blocked clients at once, and then reads all keys through each node.
@@ -84,6 +86,9 @@ impl Run<'_> {
         );
         self.run_for(WAKE_WITHIN + Duration::from_millis(500));
         self.cx.nodes().for_each(|by| send(self, by, Program::read_all()));
+        if self.cx.plan.has_serial_clients(&[SerialKind::Sets, SerialKind::Streams]) {
+            send(self, by, Program::read_sets_and_stream());
+        }
         self.run_for(Duration::from_secs(2));
         for Operation { id, by, program, outcome, .. } in
             ids.iter().map(|id| &self.serial.requests.operations[*id])
@@ -100,9 +105,10 @@ impl Run<'_> {
 
 /// What keeps J3 or J4 from holding.
 fn leftover(cx: &Context<'_>) -> Option<String> {
-    let key = journal_key(cx.cluster.keyspace());
-    let replicas = cx.cluster.replicas_of(&key).into_iter().filter(|k| cx.cluster.is_up(*k));
-    let newest = replicas.filter_map(|k| cx.cluster.copy(k, &key)).max_by_key(|copy| copy.version);
+    let (space, keyspace) = cx.cluster.serial_keyspace();
+    let key = journal_key(keyspace);
+    let replicas = cx.cluster.replicas_in(space, &key).into_iter().filter(|k| cx.cluster.is_up(*k));
+    let newest = replicas.filter_map(|k| cx.cluster.copy_in(space, k, &key)).max_by_key(|copy| copy.version);
     let writes =
         newest.and_then(|copy| Journal::decode(&copy.value?)).map_or(0, |journal| journal.writes.len());
     if writes > 0 {
@@ -133,7 +139,7 @@ pub(super) fn check_answer(
         }
         _ => matches!(outcome, Outcome::Ran(..)) || program.is_aborted(),
     };
-    if !is_expected && ended.0 < first_fault(cx) && !cx.plan.cluster.tuning.rare_branches {
+    if cx.must_judge(Rule::J5, excuses_at(cx, ended.0)) && !is_expected {
         cx.fail(format!("#{id}, `{command:.100}`, fails without any fault: {body:?}"));
     }
     if !program.awaited_keys().is_empty()
@@ -147,14 +153,24 @@ pub(super) fn check_answer(
     }
 }
 
-/// When the first fault or change happens. Small limits of links count as one.
-pub(super) fn first_fault(cx: &Context<'_>) -> Mono {
-    if cx.plan.cluster.tuning.peer_requests_max < 100 {
+/// Why requests may fail or be slow at the time `at`.
+pub(super) fn excuses_at(cx: &Context<'_>, at: Mono) -> [(Excuse, bool); 2] {
+    let is_limited = cx.plan.cluster.tuning.rare_branches || has_small_links(cx);
+    [(Excuse::SmallLimits, is_limited), (Excuse::Faults, at >= first_fault(cx))]
+}
+
+fn has_small_links(cx: &Context<'_>) -> bool {
+    cx.plan.cluster.tuning.peer_requests_max < 100
+}
+
+/// When the first fault, change or burst happens. Small limits of links count as a fault.
+fn first_fault(cx: &Context<'_>) -> Mono {
+    if has_small_links(cx) {
         return Mono(0);
     }
     let is_fault = |action: &Action| match action {
         Action::Fault(Fault::Checkpoint { .. }) => false,
-        action => matches!(action, Action::Fault(_) | Action::Change { .. }),
+        action => matches!(action, Action::Fault(_) | Action::Change { .. } | Action::Burst(_)),
     };
     Mono(cx.begin.0.saturating_add(time_of_first(cx, is_fault).0))
 }
@@ -179,7 +195,7 @@ fn count(cx: &mut Context<'_>, operations: &[Operation]) {
         }
     }
     // All keys are judged together, so any of them stands for the features of all.
-    for key in Serial::strings() {
+    for key in Serial::strings(cx.cluster.serial_keyspace().0) {
         cx.had(&key, &features);
         cx.judges(&key, &[Feature::Serial]);
     }

@@ -1,10 +1,14 @@
 //! What the commands of the simulated clients do in one Redis. It shares no code with the product.
 
-use std::collections::{BTreeMap, VecDeque};
+mod stream;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use quorate_wire::Reply;
 
+use self::stream::Stream;
+use super::workload::STREAM;
 use crate::interpreter::{ROUTE, SORTED_KEYS, route_of};
 
 const NIL: &str = "nil";
@@ -23,6 +27,8 @@ enum Value {
     Expiring(VecDeque<Rc<str>>),
     /// A hash, or the members and scores of a sorted set.
     Fields(BTreeMap<Rc<str>, u64>),
+    Set(BTreeSet<Rc<str>>),
+    Stream(Stream),
 }
 
 /// A reply, or an error that leaves the key unchanged.
@@ -72,6 +78,10 @@ impl Model {
             [name, key, ref rest @ ..] if name.starts_with(['H', 'Z']) => {
                 return Ok(self.apply_to_fields(name, key, rest));
             }
+            ["SADD" | "SREM" | "SMOVE" | "SINTERSTORE" | "SMEMBERS", ..] => {
+                return Ok(self.apply_to_sets(words));
+            }
+            [name, ..] if name.starts_with('X') => return self.apply_to_stream(words),
             _ => return self.apply_to_lists(words),
         }
         Ok(OK.to_owned())
@@ -137,6 +147,50 @@ impl Model {
         changed.to_string()
     }
 
+    /// Sets have keys of their own.
+    fn apply_to_sets(&mut self, words: &[&str]) -> String {
+        let (key, mut set) = (words[1], self.members(words[1]));
+        let count = match *words {
+            ["SMEMBERS", _] => return array(set),
+            ["SADD", _, ref members @ ..] => members.iter().filter(|it| set.insert(Rc::from(**it))).count(),
+            ["SREM", _, ref members @ ..] => members.iter().filter(|it| set.remove(**it)).count(),
+            ["SMOVE", from, to, member] if from == to => set.contains(member).into(),
+            ["SMOVE", _, to, member] => {
+                let is_moved = set.remove(member);
+                if is_moved {
+                    self.apply_to_sets(&["SADD", to, member]);
+                }
+                is_moved.into()
+            }
+            ["SINTERSTORE", _, one, other] => {
+                set = &self.members(one) & &self.members(other);
+                set.len()
+            }
+            _ => unreachable!("no simulated client sends {words:?}"),
+        };
+        if set.is_empty() {
+            self.0.remove(key);
+        } else {
+            self.set(key, Value::Set(set));
+        }
+        count.to_string()
+    }
+
+    fn members(&self, key: &str) -> BTreeSet<Rc<str>> {
+        if let Some(Value::Set(members)) = self.get(key) { members.clone() } else { BTreeSet::new() }
+    }
+
+    fn apply_to_stream(&mut self, words: &[&str]) -> Outcome {
+        let mut stream =
+            if let Some(Value::Stream(it)) = self.get(STREAM) { it.clone() } else { Stream::default() };
+        let reply = stream.apply(words)?;
+        // A stream that has had an entry or a group stays when it is empty.
+        if stream != Stream::default() {
+            self.set(STREAM, Value::Stream(stream));
+        }
+        Ok(reply)
+    }
+
     fn move_first<'k>(&mut self, from: &str, to: impl Fn(&str) -> &'k str) -> Outcome {
         let Some(element) = self.list(from)?.and_then(VecDeque::front).cloned() else {
             return Ok(NIL.to_owned());
@@ -186,18 +240,26 @@ impl Model {
     }
 }
 
-/// A reply as one line. Of an error, only the code remains. A large hash has no order, so fields are sorted.
+/// A reply as one line. Of an expected error, only the code remains. A large hash or set has no order, so it is sorted.
 pub(super) fn describe(reply: &Reply) -> String {
     match reply {
         Reply::Null | Reply::NullArray => NIL.to_owned(),
         Reply::Boolean(flag) => u8::from(*flag).to_string(),
         Reply::Integer(number) => number.to_string(),
         Reply::Status(text) => text.to_string(),
-        Reply::Error(error) if error.starts_with("WRONGTYPE ") => WRONG_TYPE.to_owned(),
-        Reply::Error(error) if error == "ERR no such key" => "-ERR".to_owned(),
-        Reply::Error(error) => format!("-{error}"),
+        Reply::Error(error) => match error.split_once(' ') {
+            Some((code @ ("WRONGTYPE" | "NOGROUP" | "BUSYGROUP"), _) | (code @ "ERR", "no such key")) => {
+                format!("-{code}")
+            }
+            _ => format!("-{error}"),
+        },
         Reply::Bulk(bytes) | Reply::Double(bytes) => String::from_utf8_lossy(bytes).into_owned(),
-        Reply::Array(replies) | Reply::Set(replies) => array(replies.iter().map(describe)),
+        Reply::Array(replies) => array(replies.iter().map(describe)),
+        Reply::Set(members) => {
+            let mut members: Vec<_> = members.iter().map(describe).collect();
+            members.sort_unstable();
+            array(members)
+        }
         Reply::Map(pairs) | Reply::Pairs(pairs) => {
             let mut pairs: Vec<_> = pairs.iter().map(|(a, b)| [describe(a), describe(b)]).collect();
             pairs.sort_unstable();

@@ -39,13 +39,12 @@ impl Records {
 
     /// Adds the copies of which node `k`, which runs, is a replica.
     pub fn add_node(&mut self, cx: &Context<'_>, k: usize) {
-        let cluster = &cx.cluster;
-        let marks =
-            cluster.replica(k).shards().iter().filter_map(|it| it.store().truncation(cluster.keyspace()));
+        let (cluster, (space, keyspace)) = (&cx.cluster, cx.cluster.serial_keyspace());
+        let marks = cluster.replica(k).shards().iter().filter_map(|it| it.store().truncation(keyspace));
         self.truncated = self.truncated.max(marks.map(TruncationMark::version).max());
         for key in cluster.invariants().journals().keys() {
-            let is_replica = cluster.topology().is_held_by(cluster.bucket_of(0, key), node_id(k));
-            if let Some(copy) = cluster.copy(k, key).filter(|_| is_replica)
+            let is_replica = cluster.topology().is_held_by(cluster.bucket_of(space, key), node_id(k));
+            if let Some(copy) = cluster.copy_in(space, k, key).filter(|_| is_replica)
                 && self.newest.get(key).is_none_or(|known| known.version < copy.version)
             {
                 self.newest.insert(key.clone(), copy);

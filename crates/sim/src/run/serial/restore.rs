@@ -62,7 +62,7 @@ pub(super) fn back_up_and_restore(cx: &mut Context<'_>) -> Result<(), String> {
 
 /// Repeats a request until it succeeds. Returns its replies.
 fn call(cluster: &mut Cluster, by: usize, program: &Program) -> Result<Vec<Reply>, String> {
-    let body = program.body(cluster.keyspace(), |key| cluster.partition_of(key));
+    let body = program.body(cluster);
     let is_success = |body: &ResponseBody| is_written(body) || matches!(body, ResponseBody::Executed(_));
     match repeat(cluster, by, &body, PAUSE, is_success) {
         Ok(ResponseBody::Executed(executed)) => Ok(executed.replies().to_vec()),

@@ -3,11 +3,12 @@
 use bytes::Bytes;
 use quorate_commands::{OwnedArgs, transaction_start};
 use quorate_serial::journal_key;
-use quorate_types::{KeyspaceId, PageStart, PartitionId};
+use quorate_types::PageStart;
 use quorate_wire::internal::RequestBody;
 use quorate_wire::{Command, ExpiryRequest, Instruction, Script, Writes};
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::cluster::Cluster;
 use crate::interpreter::{LISTS, ROUTE, ROUTE_AND_ABORT, SORTED_KEYS};
 use crate::plan::SerialKind;
 use crate::random::{Stream, pick};
@@ -22,6 +23,8 @@ const EXPIRING: [&str; 2] = ["e0", "e1"];
 /// A key that is in turn a string and a list.
 const MIXED: &str = "mixed";
 const BURST_LIST: &str = "burst";
+const SETS: [&str; 2] = ["tags0", "tags1"];
+pub(super) const STREAM: &str = "events";
 
 /// How a request reaches its node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -60,6 +63,11 @@ impl Program {
         let strings = STRINGS.iter().chain(&EXPIRING).chain(&[MIXED, ORDER]).map(|key| format!("GET {key}"));
         let others = ["HGETALL hash", "ZRANGE zset 0 -1"].map(str::to_owned);
         Program::of(lists.map(|key| format!("LRANGE {key} 0 -1")).chain(strings).chain(others))
+    }
+
+    /// A transaction that reads the sets and the stream.
+    pub fn read_sets_and_stream() -> Program {
+        Program::of(SETS.iter().map(|key| format!("SMEMBERS {key}")).chain([format!("XRANGE {STREAM} - +")]))
     }
 
     /// The transaction that follows a `WATCH`, whose read has got `reply`.
@@ -101,12 +109,24 @@ impl Program {
     }
 
     pub fn may_write(&self) -> bool {
-        let reads = ["GET ", "MGET ", "LRANGE ", "LLEN ", "HGETALL ", "ZRANGE ", "KV.SETTLE "];
+        let reads = [
+            "GET ",
+            "MGET ",
+            "LRANGE ",
+            "LLEN ",
+            "HGETALL ",
+            "ZRANGE ",
+            "SMEMBERS ",
+            "XRANGE ",
+            "XPENDING ",
+            "KV.SETTLE ",
+        ];
         !self.commands.iter().all(|command| reads.iter().any(|name| command.starts_with(name)))
     }
 
-    /// The request for it. `partition_of` gives the partition of a key.
-    pub fn body(&self, keyspace: KeyspaceId, partition_of: impl Fn(&[u8]) -> PartitionId) -> RequestBody {
+    /// The request for it.
+    pub fn body(&self, cluster: &Cluster) -> RequestBody {
+        let (_, keyspace) = cluster.serial_keyspace();
         let (words, level, version) = (self.words(), None, None);
         let key = Bytes::copy_from_slice(words.get(1).map_or(&[][..], |key| key.as_bytes()));
         let value = || Bytes::copy_from_slice(words[2].as_bytes());
@@ -121,7 +141,7 @@ impl Program {
                 program: Box::new(self.for_node()),
             },
             (Form::Page, _) => {
-                let (partition, start) = (partition_of(&key), PageStart::First);
+                let (partition, start) = (cluster.partition_of(&key), PageStart::First);
                 RequestBody::Page { keyspace, partition, start, limit: 1_000, level }
             }
             (_, "GET") => RequestBody::Get { keyspace, key, level },
@@ -203,6 +223,8 @@ pub(super) fn draw_program(draw: &mut Stream, kind: SerialKind, id: u64) -> Prog
         SerialKind::Scripts if draw.one_in(20) => format!("{SORTED_KEYS} s*"),
         SerialKind::Scripts => format!("{} {list}", pick(draw, &[ROUTE, ROUTE, ROUTE_AND_ABORT])),
         SerialKind::Backups => format!("KV.SETTLE {}", pick(draw, &[0, 30, 300])),
+        SerialKind::Sets => set_command(draw),
+        SerialKind::Streams => stream_command(draw, id),
         SerialKind::Blocking => {
             let timeout = pick(draw, &["0", "0", "0.2", "3"]);
             match draw.below(3) {
@@ -281,6 +303,33 @@ fn command(draw: &mut Stream, kind: SerialKind, value: &str) -> String {
         (_, 7) => format!("LRANGE {list} 0 -1"),
         (_, 8) => "HGETALL hash".to_owned(),
         _ => "ZRANGE zset 0 -1".to_owned(),
+    }
+}
+
+fn set_command(draw: &mut Stream) -> String {
+    let (set, other) = (pick(draw, &SETS), pick(draw, &SETS));
+    let member = |draw: &mut Stream, _: u64| format!("member-{:02}", draw.below(80));
+    match draw.below(10) {
+        0..=2 => format!("SADD {set} {}", many(draw, member)),
+        3 => format!("SREM {set} {}", many(draw, member)),
+        4 | 5 => format!("SMOVE {set} {other} {}", member(draw, 0)),
+        6 => format!("SINTERSTORE {set} {}", SETS.join(" ")),
+        _ => format!("SMEMBERS {set}"),
+    }
+}
+
+/// The ids of entries count from `0-1` on, so that they do not depend on a clock.
+fn stream_command(draw: &mut Stream, id: u64) -> String {
+    match draw.below(16) {
+        0..=5 => format!("XADD {STREAM} 0-* job {id:020}"),
+        6 => format!("XGROUP CREATE {STREAM} workers 0 MKSTREAM"),
+        7..=9 => format!("XREADGROUP GROUP workers worker COUNT {} STREAMS {STREAM} >", pick(draw, &[1, 3])),
+        10 | 11 => {
+            format!("XACK {STREAM} workers {}", many(draw, |draw, _| format!("0-{}", 1 + draw.below(60))))
+        }
+        12 => format!("XTRIM {STREAM} MAXLEN {}", draw.below(30)),
+        13 => format!("XPENDING {STREAM} workers"),
+        _ => format!("XRANGE {STREAM} - +"),
     }
 }
 

@@ -8,13 +8,14 @@ use quorate_types::{Mono, Refusal};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{ResetReason, WatchEvent, WatchFilter, WatchQuery, WatchStart, Watcher};
 
-use super::view::{View, nodes_of_lost_disks};
+use super::view::View;
 use crate::cluster::node_id;
 use crate::cluster::responses::ClientResponse;
 use crate::observe::RunEvent;
 use crate::plan::WatchSpec;
 use crate::random::Streams;
 use crate::run::context::{Context, Sent};
+use crate::run::losses::Losses;
 
 /// Each connection counts as a client of its own, with a number above this one.
 const FIRST_CLIENT: u64 = 1 << 24;
@@ -213,8 +214,7 @@ impl Client {
             | Refusal::Unreachable => true,
             // A node with an empty disk can't know yet that all members support watches.
             Refusal::Unsupported { .. } => {
-                self.watcher.cursor().is_none()
-                    && nodes_of_lost_disks(cx).any(|node| node == node_id(self.by))
+                self.watcher.cursor().is_none() && Losses::of_cluster(cx).includes(node_id(self.by))
             }
             Refusal::ListingTooSlow => self.view.may_lose_cursor(cx, self.by),
             _ => false,

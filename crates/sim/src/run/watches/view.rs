@@ -5,16 +5,18 @@ use std::fmt;
 
 use bytes::Bytes;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{Consistency, NodeId, Record, Sibling, Siblings, Version};
+use quorate_types::{Consistency, Record, Sibling, Siblings, Version};
 use quorate_wire::{ResetReason, WatchEvent, WatchFilter};
 
 use crate::cluster::{REPAIR_INTERVAL_MS, WATCH_BYTES_MAX, node_id};
-use crate::history::{NodeEventKind, Outcome};
+use crate::history::Outcome;
 use crate::observe::RunEvent;
 use crate::pairs::Feature;
 use crate::plan::{Action, Change, Fault, WatchSpec};
+use crate::rules::{Excuse, Rule};
 use crate::run::context::Context;
 use crate::run::datacenters::has_hidden_faults;
+use crate::run::losses::Losses;
 use crate::run::processes::FAILURE_DURING_REFILL;
 use crate::run::recorder::Key;
 use crate::run::sessions::circumstances;
@@ -107,7 +109,8 @@ impl View {
                         (Beginning::Listing, false, self.resets + 1);
                 }
                 WatchEvent::Synced => {
-                    cx.add("watcher synced that must not be reset", self.must_keep_cursor(cx, by).into());
+                    let must_keep_cursor = cx.must_judge(Rule::W3, self.excuses_for_reset(cx, by));
+                    cx.add("watcher synced that must not be reset", must_keep_cursor.into());
                     self.is_synced = true;
                     if cx.cluster.topology().is_balanced() {
                         self.first_synced_by.get_or_insert(by);
@@ -153,7 +156,8 @@ impl View {
         }
         if let Some(version) = version {
             let highest = self.highest.entry(key.clone()).or_insert(version);
-            if version < *highest && lost_disks(cx, &key) == 0 {
+            let may_be_lost = Losses::of_cluster(cx).count() > 0 && lost_disks(cx, &key) > 0;
+            if cx.must_judge(Rule::W2, [(Excuse::LostDisks, may_be_lost)]) && version < *highest {
                 cx.fail_key(&key, format!("watcher {number} gets {version} after {highest} (W2)"));
             }
             *highest = version.max(*highest);
@@ -191,25 +195,29 @@ impl View {
 
     /// Whether purges or lost disks may make its cursor at node `by` too old.
     pub fn may_lose_cursor(&self, cx: &Context<'_>, by: usize) -> bool {
-        (may_purge(cx) || nodes_of_lost_disks(cx).next().is_some()) && !self.must_keep_cursor(cx, by)
+        (may_purge(cx) || Losses::of_cluster(cx).count() > 0)
+            && self.excuses_for_reset(cx, by).iter().any(|(_, applies)| *applies)
     }
 
-    /// Whether W3 promises that its cursor at node `by` outlasts all purges.
-    fn must_keep_cursor(&self, cx: &Context<'_>, by: usize) -> bool {
+    /// Without any of these, W3 promises that its cursor at node `by` outlasts all purges.
+    fn excuses_for_reset(&self, cx: &Context<'_>, by: usize) -> [(Excuse, bool); 4] {
         let (plan, any_key) = (&cx.plan, Key { space: self.space, name: "any".to_owned() });
         let is_near = |k: &usize| plan.datacenters.of(*k) == plan.datacenters.of(by);
         // Some replica must keep its history while the others restart, catch up or move.
         let disturbed = 1 + failures_during_refills(cx).max(plan.may_disturb_two_replicas().into());
         let mut groups = cx.groups_ever_counted(&any_key, Consistency::LocalQuorum, by);
-        self.keeps_up
-            && plan.fails_one_replica_at_a_time()
-            && !has_hidden_faults(cx)
-            && plan
-                .storage
-                .checkpoint_interval_ms
-                .is_some_and(|ms| 4 * ms <= plan.cluster.tuning.purge_delay_ms)
-            && (self.must_follow_moves(cx, by)
-                || groups.all(|group| group.len() > disturbed && group.iter().all(is_near)))
+        let has_history = self.must_follow_moves(cx, by)
+            || groups.all(|group| group.len() > disturbed && group.iter().all(is_near));
+        let has_checkpoints = plan
+            .storage
+            .checkpoint_interval_ms
+            .is_some_and(|ms| 4 * ms <= plan.cluster.tuning.purge_delay_ms);
+        [
+            (Excuse::Waiting, !self.keeps_up),
+            (Excuse::Faults, !plan.fails_one_replica_at_a_time()),
+            (Excuse::SmallLimits, has_hidden_faults(cx)),
+            (Excuse::Settings, !has_checkpoints || !has_history),
+        ]
     }
 
     /// Whether W3 promises that no change of the topology resets it at node `by`, even if all its sources change.
@@ -222,7 +230,7 @@ impl View {
     }
 
     /// Whether W1 promises that it has the final state of a key.
-    pub fn must_know(&self, cx: &Context<'_>, key: &Key) -> bool {
+    pub fn must_know(&self, cx: &mut Context<'_>, key: &Key) -> bool {
         if key.space != self.space || !self.filter.matches(key.name.as_bytes()) {
             return false;
         }
@@ -235,16 +243,16 @@ impl View {
             cx.recorder.ops[op].retry_of.is_none()
                 && matches!(cx.recorder.outcome(op), Some(Outcome::Written { version, .. }) if Some(*version) == newest)
         };
-        lost_disks(cx, key) <= circumstances(cx, key).replicas / 2
-            && match self.beginning {
-                Beginning::Listing => has_converged || cx.plan.datacenters.is_default(),
-                Beginning::Pending => false,
-                Beginning::Before(first) => {
-                    let mut later =
-                        (first..cx.recorder.ops.len()).filter(|op| cx.recorder.ops[*op].key == *key);
-                    has_converged && (self.records.contains_key(key) || later.any(is_final_write))
-                }
+        let may_be_lost = lost_disks(cx, key) > circumstances(cx, key).replicas / 2;
+        let is_reported = match self.beginning {
+            Beginning::Listing => has_converged || cx.plan.datacenters.is_default(),
+            Beginning::Pending => false,
+            Beginning::Before(first) => {
+                let mut later = (first..cx.recorder.ops.len()).filter(|op| cx.recorder.ops[*op].key == *key);
+                has_converged && (self.records.contains_key(key) || later.any(is_final_write))
             }
+        };
+        cx.must_judge(Rule::W1, [(Excuse::LostDisks, may_be_lost), (Excuse::Settings, !is_reported)])
     }
 
     /// W1: compares its values of a key with the `stored` ones. A node whose clock is ahead reports a value as expired too
@@ -309,18 +317,12 @@ fn lost_disks(cx: &Context<'_>, key: &Key) -> usize {
     if is_one_at_a_time && !loses_member && circumstances(cx, key).replicas > 1 {
         return 0;
     }
-    let replicas: Vec<_> = cx.groups_ever_counted(key, Consistency::All, 1).flatten().map(node_id).collect();
-    nodes_of_lost_disks(cx).filter(|node| replicas.contains(node)).count()
+    Losses::of_replicas(cx, key).count()
 }
 
 /// On a slow node, a refill takes longer than the plan leaves between its faults.
 fn failures_during_refills(cx: &Context<'_>) -> usize {
     cx.findings().tally.get(FAILURE_DURING_REFILL).map_or(0, |count| *count as usize)
-}
-
-pub(super) fn nodes_of_lost_disks(cx: &Context<'_>) -> impl Iterator<Item = NodeId> {
-    let events = cx.recorder.history.observed().nodes.iter();
-    events.filter(|it| matches!(it.what, NodeEventKind::Wipe | NodeEventKind::OldDisk)).map(|it| it.node)
 }
 
 fn may_purge(cx: &Context<'_>) -> bool {
@@ -329,8 +331,8 @@ fn may_purge(cx: &Context<'_>) -> bool {
 
 /// Whether the topology is forced, all voters have lost their disks, or a disk has gone back, which no peer need have noticed.
 fn may_change_lineage(cx: &Context<'_>) -> bool {
-    let lost: Vec<_> = nodes_of_lost_disks(cx).collect();
-    cx.topologies().after(0).any(|topology| topology.voters().iter().all(|node| lost.contains(node)))
+    let losses = Losses::of_cluster(cx);
+    cx.topologies().after(0).any(|topology| topology.voters().iter().all(|node| losses.includes(*node)))
         || cx
             .plan
             .faults()
