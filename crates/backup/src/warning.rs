@@ -24,7 +24,7 @@ pub enum Warning {
     NotSynced(PathBuf),
     /// The permissions of this directory can't be changed, so other users may be able to read it.
     NotPrivate(PathBuf),
-    /// Some nodes were not told of the backup, and report the age of an earlier one.
+    /// Some nodes were not notified of the backup, and report the age of an earlier one.
     NotNoted(Error),
     /// The description of a backup is missing until the next one.
     NotDescribed(Error),

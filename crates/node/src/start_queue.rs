@@ -75,7 +75,7 @@ impl Refused {
         Refused { origin, wait: ADVISED_WAIT_MIN.max(queueing / 4) }
     }
 
-    /// What its client is told.
+    /// The refusal that its client gets.
     pub fn refusal(&self) -> Refusal {
         Refusal::overloaded_for(Limit::StartedWork.name(), self.wait)
     }
