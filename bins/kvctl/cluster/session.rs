@@ -16,7 +16,7 @@ use crate::cluster::connecting::{connect, connect_first};
 use crate::cluster::endpoints::{self, Endpoints};
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
-use crate::output::failure::{self, Down, RequestInfo};
+use crate::output::failure::{self, Down, Explanation, RequestInfo};
 use crate::output::text::{Names, age};
 
 /// A runtime on the calling thread.
@@ -159,6 +159,11 @@ impl Session {
 
     /// The answer for a failed `request`.
     pub async fn failed(&self, request: RequestInfo<'_>, error: &ClientError) -> Answer {
+        self.explain(request, error).await.into()
+    }
+
+    /// The parts of that answer.
+    pub async fn explain(&self, request: RequestInfo<'_>, error: &ClientError) -> Explanation {
         let concerns_nodes = matches!(
             error,
             ClientError::Unavailable { .. }
@@ -166,16 +171,15 @@ impl Session {
                 | ClientError::ReadTimedOut { .. }
         );
         let down = if concerns_nodes { self.down().await } else { Vec::new() };
-        match (error, self.restart) {
-            (ClientError::NotConnected { .. }, Some(restart)) => {
-                failure::with_advice(request, error, &self.names, &down, restart)
-            }
+        let explanation = failure::explain(request, error, &self.names, &down);
+        let advice = match (error, self.restart) {
+            (ClientError::NotConnected { .. }, Some(restart)) => restart,
             (ClientError::NotConnected { .. }, None) if !self.names.datacenters.is_empty() => {
-                let advice = "`kvctl status`; reads and writes go to another data centre only with --local-datacenter DC";
-                failure::with_advice(request, error, &self.names, &down, advice)
+                "`kvctl status`; reads and writes go to another data centre only with --local-datacenter DC"
             }
-            _ => failure::answer(request, error, &self.names, &down),
-        }
+            _ => return explanation,
+        };
+        Explanation { advice: advice.to_owned(), ..explanation }
     }
 
     /// The nodes that are down according to any node; empty without an answer.

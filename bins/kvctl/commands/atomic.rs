@@ -108,7 +108,8 @@ impl Change<'_> {
             ClientError::Unavailable { .. } => "again when a majority is up: `kvctl status`".to_owned(),
             _ => return session.failed(request, error).await,
         };
-        failure::with_advice(request, error, &session.names, &session.down().await, &advice)
+        let explanation = failure::explain(request, error, &session.names, &session.down().await);
+        failure::Explanation { advice, ..explanation }.into()
     }
 }
 

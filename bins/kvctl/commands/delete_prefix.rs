@@ -19,7 +19,7 @@ use crate::cluster::session::{Session, rejected};
 use crate::output::answer::{Abort, Answer, Ended, Screen};
 use crate::output::confirm::confirm;
 use crate::output::exit::Exit;
-use crate::output::failure::{self, RequestInfo};
+use crate::output::failure::{self, Explanation, RequestInfo};
 use crate::output::progress::KeyProgress;
 use crate::output::text::{count, counted};
 
@@ -125,16 +125,14 @@ impl Job<'_> {
         }
         drop(progress);
         let counts = if mode == Mode::Delete { deletion.counts() } else { DeletionCounts::default() };
-        let cause = match failure {
-            _ if is_interrupted => {
-                Answer::failure(Exit::Interrupted, json!({ "result": "interrupted" }), "error: interrupted\n")
-            }
+        let explanation = match failure {
+            _ if is_interrupted => None,
             Some(Failure { error, verb, .. }) => {
-                self.session.failed(RequestInfo { verb, key: None, level: None }, &error).await
+                Some(self.session.explain(RequestInfo { verb, key: None, level: None }, &error).await)
             }
             None => return Ok(deletion.counts().keys),
         };
-        Err(self.incomplete(cause, counts).into())
+        Err(self.incomplete(explanation, counts).into())
     }
 
     /// Sends a request, and repeats it while nodes fail, unless the deletion is ending.
@@ -172,27 +170,29 @@ impl Job<'_> {
         Answer::new(Exit::Ok, text, fields).with_note(note)
     }
 
-    /// `cause`, with the state of the whole deletion in place of that of one request.
-    fn incomplete(&self, mut cause: Answer, DeletionCounts { keys, unknown, .. }: DeletionCounts) -> Answer {
+    /// The answer after a `failure`, or else after an interrupt. It has the state of the whole deletion, not that of one request.
+    fn incomplete(&self, failure: Option<Explanation>, counts: DeletionCounts) -> Answer {
+        let DeletionCounts { keys, unknown, .. } = counts;
         let maybe =
             if unknown == 0 { String::new() } else { format!(", and {} more may be", count(unknown)) };
-        let mut lines: Vec<&str> = cause.note.lines().filter(|line| !line.starts_with("  state:")).collect();
-        let advice = lines.pop_if(|line| line.starts_with("  try:")).filter(|_| cause.exit == Exit::Usage);
-        cause.note = format!(
-            "{}\n  state: {} {} deleted{maybe}\n{}\n",
-            lines.join("\n"),
-            counted(keys, "key"),
-            self.which(),
-            advice.unwrap_or("  try:   the same command again, for the remaining keys"),
-        );
-        (cause.json["verb"], cause.json["keyspace"]) = (json!("del"), json!(self.keyspace));
-        (cause.json["deleted"], cause.json["unknown"]) = (json!(keys), json!(unknown));
+        let state = format!("{} {} deleted{maybe}", counted(keys, "key"), self.which());
+        let advice = "the same command again, for the remaining keys".to_owned();
+        let mut answer = Answer::from(match failure {
+            Some(failure) if failure.exit == Exit::Usage => Explanation { state, ..failure },
+            Some(failure) => Explanation { state, advice, ..failure },
+            None => {
+                let (fields, cause) = (json!({ "result": "interrupted" }), "error: interrupted\n".to_owned());
+                Explanation { exit: Exit::Interrupted, fields, cause, state, advice }
+            }
+        });
+        (answer.json["verb"], answer.json["keyspace"]) = (json!("del"), json!(self.keyspace));
+        (answer.json["deleted"], answer.json["unknown"]) = (json!(keys), json!(unknown));
         if keys + unknown > 0 {
-            cause.json["state"] = json!("partial");
-            if cause.exit != Exit::Interrupted {
-                cause.exit = Exit::Partial;
+            answer.json["state"] = json!("partial");
+            if answer.exit != Exit::Interrupted {
+                answer.exit = Exit::Partial;
             }
         }
-        cause
+        answer
     }
 }

@@ -29,26 +29,40 @@ pub struct RequestInfo<'a> {
 /// Nodes that are down according to another node: `n3 down 41s`.
 pub type Down = Vec<String>;
 
-/// The answer for a failed `request`.
-pub fn answer(request: RequestInfo<'_>, error: &ClientError, names: &Names, down: &Down) -> Answer {
-    with_advice(request, error, names, down, &advice(request, error))
+/// The parts of the answer for a failure, of which a command may replace some.
+pub struct Explanation {
+    pub exit: Exit,
+    pub fields: Value,
+    /// The error and the attempts, as whole lines.
+    pub cause: String,
+    pub state: String,
+    pub advice: String,
 }
 
-/// The same with this advice.
-pub fn with_advice(
-    request: RequestInfo<'_>,
-    error: &ClientError,
-    names: &Names,
-    down: &Down,
-    advice: &str,
-) -> Answer {
-    let mut note = format!("error: {}\n", headline(request, error, names, down));
-    if let Some(trail) = error.trail().filter(|_| !matches!(error, ClientError::ChangeRefused { .. })) {
-        write_attempts(trail, names, &mut note);
+impl From<Explanation> for Answer {
+    fn from(Explanation { exit, fields, cause, state, advice }: Explanation) -> Answer {
+        Answer::failure(exit, fields, format!("{cause}  state: {state}\n  try:   {advice}\n"))
     }
-    let _ = writeln!(note, "  state: {}", state(error, names));
-    let _ = writeln!(note, "  try:   {advice}");
-    Answer::failure(exit(error), fields(request, error, names), note)
+}
+
+/// The answer for a failed `request`.
+pub fn answer(request: RequestInfo<'_>, error: &ClientError, names: &Names, down: &Down) -> Answer {
+    explain(request, error, names, down).into()
+}
+
+/// The parts of that answer.
+pub fn explain(request: RequestInfo<'_>, error: &ClientError, names: &Names, down: &Down) -> Explanation {
+    let mut cause = format!("error: {}\n", headline(request, error, names, down));
+    if let Some(trail) = error.trail().filter(|_| !matches!(error, ClientError::ChangeRefused { .. })) {
+        write_attempts(trail, names, &mut cause);
+    }
+    Explanation {
+        exit: exit(error),
+        fields: fields(request, error, names),
+        cause,
+        state: state(error, names),
+        advice: advice(request, error),
+    }
 }
 
 /// The exit code of `error`.
