@@ -84,6 +84,10 @@ impl Environment {
 pub fn may_block(program: &Program) -> bool {
     let [Instruction::Command(buffer, spans)] = &program.instructions[..] else { return false };
     let (args, context) = (Args::new(buffer, 0, spans), Context { wall_ms: 0, value_bytes_max: 0 });
+    // Each request of a serial keyspace comes here several times, and its first letter usually saves the lookup.
+    if !matches!(args.at(0).first(), Some(b'b' | b'B' | b'x' | b'X')) {
+        return false;
+    }
     // The arguments decide too: `XREAD` waits only with `BLOCK`, and no invalid command waits.
     find(args.at(0)).filter(|command| command.has(Flag::Blocks) && command.takes(args.len())).is_some_and(
         |command| matches!((command.verb)(&args, context), Ok(Statement::Across(across)) if across.may_block),
@@ -240,6 +244,13 @@ mod tests {
         let mut environment =
             Environment { interpreter: Some(Box::new(SlowCommands)), ..Environment::default() };
         run_program(&program, Some(b"k"), state, &mut environment)
+    }
+
+    #[test]
+    fn all_commands_that_block_have_a_first_letter_that_is_looked_up() {
+        for command in crate::table::COMMANDS.iter().filter(|command| command.has(Flag::Blocks)) {
+            assert!(command.name.starts_with(['b', 'x']), "{}", command.name);
+        }
     }
 
     #[test]
