@@ -40,6 +40,11 @@ fn is_first(space: &usize) -> bool {
     *space == 0
 }
 
+impl Burst {
+    /// The deadline of its requests.
+    pub(crate) const DEADLINE_MS: u64 = 2_000;
+}
+
 impl Default for Burst {
     /// As many puts at QUORUM as arrive in half a second at ten times the capacity.
     fn default() -> Burst {

@@ -81,7 +81,8 @@ pub(super) fn burst(draw: &mut Stream, plan: &mut Plan) {
         turn_us,
         clock_skew_max_ms,
         repair_interval_ms,
-        purge_delay_ms,
+        // A node raises it to this. With less, it forgets changes whose clients still wait.
+        purge_delay_ms: purge_delay_ms.max(2 * (Burst::DEADLINE_MS + clock_skew_max_ms)),
         ..Tuning::default()
     };
     // The requests of a burst grow with the capacity, and so does the time of a run.

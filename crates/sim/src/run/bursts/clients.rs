@@ -28,7 +28,7 @@ const CONNECTIONS_PER_SHARD: usize = 3;
 const MEASURING_REQUESTS: usize = 16;
 /// The commands that a connection has in progress in a serial keyspace, until the node slows it down.
 const SERIAL_PIPELINE: usize = 3_000;
-const TIME_LEFT: Duration = Duration::from_secs(2);
+const TIME_LEFT: Duration = Duration::from_millis(Burst::DEADLINE_MS);
 /// How long a request may wait in an inbox, before its deadline begins and after it has passed.
 const INBOX_WAIT_MAX: Duration = Duration::from_millis(500);
 /// A connection that hears nothing for so long gives up, whatever the faults are.
