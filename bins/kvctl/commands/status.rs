@@ -153,6 +153,7 @@ fn coverage_text(cluster: &ClusterStatus, text: &mut String) {
             keyspace.name, covered.read, covered.write
         );
         text.extend(cluster.cache(keyspace).map(|cache| format!("      cache: {}\n", cache.text())));
+        text.extend(cluster.runner(keyspace).map(|runner| format!("      serial: runs on {runner}\n")));
     }
 }
 
@@ -190,6 +191,7 @@ fn fields(cluster: &ClusterStatus, health: ClusterHealth) -> Value {
                 "partitions_lacking": covered.lacking,
                 "partitions_reduced": covered.reduced,
                 "cache": cluster.cache(covered.keyspace),
+                "runner": cluster.runner(covered.keyspace),
             })
         })
         .collect::<Vec<_>>();
@@ -229,6 +231,16 @@ mod tests {
              \x20     4,800 copies of keys, 0 hints pending, slowest log sync 90us\n"
         );
         assert_eq!(answer.json["verdict"], json!("healthy"));
+    }
+
+    #[test]
+    fn a_serial_keyspace_is_shown_with_its_runner() {
+        let mut cluster = cluster(3, &[]);
+        let runner = quorate_types::NodeId::of_name("n2").0.into();
+        cluster.statuses[0].as_mut().unwrap().counters.push(("serial_runner:default".to_owned(), runner));
+        let answer = render(&cluster, &NONE, None);
+        assert_eq!(answer.text.lines().nth(2), Some("      serial: runs on n2"));
+        assert_eq!(answer.json["keyspaces"][0]["runner"], json!("n2"));
     }
 
     #[test]

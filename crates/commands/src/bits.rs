@@ -154,7 +154,7 @@ fn combine(args: &Args<'_>, _: Context) -> Parsed {
         let keys = database.keys(args.skip(2).iter())?;
         let values = keys[1..].iter().map(|key| key.string()).collect::<Result<Vec<_>, _>>()?;
         let len = values.iter().map(|value| value.len()).max().unwrap_or(0);
-        Budget::new().spend(len.saturating_mul(values.len()))?;
+        Budget::new(keys[0]).spend(len.saturating_mul(values.len()))?;
         let byte = |value: &[u8], at: usize| value.get(at).copied().unwrap_or(0);
         let others = |at| {
             values[1..].iter().map(|value| byte(value, at)).fold(Others::default(), |others, byte| Others {

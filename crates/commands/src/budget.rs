@@ -1,8 +1,8 @@
 //! Bounds the work of a command on several keys, which can name a large key many times.
 
-use quorate_types::internal::Limit;
-
-use crate::error::{Code, Error};
+use crate::error::Error;
+use crate::state::KeyState;
+use crate::usage::TOO_MUCH_WORK;
 
 /// The limit `command_work_bytes_max`.
 const WORK_BYTES_MAX: usize = 64 << 20;
@@ -11,20 +11,19 @@ const ELEMENT_BYTES: usize = 16;
 /// What finding a key, or searching in it, costs.
 const KEY_BYTES: usize = 512;
 
-/// The reply to a command that exceeds its [`Budget`].
-pub(crate) const TOO_MUCH_WORK: Error = Error::fixed(
-    Code::Unsupported,
-    "the command would process more than 64 MiB (command_work_bytes_max); nothing was written. Use fewer or smaller keys",
-)
-.with_limit(Limit::CommandWorkBytes);
-
 /// The bytes that a command may still process.
 #[derive(Debug)]
 pub(crate) struct Budget(usize);
 
 impl Budget {
-    pub(crate) fn new() -> Budget {
-        Budget(WORK_BYTES_MAX)
+    /// The budget of a command that uses `key`.
+    pub(crate) fn new(key: &KeyState) -> Budget {
+        Budget(key.work_max(WORK_BYTES_MAX))
+    }
+
+    /// The same for a command that keeps in memory what it spends.
+    pub(crate) fn of_memory(key: &KeyState) -> Budget {
+        Budget(key.bytes_max(WORK_BYTES_MAX))
     }
 
     pub(crate) fn spend(&mut self, bytes: usize) -> Result<(), Error> {

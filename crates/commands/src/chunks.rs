@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 pub(crate) use self::flat::Flat;
 use crate::elements::{self, Parts};
 use crate::members::Members;
-use crate::tree::{Large, Leaves};
+use crate::tree::{Direction, Large, Leaves, Purpose};
 
 /// The elements of a hash, set, sorted set or list.
 #[derive(Clone, Debug)]
@@ -55,6 +55,10 @@ impl Chunks {
 
     /// The elements at `positions`, which must exist.
     pub(crate) fn slice(&self, positions: Range<usize>) -> Elements<'_> {
+        self.slice_for(positions, Purpose::Copy)
+    }
+
+    pub(crate) fn slice_for(&self, positions: Range<usize>, purpose: Purpose) -> Elements<'_> {
         match self {
             Chunks::Flat(flat) => {
                 let (place, current) = flat.rest_of_chunk(positions.start);
@@ -62,9 +66,16 @@ impl Chunks {
             }
             Chunks::Large(large) => Elements::new(
                 Collection::empty(Kind::List),
-                Source::Tree(large.elements.leaves_from(positions.start)),
+                Source::Tree(large.elements.leaves_from(positions.start, purpose)),
                 positions.len(),
             ),
+        }
+    }
+
+    /// Notes that later requests will probably go through `positions` in `direction`, so that their pages are read ahead.
+    pub(crate) fn note_backlog(&self, positions: Range<usize>, direction: Direction) {
+        if let Chunks::Large(large) = self {
+            large.elements.note_backlog(positions, direction);
         }
     }
 

@@ -22,6 +22,7 @@ use crate::error::{Code, Error};
 use crate::members::Members;
 use crate::state::KeyState;
 use crate::statement::{Parsed, Part, Statement};
+use crate::tree::{Direction, Purpose};
 
 pub(crate) mod algebra;
 pub(crate) mod hashes;
@@ -36,7 +37,7 @@ pub(crate) mod sort;
 pub(crate) mod sorted_sets;
 
 /// The limit for replies that can repeat an element, and so be larger than their collection.
-const REPLY_BYTES_MAX: usize = 32 << 20;
+pub(crate) const REPLY_BYTES_MAX: usize = 32 << 20;
 /// What each element adds to the size of a reply besides its bytes.
 const REPLY_ELEMENT_BYTES: usize = 32;
 /// The reply to a command that asks for too many repeated elements.
@@ -100,18 +101,22 @@ enum Encoded {
 }
 
 /// Encodes `elements`, which are in the order of `kind`. It stops reading them at `bytes_max`.
-fn encode_result<'a>(kind: Kind, elements: impl IntoIterator<Item = Element<'a>>, bytes_max: u32) -> Encoded {
+fn encode_result<'a>(
+    kind: Kind,
+    elements: impl IntoIterator<Item = Element<'a>>,
+    bytes_max: usize,
+) -> Encoded {
     let (mut builder, mut bytes_min) = (Builder::with_capacity(kind, 0), 0);
     for element in elements {
         bytes_min += 1 + element.member.len();
-        if bytes_min > bytes_max as usize {
+        if bytes_min > bytes_max {
             return Encoded::TooLarge;
         }
         builder.push(element);
     }
     match (builder.count(), builder.finish()) {
         (_, None) => Encoded::Empty,
-        (len, Some(value)) if value.len() <= bytes_max as usize => Encoded::Collection { len, value },
+        (len, Some(value)) if value.len() <= bytes_max => Encoded::Collection { len, value },
         _ => Encoded::TooLarge,
     }
 }
@@ -142,15 +147,31 @@ fn reply_for_each(
 ) -> Outcome {
     let found = Members::found(key, key.collection(kind)?, args.skip(2).iter());
     let elements = || args.skip(2).iter().map(|member| found.get(member));
-    check_reply_size(elements().flatten().map(|element| element.value.len()))?;
+    check_reply_of(key, elements().flatten().map(|element| element.value.len()))?;
     Ok(Reply::Array(elements().map(reply).collect()))
 }
 
 /// Checks a reply with elements of these `lengths`, before it is built. It stops reading them at the limit.
-pub fn check_reply_size(mut lengths: impl Iterator<Item = usize>) -> Result<(), Error> {
-    let left =
-        lengths.try_fold(REPLY_BYTES_MAX, |left, length| left.checked_sub(length + REPLY_ELEMENT_BYTES));
+pub fn check_reply_size(lengths: impl Iterator<Item = usize>) -> Result<(), Error> {
+    check_reply_within(REPLY_BYTES_MAX, lengths)
+}
+
+/// The same for a command on `key`, which may be part of a large run.
+fn check_reply_of(key: &KeyState, lengths: impl Iterator<Item = usize>) -> Result<(), Error> {
+    check_reply_within(key.bytes_max(REPLY_BYTES_MAX), lengths)
+}
+
+pub(crate) fn check_reply_within(
+    bytes_max: usize,
+    mut lengths: impl Iterator<Item = usize>,
+) -> Result<(), Error> {
+    let left = lengths.try_fold(bytes_max, |left, length| left.checked_sub(length + REPLY_ELEMENT_BYTES));
     left.map(drop).ok_or(REPLY_TOO_LARGE)
+}
+
+/// The most elements that the reply of a command on `key` can have.
+fn reply_len_max(key: &KeyState) -> usize {
+    key.bytes_max(REPLY_BYTES_MAX) / REPLY_ELEMENT_BYTES
 }
 
 /// False if no collection with all `elements` can be stored in `key`. It tells so before any of them is copied.
@@ -221,7 +242,7 @@ fn windows(
     let all = std::iter::successors(Some(0..count.min(FIRST_LEN)), next);
     all.map_while(move |window| {
         let positions = end.locate(window, collection.len());
-        let elements = collection.slice(positions.clone());
+        let elements = collection.slice_for(positions.clone(), Purpose::Search);
         // Elements are missing if a page has not been read. The search may end in it, so later pages are not asked for yet.
         (!positions.is_empty() && elements.clone().count() == positions.len())
             .then_some((positions, elements))
@@ -236,6 +257,7 @@ fn pop<Item>(
     reply: fn(Element<'_>) -> Item,
 ) -> Result<Vec<Item>, Error> {
     let old = key.collection(kind)?;
+    old.note_backlog(0..old.len(), if end == End::Front { Direction::Forward } else { Direction::Backward });
     let positions = end.locate(0..count.min(old.len()), old.len());
     let popped = end.collect(old.slice(positions.clone()).map(reply));
     if !popped.is_empty() {

@@ -4,6 +4,7 @@
 //! what has changed. It never waits for a record. One that the runner has not read is *guessed* to be absent, and the runner
 //! discards the run if that was wrong.
 
+mod counting;
 mod due;
 mod finish;
 mod listing;
@@ -11,23 +12,29 @@ mod memory;
 mod values;
 mod watches;
 
-use std::collections::BTreeMap;
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_types::internal::{Head, Limit};
 use quorate_types::limits::{KEY_BYTES_MAX, RESERVED_KEY_PREFIX};
-use quorate_types::{ReadOutcome, Record, Timestamp};
+use quorate_types::{ReadOutcome, Record, Timestamp, Version};
 use quorate_wire::{Blocked, Changed, Command, Reply};
 
+use self::counting::STATE_BYTES;
 use self::due::Cleanup;
-pub use self::listing::{LISTED_KEYS_MAX, listed_prefix};
+pub use self::listing::{listed_keys_max, listed_prefix};
 pub use self::watches::{is_absent_token, transaction_start};
 use crate::chunks::Chunks;
 use crate::error::{Code, Error};
 use crate::records::{Conditions, NoRecords, Records, Stored};
 use crate::state::KeyState;
 use crate::tree::{Large, Run, Tree};
+use crate::usage::{ACCESS_STEPS, RECORD_BYTES};
+
+/// Ends the program of a run that has failed. The cause then replaces its result.
+pub(crate) const STOPPED: Error = Error::fixed(Code::Unsupported, "the run has failed").aborting();
 
 /// What a run has done.
 #[derive(Debug, Default)]
@@ -36,16 +43,23 @@ pub struct Finished {
     pub writes: Vec<(Bytes, Stored)>,
     /// The records that it took for absent without knowing.
     pub guessed: Vec<Bytes>,
+    /// Further unread records that it or the next requests will probably need, the most urgent first. No result rests on them.
+    pub ahead: Vec<Bytes>,
     /// How many ids it has used for new pages.
     pub new_pages: u32,
     /// The highest timestamp in the id of a page that `KV.LOAD` has written. Later versions must be above it.
     pub newest_page: Timestamp,
-    /// Whether it needs more room than it frees. This is never so for pops, removals and moves between collections.
+    /// Whether it needs more room than it frees. This is never so for pops, removals and moves between collections, nor for a
+    /// script that begins with one of those and adds little.
     pub grows: bool,
     /// If it has exceeded a limit or missed a page: the error that replaces its result. It has no writes then.
     pub refusal: Option<Error>,
     /// What it waits for, if it is a blocking command that has found nothing.
     pub blocked: Option<Blocked>,
+    /// Whether a limit of small runs has ended it, so that a large run may finish its request.
+    pub is_too_large: bool,
+    /// The latest expiry of a key that it has seen expired, in milliseconds since 1970, or 0.
+    pub expired_ms: u64,
 }
 
 /// The keys that one request has used so far.
@@ -53,6 +67,8 @@ pub struct Finished {
 pub struct Database {
     pub(crate) run: Arc<Run>,
     keys: BTreeMap<Bytes, Box<KeyState>>,
+    /// The keys that a large run has used without finding or writing them, and whose states it has dropped.
+    absent: BTreeSet<Bytes>,
     /// Stands for the key of commands that have none, and provides the random numbers of scripts.
     keyless: KeyState,
     guessed: Vec<Bytes>,
@@ -62,6 +78,9 @@ pub struct Database {
     loaded: BTreeMap<Bytes, Stored>,
     /// Whether a command has run that can add data.
     may_grow: bool,
+    /// Whether a script has removed something before any such command.
+    has_drained: bool,
+    expired_ms: Cell<u64>,
 }
 
 impl Database {
@@ -73,12 +92,15 @@ impl Database {
         Database {
             run: Arc::new(Run::new(records, conditions)),
             keys: BTreeMap::new(),
+            absent: BTreeSet::new(),
             keyless,
             guessed: Vec::new(),
             blocked: None,
             cleanup: Cleanup::default(),
             loaded: BTreeMap::new(),
             may_grow: false,
+            has_drained: false,
+            expired_ms: Cell::new(0),
         }
     }
 
@@ -123,6 +145,23 @@ impl Database {
         })
     }
 
+    /// The version of the value of the key `name`, if it has one. This reads no pages, and counts against no limit.
+    pub fn peek(&mut self, name: &[u8]) -> Result<Option<Version>, Error> {
+        check_name(name)?;
+        let Some(stored) = self.run.records.get(name) else {
+            self.guessed.push(Bytes::copy_from_slice(name));
+            return Ok(None);
+        };
+        Ok(self.live_value(stored).and(stored.version))
+    }
+
+    /// Has the pages read ahead that follow those which its queues have missed.
+    pub(crate) fn suggest_backlogs(&self) {
+        if !self.run.progress().guessed.is_empty() {
+            self.keys.values().filter_map(|key| key.large()).for_each(Large::suggest_backlog);
+        }
+    }
+
     /// The error of a run that has missed a page or exceeded a limit. Its other results mean nothing.
     pub(crate) fn check_failure(&self) -> Result<(), Error> {
         self.run.progress().failure().map_or(Ok(()), Err)
@@ -138,8 +177,18 @@ impl Database {
     pub(crate) fn key(&mut self, name: &[u8]) -> Result<&mut KeyState, Error> {
         if !self.keys.contains_key(name) {
             check_name(name)?;
-            let name = Bytes::copy_from_slice(name);
-            let key = self.load(&name);
+            let is_within_limits = self.run.count(|usage| {
+                usage.other += STATE_BYTES;
+                usage.steps += ACCESS_STEPS;
+            });
+            if !is_within_limits {
+                return Err(STOPPED);
+            }
+            let (name, key) = if let Some(name) = self.absent.take(name) {
+                (name.clone(), self.state_of(&name, self.run.records.get(&name)))
+            } else {
+                self.load(Bytes::copy_from_slice(name))
+            };
             self.keys.insert(name, Box::new(key));
         }
         Ok(self.keys.get_mut(name).expect("it was just loaded"))
@@ -156,7 +205,8 @@ impl Database {
 
     /// Each key that was used so far, and whether it was written.
     pub(crate) fn used_keys(&self) -> impl Iterator<Item = (&[u8], bool)> {
-        self.keys.iter().map(|(name, key)| (&name[..], key.is_written))
+        let absent = self.absent.iter().map(|name| (&name[..], false));
+        self.keys.iter().map(|(name, key)| (&name[..], key.is_written)).chain(absent)
     }
 
     /// Notes that a blocking command has found nothing.
@@ -174,6 +224,14 @@ impl Database {
         self.may_grow = true;
     }
 
+    /// Notes that a script has run a command that drains the keys `names`. If that has changed nothing, it does not count, because
+    /// a producer could otherwise fill the disk with scripts that begin with such a command.
+    pub(crate) fn note_drain<'n>(&mut self, mut names: impl Iterator<Item = &'n [u8]>) {
+        if !self.may_grow && !self.has_drained {
+            self.has_drained = names.any(|name| self.keys.get(name).is_some_and(|key| key.is_written));
+        }
+    }
+
     pub(crate) fn keyless(&self) -> &KeyState {
         &self.keyless
     }
@@ -185,23 +243,40 @@ impl Database {
         KeyState { wall_ms, value_bytes_max, seed: self.keyless.random(), blank, ..KeyState::default() }
     }
 
-    fn load(&mut self, name: &Bytes) -> KeyState {
+    /// The key `name` with its committed state. Its record counts as read, or as guessed if the runner has not read it.
+    fn load(&mut self, name: Bytes) -> (Bytes, KeyState) {
+        let stored = self.run.records.get(&name);
+        self.guessed.extend(stored.is_none().then(|| name.clone()));
+        self.run.count(|usage| {
+            usage.read += stored.and_then(|it| it.value.as_ref()).map_or(0, |value| name.len() + value.len());
+            usage.other += RECORD_BYTES + 2 * name.len();
+        });
+        let key = self.state_of(&name, stored);
+        (name, key)
+    }
+
+    fn state_of(&self, name: &Bytes, stored: Option<&Stored>) -> KeyState {
         let mut key = self.blank_key(name);
-        let Some(stored) = self.run.records.get(name) else {
-            self.guessed.push(name.clone());
-            return key;
-        };
+        let Some(stored) = stored else { return key };
         key.versions = stored.version.zip(stored.version);
-        let Some(value) = &stored.value else { return key };
-        self.run.progress().count_read(name.len() + value.len());
-        let expires_at_ms = Head::parse(value).map_or(stored.expires_at_ms, |head| head.expires_at_ms);
-        if expires_at_ms.is_none_or(|at_ms| at_ms > key.wall_ms) {
+        if let Some((value, expires_at_ms)) = self.live_value(stored) {
             (key.value, key.expires_at_ms) = (Some(value.clone()), expires_at_ms);
             if let Some(large) = key.blank.as_ref().and_then(|blank| Large::open(blank, value)) {
                 key.chunks = Box::new(Chunks::Large(Box::new(large))).into();
             }
         }
         key
+    }
+
+    /// The value in `stored` and its expiry, unless that has passed.
+    fn live_value<'s>(&self, stored: &'s Stored) -> Option<(&'s Bytes, Option<u64>)> {
+        let head = stored.value.as_deref().and_then(Head::parse);
+        let expires_at_ms = head.map_or(stored.expires_at_ms, |head| head.expires_at_ms);
+        if let Some(at_ms) = expires_at_ms.filter(|at_ms| *at_ms <= self.run.conditions.wall_ms) {
+            self.expired_ms.set(self.expired_ms.get().max(at_ms));
+            return None;
+        }
+        Some((stored.value.as_ref()?, expires_at_ms))
     }
 }
 

@@ -7,8 +7,8 @@ use quorate_types::{NodeId, Timestamp, Version};
 use quorate_wire::Reply;
 
 use crate::args::Args;
-use crate::database::Database;
-use crate::error::{Code, Error};
+use crate::database::{Database, STOPPED};
+use crate::error::Error;
 use crate::records::Conditions;
 use crate::spec::{Access, Flag, Spec};
 use crate::state::KeyState;
@@ -31,16 +31,35 @@ impl Database {
             key.prepare_for(command.access);
         }
         let (version, flushed) = (Version::new(Timestamp(0), NodeId(0)), Timestamp(0));
-        let conditions = Conditions { wall_ms, value_bytes_max, page_bytes: usize::MAX, version, flushed };
+        let conditions = Conditions {
+            wall_ms,
+            value_bytes_max,
+            page_bytes: usize::MAX,
+            version,
+            flushed,
+            allowance: None,
+        };
         Database::with_keys(keys, conditions, |database| database.call(command, args))
+    }
+
+    /// Runs a command of a program, and counts what it has written.
+    pub(crate) fn call_and_count(&mut self, command: &Spec<Parse>, args: &Args<'_>) -> Result<Reply, Error> {
+        self.run.count(|usage| {
+            usage.end_command();
+            usage.steps = args.len();
+        });
+        let reply = self.call(command, args);
+        if command.access == Access::Write || self.run.is_large() {
+            command.key_positions(args).for_each(|at| self.count_key(args.at(at)));
+        }
+        reply
     }
 
     /// Runs a command whose arity and permissions have been checked.
     pub(crate) fn call(&mut self, command: &Spec<Parse>, args: &Args<'_>) -> Result<Reply, Error> {
         let Conditions { wall_ms, value_bytes_max, .. } = self.run.conditions;
         if self.run.progress().is_stopped() {
-            // The result of the program is then replaced by the cause.
-            return Err(Error::fixed(Code::Unsupported, "the run has failed").aborting());
+            return Err(STOPPED);
         }
         if command.access == Access::Write && !command.has(Flag::Drains) {
             self.note_growth();

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::internal::Limit;
-use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use quorate_types::limits::KEY_BYTES_MAX;
 use quorate_wire::{ChannelRequest, Program, Publication, Reply, Script};
 
+use crate::allowance::Allowance;
 use crate::args::{Args, wrong_arity};
 use crate::builtins::{Action, Builtin};
 use crate::database::Database;
@@ -16,10 +17,8 @@ use crate::spec::{Access, Flag, Spec};
 use crate::state::KeyState;
 use crate::statement::Parse;
 use crate::table::{command_of, find, run, unknown_command};
+use crate::usage::RESULT_BYTES_MAX;
 use crate::used_keys;
-
-/// The limit `change_result_bytes_max`, for the replies of a program and for its messages.
-pub(crate) const RESULT_BYTES_MAX: usize = VALUE_BYTES_MAX;
 
 /// The limit `script_bytes_max`. It bounds the time and the memory of the compiler.
 pub const SCRIPT_BYTES_MAX: usize = 64 << 10;
@@ -99,6 +98,31 @@ impl<'a> Host<'a> {
         matches!(self.scope, Scope::All(_))
     }
 
+    pub(crate) fn database(&self) -> Option<&Database> {
+        if let Scope::All(database) = &self.scope { Some(database) } else { None }
+    }
+
+    /// The allowance of a large run, which replaces the interpreter's own limits on time and memory.
+    pub fn allowance(&self) -> Option<Allowance> {
+        self.database()?.run.conditions.allowance
+    }
+
+    /// Whether the client gets the error of a script that exceeds the interpreter's own time or memory. If not, a large run follows,
+    /// or this is one.
+    pub fn are_script_limits_final(&self) -> bool {
+        self.database().is_none_or(|it| !it.run.is_large() && !it.run.progress().usage.may_become_large)
+    }
+
+    /// In a large run, notes that the script now has `bytes` of memory, and returns how much it may have until its next command.
+    pub fn share_memory(&self, bytes: usize) -> Option<usize> {
+        let (allowance, run) = (self.allowance()?, &self.database()?.run);
+        run.count(|usage| {
+            usage.end_command();
+            usage.script = bytes;
+        });
+        Some(allowance.bytes.saturating_sub(run.progress().usage.kept()))
+    }
+
     /// A state that has the time, the limits and the random numbers of the program.
     fn state(&self) -> &KeyState {
         match &self.scope {
@@ -133,11 +157,17 @@ impl<'a> Host<'a> {
             return Err("Wrong number of args calling Redis command from script".into());
         }
         command.key_positions(args).try_for_each(|at| self.check_key(args.at(at)))?;
-        match command.access {
+        let reply = match command.access {
             Access::Write if self.is_read_only => Err(READ_ONLY.into()),
             Access::Write if !self.program.may_write => Err(no_permission(args)),
             _ => self.run_statement(command, args),
+        };
+        if let Scope::All(database) = &mut self.scope
+            && command.has(Flag::Drains)
+        {
+            database.note_drain(command.key_positions(args).map(|at| args.at(at)));
         }
+        reply
     }
 
     fn check_key(&self, used: &[u8]) -> Result<(), Error> {
@@ -187,7 +217,9 @@ impl<'a> Host<'a> {
     fn run_statement(&mut self, command: &Spec<Parse>, args: &Args<'_>) -> Result<Reply, Error> {
         let state = match &mut self.scope {
             Scope::One(_, state) => state,
-            Scope::All(database) => return database.call(command, args).map_err(in_serial_keyspace),
+            Scope::All(database) => {
+                return database.call_and_count(command, args).map_err(in_serial_keyspace);
+            }
         };
         state.is_oversized = false;
         // The result of a native command can't say that it aborts, so the state does.
@@ -200,7 +232,12 @@ impl<'a> Host<'a> {
         interpreter: &mut dyn Interpreter,
     ) -> Result<Reply, Error> {
         self.is_read_only = script.is_read_only;
-        interpreter.run(script, self)
+        let reply = interpreter.run(script, self);
+        self.share_memory(0);
+        if let (Some(database), Err(_) | Ok(Reply::Error(_))) = (self.database(), &reply) {
+            database.suggest_keys(&script.arguments[..script.keys.min(script.arguments.len())]);
+        }
+        reply
     }
 
     pub(crate) fn into_publications(self) -> Vec<Publication> {
@@ -235,8 +272,13 @@ impl<'a> Host<'a> {
             .aborting());
         }
         let [channel, message] = [1, 2].map(|at| Bytes::copy_from_slice(args.at(at)));
-        self.published_bytes += size_of::<Publication>() + channel.len() + message.len();
-        if self.published_bytes > RESULT_BYTES_MAX {
+        let bytes = size_of::<Publication>() + channel.len() + message.len();
+        self.published_bytes += bytes;
+        let is_within_limits = match self.database().filter(|database| database.run.is_large()) {
+            Some(database) => database.run.count(|usage| usage.other += bytes),
+            None => self.published_bytes <= RESULT_BYTES_MAX,
+        };
+        if !is_within_limits {
             return Err(Error::exceeds(Limit::ChangeResultBytes, format!(
                 "a script or transaction publishes at most {RESULT_BYTES_MAX} bytes (change_result_bytes_max); \
                  nothing was written"

@@ -27,6 +27,7 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::unnecessary_wraps, reason = "all parsers have the type `Parse`")]
 
+mod allowance;
 mod apply;
 mod args;
 mod bits;
@@ -57,8 +58,10 @@ mod strings;
 mod subsequence;
 mod table;
 mod tree;
+mod usage;
 pub mod used_keys;
 
+pub use allowance::Allowance;
 pub use apply::is_unconditional;
 pub use args::{
     Args, NOT_A_NUMBER, OwnedArgs, SYNTAX_ERROR, Span, instruction, integer, needs_serial, unsupported,
@@ -66,7 +69,7 @@ pub use args::{
 };
 pub use builtins::Builtin;
 pub use collections::{REPLY_TOO_LARGE, check_reply_size};
-pub use database::{Database, Finished, LISTED_KEYS_MAX, is_absent_token, listed_prefix, transaction_start};
+pub use database::{Database, Finished, is_absent_token, listed_keys_max, listed_prefix, transaction_start};
 pub use error::{Code, Error, Reason};
 pub use expiry::expiry_option;
 pub use glob::PATTERN_TOO_SLOW;
@@ -81,4 +84,4 @@ pub use statement::{Across, Atomic, Context, Format, Parse, Part, Read, Statemen
 pub use streams::is_map_of_streams;
 pub use strings::string_argument;
 pub use table::{COMMANDS, call, call_in_sequence, find};
-pub use tree::{check_pages, is_due_key};
+pub use tree::{Cursors, check_pages, is_due_key};

@@ -5,19 +5,19 @@
 
 use std::time::Duration;
 
-use quorate_types::internal::Limit;
 use quorate_types::{Mono, mutant};
 use quorate_wire::{CommandError, Instruction, Output, Program, Reply};
 
 use crate::args::Args;
 use crate::database::Database;
 use crate::error::{Code, Error};
-use crate::host::{Host, Interpreter, RESULT_BYTES_MAX};
+use crate::host::{Host, Interpreter};
 use crate::spec::{Access, Flag};
 use crate::state::KeyState;
 use crate::statement::{Context, Statement};
 use crate::table::find;
 use crate::tree::Cursors;
+use crate::usage::RESULT_BYTES_MAX;
 
 /// Replies up to this size, such as `OK` and errors, are returned even beyond [`RESULT_BYTES_MAX`].
 const SMALL_REPLY_BYTES: usize = 256;
@@ -42,7 +42,8 @@ pub struct Environment {
     /// Whether a program has taken longer than [`BURST`] since then.
     owes_pause: bool,
     time_used: Duration,
-    pub(crate) cursors: Cursors,
+    /// Where the scans of large collections have stopped.
+    pub cursors: Cursors,
 }
 
 impl Environment {
@@ -138,6 +139,8 @@ fn run_instructions(
 ) -> Result<Vec<Reply>, Error> {
     let omitted = || Reply::from(Error::from(CommandError::ResultsTooLarge));
     let (mut replies, mut returned) = (Vec::with_capacity(instructions.len()), 0);
+    // Even one command of a large run is timed, because its attempts share one limit.
+    let is_timed = instructions.len() > 1 || host.allowance().is_some();
     for instruction in instructions {
         let reply = match instruction {
             Instruction::Reply(reply) => reply.clone(),
@@ -145,9 +148,9 @@ fn run_instructions(
                 let args = Args::new(buffer, 0, spans);
                 let only_reads = || find(args.at(0)).is_some_and(|command| command.access == Access::Read);
                 match &mut environment.interpreter {
-                    _ if returned > RESULT_BYTES_MAX && only_reads() => omitted(),
+                    _ if returned > RESULT_BYTES_MAX && !host.has_all_keys() && only_reads() => omitted(),
                     // Any command may be slow, by its value or by its arguments, and a transaction has a thousand.
-                    Some(interpreter) if instructions.len() > 1 => {
+                    Some(interpreter) if is_timed => {
                         interpreter.run_timed(&args, host).or_else(Error::catch)?
                     }
                     _ => host.run_command(&args).or_else(Error::catch)?,
@@ -157,16 +160,14 @@ fn run_instructions(
                 .run_script(script, environment.interpreter.as_deref_mut().ok_or(NO_INTERPRETER)?)
                 .or_else(Error::catch)?,
         };
-        if host.has_all_keys() {
+        let bytes = reply.bytes();
+        if let Some(database) = host.database() {
             // Its program is aborted beyond the limit, so no reply is omitted.
+            returned += bytes;
+            database.count_reply(bytes, returned)?;
             replies.push(reply);
-            returned += replies.last().map_or(0, Reply::bytes);
-            if returned > RESULT_BYTES_MAX {
-                break;
-            }
             continue;
         }
-        let bytes = reply.bytes();
         // The reply to a single write is bounded by its value. Omitting that of a pop would lose the elements.
         let is_large = bytes > SMALL_REPLY_BYTES && !is_one_write(instructions);
         returned += if is_large { bytes } else { 0 };
@@ -182,16 +183,19 @@ impl Database {
             return Output::WatchFailed;
         };
         let may_block = instructions.len() == program.instructions.len() && !program.has_script();
-        std::mem::swap(&mut environment.cursors, &mut self.run.progress().cursors);
+        self.run.progress().cursors = Some(environment.cursors.clone());
         let mut host = Host::of_database(program, self);
         let replies = run_instructions(instructions, &mut host, environment);
         environment.charge(host.time_used);
         let publications = host.into_publications();
-        std::mem::swap(&mut environment.cursors, &mut self.run.progress().cursors);
+        self.suggest_backlogs();
+        if let Err(error) = &replies {
+            self.run.note_abort(error);
+        }
         if !may_block {
             self.unblock();
         }
-        match self.check_failure().and(replies).and_then(check_result_size) {
+        match self.check_failure().and(replies) {
             Ok(replies) => Output::Finished { replies, publications },
             Err(error) => {
                 self.discard_writes();
@@ -199,16 +203,6 @@ impl Database {
             }
         }
     }
-}
-
-/// The results travel between nodes, so they must fit into a frame.
-fn check_result_size(replies: Vec<Reply>) -> Result<Vec<Reply>, Error> {
-    if replies.iter().map(Reply::bytes).sum::<usize>() <= RESULT_BYTES_MAX {
-        return Ok(replies);
-    }
-    Err(Error::exceeds(Limit::ChangeResultBytes, format!(
-        "the reply would exceed {RESULT_BYTES_MAX} bytes (change_result_bytes_max); nothing was written. Request fewer elements"
-    )).aborting())
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use quorate_types::{Timestamp, Version};
 
+use crate::allowance::Allowance;
+
 /// The committed state of a record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stored {
@@ -50,4 +52,6 @@ pub struct Conditions {
     pub version: Version,
     /// The time of the last flush.
     pub flushed: Timestamp,
+    /// What a large run may use. A small run has none, and fixed limits instead.
+    pub allowance: Option<Allowance>,
 }

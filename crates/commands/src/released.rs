@@ -28,7 +28,7 @@ mod tests {
     use quorate_wire::CommandError;
 
     use super::*;
-    use crate::budget::TOO_MUCH_WORK;
+    use crate::usage::TOO_MUCH_WORK;
     use crate::{KeyState, PATTERN_TOO_SLOW, REPLY_TOO_LARGE, needs_serial, wrong_arity};
 
     #[test]

@@ -47,6 +47,8 @@ pub struct KeyState {
     pub seed: u64,
     /// How many random numbers were drawn.
     pub draws: Cell<u64>,
+    /// In a serial keyspace, the size with which the value counts among the writes of its run.
+    pub counted_bytes: usize,
 }
 
 impl KeyState {
@@ -142,13 +144,31 @@ impl KeyState {
         if large.kind.is_none() {
             return Err(Error::fixed(Code::Unsupported, "a stream cannot be read as one value. Use XRANGE"));
         }
-        large.flatten(self.value_bytes_max as usize).map(Some).ok_or_else(|| {
+        large.flatten(self.bytes_max(self.value_bytes_max as usize)).map(Some).ok_or_else(|| {
+            self.note_too_large();
             Error::new(Code::Unsupported, format!(
                 "the collection is too large to be read as one value (value_bytes_max = {}). Read it in ranges, \
                  with LRANGE, ZRANGE, SSCAN or KV.RANGE",
                 self.value_bytes_max
             ))
         })
+    }
+
+    /// The bound of something that a command builds. It is `small_max`, except in a large run.
+    pub(crate) fn bytes_max(&self, small_max: usize) -> usize {
+        self.blank.as_ref().map_or(small_max, |blank| blank.run.bytes_max(small_max))
+    }
+
+    /// The bound of what a command processes without keeping it. It is `small_max`, except in a large run.
+    pub(crate) fn work_max(&self, small_max: usize) -> usize {
+        self.blank.as_ref().map_or(small_max, |blank| blank.run.work_max(small_max))
+    }
+
+    /// Notes that a collection has exceeded [`KeyState::bytes_max`]. One that lacks a page only seems to.
+    pub(crate) fn note_too_large(&self) {
+        if let Some(blank) = self.blank.as_ref().filter(|blank| blank.run.progress().damage.is_none()) {
+            blank.run.note_too_large();
+        }
     }
 
     /// The map that holds the stream in this key. It is empty if the key does not exist.
@@ -266,12 +286,18 @@ impl KeyState {
 
     /// The size of the largest collection that may replace the value. One from before the limit was lowered can still shrink.
     pub(crate) fn collection_bytes_max(&self) -> usize {
-        self.value_bytes().max(self.value_bytes_max as usize)
+        self.value_bytes().max(self.result_bytes_max())
+    }
+
+    /// The size of the largest new collection. A large run may exceed the size of a value, because it stores a tree.
+    pub(crate) fn result_bytes_max(&self) -> usize {
+        self.bytes_max(self.value_bytes_max as usize)
     }
 
     /// The error for a collection above [`KeyState::collection_bytes_max`], which aborts the program.
     pub(crate) fn refuse_collection(&mut self) -> Error {
         self.is_oversized = true;
+        self.note_too_large();
         Error::exceeds(
             Limit::ValueBytes,
             format!(

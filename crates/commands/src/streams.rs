@@ -14,13 +14,13 @@ use quorate_wire::{Reply, Writes};
 
 use self::layout::Stream;
 use crate::args::{Args, wrong_arity};
-use crate::collections::{Outcome, check_reply_size, serial};
+use crate::collections::{Outcome, REPLY_BYTES_MAX, check_reply_within, serial};
 use crate::database::Database;
 use crate::err;
 use crate::error::{Code, Error};
 use crate::spec::Spec;
 use crate::statement::{Parse, Parsed, Statement};
-use crate::tree::SortedMap;
+use crate::tree::{Run, SortedMap};
 
 mod claims;
 mod entries;
@@ -191,13 +191,18 @@ fn bulk(bytes: &[u8]) -> Reply {
 #[derive(Debug, Default)]
 struct Budget {
     used_bytes: usize,
+    bytes_max: usize,
 }
 
 impl Budget {
+    fn new(run: &Run) -> Budget {
+        Budget { used_bytes: 0, bytes_max: run.bytes_max(REPLY_BYTES_MAX) }
+    }
+
     /// Counts an element with `bytes` in its strings, and fails at the limit on the size of a reply.
     fn charge(&mut self, bytes: usize) -> Result<(), Error> {
         self.used_bytes += size_of::<Reply>() + bytes;
-        check_reply_size(once(self.used_bytes))
+        check_reply_within(self.bytes_max, once(self.used_bytes))
     }
 
     /// Counts an element of the reply.

@@ -33,7 +33,7 @@ fn compare(args: &Args<'_>, database: &mut Database) -> Outcome {
     if wants_len && wants_positions {
         return Err("If you want both the length and indexes, please just use IDX.".into());
     }
-    let common = common_positions(first, second)?;
+    let common = common_positions(first, second, Budget::of_memory(keys[0]))?;
     if wants_len {
         return Ok(Reply::count(common.len()));
     }
@@ -54,10 +54,10 @@ fn compare(args: &Args<'_>, database: &mut Database) -> Outcome {
 }
 
 /// The positions in both strings of each byte of a longest common subsequence, from its last byte to its first.
-fn common_positions(first: &[u8], second: &[u8]) -> Result<Vec<[usize; 2]>, Error> {
+fn common_positions(first: &[u8], second: &[u8], mut budget: Budget) -> Result<Vec<[usize; 2]>, Error> {
     let width = second.len() + 1;
     let cells = width.saturating_mul(first.len() + 1);
-    Budget::new().spend(cells.saturating_mul(size_of::<u32>()))?;
+    budget.spend(cells.saturating_mul(size_of::<u32>()))?;
     // Row i and column j have the length for the first i bytes of `first` and the first j of `second`.
     let mut lengths = vec![0_u32; cells];
     for (i, byte) in (1..).zip(first) {

@@ -14,6 +14,7 @@
 //! - all leaves have the same depth, and no page is empty;
 //! - each page belongs to exactly one head or one entry of `due`, and its id is never used again.
 
+mod ahead;
 mod check;
 mod cursors;
 mod due;
@@ -29,15 +30,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_types::collection::{Collection, Element, Kind, has_mark};
 
+use self::ahead::Backlog;
 pub use self::check::check_pages;
-pub(crate) use self::cursors::Cursors;
+pub use self::cursors::Cursors;
 pub use self::due::is_due_key;
 pub(crate) use self::due::{Due, due_key};
 pub(crate) use self::inner::{Inner, PageId, Subtree};
 pub(crate) use self::large::{Large, PageChanges};
+use self::run::Fault;
 pub(crate) use self::run::Run;
-use self::run::{Fault, READ_BYTES_MAX};
 use crate::elements::{Elements, Parts};
+use crate::usage::{ACCESS_STEPS, READ_BYTES_MAX};
 
 /// How much an iterator requests at least when it misses a page, if its range has that much.
 const READ_AHEAD_BYTES_MIN: usize = 32 << 10;
@@ -53,7 +56,7 @@ pub(crate) type SortedMap = Tree;
 /// Elements in the order of their positions (lists), of their members (hashes and sets), or of their scores.
 #[derive(Clone, Debug)]
 pub struct Tree {
-    run: Arc<Run>,
+    pub(crate) run: Arc<Run>,
     /// The key, for error messages.
     name: Bytes,
     /// The kind of its leaves.
@@ -66,6 +69,9 @@ pub struct Tree {
     reads: Cell<usize>,
     /// Whether it has changed since [`Large::take_is_written`].
     is_written: bool,
+    /// Whether it has needed a page that it could not use.
+    has_missed: Cell<bool>,
+    backlog: Cell<Option<Backlog>>,
 }
 
 /// A page that has been checked against what its parent says about it.
@@ -97,7 +103,19 @@ impl Tree {
     /// An empty map for the key `name`.
     pub(crate) fn new(run: Arc<Run>, name: Bytes) -> SortedMap {
         let (root, changes, reads) = (Bytes::new(), PageChanges::default(), Cell::new(0));
-        Tree { run, name, kind: Kind::Hash, root, len: 0, changes, reads, is_written: false }
+        let (has_missed, backlog) = (Cell::new(false), Cell::new(None));
+        Tree {
+            run,
+            name,
+            kind: Kind::Hash,
+            root,
+            len: 0,
+            changes,
+            reads,
+            is_written: false,
+            has_missed,
+            backlog,
+        }
     }
 
     /// An empty tree of `kind` for the same key.
@@ -131,11 +149,15 @@ impl Tree {
 
     /// The elements at `positions`, which must exist.
     pub(crate) fn slice(&self, positions: Range<usize>) -> Elements<'_, Leaves<'_>> {
-        Elements::new(Collection::empty(self.kind), self.leaves_from(positions.start), positions.len())
+        Elements::new(
+            Collection::empty(self.kind),
+            self.leaves_from(positions.start, Purpose::Search),
+            positions.len(),
+        )
     }
 
-    pub(crate) fn leaves_from(&self, position: usize) -> Leaves<'_> {
-        Leaves { tree: self, position, bytes: 0 }
+    pub(crate) fn leaves_from(&self, position: usize, purpose: Purpose) -> Leaves<'_> {
+        Leaves { tree: self, position, bytes: 0, purpose }
     }
 
     /// The number of elements for which `is_before` holds. It must hold up to some position only.
@@ -173,6 +195,7 @@ impl Tree {
         &self,
         choose: impl Fn(Inner<'_>, usize) -> (usize, usize),
     ) -> Result<(usize, Collection<'_>, usize), usize> {
+        self.run.count(|usage| usage.steps += ACCESS_STEPS);
         let (mut page, mut node, mut start) = (&self.root, self.root(), 0);
         loop {
             let inner = match node {
@@ -204,6 +227,7 @@ impl Tree {
             let node = Node::parse(bytes, self.kind, parent.len(index));
             Ok((bytes, node.filter(|node| node.height() == parent.height() - 1).ok_or(Fault::Invalid)?))
         });
+        self.has_missed.set(self.has_missed.get() || child.is_err());
         child.map_err(|fault| self.run.report(fault, &self.name)).ok()
     }
 
@@ -231,11 +255,7 @@ impl Tree {
         direction: Direction,
         pages: &mut usize,
     ) {
-        let mut children: Vec<_> = parent.overlapping(positions).collect();
-        if direction == Direction::Backward {
-            children.reverse();
-        }
-        for (index, within) in children {
+        for (index, within) in direction.children(parent, positions) {
             if *pages == 0 {
                 return;
             }
@@ -266,18 +286,36 @@ pub(crate) struct Leaves<'a> {
     position: usize,
     /// The size of the leaves so far.
     bytes: usize,
+    purpose: Purpose,
+}
+
+/// What a command does with the elements that it goes through.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// It keeps few of them, or counts what it keeps itself.
+    Search,
+    /// It may copy them all, so they count as its memory.
+    Copy,
 }
 
 impl<'a> Parts<'a> for Leaves<'a> {
     fn advance(self, wanted: usize) -> Option<(Collection<'a>, Leaves<'a>)> {
-        let Leaves { tree, position, bytes } = self;
+        let Leaves { tree, position, bytes, purpose } = self;
         // The limit on reads ends each scan of a valid tree before this. One whose pages are shared could go on for ever.
-        if bytes > 2 * READ_BYTES_MAX {
+        if bytes / 2 > tree.run.work_max(READ_BYTES_MAX) {
             tree.report_invalid();
             return None;
         }
         let (leaf, leaf_bytes) = tree.rest_of_leaf(position..position + wanted)?;
-        Some((leaf, Leaves { tree, position: position + leaf.len(), bytes: bytes + leaf_bytes }))
+        let taken = leaf.len().min(wanted);
+        let is_within_limits = tree.run.count(|usage| {
+            usage.steps += taken;
+            if purpose == Purpose::Copy {
+                usage.add_copy(taken, leaf_bytes / leaf.len() * taken);
+            }
+        });
+        let following = Leaves { position: position + leaf.len(), bytes: bytes + leaf_bytes, ..self };
+        is_within_limits.then_some((leaf, following))
     }
 
     fn is_complete(self) -> bool {
@@ -285,10 +323,21 @@ impl<'a> Parts<'a> for Leaves<'a> {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Direction {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Direction {
     Forward,
     Backward,
+}
+
+impl Direction {
+    /// The [`Inner::overlapping`] children in this order.
+    fn children(self, parent: Inner<'_>, positions: Range<usize>) -> Vec<(usize, Range<usize>)> {
+        let mut children: Vec<_> = parent.overlapping(positions).collect();
+        if self == Direction::Backward {
+            children.reverse();
+        }
+        children
+    }
 }
 
 #[cfg(test)]

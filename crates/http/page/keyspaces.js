@@ -23,6 +23,7 @@ export function keyspacesTable({ keyspaces, details, nodes }) {
       ["Oldest key", "number", ({ cache }) => cache && duration(cache.oldest_age_ms)],
       ["Replicas", "number", ({ n, copies }) => (copies ? copiesText(copies) : count(n))],
       ["Home", "", ({ home }) => home],
+      ["Runs on", "", ({ runner }) => runner],
       ["Read", "", ({ read }) => read],
       ["Write", "", ({ write }) => write],
       ["Unavailable", "", ({ partitions_lacking: lacking }) => !!lacking && badge("bad", plural(lacking, "partition"))],

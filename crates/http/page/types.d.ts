@@ -141,6 +141,7 @@ interface KeyspaceDetails {
   keys: number | null;
   bytes: number | null;
   settings: KeyspaceSettings | null;
+  runner?: string | null;
   cache?: { bytes_max: number; hits: number; misses: number; evicted_keys: number; oldest_age_ms: number } | null;
 }
 

@@ -57,6 +57,7 @@ impl ShardConfig {
         self.coordinator.set_limits(&new.coordinator);
         self.limits.peer_requests_max = new.limits.peer_requests_max;
         self.limits.hints_pending_max = new.limits.hints_pending_max;
+        self.limits.serial_time_max = new.limits.serial_time_max;
         self.liveness.silent_after = new.liveness.silent_after;
         self.handoff.window = new.handoff.window;
         self.handoff.page_bytes_max = new.handoff.page_bytes_max;
@@ -142,6 +143,14 @@ pub struct ShardLimits {
     pub session_grace: Duration,
     /// `serial_page_bytes`: the size of the pages of large collections and streams in serial keyspaces.
     pub serial_page_bytes: usize,
+    /// `serial_work_bytes_max`: the memory that the node lends to one large run at a time. Only that of shard 0 counts.
+    pub serial_work_bytes_max: usize,
+    /// `serial_time_max`: the processor time of a large run, over all its attempts.
+    pub serial_time_max: Duration,
+    /// The size of the cache of each runner that has requests.
+    pub serial_cache_bytes_max: usize,
+    /// The size of the pieces in which a large reply travels from a runner to a sender.
+    pub serial_piece_bytes: usize,
 }
 
 impl ShardLimits {
@@ -166,7 +175,11 @@ impl Default for ShardLimits {
             session_numbers: 1_024,
             session_slots_max: 1 << 18,
             session_grace: Duration::from_mins(1),
-            serial_page_bytes: 2_048,
+            serial_page_bytes: 1_024,
+            serial_work_bytes_max: 256 << 20,
+            serial_time_max: Duration::from_secs(10),
+            serial_cache_bytes_max: 8 << 20,
+            serial_piece_bytes: 256 << 10,
         }
     }
 }

@@ -114,6 +114,12 @@ counters! {
     serial_conflicts,
     /// Runs in serial keyspaces that were repeated in part, because a key that was not cached turned out to exist.
     serial_reruns,
+    /// Requests in serial keyspaces that this node ran alone and on another thread, because they exceeded a limit of small runs.
+    serial_large_runs,
+    /// Parts of large runs that this node committed as their runner.
+    serial_parts_committed,
+    /// Parts of committed large runs whose writes are lost, because the disks of a majority of their replicas were lost.
+    serial_parts_lost,
     /// Peers that came up.
     peers_up,
     /// Peers that went down.

@@ -130,6 +130,21 @@ pub enum SerialStep {
     Access(RunnerTicket, Access),
     /// To the host.
     Accessed(RunnerTicket, Accessed),
+    /// To shard 0: the runner asks for the node's allowance for a large run.
+    Borrow(RunnerId),
+    /// From shard 0: the runner has an allowance of these bytes.
+    Lent(RunnerId, usize),
+    /// To shard 0: the runner gives the allowance back, or stops waiting for it.
+    Release(RunnerId),
+}
+
+/// Identifies a runner among all that a node has had.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RunnerId {
+    pub(crate) shard: usize,
+    pub(crate) keyspace: KeyspaceId,
+    /// The epoch of the topology in which it was created.
+    pub(crate) epoch: u64,
 }
 
 /// Where the result of a request in a serial keyspace goes, and which form it gets.

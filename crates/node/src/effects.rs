@@ -7,15 +7,16 @@
 
 use std::fmt;
 
-use quorate_coordinator::Origin;
+use quorate_coordinator::{Environment, Origin};
 use quorate_membership::TopologyInvalid;
+use quorate_serial::Execution;
 use quorate_store::{Fetch, Hint, HintNumber};
 use quorate_types::{NodeId, prefetch_after};
 use quorate_wire::internal::Response;
 use quorate_wire::{ChangeRefused, PeerMessage};
 
-use crate::cross_shard::{CrossShardMessage, Recipient};
-use crate::event::{DialFailure, LinkId, LinkLoss};
+use crate::cross_shard::{CrossShardMessage, Recipient, RunnerId};
+use crate::event::{DialFailure, Event, ExecutedRun, LinkId, LinkLoss};
 use crate::slow::SlowAnswer;
 use crate::span::FinishedSpan;
 
@@ -36,16 +37,18 @@ pub struct Effects {
     pub unanswered: Vec<Origin>,
     /// Commands for the hint logs, in order.
     pub hints: Vec<HintCommand>,
-    /// Reads from disk, for any thread; each is answered by [`Event::Fetched`](crate::internal::Event::Fetched).
+    /// Reads from disk, for any thread; each is answered by [`Event::Fetched`].
     pub fetches: Vec<Fetch>,
+    /// Large runs of serial keyspaces, for another thread; each is answered by the event that [`LargeRun::run`] returns.
+    pub executions: Vec<LargeRun>,
     /// Peers to dial now: a message came from them, but they count as down here.
     pub redial: Vec<NodeId>,
     /// Links to close. No `LinkDown` is needed for them.
     pub close: Vec<LinkId>,
-    /// Messages for other shards of this node, in order, as [`Event::CrossShard`](crate::internal::Event::CrossShard).
+    /// Messages for other shards of this node, in order, as [`Event::CrossShard`].
     pub cross_shard: Vec<(Recipient, CrossShardMessage)>,
     /// The state of the agreement to save, replacing the last one; answered by
-    /// [`Event::TopologySaved`](crate::internal::Event::TopologySaved). Retry if it fails: the agreement waits for it.
+    /// [`Event::TopologySaved`]. Retry if it fails: the agreement waits for it.
     pub topology: Option<TopologyState>,
     /// Peers whose topology was refused, and why: to be logged, each once.
     pub topologies_refused: Vec<(NodeId, TopologyInvalid)>,
@@ -77,6 +80,7 @@ impl Effects {
         self.unanswered.clear();
         self.hints.clear();
         self.fetches.clear();
+        self.executions.clear();
         self.redial.clear();
         self.close.clear();
         self.cross_shard.clear();
@@ -96,6 +100,7 @@ impl Effects {
             && self.unanswered.is_empty()
             && self.hints.is_empty()
             && self.fetches.is_empty()
+            && self.executions.is_empty()
             && self.redial.is_empty()
             && self.close.is_empty()
             && self.cross_shard.is_empty()
@@ -103,6 +108,22 @@ impl Effects {
             && self.topologies_refused.is_empty()
             && self.changes_refused.is_empty()
             && self.peers.is_empty()
+    }
+}
+
+/// An attempt at a request of a serial keyspace that may take too long for the thread of its shard.
+#[derive(Debug)]
+pub struct LargeRun {
+    pub(crate) runner: RunnerId,
+    pub(crate) ticket: u64,
+    pub(crate) execution: Box<Execution>,
+}
+
+impl LargeRun {
+    /// Executes it, and returns the event for its shard. This may take as long as `serial_time_max`.
+    pub fn run(self, environment: &mut Environment) -> Event {
+        let LargeRun { runner, ticket, execution } = self;
+        Event::Executed(Box::new(ExecutedRun { runner, ticket, attempt: execution.run(environment) }))
     }
 }
 

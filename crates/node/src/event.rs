@@ -6,18 +6,20 @@
 //! - everything appended by [`Effects::log`](crate::internal::Effects) is answered by `Logged` (in order, cumulative) or by
 //!   `LogFailed` (once, permanently);
 //! - each `Append` of a hint is counted in one `HintsStored`; each `ReadPage` is answered by one `HintPage` or
-//!   `HintPageFailed`.
+//!   `HintPageFailed`;
+//! - each [`LargeRun`](crate::LargeRun) is answered by one `Executed`.
 
 use std::fmt;
 
 use quorate_coordinator::Origin;
+use quorate_serial::Attempt;
 use quorate_store::disk::Runs;
 use quorate_store::{Fetched, Hint, HintNumber};
 use quorate_types::{Generation, NodeId, SessionId, Trace};
 use quorate_wire::internal::Request;
 use quorate_wire::{ClusterReport, LinkEpoch, PeerMessage};
 
-use crate::cross_shard::CrossShardMessage;
+use crate::cross_shard::{CrossShardMessage, RunnerId};
 
 /// One connection between this shard and a shard of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -113,7 +115,7 @@ pub struct HintBacklog {
 }
 
 /// An event.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub enum Event {
     /// A client request. The driver answers `Status` and `Ring` itself.
     Request {
@@ -220,12 +222,22 @@ pub enum Event {
     },
     /// One of [`Effects::fetches`](crate::internal::Effects::fetches) is done.
     Fetched(Box<Fetched>),
+    /// One of [`Effects::executions`](crate::internal::Effects::executions) is done.
+    Executed(Box<ExecutedRun>),
     /// A checkpoint or merge is published.
     Runs(Box<Runs>),
     /// Time passed: send it when [`Shard::next_timer`](crate::internal::Shard::next_timer) is due.
     Tick,
     /// Refuse new requests; those in flight are finished.
     Drain(Drain),
+}
+
+/// The result of a [`LargeRun`](crate::LargeRun).
+#[derive(Debug)]
+pub struct ExecutedRun {
+    pub(crate) runner: RunnerId,
+    pub(crate) ticket: u64,
+    pub(crate) attempt: Attempt,
 }
 
 /// Whose requests a draining node refuses.

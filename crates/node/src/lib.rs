@@ -115,7 +115,7 @@ pub use config::{
 };
 pub use counters::NodeCounters;
 pub use cross_shard::{ActiveTopology, CachePart, CrossShardMessage, Recipient};
-pub use effects::{DownReason, HintCommand, LogBuffer, LogRecord, PeerChange, TopologyState};
+pub use effects::{DownReason, HintCommand, LargeRun, LogBuffer, LogRecord, PeerChange, TopologyState};
 pub use event::{DialFailure, Direction, Drain, HintBacklog, LinkId, LinkLoss, LinkPeer, TracedRequest};
 pub use labels::{LEVELS, Labels};
 pub use number_hasher::NumberHasher;
@@ -127,6 +127,7 @@ pub use quorate_membership::{
 pub use released::{Effects, Event, Shard};
 pub use replica::headroom::{Fullness, Shortage};
 pub use replica::log_waits::LogWait;
+pub use serial::SerialReport;
 pub use slow::{SlowAnswer, Wait, WaitedFor};
 pub use span::{FinishedSpan, Span, SpanKind, SpanOutcome};
 pub use start_queue::{Refused, SERIAL_SHARE, StartQueue, ValueRoom, Waiting};

@@ -13,21 +13,22 @@ pub(crate) mod liveness;
 pub(crate) mod outbound;
 mod progress;
 pub(crate) mod protocol;
-mod rooms;
+pub(crate) mod rooms;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_coordinator::{IfBehind, Liveness};
 use quorate_membership::Topology;
-use quorate_types::{Mono, NodeId, Now, PartitionId, Refusal, Trace, crash_point};
-use quorate_wire::{LOCAL_READ_MARK, PeerMessage, Room, Traced};
+use quorate_types::{BucketId, Mono, NodeId, Now, PartitionId, Refusal, Trace, crash_point, mutant};
+use quorate_wire::{Health, LOCAL_READ_MARK, PeerMessage, Room, Traced};
 
 use self::inbound::Inbound;
 use self::links::Links;
 use self::liveness::FailureDetector;
 use self::outbound::{Outbound, Settled};
 use self::protocol::{Feature, Protocol};
-use self::rooms::PeerRooms;
+use self::rooms::{NodeRoom, PeerRooms, is_majority};
 use crate::config::ShardConfig;
 use crate::effects::Effects;
 use crate::event::{Direction, LinkId, LinkLoss, LinkPeer};
@@ -47,6 +48,8 @@ pub(crate) struct Peers {
     links: Links,
     detector: FailureDetector,
     rooms: PeerRooms,
+    /// The members that each peer has last reported to be down.
+    unreached: BTreeMap<NodeId, Vec<NodeId>>,
     /// When the first of the waiting forwards must be sent.
     forwards_due: Option<Mono>,
 }
@@ -105,7 +108,8 @@ impl Peers {
     pub(crate) fn new(config: &ShardConfig, topology: &Topology) -> Peers {
         let members = topology.members().iter().map(|member| member.node);
         let detector = FailureDetector::new(config.node, members, config.liveness);
-        Peers { links: Links::default(), detector, rooms: PeerRooms::default(), forwards_due: None }
+        let (links, rooms, unreached) = Default::default();
+        Peers { links, detector, rooms, unreached, forwards_due: None }
     }
 
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
@@ -142,6 +146,39 @@ impl Peers {
 
     pub(crate) fn rooms(&self) -> &PeerRooms {
         &self.rooms
+    }
+
+    /// Whether `peer` can take more data of `partition`. This node is always [`NodeRoom::Free`] here.
+    pub(crate) fn room_of(&self, peer: NodeId, partition: PartitionId) -> NodeRoom {
+        if !self.is_alive(peer) {
+            mutant!(backlog::DeadNodeHasRoom => return NodeRoom::Free);
+            NodeRoom::Down
+        } else if self.rooms.is_disk_full(peer) {
+            NodeRoom::DiskFull
+        } else if self.links.find(peer, partition).is_some_and(|(link, _)| self.rooms.is_full(*link)) {
+            NodeRoom::MemoryFull
+        } else {
+            NodeRoom::Free
+        }
+    }
+
+    /// Whether `peer` reaches `member`. `None` if `peer` is down or has not reported that.
+    pub(crate) fn reaches(&self, peer: NodeId, member: NodeId) -> Option<bool> {
+        self.unreached
+            .get(&peer)
+            .filter(|_| self.is_alive(peer))
+            .map(|unreached| !unreached.contains(&member))
+    }
+
+    /// Whether the replicas of `bucket` other than `own` are a majority that has room, and whose members reach each other.
+    #[cold]
+    pub(crate) fn suffice_without(&self, own: NodeId, topology: &Topology, bucket: BucketId) -> bool {
+        mutant!(backlog::FullMajorityRefusesPops => return true);
+        let has_room = |node| node != own && self.room_of(node, bucket.partition) == NodeRoom::Free;
+        let is_needed = |node: &NodeId| has_room(*node) && topology.is_held_by(bucket, *node);
+        let is_cut_off =
+            |node| self.unreached.get(&node).is_some_and(|unreached| unreached.iter().any(is_needed));
+        is_majority(topology, bucket, |node| has_room(node) && !is_cut_off(node))
     }
 
     pub(crate) fn inbound(&mut self, link: LinkId) -> Option<&mut Inbound> {
@@ -253,7 +290,12 @@ impl Peers {
     pub(crate) fn remove_link(&mut self, now: Now, link: LinkId, why: LinkLoss) -> Option<Outbound<Waiter>> {
         self.detector.on_link_down(now.mono, link, why);
         self.rooms.remove(link);
-        self.links.down(link)
+        let gone = self.links.down(link)?;
+        if !self.is_alive(gone.node()) {
+            self.rooms.forget_full_disk(gone.node());
+            self.unreached.remove(&gone.node());
+        }
+        Some(gone)
     }
 
     /// Something arrived on `link`. If that is an inbound link, returns its peer, which is dialled if it counts as down.
@@ -267,6 +309,26 @@ impl Peers {
 
     pub(crate) fn on_room(&mut self, link: LinkId, peer: NodeId, room: Room) {
         self.rooms.insert(link, peer, room);
+        // An older release reports only the space that is left for moves, which ends a little earlier.
+        match room.disk_bytes {
+            _ if self.links.has(link, Feature::Backlogs) => {}
+            Some(0) => self.rooms.on_disk_full(peer),
+            _ => self.rooms.forget_full_disk(peer),
+        }
+    }
+
+    pub(crate) fn on_health(&mut self, peer: NodeId, health: Health) {
+        if health.is_disk_full {
+            self.rooms.on_disk_full(peer);
+        } else {
+            self.rooms.forget_full_disk(peer);
+        }
+        self.unreached.insert(peer, health.unreached);
+    }
+
+    /// The members that are down.
+    pub(crate) fn down(&self) -> impl Iterator<Item = NodeId> {
+        self.detector.views().filter(|peer| !peer.alive).map(|peer| peer.node)
     }
 
     /// The mark of a truncation has risen. A cut may lose its message without closing a link, so it is sent again as soon as the

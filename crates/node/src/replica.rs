@@ -30,8 +30,9 @@ pub(crate) mod truncation;
 pub(crate) mod voting;
 mod writes;
 
+use quorate_store::disk::SpaceLevel;
 use quorate_store::{Access, Changes, Fetched, Store, Ticket};
-use quorate_types::{KeyspaceId, Merge, Mono, Token, crash_point, mutant, prefetch};
+use quorate_types::{KeyspaceId, Merge, Mono, NodeId, PartitionId, Token, crash_point, mutant, prefetch};
 
 use self::backlog::Backlog;
 use self::damage::Damage;
@@ -50,6 +51,7 @@ use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::event::Drain;
 use crate::outcome::JobResult;
+use crate::peers::rooms::NodeRoom;
 use crate::timers::earliest;
 use crate::waiter::Waiter;
 
@@ -139,6 +141,22 @@ impl LocalReplica {
     pub(crate) fn acceptor(&mut self) -> Acceptor<'_> {
         let LocalReplica { votes, storage, backlog, reads, memory, damage, .. } = self;
         Acceptor { votes, storage, backlog, reads, headroom: memory.headroom(), damage }
+    }
+
+    /// Whether this node can take more data. Its other shards are assumed to be as full as this one.
+    pub(crate) fn room(&self) -> NodeRoom {
+        if self.store().disk_room().level >= SpaceLevel::Full {
+            NodeRoom::DiskFull
+        } else if self.memory.headroom().is_memory_full() {
+            NodeRoom::MemoryFull
+        } else {
+            NodeRoom::Free
+        }
+    }
+
+    /// Whether `node`, which may be this one, can take more data of `partition`.
+    pub(crate) fn room_of(&self, cx: &Context, node: NodeId, partition: PartitionId) -> NodeRoom {
+        if node == cx.config.node { self.room() } else { cx.peers.room_of(node, partition) }
     }
 
     pub(crate) fn draining(&self) -> Option<Drain> {

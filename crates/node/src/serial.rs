@@ -3,49 +3,50 @@
 //! A request may arrive at any shard, and its records may belong to any. Take an HTTP put that arrives at shard 1, while shard 0
 //! owns the journal. Shard 1 passes it to the sender on shard 0. If this node is the runner, shard 0 then asks shard 1 to read the
 //! key, commits, returns the result to shard 1 for the client, and asks it to put the record.
+//!
+//! A runner that needs a large run borrows the node's allowance from the [`lender`] of shard 0. The driver executes the run on
+//! another thread, and a large reply reaches its sender through [`transfers`].
 
+mod activity;
 mod clients;
 mod hosted;
+mod lender;
+mod ranking;
+mod shortage;
+mod steps;
+mod transfers;
 
 use std::collections::BTreeMap;
 
 use quorate_coordinator::{Origin, RunnerTicket};
 use quorate_serial::{Accessed, Caller, Route, SenderEffect, journal_key};
-use quorate_types::{BucketId, Consistency, KeyspaceId, Mono, NodeId, Refusal, Timestamp, TruncationMark};
+use quorate_types::{Consistency, KeyspaceId, Mono, NodeId, Refusal, Timestamp, TruncationMark};
 use quorate_wire::internal::{Request, RequestBody, ResponseBody};
-use quorate_wire::{PeerMessage, SerialMessage, Work, WorkResult};
+use quorate_wire::{SerialMessage, Work, WorkResult};
 
 use self::hosted::Hosted;
+use self::lender::Lender;
+use self::steps::{LENDER_SHARD, Steps};
 use crate::context::Context;
-use crate::cross_shard::{CrossShardMessage, Form, Recipient, SerialStep, Ticket};
-use crate::event::LinkId;
+use crate::cross_shard::{CrossShardMessage, Form, Recipient, RunnerId, SerialStep, Ticket};
+use crate::event::{ExecutedRun, LinkId};
 use crate::replica::LocalReplica;
 use crate::requests::Requests;
 use crate::slow::WaitedFor;
 use crate::timers::time_left_ms;
 
-/// The way from the hosted keyspaces to shards and to other nodes.
-#[derive(Default)]
-struct Steps {
-    /// The steps that wait for the end of the tick, by the shard that takes them. That may be this one.
-    by_shard: BTreeMap<usize, Vec<SerialStep>>,
-    /// That of the last message that was sent on any link.
-    number: u64,
-}
-
-impl Steps {
-    fn push(&mut self, shard: usize, step: SerialStep) {
-        self.by_shard.entry(shard).or_default().push(step);
-    }
-
-    fn send(&mut self, cx: &mut Context, link: LinkId, message: SerialMessage) {
-        self.number += 1;
-        cx.peers.links().send(
-            link,
-            PeerMessage::Serial { number: self.number, message: Box::new(message) },
-            cx.out,
-        );
-    }
+/// What a shard reports of a serial keyspace that it hosts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SerialReport {
+    /// The keyspace.
+    pub keyspace: KeyspaceId,
+    /// The node that this one ranks first as its runner.
+    pub runner: Option<NodeId>,
+    /// The requests of this node that `serial_work_bytes_max` has refused since the last 15 minutes without such a refusal.
+    pub memory_refusals: u64,
+    /// The same for `serial_time_max`.
+    pub time_refusals: u64,
 }
 
 /// The serial keyspaces, as far as this shard takes part in them.
@@ -53,6 +54,7 @@ impl Steps {
 pub(crate) struct Serial {
     hosted: BTreeMap<KeyspaceId, Hosted>,
     steps: Steps,
+    lender: Lender,
     /// The number of the last message from each link.
     received: BTreeMap<LinkId, u64>,
     /// The epoch of the topology that `hosted` follows.
@@ -102,6 +104,8 @@ impl Serial {
         steps: Vec<SerialStep>,
     ) {
         self.follow_topology(cx);
+        let limits = &cx.config.limits;
+        let (work_bytes_max, time_max) = (limits.serial_work_bytes_max, limits.serial_time_max);
         for step in steps {
             match step {
                 SerialStep::Submit(ticket, work, route) => self.submit(cx, ticket, work, route),
@@ -116,7 +120,33 @@ impl Serial {
                         hosted.runner.on_accessed(cx.now, ticket.number, accessed, &mut hosted.of_runner);
                     }
                 }
+                SerialStep::Borrow(runner) => {
+                    let next = self.lender.on_borrow(runner, work_bytes_max);
+                    self.lend(next);
+                }
+                SerialStep::Release(runner) => {
+                    let next = self.lender.on_release(runner, work_bytes_max);
+                    self.lend(next);
+                }
+                // If the runner was dropped, its release is on the way.
+                SerialStep::Lent(runner, bytes) => {
+                    if let Some(hosted) = self.touch_runner(runner) {
+                        hosted.runner.on_lent(bytes, time_max);
+                    }
+                }
             }
+        }
+    }
+
+    fn lend(&mut self, runner: Option<RunnerId>) {
+        if let Some(runner) = runner {
+            self.steps.push(runner.shard, SerialStep::Lent(runner, self.lender.lent_bytes()));
+        }
+    }
+
+    pub(crate) fn on_executed(&mut self, executed: ExecutedRun) {
+        if let Some(hosted) = self.touch_runner(executed.runner) {
+            hosted.runner.on_executed(executed.ticket, executed.attempt);
         }
     }
 
@@ -153,7 +183,9 @@ impl Serial {
                 requests.on_settled(cx, replica, origin, *request);
             }
             (form, result) => {
-                clients::count_limit(cx.counters, &result);
+                if let Some(limit) = clients::limit_of(&result) {
+                    cx.counters.hits.add(limit);
+                }
                 let copies =
                     cx.topology.current().keyspace(keyspace).map_or(1, |it| it.spec().counted_copies());
                 requests.sessions_mut().respond(
@@ -174,6 +206,7 @@ impl Serial {
 
     pub(crate) fn forget_link(&mut self, link: LinkId) {
         self.received.remove(&link);
+        self.steps.transfers.on_link_down(link);
     }
 
     pub(crate) fn on_message(
@@ -200,6 +233,17 @@ impl Serial {
                 if let Some(hosted) = self.touch(keyspace) {
                     hosted.sender.on_filled(&keys);
                 }
+            }
+            SerialMessage::Piece(keyspace, id, piece) => {
+                if let Some((confirmation, reply)) =
+                    self.steps.transfers.on_piece(cx.now.mono, (link, keyspace), &piece)
+                {
+                    self.steps.send(cx, link, confirmation);
+                    self.on_message(cx, replica, link, peer, SerialMessage::Reply(keyspace, id, reply));
+                }
+            }
+            SerialMessage::Received { keyspace, transfer, end } => {
+                self.steps.transfers.on_confirmed(cx.now.mono, (link, keyspace), transfer, end);
             }
             _ => cx.counters.messages_unexpected += 1,
         }
@@ -236,11 +280,7 @@ impl Serial {
 
     #[inline]
     pub(crate) fn next_timer(&self) -> Option<Mono> {
-        if self.steps.by_shard.is_empty() {
-            self.hosted.values().map(|hosted| hosted.due).min()
-        } else {
-            Some(Mono(0))
-        }
+        self.hosted.values().map(|hosted| hosted.due).chain(self.steps.next_timer()).min()
     }
 
     pub(crate) fn poll(&mut self, cx: &mut Context, replica: &mut LocalReplica, requests: &mut Requests) {
@@ -250,6 +290,7 @@ impl Serial {
         for hosted in self.hosted.values_mut().filter(|hosted| hosted.due <= now) {
             hosted.poll(cx, replica, requests, &mut self.steps);
         }
+        self.steps.poll_transfers(cx);
         self.take_steps(cx, replica, requests);
     }
 
@@ -258,13 +299,30 @@ impl Serial {
         self.hosted.values().map(|hosted| hosted.sender.blocked()).sum()
     }
 
+    /// The memory that this shard has lent to a large run.
+    #[inline]
+    pub(crate) fn lent_bytes(&self) -> usize {
+        self.lender.lent_bytes()
+    }
+
+    pub(crate) fn busy_runners(&self, now: Mono) -> usize {
+        self.hosted.values().filter(|hosted| hosted.activity.is_busy(now)).count()
+    }
+
+    /// The keyspaces that this shard hosts.
+    pub(crate) fn keyspaces(&self, now: Mono) -> impl Iterator<Item = SerialReport> {
+        self.hosted.values().map(move |hosted| hosted.report(now))
+    }
+
     /// Whether no client and no sender waits for this shard.
     pub(crate) fn is_idle(&self) -> bool {
-        self.unanswered == 0 && self.hosted.values().all(|hosted| hosted.runner.is_idle())
+        self.unanswered == 0
+            && self.steps.transfers.is_idle()
+            && self.hosted.values().all(|hosted| hosted.runner.is_idle())
     }
 
     fn take_steps(&mut self, cx: &mut Context, replica: &mut LocalReplica, requests: &mut Requests) {
-        for (shard, steps) in std::mem::take(&mut self.steps.by_shard) {
+        for (shard, steps) in self.steps.take() {
             if shard == cx.config.shard {
                 self.on_steps(cx, replica, requests, steps);
             } else {
@@ -280,6 +338,11 @@ impl Serial {
         Some(hosted)
     }
 
+    /// The same, if the keyspace still has this `runner`.
+    fn touch_runner(&mut self, runner: RunnerId) -> Option<&mut Hosted> {
+        self.touch(runner.keyspace).filter(|hosted| hosted.id == runner)
+    }
+
     /// Begins to host the keyspaces that were created, and ends those that were dropped.
     fn follow_topology(&mut self, cx: &Context) {
         let topology = cx.topology.current();
@@ -291,7 +354,9 @@ impl Serial {
                 .keyspace(*id)
                 .is_some_and(|it| it.spec().is_serial() && it.entry.cleared == hosted.cleared)
         };
-        for (_, Hosted { sender, mut of_sender, .. }) in self.hosted.extract_if(.., is_dropped) {
+        for (_, Hosted { id, sender, mut of_sender, .. }) in self.hosted.extract_if(.., is_dropped) {
+            // It may have the allowance, or wait for it. Otherwise the lender ignores this.
+            self.steps.push(LENDER_SHARD, SerialStep::Release(id));
             sender.close(cx.now.mono, &mut of_sender);
             for effect in of_sender {
                 if let SenderEffect::Answer(ticket, result) = effect {
@@ -302,10 +367,11 @@ impl Serial {
         for keyspace in topology.keyspaces().filter(|keyspace| keyspace.spec().is_serial()) {
             let partition = cx.topology.partition_of(&journal_key(keyspace.id()));
             if cx.topology.owns(partition) {
-                let bucket = BucketId { keyspace: keyspace.id(), partition };
+                let id =
+                    RunnerId { shard: cx.config.shard, keyspace: keyspace.id(), epoch: topology.epoch() };
                 self.hosted
                     .entry(keyspace.id())
-                    .or_insert_with(|| Hosted::new(cx, bucket, keyspace.entry.cleared));
+                    .or_insert_with(|| Hosted::new(cx, id, partition, keyspace.entry.cleared));
             }
         }
     }

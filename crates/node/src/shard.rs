@@ -209,6 +209,7 @@ impl Shard {
                 self.jobs.hints.handoff_mut().on_page_failed(now.mono, target);
             }
             Event::Fetched(fetched) => self.on_fetched(now, *fetched, out),
+            Event::Executed(executed) => self.serial.on_executed(*executed),
             Event::Runs(runs) => replica.storage.set_runs(*runs),
             Event::Tick => {}
             Event::Drain(drain) => {
@@ -314,6 +315,24 @@ impl Shard {
     /// Sets the interpreter for scripts. A shard without one refuses them.
     pub fn set_interpreter(&mut self, interpreter: Box<dyn quorate_coordinator::Interpreter>) {
         self.requests.set_interpreter(interpreter);
+    }
+
+    /// Sets [`serial_work_bytes_max`](crate::ShardLimits::serial_work_bytes_max) and
+    /// [`serial_cache_bytes_max`](crate::ShardLimits::serial_cache_bytes_max), which follow the free memory of the node.
+    pub fn set_serial_memory(&mut self, work_bytes_max: usize, cache_bytes_max: usize) {
+        let limits = &mut self.shared.config.limits;
+        (limits.serial_work_bytes_max, limits.serial_cache_bytes_max) = (work_bytes_max, cache_bytes_max);
+    }
+
+    /// The memory that the node has lent to a large run. Only shard 0 knows it; the others return 0.
+    #[inline]
+    pub fn lent_bytes(&self) -> usize {
+        self.serial.lent_bytes()
+    }
+
+    /// The number of its runners that have had requests recently, and so need a share of the memory for caches.
+    pub fn busy_runners(&self, now: Mono) -> usize {
+        self.serial.busy_runners(now)
     }
 
     /// When an [`Event::Tick`] is due if nothing else happens; `None`: never.

@@ -10,6 +10,7 @@ use quorate_wire::CacheFigures;
 
 use crate::event::HintBacklog;
 use crate::peers::liveness::PeerView;
+use crate::serial::SerialReport;
 use crate::watches::WatchLoad;
 
 /// A snapshot of one shard.
@@ -23,6 +24,8 @@ pub struct ShardStatus {
     pub expired: Vec<(KeyspaceId, u64)>,
     /// The keyspaces that evict.
     pub caches: Vec<(KeyspaceId, CacheFigures)>,
+    /// The serial keyspaces whose journals belong to it.
+    pub serial: Vec<SerialReport>,
     /// Records that it holds as a stand-in.
     pub stand_in_records: u64,
     /// Buckets that it must still hand over or drop.

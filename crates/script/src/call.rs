@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 use crate::errors::{note_refusal, with_code};
 use crate::limits::Stop;
 use crate::replies::double_text;
-use crate::running::{USES_RESP3, check_time, stop, with_host};
+use crate::running::{IS_LARGE_RUN, USES_RESP3, check_time, share_memory, stop, with_host};
 
 /// The longest text of a number, unless it is a tiny fraction.
 const NUMBER_BYTES: usize = 24;
@@ -69,8 +69,15 @@ unsafe fn run_command(state: *mut lua_State) -> Reply {
     let Some((frame, spans)) = (unsafe { words(state) }) else {
         return Reply::Error("ERR Lua redis lib command arguments must be strings or integers".into());
     };
+    // SAFETY: the state belongs to the machine of the sandbox, which outlives this call.
+    let lua = IS_LARGE_RUN.get().then(|| unsafe { Lua::get_or_init_from_ptr(state) });
     // Luau can't clean up after a panic.
-    let run = AssertUnwindSafe(|| with_host(|host| host.call(&Args::new(&frame, 0, &spans))));
+    let run = AssertUnwindSafe(|| {
+        lua.into_iter().for_each(share_memory);
+        let reply = with_host(|host| host.call(&Args::new(&frame, 0, &spans)));
+        lua.into_iter().for_each(share_memory);
+        reply
+    });
     let panicked =
         |_| Err(Error::from("a command panicked; nothing was written. Please report this bug.").aborting());
     match catch_unwind(run).unwrap_or_else(panicked) {

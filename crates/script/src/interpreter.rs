@@ -3,8 +3,9 @@
 use std::cell::Cell;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
 
-use quorate_commands::{Args, Error, Host, Interpreter, Reply, Script, err};
+use quorate_commands::{Allowance, Args, Error, Host, Interpreter, Reply, Script, err};
 use quorate_types::internal::Limit;
 
 use crate::clock::thread_time;
@@ -37,12 +38,22 @@ impl Luau {
         Luau { writes_all_digits: true, ..self }
     }
 
-    /// The error that aborts the program. If that is for a limit, the hit is reported.
-    fn error_of(&self, stop: Stop) -> Error {
+    /// The processor time for all scripts and commands of the program of `host`.
+    fn time_max(&self, host: &Host<'_>) -> Duration {
+        // Other keyspaces wait for a script that will start again as a large run, so it is given up early.
+        let own_max =
+            if host.are_script_limits_final() { self.limits.time_max } else { self.limits.time_max / 2 };
+        host.allowance().map_or(own_max, Allowance::time_left)
+    }
+
+    /// The error that aborts the program. If its client gets that for a limit, the hit is reported.
+    fn error_of(&self, stop: Stop, host: &Host<'_>) -> Error {
         match stop {
             Stop::Aborted(error) => error.aborting(),
             Stop::Excess(excess) => {
-                (self.on_limit)(excess.limit());
+                if !matches!(excess, Excess::Time | Excess::Memory) || host.are_script_limits_final() {
+                    (self.on_limit)(excess.limit());
+                }
                 self.limits.error(excess).aborting()
             }
         }
@@ -64,7 +75,7 @@ impl Luau {
         script: &Script,
         host: &mut Host<'_>,
     ) -> Result<Reply, Stop> {
-        let Limits { time_max, memory_bytes_max } = self.limits;
+        let time_max = self.time_max(host);
         if !sandbox.has(script) {
             match compiler::compile(script.source.clone(), &mut host.time_used, time_max)? {
                 Ok(bytecode) => sandbox.load(script, &bytecode).map_err(failure)?,
@@ -81,6 +92,7 @@ impl Luau {
         }
         let (keys, arguments) = host.keys_and_arguments(script);
         running::WRITES_ALL_DIGITS.set(self.writes_all_digits);
+        let memory_bytes_max = host.share_memory(0).unwrap_or(self.limits.memory_bytes_max);
         let deadline = thread_time() + time_max.saturating_sub(host.time_used);
         match running::enter(host, deadline, memory_bytes_max, || sandbox.run(script, &keys, arguments))?
             .map_err(failure)?
@@ -97,8 +109,8 @@ impl Luau {
 
 impl Interpreter for Luau {
     fn run_timed(&mut self, args: &Args<'_>, host: &mut Host<'_>) -> Result<Reply, Error> {
-        if host.time_used > self.limits.time_max {
-            return Err(self.error_of(Stop::Excess(Excess::Time)));
+        if host.time_used > self.time_max(host) {
+            return Err(self.error_of(Stop::Excess(Excess::Time), host));
         }
         let start = thread_time();
         let reply = host.run_command(args);
@@ -111,7 +123,7 @@ impl Interpreter for Luau {
         // mlua panics if its stack can't grow. The sandbox is then dropped, and the caller restores the key.
         let result = catch_unwind(AssertUnwindSafe(|| self.run_in_sandbox(script, host)));
         host.time_used += thread_time().saturating_sub(start);
-        result.unwrap_or_else(|_| Err(failure("it panicked"))).map_err(|stop| self.error_of(stop))
+        result.unwrap_or_else(|_| Err(failure("it panicked"))).map_err(|stop| self.error_of(stop, host))
     }
 }
 

@@ -20,6 +20,7 @@
 //!
 //! - A script is stopped at its limit on processor time, after the operation in progress. No operation takes more than a few
 //!   passes over the script's memory.
+//! - In a large run of a serial keyspace, the allowance of the run replaces both limits.
 //! - A script can't catch the error of a limit.
 //! - A script can't leave a value behind for a later one, because all globals are read-only, and the settings of `cjson` are
 //!   reset for each script.

@@ -6,6 +6,7 @@ use std::cell::{Cell, RefCell};
 use std::ptr::NonNull;
 use std::time::Duration;
 
+use mlua::Lua;
 use quorate_commands::{Error, Host};
 
 use crate::clock::thread_time;
@@ -17,6 +18,8 @@ thread_local! {
     static DEADLINE: Cell<Duration> = const { Cell::new(Duration::MAX) };
     static STOP: RefCell<Option<Stop>> = const { RefCell::new(None) };
     static MEMORY_BYTES_MAX: Cell<usize> = const { Cell::new(0) };
+    /// Whether the script shares its memory with its commands.
+    pub(crate) static IS_LARGE_RUN: Cell<bool> = const { Cell::new(false) };
     /// The line of the last instruction.
     pub(crate) static LINE: Cell<i32> = const { Cell::new(0) };
     /// Whether the script has called `redis.setresp(3)`.
@@ -45,6 +48,7 @@ pub(crate) fn enter<T>(
     }
 
     let _exit = Exit;
+    IS_LARGE_RUN.set(host.allowance().is_some());
     HOST.set(Some(NonNull::from(host).cast()));
     DEADLINE.set(deadline);
     STOP.set(None);
@@ -69,6 +73,22 @@ pub(crate) fn with_host<T>(action: impl FnOnce(&mut Host<'_>) -> T) -> T {
 
 pub(crate) fn memory_bytes_max() -> usize {
     MEMORY_BYTES_MAX.get()
+}
+
+/// In a large run, counts the memory of `lua`, and limits it to what the run has left. Call it before and after each command.
+pub(crate) fn share_memory(lua: &Lua) {
+    if let Some(bytes_max) = with_host(|host| host.share_memory(lua.used_memory())) {
+        // For mlua, zero means no limit. The arguments of a command have offsets of 32 bits.
+        MEMORY_BYTES_MAX.set(bytes_max.min(u32::MAX as usize));
+        lua.set_memory_limit(bytes_max.max(1)).expect("mlua has created the machine");
+    }
+}
+
+/// In a large run, the reply of a script must fit beside the memory of `lua`.
+pub(crate) fn limit_reply(lua: &Lua) {
+    if IS_LARGE_RUN.get() {
+        MEMORY_BYTES_MAX.set(memory_bytes_max().saturating_sub(lua.used_memory()));
+    }
 }
 
 pub(crate) fn time_left() -> Duration {

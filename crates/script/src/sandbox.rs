@@ -9,7 +9,7 @@ use mlua::{Function, Lua, LuaOptions, LuaString, Result, StdLib, Table, Value};
 use quorate_commands::{self as commands, Code, Reply, Script};
 
 use crate::limits::Stop;
-use crate::running::{LINE, check_limits, memory_bytes_max, stop};
+use crate::running::{LINE, check_limits, limit_reply, memory_bytes_max, stop};
 use crate::{bit, errors, hooks, json, library, msgpack, redis, replies, structs};
 
 /// For mlua, a memory limit of zero means none.
@@ -74,9 +74,10 @@ impl Sandbox {
         self.json_settings.set(json::Settings::default());
 
         // While a limit is set, mlua makes a protected call for each allocation. The code around the script counts for itself.
-        self.lua.set_memory_limit(memory_bytes_max())?;
+        self.lua.set_memory_limit(memory_bytes_max().max(1))?;
         let ended = self.pcall.call(&self.functions[&script.sha]);
         self.lua.set_memory_limit(UNLIMITED)?;
+        limit_reply(&self.lua);
 
         match ended.unwrap_or_else(|error| (false, Value::Error(Box::new(error)))) {
             (true, result) => replies::from_lua(&result),

@@ -1,5 +1,7 @@
 //! The language and its libraries. `tests/cluster/scripts.rs` tests the limits on a real node.
 
+mod serial;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -292,6 +294,7 @@ fn the_streams_of_a_read_are_nested_tables_in_resp2_and_a_map_in_resp3() {
         page_bytes: 2_048,
         version,
         flushed: Timestamp(0),
+        allowance: None,
     };
     let output = Database::new(Arc::new(NoRecords), conditions).run_program(&program, &mut environment);
     let Output::Finished { replies, .. } = output else { panic!("{output:?}") };

@@ -33,6 +33,18 @@ pub struct Accessed {
     pub sealed: Timestamp,
 }
 
+impl Accessed {
+    /// Whether it is a read or a page of a scan that has succeeded.
+    pub(crate) fn has_found(&self) -> bool {
+        matches!(
+            self.body,
+            ResponseBody::Read(
+                ReadOutcome::Found { .. } | ReadOutcome::Deleted { .. } | ReadOutcome::NotFound { .. }
+            ) | ResponseBody::Page(PageOutcome::Page { .. })
+        )
+    }
+}
+
 /// The state that a read has found, or why it has failed.
 pub(crate) fn stored(body: ResponseBody) -> Result<Stored, WorkResult> {
     match body {

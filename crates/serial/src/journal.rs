@@ -9,7 +9,9 @@ use quorate_types::{KeyspaceId, NodeId, Timestamp, Version};
 use quorate_wire::{BatchId, WorkResult};
 use serde::{Deserialize, Serialize};
 
-const FORMAT: u8 = 1;
+/// Format 2 adds the time and the parts. It is written once all members can read it.
+const FORMATS: [u8; 2] = [1, 2];
+const PART_TAG: u8 = b's';
 /// The most that a write takes in the journal besides its key and value.
 const WRITE_OVERHEAD_BYTES: usize = 40;
 
@@ -18,12 +20,26 @@ pub fn journal_key(keyspace: KeyspaceId) -> Bytes {
     [&RESERVED_KEY_PREFIX[..], b"j", &keyspace.0.to_be_bytes()].concat().into()
 }
 
+/// The key of a part of a large run.
+pub(crate) fn part_key(index: u32) -> Bytes {
+    [&RESERVED_KEY_PREFIX[..], &[PART_TAG], &index.to_be_bytes()].concat().into()
+}
+
+/// Whether `key` is that of a part of a large run.
+pub fn is_part_key(key: &[u8]) -> bool {
+    matches!(key.strip_prefix(&RESERVED_KEY_PREFIX), Some([PART_TAG, ..]))
+}
+
 /// The content of the journal.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Journal {
     /// The timestamps of the last commit, the last write and the last flush.
     pub times: Times,
+    /// The time of the last commit, in milliseconds since 1970; 0 in format 1.
+    pub time_ms: u64,
+    /// The parts of a large run that remain.
+    pub parts: Parts,
     /// The committed states that a majority of their replicas may lack.
     pub writes: BTreeMap<Bytes, Stored>,
     pub(crate) batches: Batches,
@@ -41,6 +57,48 @@ pub struct Times {
     pub flushed: Timestamp,
 }
 
+/// The parts of a large run that were staged, and how far they are applied. All fields are zero if none remains.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Parts {
+    /// How many were staged.
+    pub count: u32,
+    /// How many of the first ones were applied and deleted.
+    pub applied: u32,
+    /// Whether the last one was staged, so that the run has taken effect.
+    pub is_decided: bool,
+}
+
+/// A journal without its batches and writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Header {
+    pub(crate) times: Times,
+    pub(crate) time_ms: u64,
+    pub(crate) parts: Parts,
+}
+
+impl Header {
+    /// The header of the journal in `value`, and the bytes that follow it.
+    pub(crate) fn decode(value: &[u8]) -> Option<(Header, &[u8])> {
+        if let Some(rest) = value.strip_prefix(&[FORMATS[0]]) {
+            let (times, rest) = postcard::take_from_bytes(rest).ok()?;
+            return Some((Header { times, ..Header::default() }, rest));
+        }
+        let (header, rest): (Header, _) =
+            postcard::take_from_bytes(value.strip_prefix(&[FORMATS[1]])?).ok()?;
+        (header.parts.applied < header.parts.count || header.parts == Parts::default())
+            .then_some((header, rest))
+    }
+
+    pub(crate) fn is_format_2(&self) -> bool {
+        self.time_ms > 0
+    }
+
+    pub(crate) fn has_parts(&self) -> bool {
+        self.parts.count > 0
+    }
+}
+
 /// The last batch of each node that could write.
 pub(crate) type Batches = BTreeMap<NodeId, Recorded>;
 
@@ -55,11 +113,6 @@ pub(crate) struct Recorded {
 type EncodedWrite<B> = (B, Option<B>, Option<u64>, Option<Version>);
 
 impl Journal {
-    /// The timestamps of the journal in `value`, without the work of decoding the rest.
-    pub(crate) fn decode_times(value: &[u8]) -> Option<Times> {
-        postcard::from_bytes(value.strip_prefix(&[FORMAT])?).ok()
-    }
-
     /// The nodes whose batches its own commit has recorded, each with the results, unless those were too large.
     pub fn newest_batches(&self) -> impl Iterator<Item = (NodeId, &[WorkResult])> {
         let newest = self.batches.iter().filter(|(_, batch)| batch.committed == self.times.top);
@@ -68,27 +121,44 @@ impl Journal {
 
     /// The journal in `value`, or `None` if this release can't read it.
     pub fn decode(value: &[u8]) -> Option<Journal> {
-        let (times, batches, writes): (_, _, Vec<EncodedWrite<Bytes>>) =
-            postcard::from_bytes(value.strip_prefix(&[FORMAT])?).ok()?;
+        let (Header { times, time_ms, parts }, rest) = Header::decode(value)?;
+        let (batches, writes): (_, Vec<EncodedWrite<Bytes>>) = postcard::from_bytes(rest).ok()?;
         let writes = writes
             .into_iter()
             .map(|(key, value, expires_at_ms, version)| (key, Stored { value, expires_at_ms, version }));
-        Some(Journal { times, writes: writes.collect(), batches })
+        Some(Journal { times, time_ms, parts, writes: writes.collect(), batches })
     }
 }
 
 /// The value of a journal with these parts.
 pub(crate) fn encode<'a>(
-    times: Times,
+    header: Header,
     batches: &Batches,
     writes: impl Iterator<Item = (&'a Bytes, &'a Stored)> + Clone,
 ) -> Bytes {
-    let mut value =
+    assert!(header.is_format_2() || !header.has_parts(), "format 1 can't hold {:?}", header.parts);
+    let value =
         Vec::with_capacity(writes.clone().map(|(key, state)| write_bytes(key, state)).sum::<usize>() + 1024);
-    value.push(FORMAT);
     let writes: Vec<EncodedWrite<&Bytes>> =
         writes.map(|(key, state)| (key, state.value.as_ref(), state.expires_at_ms, state.version)).collect();
-    postcard::to_extend(&(times, batches, writes), value).expect("a vector takes any number of bytes").into()
+    let value = if header.is_format_2() {
+        postcard::to_extend(&(FORMATS[1], header, batches, writes), value)
+    } else {
+        postcard::to_extend(&(FORMATS[0], header.times, batches, writes), value)
+    };
+    value.expect("a vector takes any number of bytes").into()
+}
+
+/// The value of a part. Its writes get their versions when they are applied.
+pub(crate) fn encode_part<'a>(writes: impl Iterator<Item = &'a (Bytes, Stored)>) -> Bytes {
+    let writes: Vec<_> = writes.map(|(key, state)| (key, &state.value, state.expires_at_ms)).collect();
+    postcard::to_extend(&(FORMATS[1], writes), Vec::new()).expect("a vector takes any number of bytes").into()
+}
+
+pub(crate) fn decode_part(value: &[u8]) -> Option<Vec<(Bytes, Stored)>> {
+    let writes: Vec<(Bytes, _, _)> = postcard::from_bytes(value.strip_prefix(&[FORMATS[1]])?).ok()?;
+    let write = |(key, value, expires_at_ms)| (key, Stored { value, expires_at_ms, version: None });
+    Some(writes.into_iter().map(write).collect())
 }
 
 /// An upper bound on the size of a write in the journal.
@@ -109,11 +179,26 @@ mod tests {
         let recorded = Recorded { id: BatchId::new(Generation(3), 4), committed: Timestamp(9), results };
         let version = Some(Version::new(Timestamp(8), NodeId(1)));
         let state = Stored { value: Some("v".into()), expires_at_ms: Some(7), version };
-        let journal =
-            Journal { times, writes: [("k".into(), state)].into(), batches: [(NodeId(5), recorded)].into() };
-        let bytes = [1, 9, 8, 2, 1, 5, 3, 4, 9, 1, 7, 1, 1, b'k', 1, 1, b'v', 1, 7, 1, 8, 1];
-        assert_eq!(encode(times, &journal.batches, journal.writes.iter()), bytes[..]);
-        assert_eq!(Journal::decode(&bytes), Some(journal));
-        assert!((0..bytes.len()).all(|end| Journal::decode(&bytes[..end]).is_none()));
+        let (writes, batches) = ([("k".into(), state)].into(), [(NodeId(5), recorded)].into());
+        let first = Journal { times, writes, batches, ..Journal::default() };
+        let second =
+            Journal { time_ms: 6, parts: Parts { count: 3, applied: 2, is_decided: true }, ..first.clone() };
+        for (journal, header) in [(first, &[1, 9, 8, 2][..]), (second, &[2, 9, 8, 2, 6, 3, 2, 1])] {
+            let bytes = [header, &[1, 5, 3, 4, 9, 1, 7, 1, 1, b'k', 1, 1, b'v', 1, 7, 1, 8, 1]].concat();
+            let header = Header { times, time_ms: journal.time_ms, parts: journal.parts };
+            assert_eq!(encode(header, &journal.batches, journal.writes.iter()), bytes);
+            assert_eq!(Journal::decode(&bytes), Some(journal));
+            assert!((0..bytes.len()).all(|end| Journal::decode(&bytes[..end]).is_none()));
+        }
+    }
+
+    #[test]
+    fn a_part_keeps_its_bytes() {
+        let state = Stored { value: Some("v".into()), expires_at_ms: Some(7), version: None };
+        let writes = vec![("k".into(), state), ("d".into(), Stored::default())];
+        let bytes = [2, 2, 1, b'k', 1, 1, b'v', 1, 7, 1, b'd', 0, 0];
+        assert_eq!(encode_part(writes.iter()), bytes[..]);
+        assert_eq!(decode_part(&bytes), Some(writes));
+        assert_eq!(part_key(258)[RESERVED_KEY_PREFIX.len()..], [b's', 0, 0, 1, 2]);
     }
 }

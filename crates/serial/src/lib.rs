@@ -13,8 +13,8 @@
 //! ```
 //!
 //! Each node has a [`Sender`], which queues the requests of its clients and has one batch under way. It sends that to the first
-//! live replica of the journal, and to the next if it gets no answer. Any node that gets a batch is a [`Runner`]. Two runners
-//! only delay each other, because the commit of one fails when the other has committed.
+//! in the ranking of the journal's live replicas, and to the next if it gets no answer. Any node that gets a batch is a
+//! [`Runner`]. Two runners only delay each other, because the commit of one fails when the other has committed.
 //!
 //! ```
 //! use quorate_serial::{Route, Sender, SenderEffect};
@@ -32,7 +32,8 @@
 //! # Guaranteed
 //! - Requests are linearizable together, and those of one sender take effect in their order or never.
 //! - A request runs at most once, however often its batch is sent.
-//! - The committed state of a key is in the journal or on a majority of its replicas. No record gets any other state.
+//! - The committed state of a key is in the journal, in a decided part, or on a majority of its replicas. No record gets any
+//!   other state.
 //!
 //! # Not guaranteed
 //! - That a client whose node dies learns the outcome of its request.
@@ -48,7 +49,7 @@ mod runner;
 mod sender;
 
 pub use access::{Access, Accessed};
-pub use journal::{Journal, journal_key};
+pub use journal::{Journal, Parts, is_part_key, journal_key};
 pub use quorate_commands::may_block as program_may_block;
-pub use runner::{Caller, Context, Runner, RunnerCounters, RunnerEffect};
+pub use runner::{Attempt, Caller, Context, Execution, Runner, RunnerCounters, RunnerEffect};
 pub use sender::{Route, Sender, SenderEffect, may_block};

@@ -8,10 +8,12 @@
 //! - each request gets exactly one result;
 //! - a result says that a request has not run only if each runner that got it has said so, or if it can't write;
 //! - a blocking command that was sent waits for its result for as long as its client does, since that result may be the only
-//!   copy of an element.
+//!   copy of an element;
+//! - a blocking command that was not sent when its client gave up takes no element.
 
 mod flight;
 mod pauses;
+mod peeks;
 mod request;
 mod waiters;
 
@@ -96,6 +98,16 @@ impl<Ticket> Sender<Ticket> {
         }
     }
 
+    /// Lets blocked commands wait without commits. The runners must understand [`Work::Peek`].
+    pub fn allow_peeks(&mut self) {
+        self.waiters.peeks.are_allowed = true;
+    }
+
+    /// Keeps peeks out of further batches, as in a new sender.
+    pub fn forbid_peeks(&mut self) {
+        self.waiters.peeks.are_allowed = false;
+    }
+
     /// Queues a request. [`Sender::poll`] sends it.
     pub fn submit(
         &mut self,
@@ -105,7 +117,7 @@ impl<Ticket> Sender<Ticket> {
         route: Route,
         out: &mut Vec<SenderEffect<Ticket>>,
     ) {
-        let mut request = Request::new(now, ticket, work, route);
+        let mut request = Request::new(now, Some(ticket), work, route);
         if matches!(request.work, Work::Pause(_)) {
             self.last_id.number += 1;
             self.pauses.submit(now, self.last_id, request, out);
@@ -117,6 +129,8 @@ impl<Ticket> Sender<Ticket> {
             request.answer(WorkResult::Refused(Refusal::Unsupported { what }), out);
         } else if self.queue_bytes >= QUEUE_BYTES_MAX {
             request.answer(WorkResult::Refused(Refusal::overloaded(Limit::SerialQueueBytes)), out);
+        } else if self.waiters.can_join(&request) {
+            self.waiters.join(now, request);
         } else {
             self.push(request);
         }
@@ -178,7 +192,9 @@ impl<Ticket> Sender<Ticket> {
         let is_large = results.iter().map(WorkResult::bytes).sum::<usize>() >= CONFIRMED_BYTES_MIN;
         let is_recorded = flight.may_write();
         self.finish(now, flight, results, out);
-        if is_large && is_recorded && !self.queue.front().is_some_and(|next| next.work.may_write()) {
+        // The next batch that is recorded replaces these results. A blocking command may be sent as a peek, which is not.
+        let is_replaced = self.queue.front().is_some_and(|next| next.work.may_write() && !next.may_block());
+        if is_large && is_recorded && !is_replaced {
             self.last_id.number += 1;
             out.push(SenderEffect::Send(from, Batch::new(self.keyspace, self.last_id, 0, Vec::new())));
         }
@@ -188,12 +204,12 @@ impl<Ticket> Sender<Ticket> {
     fn finish(
         &mut self,
         now: Mono,
-        mut flight: Flight<Ticket>,
+        flight: Flight<Ticket>,
         results: Vec<WorkResult>,
         out: &mut Vec<SenderEffect<Ticket>>,
     ) {
-        let rest = flight.requests.split_off(results.len().min(flight.requests.len()));
-        // A runner executes a beginning of the batch, so the rest has not run. It returns to the front to keep its order.
+        let (ended, rest) = self.waiters.peeks.resolve(flight.requests, results);
+        // What has not run returns to the front to keep its order.
         let has_abandoned = rest.iter().any(Request::is_abandoned);
         for request in rest.into_iter().rev().filter(Request::is_open) {
             self.queue_bytes += request.bytes;
@@ -201,7 +217,7 @@ impl<Ticket> Sender<Ticket> {
                 .push_front(request);
         }
         let mut woken = Vec::new();
-        for (request, result) in flight.requests.into_iter().zip(results) {
+        for (request, result) in ended {
             if let (Work::Settle(Some(pause_ms)), WorkResult::Settled { .. }) = (&request.work, &result) {
                 self.pauses.queue_held_until = now + Duration::from_millis((*pause_ms).into());
             }
@@ -217,7 +233,7 @@ impl<Ticket> Sender<Ticket> {
     pub fn on_filled(&mut self, keys: &[Bytes]) {
         let mut woken = Vec::new();
         for key in keys {
-            self.waiters.wake(key, 1, &mut woken);
+            self.waiters.wake(key, &mut woken);
         }
         self.push_all(woken);
     }
@@ -230,16 +246,21 @@ impl<Ticket> Sender<Ticket> {
         }
     }
 
-    /// Ends the blocking commands of `connection`, or of all connections, as if their time were up.
+    /// Ends the blocking commands of `connection`, or of all connections, as if their time were up. One that has had no
+    /// attempt still gets one, unless its client has given up.
     pub fn unblock(&mut self, now: Mono, connection: Option<u64>, out: &mut Vec<SenderEffect<Ticket>>) {
         let is_meant = |request: &Request<Ticket>| {
             request.may_block() && connection.is_none_or(|it| it == request.connection)
         };
-        self.waiters.unblock(connection, out);
+        let stop = |request: &mut Request<Ticket>| match connection {
+            Some(_) => request.on_closed(now),
+            None => request.stop_blocking(now),
+        };
+        let mut woken = Vec::new();
+        self.waiters.unblock(connection, stop, &mut woken, out);
+        self.push_all(woken);
         let sent = self.flight.iter_mut().flat_map(|flight| &mut flight.requests);
-        sent.chain(&mut self.queue)
-            .filter(|request| is_meant(request))
-            .for_each(|request| request.stop_blocking(now));
+        sent.chain(&mut self.queue).filter(|request| is_meant(request)).for_each(stop);
         // One that was woken must not take an element now, and another waiter is woken in its place.
         self.end_queued(now, Request::is_abandoned, out);
     }
@@ -323,6 +344,11 @@ impl<Ticket> Sender<Ticket> {
         // The wall clock keeps the numbers of two processes apart even if a lost disk has given them one generation.
         self.last_id.number = (self.last_id.number + 1).max(now.wall_ms << 16);
         self.has_settled = settles;
+        // A fence is committed in any case.
+        if self.fence_until <= now.mono {
+            self.waiters.peeks.replace_attempts(&mut requests);
+        }
+        self.waiters.peeks.follow_attempts(now.mono, &mut requests);
         Some(Flight::new(now.mono, self.last_id, requests, self.fence_until))
     }
 
@@ -362,3 +388,6 @@ impl<Ticket> Sender<Ticket> {
         self.push_all(woken);
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -7,6 +7,7 @@
 //! | `peer_links` | outgoing connections to peers |
 //! | `broadcasts` | requests of Redis clients to all nodes |
 //! | `cross_shard` | requests for keys of other shards, and their answers |
+//! | `executor` | the thread to which all shards give the large runs of serial keyspaces |
 //! | `largest_keys` | the search for the largest keys, on request |
 //! | `log` | the shard's records in the log that all shards share |
 //! | `checkpoint_walk` | the shard's part of a checkpoint |
@@ -16,6 +17,7 @@ pub(crate) mod broadcasts;
 pub(crate) mod connections;
 pub(crate) mod cross_shard;
 pub(crate) mod event_loop;
+mod executor;
 pub(crate) mod http_requests;
 mod in_flight;
 pub(crate) mod largest_keys;

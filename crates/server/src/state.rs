@@ -89,6 +89,9 @@ pub(crate) struct NodeIdentity {
     pub(crate) generation: Generation,
 }
 
+/// A large run of a serial keyspace, and the inbox of its shard.
+pub(crate) type QueuedRun = (quorate_node::LargeRun, Arc<Inbox>);
+
 /// The state of a node that its shards, listeners and disk threads share.
 pub(crate) struct NodeState {
     pub(crate) identity: NodeIdentity,
@@ -111,6 +114,7 @@ pub(crate) struct NodeState {
     pub(crate) redis_clients: RedisClients,
     pub(crate) unacknowledged: Unacknowledged,
     pub(crate) span_ids: SpanIds,
+    pub(crate) large_runs: Mutex<Option<std::sync::mpsc::Sender<QueuedRun>>>,
     pub(crate) release_memory: Option<ReleaseMemory>,
     pub(crate) security: Arc<Security>,
     /// The names of the current members and keyspaces, which HTTP requests use.
@@ -161,6 +165,7 @@ impl NodeState {
             descriptors: Descriptors::new(shards),
             heartbeats: Heartbeats::new(shards),
             span_ids: SpanIds::new(&identity),
+            large_runs: Mutex::default(),
             drained: Mutex::new(vec![None; shards]),
             identity,
             clock: Clock::start(),

@@ -20,6 +20,7 @@ pub mod client;
 mod control;
 mod datacenters;
 mod disks;
+mod executions;
 mod hint_writer;
 mod inspect;
 mod invariants;

@@ -1,8 +1,10 @@
-//! The interpreter of simulated nodes. It knows five scripts, and needs neither Lua nor a clock.
+//! The interpreter of simulated nodes. It knows ten scripts, and needs neither Lua nor a clock.
 
 use std::time::Duration;
 
-use quorate_commands::{Error, Host, Interpreter, OwnedArgs, Reply, Script};
+use bytes::Bytes;
+use quorate_commands::{Allowance, Error, Host, Interpreter, OwnedArgs, Reply, Script};
+use quorate_types::internal::Limit;
 
 /// Appends a random number to its argument. Pushes, publishes and returns the result.
 pub(crate) const PUSH: &str = "push";
@@ -17,6 +19,39 @@ pub(crate) const ROUTE_AND_ABORT: &str = "ROUTE-AND-ABORT";
 pub(crate) const SORTED_KEYS: &str = "SORTED-KEYS";
 /// The lists between which these scripts move elements.
 pub(crate) const LISTS: [&str; 3] = ["l0", "l1", "l2"];
+
+/// The scripts from here on take time, so that they become large runs. This one moves all elements of its first key to the second,
+/// and returns their number.
+pub(crate) const MOVE_ALL: &str = "MOVE-ALL";
+/// Moves the job in its third argument from the first key to the second, and trims that to [`finished_kept`] elements. Returns
+/// their number, or 0 if the first key lacks the job.
+pub(crate) const FINISH: &str = "FINISH";
+/// Fails if its first key is absent. It never uses the others.
+pub(crate) const REQUIRE: &str = "REQUIRE";
+/// Pushes to its key until a limit ends it.
+pub(crate) const FLOOD: &str = "FLOOD";
+/// Pushes to its key, and then uses up its time.
+pub(crate) const SPIN: &str = "SPIN";
+
+/// The processor time of each command of these scripts, and their `script_time_max`.
+const COMMAND_TIME: Duration = Duration::from_micros(100);
+const SCRIPT_TIME_MAX: Duration = Duration::from_millis(5);
+const FLOOD_ELEMENT: &[u8] = &[b'f'; 2_000];
+
+/// How many of so many `arguments` are keys, if `source` is a script of a serial keyspace.
+pub(crate) fn keys_of_script(source: &str, arguments: usize) -> Option<usize> {
+    match source {
+        ROUTE | ROUTE_AND_ABORT | SORTED_KEYS | FLOOD | SPIN => Some(1),
+        MOVE_ALL | FINISH => Some(2),
+        REQUIRE => Some(arguments),
+        _ => None,
+    }
+}
+
+/// How many of `count` finished jobs are kept, if there may be `most`.
+pub(crate) fn finished_kept(count: usize, most: usize) -> usize {
+    if count > most { most / 8 } else { count }
+}
 
 /// The list to which [`ROUTE`] moves an element.
 pub(crate) fn route_of(element: &[u8]) -> &'static str {
@@ -34,11 +69,76 @@ fn route(from: &[u8], host: &mut Host<'_>) -> Result<Reply, Error> {
     Ok(popped)
 }
 
+/// Adds `time` to that of the script, which fails if it has taken too long.
+fn spend(host: &mut Host<'_>, time: Duration) -> Result<(), Error> {
+    host.time_used += time;
+    if host.time_used <= time_max(host) {
+        return Ok(());
+    }
+    let limit = Limit::ScriptTime;
+    Err(Error::exceeds(limit, format!("the script took too long ({limit}); nothing was written")).aborting())
+}
+
+fn time_max(host: &Host<'_>) -> Duration {
+    host.allowance().map_or(SCRIPT_TIME_MAX, Allowance::time_left)
+}
+
+/// Like `redis.call`, an error of the command ends the script. It aborts it too, so that it leaves no job half moved.
+fn timed_call(host: &mut Host<'_>, words: &[&[u8]]) -> Result<Reply, Error> {
+    spend(host, COMMAND_TIME)?;
+    host.call(&words.iter().copied().collect::<OwnedArgs>().args()).map_err(Error::aborting)
+}
+
+fn move_all(host: &mut Host<'_>, from: &[u8], to: &[u8]) -> Result<Reply, Error> {
+    let mut moved = 0;
+    while let Reply::Bulk(element) = timed_call(host, &[b"LPOP", from])? {
+        timed_call(host, &[b"RPUSH", to, &element])?;
+        moved += 1;
+    }
+    Ok(Reply::Integer(moved))
+}
+
+fn finish(host: &mut Host<'_>, [active, finished, job, most]: &[Bytes; 4]) -> Result<Reply, Error> {
+    if timed_call(host, &[b"LREM", active, b"1", job])? != Reply::Integer(1) {
+        return Ok(Reply::Integer(0));
+    }
+    let Reply::Integer(count) = timed_call(host, &[b"RPUSH", finished, job])? else {
+        unreachable!("a push returns a length")
+    };
+    let most = String::from_utf8_lossy(most).parse().expect("workers send a number here");
+    let kept = finished_kept(count as usize, most);
+    for _ in kept..count as usize {
+        timed_call(host, &[b"LPOP", finished])?;
+    }
+    timed_call(host, &[b"LLEN", finished])
+}
+
+/// Runs `script` if it is one of those that take time.
+fn run_timed_script(script: &Script, host: &mut Host<'_>) -> Option<Result<Reply, Error>> {
+    Some(match (str::from_utf8(&script.source).ok()?, &script.arguments[..]) {
+        (MOVE_ALL, [from, to]) => move_all(host, from, to),
+        (FINISH, arguments) => finish(host, arguments.try_into().ok()?),
+        (REQUIRE, [key, ..]) => timed_call(host, &[b"GET", key])
+            .and_then(|value| if value == Reply::Null { Err("no such key".into()) } else { Ok(value) }),
+        (FLOOD, [key]) => loop {
+            if let Err(error) = timed_call(host, &[b"RPUSH", key, FLOOD_ELEMENT]) {
+                break Err(error);
+            }
+        },
+        (SPIN, [key]) => timed_call(host, &[b"RPUSH", key, b"spin"])
+            .and_then(|length| spend(host, time_max(host)).map(|()| length)),
+        _ => return None,
+    })
+}
+
 #[derive(Debug)]
 pub(crate) struct ListScripts;
 
 impl Interpreter for ListScripts {
     fn run(&mut self, script: &Script, host: &mut Host<'_>) -> Result<Reply, Error> {
+        if let Some(result) = run_timed_script(script, host) {
+            return result;
+        }
         if script.source.starts_with(ROUTE.as_bytes()) {
             let reply = route(&script.arguments[0], host)?;
             return if script.source == ROUTE {

@@ -7,10 +7,10 @@
 use std::fmt;
 
 use quorate_types::mutants as cluster;
-use quorate_types::mutants::{cache, datacenters, load, programs, redis, serial, watches};
+use quorate_types::mutants::{backlog, cache, datacenters, load, programs, redis, serial, watches};
 use quorate_wal::mutants as log;
 
-use crate::plan::{FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED, Plan, Shape};
+use crate::plan::{FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED, Plan, SeedRange, Shape};
 #[doc(hidden)]
 pub use crate::released::mutants::*;
 use crate::run::{Report, run};
@@ -39,6 +39,8 @@ pub enum Mutant {
     Cache(cache::Mutant),
     /// Of serial keyspaces.
     Serial(serial::Mutant),
+    /// Of how a serial keyspace works off a backlog.
+    Backlog(backlog::Mutant),
     /// Of the log.
     Log(log::Mutant),
 }
@@ -73,6 +75,7 @@ impl Mutant {
             .chain(redis::Mutant::ALL.iter().copied().map(Mutant::Redis))
             .chain(cache::Mutant::ALL.iter().copied().map(Mutant::Cache))
             .chain(serial::Mutant::ALL.iter().copied().map(Mutant::Serial))
+            .chain(backlog::Mutant::ALL.iter().copied().map(Mutant::Backlog))
             .chain(OF_THE_LOG.iter().copied().map(Mutant::Log))
             .collect()
     }
@@ -88,6 +91,7 @@ impl Mutant {
                 | Mutant::Redis(_)
                 | Mutant::Cache(_)
                 | Mutant::Serial(_)
+                | Mutant::Backlog(_)
         )
     }
 
@@ -102,6 +106,7 @@ impl Mutant {
             Mutant::Redis(mutant) => redis::with(Some(mutant), || run(plan)),
             Mutant::Cache(mutant) => cache::with(Some(mutant), || run(plan)),
             Mutant::Serial(mutant) => serial::with(Some(mutant), || run(plan)),
+            Mutant::Backlog(mutant) => backlog::with(Some(mutant), || run(plan)),
             Mutant::Log(mutant) => log::with(Some(mutant), || run(plan)),
         }
     }
@@ -118,6 +123,7 @@ impl fmt::Display for Mutant {
             Mutant::Redis(mutant) => write!(f, "{mutant:?}"),
             Mutant::Cache(mutant) => write!(f, "{mutant:?}"),
             Mutant::Serial(mutant) => write!(f, "{mutant:?}"),
+            Mutant::Backlog(mutant) => write!(f, "{mutant:?}"),
             Mutant::Log(mutant) => write!(f, "wal::{mutant:?}"),
         }
     }
@@ -151,6 +157,7 @@ pub fn search(mutant: Mutant, range: u64, seeds_max: u64) -> Search {
     let offset = match mutant {
         Mutant::Load(_) => FIRST_CAPACITY_SEED,
         Mutant::Serial(_) => FIRST_SERIAL_SEED,
+        Mutant::Backlog(_) => SeedRange::Backlogs.first_seed(),
         _ => 0,
     };
     let seeds = (offset + (range + 1) * RANGE..).filter(|seed| match mutant {

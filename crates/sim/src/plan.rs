@@ -6,6 +6,7 @@
 //! - a plan in a file is all that is needed to repeat the run.
 
 mod atomic;
+mod backlogs;
 mod bursts;
 mod cache;
 mod changes;
@@ -42,6 +43,7 @@ use crate::cluster::{Capacity, ClusterSpec, Datacenters, Kinds, Membership, Stor
 use crate::history::text;
 #[doc(hidden)]
 pub use crate::released::plan::*;
+pub use backlogs::Jobs;
 pub use bursts::{Burst, BurstKind};
 pub use cache::CacheClients;
 pub use changes::Change;
@@ -52,7 +54,7 @@ pub use limits::{RUN_MS_MAX, STEPS_MAX, VALUE_BYTES_MAX};
 pub use load::{Grid, Load};
 pub use programs::ListProgram;
 pub use redis::RedisClients;
-pub use serial::{SerialClients, SerialKind};
+pub use serial::{SerialClients, SerialExpect, SerialKind};
 pub use sessions::SessionRequest;
 pub use watches::{WatchAction, WatchSpec};
 
@@ -164,6 +166,8 @@ pub enum Action {
     Cache(CacheClients),
     /// Clients begin to use a serial keyspace.
     Serial(SerialClients),
+    /// A producer begins to add jobs to the serial keyspace, and workers run them.
+    Jobs(Jobs),
     /// The request with this id is sent a second time.
     Again(u64),
     /// Waits until a condition holds. All later steps are delayed by that time.
@@ -456,7 +460,8 @@ mod tests {
 
     #[test]
     fn a_plan_is_the_same_after_it_was_written_to_a_file_and_read() {
-        let late = [FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED, SeedRange::Mixed.first_seed()]
+        let late = [SeedRange::Bursts, SeedRange::Serial, SeedRange::Mixed, SeedRange::Backlogs]
+            .map(SeedRange::first_seed)
             .into_iter()
             .flat_map(|first| first..first + 5);
         for seed in (0..15).chain((100..200).step_by(5)).chain(late) {

@@ -37,6 +37,9 @@ rules! {
     G5 [0, 0, 0, 0],
     J5 [0, 0, 0, 5],
     J6 [0, 0, 0, 0],
+    J8 [0, 0, 0, 0],
+    J9 [0, 0, 0, 0],
+    J10 [0, 0, 0, 0],
     L1 [70, 0, 0, 85],
     R1 [30, 0, 0, 25],
     R2 [60, 0, 0, 60],
@@ -146,7 +149,8 @@ impl Share {
     /// The recorded floor, if the share is further below it than chance explains. The cases of one run are often all judged or all
     /// excused, so the standard error is up to 50 points divided by the root of the runs. Four of these are allowed.
     pub fn missed_floor(&self, range: SeedRange) -> Option<u8> {
-        let floor = self.floors[range as usize];
+        // No floors are recorded for the range of backlogs.
+        let floor = *self.floors.get(range as usize)?;
         (self.percent() + 200.0 / (self.runs as f64).sqrt() < f64::from(floor)).then_some(floor)
     }
 }

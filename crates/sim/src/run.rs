@@ -190,6 +190,7 @@ impl<'a> Run<'a> {
                 Action::Redis(clients) => self.redis.begin(&mut self.cx, clients),
                 Action::Cache(clients) => self.caches.begin(&self.cx, *clients),
                 Action::Serial(clients) => self.serial.begin(&self.cx, clients),
+                Action::Jobs(jobs) => self.serial.begin_jobs(&self.cx, *jobs),
                 Action::Again(id) => self.requests.duplicate(&mut self.cx, *id),
                 Action::Until { wanted, within_ms } => later += self.wait_until(wanted, *within_ms),
                 Action::Throughout { wanted, for_ms } => later += self.check_throughout(wanted, *for_ms),

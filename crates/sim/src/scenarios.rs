@@ -28,6 +28,10 @@ macro_rules! files {
 
 /// Use cases and the tour.
 pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
+    "backlog-all-disks-full", "backlog-cold-list", "backlog-cut-link", "backlog-due-jobs", "backlog-expired-lock",
+    "backlog-far-datacenter", "backlog-finished-jobs", "backlog-full-and-dead", "backlog-idle-workers",
+    "backlog-one-full-disk", "backlog-oversized", "backlog-parts", "backlog-parts-crashes", "backlog-parts-rivals",
+    "backlog-short-timeouts", "backlog-slow-script", "backlog-stalled-runner", "backlog-unused-keys",
     "cache-evicts", "cap-two-nodes", "capacity-vnodes", "classic-four-two", "clock-diamond", "create-replicates",
     "dc-add", "dc-cut", "dc-empty-disks", "dc-force", "dc-forward-hint", "dc-hints-full", "dc-home",
     "dc-lock", "dc-refused-write", "dc-remove", "dc-replace-after", "dc-slow-hints", "dc-slow-replica",
@@ -42,8 +46,8 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "read-stabilised", "read-two-failed", "recover-merge-newer", "redis-far-message", "redis-pipeline",
     "replication-factor", "ring-add-remove",
     "rot-repaired", "rwn-grid", "secondary-promotes", "serial-backups", "serial-batch-twice", "serial-below-a-seal",
-    "serial-clocks-set-back", "serial-failure-twice", "serial-flush", "serial-pages", "serial-rivals", "serial-stale-runner",
-    "session-after-purge", "session-at-one",
+    "serial-clocks-set-back", "serial-failure-twice", "serial-flush", "serial-late-acknowledgement", "serial-pages",
+    "serial-rivals", "serial-stale-runner", "session-after-purge", "session-at-one",
     "sloppy-then-permanent", "snapshot-plus-log", "stale-own-version", "three-of-four",
     "tombstone-not-revived", "truncation-in-a-cut", "truncation-under-changes",
     "update-invalid", "update-nonreplica-failed", "update-one-failed",

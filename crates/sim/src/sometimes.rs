@@ -11,6 +11,7 @@ use crate::plan::{Fault, SeedRange};
 pub fn names() -> impl Iterator<Item = &'static str> {
     [Fault::NAMES, COUNTERS, OF_DATACENTERS, OF_WATCHERS, OF_BURSTS, OF_REDIS, OF_CACHES, OF_SERIAL]
         .into_iter()
+        .chain([OF_JOBS, OF_LARGE_RUNS])
         .flatten()
         .copied()
         .chain(Point::all().map(Point::name))
@@ -21,8 +22,10 @@ pub fn names_in(range: SeedRange) -> impl Iterator<Item = &'static str> {
     names().filter(move |name| {
         let (of_bursts, of_serial) = (OF_BURSTS.contains(name), OF_SERIAL.contains(name));
         let is_slow_disk = *name == "disk slow";
+        let of_backlogs = OF_JOBS.contains(name) || OF_LARGE_RUNS.contains(name);
         match range {
-            SeedRange::General => !of_bursts && !of_serial && !is_slow_disk,
+            SeedRange::General => !of_bursts && !of_serial && !of_backlogs && !is_slow_disk,
+            SeedRange::Backlogs => of_backlogs,
             SeedRange::Bursts => of_bursts || is_slow_disk,
             SeedRange::Serial => of_serial,
             SeedRange::Mixed => of_bursts || of_serial || OF_CACHES.contains(name),
@@ -56,6 +59,20 @@ pub const OF_SERIAL: &[&str] = &[
     "blocked client woken",
     "blocked client disconnected",
 ];
+
+/// Counters of plans with a job queue.
+pub const OF_JOBS: &[&str] = &[
+    "job delivered",
+    "job delivered again",
+    "failed request repeated",
+    "backlog drained",
+    "push refused for lack of room",
+    "oversized request refused",
+];
+
+/// Counters of plans with large runs.
+pub const OF_LARGE_RUNS: &[&str] =
+    &["serial_large_runs", "parts decided", "parts discarded", "parts continued by another runner"];
 
 /// Counters of plans with watchers.
 pub const OF_WATCHERS: &[&str] = &[

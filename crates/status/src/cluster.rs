@@ -43,7 +43,7 @@ pub struct NodeSummary<'a> {
     pub health: NodeHealth,
     /// Whether copies belong on it.
     pub membership: MemberState,
-    /// Whether it counts as a replica: it is up, or only clients get no answer, as after a drain.
+    /// Whether it counts as a replica: it is up, or only clients get no answer, as after a drain, or only some of its links are cut.
     pub serves_peers: bool,
     /// Its injected fault, if that is known.
     pub fault: Option<Fault>,
@@ -123,7 +123,8 @@ impl ClusterStatus {
     ) -> NodeSummary<'a> {
         let dead = seen.iter().filter(|peer| !peer.alive);
         let mut down = dead.map(|peer| (peer.since_ms, peer.why_down.clone().unwrap_or_default())).max();
-        if let Some(isolated) = status.filter(|status| self.is_isolated(status)) {
+        let isolated = status.filter(|status| self.is_isolated(status));
+        if let Some(isolated) = isolated {
             let since_ms = isolated.peers.iter().map(|peer| peer.since_ms).min().unwrap_or(0);
             down = Some((since_ms, "it reaches no other node".to_owned()));
         }
@@ -137,13 +138,25 @@ impl ClusterStatus {
         let hints = self.statuses.iter().flatten().flat_map(|status| &status.hints);
         let hints = hints.filter(|hint| hint.target == node.node).map(|hint| hint.durable).sum();
         let fault = self.faults.get(&node.name).copied();
+        let has_some_links = status.is_some() && isolated.is_none() && seen.iter().any(|peer| peer.alive);
         // Peers take a moment to detect a fault.
-        let is_reached = health == NodeHealth::Suspect && down.is_none() && fault.is_none();
+        let is_reached =
+            health == NodeHealth::Suspect && (down.is_none() || has_some_links) && fault.is_none();
         let serves_peers = health == NodeHealth::Up || is_reached;
         let member = self.topology.as_ref().and_then(|topology| topology.member(node.node));
         let membership = member.map_or(MemberState::Active, |member| member.state);
         let datacenter = self.datacenter_of(node.node);
         NodeSummary { node, datacenter, status, health, membership, serves_peers, fault, hints, down, seen }
+    }
+
+    /// Each node that lacks a link to a peer of its data centre which serves others, with its report about that peer.
+    pub(crate) fn cut_links(&self, lines: &[NodeSummary<'_>]) -> Vec<(&NodeStatus, &PeerStatus)> {
+        let is_cut = |(from, to): &(&NodeStatus, &PeerStatus)| {
+            !to.alive
+                && self.datacenter_of(from.node) == self.datacenter_of(to.node)
+                && lines.iter().any(|line| line.node.node == to.node && line.has_cut_link())
+        };
+        self.connected().flat_map(|from| from.peers.iter().map(move |to| (from, to))).filter(is_cut).collect()
     }
 
     /// The nodes whose reports about others count. An isolated node sees all others down, which says nothing about them.
@@ -205,6 +218,13 @@ impl ClusterStatus {
         let progress = moves::progress(topology.view(), &topology.moves(|_| None, 0))?;
         let change = topology.view().undo.as_ref().map_or("rebalancing", |(description, _)| description);
         Some(format!("{change}: {progress}"))
+    }
+}
+
+impl NodeSummary<'_> {
+    /// Whether it answers, and only some of its peers can't reach it.
+    pub(crate) fn has_cut_link(&self) -> bool {
+        self.serves_peers && self.down.is_some()
     }
 }
 

@@ -27,7 +27,7 @@ pub struct Coverage<'a> {
     pub reduced: usize,
 }
 
-/// The replicas that the coordinators of one data centre can use.
+/// The replicas that the coordinators of one data centre can use, or those of one node with cut links.
 struct Reach<'a, 'b> {
     /// `None` if the cluster has only one, or no node has answered.
     datacenter: Option<&'a str>,
@@ -78,8 +78,19 @@ impl ClusterStatus {
         keyspaces.sort_by_key(|keyspace| &keyspace.name);
         let reaches: Vec<_> =
             self.answering_datacenters().into_iter().map(|name| self.reach(name, &up, &behind)).collect();
-        let reaches =
+        let mut reaches =
             if reaches.is_empty() { vec![Reach { datacenter: None, up, behind: &behind }] } else { reaches };
+        for cuts in self.cut_links(&lines).chunk_by(|(one, _), (other, _)| one.node == other.node) {
+            let datacenter = self.datacenter_of(cuts[0].0.node);
+            let Some(shared) = reaches.iter().find(|reach| reach.datacenter == datacenter) else { continue };
+            let up = shared
+                .up
+                .iter()
+                .copied()
+                .filter(|node| cuts.iter().all(|(_, peer)| peer.node != *node))
+                .collect();
+            reaches.push(Reach { datacenter, up, behind: &behind });
+        }
         let mut all: Vec<Coverage<'_>> = Vec::new();
         for keyspace in keyspaces {
             all.push(match all.iter().find(|known| self.are_alike(known.keyspace, keyspace)) {

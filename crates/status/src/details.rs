@@ -93,6 +93,7 @@ fn keyspaces(cluster: &ClusterStatus) -> Vec<Value> {
             "bytes": copies.once(bytes),
             "settings": settings.remove(name),
             "cache": cluster.cache(keyspace),
+            "runner": cluster.runner(keyspace),
         })
     };
     cluster.view.keyspaces.iter().map(describe).collect()

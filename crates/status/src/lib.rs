@@ -41,6 +41,7 @@ mod repair;
 mod requests;
 pub mod sample;
 mod security;
+mod serial;
 #[cfg(test)]
 mod tests;
 pub mod text;

@@ -29,6 +29,47 @@ fn a_node_that_answers_but_is_seen_down_is_suspect() {
     assert_eq!(cluster.health(), ClusterHealth::Degraded);
 }
 
+/// A cluster in which the nodes of each pair in `links` see each other down.
+fn with_cut_links(nodes: usize, down: &[usize], links: &[(usize, usize)]) -> ClusterStatus {
+    let mut cluster = cluster(nodes, down);
+    for (from, to) in links.iter().flat_map(|&(one, other)| [(one, other), (other, one)]) {
+        let (peers, to) =
+            (&mut cluster.statuses[from - 1].as_mut().unwrap().peers, NodeId::of_name(&format!("n{to}")));
+        peers.iter_mut().find(|peer| peer.node == to).unwrap().alive = false;
+    }
+    cluster
+}
+
+#[test]
+fn one_cut_link_is_named_and_leaves_each_node_enough_replicas() {
+    let cut = with_cut_links(3, &[], &[(1, 2)]);
+    assert_eq!(
+        cut.reasons(),
+        ["the link between n1 and n2 has been down for 38s: check the network between them"]
+    );
+    assert_eq!(
+        (cut.health(), states(&View::of(&cut, 0))),
+        (ClusterHealth::Degraded, vec![Suspect, Suspect, Up])
+    );
+}
+
+#[test]
+fn cut_links_impair_the_cluster_if_they_leave_any_node_too_few_replicas() {
+    assert_eq!(with_cut_links(4, &[3], &[(1, 2)]).health(), ClusterHealth::Impaired);
+    let halves = with_cut_links(4, &[], &[(1, 3), (1, 4), (2, 3), (2, 4)]);
+    assert_eq!(halves.coverage()[0].lacking, PARTITIONS);
+}
+
+#[test]
+fn the_runner_is_the_one_that_most_nodes_name() {
+    let mut cluster = cluster(3, &[]);
+    assert_eq!(cluster.runner(&cluster.view.keyspaces[0]), None);
+    for (status, runner) in cluster.statuses.iter_mut().flatten().zip(["n1", "n3", "n3"]) {
+        status.counters.push(("serial_runner:default".to_owned(), NodeId::of_name(runner).0.into()));
+    }
+    assert_eq!(cluster.details()["keyspaces"][0]["runner"], "n3");
+}
+
 #[test]
 fn a_node_that_answers_only_its_peers_counts_as_a_replica() {
     let mut drained = cluster(4, &[3]);
@@ -223,6 +264,15 @@ fn with_figures(figures: &[(&str, u64)]) -> (ClusterHealth, Vec<String>) {
     let figures = figures.iter().map(|(name, value)| ((*name).to_owned(), *value));
     cluster.statuses[0].as_mut().unwrap().counters.extend(figures);
     (cluster.health(), cluster.reasons())
+}
+
+#[test]
+fn repeated_refusals_of_a_serial_keyspace_are_a_warning_that_names_it_and_the_setting() {
+    let figures =
+        [("serial_refusals:serial_time_max:db1", 2), ("serial_refusals:serial_work_bytes_max:db2", 3)];
+    let warning = "n1 has refused 3 requests in keyspace db2 that exceeded limits.serial_work_bytes_max. A queue may \
+                   have stopped: raise the limit on all nodes";
+    assert_eq!(with_figures(&figures), (ClusterHealth::Healthy, vec![warning.to_owned()]));
 }
 
 #[test]

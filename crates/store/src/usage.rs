@@ -43,6 +43,12 @@ impl Store {
         self.keyspaces.values().map(|keyspace| keyspace.counts.large_bytes).sum()
     }
 
+    /// Whether it has a value above 1 MiB in `keyspace`.
+    #[doc(hidden)]
+    pub fn has_large_values(&self, keyspace: KeyspaceId) -> bool {
+        self.keyspaces.get(&keyspace).is_some_and(|it| it.counts.large_bytes > 0)
+    }
+
     /// Whether none of its values exceeds [`SMALL_VALUE_BYTES_MAX`](quorate_types::limits::SMALL_VALUE_BYTES_MAX). O(keyspaces).
     #[doc(hidden)]
     pub fn are_values_small(&self) -> bool {

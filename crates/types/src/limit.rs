@@ -198,6 +198,10 @@ limits! {
     SerialQueueBytes = fixed "serial_queue_bytes_max", SerialSender "limit_serial_queue_bytes";
     /// Scripts and transactions refused because `KEYS` would look at more than `serial_keys_listed_max` keys.
     SerialKeysListed = fixed "serial_keys_listed_max", SerialSender "limit_serial_keys_listed";
+    /// Large runs refused because they needed more memory than `serial_work_bytes_max`.
+    SerialWorkBytes = setting "serial_work_bytes_max", SerialSender "limit_serial_work_bytes";
+    /// Large runs refused because they took longer than `serial_time_max`.
+    SerialTime = setting "serial_time_max", SerialSender "limit_serial_time";
     /// Commands on several keys refused because they would process more than `command_work_bytes_max`.
     CommandWorkBytes = fixed "command_work_bytes_max", SerialSender "limit_command_work_bytes";
     /// Commands refused because a group or consumer has a name above `stream_name_bytes_max`.

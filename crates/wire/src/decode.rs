@@ -10,6 +10,8 @@ mod commands;
 mod delegation;
 mod traced;
 
+pub(crate) use delegation::is_valid;
+
 use bytes::Bytes;
 
 use self::body::Body;

@@ -167,6 +167,7 @@ impl sealed::Body for PeerMessage {
             PeerMessage::LatestSeal { through } => out.put(through),
             PeerMessage::Inventory(inventory) => out.put(inventory),
             PeerMessage::Room(room) => out.put(room),
+            PeerMessage::Health(health) => out.put(health),
             PeerMessage::Reasons(names) => out.put(names),
             PeerMessage::ValueSizes { bytes_max, large_bytes } => out.put(&(bytes_max, large_bytes)),
             PeerMessage::Broadcast { id, request } => out.put(&(id, request)),

@@ -106,6 +106,10 @@ quorate_types::labels! {
     KeyspaceMisses = "keyspace_misses:",
     EvictedKeys = "evicted_keys:",
     OldestKeyAgeMs = "oldest_key_age_ms:",
+    SerialRunner = "serial_runner:",
+
+    // By setting and keyspace, with a colon between them
+    SerialRefusals = "serial_refusals:",
 
     // By peer
     AwaitedPeer = "awaited_peer:",

@@ -59,6 +59,8 @@ pub(crate) const PROTOCOL_COMMANDS: u16 = 7;
 pub const PROTOCOL_VALUE_SIZES: u16 = 7;
 /// The first protocol in which the runner of a serial keyspace [pauses](crate::Work::Pause) it for a backup.
 pub const PROTOCOL_RUNNER_PAUSES: u16 = 8;
+/// The first protocol with ranked runners, peeks, large runs and format 2 of the journal.
+pub const PROTOCOL_BACKLOGS: u16 = 8;
 /// The bit of its topology tag that such a read inverts.
 pub const LOCAL_READ_MARK: u64 = 1 << 63;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.

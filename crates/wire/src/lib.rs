@@ -129,10 +129,10 @@ pub use frame::{
 pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
     HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, LOCAL_READ_MARK, MAGIC,
-    PROTOCOL_CACHES, PROTOCOL_CHANGES, PROTOCOL_COMBINED, PROTOCOL_CONFIRM, PROTOCOL_DATACENTERS,
-    PROTOCOL_DELEGATE, PROTOCOL_HOT_KEYS, PROTOCOL_LOCAL_READS, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER,
-    PROTOCOL_PAUSE, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR, PROTOCOL_RUNNER_PAUSES, PROTOCOL_STARTS,
-    PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, PROTOCOL_VALUE_SIZES, PROTOCOL_WATCH, Role, Welcome,
+    PROTOCOL_BACKLOGS, PROTOCOL_CACHES, PROTOCOL_CHANGES, PROTOCOL_COMBINED, PROTOCOL_CONFIRM,
+    PROTOCOL_DATACENTERS, PROTOCOL_DELEGATE, PROTOCOL_HOT_KEYS, PROTOCOL_LOCAL_READS, PROTOCOL_MAX,
+    PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_PAUSE, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR, PROTOCOL_RUNNER_PAUSES,
+    PROTOCOL_STARTS, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, PROTOCOL_VALUE_SIZES, PROTOCOL_WATCH, Role, Welcome,
 };
 pub use hot_keys::{BusyKey, HotKeys, KeyName, LargeKey};
 pub use keyspace::{Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME};
@@ -157,9 +157,9 @@ pub use request::ExpiryRequest;
 pub use request::description::{Target, Verb};
 pub use response::PageOutcome;
 pub use ring_view::{Capacity, RingKeyspace, RingNode, RingView};
-pub use room::Room;
+pub use room::{Health, Room};
 pub use scanner::{ScanQuery, ScanTicket, ScannedPage, Scanner};
-pub use serial::{Batch, BatchId, BatchReply, Blocked, SerialMessage, Work, WorkResult};
+pub use serial::{Batch, BatchId, BatchReply, Blocked, Piece, SerialMessage, Work, WorkResult};
 pub use status::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, WalStatus};
 pub use storage::{
     LostKey, READ_BYTES_MAX, SnapshotSummary, StorageFailure, StorageFailureKind, StorageReply,

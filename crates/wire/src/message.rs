@@ -78,6 +78,7 @@ kinds! {
     Delegate = 82, Decided = 83,
     ValueSizes = 84,
     Serial = 85,
+    Health = 86,
 }
 
 impl Request {
@@ -124,8 +125,9 @@ impl PeerMessage {
             M::Changes { .. } | M::Changed(_) => handshake::PROTOCOL_WATCH,
             M::Resume { .. } | M::Resumed { .. } => handshake::PROTOCOL_PAUSE,
             M::Delegate { .. } | M::Decided { .. } => handshake::PROTOCOL_DELEGATE,
-            M::Serial { .. } => handshake::PROTOCOL_CACHES,
+            M::Serial { message, .. } => message.protocol_min(),
             M::ValueSizes { .. } => handshake::PROTOCOL_VALUE_SIZES,
+            M::Health(_) => handshake::PROTOCOL_BACKLOGS,
         }
     }
 }

@@ -179,6 +179,8 @@ pub enum PeerMessage {
     Inventory(Box<Inventory>),
     /// Sent to the dialler with each `Pong`, and when memory becomes full. Needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
     Room(Room),
+    /// Sent to the dialler with each `Pong`, and when the disk becomes full, while a keyspace is serial. Needs protocol 8.
+    Health(crate::Health),
     /// The names of the sender's own reasons for attention, for the dashboard of the receiver. Sent each second while there
     /// are any, from [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER) on.
     Reasons(Vec<String>),

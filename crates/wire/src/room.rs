@@ -1,5 +1,6 @@
-//! How much more data a node can take.
+//! How much more data a node can take, and which peers it can't reach.
 
+use quorate_types::NodeId;
 use serde::{Deserialize, Serialize};
 
 /// The free memory and disk space of a node, as one of its shards reports them.
@@ -11,4 +12,21 @@ pub struct Room {
     pub memory_bytes: Option<u64>,
     /// The disk space that is left for them; `None` if it is unknown.
     pub disk_bytes: Option<u64>,
+}
+
+/// What decides whether serial keyspaces rely on a node, besides its [`Room`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Health {
+    /// Whether its disk refuses values. [`Room::disk_bytes`] is 0 earlier, because moves must leave a margin.
+    pub is_disk_full: bool,
+    /// The members that count as down at the shard that reports.
+    pub unreached: Vec<NodeId>,
+}
+
+impl Health {
+    /// The report of a node that has disk space.
+    pub fn new(unreached: Vec<NodeId>) -> Health {
+        Health { is_disk_full: false, unreached }
+    }
 }

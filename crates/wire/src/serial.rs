@@ -1,9 +1,13 @@
 //! The messages between the senders and the runners of a serial keyspace (`quorate-serial`).
 
+use std::ops::Range;
+
 use bytes::Bytes;
-use quorate_types::{Generation, KeyspaceId, ReadOutcome, Refusal, Timestamp};
+use quorate_types::{Generation, KeyspaceId, ReadOutcome, Refusal, Timestamp, Version};
 use serde::{Deserialize, Serialize};
 
+use crate::decode::is_valid;
+use crate::handshake::{PROTOCOL_BACKLOGS, PROTOCOL_CACHES, PROTOCOL_RUNNER_PAUSES};
 use crate::{Changed, Command, Executed, Instruction, Program, Reply};
 
 /// What one request does in a serial keyspace.
@@ -24,6 +28,8 @@ pub enum Work {
     /// Waits like [`Work::Settle`], but the runner holds back the writes of all nodes, for this many milliseconds; 0 ends a pause.
     /// It is alone in its batch, which is never recorded and has no place in the order of its node. Needs protocol 8.
     Pause(u32),
+    /// Returns the versions of keys for which clients are blocked, and asks for an announcement when one is written. Needs protocol 8.
+    Peek(Vec<Bytes>),
 }
 
 impl Work {
@@ -32,7 +38,7 @@ impl Work {
         match self {
             Work::Program(program) => program.may_write,
             Work::Change(..) | Work::Flush => true,
-            Work::Read(_) | Work::Settle(_) | Work::Pause(_) => false,
+            Work::Read(_) | Work::Settle(_) | Work::Pause(_) | Work::Peek(_) => false,
         }
     }
 
@@ -45,6 +51,7 @@ impl Work {
         match self {
             Work::Program(program) => program.instructions.iter().map(own_bytes).sum(),
             Work::Read(key) => key.len(),
+            Work::Peek(keys) => keys.iter().map(|key| size_of::<Bytes>() + key.len()).sum(),
             Work::Change(key, commands) => key.len() + Command::memory_of(commands),
             Work::Flush | Work::Settle(_) | Work::Pause(_) => 0,
         }
@@ -83,6 +90,8 @@ pub enum WorkResult {
     Forgotten,
     /// It may have been run.
     Unknown,
+    /// The result of a peek: for each key the version of its value, if it has one. The journal never records it.
+    Peeked(Vec<Option<Version>>),
 }
 
 impl WorkResult {
@@ -96,9 +105,13 @@ impl WorkResult {
             + match self {
                 WorkResult::Executed(executed) => {
                     let errors: usize = executed.errors().map(String::len).sum();
-                    executed.bytes() + errors + size_of_val(executed.replies())
+                    executed.bytes()
+                        + errors
+                        + size_of_val(executed.replies())
+                        + size_of_val(executed.publications())
                 }
                 WorkResult::Blocked(blocked) => blocked.bytes(),
+                WorkResult::Peeked(versions) => size_of_val(&versions[..]),
                 WorkResult::Read(outcome) => match &**outcome {
                     ReadOutcome::Found { record } => record.value.as_ref().map_or(0, Bytes::len),
                     _ => 0,
@@ -197,9 +210,64 @@ pub enum SerialMessage {
     Reply(KeyspaceId, BatchId, BatchReply),
     /// To a sender: keys were written for which its clients wait.
     Filled(KeyspaceId, Vec<Bytes>),
+    /// To a sender: a piece of a large reply. Needs protocol 8.
+    Piece(KeyspaceId, BatchId, Piece),
+    /// To a runner: pieces have arrived, so it may send more. Needs protocol 8.
+    Received {
+        /// The keyspace.
+        keyspace: KeyspaceId,
+        /// As in [`Piece`].
+        transfer: u64,
+        /// The bytes that have arrived.
+        end: usize,
+    },
+}
+
+/// Some bytes of an [encoded](BatchReply::encode) reply.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Piece {
+    /// Identifies the reply among those on its link.
+    pub transfer: u64,
+    /// The size of the whole.
+    pub total_bytes: usize,
+    /// Where it begins in the whole.
+    pub offset: usize,
+    /// Its bytes.
+    pub bytes: Bytes,
+}
+
+impl Piece {
+    /// The piece with the `range` of `encoded`, whose memory it shares.
+    pub fn of(transfer: u64, encoded: &Bytes, range: Range<usize>) -> Piece {
+        Piece { transfer, total_bytes: encoded.len(), offset: range.start, bytes: encoded.slice(range) }
+    }
 }
 
 impl SerialMessage {
+    /// The first protocol in which a node can decode it.
+    pub(crate) fn protocol_min(&self) -> u16 {
+        match self {
+            SerialMessage::Batch(batch) => {
+                let needs = |work: &Work| match work {
+                    Work::Peek(_) => PROTOCOL_BACKLOGS,
+                    Work::Pause(_) => PROTOCOL_RUNNER_PAUSES,
+                    _ => PROTOCOL_CACHES,
+                };
+                batch.works.iter().map(needs).fold(PROTOCOL_CACHES, u16::max)
+            }
+            SerialMessage::Reply(_, _, BatchReply::Ran(results))
+                if results.iter().any(|result| matches!(result, WorkResult::Peeked(_))) =>
+            {
+                PROTOCOL_BACKLOGS
+            }
+            SerialMessage::Reply(_, _, BatchReply::HandedBack)
+            | SerialMessage::Piece(..)
+            | SerialMessage::Received { .. } => PROTOCOL_BACKLOGS,
+            SerialMessage::Reply(..) | SerialMessage::Filled(..) => PROTOCOL_CACHES,
+        }
+    }
+
     /// All instructions in it.
     pub(crate) fn instructions(&self) -> Vec<&Instruction> {
         match self {
@@ -210,10 +278,7 @@ impl SerialMessage {
                     .filter_map(|it| if let Work::Program(it) = it { Some(it) } else { None });
                 programs.flat_map(|program| &program.instructions).collect()
             }
-            SerialMessage::Reply(_, _, BatchReply::Ran(results)) => results
-                .iter()
-                .filter_map(|it| if let WorkResult::Blocked(it) = it { it.retry.as_ref() } else { None })
-                .collect(),
+            SerialMessage::Reply(_, _, reply) => reply.instructions().collect(),
             _ => Vec::new(),
         }
     }
@@ -235,4 +300,73 @@ pub enum BatchReply {
     Outdated(BatchId),
     /// This runner is busy with it or with a batch before it, and another answer will follow.
     Working,
+    /// This runner has not committed it, and leaves it to the first one, to which it has lost a commit. Needs protocol 8.
+    HandedBack,
+}
+
+impl BatchReply {
+    /// An estimate of the size of its results.
+    pub fn bytes(&self) -> usize {
+        self.results().iter().map(WorkResult::bytes).sum()
+    }
+
+    /// Its bytes, which are the same as in a message.
+    pub fn encode(&self) -> Bytes {
+        let buffer = Vec::<u8>::with_capacity(self.bytes());
+        postcard::to_io(self, buffer).expect("a vector takes any number of bytes").into()
+    }
+
+    /// The reply that [`BatchReply::encode`] has written, or `None` if `encoded` is invalid.
+    pub fn decode(encoded: &[u8]) -> Option<BatchReply> {
+        let (reply, rest) = postcard::take_from_bytes::<BatchReply>(encoded).ok()?;
+        let is_whole = rest.is_empty() && reply.instructions().all(is_valid);
+        is_whole.then_some(reply)
+    }
+
+    fn results(&self) -> &[WorkResult] {
+        if let BatchReply::Ran(results) = self { results } else { &[] }
+    }
+
+    fn instructions(&self) -> impl Iterator<Item = &Instruction> {
+        let results = self.results().iter();
+        results.filter_map(|it| if let WorkResult::Blocked(it) = it { it.retry.as_ref() } else { None })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_messages_of_release_0_4_are_for_protocol_7() {
+        let (keyspace, id) = (KeyspaceId(1), BatchId::new(Generation(1), 1));
+        let batch = |work| SerialMessage::Batch(Batch::new(keyspace, id, 1, vec![Work::Flush, work]));
+        let reply = |reply| SerialMessage::Reply(keyspace, id, reply);
+        let ran = |result| reply(BatchReply::Ran(vec![WorkResult::Unknown, result]));
+        let old = [batch(Work::Settle(None)), ran(WorkResult::Forgotten), reply(BatchReply::Working)];
+        assert_eq!(old.map(|message| message.protocol_min()), [7; 3]);
+        let new = [
+            batch(Work::Pause(1)),
+            batch(Work::Peek(Vec::new())),
+            ran(WorkResult::Peeked(Vec::new())),
+            reply(BatchReply::HandedBack),
+            SerialMessage::Piece(keyspace, id, Piece::of(1, &"ab".into(), 0..1)),
+            SerialMessage::Received { keyspace, transfer: 1, end: 1 },
+        ];
+        assert_eq!(new.map(|message| message.protocol_min()), [8; 6]);
+    }
+
+    #[test]
+    fn a_reply_is_decoded_only_if_it_is_whole_and_its_instructions_are_valid() {
+        let blocked = |end| {
+            let retry = Some(Instruction::Command("PING".into(), [(0, end)].into()));
+            let blocked = Blocked { retry, ..Blocked::pop(Vec::new(), 0, Reply::Null) };
+            BatchReply::Ran(vec![WorkResult::Blocked(Box::new(blocked))])
+        };
+        let encoded = blocked(4).encode();
+        assert_eq!(BatchReply::decode(&encoded), Some(blocked(4)));
+        assert_eq!(BatchReply::decode(&encoded[..encoded.len() - 1]), None);
+        assert_eq!(BatchReply::decode(&[&encoded[..], &[0]].concat()), None);
+        assert_eq!(BatchReply::decode(&blocked(5).encode()), None);
+    }
 }

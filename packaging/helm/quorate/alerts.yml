@@ -186,6 +186,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: A value was refused for its size within the last 15 minutes. Many cache libraries hide this error, and go on serving the older value."
           action: "Split or compress the values. If the limit is below 8 MiB, `kvctl status` names the member or the setting that lowers it."
+      - alert: QuorateSerialRequestsRefused
+        expr: "quorate_serial_recent_refusals >= 3"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: Requests of a serial keyspace keep exceeding serial_work_bytes_max or serial_time_max. If a library repeats one, its queue may have stopped."
+          action: "Raise the setting that the alert and `kvctl status` name, on all nodes."
       - alert: QuorateCertificateExpired
         expr: "quorate_health_reason{reason=\"certificate-expired\"} == 1"
         for: 0m
@@ -418,6 +426,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Writes are refused because a clock is ahead by more than clock_skew_max."
           action: "Find the node with quorate_peer_clock_ahead_seconds and correct its clock."
+      - alert: QuorateSerialWritesLost
+        expr: "increase(quorate_serial_parts_lost_total[1h]) > 0"
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }}: A serial keyspace has lost part of the writes of a large request, because a majority of their replicas lost their disks."
+          action: "Check the queues and collections of the serial keyspaces, or restore a backup."
       - alert: QuorateGarbage
         expr: "rate(quorate_connections_garbled_total[5m]) > 1"
         for: 5m

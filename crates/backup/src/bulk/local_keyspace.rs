@@ -18,7 +18,7 @@ use crate::clock::wall_ms;
 
 const MEMORY_BYTES_MAX: usize = 32 << 20;
 /// The default of `serial_page_bytes`. Pages of any size can be read.
-const PAGE_BYTES: usize = 2 << 10;
+const PAGE_BYTES: usize = 1 << 10;
 
 /// The records of the keyspace.
 pub struct LocalKeyspace {
@@ -55,6 +55,7 @@ impl LocalKeyspace {
             page_bytes: PAGE_BYTES,
             version: Version::new(Timestamp(0), NodeId(0)),
             flushed: Timestamp(0),
+            allowance: None,
         };
         LocalKeyspace {
             file: SpooledTempFile::new(MEMORY_BYTES_MAX),

@@ -10,8 +10,8 @@ use quorate_wire::{Reply, Writes};
 
 use self::Operation::{Difference, Intersection, Union};
 use super::{
-    Chunks, End, Members, Outcome, REPLY_BYTES_MAX, REPLY_ELEMENT_BYTES, REPLY_TOO_LARGE, at_least,
-    check_reply_size, encode_result, is_one_key, kind_of, member, serial, sets, store, windows, with_score,
+    Chunks, End, Members, Outcome, REPLY_BYTES_MAX, REPLY_TOO_LARGE, at_least, check_reply_within,
+    encode_result, is_one_key, kind_of, member, reply_len_max, serial, sets, store, windows, with_score,
 };
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::budget::Budget;
@@ -21,6 +21,7 @@ use crate::error::Error;
 use crate::spec::Spec;
 use crate::state::KeyState;
 use crate::statement::{Parse, Parsed, Statement};
+use crate::tree::Run;
 
 pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "sdiff" -2 Read READ ALL Set "1.0.0" |args, _| of_sets(args, Difference, "SDIFF on several keys");
@@ -202,14 +203,15 @@ impl<'a> Combination<'a> {
     }
 
     fn union(&self) -> Result<Vec<Element<'a>>, Error> {
-        let (mut union, mut budget) = (Members::of(self.inputs[0].key, []), Budget::new());
+        let key = self.inputs[0].key;
+        let (mut union, mut budget, len_max) = (Members::of(key, []), Budget::new(key), reply_len_max(key));
         for input in &self.inputs {
             for element in input.set.iter() {
                 budget.spend_on_element(element.member)?;
                 let score = zero_if_nan(self.weighted_score(input, element));
                 let total = union.get(element.member).map(|old| self.aggregate.combine(old.score, score));
                 union.insert(Element::scored(element.member, total.unwrap_or(score)));
-                if union.elements().len() > REPLY_BYTES_MAX / REPLY_ELEMENT_BYTES {
+                if union.elements().len() > len_max {
                     return Err(REPLY_TOO_LARGE);
                 }
             }
@@ -219,7 +221,7 @@ impl<'a> Combination<'a> {
 
     /// The members of the first input that all others have, or for a difference that none has.
     fn filter(&self) -> Result<Vec<Element<'a>>, Error> {
-        let (first, mut result, mut budget) = (&self.inputs[0], Vec::new(), Budget::new());
+        let (first, mut result, mut budget) = (&self.inputs[0], Vec::new(), Budget::new(self.inputs[0].key));
         for (_, window) in windows(first.set, End::Front, first.set.len()) {
             let weigh =
                 |it: Element<'a>| Element::scored(it.member, zero_if_nan(self.weighted_score(first, it)));
@@ -256,8 +258,8 @@ fn parse_limit(args: &Args<'_>, at: usize) -> Result<usize, &'static str> {
     Ok(if limit == 0 { usize::MAX } else { limit })
 }
 
-fn members(result: Vec<Element<'_>>) -> Result<Vec<Reply>, Error> {
-    check_reply_size(result.iter().map(|element| element.member.len()))?;
+fn members(result: Vec<Element<'_>>, run: &Run) -> Result<Vec<Reply>, Error> {
+    check_reply_within(run.bytes_max(REPLY_BYTES_MAX), result.iter().map(|element| element.member.len()))?;
     Ok(result.into_iter().map(member).collect())
 }
 
@@ -268,13 +270,14 @@ fn of_sets(args: &Args<'_>, operation: Operation, on_several_keys: &'static str)
     }
     let (keys, args) = (1..args.len(), args.owned());
     Ok(Statement::across(on_several_keys, Writes::Never, move |database| {
+        let run = database.run.clone();
         let result = Combination::load(&args.args(), keys.clone(), database, operation, Set)?.result()?;
-        Ok(Reply::Set(members(result)?))
+        Ok(Reply::Set(members(result, &run)?))
     }))
 }
 
 fn store_set(args: &Args<'_>, database: &mut Database, operation: Operation) -> Outcome {
-    let bytes_max = database.key(args.at(1))?.value_bytes_max;
+    let bytes_max = database.key(args.at(1))?.result_bytes_max();
     let result = Combination::load(args, 2..args.len(), database, operation, Set)?.result()?;
     let result = encode_result(Set, result, bytes_max);
     store(database.key(args.at(1))?, result)
@@ -300,16 +303,18 @@ fn of_sorted_sets(args: &Args<'_>, operation: Operation, wanted: Wanted) -> Pars
     let count = usize::try_from(count).ok().filter(|count| *count <= args.len() - first);
     let end = first + count.ok_or(SYNTAX_ERROR)?;
     serial(args, writes, move |args, database| {
-        let mut wanted = wanted;
-        let bytes_max = if wanted == Wanted::Stored { database.key(args.at(1))?.value_bytes_max } else { 0 };
+        let (mut wanted, run) = (wanted, database.run.clone());
+        let bytes_max =
+            if wanted == Wanted::Stored { database.key(args.at(1))?.result_bytes_max() } else { 0 };
         let mut combination = Combination::load(args, first..end, database, operation, SortedSet)?;
         combination.parse_options(args, end, &mut wanted)?;
         let result = combination.result()?;
         match wanted {
             Wanted::Count => Ok(Reply::count(result.len())),
-            Wanted::Members => Ok(Reply::Array(members(result)?)),
+            Wanted::Members => Ok(Reply::Array(members(result, &run)?)),
             Wanted::MembersAndScores => {
-                check_reply_size(result.iter().flat_map(|element| [element.member.len(), 0]))?;
+                let lengths = result.iter().flat_map(|element| [element.member.len(), 0]);
+                check_reply_within(run.bytes_max(REPLY_BYTES_MAX), lengths)?;
                 Ok(Reply::Pairs(result.into_iter().map(with_score).collect()))
             }
             Wanted::Stored => {

@@ -7,15 +7,12 @@ use quorate_types::collection::{Element, Kind};
 use quorate_wire::Reply;
 
 use super::{
-    Chunks, Outcome, REPLY_BYTES_MAX, REPLY_ELEMENT_BYTES, REPLY_TOO_LARGE, check_reply_size, magnitude,
-    member, signed_count, with_score, with_value,
+    Chunks, Outcome, REPLY_TOO_LARGE, check_reply_of, magnitude, member, reply_len_max, signed_count,
+    with_score, with_value,
 };
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::error::Error;
 use crate::state::KeyState;
-
-/// The most elements that a reply can have.
-const CHOSEN_MAX: usize = REPLY_BYTES_MAX / REPLY_ELEMENT_BYTES;
 
 /// `HRANDFIELD`, `SRANDMEMBER` and `ZRANDMEMBER`.
 pub(super) fn members(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
@@ -39,7 +36,7 @@ pub(super) fn members(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
     let chosen = if count < 0 {
         let chosen = repeating(key, magnitude(count), collection)?;
         let values = chosen.iter().filter(|_| wants_pairs).map(|element| element.value.len());
-        check_reply_size(chosen.iter().map(|element| element.member.len()).chain(values))?;
+        check_reply_of(key, chosen.iter().map(|element| element.member.len()).chain(values))?;
         chosen.into_iter()
     } else {
         distinct(key, magnitude(count), collection).into_iter()
@@ -55,7 +52,7 @@ fn repeating<'a>(key: &KeyState, count: usize, collection: &'a Chunks) -> Result
     if collection.is_empty() {
         return Ok(Vec::new());
     }
-    if count > CHOSEN_MAX {
+    if count > reply_len_max(key) {
         return Err(REPLY_TOO_LARGE);
     }
     let positions = (0..count).map(|_| below(key, collection.len()));
@@ -70,7 +67,7 @@ fn repeating<'a>(key: &KeyState, count: usize, collection: &'a Chunks) -> Result
 pub(super) fn distinct<'a>(key: &KeyState, count: usize, collection: &'a Chunks) -> Vec<Element<'a>> {
     let len = collection.len();
     if let Chunks::Large(large) = collection
-        && count.min(len) > CHOSEN_MAX
+        && count.min(len) > reply_len_max(key)
     {
         large.refuse(REPLY_TOO_LARGE);
         return Vec::new();

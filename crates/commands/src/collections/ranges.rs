@@ -12,6 +12,7 @@ use crate::database::Database;
 use crate::err;
 use crate::error::Error;
 use crate::state::KeyState;
+use crate::tree::Direction;
 
 /// What the bounds of a range are compared with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,7 +116,7 @@ pub(super) fn get(args: &Args<'_>, key: &KeyState, implied: Option<(By, End)>) -
 pub(super) fn copy(args: &Args<'_>, database: &mut Database) -> Outcome {
     let source = database.keys(args.upto(3).skip(1).iter())?[1];
     let Selection { set, positions, .. } = select(&args.skip(1), source, None, None)?;
-    let result = encode_result(SortedSet, set.slice(positions), source.value_bytes_max);
+    let result = encode_result(SortedSet, set.slice(positions), source.result_bytes_max());
     store(database.key(args.at(1))?, result)
 }
 
@@ -163,6 +164,10 @@ fn select<'a>(
         return Err(err!("{SYNTAX_ERROR}, WITHSCORES not supported in combination with BYLEX"));
     }
     let (set, mut positions) = locate(args, key, by, from)?;
+    // Schedulers ask in this way for the first of the jobs that are due.
+    if by == By::Score && from == End::Front && positions.start == 0 {
+        set.note_backlog(positions.clone(), Direction::Forward);
+    }
     if by != By::Rank {
         let page = from.locate(page(offset, count, positions.len()), positions.len());
         positions = positions.start + page.start..positions.start + page.end;

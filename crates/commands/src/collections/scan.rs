@@ -22,7 +22,7 @@ pub(super) fn matching(args: &Args<'_>, key: &KeyState, kind: Kind) -> Outcome {
     let collection = key.collection(kind)?;
     let Options { pattern, omits_values, count } =
         if collection.is_empty() { Options::default() } else { Options::parse(args, kind)? };
-    let (mut found, mut steps) = (Vec::new(), glob::STEPS_MAX);
+    let (mut found, mut steps) = (Vec::new(), key.work_max(glob::STEPS_MAX));
     let ((part, cursor), flat_len) = match collection {
         Chunks::Large(large) => {
             (large.scan(args.text(2).parse().unwrap_or(0), count.unwrap_or(DEFAULT_COUNT)), 0)

@@ -37,6 +37,7 @@ impl Keyspace {
             page_bytes: 2_048,
             version,
             flushed: Timestamp(0),
+            allowance: None,
         };
         let mut database = Database::new(Arc::new(self.clone()), conditions);
         let instruction = line.split(' ').collect::<OwnedArgs>().args().to_instruction();

@@ -7,7 +7,7 @@ use quorate_types::collection::{Element, Kind};
 use quorate_wire::{Reply, Writes};
 
 use super::ranges::{lenient_float, page};
-use super::{End, Outcome, check_reply_size, encode_result, kind_of, member, store};
+use super::{End, Outcome, check_reply_of, encode_result, kind_of, member, store};
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::budget::Budget;
 use crate::database::Database;
@@ -90,7 +90,7 @@ impl Sort {
         let elements = self.candidates(key)?;
         let order = self.order(&elements, |at| Some(elements[at].member))?;
         let repeated = order.iter().flat_map(|at| std::iter::repeat_n(elements[*at], self.gets.len()));
-        check_reply_size(repeated.clone().map(|element| element.member.len()))?;
+        check_reply_of(key, repeated.clone().map(|element| element.member.len()))?;
         Ok(Reply::Array(repeated.map(member).collect()))
     }
 
@@ -98,7 +98,7 @@ impl Sort {
         self.destination.as_ref().map(|name| database.key(name)).transpose()?;
         let copy = |element: &Element<'_>| Bytes::copy_from_slice(element.member);
         let members: Vec<_> = self.candidates(database.key(name)?)?.iter().map(copy).collect();
-        let mut budget = Budget::new();
+        let mut budget = Budget::new(database.key(name)?);
         let mut look_up = |pattern, at: usize| look_up(database, pattern, &members[at], &mut budget);
         let by = self.by.clone().filter(|_| !self.keeps_order).unwrap_or(ITSELF.into());
         let weights = (0..members.len()).map(|at| look_up(&by, at)).collect::<Result<Vec<_>, _>>()?;
@@ -111,7 +111,7 @@ impl Sort {
         };
         let key = database.key(destination)?;
         let stored = result.iter().map(|part| Element::new(part.as_deref().unwrap_or_default()));
-        store(key, encode_result(Kind::List, stored, key.value_bytes_max))
+        store(key, encode_result(Kind::List, stored, key.result_bytes_max()))
     }
 
     /// The positions among `len` that `LIMIT` selects.

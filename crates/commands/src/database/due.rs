@@ -16,11 +16,14 @@ use quorate_wire::ExpiryRequest;
 use super::Database;
 use crate::chunks::Chunks;
 use crate::members::Members;
+use crate::records::Conditions;
 use crate::state::KeyState;
 use crate::tree::{Due, Inner, PageChanges, Subtree, due_key};
 
 /// About the most pages that one call of [`Database::free_due`] deletes.
 const FREED_PAGES_MAX: usize = 256;
+/// It deletes at most one page for this many bytes of the journal, so that its commit fits even into a small one.
+const JOURNAL_BYTES_PER_PAGE: usize = 512;
 /// What an inner page or a key counts among those, at least. It is counted before the record is known.
 const READ_WEIGHT: usize = 16;
 /// A run that has dropped no more leaves than this deletes them itself.
@@ -51,10 +54,12 @@ impl Cleanup {
 impl Database {
     /// Frees some pages of deleted and expired collections. Returns when more may be due, in milliseconds since 1970.
     pub fn free_due(&mut self) -> Option<u64> {
-        let (due, wall_ms, mut left) = (self.load_due(), self.run.conditions.wall_ms, FREED_PAGES_MAX);
+        let Conditions { wall_ms, value_bytes_max, .. } = self.run.conditions;
+        let pages_max = (value_bytes_max as usize / JOURNAL_BYTES_PER_PAGE).clamp(1, FREED_PAGES_MAX);
+        let (due, mut left) = (self.load_due(), pages_max);
         for entry in due.iter() {
             let at_ms = entry.score as u64;
-            if at_ms > wall_ms && left == FREED_PAGES_MAX {
+            if at_ms > wall_ms && left == pages_max {
                 return Some(at_ms);
             } else if at_ms > wall_ms || left == 0 {
                 break;
@@ -118,7 +123,7 @@ impl Database {
 
     /// The stored entries. An invalid value counts as empty.
     fn load_due(&mut self) -> Chunks {
-        let mut key = self.load(&due_key());
+        let (_, mut key) = self.load(due_key());
         let is_valid = key.collection(Kind::SortedSet).is_ok();
         key.chunks.take().filter(|_| is_valid).map_or_else(empty_due, |due| *due)
     }

@@ -11,24 +11,65 @@ use super::{Database, Finished, Stored};
 use crate::chunks::Chunks;
 use crate::state::KeyState;
 use crate::tree::{Large, PageId, due_key, is_due_key};
+use crate::usage::Usage;
 
 /// A collection becomes a tree above the size of this many pages, and a plain value again at one. The distance keeps it from
 /// changing back and forth.
 const FLAT_PAGES_MAX: usize = 4;
+/// With pages of at least [`USUAL_PAGE_BYTES_MIN`], a collection stays one value at least up to this size. Clients can see the
+/// difference, for example in the order of a hash. Smaller pages are for tests, which need trees of few elements.
+const FLAT_BYTES_MIN: usize = 8 << 10;
+const USUAL_PAGE_BYTES_MIN: usize = 1 << 10;
+/// What a script may add on a full node if it begins by draining. A worker pops a job and notes it as reserved in one script.
+const DRAINING_GROWTH_BYTES_MAX: usize = 64 << 10;
+
+impl KeyState {
+    /// Its collection as a tree, if that has become too large for one value.
+    pub(super) fn divide(&mut self) -> Option<Large> {
+        let blank = self.blank.as_ref()?;
+        let page_bytes = blank.run.conditions.page_bytes;
+        let bytes_min = if page_bytes >= USUAL_PAGE_BYTES_MIN { FLAT_BYTES_MIN } else { 0 };
+        let bytes_max = page_bytes.saturating_mul(FLAT_PAGES_MAX).max(bytes_min);
+        let value = self.value.as_ref().filter(|value| value.len() > bytes_max)?;
+        let flat = Collection::parse(value).ok()?.filter(|flat| flat.len() > 1)?;
+        // The value is copied twice: first as a whole, and then into its pages. After that, only the pages remain.
+        let counted = std::mem::take(&mut self.counted_bytes);
+        blank.run.count(|usage| {
+            usage.end_command();
+            usage.written_values -= counted;
+            usage.add_copy(flat.len(), 2 * value.len());
+        });
+        Some(Large::build(blank, Some(flat.kind()), flat))
+    }
+}
 
 impl Database {
     /// Ends the run.
     pub fn finish(mut self) -> Finished {
         let mut finished = Finished::default();
         if self.run.progress().failure().is_none() {
+            self.run.count(Usage::end_command);
             self.collect_writes(&mut finished);
         }
-        let progress = self.run.progress();
+        let mut progress = self.run.progress();
         if let Some(error) = progress.failure() {
             (finished, self.blocked) = (Finished { refusal: Some(error), ..Finished::default() }, None);
         }
         self.guessed.extend(progress.guessed.iter().map(|id| Bytes::copy_from_slice(&id.key())));
-        Finished { guessed: self.guessed, new_pages: progress.new_pages, blocked: self.blocked, ..finished }
+        let mut ahead = std::mem::take(&mut progress.ahead);
+        if !ahead.is_empty() {
+            let mut seen: BTreeSet<_> = self.guessed.iter().cloned().collect();
+            ahead.retain(|key| seen.insert(key.clone()));
+        }
+        Finished {
+            guessed: self.guessed,
+            ahead,
+            new_pages: progress.new_pages,
+            blocked: self.blocked,
+            is_too_large: progress.is_too_large,
+            expired_ms: self.expired_ms.get(),
+            ..finished
+        }
     }
 
     fn collect_writes(&mut self, finished: &mut Finished) {
@@ -63,7 +104,7 @@ impl Database {
         key.end_sequence();
         let large = match key.chunks.take().map(|chunks| *chunks) {
             Some(Chunks::Large(large)) => Some(*large),
-            _ => self.divide(key),
+            _ => key.divide(),
         };
         let (mut value, mut expires_at_ms) = (key.value.take(), key.expires_at_ms);
         if let Some(large) = large {
@@ -73,17 +114,9 @@ impl Database {
         } else if value.as_deref().and_then(Head::parse).is_some() {
             // Only `KV.LOAD` may write a head as it is. Here it would share its pages with another key.
             self.run
-                .progress()
                 .refuse("the value is not a valid collection; nothing was written. DEL still works".into());
         }
         Stored { value, expires_at_ms, version: Some(self.run.conditions.version) }
-    }
-
-    /// The collection in `key` as a tree, if it has become too large for one value.
-    fn divide(&self, key: &KeyState) -> Option<Large> {
-        let bytes_max = self.run.conditions.page_bytes.saturating_mul(FLAT_PAGES_MAX);
-        let flat = Collection::parse(key.value.as_ref().filter(|value| value.len() > bytes_max)?).ok()??;
-        Some(Large::build(key.blank.as_ref().filter(|_| flat.len() > 1)?, Some(flat.kind()), flat))
     }
 
     /// Notes what must be freed, now or later, because the key `name` becomes `new`. `kept` are the keys whose stored pages are
@@ -111,6 +144,6 @@ impl Database {
             before += self.run.records.get(name).map_or(0, bytes);
             after += bytes(new);
         }
-        after > before
+        after > before + if self.has_drained { DRAINING_GROWTH_BYTES_MAX } else { 0 }
     }
 }

@@ -4,6 +4,7 @@
 //! reserved key stands for it, and the run is repeated when the scan has ended.
 
 use std::collections::BTreeSet;
+use std::ops::Bound::{Included, Unbounded};
 
 use bytes::Bytes;
 use quorate_types::internal::Limit;
@@ -11,13 +12,20 @@ use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_wire::Reply;
 
 use super::Database;
+use crate::allowance::Allowance;
 use crate::args::{Args, wrong_arity};
 use crate::error::Error;
 use crate::glob::{self, PATTERN_TOO_SLOW};
+use crate::usage::RECORD_BYTES;
 
-/// The most keys that may begin as the pattern does.
-pub const LISTED_KEYS_MAX: usize = 10_000;
+/// The limit `serial_keys_listed_max`, for small runs.
+const LISTED_KEYS_MAX: usize = 10_000;
 const TAG: u8 = b'l';
+
+/// The most keys that may begin as the pattern of `KEYS` does.
+pub fn listed_keys_max(allowance: Option<Allowance>) -> usize {
+    allowance.map_or(0, |allowance| allowance.bytes / RECORD_BYTES).max(LISTED_KEYS_MAX)
+}
 
 /// If the guess `key` stands for all keys with a prefix: that prefix.
 pub fn listed_prefix(key: &Bytes) -> Option<Bytes> {
@@ -31,15 +39,16 @@ impl Database {
         if args.len() != 2 {
             return Err(wrong_arity("keys"));
         }
-        let (pattern, mut steps) = (args.at(1), glob::STEPS_MAX);
+        let (pattern, mut steps) = (args.at(1), self.run.work_max(glob::STEPS_MAX));
         let prefix = glob::literal_prefix(pattern);
         let stored = self.run.records.keys_with_prefix(prefix).unwrap_or_else(|| {
             self.guessed.push([&RESERVED_KEY_PREFIX[..], &[TAG], prefix].concat().into());
             Vec::new()
         });
-        let used = self.keys.keys().filter(|name| name.starts_with(prefix)).cloned();
+        let used = self.keys.range::<[u8], _>((Included(prefix), Unbounded)).map(|(name, _)| name);
+        let used = used.take_while(|name| name.starts_with(prefix)).cloned();
         let names: BTreeSet<Bytes> = used.chain(stored).collect();
-        if names.len() > LISTED_KEYS_MAX {
+        if names.len() > listed_keys_max(self.run.conditions.allowance) {
             return Err(Error::exceeds(
                 Limit::SerialKeysListed,
                 format!(

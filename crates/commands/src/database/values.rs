@@ -4,10 +4,11 @@ use bytes::Bytes;
 use quorate_types::collection::Collection;
 use quorate_wire::{ExpiryRequest, Reply};
 
-use super::{Database, Stored, check_name};
+use super::{Database, STOPPED, Stored, check_name};
 use crate::args::{Args, wrong_arity};
 use crate::error::{Code, Error};
 use crate::tree::{Large, PageId, is_due_key};
+use crate::usage::writes_too_much;
 
 /// How far the id of a loaded page may be ahead of the clock. All later versions must be above it.
 const PAGE_AHEAD_MS_MAX: u64 = 60_000;
@@ -38,10 +39,13 @@ impl Database {
             self.key(to)?.write(value, expiry);
             return Ok(());
         };
-        let (kind, flat) = (large.kind, large.flatten(run.conditions.value_bytes_max as usize));
-        let elements = flat.as_deref().and_then(|flat| Collection::parse_header(flat).ok()?);
-        let target = self.key(to)?;
-        let (elements, blank) = elements.zip(target.blank.as_deref()).ok_or_else(|| run.writes_too_much())?;
+        let (kind, flat) = (large.kind, large.flatten(source.result_bytes_max()));
+        self.check_failure().map_err(|_| STOPPED)?;
+        let flat = flat.unwrap_or_default();
+        let (elements, target) = (Collection::parse_header(&flat).ok().flatten(), self.key(to)?);
+        let (elements, blank) =
+            elements.zip(target.blank.as_deref()).ok_or_else(|| writes_too_much(&run.conditions))?;
+        run.count(|usage| usage.add_copy(elements.len(), 2 * flat.len()));
         target.write_large(Large::build(blank, kind, elements), expiry);
         Ok(())
     }
@@ -65,7 +69,7 @@ impl Database {
             _ => {}
         }
         if value.len() > conditions.value_bytes_max as usize {
-            return Err(self.run.writes_too_much());
+            return Err(writes_too_much(&conditions));
         }
         let (value, expires_at_ms) =
             (Some(Bytes::copy_from_slice(value)), Some(at_ms).filter(|at_ms| *at_ms > 0));

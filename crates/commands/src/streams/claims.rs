@@ -38,10 +38,11 @@ struct Claim<'a> {
 }
 
 impl<'a> Claim<'a> {
-    fn new(args: &Args<'a>, now_ms: u64) -> Result<Claim<'a>, Error> {
+    fn new(args: &Args<'a>, database: &Database) -> Result<Claim<'a>, Error> {
         let (group, consumer) = (name(args, 2)?, name(args, 3)?);
         let min_idle_ms = at_least_zero(number(args, 4, "min-idle-time")?);
-        Ok(Claim { group, consumer, now_ms, min_idle_ms, ..Claim::default() })
+        let (now_ms, budget) = (now_ms(database), Budget::new(&database.run));
+        Ok(Claim { group, consumer, now_ms, min_idle_ms, budget, ..Claim::default() })
     }
 
     /// Parses the options of `XCLAIM` from argument `from` on, and returns its `LASTID`.
@@ -113,7 +114,7 @@ fn number(args: &Args<'_>, at: usize, what: &str) -> Result<i64, Error> {
 /// `XCLAIM`.
 pub(super) fn claim_named(args: &Args<'_>, database: &mut Database) -> Outcome {
     let group = existing_group(args, database)?;
-    let mut claim = Claim::new(args, now_ms(database))?;
+    let mut claim = Claim::new(args, database)?;
     let ids: Vec<_> = args.skip(5).iter().map_while(|id| Id::parse(id).ok()).collect();
     let last_id = claim.parse_options(args, 5 + ids.len())?;
     change(database, args.at(1), |stream| {
@@ -128,7 +129,7 @@ pub(super) fn claim_named(args: &Args<'_>, database: &mut Database) -> Outcome {
 
 /// `XAUTOCLAIM`.
 pub(super) fn claim_idle(args: &Args<'_>, database: &mut Database) -> Outcome {
-    let mut claim = Claim::new(args, now_ms(database))?;
+    let mut claim = Claim::new(args, database)?;
     let (start, mut count, mut rest) = (Id::parse_start(args.at(5))?, DEFAULT_COUNT, 6..args.len());
     while let Some(at) = rest.next() {
         if args.is(at, "COUNT") && rest.next().is_some() {

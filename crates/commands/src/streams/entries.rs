@@ -208,7 +208,7 @@ pub(super) fn range(args: &Args<'_>, database: &mut Database) -> Outcome {
         return Ok(Reply::NullArray);
     }
     let positions = if is_reversed { last } else { first }(stream.entry_positions(ids), count);
-    let mut reply = Budget::default().array(stream.entries(positions).map(Entry::reply))?;
+    let mut reply = Budget::new(&stream.0.run).array(stream.entries(positions).map(Entry::reply))?;
     if is_reversed && let Reply::Array(entries) = &mut reply {
         entries.reverse();
     }

@@ -151,7 +151,8 @@ fn create_consumer(args: &Args<'_>, database: &mut Database) -> Outcome {
 fn delete_consumer(args: &Args<'_>, database: &mut Database) -> Outcome {
     let consumer = name(args, 4)?;
     change_group(args, database, |stream, group| {
-        stream.remove_consumer(group, consumer, &mut Budget::default()).map(Reply::count)
+        let mut budget = Budget::new(&stream.0.run);
+        stream.remove_consumer(group, consumer, &mut budget).map(Reply::count)
     })
 }
 

@@ -49,7 +49,7 @@ fn consumers(args: &Args<'_>, database: &mut Database) -> Outcome {
     let stream = existing(args, database)?;
     stream.group(group).ok_or_else(|| no_group(args))?;
     let since = |at_ms| Reply::count(now_ms.saturating_sub(at_ms));
-    Budget::default().array(stream.consumers(group).map(|(consumer, times)| {
+    Budget::new(&stream.0.run).array(stream.consumers(group).map(|(consumer, times)| {
         map([
             ("name", bulk(consumer)),
             ("pending", Reply::count(stream.pending_positions(group, Some(consumer), Id::ALL).len())),
@@ -62,7 +62,7 @@ fn consumers(args: &Args<'_>, database: &mut Database) -> Outcome {
 fn groups(args: &Args<'_>, database: &mut Database) -> Outcome {
     let stream = existing(args, database)?;
     let counters = Counters::of(&stream);
-    Budget::default().array(stream.groups().map(|(group, progress)| {
+    Budget::new(&stream.0.run).array(stream.groups().map(|(group, progress)| {
         let fields = [
             ("name", bulk(group)),
             ("consumers", Reply::count(stream.consumer_count(group))),
@@ -102,7 +102,8 @@ fn stream(args: &Args<'_>, database: &mut Database) -> Outcome {
     ];
     fields.extend(PRODUCER_FIELDS.map(|name| (name, ZERO)));
     if let Some(count) = count {
-        fields.extend(Full { stream: &stream, counters, count, budget: Budget::default() }.fields()?);
+        fields
+            .extend(Full { stream: &stream, counters, count, budget: Budget::new(&stream.0.run) }.fields()?);
     } else {
         fields.extend([
             ("groups", Reply::count(stream.group_count())),

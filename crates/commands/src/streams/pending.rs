@@ -41,10 +41,12 @@ pub(super) fn list(args: &Args<'_>, database: &mut Database) -> Outcome {
     let positions = stream.pending_positions(group, consumer, ids);
     let pending = stream.pending(group, if min_idle_ms == 0 { first(positions, count) } else { positions });
     let idle = pending.filter(|(_, delivery)| delivery.idle_ms(now_ms) >= min_idle_ms);
-    Budget::default().array(idle.take(count.try_into().unwrap_or(usize::MAX)).map(|(id, delivery)| {
-        let [idle_ms, count] = [delivery.idle_ms(now_ms), delivery.count].map(Reply::count);
-        Reply::Array(vec![id.reply(), bulk(delivery.consumer), idle_ms, count])
-    }))
+    Budget::new(&stream.0.run).array(idle.take(count.try_into().unwrap_or(usize::MAX)).map(
+        |(id, delivery)| {
+            let [idle_ms, count] = [delivery.idle_ms(now_ms), delivery.count].map(Reply::count);
+            Reply::Array(vec![id.reply(), bulk(delivery.consumer), idle_ms, count])
+        },
+    ))
 }
 
 fn summary(stream: &Stream<&SortedMap>, group: &[u8]) -> Outcome {
@@ -57,6 +59,6 @@ fn summary(stream: &Stream<&SortedMap>, group: &[u8]) -> Outcome {
         let count = stream.pending_positions(group, Some(consumer), Id::ALL).len();
         (count > 0).then(|| Reply::Array(vec![bulk(consumer), Reply::Bulk(count.to_string().into())]))
     });
-    let counts = Budget::default().array(counts)?;
+    let counts = Budget::new(&stream.0.run).array(counts)?;
     Ok(Reply::Array(vec![Reply::count(all.len()), id_at(first(all.clone(), 1)), id_at(last(all, 1)), counts]))
 }

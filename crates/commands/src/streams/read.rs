@@ -1,5 +1,7 @@
 //! `XREAD` and `XREADGROUP`.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use quorate_wire::{Blocked, Reply, Writes};
 
@@ -14,11 +16,43 @@ use crate::database::Database;
 use crate::err;
 use crate::error::Error;
 use crate::statement::{Context, Parsed, Statement};
-use crate::tree::SortedMap;
+use crate::tree::{Direction, SortedMap};
+use crate::usage::RESULT_BYTES_MAX;
 
 /// A consumer that finds nothing is noted as seen only this often. Each write of a stream wakes its waiters, so otherwise they
 /// would wake each other without end.
 const SEEN_INTERVAL_MS: u64 = 1_000;
+/// The size of the entries that a read without `COUNT` returns at most. The rest of a reply is for the names of the streams.
+const PORTION_BYTES_MAX: usize = RESULT_BYTES_MAX - (64 << 10);
+/// About what a pending entry takes in pages, besides twice the names of its group and consumer.
+const PENDING_BYTES: usize = 64;
+
+/// Ends a read without `COUNT` before it is too large for a small run. Its client asks again, and gets the following entries.
+struct Portion {
+    bytes_left: usize,
+    entries_left: usize,
+}
+
+impl Portion {
+    /// The portion of a command that may note at most `entries_max` deliveries.
+    fn new(options: Options, entries_max: usize) -> Portion {
+        if options.count == u64::MAX {
+            Portion { bytes_left: PORTION_BYTES_MAX, entries_left: entries_max }
+        } else {
+            Portion { bytes_left: usize::MAX, entries_left: usize::MAX }
+        }
+    }
+
+    /// Whether `entry` may follow the `earlier` ones of its stream. The first always may, because a stream without entries in the reply
+    /// would seem to have none left.
+    fn admits(&mut self, entry: &Reply, earlier: &[Reply]) -> bool {
+        let bytes = size_of::<Reply>() + entry.bytes();
+        let has_room = bytes <= self.bytes_left && self.entries_left > 0;
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+        self.entries_left = self.entries_left.saturating_sub(1);
+        has_room || earlier.is_empty()
+    }
+}
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Options {
@@ -98,6 +132,13 @@ impl Options {
         starts.into_iter().collect()
     }
 
+    /// The positions of the entries of `stream` that follow `id`, as far as `COUNT` allows.
+    fn positions_after(&self, stream: &Stream<&SortedMap>, id: Id) -> Range<usize> {
+        let positions = stream.entry_positions(id.later());
+        stream.0.note_backlog(positions.clone(), Direction::Forward);
+        first(positions, self.count)
+    }
+
     /// What the command waits for if it finds nothing.
     fn blocked(&self, args: &Args<'_>) -> Option<Blocked> {
         let timeout_ms = self.timeout_ms?;
@@ -135,13 +176,21 @@ fn read(args: &Args<'_>, options: Options, database: &mut Database) -> Outcome {
         )),
         _ => Ok(Id::parse(id)?),
     })?;
-    let (mut found, mut budget) = (Vec::new(), Budget::default());
+    let (mut found, mut budget) = (Vec::new(), Budget::new(&database.run));
+    let mut portion = Portion::new(options, usize::MAX);
     for (key, id) in options.keys(args).zip(&ids) {
         let stream = open(database, key)?;
-        let positions = first(stream.entry_positions(id.later()), options.count);
-        if !positions.is_empty() {
-            found.push((bulk(key), budget.array(stream.entries(positions).map(Entry::reply))?));
+        let (positions, mut entries) = (options.positions_after(&stream, *id), Vec::new());
+        if positions.is_empty() {
+            continue;
         }
+        for entry in stream.entries(positions).map(Entry::reply) {
+            if !portion.admits(&entry, &entries) {
+                break;
+            }
+            entries.push(budget.admit(entry)?);
+        }
+        found.push((bulk(key), Reply::Array(entries)));
     }
     if !found.is_empty() {
         return Ok(Reply::Pairs(found));
@@ -173,7 +222,11 @@ fn read_as_consumer(args: &Args<'_>, options: Options, group_at: usize, database
         )),
         _ => Ok(Id::parse(id)?),
     })?;
-    let mut reader = Reader { group, consumer, now_ms: now_ms(database), options, budget: Budget::default() };
+    // A commit takes three quarters of a value, and pages have an overhead too.
+    let write_bytes_max = database.run.conditions.value_bytes_max as usize / 2;
+    let pending_max = write_bytes_max / (PENDING_BYTES + 2 * (group.len() + consumer.len()));
+    let (budget, portion) = (Budget::new(&database.run), Portion::new(options, pending_max));
+    let mut reader = Reader { group, consumer, now_ms: now_ms(database), options, budget, portion };
     let mut found = Vec::new();
     for (key, id) in options.keys(args).zip(ids) {
         let entries = change(database, key, |stream| reader.read(stream, id))?;
@@ -195,6 +248,7 @@ struct Reader<'a> {
     now_ms: u64,
     options: Options,
     budget: Budget,
+    portion: Portion,
 }
 
 impl Reader<'_> {
@@ -213,11 +267,16 @@ impl Reader<'_> {
 
     fn deliver_new(&mut self, stream: &mut Stream<&mut SortedMap>) -> Result<Vec<Reply>, Error> {
         let Some(progress) = stream.group(self.group) else { return Ok(Vec::new()) };
-        let positions = first(stream.entry_positions(progress.last_delivered_id.later()), self.options.count);
-        let count = positions.len();
-        let entries =
-            stream.entries(positions).map(|entry| Ok((entry.id, self.budget.admit(entry.reply())?)));
-        let (ids, entries): (Vec<_>, Vec<_>) = entries.collect::<Result<_, Error>>()?;
+        let positions = self.options.positions_after(&Stream(&*stream.0), progress.last_delivered_id);
+        let (mut count, mut ids, mut entries) = (positions.len(), Vec::new(), Vec::new());
+        for (id, entry) in stream.entries(positions).map(|entry| (entry.id, entry.reply())) {
+            if !self.portion.admits(&entry, &entries) {
+                count = ids.len();
+                break;
+            }
+            ids.push(id);
+            entries.push(self.budget.admit(entry)?);
+        }
         // If a page is unread, the run is discarded, so its writes would be wasted.
         if count == 0 || ids.len() < count {
             return Ok(entries);
@@ -235,9 +294,12 @@ impl Reader<'_> {
         let (mut entries, mut counts) = (Vec::new(), Vec::new());
         for (id, delivery) in stream.pending(self.group, first(positions, self.options.count)) {
             let entry = stream.entry(id);
+            let reply = entry.map_or_else(|| Reply::Array(vec![id.reply(), Reply::NullArray]), Entry::reply);
+            if !self.portion.admits(&reply, &entries) {
+                break;
+            }
             counts.extend(entry.map(|_| (id, delivery.count.saturating_add(1))));
-            let deleted = || Reply::Array(vec![id.reply(), Reply::NullArray]);
-            entries.push(self.budget.admit(entry.map_or_else(deleted, Entry::reply))?);
+            entries.push(self.budget.admit(reply)?);
         }
         counts.into_iter().try_for_each(|(id, count)| self.note_delivery(stream, id, count))?;
         Ok(entries)

@@ -94,7 +94,7 @@ impl Policy {
 /// `XDELEX`.
 pub(super) fn delete_each(args: &Args<'_>, database: &mut Database) -> Outcome {
     change(database, args.at(1), |stream| {
-        let ((policy, ids), mut budget) = (Policy::parse(args, 2)?, Budget::default());
+        let ((policy, ids), mut budget) = (Policy::parse(args, 2)?, Budget::new(&stream.0.run));
         if !stream.exists() {
             return Ok(Reply::Array(vec![NOT_FOUND; ids.len()]));
         }
@@ -112,7 +112,7 @@ pub(super) fn delete_each(args: &Args<'_>, database: &mut Database) -> Outcome {
 pub(super) fn acknowledge_and_delete(args: &Args<'_>, database: &mut Database) -> Outcome {
     let group = name(args, 2)?;
     change(database, args.at(1), |stream| {
-        let ((policy, ids), mut budget) = (Policy::parse(args, 3)?, Budget::default());
+        let ((policy, ids), mut budget) = (Policy::parse(args, 3)?, Budget::new(&stream.0.run));
         if stream.group(group).is_none() {
             return Ok(Reply::Array(vec![NOT_FOUND; ids.len()]));
         }

@@ -60,6 +60,7 @@ impl Keyspace {
             page_bytes: 256,
             version: Version { timestamp: Timestamp(self.requests), node: NodeId(0) },
             flushed: Timestamp(0),
+            allowance: None,
         };
         let program = Program {
             instructions: vec![words(line).args().to_instruction()],

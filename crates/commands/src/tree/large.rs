@@ -8,7 +8,8 @@ use quorate_types::collection::{Builder, Collection, Element, Kind, has_mark};
 use quorate_types::internal::Head;
 
 use super::inner::separator;
-use super::{PageId, SortedMap, Subtree, Tree};
+use super::{PageId, Purpose, SortedMap, Subtree, Tree};
+use crate::elements::Elements;
 use crate::error::Error;
 
 /// What has happened to pages in a run.
@@ -28,7 +29,7 @@ pub struct Large {
     /// The elements in their order. Unlike a small hash, a large one is ordered by its fields.
     pub(crate) elements: Tree,
     /// For a sorted set, the score of each member.
-    scores: Option<SortedMap>,
+    pub(super) scores: Option<SortedMap>,
     /// The key whose stored head has these pages, unless they were all created in this run.
     pub(crate) origin: Option<Bytes>,
 }
@@ -107,7 +108,7 @@ impl Large {
 
     /// Ends the run with `error`, which names a limit.
     pub(crate) fn refuse(&self, error: Error) {
-        self.elements.run.progress().refuse(error);
+        self.elements.run.refuse(error);
     }
 
     pub(crate) fn find(&self, member: &[u8]) -> Option<Element<'_>> {
@@ -133,16 +134,18 @@ impl Large {
     /// Up to `count` elements in the order of their members, from where the scan with `cursor` has stopped, and the next cursor.
     pub(crate) fn scan(&self, cursor: u64, count: usize) -> (Vec<Element<'_>>, u64) {
         let (tree, run) = (self.scores.as_ref().unwrap_or(&self.elements), &self.elements.run);
-        let from = run.progress().cursors.member(cursor);
-        let start = from.map_or(0, |member| tree.position(&member));
-        let mut rest = tree.slice(start..tree.len.min(start.saturating_add(count).saturating_add(1)));
+        let cursors = run.progress().cursors.clone().unwrap_or_default();
+        let start = cursors.member(cursor).map_or(0, |member| tree.position(&member));
+        let len = tree.len.saturating_sub(start).min(count.saturating_add(1));
+        let mut rest =
+            Elements::new(Collection::empty(tree.kind), tree.leaves_from(start, Purpose::Copy), len);
         let found: Vec<_> = rest
             .by_ref()
             .take(count)
             .map(|next| if self.scores.is_some() { scored(next) } else { next })
             .collect();
         let stop = found.last().zip(rest.next()).map(|(last, next)| separator(Kind::Set, *last, next));
-        (found, stop.map_or(0, |member| run.progress().cursors.add(member.into())))
+        (found, stop.map_or(0, |member| cursors.add(member.into())))
     }
 
     pub(crate) fn splice(&mut self, positions: Range<usize>, new: &[Element<'_>]) {

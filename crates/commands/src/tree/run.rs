@@ -10,19 +10,20 @@ use quorate_types::internal::Limit;
 use quorate_types::{Timestamp, mutant};
 
 use super::{Cursors, PageId};
+use crate::allowance::Allowance;
 use crate::err;
 use crate::error::Error;
-use crate::records::{Conditions, Records};
+use crate::records::{Conditions, Records, Stored};
+use crate::usage::{RECORD_BYTES, Usage};
 
-/// The limit `serial_read_bytes_max`, for the distinct records that one run reads.
-pub(crate) const READ_BYTES_MAX: usize = 32 << 20;
 /// What an element of a leaf counts at least. It bounds the number of elements, each of which may become a reply.
 const ELEMENT_BYTES_MIN: usize = 8;
 /// After this many searches that have missed a page, no further command starts. A loop in a script could otherwise wait for ever
-/// for a write that is skipped.
+/// for a write that is skipped. A large run counts only those since it last found a new page to request.
 const MISSES_MAX: usize = 4_096;
-/// The most pages that one run requests. Full ones have as many bytes as it may read.
-const REQUESTED_PAGES_MAX: usize = 16_384;
+/// The size of the pages that a small run requests at most, if each has [`REQUESTED_PAGE_BYTES`].
+const REQUESTED_BYTES_MAX: usize = 16 << 20;
+const REQUESTED_PAGE_BYTES: usize = 1 << 10;
 
 /// Why a page can't be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,17 +48,20 @@ pub(crate) struct Run {
 pub(crate) struct Progress {
     /// The stored pages that have been validated and counted.
     read: BTreeSet<PageId>,
-    read_bytes: usize,
-    written_bytes: usize,
+    pub(crate) usage: Usage,
     misses: usize,
     /// The pages that the runner has not read.
     pub(crate) guessed: BTreeSet<PageId>,
+    /// The keys of unread records that are worth reading, although no result rests on them.
+    pub(crate) ahead: Vec<Bytes>,
     pub(crate) new_pages: u32,
     /// The error for the first page that was missing or invalid.
     pub(crate) damage: Option<Error>,
     /// The error for the first limit that was exceeded.
     excess: Option<Error>,
-    pub(crate) cursors: Cursors,
+    /// Whether it is a small run, and has ended for a limit that large runs don't have.
+    pub(crate) is_too_large: bool,
+    pub(crate) cursors: Option<Cursors>,
 }
 
 impl Progress {
@@ -70,40 +74,105 @@ impl Progress {
     pub(crate) fn is_stopped(&self) -> bool {
         self.excess.is_some() || self.misses > MISSES_MAX
     }
-
-    /// Ends the run with `error`, which names a limit.
-    pub(crate) fn refuse(&mut self, error: Error) {
-        self.excess.get_or_insert(error);
-    }
-
-    /// Counts a record that is read for the first time.
-    pub(crate) fn count_read(&mut self, bytes: usize) {
-        self.read_bytes += bytes;
-        if self.read_bytes > READ_BYTES_MAX {
-            self.refuse(Error::exceeds(Limit::SerialReadBytes, format!(
-                "a request reads at most {READ_BYTES_MAX} bytes (serial_read_bytes_max); nothing was written. \
-                 Read large collections in ranges"
-            )));
-        }
-    }
 }
 
 impl Run {
     pub(crate) fn new(records: Arc<dyn Records>, conditions: Conditions) -> Run {
-        Run { records, conditions, progress: Mutex::default() }
+        let excess = conditions.allowance.filter(|it| it.time_left().is_zero()).map(Allowance::time_error);
+        Run { records, conditions, progress: Mutex::new(Progress { excess, ..Progress::default() }) }
     }
 
     pub(crate) fn progress(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().expect("a panic ends the run")
     }
 
+    pub(crate) fn is_large(&self) -> bool {
+        self.conditions.allowance.is_some()
+    }
+
+    /// Changes what the run has used, and ends it if that is too much. Returns whether it is still within its limits.
+    pub(crate) fn count(&self, change: impl FnOnce(&mut Usage)) -> bool {
+        let mut progress = self.progress();
+        change(&mut progress.usage);
+        if progress.excess.is_none() {
+            progress.excess = progress.usage.excess(&self.conditions);
+            progress.is_too_large |= progress.excess.is_some() && !self.is_large();
+        }
+        progress.excess.is_none()
+    }
+
+    /// The bound of something that a command builds: `small_max` in a small run, and else what is left of the allowance.
+    pub(crate) fn bytes_max(&self, small_max: usize) -> usize {
+        self.conditions.allowance.map_or(small_max, |allowance| {
+            let usage = &self.progress().usage;
+            allowance.bytes.saturating_sub(usage.kept() + usage.script)
+        })
+    }
+
+    /// The bound of what a command processes without keeping it: `small_max`, or the whole allowance if that is more.
+    pub(crate) fn work_max(&self, small_max: usize) -> usize {
+        self.conditions.allowance.map_or(small_max, |allowance| allowance.bytes.max(small_max))
+    }
+
+    /// Ends the run with `error`.
+    pub(crate) fn refuse(&self, error: Error) {
+        self.note_abort(&error);
+        self.progress().excess.get_or_insert(error);
+    }
+
+    /// Notes that `error` ends the run. In a large run, the bounds of small ones follow the allowance, whose error replaces theirs.
+    pub(crate) fn note_abort(&self, error: &Error) {
+        match (error.limit, self.conditions.allowance) {
+            (Some(Limit::ScriptTime), Some(allowance)) => {
+                self.progress().excess.get_or_insert(allowance.time_error());
+            }
+            (
+                Some(
+                    Limit::ChangeResultBytes
+                    | Limit::CollectionReplyBytes
+                    | Limit::CommandWorkBytes
+                    | Limit::MatchSteps
+                    | Limit::ScriptMemory
+                    | Limit::ScriptTime
+                    | Limit::SerialKeysListed
+                    | Limit::SerialWriteBytes,
+                ),
+                _,
+            ) => self.note_too_large(),
+            _ => {}
+        }
+    }
+
+    /// Notes that a command has exceeded [`Run::bytes_max`] or [`Run::work_max`]. It must abort its program.
+    pub(crate) fn note_too_large(&self) {
+        let mut progress = self.progress();
+        match self.conditions.allowance {
+            Some(allowance) => _ = progress.excess.get_or_insert(allowance.memory_error()),
+            None => progress.is_too_large = true,
+        }
+    }
+
     /// Whether the runner has read the page `id`. If not, it will.
     pub(super) fn request(&self, id: PageId) -> bool {
-        let (is_known, guessed) = (self.records.get(&id.key()).is_some(), &mut self.progress().guessed);
-        if !is_known && guessed.len() < REQUESTED_PAGES_MAX {
-            guessed.insert(id);
+        if self.records.get(&id.key()).is_some() {
+            return true;
         }
-        is_known
+        let mut progress = self.progress();
+        let has_room = progress.guessed.len() < self.work_max(REQUESTED_BYTES_MAX) / REQUESTED_PAGE_BYTES;
+        if has_room && progress.guessed.insert(id) && self.is_large() {
+            progress.misses = 0;
+            progress.usage.other += RECORD_BYTES;
+        }
+        false
+    }
+
+    /// The record `key` if the runner has read it. If not, the runner may read it ahead.
+    pub(crate) fn record_or_suggest(&self, key: &[u8]) -> Option<&Stored> {
+        let stored = self.records.get(key);
+        if stored.is_none() {
+            self.progress().ahead.push(Bytes::copy_from_slice(key));
+        }
+        stored
     }
 
     /// The stored page `id`, which is not validated.
@@ -121,11 +190,13 @@ impl Run {
             return Err(Fault::Limit);
         }
         let page = self.stored_page(id).ok_or(Fault::Missing)?;
-        let mut progress = self.progress();
-        if !progress.read.contains(&id) {
+        if !self.progress().read.contains(&id) {
             let elements = Collection::parse(page).map_err(|_| Fault::Invalid)?.map_or(0, |leaf| leaf.len());
-            progress.read.insert(id);
-            progress.count_read(page.len().max(elements * ELEMENT_BYTES_MIN));
+            self.progress().read.insert(id);
+            self.count(|usage| {
+                usage.read += page.len().max(elements * ELEMENT_BYTES_MIN);
+                usage.other += RECORD_BYTES;
+            });
             reads.set(reads.get() + 1);
         }
         Ok(page)
@@ -160,30 +231,5 @@ impl Run {
         let version = self.conditions.version;
         id.timestamp == version.timestamp
             && id.number.wrapping_sub(version.node.0) < self.progress().new_pages
-    }
-
-    /// Counts a written page of `new` bytes, which replaces one of `old` bytes that this run has written.
-    pub(super) fn count_written(&self, old: usize, new: usize) {
-        let mut progress = self.progress();
-        progress.written_bytes = (progress.written_bytes + new).saturating_sub(old);
-        if progress.written_bytes > self.conditions.value_bytes_max as usize {
-            progress.refuse(self.writes_too_much());
-        }
-    }
-
-    /// The error of a run that stops early, because its writes can't fit into a commit.
-    pub(crate) fn writes_too_much(&self) -> Error {
-        Error::exceeds(
-            Limit::SerialWriteBytes,
-            format!(
-                "the request would write more than {} bytes (serial_write_bytes_max is 3/4 of that); nothing was \
-                 written. Change fewer elements at a time",
-                self.conditions.value_bytes_max
-            ),
-        )
-    }
-
-    pub(super) fn has_exceeded_limit(&self) -> bool {
-        self.progress().excess.is_some()
     }
 }

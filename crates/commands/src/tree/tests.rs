@@ -1,5 +1,6 @@
 //! Runs requests as a runner does: it reads the records that a run has guessed, and runs again if one of them exists.
 
+mod backlogs;
 mod costs;
 mod faults;
 mod model;
@@ -28,6 +29,8 @@ struct Keyspace {
     cache: Arc<Cache>,
     conditions: Conditions,
     environment: Environment,
+    /// Whether it also reads the records that a run suggests.
+    reads_ahead: bool,
     /// The last run, and how many runs its request needed.
     last: Finished,
     runs: usize,
@@ -42,9 +45,10 @@ impl Keyspace {
             page_bytes,
             version,
             flushed: Timestamp(0),
+            allowance: None,
         };
         let (records, cache, environment, last) = Default::default();
-        Keyspace { records, cache, conditions, environment, last, runs: 0 }
+        Keyspace { records, cache, conditions, environment, reads_ahead: false, last, runs: 0 }
     }
 
     fn commit<T>(&mut self, run: impl Fn(&mut Database, &mut Environment) -> T) -> T {
@@ -56,6 +60,7 @@ impl Keyspace {
             let cache = &mut Arc::get_mut(&mut self.cache).expect("the run has released the records").0;
             let read = |name: &Bytes| (name.clone(), self.records.get(name).cloned().unwrap_or_default());
             cache.extend(self.last.guessed.iter().map(read));
+            cache.extend(self.last.ahead.iter().filter(|_| self.reads_ahead).map(read));
             if self.last.guessed.iter().any(|name| self.records.contains_key(name)) {
                 continue;
             }

@@ -11,6 +11,7 @@ use smallvec::{SmallVec, smallvec};
 
 use super::inner::{Child, ENTRY_BYTES, separator};
 use super::{Inner, Node, PageId, Tree};
+use crate::usage::{ACCESS_STEPS, RECORD_BYTES};
 
 /// An inner root is split at this fraction of a page, because it is part of the head, which every change writes.
 const ROOT_DIVISOR: usize = 4;
@@ -81,7 +82,7 @@ impl Tree {
     /// Puts `new` in the place of the elements at `positions`. A sorted tree that has elements takes one new element at most.
     pub(super) fn splice(&mut self, positions: Range<usize>, new: &[Element<'_>]) {
         let positions = positions.start.min(self.len)..positions.end.min(self.len);
-        if positions.is_empty() && new.is_empty() || self.run.has_exceeded_limit() {
+        if positions.is_empty() && new.is_empty() || !self.run.count(|usage| usage.steps += ACCESS_STEPS) {
             return;
         }
         let place = match positions {
@@ -210,8 +211,11 @@ impl Tree {
 
     fn write_page(&mut self, id: PageId, page: Option<Bytes>) {
         let new = page.as_ref().map_or(0, Bytes::len);
-        let old = self.changes.written.insert(id, page).flatten();
-        self.run.count_written(old.map_or(0, |old| old.len()), new);
+        let old = self.changes.written.insert(id, page);
+        self.run.count(|usage| {
+            usage.other += if old.is_none() { RECORD_BYTES } else { 0 };
+            usage.written_pages = usage.written_pages + new - old.flatten().map_or(0, |old| old.len());
+        });
     }
 
     fn leaf_parts(&self, mut rest: Collection<'_>, place: Place) -> Parts {

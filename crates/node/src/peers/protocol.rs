@@ -36,6 +36,8 @@ pub(crate) enum Feature {
     Caches,
     /// They pause a serial keyspace at its runner.
     RunnerPauses,
+    /// They rank runners, answer peeks, and commit large runs in parts.
+    Backlogs,
 }
 
 /// The protocol that both ends of a link speak.
@@ -65,6 +67,7 @@ impl Protocol {
             Feature::LocalReads => wire::PROTOCOL_LOCAL_READS,
             Feature::Caches => wire::PROTOCOL_CACHES,
             Feature::RunnerPauses => wire::PROTOCOL_RUNNER_PAUSES,
+            Feature::Backlogs => wire::PROTOCOL_BACKLOGS,
         };
         self.0 >= first
     }

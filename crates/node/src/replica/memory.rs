@@ -1,9 +1,10 @@
 //! The shard's memory: eviction, and the refusal of records that there is no room for.
 
+use quorate_store::disk::SpaceLevel;
 use quorate_store::{Changes, Store};
 use quorate_types::internal::Limit;
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, RecordKind, Refusal, Timestamp, Token};
-use quorate_wire::PeerMessage;
+use quorate_wire::{Health, PeerMessage};
 
 use super::compression::MemoryCompression;
 use super::headroom::Headroom;
@@ -19,11 +20,14 @@ const EVICTION_RECORDS: usize = 2_048;
 
 /// How full the memory of the store is.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Memory {
     /// Whether the store needs another tick.
     has_work: bool,
     /// [`Store::is_full`] at the end of the last tick.
     is_index_full: bool,
+    /// Whether the disk refused values at that time.
+    is_disk_full: bool,
     headroom: Headroom,
     compression: MemoryCompression,
     /// Whether memory or disk ever had a limit. Until then peers need no reports.
@@ -37,6 +41,7 @@ impl Memory {
         Memory {
             has_work: store.is_loading(),
             is_index_full: false,
+            is_disk_full: false,
             headroom: Headroom::new(config),
             compression: MemoryCompression::default(),
             is_limited: false,
@@ -49,6 +54,15 @@ impl Memory {
         let room = self.headroom.room();
         self.is_limited |= room.memory_bytes.or(room.disk_bytes).is_some();
         self.is_limited.then_some(PeerMessage::Room(room))
+    }
+
+    /// The message by which peers choose the runners and the replicas of serial keyspaces, if there are any.
+    fn health_message(&self, cx: &Context) -> Option<PeerMessage> {
+        cx.topology.has_serial().then(|| {
+            let mut health = Health::new(cx.peers.down().collect());
+            health.is_disk_full = self.is_disk_full;
+            PeerMessage::Health(health)
+        })
     }
 
     pub(super) fn on_new_epoch(&mut self) {
@@ -64,6 +78,13 @@ impl Memory {
         self.is_index_full = index_bytes >= store.limits().index_bytes_max;
         if self.headroom.measure_keys(store, index_bytes)
             && let Some(message) = self.room_message()
+        {
+            cx.peers.links().send_inbound(&message, cx.out);
+        }
+        // Two full replicas refuse serial values until each knows that the other is full, so this does not wait for a ping.
+        let is_disk_full = store.disk_room().level >= SpaceLevel::Full;
+        if std::mem::replace(&mut self.is_disk_full, is_disk_full) != is_disk_full
+            && let Some(message) = self.health_message(cx)
         {
             cx.peers.links().send_inbound(&message, cx.out);
         }
@@ -144,9 +165,9 @@ impl Memory {
         })
     }
 
-    /// Tells the peer on an inbound link how much room this shard has.
+    /// Tells the peer on an inbound link how much room this shard has, and which members it can't reach.
     pub(crate) fn report_room(&mut self, cx: &mut Context, link: LinkId) {
-        if let Some(message) = self.room_message() {
+        for message in self.room_message().into_iter().chain(self.health_message(cx)) {
             cx.peers.links().send(link, message, cx.out);
         }
     }
@@ -161,6 +182,10 @@ impl Memory {
 
     pub(crate) fn headroom(&self) -> &Headroom {
         &self.headroom
+    }
+
+    pub(super) fn is_index_full(&self) -> bool {
+        self.is_index_full
     }
 
     pub(super) fn has_work(&self) -> bool {

@@ -179,7 +179,7 @@ impl LocalReplica {
         time_left_ms: u32,
     ) -> Result<bool, Refusal> {
         let Mutation { write, purpose, .. } = mutation;
-        self.storage.check_disk(cx.counters, || needs_space(cx.topology, write))?;
+        self.storage.check_disk(cx.counters, || needs_space(cx.config.node, cx.topology, cx.peers, write))?;
         cx.counters.peer_writes_expired += u64::from(time_left_ms == 0);
         self.check_peer_request(cx.topology, tag, write.keyspace, write.token.partition(), time_left_ms)?;
         check_key(write.key.len())?;

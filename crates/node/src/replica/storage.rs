@@ -6,6 +6,8 @@
 //! | a value, unless a change has made it smaller or left it as it was | from [`SpaceLevel::Full`] on |
 //! | any other value, a deletion, an expiry, a promise, a seal, a purge | at [`SpaceLevel::Exhausted`] |
 //! | a truncation, the drop of a bucket, a clock ceiling | never: they are few and small, and they are the way out |
+//!
+//! A full disk takes the values of a serial keyspace unless the other replicas are a majority with room, and always its commits.
 
 use quorate_store::disk::{DiskRoom, Runs, SpaceLevel};
 use quorate_store::{Access, LostValue, MemoryLimits, Page, Store};

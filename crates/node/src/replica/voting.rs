@@ -182,9 +182,9 @@ impl Acceptor<'_> {
         self.storage.check_disk(cx.counters, || records().any(needs_space))
     }
 
-    /// Refuses a new key while memory is full.
+    /// Refuses a new key while memory is full. A journal is only one key, and no queue can be emptied without it.
     fn check_memory(&self, cx: &mut Context, token: Token, proposal: &Proposal) -> Result<(), Refusal> {
-        if !self.headroom.is_memory_full() {
+        if !self.headroom.is_memory_full() || cx.topology.is_serial(proposal.keyspace) {
             return Ok(());
         }
         check_has_value(&self.storage.store, cx.counters, proposal.keyspace, token, &proposal.key)

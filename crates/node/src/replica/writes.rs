@@ -9,11 +9,13 @@ use quorate_wire::Purpose;
 
 use super::LocalReplica;
 use super::log_queue::VoteWaiter;
+use super::memory::check_has_value;
 use super::order::{Sender, check_order};
 use super::voting::{check_vote_size, votes_purged};
 use crate::checks::has_value;
 use crate::context::Context;
 use crate::effects::Effects;
+use crate::peers::Peers;
 use crate::topology::ShardTopology;
 use crate::waiter::{Mutation, Waiter};
 
@@ -27,7 +29,9 @@ impl LocalReplica {
         let Mutation { write, purpose, .. } = &mutation;
         let mut promised = self.votes.check_promise(self.store(), write, *purpose);
         mutant!(OwnCopyIgnoresPromise => promised = Ok(()));
-        let has_room = self.storage.check_disk(cx.counters, || needs_space(cx.topology, write));
+        let has_room = self
+            .storage
+            .check_disk(cx.counters, || needs_space(cx.config.node, cx.topology, cx.peers, write));
         let admitted = has_room.and(promised).and_then(|()| self.should_log(cx, write, *purpose));
         let should_log = check_order(cx, self.store(), write, *purpose, Sender::Current, admitted);
         match should_log {
@@ -124,6 +128,11 @@ impl LocalReplica {
         self.memory.check_fits_log(cx, write)?;
         if !is_committed {
             self.memory.check_room(&self.storage.store, cx.counters, write)?;
+        } else if self.memory.is_index_full()
+            && cx.peers.suffice_without(cx.config.node, cx.topology.current(), write.bucket())
+        {
+            // Deletions too: a queue deletes keys all the time, and the tombstones of those that were refused would fill memory.
+            check_has_value(&self.storage.store, cx.counters, write.keyspace, write.token, &write.key)?;
         }
         if purpose == Purpose::StandIn {
             return self.seals.stand_in(cx, write, self.storage.log.next_sequence()).map(|()| true);
@@ -141,7 +150,12 @@ impl LocalReplica {
     }
 }
 
-/// Whether a full disk refuses `write`. One of a serial keyspace is committed, and its runner has judged the room before.
-pub(super) fn needs_space(topology: &ShardTopology, write: &KeyedRecord) -> bool {
-    has_value(&write.record) && !topology.is_serial(write.keyspace)
+/// Whether the full disk of `own` refuses `write`.
+///
+/// A write of a serial keyspace is committed, and must reach a majority. If that needs this replica, the runner has refused the
+/// requests that add data, and refusing the others would keep workers from emptying their queues.
+pub(super) fn needs_space(own: NodeId, topology: &ShardTopology, peers: &Peers, write: &KeyedRecord) -> bool {
+    has_value(&write.record)
+        && (!topology.is_serial(write.keyspace)
+            || peers.suffice_without(own, topology.current(), write.bucket()))
 }

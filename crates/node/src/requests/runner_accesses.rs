@@ -1,5 +1,7 @@
 //! Reads, puts and changes records for the runner of a serial keyspace, as the coordinator does for a client.
 
+mod with_room;
+
 use std::time::Duration;
 
 use quorate_coordinator::machine::ClientWrite;
@@ -12,6 +14,7 @@ use quorate_types::{Consistency, KeyspaceId, NodeId, Refusal, Timestamp, Truncat
 use quorate_wire::internal::RequestBody;
 use quorate_wire::{Command, Condition, ExpiryRequest, SENT_ONCE};
 
+use self::with_room::PeersWithRoom;
 use super::Requests;
 use crate::context::Context;
 use crate::peers::protocol::Feature;
@@ -48,7 +51,10 @@ impl Requests {
         match access {
             Access::ReadJournal | Access::Read(_) => {
                 mutant!(serial::RoundOnRecord => self.start_empty_round(cx, KeyId { keyspace, token, key: head.key.clone() }));
-                self.coordinator.start_read(cx.now, cx.peers, head, &mut self.effects);
+                match PeersWithRoom::of(cx.peers, cx.topology.current(), head.bucket()) {
+                    Some(peers) => self.coordinator.start_read(cx.now, &peers, head, &mut self.effects),
+                    None => self.coordinator.start_read(cx.now, cx.peers, head, &mut self.effects),
+                }
             }
             Access::Scan(_) => unreachable!("it has no key"),
             Access::Commit(value, version, flushed) => {
@@ -57,7 +63,7 @@ impl Requests {
                 mutant!(serial::CommitUnconditional => condition = Condition::Always);
                 let commands = vec![Command::Set { value, expiry: ExpiryRequest::Never, condition }];
                 let change = ClientChange::of_commands(head, commands, Some(SENT_ONCE));
-                self.start_change(cx, replica, change.after(flushed));
+                self.start_commit(cx, replica, change.after(flushed));
             }
             Access::Put(_, state) => {
                 let mut version = state.version.expect("a committed state has a version");
@@ -78,6 +84,13 @@ impl Requests {
             }
         }
         Ok(())
+    }
+
+    fn start_commit(&mut self, cx: &mut Context, replica: &mut LocalReplica, change: ClientChange) {
+        match PeersWithRoom::of(cx.peers, cx.topology.current(), change.head().bucket()) {
+            Some(peers) => self.coordinator.start_change(cx.now, &peers, change, &mut self.effects),
+            None => self.start_change(cx, replica, change),
+        }
     }
 
     fn start_scan(

@@ -12,7 +12,6 @@ use quorate_wire::{
 
 use crate::checks::check_key;
 use crate::context::Context;
-use crate::counters::NodeCounters;
 use crate::cross_shard::{Form, Ticket};
 use crate::peers::protocol::Feature;
 use crate::requests::{check_new_value, target_of};
@@ -149,8 +148,8 @@ fn written(changed: &Changed, majority: u8) -> ResponseBody {
     }
 }
 
-/// Counts the limit of serial keyspaces that a request has exceeded. Any other limit is counted where it is reached.
-pub(super) fn count_limit(counters: &mut NodeCounters, result: &WorkResult) {
+/// The limit of serial keyspaces that a request has exceeded. Any other limit is counted where it is reached.
+pub(super) fn limit_of(result: &WorkResult) -> Option<Limit> {
     let limit = match result {
         WorkResult::Refused(refusal) => refusal.limit(),
         WorkResult::Executed(executed) if let Output::Aborted(error) = &executed.output => {
@@ -158,7 +157,5 @@ pub(super) fn count_limit(counters: &mut NodeCounters, result: &WorkResult) {
         }
         _ => None,
     };
-    if let Some(limit) = limit.filter(|limit| limit.counted_by() == CountedBy::SerialSender) {
-        counters.hits.add(limit);
-    }
+    limit.filter(|limit| limit.counted_by() == CountedBy::SerialSender)
 }

@@ -3,15 +3,21 @@
 use std::time::Duration;
 
 use quorate_coordinator::RunnerTicket;
-use quorate_serial::{Access, Caller, Runner, RunnerEffect, Sender, SenderEffect};
-use quorate_store::disk::SpaceLevel;
+use quorate_serial::{Access, Caller, Runner, RunnerCounters, RunnerEffect, Sender, SenderEffect};
 use quorate_types::internal::Limit;
-use quorate_types::{BucketId, Mono, NodeId, Refusal, Timestamp, TruncationMark, mutant};
+use quorate_types::{BucketId, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark, mutant};
 use quorate_wire::{Batch, BatchReply, SerialMessage, Work, WorkResult};
 
-use super::Steps;
+use super::SerialReport;
+use super::activity::Activity;
+use super::clients::limit_of;
+use super::ranking::Ranking;
+use super::shortage::Shortage;
+use super::steps::{LENDER_SHARD, Steps};
 use crate::context::Context;
-use crate::cross_shard::{Form, SerialStep, Ticket};
+use crate::counters::NodeCounters;
+use crate::cross_shard::{Form, RunnerId, SerialStep, Ticket};
+use crate::effects::LargeRun;
 use crate::event::LinkId;
 use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
@@ -19,10 +25,13 @@ use crate::requests::Requests;
 
 /// How often an answer that waits for the mark of a flush is tried again.
 const MARK_CHECK_EVERY: Duration = Duration::from_millis(1);
+/// The cache of a runner that only answers peeks.
+const IDLE_CACHE_BYTES_MAX: usize = 256 << 10;
 
 pub(super) struct Hosted {
-    /// The bucket of the journal.
-    bucket: BucketId,
+    pub(super) id: RunnerId,
+    /// The partition of the journal.
+    partition: PartitionId,
     /// What tells the keyspace from an earlier one of its name.
     pub(super) cleared: Option<TruncationMark>,
     pub(super) sender: Sender<Ticket>,
@@ -33,19 +42,31 @@ pub(super) struct Hosted {
     pub(super) due: Mono,
     /// Whether the runner waits for a ceiling of the clock.
     pub(super) awaits_log: bool,
+    ranking: Ranking,
+    shortage: Shortage,
+    pub(super) activity: Activity,
 }
 
 impl Hosted {
-    pub(super) fn new(cx: &Context, bucket: BucketId, cleared: Option<TruncationMark>) -> Hosted {
+    pub(super) fn new(
+        cx: &Context,
+        id: RunnerId,
+        partition: PartitionId,
+        cleared: Option<TruncationMark>,
+    ) -> Hosted {
         Hosted {
-            bucket,
+            id,
+            partition,
             cleared,
-            sender: Sender::new(bucket.keyspace, cx.config.node, cx.config.generation),
+            sender: Sender::new(id.keyspace, cx.config.node, cx.config.generation),
             runner: Runner::new(cx.now.mono),
             of_sender: Vec::new(),
             of_runner: Vec::new(),
             due: cx.now.mono,
             awaits_log: false,
+            ranking: Ranking::default(),
+            shortage: Shortage::default(),
+            activity: Activity::default(),
         }
     }
 
@@ -53,7 +74,7 @@ impl Hosted {
     pub(super) fn on_batch(&mut self, cx: &Context, replica: &LocalReplica, caller: Caller, batch: Batch) {
         let refusal = replica.draining().map(|_| Refusal::ShuttingDown);
         match refusal.or_else(|| replica.store().is_loading().then(|| Refusal::overloaded(Limit::Loading))) {
-            Some(why) if !batch.works.is_empty() && self.replicas(cx).len() > 1 => {
+            Some(why) if !batch.works.is_empty() && self.runners(cx, replica).len() > 1 => {
                 // The request that ends a pause would be refused too.
                 self.runner.end_pause(cx.now.mono);
                 self.of_runner.push(RunnerEffect::Reply(
@@ -62,7 +83,10 @@ impl Hosted {
                     BatchReply::NotRun(WorkResult::Refused(why)),
                 ));
             }
-            _ => self.runner.on_batch(cx.now.mono, caller, batch, &mut self.of_runner),
+            _ => {
+                self.activity.on_batch(cx.now.mono, &batch);
+                self.runner.on_batch(cx.now.mono, caller, batch, &mut self.of_runner);
+            }
         }
     }
 
@@ -73,12 +97,18 @@ impl Hosted {
         requests: &mut Requests,
         steps: &mut Steps,
     ) {
-        let replicas = self.replicas(cx);
+        let runners = self.runners(cx, replica);
+        // A peer that is down must not count, because it would forbid peeks for as long as it stays down.
+        if cx.peers.links().peers_without(Feature::Backlogs).any(|peer| cx.peers.is_alive(peer)) {
+            self.sender.forbid_peeks();
+        } else {
+            self.sender.allow_peeks();
+        }
         // Results reach the sender before it sends, and its batch reaches the runner before that runs.
         self.carry_out_for_runner(cx, replica, steps);
-        self.sender.poll(cx.now, &replicas, &mut self.of_sender);
+        self.sender.poll(cx.now, &runners, &mut self.of_sender);
         let has_failed = self.carry_out_for_sender(cx, replica, steps);
-        self.poll_runner(cx, replica, requests, &replicas);
+        self.poll_runner(cx, replica, requests, &runners);
         let has_news = self.carry_out_for_runner(cx, replica, steps) || has_failed;
         let mut timer = self.runner.next_timer(cx.now);
         if !self.of_sender.is_empty() {
@@ -88,12 +118,19 @@ impl Hosted {
             if has_news { cx.now.mono } else { self.sender.next_timer().map_or(timer, |at| at.min(timer)) };
     }
 
-    /// The live replicas of the journal, in the order on which all nodes agree.
-    fn replicas(&self, cx: &Context) -> Vec<NodeId> {
-        let topology = cx.topology.current();
-        let is_alive =
-            |node: &NodeId| (*node == cx.config.node || cx.peers.is_alive(*node)) && !topology.is_lost(*node);
-        topology.replicas(self.bucket).iter().copied().filter(is_alive).collect()
+    pub(super) fn report(&self, now: Mono) -> SerialReport {
+        let [memory_refusals, time_refusals] = self.activity.recent_refusals(now);
+        SerialReport {
+            keyspace: self.id.keyspace,
+            runner: self.ranking.first(),
+            memory_refusals,
+            time_refusals,
+        }
+    }
+
+    /// The live replicas of the journal, the best runner first.
+    fn runners(&mut self, cx: &Context, replica: &LocalReplica) -> Vec<NodeId> {
+        self.ranking.runners(cx, replica, BucketId { keyspace: self.id.keyspace, partition: self.partition })
     }
 
     fn poll_runner(
@@ -101,10 +138,13 @@ impl Hosted {
         cx: &mut Context,
         replica: &LocalReplica,
         requests: &mut Requests,
-        replicas: &[NodeId],
+        runners: &[NodeId],
     ) {
-        let (now, limits, shortage) = (cx.now, cx.config.limits, shortage(cx, replica));
-        let is_first = replicas.first() == Some(&cx.config.node);
+        let (now, limits, keyspace) = (cx.now, cx.config.limits, self.id.keyspace);
+        let shortage = self.shortage.refusal(cx, replica, keyspace);
+        let is_first = runners.first() == Some(&cx.config.node);
+        let (are_all_upgraded, clock_skew_max_ms) = (are_all_upgraded(cx), cx.clock.skew_max_ms());
+        let share_max = if self.activity.is_busy(now.mono) { usize::MAX } else { IDLE_CACHE_BYTES_MAX };
         let (environment, issue) = requests.environment_and_clock();
         self.awaits_log = false;
         let stamp = &mut |above: Timestamp| {
@@ -114,8 +154,11 @@ impl Hosted {
         let (value_bytes_max, page_bytes) = (limits.client_value_bytes_max(), limits.serial_page_bytes);
         self.runner.poll(
             &mut quorate_serial::Context {
-                has_large_values: replica.store().large_value_bytes() > 0,
-                keyspace: self.bucket.keyspace,
+                has_large_values: replica.store().has_large_values(keyspace),
+                cache_bytes_max: limits.serial_cache_bytes_max.min(share_max),
+                are_all_upgraded,
+                clock_skew_max_ms,
+                keyspace,
                 now,
                 value_bytes_max,
                 page_bytes,
@@ -126,10 +169,7 @@ impl Hosted {
             },
             &mut self.of_runner,
         );
-        let counted = self.runner.take_counters();
-        cx.counters.serial_commits += counted.commits;
-        cx.counters.serial_conflicts += counted.conflicts;
-        cx.counters.serial_reruns += counted.wrong_guesses;
+        count(self.runner.take_counters(), cx.counters);
     }
 
     /// Returns whether a batch could not be sent.
@@ -158,15 +198,16 @@ impl Hosted {
                             result = WorkResult::Refused(why);
                         }
                     }
+                    if let Some(limit) = limit_of(&result) {
+                        self.activity.on_refusal(cx.now.mono, limit);
+                    }
                     steps.push(ticket.shard, SerialStep::Answer(ticket, result));
                 }
                 SenderEffect::Send(node, batch) if node == cx.config.node => {
                     self.on_batch(cx, replica, Caller { node, link: None }, batch);
                 }
                 SenderEffect::Send(node, batch) => {
-                    let is_pause = matches!(batch.works[..], [Work::Pause(_)]);
-                    let feature = if is_pause { Feature::RunnerPauses } else { Feature::Caches };
-                    if let Some(link) = cx.peers.links().link_with(feature, node, self.bucket.partition) {
+                    if let Some(link) = cx.peers.links().link_with(feature_of(&batch), node, self.partition) {
                         steps.send(cx, link, SerialMessage::Batch(batch));
                     } else {
                         let reply = BatchReply::NotRun(WorkResult::Refused(Refusal::Unreachable));
@@ -186,7 +227,7 @@ impl Hosted {
         replica: &mut LocalReplica,
         steps: &mut Steps,
     ) -> bool {
-        let (keyspace, mut has_news) = (self.bucket.keyspace, false);
+        let (keyspace, mut has_news) = (self.id.keyspace, false);
         for effect in std::mem::take(&mut self.of_runner) {
             match effect {
                 RunnerEffect::Access(number, access) => {
@@ -205,7 +246,7 @@ impl Hosted {
                     );
                 }
                 RunnerEffect::Reply(Caller { link: Some(link), .. }, id, reply) => {
-                    steps.send(cx, LinkId(link), SerialMessage::Reply(keyspace, id, reply));
+                    steps.reply(cx, (LinkId(link), keyspace), id, reply);
                 }
                 RunnerEffect::Reply(Caller { node, link: None }, id, reply) => {
                     self.sender.on_reply(cx.now.mono, node, id, reply, &mut self.of_sender);
@@ -219,6 +260,11 @@ impl Hosted {
                     has_news = true;
                 }
                 RunnerEffect::Truncate(flushed) => self.truncate(cx, replica, flushed),
+                RunnerEffect::Borrow => steps.push(LENDER_SHARD, SerialStep::Borrow(self.id)),
+                RunnerEffect::Release => steps.release(self.id),
+                RunnerEffect::Execute(ticket, execution) => {
+                    cx.out.executions.push(LargeRun { runner: self.id, ticket, execution });
+                }
             }
         }
         has_news
@@ -226,15 +272,33 @@ impl Hosted {
 
     fn truncate(&self, cx: &mut Context, replica: &mut LocalReplica, flushed: Timestamp) {
         if flushed > Timestamp(0) {
-            replica.marks.announce(cx, &mut replica.storage, self.bucket.keyspace, TruncationMark(flushed));
+            replica.marks.announce(cx, &mut replica.storage, self.id.keyspace, TruncationMark(flushed));
         }
     }
 }
 
-/// Why requests that need more room are refused. Replicas can't refuse what is committed, so one full node is reason enough.
-fn shortage(cx: &Context, replica: &LocalReplica) -> Option<Refusal> {
-    if replica.store().disk_room().level >= SpaceLevel::Full || cx.peers.rooms().is_any_disk_full() {
-        return Some(Refusal::disk_full());
+/// Whether every member that is not lost has been seen to know large runs. One that is down may return with its old release.
+fn are_all_upgraded(cx: &Context) -> bool {
+    let members = cx.topology.current().members().iter();
+    members
+        .filter(|member| member.node != cx.config.node && !member.state.is_lost())
+        .all(|member| cx.peers.links().had(member.node, Feature::Backlogs) == Some(true))
+}
+
+/// What a runner must know to decode `batch`.
+fn feature_of(batch: &Batch) -> Feature {
+    match &batch.works[..] {
+        [Work::Pause(_)] => Feature::RunnerPauses,
+        works if works.iter().any(|work| matches!(work, Work::Peek(_))) => Feature::Backlogs,
+        _ => Feature::Caches,
     }
-    (replica.memory.headroom().is_memory_full() || cx.peers.rooms().is_any_full()).then(Refusal::memory_full)
+}
+
+fn count(counted: RunnerCounters, counters: &mut NodeCounters) {
+    counters.serial_commits += counted.commits;
+    counters.serial_conflicts += counted.conflicts;
+    counters.serial_reruns += counted.wrong_guesses;
+    counters.serial_large_runs += counted.large_runs;
+    counters.serial_parts_committed += counted.parts_committed;
+    counters.serial_parts_lost += counted.parts_lost;
 }

@@ -105,6 +105,7 @@ impl Shard {
             expiring: store.expiring().filter(|(id, _)| is_shown(*id)).collect(),
             expired: store.expired(now.wall_ms).filter(|(id, _)| is_shown(*id)).collect(),
             caches: caches.map(|cache| (cache.id(), self.cache_figures(now, cache.id()))).collect(),
+            serial: self.serial.keyspaces(now.mono).collect(),
             stand_in_records: of_stand_in.map(|(_, totals)| totals.keys + totals.tombstones).sum(),
             surplus_buckets: self.jobs.surplus_buckets.len() as u64,
             peers: peers.collect(),

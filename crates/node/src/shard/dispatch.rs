@@ -311,15 +311,10 @@ impl Shard {
         match message {
             PeerMessage::Pong { number, wall_ms } => {
                 cx.peers.on_pong(now, link, number, wall_ms);
-                if cx.peers.detector().are_clocks_compared() {
-                    cx.clock.begin(now.mono);
-                }
-                self.requests.on_pong(cx, peer.node);
-                if cx.peers.take_mark_repeat(link) {
-                    send_held_marks(cx, replica.store(), link);
-                }
+                self.after_pong(now, link, peer.node, out);
             }
             PeerMessage::Room(room) => cx.peers.on_room(link, peer.node, room),
+            PeerMessage::Health(health) => cx.peers.on_health(peer.node, health),
             PeerMessage::Acks(acks) => {
                 self.jobs.hints.handoff_mut().on_credit(peer.node, acks.credit_bytes);
                 if let Some(outbound) = cx.peers.outbound(link) {
@@ -376,6 +371,18 @@ impl Shard {
             PeerMessage::Newest { id, newest } => self.requests.truncator().on_newest(peer, id, newest),
             PeerMessage::Resumed { id, arrival } => self.requests.truncator().on_resumed(peer, id, arrival),
             _ => cx.counters.messages_unexpected += 1,
+        }
+    }
+
+    /// Passes on what a pong of `peer` has shown: its clock, its round trip, and that the link works.
+    fn after_pong(&mut self, now: Now, link: LinkId, peer: NodeId, out: &mut Effects) {
+        let cx = &mut self.shared.context(now, out);
+        if cx.peers.detector().are_clocks_compared() {
+            cx.clock.begin(now.mono);
+        }
+        self.requests.on_pong(cx, peer);
+        if cx.peers.take_mark_repeat(link) {
+            send_held_marks(cx, self.replica.store(), link);
         }
     }
 

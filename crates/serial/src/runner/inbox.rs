@@ -1,5 +1,8 @@
 //! The batches that wait for a run, and the sources of their scripts.
 //!
+//! A sender that hears nothing turns to another runner, whose commits would keep a long run here from ever succeeding. So it gets
+//! a notice while this runner advances. It gets none otherwise, since another runner may reach more replicas.
+//!
 //! During the pause for a backup, the batches that may write stay here. A pause ends by itself, since its backup may have died.
 //! Nothing is unsafe if it ends early or another runner commits: the backup sees that `written` has changed, and tries again.
 
@@ -17,8 +20,11 @@ use crate::sender::scripts_of;
 
 /// Beyond this size the sources are forgotten, and senders are asked for them again.
 const SOURCES_BYTES_MAX: usize = 4 << 20;
-/// How often senders hear that their batches are held. After a silence they would turn to a runner that does not pause.
+/// How often a sender hears that its batch is still being worked on.
 const NOTICE_EVERY: Duration = Duration::from_millis(50);
+
+/// Stands for the time of the last progress during a wait that ends by itself.
+pub(super) const ADVANCING: Mono = Mono(u64::MAX);
 
 /// A batch at a runner.
 #[derive(Debug)]
@@ -28,10 +34,31 @@ pub(super) struct Arrived {
     pub(super) works: Vec<Work>,
     /// Whether it needs a commit.
     pub(super) may_write: bool,
-    deadline: Mono,
+    /// Whether its first request needs a large run.
+    pub(super) is_large: bool,
+    pub(super) deadline: Mono,
+    /// When it arrived, or when its sender last got a notice.
+    noticed: Mono,
 }
 
 impl Arrived {
+    /// When its sender gets the next notice, if the runner has last advanced at `progress`.
+    pub(super) fn notice_at(&self, progress: Mono) -> Option<Mono> {
+        (progress > self.noticed).then(|| self.noticed + NOTICE_EVERY)
+    }
+
+    pub(super) fn notify(&mut self, now: Mono, progress: Mono, out: &mut Vec<RunnerEffect>) {
+        if self.notice_at(progress).is_none_or(|at| at > now) {
+            return;
+        }
+        out.push(self.reply(BatchReply::Working));
+        // That reply makes the sender wait longer for Redis clients. Other requests keep the deadlines of their clients.
+        if self.works.iter().any(|work| matches!(work, Work::Program(_) | Work::Peek(_))) {
+            self.deadline = self.deadline + now.since(self.noticed);
+        }
+        self.noticed = now;
+    }
+
     pub(super) fn reply(&self, reply: BatchReply) -> RunnerEffect {
         RunnerEffect::Reply(self.caller, self.id, reply)
     }
@@ -45,13 +72,6 @@ impl Arrived {
     fn is_pause(&self) -> bool {
         matches!(self.works[..], [Work::Pause(_)]) && !self.may_write
     }
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Pause {
-    until: Mono,
-    /// When the senders were last notified.
-    noticed: Mono,
 }
 
 /// The batches that the next run may take.
@@ -79,7 +99,11 @@ pub(super) struct Inbox {
     batches: VecDeque<Arrived>,
     sources: BTreeMap<[u8; 20], Bytes>,
     source_bytes: usize,
-    pause: Option<Pause>,
+    paused_until: Option<Mono>,
+    /// When the runner last advanced, or [`ADVANCING`].
+    pub(super) progress: Mono,
+    /// Whether the runner waits for the allowance for a large run.
+    pub(super) awaits_loan: bool,
 }
 
 impl Inbox {
@@ -87,22 +111,28 @@ impl Inbox {
         self.batches.is_empty()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Arrived> {
-        self.batches.iter()
-    }
-
     fn turn(&self) -> Turn {
-        match self.pause {
+        match self.paused_until {
             _ if self.batches.iter().any(Arrived::is_pause) => Turn::Pauses,
             Some(_) => Turn::Reads,
             None => Turn::All,
         }
     }
 
-    /// The batches that may run now.
+    /// The batches that a small run may take now.
     pub(super) fn ready(&self) -> impl Iterator<Item = &Arrived> {
         let turn = self.turn();
-        self.batches.iter().filter(move |batch| turn.admits(batch))
+        self.batches.iter().filter(move |batch| turn.admits(batch) && !batch.is_large)
+    }
+
+    /// The batch that a large run may take now.
+    pub(super) fn large(&self) -> Option<&Arrived> {
+        self.batches.iter().find(|batch| batch.is_large && self.turn().admits(batch))
+    }
+
+    pub(super) fn take_large(&mut self) -> Vec<Arrived> {
+        let at = self.batches.iter().position(|batch| batch.is_large && self.turn().admits(batch));
+        at.and_then(|at| self.batches.remove(at)).into_iter().collect()
     }
 
     /// Whether a pause lasts, or is about to begin.
@@ -112,28 +142,11 @@ impl Inbox {
 
     /// Holds back the batches that may write for `length` from now on, in place of any earlier pause.
     pub(super) fn pause(&mut self, now: Mono, length: Duration) {
-        let noticed = self.pause.map_or(now, |pause| pause.noticed);
-        self.pause = (!length.is_zero()).then_some(Pause { until: now + length, noticed });
-    }
-
-    /// Ends a pause whose time is up, or tells the senders that it goes on.
-    pub(super) fn poll_pause(&mut self, now: Mono, out: &mut Vec<RunnerEffect>) {
-        self.pause.take_if(|pause| pause.until <= now);
-        let Some(pause) = self.pause.as_mut().filter(|pause| pause.noticed + NOTICE_EVERY <= now) else {
-            return;
-        };
-        let held_for = now.since(std::mem::replace(&mut pause.noticed, now));
-        for batch in self.batches.iter_mut().filter(|batch| batch.may_write) {
-            out.push(batch.reply(BatchReply::Working));
-            // That reply makes the sender wait longer for programs. Other requests keep the deadlines of their clients.
-            if batch.works.iter().any(|work| matches!(work, Work::Program(_))) {
-                batch.deadline = batch.deadline + held_for;
-            }
-        }
+        self.paused_until = (!length.is_zero()).then(|| now + length);
     }
 
     pub(super) fn begins_with_flush(&self) -> bool {
-        self.batches.front().is_some_and(|batch| batch.works[0] == Work::Flush)
+        self.ready().next().is_some_and(|batch| batch.works[0] == Work::Flush)
     }
 
     pub(super) fn push(&mut self, now: Mono, caller: Caller, batch: Batch, out: &mut Vec<RunnerEffect>) {
@@ -143,7 +156,7 @@ impl Inbox {
         }
         let (may_write, deadline) =
             (is_fence || works.iter().any(Work::may_write), now + Duration::from_millis(time_left_ms.into()));
-        let batch = Arrived { caller, id, works, may_write, deadline };
+        let batch = Arrived { caller, id, works, may_write, is_large: false, deadline, noticed: now };
         // Besides a few pauses, a sender waits only for its last batch, and takes an answer to any copy. So this bounds the queue.
         let replaces =
             |other: &Arrived| other.id == id || other.id < id && !other.is_pause() && !batch.is_pause();
@@ -198,7 +211,10 @@ impl Inbox {
     pub(super) fn take(&mut self) -> Vec<Arrived> {
         let (turn, mut taken) = (self.turn(), Vec::<Arrived>::new());
         for batch in std::mem::take(&mut self.batches) {
-            if !turn.admits(&batch) || taken.iter().any(|other| other.caller.node == batch.caller.node) {
+            if !turn.admits(&batch)
+                || batch.is_large
+                || taken.iter().any(|other| other.caller.node == batch.caller.node)
+            {
                 self.batches.push_back(batch);
             } else {
                 taken.push(batch);
@@ -208,12 +224,28 @@ impl Inbox {
     }
 
     pub(super) fn next_timer(&self) -> Option<Mono> {
-        let pause = self.pause.map(|pause| pause.until.min(pause.noticed + NOTICE_EVERY));
-        self.batches.iter().map(|batch| batch.deadline).chain(pause).min()
+        let notices = self.batches.iter().filter_map(|batch| batch.notice_at(self.progress_for(batch)));
+        self.batches.iter().map(|batch| batch.deadline).chain(notices).chain(self.paused_until).min()
     }
 
-    /// Refuses the batches whose senders have stopped waiting.
-    pub(super) fn expire(&mut self, now: Mono, out: &mut Vec<RunnerEffect>) {
+    /// A pause and the large run of another keyspace end by themselves.
+    fn progress_for(&self, batch: &Arrived) -> Mono {
+        let is_held = batch.is_large && self.awaits_loan || batch.may_write && self.paused_until.is_some();
+        if is_held { ADVANCING } else { self.progress }
+    }
+
+    /// Leaves all batches to another runner.
+    pub(super) fn hand_back(&mut self, out: &mut Vec<RunnerEffect>) {
+        out.extend(self.batches.drain(..).map(|batch| batch.reply(BatchReply::HandedBack)));
+    }
+
+    /// Ends a pause whose time is up, sends the notices, and refuses the batches whose senders have stopped waiting.
+    pub(super) fn poll(&mut self, now: Mono, out: &mut Vec<RunnerEffect>) {
+        self.paused_until.take_if(|until| *until <= now);
+        for at in 0..self.batches.len() {
+            let progress = self.progress_for(&self.batches[at]);
+            self.batches[at].notify(now, progress, out);
+        }
         self.refuse(&WorkResult::Refused(Refusal::DeadlinePassed), |batch| batch.deadline <= now, out);
     }
 

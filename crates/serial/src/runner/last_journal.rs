@@ -2,26 +2,30 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use quorate_commands::Stored;
 use quorate_types::{Mono, NodeId, Now, Refusal, Timestamp, Version, mutant};
 use quorate_wire::{BatchId, WorkResult};
 
-use super::run::Run;
+use super::run::{Purpose, Run};
 use super::view::View;
-use crate::journal::{Batches, Journal, Recorded, Times, encode};
+use crate::access::Access;
+use crate::journal::{Batches, Header, Journal, Recorded, Times, encode};
 
 /// How long results stay in the journal unless their sender confirms them. `kvctl vacuum` waits longer than this.
 const RESULTS_KEPT_FOR_MS: u64 = 30_000;
 /// A larger result is recorded only if its request has written. The others can be asked for again.
 const READ_RESULT_BYTES_MAX: usize = 1 << 10;
+/// The size of a result in memory exceeds that in a journal. One of this many times the journal's size is not even tried.
+const LARGE_RESULT_FACTOR: usize = 2;
 /// A runner without requests waits this long before it commits only to shorten the journal.
 const CLEANUP_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(super) struct LastJournal {
-    pub(super) times: Times,
+    pub(super) header: Header,
     pub(super) batches: Batches,
+    /// The header and the batches of the commit that was sent last.
+    proposed: (Header, Batches),
     /// The version of its record; `None` if there is none yet.
     pub(super) version: Option<Version>,
     /// Whether the runner has no reason to think that it was replaced.
@@ -32,6 +36,8 @@ pub(super) struct LastJournal {
     cleanup_at: Option<Mono>,
     /// When the oldest results in the record were committed. `batches` lacks those that were confirmed since.
     oldest_results: Option<Timestamp>,
+    /// The same for the commit that was sent last.
+    proposed_results: Option<Timestamp>,
 }
 
 impl LastJournal {
@@ -40,27 +46,29 @@ impl LastJournal {
         // A keyspace that has the name of a dropped one begins above the truncation of that.
         let cleared = record.version.map_or(Timestamp(0), |version| version.timestamp);
         let first = Times { top: cleared, written: cleared, flushed: cleared };
-        let times =
-            record.value.as_deref().map_or(Some(first), Journal::decode_times).ok_or_else(unknown_format)?;
-        let is_same = times.top == self.times.top && record.value.is_some() == self.version.is_some();
+        let header = match &record.value {
+            Some(value) => Header::decode(value).ok_or_else(unknown_format)?.0,
+            None => Header { times: first, ..Header::default() },
+        };
+        let is_same =
+            header.times.top == self.header.times.top && record.value.is_some() == self.version.is_some();
         let journal = match &record.value {
             Some(value) if !is_same => Journal::decode(value).ok_or_else(unknown_format)?,
-            _ => Journal { times, ..Journal::default() },
+            _ => Journal::default(),
         };
         (self.version, self.is_current) = (record.version.filter(|_| record.value.is_some()), true);
         if is_same {
             return Ok(false);
         }
-        (self.times, self.batches, self.is_own, self.cleanup_at) =
-            (journal.times, journal.batches, false, None);
+        (self.header, self.batches, self.is_own, self.cleanup_at) = (header, journal.batches, false, None);
         self.oldest_results = oldest_results(&self.batches);
         view.replace(journal.writes);
         Ok(true)
     }
 
-    /// The value that commits `run`, and the batches that it records.
-    pub(super) fn next(&self, run: &Run, view: &View, value_bytes_max: usize) -> (Bytes, Batches) {
-        let (times, mut batches) = (run.times(), self.batches.clone());
+    /// The commit of `run`, which must be sent.
+    pub(super) fn propose(&mut self, run: &Run, view: &View, value_bytes_max: usize) -> Access {
+        let (header @ Header { times, .. }, mut batches) = (run.header(view), self.batches.clone());
         for old in batches
             .values_mut()
             .filter(|old| old.committed.wall_ms() + RESULTS_KEPT_FOR_MS < times.top.wall_ms())
@@ -69,17 +77,18 @@ impl LastJournal {
         }
         // A batch that wrote nothing here is recorded too: another runner may have a copy of it, and would find other data.
         for (batch, results) in run.results().filter(|(batch, _)| batch.may_write) {
-            let results: Vec<_> = results.map(recorded).collect();
+            let results: Vec<_> = results.map(|result| recorded(result, value_bytes_max)).collect();
+            mutant!(backlog::DecisionNotRecorded if header.parts.is_decided => continue);
             mutant!(serial::IdleBatchNotRecorded if !results.iter().any(WorkResult::is_written) => continue);
             let last =
                 batches.insert(batch.caller.node, Recorded { id: batch.id, committed: times.top, results });
             let last = last.map(|last| last.id);
             assert!(last < Some(batch.id), "batch {:?} has run after batch {last:?} of its node", batch.id);
         }
-        let mut keeps_writes = !run.is_flush;
+        let mut keeps_writes = run.purpose != Purpose::Flush;
         mutant!(serial::FlushKeepsWrites => keeps_writes = true);
-        loop {
-            let value = encode(times, &batches, view.journal_writes().filter(|_| keeps_writes));
+        let value = loop {
+            let value = encode(header, &batches, view.journal_writes().filter(|_| keeps_writes));
             let bytes =
                 |recorded: &&mut Recorded| recorded.results.iter().map(WorkResult::bytes).sum::<usize>();
             // Results may be dropped, since a sender without them reports an unknown outcome. Writes and ids may not.
@@ -87,25 +96,28 @@ impl LastJournal {
                 Some(largest) if value.len() > value_bytes_max && !largest.results.is_empty() => {
                     largest.results.clear();
                 }
-                _ => return (value, batches),
+                _ => break value,
             }
-        }
+        };
+        // The commit lacks the writes that were stored so far, so nothing is left to clean up.
+        (self.proposed_results, self.cleanup_at) = (oldest_results(&batches), None);
+        self.proposed = (header, batches);
+        Access::Commit(value, self.version, times.flushed)
     }
 
-    /// The commit that is on its way lacks the writes that were stored so far.
-    pub(super) fn on_commit_sent(&mut self) {
-        self.cleanup_at = None;
-    }
-
-    pub(super) fn on_committed(&mut self, times: Times, batches: Batches, version: Option<Version>) {
-        self.oldest_results = oldest_results(&batches);
-        *self = LastJournal { times, batches, version, is_current: true, is_own: true, ..*self };
+    /// The commit that was proposed last has succeeded.
+    pub(super) fn on_committed(&mut self, version: Option<Version>) {
+        (self.header, self.batches) = std::mem::take(&mut self.proposed);
+        (self.version, self.oldest_results) = (version, self.proposed_results);
+        (self.is_current, self.is_own) = (true, true);
     }
 
     /// The sender `node` has the results of its batches before `id`.
     pub(super) fn on_confirmed(&mut self, node: NodeId, id: BatchId) {
-        if let Some(recorded) = self.batches.get_mut(&node).filter(|recorded| recorded.id < id) {
-            recorded.results = Vec::new();
+        for batches in [&mut self.batches, &mut self.proposed.1] {
+            if let Some(recorded) = batches.get_mut(&node).filter(|recorded| recorded.id < id) {
+                recorded.results = Vec::new();
+            }
         }
     }
 
@@ -127,8 +139,8 @@ impl LastJournal {
 
     /// The timestamp up to which the records may be truncated. The journal itself must stay above it.
     pub(super) fn mark(&self) -> Timestamp {
-        let is_above = self.version.is_some_and(|version| version.timestamp > self.times.flushed);
-        if is_above { self.times.flushed } else { Timestamp(0) }
+        let flushed = self.header.times.flushed;
+        if self.version.is_some_and(|version| version.timestamp > flushed) { flushed } else { Timestamp(0) }
     }
 }
 
@@ -136,11 +148,15 @@ fn oldest_results(batches: &Batches) -> Option<Timestamp> {
     batches.values().filter(|batch| !batch.results.is_empty()).map(|batch| batch.committed).min()
 }
 
-fn recorded(result: &WorkResult) -> WorkResult {
-    if result.is_written() || result.bytes() <= READ_RESULT_BYTES_MAX {
-        result.clone()
-    } else {
-        WorkResult::Forgotten
+fn recorded(result: &WorkResult, value_bytes_max: usize) -> WorkResult {
+    match (result, result.bytes()) {
+        (_, bytes) if result.is_written() && bytes > LARGE_RESULT_FACTOR * value_bytes_max => {
+            WorkResult::Unknown
+        }
+        // Format 1 does not know it.
+        (WorkResult::Peeked(_), _) => WorkResult::Forgotten,
+        (_, bytes) if result.is_written() || bytes <= READ_RESULT_BYTES_MAX => result.clone(),
+        _ => WorkResult::Forgotten,
     }
 }
 
@@ -159,16 +175,19 @@ mod tests {
     fn results_cause_one_commit_after_their_time_even_if_their_sender_has_confirmed_them() {
         let (mut journal, id) = (LastJournal::default(), |number| BatchId::new(Generation(1), number));
         let recorded = Recorded { id: id(1), committed: Timestamp(0), results: vec![WorkResult::Forgotten] };
-        journal.on_committed(Times::default(), [(NodeId(1), recorded)].into(), None);
+        (journal.proposed.1, journal.proposed_results) = ([(NodeId(1), recorded)].into(), Some(Timestamp(0)));
+        // The confirmation arrives while a commit is under way.
         journal.on_confirmed(NodeId(1), id(2));
+        journal.on_committed(None);
+        assert_eq!(journal.batches[&NodeId(1)].results, []);
         let commits_at = |journal: &mut LastJournal, wall_ms| {
             journal.expire_results(Now { mono: Mono(0), wall_ms });
             journal.cleanup_at().is_some()
         };
         assert!(!commits_at(&mut journal, 30_000));
         assert!(commits_at(&mut journal, 30_001));
-        journal.on_commit_sent();
-        journal.on_committed(Times::default(), journal.batches.clone(), None);
+        (journal.cleanup_at, journal.proposed_results) = (None, oldest_results(&journal.batches));
+        journal.on_committed(None);
         assert!(!commits_at(&mut journal, 90_000));
     }
 }

@@ -5,15 +5,16 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_commands::LISTED_KEYS_MAX;
+use quorate_commands::{Allowance, listed_keys_max};
 use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PageStart, Refusal};
 use quorate_wire::internal::ResponseBody;
 use quorate_wire::{ScanQuery, ScanTicket, Scanner, WorkResult};
 
-use super::{RunnerEffect, Tickets};
+use super::RunnerEffect;
+use super::host::Tickets;
 use crate::access::{Access, failure};
 
-/// As much as one request may read.
+/// As much as one request may read in a small run.
 const FOUND_BYTES_MAX: usize = 32 << 20;
 
 /// The keys that begin with each prefix.
@@ -27,18 +28,23 @@ pub(super) struct Listing {
     sent: BTreeMap<u64, ScanTicket>,
     found: Listed,
     found_bytes: usize,
+    allowance: Option<Allowance>,
 }
 
 impl Listing {
     /// The scan for `guesses`, each with its prefix, if there are any.
-    pub(super) fn new(keyspace: KeyspaceId, guesses: Vec<(Bytes, Bytes)>) -> Option<Listing> {
+    pub(super) fn new(
+        keyspace: KeyspaceId,
+        guesses: Vec<(Bytes, Bytes)>,
+        allowance: Option<Allowance>,
+    ) -> Option<Listing> {
         let (guesses, found): (_, Listed) =
             guesses.into_iter().map(|(guess, prefix)| (guess, (prefix, Vec::new()))).unzip();
         let (first, last) = (found.keys().next()?, found.keys().next_back()?);
         let mut query = ScanQuery::new(keyspace, Some(Consistency::Quorum), 1_000);
         query.prefix = first.slice(..first.iter().zip(last).take_while(|(a, b)| a == b).count());
         let scanner = Scanner::new(query, 0..PARTITIONS, PageStart::First);
-        Some(Listing { guesses, scanner, sent: BTreeMap::new(), found, found_bytes: 0 })
+        Some(Listing { guesses, scanner, sent: BTreeMap::new(), found, found_bytes: 0, allowance })
     }
 
     pub(super) fn has(&self, ticket: u64) -> bool {
@@ -63,11 +69,14 @@ impl Listing {
                 Err(why) => return Some(Err(why)),
             }
         }
-        if self.found_bytes > FOUND_BYTES_MAX {
+        if let Some(allowance) = self.allowance.filter(|allowance| self.found_bytes > allowance.bytes) {
+            return Some(Err(WorkResult::Refused(allowance.memory_error().into())));
+        } else if self.allowance.is_none() && self.found_bytes > FOUND_BYTES_MAX {
             let what = "KEYS in a script or transaction, if the keys are too large together (serial_read_bytes_max); use SCAN".into();
             return Some(Err(WorkResult::Refused(Refusal::Unsupported { what })));
         }
-        if self.scanner.position().is_none() || self.found.values().all(|keys| keys.len() > LISTED_KEYS_MAX) {
+        let keys_max = listed_keys_max(self.allowance);
+        if self.scanner.position().is_none() || self.found.values().all(|keys| keys.len() > keys_max) {
             return Some(Ok(std::mem::take(&mut self.found)));
         }
         while let Some((ticket, request)) = self.scanner.next_request() {
@@ -78,7 +87,7 @@ impl Listing {
 
     fn add(&mut self, key: &[u8]) {
         let lists = self.found.iter_mut().filter(|(prefix, _)| key.starts_with(prefix));
-        for (_, keys) in lists.filter(|(_, keys)| keys.len() <= LISTED_KEYS_MAX) {
+        for (_, keys) in lists.filter(|(_, keys)| keys.len() <= listed_keys_max(self.allowance)) {
             keys.push(Bytes::copy_from_slice(key));
             self.found_bytes += key.len() + size_of::<Bytes>();
         }

@@ -1,7 +1,8 @@
 //! Puts the writes of the journal into their records, one pass at a time.
 //!
 //! A pass sends the newest state of each key that the journal had when it began. So a busy key is put once for several commits,
-//! and the end of a pass shows that all earlier writes are stored.
+//! and the end of a pass shows that all earlier writes are stored. A pass that nobody waits for leaves out the keys which the
+//! commit under way writes again, such as the last page of a busy queue.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -11,14 +12,17 @@ use quorate_types::{Mono, Timestamp, Version, WriteOutcome, mutant};
 use quorate_wire::internal::ResponseBody;
 use quorate_wire::{BatchReply, WorkResult};
 
+use super::RunnerEffect;
+use super::host::Tickets;
 use super::inbox::Arrived;
-use super::view::View;
-use super::{RunnerEffect, Tickets};
+use super::view::{States, View};
 use crate::access::{Access, Accessed, failure};
 
 const CONCURRENT_MAX: usize = 1_024;
 /// A pass waits this long for the next commit, so that the two share a sync.
-const DELAY: Duration = Duration::from_millis(2);
+const DELAY: Duration = Duration::from_millis(20);
+/// How many passes in a row may leave out keys. Watches see only what is put.
+const SKIPS_MAX: u32 = 16;
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// A batch with its results, which wait for the end of a pass.
@@ -27,7 +31,7 @@ type Held = (Arrived, Vec<WorkResult>);
 /// How a pass has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
-    Stored,
+    Succeeded,
     Failed,
 }
 
@@ -44,6 +48,8 @@ pub(super) struct Puts {
     pass: Option<Pass>,
     /// When the next pass begins.
     due: Option<Mono>,
+    /// How many further passes may leave out keys.
+    skips_left: u32,
     /// No pass begins earlier, because the last one has failed.
     retry_at: Mono,
     held: Vec<Held>,
@@ -57,8 +63,14 @@ impl Puts {
         self.due.get_or_insert(now + DELAY);
     }
 
-    pub(super) fn begin_now(&mut self) {
+    /// A commit has been sent, whose sync the puts can share.
+    pub(super) fn begin_with_commit(&mut self) {
         self.due = Some(Mono(0));
+    }
+
+    /// Something waits until all writes are stored.
+    pub(super) fn begin_now(&mut self) {
+        (self.due, self.skips_left) = (Some(Mono(0)), 0);
     }
 
     /// Answers `batch` when all writes that are committed now are stored.
@@ -69,6 +81,11 @@ impl Puts {
 
     pub(super) fn next_timer(&self) -> Option<Mono> {
         self.due.filter(|_| self.pass.is_none()).map(|due| due.max(self.retry_at))
+    }
+
+    /// Whether a batch waits for the end of a pass.
+    pub(super) fn holds_batches(&self) -> bool {
+        !self.held.is_empty() || self.pass.as_ref().is_some_and(|pass| !pass.held.is_empty())
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -86,16 +103,23 @@ impl Puts {
         self.sealed.take_if(|it| *it <= sealed);
     }
 
-    /// `mark` is that of the last flush.
+    /// `mark` is that of the last flush, and `committing` has the writes of the commit under way.
     pub(super) fn poll(
         &mut self,
         now: Mono,
-        (view, mark): (&View, Timestamp),
+        (view, mark, committing): (&View, Timestamp, Option<&States>),
         tickets: &mut Tickets,
         out: &mut Vec<RunnerEffect>,
     ) -> Option<End> {
         if self.next_timer().is_some_and(|due| due <= now) {
-            let unsent = view.unstored.iter().map(|(key, _)| key.clone()).collect();
+            assert!(
+                self.held.is_empty() || self.skips_left == 0,
+                "a pass that a batch waits for leaves out keys"
+            );
+            let skipped = committing.filter(|_| self.skips_left > 0);
+            self.skips_left = if skipped.is_some() { self.skips_left - 1 } else { SKIPS_MAX };
+            let keys = view.unstored.iter().map(|(key, _)| key);
+            let unsent = keys.filter(|key| skipped.is_none_or(|it| it.get(key).is_none())).cloned().collect();
             (self.pass, self.due) =
                 (Some(Pass { unsent, held: std::mem::take(&mut self.held), ..Pass::default() }), None);
         }
@@ -117,7 +141,7 @@ impl Puts {
             out.push(batch.reply(failure.clone().map_or(BatchReply::Ran(results), BatchReply::NotRun)));
         }
         if failure.is_none() {
-            return Some(End::Stored);
+            return Some(End::Succeeded);
         }
         self.retry_at = now + RETRY_AFTER;
         Some(End::Failed)

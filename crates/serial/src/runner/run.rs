@@ -9,40 +9,47 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Code, Conditions, Database, Error, Finished, Records, Stored, is_due_key};
-use quorate_types::internal::Limit;
+use quorate_commands::{Allowance, Conditions, Database, Finished, Records, Stored, is_due_key};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{NodeId, Timestamp, Version, mutant};
-use quorate_wire::{Blocked, Executed, Output, Work, WorkResult};
+use quorate_wire::{Work, WorkResult};
 
 use super::Context;
 use super::inbox::Arrived;
-use super::view::{States, View};
-use crate::journal::{Times, write_bytes};
+use super::parts::{PartChange, Staging};
+use super::reads::Wanted;
+use super::step::{ATTEMPTS_MAX, Attempt, Execution, aborted, executed, too_many_runs};
+use super::view::{States, View, exclusive};
+use crate::journal::{Header, Times};
 
-/// A run takes no further request once it has this many bytes of writes and results, or has taken this long.
+/// A run takes no further request once its commit and its results have this many bytes, or once it has taken this long.
 const RUN_BYTES: usize = 256 << 10;
 const RUN_TIME: Duration = Duration::from_millis(10);
+/// Each step keeps its own writes, also if a later one replaces them in the commit.
+const STEP_WRITES_BYTES: usize = 8 << 20;
 /// Single commands don't measure their time, so their number is limited too.
 const RUN_STEPS: usize = 1_024;
 /// A request that lacks a page will run again, and so will all after it. They go on only to find further keys to read, and stop
 /// when this many have lacked just the pages that earlier ones did. Otherwise all pops of a batch would run once for each page.
 const REPEATED_GUESSES_MAX: usize = 16;
-/// `serial_runs_max`: how often one request may run before all its keys are known.
-const ATTEMPTS_MAX: u32 = 64;
-/// The results of a run must fit into a frame.
-const RESULT_BYTES_MAX: usize = 9 << 20;
 
-/// One request, or the freeing of pages, after it has run.
-#[derive(Debug)]
-struct Step {
-    result: WorkResult,
-    writes: Vec<(Bytes, Stored)>,
-    /// The guesses that are not confirmed yet.
-    guessed: Vec<Bytes>,
-    /// The size of its writes and its result.
-    bytes: usize,
-    next_id: u32,
+/// A request with its batch and its result.
+type Answered<'a> = (&'a Arrived, &'a Work, &'a WorkResult);
+
+/// What a run is for.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Requests,
+    /// Its first step frees pages, and finds out when more are due. Requests follow.
+    Freeing {
+        next_due_ms: Option<u64>,
+    },
+    /// Its only request has turned out to be a flush.
+    Flush,
+    /// It has one request, which runs on another thread.
+    Large(Allowance),
+    /// It has one step, which is no request unless it decides a large run.
+    Parts(PartChange),
 }
 
 /// The pages that the requests of one execution have guessed.
@@ -64,44 +71,56 @@ impl LackingPages {
 
 #[derive(Debug)]
 pub(super) struct Run {
+    pub(super) purpose: Purpose,
     pub(super) batches: Vec<Arrived>,
-    /// Those of the journal that it builds on, and the timestamp of its commit if it makes one.
-    before: Times,
+    /// That of the journal that it builds on.
+    before: Header,
+    /// The timestamp of its commit, if it makes one.
     pub(super) stamp: Option<Timestamp>,
-    /// Whether its first step frees pages, and when more are due after that.
-    pub(super) frees: bool,
-    pub(super) next_due_ms: Option<u64>,
-    /// Committed states that get a new version, because replicas refuse the old one.
-    rewritten: Vec<(Bytes, Stored)>,
-    rewritten_through: Option<Timestamp>,
-    steps: Vec<Step>,
+    /// The time that all its requests see in all their attempts, in milliseconds since 1970.
+    wall_ms: u64,
+    /// What seeds the random numbers of a run that has no timestamp.
+    seed: Timestamp,
+    /// Whether all members read format 2 of the journal.
+    is_upgraded: bool,
+    /// The committed states up to a timestamp, which get a new version because replicas refuse the old one.
+    rewritten: Option<(Timestamp, Vec<(Bytes, Stored)>)>,
+    /// Each with the number that its version and its first new page have.
+    steps: Vec<(u32, Attempt)>,
     /// The keys that could not be read, and why.
     pub(super) unreadable: BTreeMap<Bytes, WorkResult>,
     /// The step that ran again last, and how often it has run.
     attempts: (usize, u32),
     /// The steps from this one on are left for a later run.
     end: usize,
-    /// The latest timestamp in the ids of pages that were loaded from a backup.
-    newest_page: Timestamp,
-    pub(super) is_flush: bool,
 }
 
 impl Run {
-    pub(super) fn new(batches: Vec<Arrived>, before: Times, stamp: Option<Timestamp>) -> Run {
+    pub(super) fn new(
+        cx: &Context,
+        purpose: Purpose,
+        batches: Vec<Arrived>,
+        before: Header,
+        stamp: Option<Timestamp>,
+    ) -> Run {
+        // A key that has expired for one runner must not return with the slower clock of the next. The bound keeps one clock
+        // that is far ahead from stopping the time for long.
+        let wall_ms = before.time_ms.clamp(cx.now.wall_ms, cx.now.wall_ms + 2 * cx.clock_skew_max_ms);
+        // A member that joins is unknown for a moment, which must not end a large run that has begun.
+        let is_upgraded = cx.are_all_upgraded || before.is_format_2() || matches!(purpose, Purpose::Parts(_));
         Run {
+            purpose,
             batches,
             before,
             stamp,
-            frees: false,
-            next_due_ms: None,
-            rewritten: Vec::new(),
-            rewritten_through: None,
+            wall_ms,
+            seed: Timestamp(cx.now.mono.0),
+            is_upgraded,
+            rewritten: None,
             steps: Vec::new(),
             unreadable: BTreeMap::new(),
             attempts: (0, 1),
             end: RUN_STEPS,
-            newest_page: Timestamp(0),
-            is_flush: false,
         }
     }
 
@@ -110,124 +129,231 @@ impl Run {
         let version = self.stamp.map(|stamp| Version::new(stamp, NodeId(0)));
         let old =
             view.unstored.iter().filter(|(_, state)| state.version.is_some_and(|it| it.timestamp <= sealed));
-        self.rewritten = old.map(|(key, state)| (key.clone(), Stored { version, ..state.clone() })).collect();
-        self.rewritten_through = Some(sealed);
+        let writes = old.map(|(key, state)| (key.clone(), Stored { version, ..state.clone() })).collect();
+        self.rewritten = Some((sealed, writes));
     }
 
     pub(super) fn rewritten_through(&self) -> Option<Timestamp> {
-        self.rewritten_through
+        self.rewritten.as_ref().map(|(sealed, _)| *sealed)
     }
 
-    /// Runs the requests that have no result yet. Returns the keys that must be read to confirm the guesses.
-    pub(super) fn execute(&mut self, cx: &mut Context, view: &mut Arc<View>) -> Vec<Bytes> {
-        let writes = self.rewritten.iter().chain(self.steps.iter().flat_map(|step| &step.writes));
+    pub(super) fn allowance(&self) -> Option<Allowance> {
+        if let Purpose::Large(allowance) = self.purpose { Some(allowance) } else { None }
+    }
+
+    /// Runs the steps that have no result yet. Returns the keys that must be read to confirm the guesses.
+    pub(super) fn execute(&mut self, cx: &mut Context, view: &mut Arc<View>) -> Wanted {
         exclusive(view).uncommitted = States::default();
-        writes.for_each(|(key, state)| exclusive(view).uncommitted.insert(key.clone(), state.clone()));
-        let (began, mut bytes) =
-            (cx.environment.time_used(), self.steps.iter().map(|step| step.bytes).sum::<usize>());
-        let batches = std::mem::take(&mut self.batches);
-        let freeing = self.frees.then_some(None);
-        let mut lacking = LackingPages::default();
-        let works = freeing.into_iter().chain(batches.iter().flat_map(|batch| &batch.works).map(Some));
-        for work in works.take(self.end).skip(self.steps.len()) {
+        exclusive(view).write(self.rewritten.iter().flat_map(|(_, writes)| writes));
+        exclusive(view).write(self.steps().flat_map(|step| &step.finished.writes));
+        let mut result_bytes: usize = self.steps().map(|step| step.result.bytes()).sum();
+        let mut written_bytes: usize = self.steps().map(|step| step.written_bytes).sum();
+        let (began, mut batches) = (cx.environment.time_used(), std::mem::take(&mut self.batches));
+        let (mut lacking, mut too_large) = (LackingPages::default(), None);
+        let own = matches!(self.purpose, Purpose::Freeing { .. } | Purpose::Parts(_)).then_some(None);
+        let requests = batches.iter().enumerate().flat_map(|(at, batch)| {
+            batch.works.iter().enumerate().map(move |(place, work)| Some((at, place, work)))
+        });
+        for request in own.into_iter().chain(requests).take(self.end).skip(self.steps.len()) {
+            let work = request.map(|(_, _, work)| work);
             // A flush is alone in its commit, so that one timestamp separates what it deletes from what follows.
             let is_flush = matches!(work, Some(Work::Flush));
-            let is_long = bytes >= RUN_BYTES || cx.environment.time_used() > began + RUN_TIME;
-            if is_long
+            let is_long = view.uncommitted.bytes() + result_bytes >= RUN_BYTES
+                || written_bytes >= STEP_WRITES_BYTES
+                || cx.environment.time_used() > began + RUN_TIME;
+            if !self.steps.is_empty() && (is_long || is_flush || self.purpose == Purpose::Flush)
                 || lacking.repeats >= REPEATED_GUESSES_MAX
-                || self.is_flush
-                || is_flush && !self.steps.is_empty()
             {
                 break;
             }
-            let step = self.step(cx, view, work);
-            let written: usize = step.writes.iter().map(|(key, state)| write_bytes(key, state)).sum();
-            if written > 0
-                && view.unstored.bytes() + view.uncommitted.bytes() + written > cx.write_bytes_max()
-            {
+            let conditions = self.conditions(cx);
+            let attempt = self.attempt(cx, view, work, conditions);
+            let Some(step) = self.judge(cx, work, attempt, &conditions) else {
+                // A later request of its batch returns to the sender, and comes again as the first.
+                (too_large, self.end) =
+                    (request.filter(|(_, place, _)| *place == 0).map(|(at, ..)| at), self.steps.len());
+                break;
+            };
+            if !view.has_room_for(step.written_bytes, self.journal_bytes_max(cx)) {
                 break;
             }
-            step.writes
-                .iter()
-                .for_each(|(key, state)| exclusive(view).uncommitted.insert(key.clone(), state.clone()));
-            (bytes, self.is_flush) = (bytes + step.bytes, is_flush);
-            lacking.add(&step.guessed);
-            self.steps.push(step);
+            exclusive(view).write(&step.finished.writes);
+            result_bytes += step.result.bytes();
+            written_bytes += step.written_bytes;
+            if is_flush {
+                self.purpose = Purpose::Flush;
+            }
+            lacking.add(&step.finished.guessed);
+            self.steps.push((conditions.version.node.0, step));
+        }
+        if let Some(at) = too_large {
+            batches[at].is_large = true;
         }
         self.batches = batches;
-        self.steps.iter().flat_map(|step| step.guessed.iter().cloned()).collect()
+        self.wanted()
     }
 
-    fn step(&mut self, cx: &mut Context, view: &Arc<View>, work: Option<&Work>) -> Step {
-        let id = self.steps.last().map_or(1, |step| step.next_id);
-        let mut database = Database::new(
-            Arc::clone(view) as Arc<dyn Records>,
-            Conditions {
-                wall_ms: cx.now.wall_ms,
-                value_bytes_max: cx.value_bytes_max,
-                page_bytes: cx.page_bytes,
-                version: Version::new(self.stamp.unwrap_or(Timestamp(cx.now.mono.0)), NodeId(id)),
-                flushed: self.before.flushed,
-            },
-        );
-        let result = self.apply(cx, &mut database, work);
-        let mut finished = database.finish();
-        let mut result = match (result, finished.blocked.take()) {
-            (_, Some(blocked)) => WorkResult::Blocked(Box::new(blocked)),
-            (WorkResult::Executed(executed), _) => {
-                let version =
-                    self.stamp.filter(|_| !finished.writes.is_empty()).map(|it| Version::new(it, NodeId(id)));
-                WorkResult::Executed(Box::new(Executed {
-                    is_written: version.is_some(),
-                    version,
-                    ..*executed
-                }))
-            }
-            (result, None) => result,
+    /// Each commit repeats all writes that are not stored yet, so parts wait for their puts well before the journal is full.
+    fn journal_bytes_max(&self, cx: &Context) -> usize {
+        let adds_part = matches!(self.purpose, Purpose::Parts(PartChange::Stage { .. } | PartChange::Apply));
+        if adds_part { 3 * cx.part_bytes() } else { cx.write_bytes_max() }
+    }
+
+    /// The next attempt of a large run.
+    pub(super) fn execution(&self, cx: &Context, view: &mut Arc<View>) -> Execution {
+        let Work::Program(program) = &self.batches[0].works[0] else {
+            unreachable!("only a program becomes a large run")
         };
-        let failure = finished.guessed.iter().find_map(|key| self.unreadable.get(key).cloned());
-        if failure.is_some()
-            || self.attempts == (self.steps.len(), ATTEMPTS_MAX) && !finished.guessed.is_empty()
-        {
-            // This result does not depend on any guess.
-            result = failure.unwrap_or_else(|| too_many_runs(work));
-            finished = Finished::default();
-        } else if let Some(refusal) = refusal(cx, work, &mut finished, &result) {
-            (result, finished.writes) = (refusal, Vec::new());
-        }
-        self.newest_page = self.newest_page.max(finished.newest_page);
-        let written: usize = finished.writes.iter().map(|(key, state)| write_bytes(key, state)).sum();
-        let (bytes, next_id) = (written + result.bytes(), id + finished.new_pages + 1);
-        Step { result, writes: finished.writes, guessed: finished.guessed, bytes, next_id }
+        exclusive(view).uncommitted = States::default();
+        let (conditions, cursors) = (self.conditions(cx), cx.environment.cursors.clone());
+        Execution { view: Arc::clone(view), program: program.clone(), conditions, cursors }
     }
 
-    fn apply(&mut self, cx: &mut Context, database: &mut Database, work: Option<&Work>) -> WorkResult {
-        let Times { top, written, flushed } = self.before;
+    /// Takes the `attempt` of a large run. Returns the keys that must be read to confirm its guesses.
+    pub(super) fn on_executed(&mut self, cx: &Context, mut attempt: Attempt) -> Wanted {
+        let (conditions, batches) = (self.conditions(cx), std::mem::take(&mut self.batches));
+        let work = batches[0].works.first();
+        let Purpose::Large(allowance) = &mut self.purpose else {
+            unreachable!("a small run executes itself")
+        };
+        allowance.time_used += attempt.time_used;
+        if allowance.time_used >= allowance.time_max && !attempt.finished.guessed.is_empty() {
+            attempt = Attempt::failed(aborted(work, allowance.time_error()));
+        }
+        let step = self.judge(cx, work, attempt, &conditions).expect("a large run is the last resort");
+        self.steps.push((conditions.version.node.0, step));
+        self.batches = batches;
+        self.wanted()
+    }
+
+    /// Ends a large run whose reads exceed its allowance.
+    pub(super) fn refuse_reads(&mut self, allowance: Allowance) {
+        self.steps =
+            vec![(1, Attempt::failed(aborted(self.batches[0].works.first(), allowance.memory_error())))];
+    }
+
+    /// Adds the writes of a large run to its commit, if they fit. Otherwise they must be staged.
+    pub(super) fn write_or_stage(&mut self, cx: &Context, view: &mut View) -> Option<Staging> {
+        let (_, step) = self.steps.first().filter(|_| self.allowance().is_some())?;
+        if step.written_bytes <= cx.write_bytes_max()
+            && view.has_room_for(step.written_bytes, cx.write_bytes_max())
+        {
+            view.write(&step.finished.writes);
+            return None;
+        }
+        let newest_page = self.header(view).times.top;
+        let ((_, step), batch) = self.steps.pop().zip(self.batches.pop())?;
+        Some(Staging { batch, result: step.result, writes: step.finished.writes.into(), newest_page })
+    }
+
+    /// Makes the commit of a last part the one that records the large run.
+    pub(super) fn decide(&mut self, staging: Staging) {
+        (self.batches, self.steps[0].1.result) = (vec![staging.batch], staging.result);
+    }
+
+    fn steps(&self) -> impl Iterator<Item = &Attempt> {
+        self.steps.iter().map(|(_, step)| step)
+    }
+
+    fn wanted(&mut self) -> Wanted {
+        let guessed = self.steps().flat_map(|step| &step.finished.guessed).cloned().collect();
+        let ahead = self.steps.iter_mut().flat_map(|(_, step)| std::mem::take(&mut step.finished.ahead));
+        Wanted { guessed, ahead: ahead.collect() }
+    }
+
+    /// Those of the next step.
+    fn conditions(&self, cx: &Context) -> Conditions {
+        let number = self.steps.last().map_or(1, |(number, step)| number + step.finished.new_pages + 1);
+        Conditions {
+            wall_ms: self.wall_ms,
+            value_bytes_max: cx.value_bytes_max,
+            page_bytes: cx.page_bytes,
+            version: Version::new(self.stamp.unwrap_or(self.seed), NodeId(number)),
+            flushed: self.before.times.flushed,
+            allowance: self.allowance(),
+        }
+    }
+
+    fn attempt(
+        &mut self,
+        cx: &mut Context,
+        view: &Arc<View>,
+        work: Option<&Work>,
+        conditions: Conditions,
+    ) -> Attempt {
+        let Times { top, written, flushed } = self.before.times;
+        if let (None, Purpose::Parts(change)) = (work, &self.purpose) {
+            let guessed = change.lacking(self.before.parts, view).into_iter().collect();
+            let writes = change.writes(self.before.parts, view, conditions.version);
+            return Attempt::of(
+                WorkResult::Settled { written, flushed },
+                Finished { writes, guessed, ..Finished::default() },
+            );
+        }
+        let mut database = Database::new(Arc::clone(view) as Arc<dyn Records>, conditions);
+        if self.may_become_large(work) {
+            database.allow_large_run();
+        }
         let result = match work {
             Some(Work::Program(program)) => Ok(executed(database.run_program(program, cx.environment))),
             Some(Work::Read(key)) => database.read(key).map(|outcome| WorkResult::Read(Box::new(outcome))),
             Some(Work::Change(key, commands)) => {
                 database.run_commands(key, commands).map(|changed| WorkResult::Changed(Box::new(changed)))
             }
+            Some(Work::Peek(keys)) => {
+                keys.iter().map(|key| database.peek(key)).collect::<Result<_, _>>().map(WorkResult::Peeked)
+            }
             Some(Work::Flush) => Ok(WorkResult::Settled { written: self.stamp.unwrap_or(top), flushed: top }),
             Some(_) => Ok(WorkResult::Settled { written, flushed }),
             None => {
-                self.next_due_ms = database.free_due();
+                self.purpose = Purpose::Freeing { next_due_ms: database.free_due() };
                 Ok(WorkResult::Settled { written, flushed })
             }
         };
-        result.unwrap_or_else(|error| aborted(work, error))
+        Attempt::new(database, result.unwrap_or_else(|error| aborted(work, error)), conditions.version)
+    }
+
+    fn may_become_large(&self, work: Option<&Work>) -> bool {
+        self.is_upgraded && matches!(work, Some(Work::Program(_)))
+    }
+
+    /// What the limits make of an `attempt`. `None`: its request needs a large run.
+    fn judge(
+        &self,
+        cx: &Context,
+        work: Option<&Work>,
+        mut attempt: Attempt,
+        conditions: &Conditions,
+    ) -> Option<Attempt> {
+        let guessed = &attempt.finished.guessed;
+        let mut failure = guessed.iter().find_map(|key| self.unreadable.get(key));
+        mutant!(backlog::ReadAheadFailsRequest => failure = self.unreadable.values().next());
+        if let Some(why) = failure {
+            return Some(Attempt::failed(why.clone()));
+        }
+        let is_small = conditions.allowance.is_none();
+        let is_last = is_small && self.attempts == (self.steps.len(), ATTEMPTS_MAX) && !guessed.is_empty();
+        if is_small && self.may_become_large(work) && (is_last || attempt.is_too_large(cx)) {
+            return None;
+        } else if is_last {
+            return Some(Attempt::failed(too_many_runs(work)));
+        } else if !matches!(self.purpose, Purpose::Parts(_)) {
+            attempt.check_limits(cx, work, conditions);
+        }
+        Some(attempt)
     }
 
     /// The guessed keys were read, as far as the limits allow. Returns whether all guesses were right; otherwise it must be
     /// executed again.
     pub(super) fn confirm_guesses(&mut self, view: &View) -> bool {
         let was_right = |key: &Bytes| view.committed(key) == Some(&Stored::default());
-        let mut right = self.steps.iter().take_while(|step| step.guessed.iter().all(was_right)).count();
+        let mut right = self.steps().take_while(|step| step.finished.guessed.iter().all(was_right)).count();
         mutant!(serial::WrongGuessKept => right = self.steps.len());
+        mutant!(backlog::DiscardedResultUsed if self.allowance().is_some() => right = self.steps.len());
+        mutant!(backlog::ReadAheadFailsRequest if !self.unreadable.is_empty() => right = 0);
         let are_all_right = right == self.steps.len();
         self.steps.truncate(right);
-        self.steps.iter_mut().for_each(|step| step.guessed.clear());
+        self.steps.iter_mut().for_each(|(_, step)| step.finished.guessed = Vec::new());
         self.attempts = (right, if self.attempts.0 == right { self.attempts.1 + 1 } else { 2 });
         are_all_right
     }
@@ -239,46 +365,83 @@ impl Run {
 
     /// Whether the journal is too full for its first step.
     pub(super) fn is_stuck(&self) -> bool {
-        self.steps.is_empty() && (!self.batches.is_empty() || self.frees)
+        self.steps.is_empty()
+            && self.end > 0
+            && (!self.batches.is_empty() || self.purpose != Purpose::Requests)
     }
 
-    /// If it frees pages: whether that has failed.
-    pub(super) fn has_failed_to_free(&self) -> bool {
-        !self.steps.first().is_some_and(|step| matches!(step.result, WorkResult::Settled { .. }))
+    /// What it does with the parts, unless the journal was too full for that.
+    pub(super) fn part_change(&self) -> Option<&PartChange> {
+        if let Purpose::Parts(change) = &self.purpose { self.steps.first().map(|_| change) } else { None }
+    }
+
+    /// Whether it applies a part, and has found no writes in it.
+    pub(super) fn skips_part(&self) -> bool {
+        self.part_change() == Some(&PartChange::Apply) && self.steps[0].1.finished.writes.len() == 1
+    }
+
+    /// If its first step is no request: why that has failed.
+    pub(super) fn own_failure(&self) -> Option<&WorkResult> {
+        self.steps().next().map(|step| &step.result).filter(|it| !matches!(it, WorkResult::Settled { .. }))
+    }
+
+    pub(super) fn has_steps(&self) -> bool {
+        !self.steps.is_empty()
     }
 
     /// For a planted bug: whether all its requests are programs that have failed.
     pub(super) fn has_only_errors(&self) -> bool {
         let has_failed =
-            |step: &Step| matches!(&step.result, WorkResult::Executed(it) if it.errors().next().is_some());
-        !self.steps.is_empty() && self.steps.iter().all(|step| step.writes.is_empty() && has_failed(step))
+            |step: &Attempt| matches!(&step.result, WorkResult::Executed(it) if it.errors().next().is_some());
+        self.has_steps() && self.steps().all(|step| step.finished.writes.is_empty() && has_failed(step))
     }
 
-    /// Whether a request has listed something to be freed.
+    /// Whether a request or a part has listed something to be freed.
     pub(super) fn adds_to_due(&self) -> bool {
-        self.request_steps().iter().flat_map(|step| &step.writes).any(|(key, _)| is_due_key(key))
+        self.request_steps()
+            .iter()
+            .flat_map(|(_, step)| &step.finished.writes)
+            .any(|(key, _)| is_due_key(key))
     }
 
-    /// Those of the journal after its commit.
-    pub(super) fn times(&self) -> Times {
-        let Some(stamp) = self.stamp else { return self.before };
-        let mut has_written = self.is_flush || self.steps.iter().any(|step| !step.writes.is_empty());
+    /// The latest time at which a key has expired that it may have seen.
+    fn expired_ms(&self, view: &View) -> u64 {
+        self.steps().map(|step| step.finished.expired_ms).fold(view.expired_ms, u64::max)
+    }
+
+    /// Whether a result rests on an expiry that the next runner might not see, unless this run commits its time.
+    pub(super) fn needs_its_time(&self, view: &View) -> bool {
+        mutant!(backlog::ExpiryNotCommitted => return false);
+        self.is_upgraded && !self.batches.is_empty() && self.expired_ms(view) > self.before.time_ms
+    }
+
+    /// That of the journal after its commit.
+    pub(super) fn header(&self, view: &View) -> Header {
+        let (Some(stamp), Header { times, parts, .. }) = (self.stamp, self.before) else {
+            return self.before;
+        };
+        let is_flush = self.purpose == Purpose::Flush;
+        let mut has_written = is_flush || self.steps().any(|step| !step.finished.writes.is_empty());
         mutant!(serial::WriteUnnoticed => has_written = false);
-        Times {
-            top: stamp.max(self.newest_page),
-            written: if has_written { stamp } else { self.before.written },
-            flushed: if self.is_flush { self.before.top } else { self.before.flushed },
+        Header {
+            times: Times {
+                top: self.steps().map(|step| step.finished.newest_page).fold(stamp, Timestamp::max),
+                written: if has_written { stamp } else { times.written },
+                flushed: if is_flush { times.top } else { times.flushed },
+            },
+            time_ms: if self.is_upgraded { self.wall_ms.max(self.expired_ms(view)).max(1) } else { 0 },
+            parts: self.part_change().map_or(parts, |change| change.after(parts)),
         }
     }
 
     /// Asserts what must hold before its results are confirmed or its writes in `view` are committed.
     pub(super) fn assert_committable(&self, view: &View) {
         assert!(
-            self.steps.iter().all(|step| step.guessed.is_empty()),
+            self.steps().all(|step| step.finished.guessed.is_empty()),
             "a result rests on a guess that is not confirmed"
         );
         assert!(
-            !self.is_flush || self.steps.len() == 1,
+            self.purpose != Purpose::Flush || self.steps.len() == 1,
             "a flush shares its commit with {} steps",
             self.steps.len() - 1
         );
@@ -287,7 +450,8 @@ impl Run {
                 view.uncommitted.is_empty() && self.batches.iter().all(|batch| !batch.may_write);
             return assert!(is_read_only, "a run without a timestamp may write");
         };
-        assert!(stamp > self.before.top, "commit {stamp:?} does not follow journal {:?}", self.before.top);
+        let top = self.before.times.top;
+        assert!(stamp > top, "commit {stamp:?} does not follow journal {top:?}");
         for (_, state) in view.uncommitted.iter() {
             let version = state.version;
             assert!(
@@ -308,91 +472,30 @@ impl Run {
         let mut rest = self.request_steps();
         self.batches.iter().map_while(move |batch| {
             let own = rest.split_off(..batch.works.len().min(rest.len())).filter(|own| !own.is_empty())?;
-            Some((batch, own.iter().map(|step| &step.result)))
+            Some((batch, own.iter().map(|(_, step)| &step.result)))
         })
     }
 
-    /// For each request that has run: its batch, what it waits for, and its writes.
-    pub(super) fn effects(&self) -> impl Iterator<Item = (&Arrived, Option<&Blocked>, &[(Bytes, Stored)])> {
-        let batches = self.batches.iter().flat_map(|batch| std::iter::repeat_n(batch, batch.works.len()));
-        batches.zip(self.request_steps()).map(|(batch, step)| {
-            let blocked =
-                if let WorkResult::Blocked(blocked) = &step.result { Some(&**blocked) } else { None };
-            (batch, blocked, &step.writes[..])
+    /// For each step besides the freeing of pages: its request, if it is one, and its writes.
+    pub(super) fn effects(&self) -> impl Iterator<Item = (Option<Answered<'_>>, &[(Bytes, Stored)])> {
+        let mut requests =
+            self.batches.iter().flat_map(|batch| batch.works.iter().map(move |work| (batch, work)));
+        self.request_steps().iter().map(move |(_, step)| {
+            (requests.next().map(|(batch, work)| (batch, work, &step.result)), &step.finished.writes[..])
         })
     }
 
     /// The batches that have started, with their results.
     pub(super) fn into_results(self) -> impl Iterator<Item = (Arrived, Vec<WorkResult>)> {
-        let mut steps = self.steps.into_iter().skip(self.frees.into());
+        let skipped = self.steps.len() - self.request_steps().len();
+        let mut steps = self.steps.into_iter().skip(skipped);
         self.batches.into_iter().map(move |batch| {
-            let results = steps.by_ref().take(batch.works.len()).map(|step| step.result).collect();
+            let results = steps.by_ref().take(batch.works.len()).map(|(_, step)| step.result).collect();
             (batch, results)
         })
     }
 
-    fn request_steps(&self) -> &[Step] {
-        self.steps.get(self.frees.into()..).unwrap_or_default()
+    fn request_steps(&self) -> &[(u32, Attempt)] {
+        self.steps.get(matches!(self.purpose, Purpose::Freeing { .. }).into()..).unwrap_or_default()
     }
-}
-
-/// The view, which only a running request shares.
-pub(super) fn exclusive(view: &mut Arc<View>) -> &mut View {
-    Arc::get_mut(view).expect("a database is dropped when its request has run")
-}
-
-/// The result of a request that exceeds a limit.
-fn refusal(
-    cx: &Context,
-    work: Option<&Work>,
-    finished: &mut Finished,
-    result: &WorkResult,
-) -> Option<WorkResult> {
-    let written: usize = finished.writes.iter().map(|(key, state)| write_bytes(key, state)).sum();
-    let error = if let Some(error) = finished.refusal.take() {
-        error
-    } else if written > 0 && !work.is_none_or(Work::may_write) {
-        Error::fixed(Code::NoPerm, "the user may not write; nothing was written")
-    } else if written > cx.write_bytes_max() {
-        Error::exceeds(
-            Limit::SerialWriteBytes,
-            format!(
-                "the request would write {written} bytes, and a serial keyspace allows {} \
-                 (serial_write_bytes_max, three quarters of value_bytes_max); nothing was written. Split it",
-                cx.write_bytes_max()
-            ),
-        )
-    } else if result.bytes() > RESULT_BYTES_MAX {
-        Error::fixed(
-            Code::Unsupported,
-            "the replies and messages are too large together (change_result_bytes_max); nothing was written",
-        )
-        .with_limit(Limit::ChangeResultBytes)
-    } else {
-        return cx.shortage.clone().filter(|_| finished.grows).map(WorkResult::Refused);
-    };
-    Some(aborted(work, error))
-}
-
-fn too_many_runs(work: Option<&Work>) -> WorkResult {
-    let error = Error::exceeds(
-        Limit::SerialRuns,
-        format!(
-            "the request still finds further keys after {ATTEMPTS_MAX} runs (serial_runs_max); nothing was \
-             written. Split it, or let it name its keys earlier"
-        ),
-    );
-    aborted(work, error)
-}
-
-/// An `error` as the result of `work`.
-fn aborted(work: Option<&Work>, error: Error) -> WorkResult {
-    if let Some(Work::Program(_)) = work {
-        return executed(Output::Aborted(error.to_string()));
-    }
-    WorkResult::Refused(error.into())
-}
-
-fn executed(output: Output) -> WorkResult {
-    WorkResult::Executed(Box::new(Executed { output, is_written: false, version: None }))
 }

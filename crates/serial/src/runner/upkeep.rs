@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_types::{Mono, Now, mutant};
 
 use super::Context;
-use super::run::Run;
+use super::run::{Purpose, Run};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_millis(500);
@@ -19,11 +19,15 @@ pub(super) struct Upkeep {
     last_commit: Mono,
     is_first: bool,
     wants_journal: bool,
+    /// Whether another runner has made it discard a run since it last began one.
+    has_lost: bool,
     /// When pages are due to be freed, in milliseconds since 1970.
     due_ms: Option<u64>,
     /// Nothing is freed or committed without a request before these times: that of a pause at the senders, and that after a failure.
     paused_until: Mono,
     retry_at: Mono,
+    /// A commit was refused, so until then reads don't wait for one.
+    refused_until: Mono,
 }
 
 impl Upkeep {
@@ -49,7 +53,20 @@ impl Upkeep {
         now.since(self.last_request) >= CACHE_KEPT_FOR
     }
 
-    /// Whether this node was the first live replica of the journal at the last check.
+    /// Whether other runners have probably committed since its last run.
+    pub(super) fn is_standing_by(&self, now: Mono) -> bool {
+        !self.is_first && now.since(self.last_request.max(self.last_commit)) >= CHECK_EVERY
+    }
+
+    pub(super) fn on_conflict(&mut self) {
+        self.has_lost = true;
+    }
+
+    pub(super) fn take_conflict(&mut self) -> bool {
+        std::mem::take(&mut self.has_lost)
+    }
+
+    /// Whether this node was the first in the ranking at the last check.
     pub(super) fn is_first(&self) -> bool {
         self.is_first
     }
@@ -71,10 +88,12 @@ impl Upkeep {
         if run.stamp.is_some() {
             self.last_commit = now;
         }
-        if run.frees && run.has_failed_to_free() {
-            self.on_failure(now);
-        } else if run.frees {
-            self.due_ms = run.next_due_ms;
+        match run.purpose {
+            Purpose::Freeing { next_due_ms } if run.has_steps() && run.own_failure().is_none() => {
+                self.due_ms = next_due_ms;
+            }
+            Purpose::Freeing { .. } => self.on_failure(now),
+            _ => {}
         }
         if run.adds_to_due() {
             self.due_ms = Some(0);
@@ -83,6 +102,19 @@ impl Upkeep {
 
     pub(super) fn on_failure(&mut self, now: Mono) {
         self.retry_at = now + RETRY_AFTER;
+    }
+
+    /// When it may commit without a request again after its last failure.
+    pub(super) fn retry_at(&self) -> Mono {
+        self.retry_at
+    }
+
+    pub(super) fn on_commit_refused(&mut self, now: Mono) {
+        self.refused_until = now + RETRY_AFTER;
+    }
+
+    pub(super) fn are_commits_refused(&self, now: Mono) -> bool {
+        now < self.refused_until
     }
 
     pub(super) fn pause(&mut self, until: Mono) {

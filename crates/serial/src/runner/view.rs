@@ -5,18 +5,15 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_commands::{Records, Stored};
 use quorate_types::{Version, mutant};
 
+use super::cache::Cache;
 use super::listing::Listed;
 use crate::journal::write_bytes;
-
-/// The size of each of the two generations of the cache.
-const GENERATION_BYTES: usize = 8 << 20;
-/// About what an entry of the cache takes besides its size in a journal.
-const CACHE_OVERHEAD_BYTES: usize = 128;
 
 /// States of keys, and their size in a journal.
 #[derive(Debug, Default)]
@@ -26,7 +23,7 @@ pub(super) struct States {
 }
 
 impl States {
-    pub(super) fn insert(&mut self, key: Bytes, state: Stored) {
+    fn insert(&mut self, key: Bytes, state: Stored) {
         let key_bytes = key.len();
         self.bytes += write_bytes(&key, &state);
         if let Some(old) = self.by_key.insert(key, state) {
@@ -57,11 +54,16 @@ pub(super) struct View {
     pub(super) uncommitted: States,
     /// The writes of the journal that no majority has acknowledged to this runner.
     pub(super) unstored: States,
-    /// States that a majority has. A key in `recent` may have an outdated state in `older`, but never the reverse.
-    recent: States,
-    older: States,
+    pub(super) cache: Cache,
+    /// When a read last found a value expired, if no commit has followed. The cache does not show that.
+    pub(super) expired_ms: u64,
     /// The keys that the current run has found in the records, by the prefix that it has looked for.
     pub(super) listings: Listed,
+}
+
+/// The view, which only a running request shares.
+pub(super) fn exclusive(view: &mut Arc<View>) -> &mut View {
+    Arc::get_mut(view).expect("a database is dropped when its request has run")
 }
 
 impl Records for View {
@@ -71,14 +73,13 @@ impl Records for View {
 
     fn keys_with_prefix(&self, prefix: &[u8]) -> Option<Vec<Bytes>> {
         // A write that the scan has missed was in the journal when the run began, and is there or in the cache now.
-        let known =
-            [&self.uncommitted, &self.unstored, &self.recent, &self.older].into_iter().flat_map(|states| {
-                let following = states.by_key.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
-                following
-                    .take_while(|(key, _)| key.starts_with(prefix))
-                    .filter(|(_, state)| state.value.is_some())
-            });
         let listed = self.listings.get(prefix)?;
+        let has_prefix = |(key, _): &(&Bytes, &Stored)| key.starts_with(prefix);
+        let written = [&self.uncommitted, &self.unstored].into_iter().flat_map(|states| {
+            states.by_key.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded)).take_while(has_prefix)
+        });
+        let known = written.chain(self.cache.following(prefix).take_while(has_prefix));
+        let known = known.filter(|(_, state)| state.value.is_some());
         Some(known.map(|(key, _)| key).chain(listed).cloned().collect())
     }
 }
@@ -86,17 +87,30 @@ impl Records for View {
 impl View {
     /// The state of `key` before the current run, if it is known.
     pub(super) fn committed(&self, key: &[u8]) -> Option<&Stored> {
-        let cached = || self.recent.get(key).or_else(|| self.older.get(key));
-        mutant!(serial::JournalIgnored => return cached());
-        self.unstored.get(key).or_else(cached)
+        mutant!(serial::JournalIgnored => return self.cache.get(key));
+        self.unstored.get(key).or_else(|| self.cache.get(key))
+    }
+
+    /// Whether the commit of the current run can take further writes of this size. An empty journal takes any, so that a part
+    /// can be applied by a runner whose limit is lower than that of the one that has staged it.
+    pub(super) fn has_room_for(&self, bytes: usize, bytes_max: usize) -> bool {
+        let taken = self.unstored.bytes + self.uncommitted.bytes;
+        bytes == 0 || taken == 0 || taken + bytes <= bytes_max
+    }
+
+    /// Adds writes to the commit of the current run.
+    pub(super) fn write<'a>(&mut self, writes: impl IntoIterator<Item = &'a (Bytes, Stored)>) {
+        for (key, state) in writes {
+            self.uncommitted.insert(key.clone(), state.clone());
+        }
     }
 
     /// Takes the writes of a journal that another runner has committed, and forgets all else.
     pub(super) fn replace(&mut self, writes: BTreeMap<Bytes, Stored>) {
         let mut view = View::default();
-        mutant!(serial::CacheSurvivesConflict => view.recent = std::mem::take(&mut self.recent));
+        mutant!(serial::CacheSurvivesConflict => view.cache = std::mem::take(&mut self.cache));
         for (key, state) in writes {
-            mutant!(serial::TakeoverDropsWrites => { view.cache(key, state); continue });
+            mutant!(serial::TakeoverDropsWrites => { view.cache.insert(key, state); continue });
             view.unstored.insert(key, state);
         }
         *self = view;
@@ -112,10 +126,7 @@ impl View {
         for (key, state) in std::mem::take(&mut self.uncommitted).by_key {
             self.unstored.insert(key, state);
         }
-    }
-
-    pub(super) fn cache(&mut self, key: Bytes, state: Stored) {
-        self.recent.insert(key, state);
+        self.expired_ms = 0;
     }
 
     /// A majority has acknowledged `version` of `key`. Returns whether that is its newest state, which may now leave the journal.
@@ -127,22 +138,13 @@ impl View {
             return false;
         };
         self.unstored.bytes -= write_bytes(&key, &state);
-        self.cache(key, state);
+        self.cache.insert(key, state);
         true
     }
 
     /// Bounds the cache. It is called only between runs, so that a run never loses what it has read.
-    pub(super) fn evict(&mut self) {
+    pub(super) fn evict(&mut self, cache_bytes_max: usize) {
         self.listings.clear();
-        let bytes = self.recent.bytes + self.recent.by_key.len() * CACHE_OVERHEAD_BYTES;
-        if bytes > 2 * GENERATION_BYTES {
-            self.clear_cache();
-        } else if bytes > GENERATION_BYTES {
-            self.older = std::mem::take(&mut self.recent);
-        }
-    }
-
-    pub(super) fn clear_cache(&mut self) {
-        (self.recent, self.older) = Default::default();
+        self.cache.shrink_to(cache_bytes_max);
     }
 }

@@ -15,6 +15,8 @@ const PATIENCE_MIN: Duration = Duration::from_millis(250);
 const PATIENCE_MAX: Duration = Duration::from_secs(2);
 /// The pause after all runners have failed.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// The pause after a batch was handed back again, or while another runner has it. That one reports its progress within this time.
+const HANDED_BACK_PAUSE: Duration = Duration::from_millis(100);
 /// How long a runner that has taken over is asked first. By then a frozen node counts as down.
 const PREFERRED_FOR: Duration = Duration::from_secs(3);
 /// How long a runner keeps a batch whose requests have no deadline. The sender then sends it again.
@@ -26,7 +28,7 @@ const KNOWN_SCRIPTS_MAX: usize = 1_024;
 pub(super) struct Runners {
     own: NodeId,
     preferred: Option<(NodeId, Mono)>,
-    /// The smoothed time until a batch has results. A slow disk or a long link must not look like a dead runner.
+    /// The smoothed time until a runner first answers a batch. A slow disk or a long link must not look like a dead runner.
     latency: Duration,
     /// The runner that answered last, and the scripts that it has got.
     scripts: (NodeId, BTreeSet<[u8; 20]>),
@@ -38,7 +40,9 @@ impl Runners {
     }
 
     pub(super) fn on_results<Ticket>(&mut self, now: Mono, from: NodeId, flight: &mut Flight<Ticket>) {
-        self.latency = (3 * self.latency + now.since(flight.started).min(PATIENCE_MAX)) / 4;
+        // A long run says nothing about how long a live runner can be silent.
+        let silence = flight.working_since.unwrap_or(now).since(flight.started);
+        self.latency = (3 * self.latency + silence.min(PATIENCE_MAX)) / 4;
         if flight.first_runner != Some(from) {
             self.preferred = Some((from, now + PREFERRED_FOR));
         }
@@ -60,6 +64,8 @@ pub(super) struct Flight<Ticket> {
     pub(super) requests: Vec<Request<Ticket>>,
     is_fence: bool,
     started: Mono,
+    /// When a runner first said that it is working on it.
+    working_since: Option<Mono>,
     first_runner: Option<NodeId>,
     /// The runners that have got it in this pass over all of them.
     tried: Vec<NodeId>,
@@ -69,6 +75,7 @@ pub(super) struct Flight<Ticket> {
     silences: u32,
     /// Why the last runner has not run it.
     failure: Option<WorkResult>,
+    was_handed_back: bool,
 }
 
 impl<Ticket> Flight<Ticket> {
@@ -85,12 +92,14 @@ impl<Ticket> Flight<Ticket> {
             requests,
             is_fence: now < fence_until,
             started: now,
+            working_since: None,
             first_runner,
             tried,
             copies: 0,
             next_attempt: now,
             silences: 0,
             failure,
+            was_handed_back: false,
         }
     }
 
@@ -104,6 +113,7 @@ impl<Ticket> Flight<Ticket> {
 
     /// A runner is making progress with it, so no other gets it yet, and its clients go on waiting.
     pub(super) fn on_working(&mut self, now: Mono) {
+        self.working_since.get_or_insert(now);
         self.next_attempt = self.next_attempt.max(now + 2 * PATIENCE_MIN);
         self.requests.iter_mut().for_each(|request| request.on_sent(now));
     }
@@ -176,9 +186,24 @@ impl<Ticket> Flight<Ticket> {
                 runners.scripts.1.clear();
                 self.tried.retain(|runner| *runner != from);
             }
+            BatchReply::HandedBack => self.on_handed_back(now, from, runners),
             _ => return,
         }
         self.copies = self.copies.saturating_sub(1);
+    }
+
+    /// Begins again with the first runner. `from` could run the batch, so it gets it again before the requests can fail.
+    fn on_handed_back(&mut self, now: Mono, from: NodeId, runners: &mut Runners) {
+        runners.preferred = None;
+        if self.tried.last() != Some(&from) {
+            return self.tried.retain(|runner| *runner != from);
+        }
+        self.tried.clear();
+        self.first_runner = None;
+        // The nodes may disagree about which runner is the first.
+        if std::mem::replace(&mut self.was_handed_back, true) || self.copies > 1 {
+            self.next_attempt = now + HANDED_BACK_PAUSE;
+        }
     }
 
     pub(super) fn on_link_lost(&mut self, now: Mono, node: NodeId) {

@@ -4,10 +4,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::Mono;
+use quorate_types::{Mono, Version};
 use quorate_wire::{Blocked, Instruction, Script, Work, WorkResult};
 
 use super::SenderEffect;
+use super::peeks::pop_of;
+
+/// A client that closes its side of the connection this soon after a command, as `nc` does, has not given up and reads the reply.
+const CLOSED_AT_ONCE: Duration = Duration::from_millis(20);
 
 /// Where a request comes from, and how long its client waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,43 +27,69 @@ pub struct Route {
 enum Blocking {
     No,
     Yes,
-    /// It would, but its client is gone or its node is stopping.
+    /// It would, but its client sends no more or its node is stopping. It still gets one attempt.
     Stopped,
+    /// It gets no further attempt, because nobody might receive the element.
+    Abandoned,
 }
 
-/// What a request waits for, since it first found nothing.
+/// What a request waits for, since it first found nothing or joined the lines of its keys.
 #[derive(Debug)]
 pub(super) struct Wait {
     /// Its place among the waiters, which it keeps when it tries again.
     pub(super) place: u64,
     pub(super) until: Option<Mono>,
     pub(super) blocked: Box<Blocked>,
+    /// Whether it is known to have found nothing at some moment since it arrived. Only then may it time out.
+    pub(super) is_confirmed: bool,
+    /// The last place that was taken when it was last woken.
+    pub(super) woken_after: u64,
+    /// For a consumer of a group: versions of its keys at which it finds nothing.
+    pub(super) versions: Option<Vec<Option<Version>>>,
 }
 
 #[derive(Debug)]
 pub(super) struct Request<Ticket> {
-    /// `None` once it is answered. It may still be a part of a batch, whose content must not change.
+    /// `None` once it is answered, or if it has no client. It may still be a part of a batch, whose content must not change.
     ticket: Option<Ticket>,
     pub(super) work: Work,
+    /// Its own work, while a peek is under way in its place.
+    pub(super) replaced: Option<Box<Work>>,
     pub(super) connection: u64,
     pub(super) bytes: usize,
     timeout: Duration,
+    arrived: Mono,
     deadline: Mono,
     blocking: Blocking,
-    pub(super) wait: Option<Wait>,
+    /// If it is a blocking pop: its result while its keys are absent.
+    pub(super) pop: Option<Box<Blocked>>,
+    pub(super) wait: Option<Box<Wait>>,
+    /// Whether it may well find something, so that no peek replaces its next attempt.
+    pub(super) must_run: bool,
 }
 
 impl<Ticket> Request<Ticket> {
-    pub(super) fn new(now: Mono, ticket: Ticket, mut work: Work, route: Route) -> Request<Ticket> {
+    pub(super) fn new(now: Mono, ticket: Option<Ticket>, mut work: Work, route: Route) -> Request<Ticket> {
         // In a batch, an empty source stands for one that the runner knows.
         scripts_of(&mut work)
             .filter(|script| script.source.is_empty())
             .for_each(|script| script.source = Bytes::from(" "));
         let blocking = if may_block(&work) { Blocking::Yes } else { Blocking::No };
-        let (bytes, timeout) =
-            (size_of::<Self>() + work.bytes(), Duration::from_millis(route.time_left_ms.into()));
-        let (ticket, connection) = (Some(ticket), route.connection);
-        Request { ticket, work, connection, bytes, timeout, deadline: now + timeout, blocking, wait: None }
+        let timeout = Duration::from_millis(route.time_left_ms.into());
+        Request {
+            ticket,
+            replaced: None,
+            connection: route.connection,
+            bytes: size_of::<Self>() + work.bytes(),
+            timeout,
+            arrived: now,
+            deadline: now + timeout,
+            blocking,
+            pop: if blocking == Blocking::Yes && work.may_write() { pop_of(&work) } else { None },
+            wait: None,
+            must_run: false,
+            work,
+        }
     }
 
     /// Its size in a batch that has the scripts `included`, to which it adds its own.
@@ -80,13 +110,38 @@ impl<Ticket> Request<Ticket> {
         self.blocking == Blocking::Yes
     }
 
-    pub(super) fn stop_blocking(&mut self, now: Mono) {
-        (self.blocking, self.deadline) = (Blocking::Stopped, now + self.timeout);
+    /// What it waits for, if that is known.
+    pub(super) fn awaited(&self) -> Option<&Blocked> {
+        self.wait.as_ref().map(|wait| &*wait.blocked).or(self.pop.as_deref())
     }
 
-    /// Whether it was waiting when its client left.
+    /// Its node is stopping.
+    pub(super) fn stop_blocking(&mut self, now: Mono) {
+        let is_confirmed = self.wait.as_ref().is_some_and(|wait| wait.is_confirmed);
+        self.blocking = if is_confirmed { Blocking::Abandoned } else { Blocking::Stopped };
+        self.deadline = now + self.timeout;
+    }
+
+    /// Its client has closed the connection.
+    pub(super) fn on_closed(&mut self, now: Mono) {
+        self.stop_blocking(now);
+        if now.since(self.arrived) > CLOSED_AT_ONCE {
+            self.blocking = Blocking::Abandoned;
+        }
+    }
+
     pub(super) fn is_abandoned(&self) -> bool {
-        self.blocking == Blocking::Stopped && self.wait.is_some()
+        self.blocking == Blocking::Abandoned
+    }
+
+    /// Whether its client must hear of a failed attempt. A waiter is only delayed by it, unless it needs one to time out.
+    pub(super) fn reports_failure(&self, now: Mono) -> bool {
+        let can_wait = |wait: &Wait| wait.is_confirmed || wait.until.is_none_or(|until| now < until);
+        match self.blocking {
+            Blocking::Yes => !self.wait.as_deref().is_some_and(can_wait),
+            Blocking::No | Blocking::Stopped => true,
+            Blocking::Abandoned => false,
+        }
     }
 
     /// A Redis client can't ask what became of a command, so it gets twice its time from here on.
@@ -104,8 +159,11 @@ impl<Ticket> Request<Ticket> {
     /// Whether it must leave the queue. A Redis client waits as long as the queue is moving, since it can't repeat one command
     /// of a pipeline, and a waiter that was woken has only its own timeout.
     pub(super) fn has_waited_too_long(&self, now: Mono, moving_from: Mono) -> bool {
-        if let Some(wait) = &self.wait {
-            return wait.until.is_some_and(|until| until <= now);
+        if let Some(wait) = self.wait.as_ref().filter(|_| self.may_block()) {
+            // One that is not confirmed needs an attempt, for which it waits like a command that arrives at its timeout.
+            let end =
+                |until: Mono| if wait.is_confirmed { until } else { until.max(moving_from) + self.timeout };
+            return wait.until.is_some_and(|until| end(until) <= now);
         }
         self.deadline <= now && (!matches!(self.work, Work::Program(_)) || moving_from + self.timeout <= now)
     }

@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn a_private_key_follows_only_if_it_is_marked_as_reloadable() {
-        let both = "[limits]\nwatch_keys_max = 7\nserial_page_bytes = \"1KiB\"";
+        let both = "[limits]\nwatch_keys_max = 7\nserial_page_bytes = \"4KiB\"";
         assert_eq!(planned("", both), ["limits.watch_keys_max = 7", "limits.serial_page_bytes"]);
     }
 

@@ -270,7 +270,12 @@ section! {
         /// Whether `..`, `table.concat` and `%s` in scripts write all digits of a number, instead of 14 as in Redis.
         script_all_digits: bool = false; [private, reloadable]
         /// Size of the pages in which a serial keyspace keeps a large collection or a stream.
-        serial_page_bytes: ByteSize = kib(2), ByteSize(64) => kib(64); [private]
+        serial_page_bytes: ByteSize = kib(1), ByteSize(64) => kib(64); [private]
+        /// Memory of the one request of a serial keyspace that may exceed the usual limits at a time. It is taken from the cache of
+        /// values meanwhile. 0 means a quarter of `memory_bytes_max` if keys and clients leave that, and at least 32 MiB.
+        serial_work_bytes_max: ByteSize = ByteSize(0), ByteSize(0) => ByteSize(64 << 30); [private, reloadable]
+        /// Processor time after which such a request is stopped. Only its own keyspace waits meanwhile.
+        serial_time_max: Duration = secs(10), millis(20) => secs(600); [private, reloadable]
         /// Maximum number of watches of a prefix that each shard serves.
         watch_prefixes_max: usize = watches().watch_prefixes_max, 1 => 65_536; [private, reloadable]
         /// Maximum number of watches of one key that each shard serves.

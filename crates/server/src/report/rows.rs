@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use quorate_node::ShardStatus;
 use quorate_status::Reason;
 use quorate_types::internal::Limit;
-use quorate_wire::{CacheFigures, Figure, KeyspaceRepair, KeyspaceStatus, MemberState};
+use quorate_wire::{CacheFigures, Figure, KeyspaceRepair, KeyspaceStatus, LabelledFigure, MemberState};
 
 use super::snapshot::{PeerMetrics, Sample, Snapshot, Value};
 use super::table::Source::{Counter, Found};
@@ -46,6 +46,14 @@ fn traffic(snapshot: &Snapshot, value: fn(&Traffic) -> u64) -> Vec<Sample> {
 
 fn per_cache<V: Into<Value>>(snapshot: &Snapshot, value: impl Fn(CacheFigures) -> V) -> Vec<Sample> {
     CacheFigures::all(&snapshot.status).map(|(name, cache)| Sample::of(name, value(cache))).collect()
+}
+
+fn serial_refusals(snapshot: &Snapshot) -> Vec<Sample> {
+    let sample = |(label, refusals): (&str, u64)| {
+        let (setting, keyspace) = label.split_once(':')?;
+        Some(Sample { labels: vec![keyspace.to_owned(), setting.to_owned()], value: refusals.into() })
+    };
+    LabelledFigure::SerialRefusals.all(&snapshot.status).filter_map(sample).collect()
 }
 
 /// One sample for each keyspace that has more than one replica.
@@ -243,6 +251,8 @@ metrics! {
         "Deletions in this node's copies.";
     Store Gauge "quorate_store_bytes" ["keyspace"] = Found(|s| per_keyspace(s, |keyspace| keyspace.bytes)),
         "Bytes of keys and values in this node's copies.";
+    Replica Gauge "quorate_serial_recent_refusals" ["keyspace", "setting"] = Found(serial_refusals),
+        "Requests of this node's clients that exceeded this limit of a serial keyspace. It returns to 0 after 15 minutes without one.";
     Store Gauge "quorate_cache_max_bytes" ["keyspace"] = Found(|s| per_cache(s, |cache| cache.bytes_max)),
         "The size of one copy of a keyspace that evicts: its `cache_bytes_max`.";
     Store Counter "quorate_cache_hits" ["keyspace"] = Found(|s| per_cache(s, |cache| cache.hits)),

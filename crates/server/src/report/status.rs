@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use quorate_node::{PeerView, ShardStatus};
 use quorate_status::Requests;
+use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, Mono};
 use quorate_wire::{
     CacheFigures, Figure, HintStatus, KeyspaceStatus, LabelledFigure, NodeStatus, PeerStatus,
@@ -133,6 +134,7 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
         figures.bytes_max = cache.spec().options.cache_bytes_max.unwrap_or_default();
         sums.extend(figures.counters(&cache.spec().name));
     }
+    sums.extend(serial(state, parts));
     for part in parts {
         for (name, value) in &part.counters {
             *sums.entry((*name).to_owned()).or_default() += value;
@@ -156,6 +158,24 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
         }
     }
     sums.into_iter().collect()
+}
+
+/// The runner of each serial keyspace, and its recent refusals. One shard reports each keyspace.
+fn serial(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
+    let (topology, mut figures) = (state.info.topology(), Vec::new());
+    for report in parts.iter().flat_map(|part| &part.serial) {
+        let Some(keyspace) = topology.keyspace(report.keyspace) else { continue };
+        let name = &keyspace.spec().name;
+        figures.extend(report.runner.map(|runner| LabelledFigure::SerialRunner.entry(name, runner.0.into())));
+        let refusals =
+            [(Limit::SerialWorkBytes, report.memory_refusals), (Limit::SerialTime, report.time_refusals)];
+        for (limit, refusals) in refusals {
+            figures.push(
+                LabelledFigure::SerialRefusals.entry(format_args!("{}:{name}", limit.name()), refusals),
+            );
+        }
+    }
+    figures
 }
 
 fn security(state: &NodeState) -> impl Iterator<Item = (Figure, u64)> {

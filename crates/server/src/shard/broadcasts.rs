@@ -4,10 +4,11 @@
 //! - a broadcast is sent at most once to each node, and to none of an older release, which has no subscribers or scripts;
 //! - the broadcasts of a shard reach a node in order, because they use the same link until that is closed;
 //! - a node that misses a deadline is not waited for until it answers again, so a frozen node delays publishers only once;
-//! - broadcasts fill at most half the queue of a link, which they share with replication;
+//! - broadcasts fill at most half the queue of a link, which they share with replication. Then a command is refused, while the
+//!   messages of a committed program wait for room, because their publisher can't repeat them;
 //! - no publisher waits for another data centre. Its message goes there when the [writes before it](HeldMessages) have arrived.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,6 +37,9 @@ pub(crate) struct Broadcasts {
     /// The links with shard 0 of each node, oldest first. Incoming ones count too: a node that has just started accepts
     /// subscribers once it has dialled its peers, which may not have dialled it yet.
     links: BTreeMap<NodeId, Vec<Link>>,
+    /// The broadcasts that wait for room on a link, each with its deadline, and their size.
+    waiting: VecDeque<(Mono, NewBroadcast)>,
+    waiting_bytes: usize,
     pending: BTreeMap<u64, Pending>,
     last_id: u64,
     /// The messages for each other data centre that has any.
@@ -59,9 +63,9 @@ struct Pending {
 
 impl Broadcasts {
     pub(crate) fn new(state: Arc<NodeState>) -> Broadcasts {
-        let (links, pending, last_id, held, unacknowledged) = Default::default();
+        let (links, waiting, waiting_bytes, pending, last_id, held, unacknowledged) = Default::default();
         let deadline = state.info.config.limits.request_deadline;
-        Broadcasts { state, deadline, links, pending, last_id, held, unacknowledged }
+        Broadcasts { state, deadline, links, waiting, waiting_bytes, pending, last_id, held, unacknowledged }
     }
 
     pub(crate) fn set_deadline(&mut self, deadline: Duration) {
@@ -69,11 +73,11 @@ impl Broadcasts {
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.pending.is_empty() && self.held.is_empty()
+        self.waiting.is_empty() && self.pending.is_empty() && self.held.is_empty()
     }
 
     pub(crate) fn next_timer(&self, now: Mono) -> Option<Mono> {
-        (!self.held.is_empty()).then(|| now + HELD_CHECK_EVERY)
+        (!self.held.is_empty() || !self.waiting.is_empty()).then(|| now + HELD_CHECK_EVERY)
     }
 
     /// Shows the unacknowledged writes of this shard to all shards. It takes a lock only if they have changed.
@@ -153,8 +157,17 @@ impl Broadcasts {
                     self.state.counters.hits.add(Limit::BroadcastBacklog);
                     redis.on_driver_reply(requester, &DriverReply::LinkFull);
                 }
-                _ => self.send(now, new, connections),
+                None => {
+                    self.waiting_bytes += new.request.bytes();
+                    self.waiting.push_back((now + self.deadline, new));
+                    self.send_waiting(now, connections);
+                }
+                Some(_) => self.send(now, new, connections),
             }
+        }
+        if !self.waiting.is_empty() {
+            self.forget_closed_links(connections);
+            self.send_waiting(now, connections);
         }
         if !self.held.is_empty() {
             self.send_held(now, connections);
@@ -171,6 +184,25 @@ impl Broadcasts {
                 self.links.values_mut().flatten().for_each(|link| link.is_late |= awaited.contains(&link.id));
             }
             redis.on_driver_reply(requester, &DriverReply::Broadcast(reply));
+        }
+    }
+
+    /// Sends the waiting broadcasts for which the links have room. A link that holds up too many, or one for too long, is late.
+    fn send_waiting(&mut self, now: Mono, connections: &mut ConnectionTable) {
+        let backlog_bytes_max = self.backlog_bytes_max();
+        while let Some(&(deadline, _)) = self.waiting.front() {
+            let may_wait = now < deadline && self.waiting_bytes <= self.state.clients_bytes_max();
+            for link in self.links.values_mut().filter_map(|links| links.first_mut()) {
+                if !link.is_late && connections.queued_bytes(link.id) > backlog_bytes_max {
+                    if may_wait {
+                        return;
+                    }
+                    link.is_late = true;
+                }
+            }
+            let (_, next) = self.waiting.pop_front().expect("it has a front");
+            self.waiting_bytes -= next.request.bytes();
+            self.send(now, next, connections);
         }
     }
 
@@ -250,9 +282,10 @@ impl Broadcasts {
         self.links.iter().filter_map(|(node, links)| Some((*node, links.first()?)))
     }
 
-    /// Whether a node that still answers would miss `request`.
+    /// Whether a node that still answers would miss `request`, or it would overtake a message that waits.
     fn has_backlog(&self, request: &Broadcast, connections: &ConnectionTable) -> bool {
-        self.current_links().any(|(_, link)| !link.is_late && self.is_full(link, connections))
+        !self.waiting.is_empty()
+            || self.current_links().any(|(_, link)| !link.is_late && self.is_full(link, connections))
             || is_message(request) && self.held.values().any(|held| held.bytes() > self.backlog_bytes_max())
     }
 

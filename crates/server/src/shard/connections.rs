@@ -14,12 +14,12 @@ use bytes::Bytes;
 use quorate_node::{LinkId, NumberHasher};
 use quorate_transport::{FrameSink, SendError};
 use quorate_types::internal::Limit;
-use quorate_types::limits::VALUE_BYTES_DEFAULT;
+use quorate_types::limits::{FRAME_BYTES_MAX, VALUE_BYTES_DEFAULT};
 use quorate_types::{NodeId, Refusal};
 use quorate_wire::internal::{Response, ResponseBody};
 use quorate_wire::{
-    AdminReply, CommandError, CommandResult, Encode, FrameWriter, PROTOCOL_CACHES, PROTOCOL_DATACENTERS,
-    PROTOCOL_PROGRAMS, PeerMessage, WireError,
+    AdminReply, CommandError, CommandResult, Encode, Executed, FrameWriter, Output, PROTOCOL_CACHES,
+    PROTOCOL_DATACENTERS, PROTOCOL_PROGRAMS, PeerMessage, Reply, WireError,
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
@@ -36,6 +36,20 @@ use crate::state::security::policy::Policy;
 const FRAME_BYTES_WANTED: usize = 1 << 20;
 /// How long the last responses may take to be sent.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Replaces the replies of a program that exceed `bytes_max` with one error, which says whether the program has written.
+#[cold]
+pub(crate) fn drop_replies(executed: &mut Executed, bytes_max: usize) {
+    let too_large = format!("the reply exceeds {bytes_max} bytes");
+    let remedy = "ask for fewer elements, or use a Redis client";
+    executed.output = if executed.is_written {
+        // An abort would mean that nothing was written.
+        let error = Reply::Error(format!("NORESULT the request has written, but {too_large}; {remedy}"));
+        Output::Finished { replies: vec![error], publications: Vec::new() }
+    } else {
+        Output::Aborted(format!("UNSUPPORTED {too_large}, and nothing was written; {remedy}"))
+    };
+}
 
 /// What is at the other end.
 #[derive(Debug)]
@@ -276,10 +290,11 @@ impl ConnectionTable {
         if let Err(WireError::MessageTooLarge { .. }) =
             open.push(id.0, &response, &mut self.dirty, &self.counters)
         {
-            // Impossible with the limits of pages and values. If it happens all the same, the client must not wait for ever.
-            let refusal = Refusal::frame_too_large();
-            let (number, body) = (response.number, ResponseBody::Refused(refusal));
-            let response = Response { number, body, receipt: None };
+            match &mut response.body {
+                ResponseBody::Executed(executed) => drop_replies(executed, FRAME_BYTES_MAX),
+                // Impossible with the limits of pages and values. If it happens all the same, the client must not wait for ever.
+                body => *body = ResponseBody::Refused(Refusal::frame_too_large()),
+            }
             let _ = open.push(id.0, &response, &mut self.dirty, &self.counters);
         }
     }

@@ -1,6 +1,7 @@
 //! What a shard does for its store: reads from disk, the limits of its memory, and its part of a checkpoint.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_node::internal::{Effects, Shard};
@@ -30,6 +31,10 @@ pub(crate) struct StoreDriver {
     early_checkpoint_at: Option<usize>,
     has_changes: bool,
     measure_due: Mono,
+    /// The memory that was lent to a large run at the last measurement.
+    lent_bytes: u64,
+    /// The memory of the process outside the stores, at the last measurement without a large run.
+    other_bytes: u64,
     log_lost_due: Mono,
 }
 
@@ -42,6 +47,8 @@ impl StoreDriver {
             early_checkpoint_at,
             has_changes: false,
             measure_due: Mono(0),
+            lent_bytes: 0,
+            other_bytes: 0,
             log_lost_due: Mono(0),
         }
     }
@@ -49,13 +56,13 @@ impl StoreDriver {
     /// At the beginning of a tick: sets the store's limits by what the process uses. Returns whether that was due.
     #[inline]
     pub(crate) fn measure(&mut self, now: Mono, state: &NodeState, index: usize, shard: &mut Shard) -> bool {
-        if now < self.measure_due {
+        let lent_bytes = state.storage.lent_bytes.load(Ordering::Relaxed);
+        if now < self.measure_due && lent_bytes == self.lent_bytes {
             return false;
         }
-        self.measure_due = now + MEASURE_EVERY;
+        (self.measure_due, self.lent_bytes) = (now + MEASURE_EVERY, lent_bytes);
         self.report(state, index, shard);
-        let other_bytes = resident_bytes().unwrap_or_default().saturating_sub(state.storage.store_bytes());
-        shard.set_memory_limits(state.storage.budget.limits(other_bytes));
+        self.set_limits(state, shard);
         let lost = shard.store().lost_values();
         if !lost.is_empty() && now >= self.log_lost_due {
             self.log_lost_due = now + LOG_LOST_EVERY;
@@ -73,7 +80,26 @@ impl StoreDriver {
         true
     }
 
-    /// At the end of a tick: starts the reads from disk, and requests a checkpoint if much has changed.
+    fn set_limits(&mut self, state: &NodeState, shard: &mut Shard) {
+        let (storage, budget) = (&state.storage, &state.storage.budget);
+        let other_bytes = resident_bytes().unwrap_or_default().saturating_sub(storage.store_bytes());
+        if self.lent_bytes == 0 {
+            self.other_bytes = other_bytes;
+            shard.set_memory_limits(budget.limits(other_bytes));
+        } else {
+            // A run can grow faster than it is measured, so the cache makes room for all of its allowance in advance.
+            let run_bytes = self.lent_bytes.max(other_bytes.saturating_sub(self.other_bytes));
+            shard.set_memory_limits(budget.limits_while_lent(self.other_bytes, run_bytes));
+        }
+        let held_bytes = storage.unevictable_bytes() + state.redis_clients.memory_bytes() as u64;
+        shard.set_serial_memory(
+            budget.serial_work_bytes_max(held_bytes),
+            budget.serial_cache_bytes_max(storage.busy_runners()),
+        );
+    }
+
+    /// At the end of a tick: starts the reads from disk, and requests a checkpoint if much has changed. Shard 0 also tells all
+    /// shards what it has lent.
     #[inline]
     pub(crate) fn carry_out(
         &mut self,
@@ -84,6 +110,10 @@ impl StoreDriver {
     ) {
         if !effects.fetches.is_empty() {
             self.readers.submit(index, &mut effects.fetches);
+        }
+        if index == 0 && state.storage.lent_bytes.load(Ordering::Relaxed) != shard.lent_bytes() as u64 {
+            state.storage.lent_bytes.store(shard.lent_bytes() as u64, Ordering::Relaxed);
+            state.wake_all();
         }
         let changes = shard.store().changes();
         if self.has_changes == changes.is_empty() {
@@ -126,6 +156,7 @@ impl StoreDriver {
             lost_values: store.lost_values().len(),
             large_value_bytes: store.large_value_bytes() as usize,
             has_value_above_small: !store.are_values_small(),
+            busy_runners: shard.busy_runners(state.clock.mono()),
         };
         state.storage.set_shard(index, storage);
     }

@@ -74,7 +74,7 @@ impl ShardThread {
         }
         let config = &state.info.config;
         #[cfg(feature = "scripts")]
-        crate::shard::scripts::set_interpreter(&mut shard, config, &state);
+        shard.set_interpreter(crate::shard::scripts::interpreter(config, &state));
         let listeners = config.nodes.iter().flat_map(|node| &node.resp_addr.0);
         let levels: Vec<_> = listeners.map(|listener| (listener.read, listener.write)).collect();
         let (limits, shards) = (&config.limits, state.inboxes.len());

@@ -18,11 +18,15 @@ const BYTES_MIN: u64 = 32 << 20;
 const CLIENTS_BYTES_MIN: u64 = 16 << 20;
 /// Most changes of all shards that wait for a checkpoint. A start replays up to twice as much.
 const CHANGES_BYTES_MAX: u64 = 64 << 20;
+/// The least default of `serial_work_bytes_max`. A small run may use as much.
+const SERIAL_WORK_BYTES_MIN: u64 = 32 << 20;
 
 /// The budget of this process. It follows the limit of its container, which can change while it runs.
 #[derive(Debug)]
 pub(crate) struct MemoryBudget {
     configured: AtomicU64,
+    /// `serial_work_bytes_max`; 0 means the default.
+    serial_work_bytes: AtomicU64,
     bytes: AtomicU64,
     shards: u64,
 }
@@ -36,12 +40,22 @@ impl MemoryBudget {
 
     fn new(configured: u64, shards: usize, read: impl Fn(&Path) -> Option<String>) -> MemoryBudget {
         let bytes = AtomicU64::new(MemoryBudget::measure(configured, read));
-        MemoryBudget { configured: AtomicU64::new(configured), bytes, shards: shards as u64 }
+        let serial_work_bytes = AtomicU64::new(0);
+        MemoryBudget {
+            configured: AtomicU64::new(configured),
+            serial_work_bytes,
+            bytes,
+            shards: shards as u64,
+        }
     }
 
     /// Changes `memory_bytes_max`. The budget follows within a second, as it follows the limit of the container.
     pub(crate) fn set_configured(&self, configured: u64) {
         self.configured.store(configured, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_serial_work_bytes(&self, configured: u64) {
+        self.serial_work_bytes.store(configured, Ordering::Relaxed);
     }
 
     /// Reads the limits of the machine and the container once a second. Never returns.
@@ -88,10 +102,31 @@ impl MemoryBudget {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// `clients_bytes_max`: a quarter of the budget, but enough for a few of the largest values.
+    /// `clients_bytes_max`: a quarter of the budget, but enough for a few of the largest values, and for the reply of a large run.
     pub(crate) fn clients_bytes_max(&self, value_bytes_max: u64) -> usize {
         let bytes = (self.bytes() / 4).max(CLIENTS_BYTES_MIN).max(4 * value_bytes_max);
+        usize::try_from(bytes.max(self.serial_work_bytes.load(Ordering::Relaxed))).unwrap_or(usize::MAX)
+    }
+
+    /// `serial_work_bytes_max`. By default it is a quarter of the budget, if the `held_bytes` of keys and clients leave that.
+    pub(crate) fn serial_work_bytes_max(&self, held_bytes: u64) -> usize {
+        let budget = self.bytes();
+        let bytes = match self.serial_work_bytes.load(Ordering::Relaxed) {
+            0 => (budget / 4).min(budget.saturating_sub(held_bytes)).max(SERIAL_WORK_BYTES_MIN),
+            configured => configured,
+        };
         usize::try_from(bytes).unwrap_or(usize::MAX)
+    }
+
+    /// The size of the cache of each of the node's `busy` runners.
+    pub(crate) fn serial_cache_bytes_max(&self, busy: u64) -> usize {
+        usize::try_from(self.bytes() / 32 / busy.max(1)).unwrap_or(usize::MAX)
+    }
+
+    /// The limits of each shard during a large run, before which `other_bytes` were not in a store. The cache alone gives up
+    /// the `run_bytes`, so that a run does not cause the refusal of new keys.
+    pub(crate) fn limits_while_lent(&self, other_bytes: u64, run_bytes: u64) -> MemoryLimits {
+        MemoryLimits { bytes_max: self.limits(other_bytes + run_bytes).bytes_max, ..self.limits(other_bytes) }
     }
 
     /// The limits of each shard, if `other_bytes` of the process are not in a store.
@@ -195,6 +230,28 @@ mod tests {
     fn a_machine_without_proc_has_a_finite_budget() {
         let bytes = MemoryBudget::new(0, 1, |_| None).bytes();
         assert!((GIB / 4..GIB << 16).contains(&bytes), "{bytes}");
+    }
+
+    #[test]
+    fn a_large_run_gets_a_quarter_if_keys_and_clients_leave_that_or_else_what_is_set() {
+        let budget = MemoryBudget::new(GIB, 2, |_| None);
+        let allowances =
+            || [0, 900, 2_000].map(|held_mib: u64| budget.serial_work_bytes_max(held_mib << 20) >> 20);
+        assert_eq!(allowances(), [256, 124, 32]);
+        budget.set_serial_work_bytes(GIB / 2);
+        assert_eq!((allowances(), budget.clients_bytes_max(0) >> 20), ([512; 3], 512));
+    }
+
+    #[test]
+    fn a_large_run_takes_its_memory_from_the_cache_and_not_from_the_keys() {
+        let limits = MemoryBudget::new(GIB, 2, |_| None).limits_while_lent(24 << 20, 256 << 20);
+        assert_eq!((limits.bytes_max >> 20, limits.index_bytes_max >> 20), (356, 436));
+    }
+
+    #[test]
+    fn busy_runners_share_a_32nd_of_the_budget_however_many_shards_there_are() {
+        let budget = MemoryBudget::new(GIB, 16, |_| None);
+        assert_eq!([0, 1, 4].map(|busy| budget.serial_cache_bytes_max(busy) >> 20), [32, 32, 8]);
     }
 
     #[test]

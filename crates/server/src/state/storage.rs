@@ -25,6 +25,8 @@ pub(crate) struct Storage {
     pub(crate) snapshots: watch::Sender<Vec<SnapshotSummary>>,
     /// When the last complete backup began, in wall milliseconds; 0 if this node knows of none.
     pub(crate) last_backup_ms: AtomicU64,
+    /// The memory that is lent to a large run of a serial keyspace.
+    pub(crate) lent_bytes: AtomicU64,
     pub(crate) erasures: Mutex<Erasures>,
     scrub_interval: Mutex<Duration>,
     wal: Wal,
@@ -43,6 +45,7 @@ pub(crate) struct ShardStorage {
     pub(crate) lost_values: usize,
     pub(crate) large_value_bytes: usize,
     pub(crate) has_value_above_small: bool,
+    pub(crate) busy_runners: usize,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -92,8 +95,11 @@ pub(crate) struct StorageReport {
 
 impl Storage {
     pub(crate) fn new(config: &Config, wal: Wal, shards: usize) -> Storage {
+        let budget = MemoryBudget::of_this_machine(config.memory_bytes_max(), shards);
+        budget.set_serial_work_bytes(config.private.limits.serial_work_bytes_max.0);
         Storage {
-            budget: MemoryBudget::of_this_machine(config.memory_bytes_max(), shards),
+            budget,
+            lent_bytes: AtomicU64::new(0),
             snapshots: watch::Sender::default(),
             last_backup_ms: AtomicU64::new(0),
             erasures: Mutex::default(),
@@ -106,6 +112,7 @@ impl Storage {
 
     pub(crate) fn set_limits(&self, config: &Config) {
         self.budget.set_configured(config.memory_bytes_max());
+        self.budget.set_serial_work_bytes(config.private.limits.serial_work_bytes_max.0);
         *self.scrub_interval.lock() = config.scrub_interval();
     }
 
@@ -135,6 +142,16 @@ impl Storage {
     /// The memory of all stores.
     pub(crate) fn store_bytes(&self) -> u64 {
         self.sum(|it| it.memory.index_bytes + it.memory.cache_bytes + it.memory.changes_bytes)
+    }
+
+    /// The part of that memory which can't be evicted.
+    pub(crate) fn unevictable_bytes(&self) -> u64 {
+        self.sum(|it| it.memory.index_bytes + it.memory.changes_bytes)
+    }
+
+    /// The runners of serial keyspaces that have had requests recently.
+    pub(crate) fn busy_runners(&self) -> u64 {
+        self.sum(|it| it.busy_runners)
     }
 
     /// The total size of the values above 1 MiB. It is at least 1 MiB unless all values are small.

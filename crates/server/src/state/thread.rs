@@ -1,6 +1,6 @@
 //! Threads of a node. If one panics, the node ends: it must not go on with a part of its threads.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
 use crate::error::StartError;
@@ -27,7 +27,7 @@ impl NodeState {
         run: impl FnOnce() + Send + 'static,
     ) -> Result<JoinHandle<()>, StartError> {
         let name = format!("{}-{name}", self.identity.name);
-        let guard = PanicGuard { thread: name.clone(), state: Arc::clone(self) };
+        let guard = PanicGuard { thread: name.clone(), state: Arc::downgrade(self) };
         spawn(name, move || {
             let _guard = guard;
             run();
@@ -37,19 +37,22 @@ impl NodeState {
 
 struct PanicGuard {
     thread: String,
-    state: Arc<NodeState>,
+    /// A thread that outlives its node must not keep the data directory open.
+    state: Weak<NodeState>,
 }
 
 impl Drop for PanicGuard {
     fn drop(&mut self) {
-        if std::thread::panicking() {
+        if std::thread::panicking()
+            && let Some(state) = self.state.upgrade()
+        {
             let thread = &self.thread;
-            self.state.fail(&format!(
+            state.fail(&format!(
                 "thread {thread} panicked: this is a bug; acknowledged writes are on disk. Start the node again, and report the \
                  line `panicked at` of this log with the lines before it, the output of `replica --version`, and the \
                  configuration without its secrets"
             ));
-            self.state.kill();
+            state.kill();
         }
     }
 }

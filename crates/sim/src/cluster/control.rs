@@ -159,7 +159,7 @@ impl Cluster {
 
     /// Tells replica `k`, which runs, that the Redis client with this session has disconnected.
     pub(crate) fn close_connection(&mut self, session: u64, k: usize) {
-        self.in_process(k, |_, host| host.feed_all(&Event::ConnectionClosed { connection: session }));
+        self.in_process(k, |_, host| host.feed_all(|| Event::ConnectionClosed { connection: session }));
     }
 
     /// Waits for the response to the request with this number.

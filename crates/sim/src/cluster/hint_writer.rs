@@ -115,7 +115,7 @@ impl HintWriter {
     /// Tells the shards about the hints that were found at the start.
     pub fn report_found(&self, host: &mut Host<'_>) {
         for target in self.logs.targets() {
-            host.feed_all(&Event::HintsFound { target, backlog: self.backlog(target) });
+            host.feed_all(|| Event::HintsFound { target, backlog: self.backlog(target) });
         }
     }
 
@@ -129,7 +129,12 @@ impl HintWriter {
     }
 
     fn report_backlog(&self, host: &mut Host<'_>, target: NodeId) {
-        host.feed_all(&Event::HintsStored { target, settled: 0, refused: 0, backlog: self.backlog(target) });
+        host.feed_all(|| Event::HintsStored {
+            target,
+            settled: 0,
+            refused: 0,
+            backlog: self.backlog(target),
+        });
     }
 
     fn backlog(&self, target: NodeId) -> HintBacklog {

@@ -341,9 +341,12 @@ impl Cluster {
         self.replicas[k].shards().iter().find_map(|shard| {
             let (status, parked) = (shard.status(self.now()), shard.parked());
             let is_idle = status.in_flight.is_idle() && parked == 0;
-            let busy = !is_idle || status.log_pending > 0 || status.hints_pending > 0;
             let (in_flight, log, hints) = (status.in_flight, status.log_pending, status.hints_pending);
-            busy.then(|| format!("{in_flight:?}, parked {parked}, log {log}, hints {hints}"))
+            let lent = shard.lent_bytes();
+            let busy = !is_idle || log > 0 || hints > 0 || lent > 0;
+            busy.then(|| {
+                format!("{in_flight:?}, parked {parked}, log {log}, hints {hints}, bytes lent {lent}")
+            })
         })
     }
 

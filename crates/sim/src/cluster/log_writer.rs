@@ -169,7 +169,7 @@ impl LogWriter {
         if !host.detect_power_loss() {
             (self.has_failed, self.batch) = (true, None);
             host.incidents.log_failures.push(host.k());
-            host.feed_all(&Event::LogFailed);
+            host.feed_all(|| Event::LogFailed);
         }
     }
 }

@@ -347,8 +347,8 @@ impl Host<'_> {
         self.machine.feed(self.kernel, shard, event);
     }
 
-    pub fn feed_all(&mut self, event: &Event) {
-        (0..self.machine.shards).for_each(|shard| self.feed(shard, event.clone()));
+    pub fn feed_all(&mut self, event: impl Fn() -> Event) {
+        (0..self.machine.shards).for_each(|shard| self.feed(shard, event()));
     }
 
     pub fn report(&mut self, event: DiskEvent) {
@@ -427,6 +427,7 @@ fn describe(event: &Event) -> (&'static str, [u64; 2]) {
         },
         Event::Seed(_) => ("standing", [0, 0]),
         Event::TopologySaved { number } => ("topology saved", [*number, 0]),
+        Event::Executed(_) => ("executed", [0, 0]),
         Event::Tick => ("tick", [0, 0]),
         Event::Drain(drain) => ("drain", [*drain as u64, 0]),
     }

@@ -135,7 +135,7 @@ impl Cluster {
     }
 
     /// Passes an event to all shards of node `k`.
-    pub fn feed(&mut self, k: usize, event: &Event) {
+    pub fn feed(&mut self, k: usize, event: impl Fn() -> Event) {
         self.host(k).1.feed_all(event);
     }
 

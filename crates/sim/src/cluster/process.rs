@@ -19,6 +19,7 @@ use quorate_wal::testkit::SimIo;
 use quorate_wal::{Io, Maintenance, Options};
 use quorate_wire::KeyspaceSpec;
 
+use super::executions::Executions;
 use super::hint_writer::HintWriter;
 use super::log_writer::LogWriter;
 use super::machine::{DIR, DiskEvent, Host, Machine};
@@ -43,6 +44,7 @@ pub(crate) struct Process {
     /// While it loads: all its data, read from a copy of the disk. Only for inspection.
     preview: Option<Store>,
     pub hints: HintWriter,
+    executions: Executions,
     /// The state of the agreement on the topology that is being saved.
     topology: Option<TopologyState>,
     generation: Generation,
@@ -136,6 +138,7 @@ impl Process {
             files: RunFiles::new(opened.checkpoints, space),
             preview,
             hints: HintWriter::new(hints),
+            executions: Executions::default(),
             topology: None,
             generation: opened.generation,
             counts: Counts::default(),
@@ -212,7 +215,7 @@ impl Process {
         }
     }
 
-    /// Carries out the effects of a tick on the other shards, the topology file and the runs.
+    /// Carries out the effects of a tick on the other shards, the topology file, the runs and the thread of large runs.
     pub fn apply_effects(&mut self, host: &mut Host<'_>, shard: usize, out: &mut Effects) {
         for (recipient, message) in out.cross_shard.drain(..) {
             for other in recipient.among(self.shards.len(), shard) {
@@ -226,6 +229,7 @@ impl Process {
             }
         }
         out.fetches.drain(..).for_each(|fetch| self.files.begin_fetch(host, shard, fetch));
+        out.executions.drain(..).for_each(|run| self.executions.begin(host, shard, run));
         if self.shards[shard].store().needs_checkpoint() {
             self.files.begin_checkpoint(host);
         }
@@ -242,6 +246,7 @@ impl Process {
             Work::Merge => self.files.continue_merge(host),
             Work::Interval => self.files.on_interval(host, &self.shards),
             Work::Fetch { shard, number } => self.files.end_fetch(host, shard, number),
+            Work::Executed { shard, number } => self.executions.end(host, shard, number),
             Work::CheckSpace => {
                 self.files.on_space_check(host, &mut self.shards, self.log.wal());
                 if host.exit.is_none() {

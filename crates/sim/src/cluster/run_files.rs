@@ -155,7 +155,7 @@ impl RunFiles {
     }
 
     fn announce_runs(&self, host: &mut Host<'_>) {
-        host.feed_all(&Event::Runs(Box::new(self.checkpoints().runs().clone())));
+        host.feed_all(|| Event::Runs(Box::new(self.checkpoints().runs().clone())));
     }
 
     /// Begins a checkpoint if anything has changed or is damaged, and takes a step of the scrub.

@@ -25,6 +25,10 @@ const CHANGED_KEYS_BYTES_MAX: usize = 256;
 const WATCH_IDLE: Duration = Duration::from_secs(10);
 /// The size of every cache.
 pub(crate) const CACHE_BYTES_MAX: u64 = 64 << 10;
+/// With a journal up to this size, the cache of a runner and the pieces of replies are small too, so that a few keys exceed them.
+const SMALL_JOURNAL_BYTES: usize = 8 << 10;
+/// The largest allowance of a large run, which some clients use up.
+const WORK_BYTES_MAX: usize = 16 << 20;
 /// The part of the largest record that is not for the value.
 const KEY_AND_OVERHEAD_BYTES: u32 = 1024;
 
@@ -270,6 +274,11 @@ impl ClusterSpec {
         limits.value_bytes_max =
             limits.value_bytes_max.min(record_bytes.saturating_sub(KEY_AND_OVERHEAD_BYTES));
         limits.record_bytes_max = limits.value_bytes_max as usize;
+        if limits.record_bytes_max <= SMALL_JOURNAL_BYTES {
+            limits.serial_cache_bytes_max = limits.record_bytes_max;
+            limits.serial_piece_bytes = limits.record_bytes_max / 32;
+        }
+        limits.serial_work_bytes_max = (64 * limits.record_bytes_max).min(WORK_BYTES_MAX);
         limits.session_numbers = tuning.session_numbers;
         limits.clock_parked_max = tuning.clock_parked_max;
         limits.hints_pending_max = tuning.hints_pending_max;

@@ -35,6 +35,9 @@ pub struct Storage {
     /// Bits of the hint logs of this node flip, just before or after each of its restarts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rotten_hints: Option<usize>,
+    /// The longest time that an execution of a large run takes; `None`: a millisecond. Most take far less.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub execution_ms_most: Option<u64>,
 }
 
 impl Default for Storage {
@@ -50,6 +53,7 @@ impl Default for Storage {
             full_disks: None,
             full_memory: None,
             rotten_hints: None,
+            execution_ms_most: None,
         }
     }
 }

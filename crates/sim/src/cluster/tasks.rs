@@ -37,6 +37,8 @@ pub(crate) enum Work {
     CheckSpace,
     /// A read from the runs ends.
     Fetch { shard: usize, number: u64 },
+    /// An execution of a large run ends.
+    Executed { shard: usize, number: u64 },
     /// The state of the agreement on the topology is saved.
     SaveTopology,
     /// A sync of the hint logs ends.

@@ -5,8 +5,8 @@
 use quorate_types::Consistency;
 
 use super::{
-    Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart, Step, bursts, changes,
-    combinations, crash_points, datacenters, disks, inspections, mixed, relays, serial, watches,
+    Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart, Step, backlogs, bursts,
+    changes, combinations, crash_points, datacenters, disks, inspections, mixed, relays, serial, watches,
 };
 use crate::clocks::ClockError;
 use crate::cluster::{ClusterSpec, KeyspaceSpec, ReadRepairPolicy, Tuning};
@@ -40,15 +40,18 @@ pub enum SeedRange {
     Serial,
     /// Each feature is drawn independently of the others.
     Mixed,
+    /// A serial keyspace alone, with a small journal and workers that fall behind.
+    Backlogs,
 }
 
 /// The first seed of each range. A seed keeps its plan, so new kinds of plan get a new range.
-const RANGES: [(u64, SeedRange); 5] = [
+const RANGES: [(u64, SeedRange); 6] = [
     (0, SeedRange::General),
     (FIRST_CAPACITY_SEED, SeedRange::Bursts),
     (FIRST_SERIAL_SEED, SeedRange::Serial),
     (3_000_000_000, SeedRange::Mixed),
     (4_000_000_000, SeedRange::Serial),
+    (5_000_000_000, SeedRange::Backlogs),
 ];
 
 impl SeedRange {
@@ -178,6 +181,17 @@ const SERIAL_STAGES: &[(&str, Stage)] = &[
     ("plan: serial faults", serial::faults),
 ];
 
+/// The stages of a plan with a job queue, whose serial keyspace is its only one.
+const BACKLOG_STAGES: &[(&str, Stage)] = &[
+    ("plan: backlog keyspace", backlogs::keyspace),
+    ("plan: serial data centres", serial::datacenters),
+    ("plan: backlog jobs", backlogs::jobs),
+    ("plan: backlog clients", backlogs::clients),
+    ("plan: serial watcher", serial::watcher),
+    ("plan: restores", super::restores::restores),
+    ("plan: backlog faults", backlogs::faults),
+];
+
 /// The stages of a plan that may have any features together. Each stage draws by itself whether it adds its feature.
 const MIXED_STAGES: &[(&str, Stage)] = &[
     ("plan: mixed keyspace", mixed::keyspace),
@@ -228,6 +242,7 @@ impl Plan {
             SeedRange::Bursts => Plan::draw_stages(seed, shape, CAPACITY_STAGES),
             SeedRange::Serial => Plan::draw_stages(seed, shape, SERIAL_STAGES),
             SeedRange::Mixed => Plan::draw_stages(seed, shape, MIXED_STAGES),
+            SeedRange::Backlogs => Plan::draw_stages(seed, shape, BACKLOG_STAGES),
         }
     }
 

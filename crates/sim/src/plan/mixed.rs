@@ -37,9 +37,7 @@ pub(super) fn serial_keyspace(draw: &mut Stream, plan: &mut Plan) {
     serial::clients(draw, plan);
     for kind in [SerialKind::Sets, SerialKind::Streams] {
         if !draw.one_in(3) {
-            let clients =
-                SerialClients { every_ms: 60, for_ms: plan.run_ms, by: Vec::new(), what: vec![kind] };
-            plan.steps.push(Step { at_ms: 0, act: Action::Serial(clients) });
+            plan.add_serial_clients(0, SerialClients::new(60, vec![kind]));
         }
     }
 }

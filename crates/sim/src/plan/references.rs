@@ -42,8 +42,8 @@ impl Plan {
                     .is_some_and(|ask| [Some(0), Some(ask.space)].contains(&self.serial_space())),
             };
             if has_other_clients || self.serial_space() == Some(0) && !self.loads.is_empty() {
-                let what = "a serial keyspace has only watchers, bursts and the clients of `serial`; other clients need an ordinary \
-                            keyspace as the first one";
+                let what = "a serial keyspace has only watchers, bursts and the clients of `serial` and `jobs`; other clients need an \
+                            ordinary keyspace as the first one";
                 return Err(wrong(what.to_owned()));
             }
             if let Some(name) =
@@ -125,6 +125,7 @@ impl EarlierRequests {
             Action::Redis(clients) => clients.readers.iter().copied().chain([clients.writer]).collect(),
             Action::Cache(clients) => clients.check(plan).map(|()| Vec::new())?,
             Action::Serial(clients) => clients.check(plan)?,
+            Action::Jobs(_) => plan.check_serial_space().map(|()| Vec::new())?,
             Action::Again(_) | Action::Say(_) => Vec::new(),
         };
         self.missing(action).map_or(Ok(()), Err)?;

@@ -1,5 +1,7 @@
 //! The clients of a serial keyspace, and the random plans that have them.
 
+use std::fmt;
+
 use quorate_types::BucketId;
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +25,29 @@ pub struct SerialClients {
     pub by: Vec<usize>,
     /// What they send. A kind that is listed twice is sent twice as often.
     pub what: Vec<SerialKind>,
+    /// What each of their requests must get, whatever the faults; `None`: only the other rules apply.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expect: Option<SerialExpect>,
+}
+
+/// What clients of a serial keyspace expect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum SerialExpect {
+    /// Success within this time. For a blocking command, the time counts while its key has elements.
+    ServedWithinMs(u64),
+    /// A refusal because disks or memory are full.
+    NoRoom,
+}
+
+impl fmt::Display for SerialExpect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            SerialExpect::ServedWithinMs(ms) => write!(f, "served within {ms} ms"),
+            SerialExpect::NoRoom => f.write_str("refused for lack of room"),
+        }
+    }
 }
 
 /// A kind of request in a serial keyspace.
@@ -64,14 +89,29 @@ pub enum SerialKind {
     Sets,
     /// Writes and reads of a stream, and of its consumer group.
     Streams,
+    /// Pushes of a few elements to the first list.
+    Pushes,
+    /// Pops from the first list.
+    Pops,
+    /// Blocking pops from the first list that time out after 10 ms.
+    Polls,
+    /// Transactions that write 7 KB to ten strings.
+    Bulk,
+    /// Scripts that write, and then use memory or time until they are refused.
+    Oversized,
+    /// Scripts that fail because their first key is absent, and never use their other keys.
+    UnusedKeys,
 }
 
 impl SerialClients {
+    /// Clients of all nodes that expect nothing, and whose time is yet to be set.
+    pub(super) fn new(every_ms: u64, what: Vec<SerialKind>) -> SerialClients {
+        SerialClients { every_ms, for_ms: 0, by: Vec::new(), what, expect: None }
+    }
+
     /// Returns the nodes that it names.
     pub(super) fn check(&self, plan: &Plan) -> Result<Vec<usize>, String> {
-        if plan.serial_space().is_none() {
-            return Err("no keyspace is serial; set its kind in [kinds]".to_owned());
-        }
+        plan.check_serial_space()?;
         if self.what.is_empty() {
             return Err("`what` is empty".to_owned());
         }
@@ -83,6 +123,19 @@ impl Plan {
     /// The index of its serial keyspace.
     pub(crate) fn serial_space(&self) -> Option<usize> {
         self.kinds.serial_space(&self.cluster.keyspaces)
+    }
+
+    pub(super) fn check_serial_space(&self) -> Result<(), String> {
+        self.serial_space()
+            .map(drop)
+            .ok_or_else(|| "no keyspace is serial; set its kind in [kinds]".to_owned())
+    }
+
+    /// Adds clients that send requests from `at_ms` to the end of the run.
+    pub(super) fn add_serial_clients(&mut self, at_ms: u64, clients: SerialClients) {
+        if let Some(for_ms) = self.run_ms.checked_sub(at_ms) {
+            self.steps.push(Step { at_ms, act: Action::Serial(SerialClients { for_ms, ..clients }) });
+        }
     }
 
     /// Whether any client of the serial keyspace sends one of `kinds`.
@@ -165,10 +218,7 @@ pub(super) fn clients(draw: &mut Stream, plan: &mut Plan) {
         what.extend(std::iter::repeat_n(kind, pick(draw, &[0, 1, 1, 3])));
     }
     let every_ms = pick(draw, &[20, 30, 60]);
-    let mut add = |every_ms, what| {
-        let clients = SerialClients { every_ms, for_ms: plan.run_ms, by: Vec::new(), what };
-        plan.steps.push(Step { at_ms: 0, act: Action::Serial(clients) });
-    };
+    let mut add = |every_ms, what| plan.add_serial_clients(0, SerialClients::new(every_ms, what));
     add(every_ms, what);
     for (kind, every_ms, one_in) in [(Bursts, 3_000, 2), (Backups, 700, 2), (Flushes, 1_500, 3)] {
         if draw.one_in(one_in) {

@@ -164,6 +164,7 @@ impl Faults {
         }
         let mut storage = cx.plan.storage;
         storage.read_us_most = storage.read_us_most.min(READ_US_MAX);
+        storage.execution_ms_most = None;
         cx.cluster.set_storage(storage);
     }
 

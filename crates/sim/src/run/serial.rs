@@ -2,10 +2,13 @@
 
 mod backups;
 mod end;
+mod expectations;
+mod expiries;
 mod history;
 mod model;
 mod records;
 mod restore;
+mod workers;
 mod workload;
 
 use std::collections::BTreeMap;
@@ -18,12 +21,13 @@ use quorate_wire::{CommandResult, Output, PageOutcome, Reply};
 use self::backups::Backup;
 use self::history::{Moment, NEVER, Operation, Outcome};
 use self::model::describe;
+use self::workers::Workers;
 use self::workload::{Form, Program, STRINGS, draw_program};
 use super::context::{Context, Sent};
 use super::recorder::Key;
 use crate::cluster::responses::ClientResponse;
 use crate::observe::RunEvent;
-use crate::plan::{SerialClients, SerialKind};
+use crate::plan::{Jobs, SerialClients, SerialKind};
 use crate::random::{Stream, Streams, pick};
 
 /// The client of all requests that do not block. Each of the others has a client of its own, and so a connection.
@@ -40,6 +44,7 @@ pub(super) struct Serial {
     groups: Vec<Group>,
     requests: Requests,
     backup: Option<Backup>,
+    workers: Workers,
 }
 
 struct Group {
@@ -86,16 +91,21 @@ impl Serial {
         self.groups.push(group);
     }
 
+    pub fn begin_jobs(&mut self, cx: &Context<'_>, jobs: Jobs) {
+        self.workers.begin(cx, jobs);
+    }
+
     pub fn next_timer(&self) -> Option<Mono> {
         let disconnects = self.requests.unanswered.values().filter_map(|it| it.disconnects_at);
-        let snapshot = self.backup.as_ref().and_then(Backup::next_timer);
-        self.groups.iter().filter_map(|group| group.next).chain(disconnects).chain(snapshot).min()
+        let others = [self.backup.as_ref().and_then(Backup::next_timer), self.workers.next_timer()];
+        self.groups.iter().map(|group| group.next).chain(others).flatten().chain(disconnects).min()
     }
 
     /// Ends the requests that will get no answer, and sends those that are due.
     pub fn advance(&mut self, cx: &mut Context<'_>) {
         self.requests.end_abandoned(cx);
         self.backup.take_if(|backup| !backup.advance(cx, &mut self.requests));
+        self.workers.advance(cx, &mut self.requests);
         for group in &mut self.groups {
             if group.next.is_none_or(|due| due > cx.now()) {
                 continue;
@@ -113,7 +123,8 @@ impl Serial {
                 continue;
             }
             for _ in 0..if kind == SerialKind::Bursts { BURST_REQUESTS } else { 1 } {
-                let program = draw_program(draw, kind, self.requests.next_id());
+                let program =
+                    Program { expect: clients.expect, ..draw_program(draw, kind, self.requests.next_id()) };
                 let disconnects = kind == SerialKind::Blocking && draw.one_in(2);
                 let patience_ms = pick(draw, &[1, 100, 1_500]);
                 let disconnects_at = disconnects.then(|| cx.after(draw.below(patience_ms)));
@@ -138,6 +149,7 @@ impl Serial {
         cx.report(RunEvent::Text(&format!("#{id}: {:.300}", operation.outcome.text(body))));
         let operation = &self.requests.operations[id];
         end::check_answer(cx, operation, &self.requests.operations, body);
+        expectations::check(cx, operation, body);
         let (by, draw) = (operation.by, &mut Streams::new(cx.plan.seed).stream("watch", &[id as u64]));
         if let (Form::Watch, ResponseBody::Executed(executed)) = (operation.program.form, body)
             && let [Reply::Array(tokens), reply] = executed.replies()
@@ -172,7 +184,7 @@ impl Requests {
     fn has_room(&self, by: usize, kind: SerialKind) -> bool {
         let (blocked, others): (Vec<_>, Vec<_>) = self.unanswered.values().partition(|it| it.is_blocking);
         others.iter().filter(|it| it.sent.by == by).count() < UNANSWERED_MAX
-            && (kind != SerialKind::Blocking || blocked.len() < BLOCKED_MAX)
+            && (!matches!(kind, SerialKind::Blocking | SerialKind::Polls) || blocked.len() < BLOCKED_MAX)
     }
 
     /// Returns its id.
@@ -196,7 +208,8 @@ impl Requests {
 
     /// Adds a backup to the history. It has read all keys at some time since `sent`, and has got `replies`.
     fn add_backup(&mut self, cx: &Context<'_>, by: usize, sent: Moment, replies: Vec<String>) {
-        let (id, program, ended) = (self.next_id(), Program::read_all(), self.moment(cx));
+        let program = Program { form: Form::Snapshots, ..Program::read_all() };
+        let (id, ended) = (self.next_id(), self.moment(cx));
         self.operations.push(Operation {
             id,
             by,
@@ -259,6 +272,7 @@ fn outcome(program: &Program, body: &ResponseBody) -> Result<Outcome, &'static s
     };
     Ok(match body {
         ResponseBody::Executed(executed) => match &executed.output {
+            Output::Finished { .. } if program.is_aborted() => return Err("is not aborted"),
             Output::Finished { replies, publications } => {
                 let messages = program.commands.iter().filter_map(|it| it.strip_prefix("PUBLISH channel "));
                 if !messages.eq(publications.iter().map(|it| String::from_utf8_lossy(&it.message))) {

@@ -4,7 +4,7 @@
 //! `CHAOS_FROM=1000` on. `CHAOS_FIRST=1` stops at the first failure, `CHAOS_MS=100000` sets the duration of each run.
 //! `CHAOS_DATACENTERS=1` runs only the seeds whose plans have data centres, and `CHAOS_WATCHES=1` those with watchers.
 //! `CHAOS_CAPACITY=1` runs the seeds whose plans have a limited capacity and a burst, `CHAOS_SERIAL=1` those with a serial
-//! keyspace alone, and `CHAOS_MIXED=1` those that mix all features.
+//! keyspace alone, `CHAOS_MIXED=1` those that mix all features, and `CHAOS_BACKLOGS=1` those whose workers fall behind.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -48,6 +48,7 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
         ("CHAOS_CAPACITY", SeedRange::Bursts),
         ("CHAOS_SERIAL", SeedRange::Serial),
         ("CHAOS_MIXED", SeedRange::Mixed),
+        ("CHAOS_BACKLOGS", SeedRange::Backlogs),
     ];
     let offset =
         ranges.iter().find(|(name, _)| number(name).is_some()).map_or(0, |(_, range)| range.first_seed());

@@ -122,7 +122,28 @@ fn nodes_down(cluster: &ClusterStatus) -> Vec<String> {
         0 => line.outage(),
         hints => Some(format!("{}, {} for it", line.outage()?, counted(hints, "hint"))),
     };
-    cluster.lines().iter().filter_map(outage).collect()
+    let lines = cluster.lines();
+    let outages = lines.iter().filter(|line| !line.has_cut_link()).filter_map(outage);
+    outages.chain(links_down(cluster, &lines)).collect()
+}
+
+/// Both ends of a link usually report it, and it is named once.
+fn links_down(cluster: &ClusterStatus, lines: &[NodeSummary<'_>]) -> Vec<String> {
+    let mut links: BTreeMap<[&str; 2], u64> = BTreeMap::new();
+    for (from, peer) in cluster.cut_links(lines) {
+        let Some(to) = lines.iter().find(|line| line.node.node == peer.node) else { continue };
+        let mut ends = [from.name.as_str(), to.node.name.as_str()];
+        ends.sort_unstable();
+        let since_ms = links.entry(ends).or_default();
+        *since_ms = peer.since_ms.max(*since_ms);
+    }
+    let describe = |([one, other], since_ms): ([&str; 2], u64)| {
+        format!(
+            "the link between {one} and {other} has been down for {}: check the network between them",
+            age(since_ms)
+        )
+    };
+    links.into_iter().map(describe).collect()
 }
 
 /// A single node that is down is left to [`nodes_down`].

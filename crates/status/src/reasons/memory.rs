@@ -11,6 +11,8 @@ use crate::text::{bytes, counted};
 const KEYS_PERCENT_WARN: u64 = 80;
 /// The same for deleted and expired keys that can't be purged.
 const DEAD_KEYS_PERCENT_WARN: u64 = 10;
+/// So many refusals by a limit of a serial keyspace suggest that a library repeats a request. The alert has this number too.
+const SERIAL_REFUSALS_WARN: u64 = 3;
 
 pub(super) const REASONS: &[Reason] = &[
     Reason {
@@ -67,7 +69,35 @@ pub(super) const REASONS: &[Reason] = &[
         action: "Split or compress the values. If the limit is below 8 MiB, `kvctl status` names the member or the setting that lowers it.",
         check: Check::Node(values_refused),
     },
+    Reason {
+        name: "serial-requests-refused",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::critical("QuorateSerialRequestsRefused", "0m")
+            .when("quorate_serial_recent_refusals >= 3"),
+        meaning: "Requests of a serial keyspace keep exceeding serial_work_bytes_max or serial_time_max. If a library repeats one, its queue may have stopped.",
+        action: "Raise the setting that the alert and `kvctl status` name, on all nodes.",
+        check: Check::Node(serial_requests_refused),
+    },
 ];
+
+fn serial_requests_refused(node: &NodeStatus) -> Option<String> {
+    let describe = |(label, refusals): (&str, u64)| {
+        let (setting, keyspace) = label.split_once(':').filter(|_| refusals >= SERIAL_REFUSALS_WARN)?;
+        Some(format!(
+            "{} in keyspace {keyspace} that exceeded limits.{setting}",
+            counted(refusals, "request")
+        ))
+    };
+    let cases: Vec<String> = LabelledFigure::SerialRefusals.all(node).filter_map(describe).collect();
+    (!cases.is_empty()).then(|| {
+        format!(
+            "{} has refused {}. A queue may have stopped: raise the limit on all nodes",
+            node.name,
+            cases.join(", and ")
+        )
+    })
+}
 
 fn values_refused(node: &NodeStatus) -> Option<String> {
     let values = counted(nonzero(node, Figure::ValuesTooLargeRecently)?, "value");

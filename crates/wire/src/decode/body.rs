@@ -85,6 +85,7 @@ impl<'a> Body<'a> {
             Kind::LatestSeal => self.take().map(|through| PeerMessage::LatestSeal { through }),
             Kind::Inventory => self.inventory(),
             Kind::Room => self.take().map(PeerMessage::Room),
+            Kind::Health => self.take().map(PeerMessage::Health),
             Kind::Reasons => self.take().map(PeerMessage::Reasons),
             Kind::Broadcast => self.take().map(|(id, request)| PeerMessage::Broadcast { id, request }),
             Kind::BroadcastReply => self.take().map(|(id, reply)| PeerMessage::BroadcastReply { id, reply }),

@@ -31,7 +31,7 @@ impl Body<'_> {
     }
 }
 
-fn is_valid(instruction: &Instruction) -> bool {
+pub(crate) fn is_valid(instruction: &Instruction) -> bool {
     match instruction {
         Instruction::Command(buffer, spans) => {
             !spans.is_empty() && spans.iter().all(|&(from, to)| from <= to && to as usize <= buffer.len())

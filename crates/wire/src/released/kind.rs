@@ -34,7 +34,7 @@ released_kinds! {
 
     Resume => Truncate, Resumed => Truncated,
     Delegate => Propose, Decided => ProposeReply,
-    ValueSizes => Room,
+    ValueSizes => Room, Health => Room,
     Serial => Propose,
     Commands => Request, Replies => Response,
 }

@@ -141,3 +141,42 @@ fn a_collection_is_one_value_again_when_it_fits_into_a_page() {
     keyspace.free();
     assert_eq!(keyspace.pages(), [""; 0]);
 }
+
+#[test]
+fn a_collection_is_one_value_up_to_8_kib_with_pages_of_1_or_2_kib() {
+    for page_bytes in [1_024, 2_048] {
+        let mut keyspace = Keyspace::new(page_bytes);
+        keyspace.fill("RPUSH k", "#", 1_000);
+        assert_eq!(keyspace.call("OBJECT ENCODING k"), Reply::Bulk("listpack".into()));
+        keyspace.fill("RPUSH k", "#", 30);
+        assert_eq!(keyspace.call("OBJECT ENCODING k"), Reply::Bulk("quicklist".into()));
+    }
+}
+
+#[test]
+fn a_tree_with_larger_pages_can_still_be_changed() {
+    let mut keyspace = Keyspace::new(2_048);
+    keyspace.fill("ZADD k", "# #", 12_000);
+    keyspace.conditions.page_bytes = 1_024;
+    keyspace.fill("ZADD k", "#.5 #x", 4_000);
+    assert_eq!(keyspace.call("ZREMRANGEBYSCORE k 2000 (9000"), Reply::Integer(9_000));
+    assert_eq!(keyspace.call("ZRANK k 0009000"), Reply::Integer(4_000));
+    keyspace.free();
+}
+
+#[test]
+fn jobs_above_the_size_of_a_page_write_less_with_pages_of_1_kib_than_of_2() {
+    let [small, large] = [1_024, 2_048].map(|page_bytes| {
+        let (mut keyspace, job) = (Keyspace::new(page_bytes), format!("#{}", "j".repeat(1_093)));
+        keyspace.fill("LPUSH k", &job, 1_000);
+        let mut bytes = 0;
+        for _ in 0..200 {
+            keyspace.fill("LPUSH k", &job, 1);
+            bytes += keyspace.written_bytes();
+            keyspace.call("RPOP k");
+            bytes += keyspace.written_bytes();
+        }
+        bytes
+    });
+    assert!(small < large, "{small} and {large}");
+}

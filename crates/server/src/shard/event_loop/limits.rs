@@ -14,7 +14,7 @@ impl ShardLoop {
         let of_shard = settings::shard_config(config, &self.state.identity, self.index, shards);
         self.shard.set_limits(now, &of_shard, &mut self.effects);
         #[cfg(feature = "scripts")]
-        crate::shard::scripts::set_interpreter(&mut self.shard, config, &self.state);
+        self.shard.set_interpreter(crate::shard::scripts::interpreter(config, &self.state));
         self.admission = Admission::new(config);
         self.broadcasts.set_deadline(config.limits.request_deadline);
         self.cross_shard.set_outstanding_max(config.limits.requests_max);

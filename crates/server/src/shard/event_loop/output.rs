@@ -15,8 +15,12 @@ use crate::connection_id::ConnectionId;
 use crate::disk::hints::Commands;
 use crate::inbox::message::ShardMessage;
 use crate::shard::admission::count_limits;
+use crate::shard::connections::drop_replies;
 use crate::shard::event_loop::ShardLoop;
 use crate::shard::trace_log;
+
+/// The largest reply of a small run. As JSON it takes several times as much memory, which no allowance covers.
+const HTTP_REPLY_BYTES_MAX: usize = 32 << 20;
 
 impl ShardLoop {
     /// Carries out all effects but those for the log.
@@ -26,6 +30,9 @@ impl ShardLoop {
         // Before the log is synced, so that the other shards know of a purge before it is applied.
         self.state.redis_clients.purges.raise(self.shard.sealed_through(self.now));
         self.store_driver.carry_out(&self.state, self.index, &self.shard, &mut self.effects);
+        while let Some(run) = self.effects.executions.pop() {
+            crate::shard::executor::submit(&self.state, self.index, run);
+        }
         for (link, message) in self.effects.sends.drain(..) {
             self.connections.send(link, &message);
         }
@@ -153,13 +160,18 @@ impl ShardLoop {
         self.send_to_client(origin, response);
     }
 
-    fn send_to_client(&mut self, origin: Origin, response: Response) {
+    fn send_to_client(&mut self, origin: Origin, mut response: Response) {
         if matches!(response.body, ResponseBody::Executed(_) | ResponseBody::Changed(_)) {
             count_limits(&response.body, &self.state.counters);
         }
         self.meter.answered(self.now.mono, &origin, &response.body);
         let connection = ConnectionId(origin.connection);
         if connection.is_http() {
+            if let ResponseBody::Executed(executed) = &mut response.body
+                && executed.bytes() > HTTP_REPLY_BYTES_MAX
+            {
+                drop_replies(executed, HTTP_REPLY_BYTES_MAX);
+            }
             self.http_requests.respond(response);
         } else if connection.is_redis() {
             self.redis.on_response(connection, response);

@@ -1,6 +1,11 @@
 //! Serial keyspaces on real nodes: what depends on sockets, shards and the interpreter.
 
+use quorate_commands::instruction;
+use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::{Output, Program, Reply};
+
 use super::{Client, Cluster, Shutdown, poll};
+use crate::tests::cluster::keyspace;
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
@@ -70,7 +75,9 @@ fn a_blocked_client_that_leaves_takes_no_element() {
 
 #[test]
 fn a_request_above_a_limit_writes_nothing_and_is_counted() {
-    let cluster = three_nodes("value_bytes_max = \"64KiB\"\nscript_time_max = \"5s\"\n");
+    let cluster = three_nodes(
+        "value_bytes_max = \"64KiB\"\nscript_time_max = \"5s\"\nserial_work_bytes_max = \"8MiB\"\n",
+    );
     let mut client = Client::new(cluster.resp_addr("n1"));
     let mut refused = |script: &str, limit: &str| {
         client.send(format!("EVAL \"redis.call('set', 'partial', 1) {script}\" 0\r\n").as_bytes());
@@ -79,7 +86,7 @@ fn a_request_above_a_limit_writes_nothing_and_is_counted() {
         client.assert_reply("EXISTS partial", ":0\r\n");
         assert_eq!(cluster.client("n1").counter(&format!("limit_{limit}")), 1);
     };
-    refused("for i = 1, 3 do redis.call('set', i, string.rep('x', 20000)) end", "serial_write_bytes");
+    refused("for i = 1, 1000 do redis.call('set', i, string.rep('x', 20000)) end", "serial_work_bytes");
     refused("redis.call('xgroup', 'create', 's', string.rep('g', 2000), 0, 'mkstream')", "stream_name_bytes");
     // Together these exceed the journal, so each waits until earlier ones are in their records.
     let value = "v".repeat(30_000);
@@ -88,15 +95,14 @@ fn a_request_above_a_limit_writes_nothing_and_is_counted() {
 }
 
 #[test]
-fn a_refused_read_of_a_large_collection_is_not_counted_as_a_refused_value() {
+fn a_read_of_a_collection_above_the_size_of_a_value_is_not_counted_as_a_refused_value() {
     let cluster = three_nodes("value_bytes_max = \"64KiB\"\n");
     let mut client = Client::new(cluster.resp_addr("n1"));
     let element = "x".repeat(10_000);
     for length in 1..=10 {
         client.assert_reply(&format!("RPUSH jobs {element}"), &format!(":{length}\r\n"));
     }
-    client.assert_reply("DUMP jobs", "-UNSUPPORTED the collection is too large to be read as one value");
-    client.until("\r\n");
+    Client::new(cluster.resp_addr("n1")).assert_reply("DUMP jobs", "$100032\r\n");
     assert_eq!(cluster.client("n1").counter("values_too_large"), 0);
     client.assert_reply("SETRANGE k 65536 x", "-UNSUPPORTED string exceeds maximum allowed size");
     assert_eq!(cluster.client("n1").counter("values_too_large"), 1);
@@ -111,4 +117,55 @@ fn the_clients_of_other_nodes_see_no_error_when_the_runner_is_killed() {
     client.expect(":1\r\n");
     cluster.kill(runner);
     (2..=500).for_each(|count| client.expect(&format!(":{count}\r\n")));
+}
+
+#[test]
+fn a_reply_above_a_frame_reaches_the_redis_clients_of_all_nodes_and_native_ones_learn_whether_they_have_written()
+ {
+    let cluster = three_nodes("value_bytes_max = \"1MiB\"\nserial_work_bytes_max = \"256MiB\"\n");
+    let mut subscriber = Client::new(cluster.resp_addr("n2"));
+    subscriber.assert_reply("SUBSCRIBE c", "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n");
+    let fill = "for i = 1, 20 do redis.call('rpush', 'l', string.rep('x', 1000000)) end redis.call('publish', 'c', 'm')";
+    Client::new(cluster.resp_addr("n1")).assert_reply(&format!("EVAL \"{fill}\" 0"), "$-1\r\n");
+    subscriber.expect("*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nm\r\n");
+
+    let elements = format!("$1000000\r\n{}\r\n", "x".repeat(1_000_000)).repeat(20);
+    for node in NODES {
+        let mut client = Client::new(cluster.resp_addr(node));
+        client.assert_reply("LRANGE l 0 -1\r\nLLEN l", &format!("*20\r\n{elements}:20\r\n"));
+    }
+
+    let output_of = |lines: &[&str]| {
+        let instructions = lines.iter().map(|line| instruction(line.split(' '))).collect();
+        let program = Box::new(Program { instructions, ..Program::default() });
+        match cluster.client("n1").call(RequestBody::Program { keyspace: keyspace(), key: None, program }) {
+            ResponseBody::Executed(executed) => executed.output,
+            other => panic!("{other:?}"),
+        }
+    };
+    let (too_large, remedy) =
+        ("the reply exceeds 16777216 bytes", "ask for fewer elements, or use a Redis client");
+    let unwritten = format!("UNSUPPORTED {too_large}, and nothing was written; {remedy}");
+    assert_eq!(output_of(&["LRANGE l 0 -1"]), Output::Aborted(unwritten));
+    let replies = vec![Reply::Error(format!("NORESULT the request has written, but {too_large}; {remedy}"))];
+    assert_eq!(
+        output_of(&["SET k v", "LRANGE l 0 -1"]),
+        Output::Finished { replies, publications: Vec::new() }
+    );
+}
+
+#[test]
+fn a_runner_restarts_during_an_endless_script_which_the_next_one_stops_at_the_limit() {
+    let mut cluster = three_nodes("serial_time_max = \"2s\"\n");
+    let runner = *NODES.iter().max_by_key(|node| cluster.client(node).counter("serial_commits")).unwrap();
+    let other = *NODES.iter().find(|node| **node != runner).unwrap();
+    let mut client = Client::new(cluster.resp_addr(other));
+    client.send(b"EVAL \"redis.call('set', 'partial', 1) while true do end\" 0\r\n");
+    poll("it has begun", || NODES.iter().any(|node| cluster.client(node).counter("serial_large_runs") > 0));
+    cluster.kill(runner);
+    cluster.restart(runner);
+    let error = client.until("\r\n");
+    assert!(error.starts_with("-UNSUPPORTED") && error.contains("serial_time_max"), "{error}");
+    client.assert_reply("EXISTS partial", ":0\r\n");
+    assert_eq!(cluster.client(other).counter("limit_serial_time"), 1);
 }

@@ -1,4 +1,5 @@
 //! J2: each committed write of a serial keyspace is in its journal or on a majority, and no record has any other state.
+//! Each write that enters the journal is newer than all earlier commits, also if it comes from a part of a large run.
 //!
 //! A journal may be committed once a majority of each replica set has logged it under one version, in any topology so far. It is
 //! surely committed if they are a majority in the newest topology, and none of them stops before it is durable.
@@ -33,6 +34,10 @@ pub(crate) struct Journals {
     logged_at: BTreeMap<Timestamp, Mono>,
     /// How many requests of each node may have written in each commit, and when that was first logged.
     requests: BTreeMap<(Timestamp, usize), (usize, Mono)>,
+    /// When the first journal that stores a time was surely committed.
+    has_time_since: Option<Mono>,
+    /// What has happened to the parts of large runs, by the names of [`crate::sometimes`].
+    events: BTreeMap<&'static str, u64>,
 }
 
 struct Proposed {
@@ -53,6 +58,14 @@ impl Journals {
 
     pub fn requests(&self) -> &BTreeMap<(Timestamp, usize), (usize, Mono)> {
         &self.requests
+    }
+
+    pub fn has_time_since(&self) -> Option<Mono> {
+        self.has_time_since
+    }
+
+    pub fn events(&self) -> &BTreeMap<&'static str, u64> {
+        &self.events
     }
 
     /// A node has started, and may have lost what was not durable.
@@ -179,7 +192,41 @@ impl Journals {
                 cx.violated(format!("{version} of {key} leaves the journal before a majority has it (J2)"));
             }
         }
+        if let Some((last_ballot, before)) = &self.newest {
+            check_new_writes(cx, before, &journal);
+            if let Some(event) = event_of_parts((*last_ballot, before), (ballot, &journal)) {
+                *self.events.entry(event).or_default() += 1;
+            }
+        }
+        self.has_time_since = self.has_time_since.or((journal.time_ms > 0).then_some(cx.now));
         self.newest = Some((ballot, journal));
+    }
+}
+
+/// A write with an older version could lose to an earlier state of its key, which any commit may have given a new version.
+fn check_new_writes(cx: &mut Context<'_>, before: &Journal, journal: &Journal) {
+    for (key, write) in &journal.writes {
+        let is_old = write.version.is_some_and(|version| version.timestamp <= before.times.top);
+        if is_old && before.writes.get(key) != Some(write) {
+            let (key, top) = (key.escape_ascii(), before.times.top);
+            cx.violated(format!("a write of {key} enters the journal with a version below {top:?} (J2)"));
+        }
+    }
+}
+
+/// What a commit has done to the parts of the journal before it. Both come with their ballots.
+fn event_of_parts(
+    (last_ballot, before): (Version, &Journal),
+    (ballot, journal): (Version, &Journal),
+) -> Option<&'static str> {
+    let (old, new) = (&before.parts, &journal.parts);
+    if !old.is_decided && new.is_decided {
+        Some("parts decided")
+    } else if !old.is_decided && new.count < old.count {
+        Some("parts discarded")
+    } else {
+        let has_applied = old.is_decided && (new.applied > old.applied || !new.is_decided);
+        (has_applied && ballot.node != last_ballot.node).then_some("parts continued by another runner")
     }
 }
 

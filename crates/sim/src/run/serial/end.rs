@@ -1,20 +1,23 @@
 //! The end of a run with a serial keyspace:
 //!
-//! - J3: each page belongs to exactly one collection, or is about to be freed, and all counts are right;
+//! - J3: each page belongs to exactly one collection, or is about to be freed, all counts are right, and no part of a large run is left;
 //! - J4: after the faults, without further requests, the journal becomes empty and all that is due is freed;
+//! - J7: the workers drain their queue;
+//! - J9: clients that wait for an element cause no commits;
 //! - every request is answered, and one fails only if there was a fault.
 
 use std::time::Duration;
 
 use quorate_serial::{Journal, journal_key};
+use quorate_types::internal::Limit;
 use quorate_types::{Mono, Refusal};
-use quorate_wire::Output;
 use quorate_wire::internal::ResponseBody;
+use quorate_wire::{Output, PROTOCOL_BACKLOGS};
 
 use super::history::{self, NEVER, Operation, Outcome, WAKE_WITHIN};
 use super::records::Records;
 use super::workload::{LAST_LIST, Program};
-use super::{Serial, restore};
+use super::{Serial, expiries, restore};
 use crate::pairs::Feature;
 use crate::plan::{Action, Fault, SerialKind};
 use crate::rules::{Excuse, Rule};
@@ -30,6 +33,7 @@ const LAST_WAITERS: usize = 3;
 impl Run<'_> {
     /// Their order matters: the first checks must see what happens without requests.
     pub(in crate::run) fn check_serial(&mut self) {
+        self.wait_for_workers();
         self.wait_for(DRAINED_WITHIN, 1_000, leftover);
         let (calm_from, sent) = (self.cx.now(), self.serial.requests.moment(&self.cx));
         self.serial.requests.add_backup(&self.cx, 1, sent, Records::of_cluster(&self.cx).read_all());
@@ -44,15 +48,45 @@ impl Run<'_> {
         }
         requests.end_abandoned(&mut self.cx);
         let commits = self.cx.cluster.invariants().journals().requests();
-        match history::check(
-            &requests.operations,
-            commits,
-            &[Mono(0)..first_fault(&self.cx), calm_from..NEVER.0],
-        ) {
+        // A large run holds up the clients that are woken meanwhile.
+        let calm_until = if self.cx.plan.has_large_runs() { Mono(0) } else { first_fault(&self.cx) };
+        match history::check(&requests.operations, commits, &[Mono(0)..calm_until, calm_from..NEVER.0]) {
             Ok(unknown) => self.cx.add("serial write with an unknown outcome found", unknown as u64),
             Err(what) => self.cx.fail(what),
         }
+        expiries::check(&mut self.cx, &requests.operations);
         count(&mut self.cx, &requests.operations);
+    }
+
+    /// J7.
+    fn wait_for_workers(&mut self) {
+        let until = self.cx.now() + DRAINED_WITHIN;
+        while !self.serial.workers.have_ended() && self.cx.now() < until {
+            self.run_for(Duration::from_millis(200));
+        }
+        if let Some(why) = self.serial.workers.end(&self.serial.requests.operations) {
+            self.cx
+                .fail(format!("the backlog has not drained {DRAINED_WITHIN:?} after the faults (J7): {why}"));
+        }
+    }
+
+    /// J9, while clients are blocked at node `by`: neither their retries nor a further client that times out is committed.
+    fn check_idle_waiters(&mut self, by: usize) {
+        let is_older = self.cx.plan.cluster.tuning.protocol < PROTOCOL_BACKLOGS;
+        let excuses = [(Excuse::SmallLimits, has_small_links(&self.cx)), (Excuse::Settings, is_older)];
+        if !self.cx.must_judge(Rule::J9, excuses) {
+            return;
+        }
+        // After a node has given up a batch, its next one is committed even if it only reads.
+        self.run_for(Duration::from_millis(500));
+        let batches = |cx: &Context<'_>| cx.cluster.invariants().journals().requests().len();
+        let before = batches(&self.cx);
+        self.serial.requests.send(&mut self.cx, by, Program::of([format!("BRPOP {LAST_LIST} 0.2")]), None);
+        self.run_for(Duration::from_millis(1_500));
+        let committed = batches(&self.cx) - before;
+        if committed > 0 {
+            self.cx.fail(format!("{committed} batches are committed while all clients are blocked (J9)"));
+        }
     }
 
     /// Restores a backup of all members, if the plan says so and nothing has failed yet.
@@ -79,6 +113,9 @@ impl Run<'_> {
             send(self, by, Program::of([format!("BRPOP {LAST_LIST} 0")]));
         }
         self.run_for(Duration::from_millis(200));
+        if self.cx.plan.has_large_runs() || self.cx.plan.has_serial_clients(&[SerialKind::Polls]) {
+            self.check_idle_waiters(by);
+        }
         send(
             self,
             1 + by % nodes,
@@ -109,10 +146,12 @@ fn leftover(cx: &Context<'_>) -> Option<String> {
     let key = journal_key(keyspace);
     let replicas = cx.cluster.replicas_in(space, &key).into_iter().filter(|k| cx.cluster.is_up(*k));
     let newest = replicas.filter_map(|k| cx.cluster.copy_in(space, k, &key)).max_by_key(|copy| copy.version);
-    let writes =
-        newest.and_then(|copy| Journal::decode(&copy.value?)).map_or(0, |journal| journal.writes.len());
-    if writes > 0 {
-        return Some(format!("the journal still has {writes} writes after {DRAINED_WITHIN:?} (J4)"));
+    let journal = newest.and_then(|copy| Journal::decode(&copy.value?)).unwrap_or_default();
+    let (writes, parts) = (journal.writes.len(), journal.parts.count);
+    if writes > 0 || parts > 0 {
+        return Some(format!(
+            "the journal still has {writes} writes and {parts} parts after {DRAINED_WITHIN:?} (J4)"
+        ));
     }
     match Records::of_cluster(cx).check_pages() {
         Ok(due) => due.map(|_| format!("pages are still to be freed after {DRAINED_WITHIN:?} (J4)")),
@@ -139,8 +178,16 @@ pub(super) fn check_answer(
         }
         _ => matches!(outcome, Outcome::Ran(..)) || program.is_aborted(),
     };
-    if cx.must_judge(Rule::J5, excuses_at(cx, ended.0)) && !is_expected {
+    let [limits, faults] = excuses_at(cx, ended.0);
+    let may_time_out = !program.is_patient() && cx.plan.has_large_runs();
+    if cx.must_judge(Rule::J5, [limits, faults, (Excuse::Waiting, may_time_out)]) && !is_expected {
         cx.fail(format!("#{id}, `{command:.100}`, fails without any fault: {body:?}"));
+    }
+    if let ResponseBody::Executed(executed) = body
+        && let Output::Aborted(error) = &executed.output
+        && program.exceeded_limit().is_some_and(|limit| Limit::of_error(error) == Some(limit))
+    {
+        cx.count("oversized request refused");
     }
     if !program.awaited_keys().is_empty()
         && matches!(outcome, Outcome::Ran(replies, None) if replies[..] == ["nil"])
@@ -177,6 +224,9 @@ fn first_fault(cx: &Context<'_>) -> Mono {
 
 /// Counts what the requests have exercised.
 fn count(cx: &mut Context<'_>, operations: &[Operation]) {
+    for (name, times) in cx.cluster.invariants().journals().events().clone() {
+        cx.add(name, times);
+    }
     let mut features = vec![Feature::Rounds, Feature::Programs];
     for Operation { program, sent, ended, outcome, .. } in operations {
         cx.count(match outcome {

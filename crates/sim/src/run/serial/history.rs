@@ -20,6 +20,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::model::Model;
 use super::workload::{ORDER, Program};
+use crate::plan::SerialExpect;
 
 /// The limit of J5.
 pub(super) const WAKE_WITHIN: Duration = Duration::from_secs(2);
@@ -35,6 +36,7 @@ const TEXT_BYTES_MAX: usize = 160;
 pub(super) type Moment = (Mono, u64);
 /// The end of a request that is never answered.
 pub(super) const NEVER: Moment = (Mono(u64::MAX), 0);
+const ALWAYS: Range<Mono> = Mono(0)..Mono(u64::MAX);
 
 /// How many requests may have written and when a node first logged that, by the timestamp of their commit and their node.
 pub(super) type Commits = BTreeMap<(Timestamp, usize), (usize, Mono)>;
@@ -150,19 +152,25 @@ pub(super) fn check(
     Ok(order.last().map_or(0, |whole| whole.used.len()))
 }
 
-/// J5 for one request. Each state has the time of its end.
+/// J5 for one request, or J8 if it expects to be served. Each state has the time of its end.
 fn check_waiting(waiter: &Operation, states: &[(&Model, Mono)], calm: &[Range<Mono>]) -> Result<(), String> {
+    let (rule, limit, calm) = match waiter.program.expect {
+        Some(SerialExpect::ServedWithinMs(ms)) => {
+            ("J8", Duration::from_millis(ms), std::slice::from_ref(&ALWAYS))
+        }
+        _ => ("J5", WAKE_WITHIN, calm),
+    };
     for key in waiter.program.awaited_keys() {
         let mut since = waiter.sent.0;
         for &(model, until) in states {
             let is_late = |calm: &Range<Mono>| {
-                until.min(calm.end).min(waiter.ended.0).since(since.max(calm.start)) > WAKE_WITHIN
+                until.min(calm.end).min(waiter.ended.0).since(since.max(calm.start)) > limit
             };
             if !model.has_elements(key) {
                 since = since.max(until);
             } else if calm.iter().any(is_late) {
                 let Operation { id, by, .. } = waiter;
-                return Err(format!("#{id} stays blocked at n{by} though {key} has elements (J5)"));
+                return Err(format!("#{id} stays blocked at n{by} though {key} has elements ({rule})"));
             }
         }
     }
@@ -360,8 +368,6 @@ mod tests {
     use quorate_types::NodeId;
 
     use super::*;
-
-    const ALWAYS: Range<Mono> = Mono(0)..Mono(u64::MAX);
 
     fn check(operations: &[Operation], calm: &[Range<Mono>]) -> Result<usize, String> {
         super::check(operations, &[((Timestamp(9), 1), (1, Mono(3_500_000_000)))].into(), calm)

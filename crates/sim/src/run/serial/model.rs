@@ -9,7 +9,7 @@ use quorate_wire::Reply;
 
 use self::stream::Stream;
 use super::workload::STREAM;
-use crate::interpreter::{ROUTE, SORTED_KEYS, route_of};
+use crate::interpreter::{FINISH, MOVE_ALL, REQUIRE, ROUTE, SORTED_KEYS, finished_kept, route_of};
 
 const NIL: &str = "nil";
 const OK: &str = "OK";
@@ -65,6 +65,8 @@ impl Model {
             ["DELETE", key] => _ = self.0.remove(key),
             ["DEL", key] => return Ok(u8::from(self.0.remove(key).is_some()).to_string()),
             [SORTED_KEYS, "s*"] => return Ok(array(self.0.keys().filter(|key| key.starts_with('s')))),
+            // No client writes its keys.
+            [REQUIRE, ..] => return Err("-ERR"),
             ["PUBLISH", ..] => return Ok("0".to_owned()),
             ["GET", key] => return Ok(self.text(key)?.unwrap_or(NIL).to_owned()),
             ["MGET", ref keys @ ..] => {
@@ -110,6 +112,14 @@ impl Model {
             }
             ["LMOVE" | "BLMOVE", from, to, "LEFT", "RIGHT", ..] => self.move_first(from, |_| to)?,
             [ROUTE, from] => self.move_first(from, |element| route_of(element.as_bytes()))?,
+            [MOVE_ALL, from, to] => {
+                let moved = self.change_list(from, std::mem::take)?;
+                self.change_list(to, |list| list.extend(moved.iter().cloned()))?;
+                moved.len().to_string()
+            }
+            [FINISH, active, finished, job, most] => {
+                self.finish([active, finished], job, number(most) as usize)?
+            }
             ["PEXPIRE", key, _] => {
                 let list = self.list(key)?.expect("the same transaction has filled it").clone();
                 self.set(key, Value::Expiring(list));
@@ -189,6 +199,17 @@ impl Model {
             self.set(STREAM, Value::Stream(stream));
         }
         Ok(reply)
+    }
+
+    /// Returns how many finished jobs there are, or 0 if `job` was not active.
+    fn finish(&mut self, [active, finished]: [&str; 2], job: &str, most: usize) -> Outcome {
+        let remove = |list: &mut VecDeque<Rc<str>>| list.remove(list.iter().position(|it| &**it == job)?);
+        let Some(job) = self.change_list(active, remove)? else { return Ok("0".to_owned()) };
+        self.change_list(finished, |list| {
+            list.push_back(job);
+            list.drain(..list.len() - finished_kept(list.len(), most));
+            list.len().to_string()
+        })
     }
 
     fn move_first<'k>(&mut self, from: &str, to: impl Fn(&str) -> &'k str) -> Outcome {

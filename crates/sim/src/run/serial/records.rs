@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_commands::{Conditions, Database, Environment, Stored, check_pages};
+use quorate_serial::is_part_key;
 use quorate_types::{NodeId, Record, Timestamp, TruncationMark, Version};
 use quorate_wire::Output;
 
@@ -54,7 +55,11 @@ impl Records {
 
     /// J3. Returns when the next pages are to be freed.
     pub fn check_pages(&self) -> Result<Option<u64>, String> {
-        check_pages(&self.values())
+        let values = self.values();
+        if let Some(part) = values.keys().find(|key| is_part_key(key)) {
+            return Err(format!("the part {} of a large run is left over", part.escape_ascii()));
+        }
+        check_pages(&values)
     }
 
     /// The replies that [`Program::read_all`] gets from them. Nothing has expired, as for a runner whose clock is behind.
@@ -66,6 +71,7 @@ impl Records {
             page_bytes: 1 << 10,
             version,
             flushed: Timestamp(0),
+            allowance: None,
         };
         let mut database = Database::new(Arc::new(Complete(self.values(), Stored::default())), conditions);
         let program = Program::read_all();

@@ -4,13 +4,14 @@ use bytes::Bytes;
 use quorate_commands::{OwnedArgs, transaction_start};
 use quorate_serial::journal_key;
 use quorate_types::PageStart;
+use quorate_types::internal::Limit;
 use quorate_wire::internal::RequestBody;
 use quorate_wire::{Command, ExpiryRequest, Instruction, Script, Writes};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::cluster::Cluster;
-use crate::interpreter::{LISTS, ROUTE, ROUTE_AND_ABORT, SORTED_KEYS};
-use crate::plan::SerialKind;
+use crate::interpreter::{FLOOD, LISTS, REQUIRE, ROUTE, ROUTE_AND_ABORT, SORTED_KEYS, SPIN, keys_of_script};
+use crate::plan::{SerialExpect, SerialKind};
 use crate::random::{Stream, pick};
 
 /// The key to which each transaction appends its id.
@@ -19,12 +20,16 @@ pub(super) const ORDER: &str = "order";
 pub(super) const LAST_LIST: &str = "last";
 /// The first of these are used often. The others are seldom in the journal or in the cache of a runner.
 pub(super) const STRINGS: [&str; 10] = ["s0", "s1", "s2", "s3", "s4", "s5", "s6", "s7", "s8", "s9"];
-const EXPIRING: [&str; 2] = ["e0", "e1"];
+pub(super) const EXPIRING: [&str; 2] = ["e0", "e1"];
 /// A key that is in turn a string and a list.
 const MIXED: &str = "mixed";
 const BURST_LIST: &str = "burst";
 const SETS: [&str; 2] = ["tags0", "tags1"];
 pub(super) const STREAM: &str = "events";
+/// The lists through which a job passes.
+pub(super) const JOB_LISTS: [&str; 4] = ["delayed", "ready", "active", "finished"];
+/// The size of each string that a transaction of [`SerialKind::Bulk`] writes.
+const BULK_VALUE_BYTES: usize = 700;
 
 /// How a request reaches its node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,6 +43,8 @@ pub(super) enum Form {
     Native,
     /// As a scan of the partition of the key that it reads.
     Page,
+    /// Not at all: its replies come from the snapshots of a backup.
+    Snapshots,
 }
 
 /// What a request does, as commands of the [`Model`](super::model::Model).
@@ -50,6 +57,7 @@ pub(super) struct Program {
     /// What `WATCH` has returned.
     pub token: Bytes,
     pub is_burst: bool,
+    pub expect: Option<SerialExpect>,
 }
 
 impl Program {
@@ -59,7 +67,7 @@ impl Program {
 
     /// A transaction that reads all keys.
     pub fn read_all() -> Program {
-        let lists = LISTS.iter().chain(&EXPIRING).chain(&[MIXED, BURST_LIST, LAST_LIST]);
+        let lists = LISTS.iter().chain(&EXPIRING).chain(&[MIXED, BURST_LIST, LAST_LIST]).chain(&JOB_LISTS);
         let strings = STRINGS.iter().chain(&EXPIRING).chain(&[MIXED, ORDER]).map(|key| format!("GET {key}"));
         let others = ["HGETALL hash", "ZRANGE zset 0 -1"].map(str::to_owned);
         Program::of(lists.map(|key| format!("LRANGE {key} 0 -1")).chain(strings).chain(others))
@@ -81,7 +89,26 @@ impl Program {
 
     /// Whether it is a script that hits a limit.
     pub fn is_aborted(&self) -> bool {
-        self.commands[0].starts_with(ROUTE_AND_ABORT)
+        self.commands[0].starts_with(ROUTE_AND_ABORT) || self.exceeded_limit().is_some()
+    }
+
+    /// The limit of large runs that must end it.
+    pub fn exceeded_limit(&self) -> Option<Limit> {
+        match self.commands[0].split_once(' ')?.0 {
+            FLOOD => Some(Limit::SerialWorkBytes),
+            SPIN => Some(Limit::SerialTime),
+            _ => None,
+        }
+    }
+
+    /// Whether it may end without replies although nothing has failed.
+    pub fn may_abort(&self) -> bool {
+        self.is_aborted() || self.watched.is_some()
+    }
+
+    /// Whether its client goes on waiting while a runner is busy. The others keep their deadlines.
+    pub fn is_patient(&self) -> bool {
+        matches!(self.form, Form::Redis | Form::Watch) && !self.commands[0].starts_with("KV.SETTLE ")
     }
 
     /// Whether it is a script that calls `KEYS`.
@@ -120,6 +147,7 @@ impl Program {
             "XRANGE ",
             "XPENDING ",
             "KV.SETTLE ",
+            REQUIRE,
         ];
         !self.commands.iter().all(|command| reads.iter().any(|name| command.starts_with(name)))
     }
@@ -182,13 +210,20 @@ impl Program {
 }
 
 fn instruction(command: &str) -> Instruction {
-    let Some((source @ (ROUTE | ROUTE_AND_ABORT | SORTED_KEYS), key)) = command.split_once(' ') else {
+    let (source, rest) = command.split_once(' ').unwrap_or((command, ""));
+    let Some(keys) = keys_of_script(source, rest.split(' ').count()) else {
         return command.split(' ').collect::<OwnedArgs>().args().to_instruction();
     };
     let mut sha = [0; 20];
     sha[..16].copy_from_slice(&xxh3_128(source.as_bytes()).to_le_bytes());
-    let (source, arguments) = (source.to_owned().into(), vec![key.to_owned().into()]);
-    Instruction::Script(Script { source, sha, arguments, keys: 1, ..Script::default() })
+    let arguments = rest.split(' ').map(|word| word.to_owned().into()).collect();
+    Instruction::Script(Script {
+        source: source.to_owned().into(),
+        sha,
+        arguments,
+        keys,
+        ..Script::default()
+    })
 }
 
 /// A request of this kind. That of a burst is one of its transactions, and that of a backup its first `KV.SETTLE`.
@@ -198,6 +233,7 @@ pub(super) fn draw_program(draw: &mut Stream, kind: SerialKind, id: u64) -> Prog
     let command = match kind {
         SerialKind::Transactions => return transaction(draw, id),
         SerialKind::Expiry => return expiry(draw, id),
+        SerialKind::Bulk => return bulk(id),
         SerialKind::Reads if draw.one_in(6) => return Program::read_all(),
         SerialKind::Bursts => {
             let bytes = pick(draw, &[1, 1, 600]);
@@ -225,6 +261,17 @@ pub(super) fn draw_program(draw: &mut Stream, kind: SerialKind, id: u64) -> Prog
         SerialKind::Backups => format!("KV.SETTLE {}", pick(draw, &[0, 30, 300])),
         SerialKind::Sets => set_command(draw),
         SerialKind::Streams => stream_command(draw, id),
+        SerialKind::Pushes => {
+            let elements: Vec<String> = (0..=draw.below(3)).map(|at| format!("{id}.{at:04}")).collect();
+            format!("RPUSH {} {}", LISTS[0], elements.join(" "))
+        }
+        SerialKind::Pops => format!("LPOP {}", LISTS[0]),
+        SerialKind::Polls => format!("BRPOP {} 0.01", LISTS[0]),
+        SerialKind::Oversized => format!("{} {list}", pick(draw, &[FLOOD, SPIN])),
+        SerialKind::UnusedKeys => {
+            let keys: Vec<String> = (0..12).map(|at| format!("absent-{id}-{at}")).collect();
+            format!("{REQUIRE} {}", keys.join(" "))
+        }
         SerialKind::Blocking => {
             let timeout = pick(draw, &["0", "0", "0.2", "3"]);
             match draw.below(3) {
@@ -248,6 +295,12 @@ fn transaction(draw: &mut Stream, id: u64) -> Program {
     Program::of(
         [format!("APPEND {ORDER} {id},"), format!("GET {ORDER}")].into_iter().chain(own).chain(message),
     )
+}
+
+/// Its id in [`ORDER`] shows whether it has run twice, and the strings whether it has run in part.
+fn bulk(id: u64) -> Program {
+    let pairs = STRINGS.map(|key| format!("{key} {id:0BULK_VALUE_BYTES$}"));
+    Program::of([format!("APPEND {ORDER} {id},"), format!("MSET {}", pairs.join(" "))])
 }
 
 /// These keys get only writes that replace them, because the model does not know whether they have expired.

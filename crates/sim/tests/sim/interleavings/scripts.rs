@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use quorate_checker::atomic::Action;
+use quorate_node::internal::Event;
 use quorate_types::Level;
 use quorate_types::mutants::order::Mutant;
 use quorate_wire::PeerMessage;
@@ -138,9 +139,10 @@ fn acknowledgements_are_lost_and_the_put_arrives_again() -> Clients {
     clients.world.hold(LOW, &[A, B, C], writes);
     clients.put(LOW, 100, Level::Quorum);
     let batches = [A, B, C].map(|replica| (replica, clients.world.take_held(LOW, replica).remove(0)));
-    for (replica, batch) in batches.clone() {
-        clients.world.hold(replica, &[LOW], all);
-        clients.world.handle(replica, batch);
+    for (replica, batch) in &batches {
+        let Event::Peer { link, message } = batch else { panic!("only messages are held") };
+        clients.world.hold(*replica, &[LOW], all);
+        clients.world.handle(*replica, Event::Peer { link: *link, message: message.clone() });
     }
     clients.run_ms(15);
     clients.increment(MIDDLE);

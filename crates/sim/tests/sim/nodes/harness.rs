@@ -132,7 +132,7 @@ impl Cluster {
     }
 
     /// Lets all shards of a node handle an event now.
-    pub fn feed(&mut self, node: usize, event: &Event) {
+    pub fn feed(&mut self, node: usize, event: impl Fn() -> Event) {
         self.sim.feed(node + 1, event);
         self.run(Duration::from_nanos(1));
     }

@@ -81,7 +81,7 @@ fn a_write_that_waits_for_its_ceiling_when_the_log_fails_is_rejected_and_written
     cluster.stall_log(behind);
     let asked = cluster.start_put(behind, "k", "behind", Level::Linearizable);
     cluster.run(20 * MS);
-    cluster.feed(behind, &quorate_node::internal::Event::LogFailed);
+    cluster.feed(behind, || quorate_node::internal::Event::LogFailed);
     assert_eq!(cluster.write_answer(asked), WriteOutcome::Rejected { reason: Refusal::LogFailed });
     cluster.run(Duration::from_secs(3));
     assert_eq!(cluster.copies("k"), vec![Some("ahead".to_owned()); 3]);
@@ -145,7 +145,7 @@ fn a_draining_node_is_not_quiescent_between_the_phases() {
     let asked = cluster.start_put(outsider, "k", "v", Level::Linearizable);
     cluster.run(Duration::from_micros(1));
     assert_eq!(cluster.counter(outsider, "queries"), 1);
-    cluster.feed(outsider, &quorate_node::internal::Event::Drain(quorate_node::Drain::All));
+    cluster.feed(outsider, || quorate_node::internal::Event::Drain(quorate_node::Drain::All));
     assert!(!cluster.shards(outsider).all(quorate_node::internal::Shard::quiescent));
     assert!(is_written(&cluster.write_answer(asked)));
     cluster.run(50 * MS);

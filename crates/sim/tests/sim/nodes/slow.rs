@@ -206,7 +206,7 @@ fn a_write_that_waited_for_the_clocks_ceiling_is_told_so() {
 fn a_write_that_waited_for_the_ceiling_until_the_log_failed_is_told_with_its_key() {
     let mut cluster = cluster();
     let (own, asked) = without_ceiling(&mut cluster, Duration::ZERO);
-    cluster.feed(own, &Event::LogFailed);
+    cluster.feed(own, || Event::LogFailed);
     let (body, waits) = waits(&mut cluster, asked);
     assert_eq!(body, ResponseBody::Refused(Refusal::LogFailed));
     assert_eq!(waits, ["clock 150"]);

@@ -193,7 +193,7 @@ fn a_write_that_the_log_fails_under_is_told_as_unknown() {
     let asked = cluster.ask_traced(replicas[0], put, trace(1));
     let done = each(&[replicas[0], replicas[2]], &[SpanKind::Write]);
     assert_eq!(parts(&mut cluster, asked, trace(1)), done);
-    cluster.feed(replicas[1], &Event::LogFailed);
+    cluster.feed(replicas[1], || Event::LogFailed);
     let lost = vec![(replicas[1], SpanKind::Write, SpanOutcome::Lost)];
     assert_eq!(parts(&mut cluster, asked, trace(1)), lost);
 }

@@ -285,10 +285,10 @@ fn a_watch_is_forgotten_everywhere_when_it_is_closed_or_idle_or_loses_its_sessio
         (|cluster, client| _ = cluster.ask(0, client.watcher.close_request()), Err(Refusal::DeadlinePassed)),
         (|cluster, _| cluster.run(2 * SECOND), Ok(vec![])),
         (
-            |cluster, _| cluster.feed(0, &Event::SessionClosed { session: SessionId(0) }),
+            |cluster, _| cluster.feed(0, || Event::SessionClosed { session: SessionId(0) }),
             Err(Refusal::DeadlinePassed),
         ),
-        (|cluster, _| cluster.feed(0, &Event::Drain(Drain::Clients)), Err(Refusal::ShuttingDown)),
+        (|cluster, _| cluster.feed(0, || Event::Drain(Drain::Clients)), Err(Refusal::ShuttingDown)),
     ];
     for (end, answer) in ends {
         let mut client = Client::synced(cluster, 1);

@@ -1,11 +1,13 @@
 //! Lost values, backups, and what nodes report to each other about themselves.
 
-use quorate_types::Token;
+use quorate_types::{NodeId, Token};
 use quorate_wire::internal::Message;
-use quorate_wire::{LostKey, PeerMessage, StorageReply, StorageRequest};
+use quorate_wire::{Health, LostKey, PeerMessage, StorageReply, StorageRequest};
 
 pub fn all() -> Vec<Message> {
     let lost = LostKey { keyspace: super::KS, token: Token(7), key: "k".into(), is_only_copy: true };
+    let mut health = Health::new(vec![NodeId(2), NodeId(300)]);
+    health.is_disk_full = true;
     vec![
         Message::StorageRequest(StorageRequest::LostKeys { after: Some(lost.clone()) }),
         Message::StorageRequest(StorageRequest::GiveUp(vec![lost.clone()])),
@@ -15,5 +17,6 @@ pub fn all() -> Vec<Message> {
         Message::StorageRequest(StorageRequest::BackedUp { created_ms: 300 }),
         Message::StorageRequest(StorageRequest::Erase { number: Some(3) }),
         Message::StorageReply(StorageReply::Erasing { number: 3 }),
+        Message::Peer(PeerMessage::Health(health)),
     ]
 }

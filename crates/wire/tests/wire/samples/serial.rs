@@ -1,10 +1,10 @@
 //! The batches of serial keyspaces, and their results.
 
-use quorate_types::{Generation, ReadOutcome, Refusal, Timestamp};
+use quorate_types::{Generation, NodeId, ReadOutcome, Refusal, Timestamp, Version};
 use quorate_wire::internal::Message;
 use quorate_wire::{
-    Batch, BatchId, BatchReply, Blocked, Command, Executed, Instruction, Output, PeerMessage, Program, Reply,
-    SerialMessage, Work, WorkResult,
+    Batch, BatchId, BatchReply, Blocked, Command, Executed, Instruction, Output, PeerMessage, Piece, Program,
+    Reply, SerialMessage, Work, WorkResult,
 };
 
 use super::KS;
@@ -46,9 +46,18 @@ pub fn all() -> Vec<Message> {
     let others =
         [SerialMessage::Batch(Batch::new(KS, id, 2_000, works)), SerialMessage::Filled(KS, vec!["k".into()])];
     let messages = others.into_iter().chain(replies.map(|reply| SerialMessage::Reply(KS, id, reply)));
+    let version = Version::new(Timestamp(9), NodeId(2));
     let pause = SerialMessage::Batch(Batch::new(KS, id, 2_000, vec![Work::Pause(100)]));
+    let of_backlogs = [
+        SerialMessage::Batch(Batch::new(KS, id, 2_000, vec![Work::Peek(vec!["k".into()])])),
+        SerialMessage::Reply(KS, id, BatchReply::Ran(vec![WorkResult::Peeked(vec![None, Some(version)])])),
+        SerialMessage::Reply(KS, id, BatchReply::HandedBack),
+        SerialMessage::Piece(KS, id, Piece::of(5, &"abcdef".into(), 1..3)),
+        SerialMessage::Received { keyspace: KS, transfer: 5, end: 3 },
+    ];
     messages
         .chain([pause])
+        .chain(of_backlogs)
         .map(|message| Message::Peer(PeerMessage::Serial { number: 7, message: Box::new(message) }))
         .collect()
 }

@@ -1,0 +1,74 @@
+//! The way from the keyspaces that a shard hosts to the other shards and to other nodes.
+
+use std::collections::BTreeMap;
+
+use quorate_types::Mono;
+use quorate_wire::{BatchId, BatchReply, PeerMessage, SerialMessage};
+
+use super::transfers::{Channel, Transfers, needs_pieces};
+use crate::context::Context;
+use crate::cross_shard::{RunnerId, SerialStep};
+use crate::event::LinkId;
+use crate::peers::protocol::Feature;
+
+/// The shard that lends the node's allowance.
+pub(super) const LENDER_SHARD: usize = 0;
+
+#[derive(Default)]
+pub(super) struct Steps {
+    /// The steps that wait for the end of the tick, by the shard that takes them. That may be this one.
+    by_shard: BTreeMap<usize, Vec<SerialStep>>,
+    /// That of the last message that was sent on any link.
+    number: u64,
+    pub(super) transfers: Transfers,
+}
+
+impl Steps {
+    pub(super) fn push(&mut self, shard: usize, step: SerialStep) {
+        self.by_shard.entry(shard).or_default().push(step);
+    }
+
+    pub(super) fn take(&mut self) -> BTreeMap<usize, Vec<SerialStep>> {
+        std::mem::take(&mut self.by_shard)
+    }
+
+    pub(super) fn send(&mut self, cx: &mut Context, link: LinkId, message: SerialMessage) {
+        self.number += 1;
+        let message = PeerMessage::Serial { number: self.number, message: Box::new(message) };
+        cx.peers.links().send(link, message, cx.out);
+    }
+
+    /// Sends the reply to the batch `id`, in pieces if it is large and the peer knows them.
+    pub(super) fn reply(&mut self, cx: &mut Context, channel: Channel, id: BatchId, reply: BatchReply) {
+        let (link, keyspace) = channel;
+        if needs_pieces(&reply, cx.config.limits.serial_piece_bytes)
+            && cx.peers.links().has(link, Feature::Backlogs)
+        {
+            self.transfers.start(cx.now.mono, channel, id, &reply);
+        } else {
+            self.send(cx, link, SerialMessage::Reply(keyspace, id, reply));
+        }
+    }
+
+    /// Gives back the allowance of `runner`, as soon as its reply is sent.
+    pub(super) fn release(&mut self, runner: RunnerId) {
+        if !self.transfers.keep_allowance(runner) {
+            self.push(LENDER_SHARD, SerialStep::Release(runner));
+        }
+    }
+
+    pub(super) fn poll_transfers(&mut self, cx: &mut Context) {
+        let mut pieces = Vec::new();
+        for runner in self.transfers.poll(cx.now.mono, cx.config.limits.serial_piece_bytes, &mut pieces) {
+            self.push(LENDER_SHARD, SerialStep::Release(runner));
+        }
+        for (link, piece) in pieces {
+            self.send(cx, link, piece);
+        }
+    }
+
+    #[inline]
+    pub(super) fn next_timer(&self) -> Option<Mono> {
+        if self.by_shard.is_empty() { self.transfers.next_timer() } else { Some(Mono(0)) }
+    }
+}

@@ -1,0 +1,305 @@
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use quorate_commands::{Environment, Reply, Stored, instruction};
+use quorate_types::{Generation, KeyspaceId, NodeId, ReadOutcome, Record, Version, WriteOutcome};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{BatchId, BatchReply, Changed, CommandResult, Output, Program, Work};
+
+use super::*;
+use crate::journal::{Journal, is_part_key};
+
+/// The records of a keyspace, each with one copy.
+#[derive(Default)]
+struct Records {
+    journal: Stored,
+    others: BTreeMap<Bytes, Stored>,
+    commits: u64,
+}
+
+impl Records {
+    fn access(&mut self, access: Access) -> ResponseBody {
+        let read =
+            |state: Option<&Stored>| match state.map(|it| (it.value.clone(), it.version, it.expires_at_ms)) {
+                Some((Some(value), Some(version), at_ms)) => {
+                    ReadOutcome::Found { record: Record::put(version, value, at_ms) }
+                }
+                Some((None, Some(version), _)) => ReadOutcome::Deleted { version },
+                _ => ReadOutcome::NotFound { expired: None },
+            };
+        match access {
+            Access::ReadJournal => ResponseBody::Read(read(Some(&self.journal))),
+            Access::Read(key) => ResponseBody::Read(read(self.others.get(&key))),
+            Access::Commit(value, version, _) if version == self.journal.version => {
+                self.commits += 1;
+                let version = Some(Version::new(Timestamp(self.commits), NodeId(0)));
+                self.journal = Stored { value: Some(value), expires_at_ms: None, version };
+                ResponseBody::Changed(Box::new(Changed { is_written: true, version, ..Changed::default() }))
+            }
+            Access::Commit(..) => ResponseBody::Changed(Box::new(Changed {
+                results: vec![CommandResult::Unmet],
+                ..Changed::default()
+            })),
+            Access::Put(key, state) => {
+                let (version, old) = (state.version.unwrap(), self.others.entry(key).or_default());
+                if old.version < state.version {
+                    *old = state;
+                }
+                ResponseBody::Write(WriteOutcome::Written {
+                    version,
+                    expires_at_ms: None,
+                    acked: 1,
+                    required: 1,
+                })
+            }
+            Access::Scan(_) => unreachable!("no test lists keys"),
+        }
+    }
+
+    fn journal(&self) -> Journal {
+        Journal::decode(self.journal.value.as_ref().unwrap()).unwrap()
+    }
+}
+
+/// A runner with its node, whose journal takes 4 KiB.
+struct Host {
+    runner: Runner,
+    node: NodeId,
+    now: Now,
+    is_first: bool,
+    are_all_upgraded: bool,
+    effects: VecDeque<RunnerEffect>,
+    replies: Vec<BatchReply>,
+    batches: u64,
+    has_loan: bool,
+}
+
+impl Host {
+    fn new(node: u32) -> Host {
+        let (runner, effects, replies) = Default::default();
+        let now = Now { mono: Mono(1), wall_ms: 1_000_000 };
+        Host {
+            runner,
+            node: NodeId(node),
+            now,
+            is_first: true,
+            are_all_upgraded: true,
+            effects,
+            replies,
+            batches: 0,
+            has_loan: false,
+        }
+    }
+
+    fn submit(&mut self, line: &str) {
+        let (instructions, may_write) =
+            (vec![instruction(line.split(' ').map(str::as_bytes))], line.contains("SET"));
+        let works = vec![Work::Program(Box::new(Program { instructions, may_write, ..Program::default() }))];
+        self.batches += 1;
+        let batch = Batch::new(KeyspaceId(1), BatchId::new(Generation(1), self.batches), 2_000, works);
+        self.runner.on_batch(self.now.mono, Caller { node: self.node, link: None }, batch, &mut Vec::new());
+    }
+
+    fn poll(&mut self) {
+        let mut out = Vec::new();
+        let mut cx = Context {
+            keyspace: KeyspaceId(1),
+            now: self.now,
+            clock_skew_max_ms: 5_000,
+            value_bytes_max: 4_096,
+            page_bytes: 1_024,
+            cache_bytes_max: 1 << 20,
+            has_large_values: false,
+            is_first: self.is_first,
+            are_all_upgraded: self.are_all_upgraded,
+            shortage: None,
+            environment: &mut Environment::default(),
+            stamp: &mut |above| Ok(Some(Timestamp(above.0 + u64::from(self.node.0)))),
+        };
+        self.runner.poll(&mut cx, &mut out);
+        self.effects.extend(out);
+    }
+
+    /// Carries out effects until none is left, or until `is_done`.
+    fn run_until(&mut self, records: &mut Records, is_done: impl Fn(&Host, &Records) -> bool) {
+        self.poll();
+        while !is_done(self, records) {
+            let mut out = Vec::new();
+            match self.effects.pop_front() {
+                Some(RunnerEffect::Access(ticket, access)) => {
+                    let accessed = Accessed { body: records.access(access), sealed: Timestamp(0) };
+                    self.runner.on_accessed(self.now, ticket, accessed, &mut out);
+                }
+                Some(RunnerEffect::Execute(ticket, execution)) => {
+                    self.runner.on_executed(ticket, execution.run(&mut Environment::default()));
+                }
+                Some(RunnerEffect::Borrow) => {
+                    self.has_loan = true;
+                    self.runner.on_lent(1 << 20, Duration::from_secs(10));
+                }
+                Some(RunnerEffect::Release) => self.has_loan = false,
+                Some(RunnerEffect::Reply(_, _, reply)) => self.replies.push(reply),
+                None if self.runner.next_timer(self.now) > self.now.mono => return,
+                _ => {}
+            }
+            self.effects.extend(out);
+            self.poll();
+        }
+    }
+
+    fn run(&mut self, records: &mut Records) {
+        self.run_until(records, |_, _| false);
+    }
+
+    fn wait(&mut self, ms: u64) {
+        self.now = Now { mono: self.now.mono + Duration::from_millis(ms), wall_ms: self.now.wall_ms + ms };
+    }
+
+    fn call(&mut self, records: &mut Records, line: &str) -> Output {
+        self.submit(line);
+        self.run(records);
+        match &self.replies.pop() {
+            Some(BatchReply::Ran(results)) if let [WorkResult::Executed(executed)] = &results[..] => {
+                executed.output.clone()
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+fn replied(reply: Reply) -> Output {
+    Output::Finished { replies: vec![reply], publications: Vec::new() }
+}
+
+/// Writes 30 keys of 150 bytes, which is twice what the journal takes.
+fn large_write() -> String {
+    format!("MSET {}", (0..30).map(|key| format!("k{key} {key:0150}")).collect::<Vec<_>>().join(" "))
+}
+
+fn count_keys() -> String {
+    format!("EXISTS {}", (0..30).map(|key| format!("k{key}")).collect::<Vec<_>>().join(" "))
+}
+
+#[test]
+fn a_large_run_is_whole_or_absent_after_whichever_commit_its_runner_dies() {
+    let mut outcomes = Vec::new();
+    for commits in 1..=30 {
+        let (mut records, mut first, mut second) = (Records::default(), Host::new(1), Host::new(2));
+        first.submit(&large_write());
+        first.run_until(&mut records, |_, records| records.commits == commits);
+        let Output::Finished { replies, .. } = second.call(&mut records, &count_keys()) else {
+            panic!("aborted")
+        };
+        assert!(
+            first.replies.is_empty() || replies == [Reply::Integer(30)],
+            "{replies:?} after {commits} commits"
+        );
+        outcomes.extend(replies);
+        second.wait(1_000);
+        second.run(&mut records);
+        assert_eq!(records.journal().parts.count, 0);
+        assert!(records.others.iter().all(|(key, state)| !is_part_key(key) || state.value.is_none()));
+    }
+    // Each of the 15 parts has two writes.
+    assert_eq!(outcomes, [vec![Reply::Integer(0); 14], vec![Reply::Integer(30); 16]].concat());
+}
+
+#[test]
+fn a_staged_run_begins_again_after_the_commit_of_another_runner() {
+    let (mut records, mut first, mut second) = (Records::default(), Host::new(1), Host::new(2));
+    first.submit(&large_write().replace("MSET", "MSETNX"));
+    first.run_until(&mut records, |_, records| records.commits == 3);
+    assert_eq!(second.call(&mut records, "SET k7 1"), replied(Reply::OK));
+    first.run(&mut records);
+    assert_eq!((first.replies.len(), first.has_loan), (1, false));
+    assert_eq!(first.call(&mut records, &count_keys()), replied(Reply::Integer(1)));
+}
+
+#[test]
+fn a_lost_part_is_skipped_and_counted() {
+    let (mut records, mut first, mut second) = (Records::default(), Host::new(1), Host::new(2));
+    first.submit(&large_write());
+    first.run_until(&mut records, |_, records| records.commits == 15);
+    records.others.remove(&crate::journal::part_key(3)).unwrap();
+    assert_eq!(second.call(&mut records, &count_keys()), replied(Reply::Integer(28)));
+    assert_eq!(second.runner.take_counters().parts_lost, 1);
+}
+
+#[test]
+fn format_1_and_its_limits_stay_until_all_members_are_upgraded_and_never_return() {
+    let (mut records, mut host) = (Records::default(), Host::new(1));
+    host.are_all_upgraded = false;
+    let Output::Aborted(error) = host.call(&mut records, &large_write()) else { panic!("it has run") };
+    assert!(error.contains("serial_write_bytes_max"), "{error}");
+    assert_eq!(records.journal.value.as_ref().unwrap()[0], 1);
+    host.are_all_upgraded = true;
+    host.call(&mut records, "SET k 1");
+    // A node that has restarted does not know the release of a member that is down.
+    let mut restarted = Host { are_all_upgraded: false, ..Host::new(2) };
+    assert_eq!(restarted.call(&mut records, &large_write()), replied(Reply::OK));
+    assert_eq!(records.journal.value.as_ref().unwrap()[0], 2);
+}
+
+#[test]
+fn a_key_that_a_read_has_seen_expired_stays_so_for_a_runner_with_a_slower_clock() {
+    let (mut records, mut ahead, mut behind) = (Records::default(), Host::new(1), Host::new(2));
+    ahead.call(&mut records, "SET lock 1 PX 500");
+    for _ in 0..2 {
+        ahead.wait(200);
+        ahead.run(&mut records);
+    }
+    ahead.wait(200);
+    let commits = records.commits;
+    for _ in 0..2 {
+        assert_eq!(ahead.call(&mut records, "EXISTS lock"), replied(Reply::Integer(0)));
+        assert_eq!(records.commits, commits + 1);
+    }
+    assert_eq!(behind.call(&mut records, "EXISTS lock"), replied(Reply::Integer(0)));
+}
+
+#[test]
+fn senders_hear_of_an_execution_but_not_of_a_commit_that_hangs() {
+    let notices = |host: &mut Host| {
+        host.effects.clear();
+        for _ in 0..60 {
+            host.wait(50);
+            host.poll();
+        }
+        host.effects
+            .iter()
+            .filter(|effect| matches!(effect, RunnerEffect::Reply(_, _, BatchReply::Working)))
+            .count()
+    };
+    let (mut records, mut host) = (Records::default(), Host::new(1));
+    host.submit(&large_write());
+    host.run_until(&mut records, |host, _| matches!(host.runner.phase, Phase::Executing(..)));
+    assert_eq!(notices(&mut host), 60);
+    let mut host = Host::new(2);
+    host.submit("SET k 1");
+    host.run_until(&mut records, |host, _| matches!(host.runner.phase, Phase::Committing(..)));
+    assert_eq!(notices(&mut host), 0);
+}
+
+#[test]
+fn only_a_runner_that_is_not_first_hands_its_batches_back_when_it_loses_a_commit() {
+    let (mut records, mut first, mut second) = (Records::default(), Host::new(1), Host::new(2));
+    second.is_first = false;
+    first.call(&mut records, "SET k 1");
+    second.call(&mut records, "SET k 2");
+    assert_eq!(first.call(&mut records, "SET k 3"), replied(Reply::OK));
+    second.submit("SET k 4");
+    second.run(&mut records);
+    assert_eq!(second.replies, [BatchReply::HandedBack]);
+    assert_eq!(first.call(&mut records, "GET k"), replied(Reply::Bulk("3".into())));
+}
+
+#[test]
+fn a_key_that_each_commit_writes_is_put_once_in_seventeen_commits() {
+    let (mut records, mut host, mut stored) = (Records::default(), Host::new(1), Vec::new());
+    for number in 1..=40 {
+        host.call(&mut records, &format!("SET k {number}"));
+        stored.extend(records.others.get(&b"k"[..]).and_then(|state| state.value.clone()));
+    }
+    stored.dedup();
+    assert_eq!(stored, ["17", "34"]);
+}

@@ -1,0 +1,195 @@
+//! The producer and the workers of a job queue, and the random plans in which they fall behind.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Action, Fault, Plan, Restart, SerialClients, SerialExpect, SerialKind, Step, serial};
+use crate::cluster::{Remedy, Tuning};
+use crate::cuts::Cut;
+use crate::random::{Stream, pick};
+
+/// After this time, all nodes know that one of them is dead or full.
+const NOTICED_MS: u64 = 4_000;
+/// After this time, all nodes have ranked the runners by a cut link.
+const RANKED_MS: u64 = 8_000;
+/// A disk with so much free space is full, but still has its reserve.
+const FULL_ROOM_BYTES: u64 = 150_000;
+/// A request may wait for the large runs of all other clients.
+const SERVED: SerialExpect = SerialExpect::ServedWithinMs(10_000);
+
+/// Jobs in the serial keyspace, and the workers that run them. All repeat a request until it succeeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct Jobs {
+    /// How many jobs the producer adds, ten at a time.
+    pub count: u64,
+    /// The size of each.
+    pub bytes: usize,
+    /// The producer's pause between two requests.
+    pub every_ms: u64,
+    /// Whether jobs wait in a list of their own, from which a worker moves all of them with one script.
+    pub delayed: bool,
+    /// The number of workers.
+    pub workers: usize,
+    /// How much later than the producer they start.
+    pub workers_after_ms: u64,
+    /// The time that a job takes.
+    pub job_ms: u64,
+    /// The script that finishes a job trims the list of finished jobs to an eighth of this, once it is longer.
+    pub finished_max: usize,
+}
+
+impl Default for Jobs {
+    fn default() -> Jobs {
+        Jobs {
+            count: 100,
+            bytes: 100,
+            every_ms: 10,
+            delayed: true,
+            workers: 2,
+            workers_after_ms: 1_000,
+            job_ms: 10,
+            finished_max: 20,
+        }
+    }
+}
+
+impl Plan {
+    /// Whether requests of its serial keyspace are meant to become large runs, which hold up all others.
+    pub(crate) fn has_large_runs(&self) -> bool {
+        self.steps.iter().any(|step| matches!(step.act, Action::Jobs(_)))
+            || self.has_serial_clients(&[SerialKind::Bulk, SerialKind::Oversized])
+    }
+}
+
+/// Replaces the keyspaces by a serial one whose journal has 7 KiB, so that a few dozen jobs need a commit in parts.
+pub(super) fn keyspace(draw: &mut Stream, plan: &mut Plan) {
+    serial::keyspace(draw, plan);
+    pick(draw, &["serial-64", "serial-128", "serial-256"]).clone_into(&mut plan.cluster.keyspaces[0].name);
+    // The smallest limits of links outlast the faults, and would refuse the reads of a large run for ever.
+    let Tuning { peer_requests_max, link_outstanding_batches_max, link_outstanding_bytes_max, .. } =
+        Tuning::default();
+    plan.cluster.tuning = Tuning {
+        wal_segment_bytes: 64 << 10,
+        sync_us_most: pick(draw, &[200, 2_000, 2_000, 10_000]),
+        peer_requests_max,
+        link_outstanding_batches_max,
+        link_outstanding_bytes_max,
+        ..plan.cluster.tuning.clone()
+    };
+    plan.storage.execution_ms_most = pick(draw, &[None, Some(300), Some(3_000)]);
+}
+
+/// The workers start when half of the jobs or more are waiting.
+pub(super) fn jobs(draw: &mut Stream, plan: &mut Plan) {
+    let count = pick(draw, &[60, 100]);
+    let jobs = Jobs {
+        count,
+        bytes: pick(draw, &[30, 100, 200]),
+        every_ms: (plan.run_ms * 5 / count).max(1),
+        delayed: !draw.one_in(4),
+        workers: pick(draw, &[1, 2, 3]),
+        workers_after_ms: plan.run_ms / 4 + draw.below(plan.run_ms.div_ceil(2)),
+        job_ms: pick(draw, &[0, 30, 100]),
+        finished_max: pick(draw, &[20, 58]),
+    };
+    plan.steps.push(Step { at_ms: 0, act: Action::Jobs(jobs) });
+}
+
+/// Each plan leaves some kinds of request out.
+pub(super) fn clients(draw: &mut Stream, plan: &mut Plan) {
+    use SerialKind::{
+        Backups, Blocking, Bulk, Expiry, Flushes, Large, Lists, Native, Oversized, Polls, Reads, Scans,
+        Strings, Transactions, Watches,
+    };
+    let mut what = vec![Reads, Reads];
+    for kind in [Strings, Lists, Large, Transactions, Watches, Blocking, Polls, Expiry, Native, Scans] {
+        what.extend(std::iter::repeat_n(kind, pick(draw, &[0, 1, 1, 2])));
+    }
+    plan.add_serial_clients(0, SerialClients::new(pick(draw, &[60, 100]), what));
+    let rare = [(Bulk, 900, 1), (Oversized, 4_000, 2), (Backups, 900, 2), (Flushes, 3_000, 4)];
+    for (kind, every_ms, one_in) in rare {
+        if draw.one_in(one_in) {
+            plan.add_serial_clients(0, SerialClients::new(every_ms, vec![kind]));
+        }
+    }
+}
+
+/// A third of the plans with three copies have one condition that lasts, and clients that must be served meanwhile. The others
+/// have the moves, clocks and faults of any serial keyspace, and half of them full disks too.
+pub(super) fn faults(draw: &mut Stream, plan: &mut Plan) {
+    if plan.cluster.keyspaces[0].n == 3 && draw.one_in(3) {
+        return lasting_fault(draw, plan);
+    }
+    serial::moves(draw, plan);
+    serial::clocks(draw, plan);
+    serial::faults(draw, plan);
+    if draw.one_in(2) {
+        let (at_ms, ms) = (draw.below(plan.run_ms), 500 + draw.below(4_000));
+        let all: Vec<usize> = (1..=plan.cluster.nodes).collect();
+        let nodes = if draw.one_in(2) { all } else { vec![pick(draw, &plan.journal_replicas())] };
+        fill_disks(plan, &nodes, at_ms, ms);
+    }
+}
+
+fn fill_disks(plan: &mut Plan, nodes: &[usize], at_ms: u64, ms: u64) {
+    // This makes replicas watch their disk space. No remedy is tried in a serial keyspace.
+    plan.storage.full_disks = Some(Remedy::Delete);
+    for &node in nodes {
+        // A replica creates its reserve when the run begins.
+        plan.add_fault(at_ms.max(1), Fault::Full { node, room_bytes: FULL_ROOM_BYTES, ms });
+    }
+}
+
+/// One node is dead, frozen or full, one link is cut, or no majority has room. That lasts until the faults end.
+fn lasting_fault(draw: &mut Stream, plan: &mut Plan) {
+    use SerialKind::{Bulk, Pops, Pushes};
+    let Tuning { clock_skew_max_ms, purge_delay_ms, .. } = Tuning::default();
+    // Deadlines are then those of a real node, which allow for a runner that is silent.
+    let tuning = &mut plan.cluster.tuning;
+    (tuning.clock_skew_max_ms, tuning.purge_delay_ms) = (clock_skew_max_ms, purge_delay_ms);
+    tuning.rare_branches = false;
+    plan.storage.execution_ms_most = plan.storage.execution_ms_most.min(Some(300));
+    let (replicas, ms) = (plan.journal_replicas(), plan.run_ms);
+    let (node, other) = (replicas[pick(draw, &[0, 0, 1])], replicas[2]);
+    let all: Vec<usize> = (1..=plan.cluster.nodes).collect();
+    let (mut by, at_ms) = (all.clone(), draw.below(ms.div_ceil(6)));
+    let kill = Fault::Kill { node, back: Restart { after_ms: ms, ..Restart::default() } };
+    let (mut from_ms, mut growth) = (at_ms + NOTICED_MS, Some(SERVED));
+    match draw.below(8) {
+        0 => plan.add_fault(at_ms, kill),
+        1 => {
+            plan.add_fault(at_ms, Fault::Pause { node, ms });
+            by.retain(|k| *k != node);
+        }
+        2 => plan.add_fault(at_ms, Fault::MemoryFull { node, ms }),
+        3 => fill_disks(plan, &[node], at_ms, ms),
+        4 => {
+            plan.add_fault(0, Fault::Cut { ways: Cut::Partial { a: node, b: other }, ms, flap_ms: 0 });
+            from_ms = RANKED_MS;
+        }
+        5 => {
+            // Deletions and merges may make room for a while, so pushes may succeed or fail.
+            fill_disks(plan, &all, at_ms, ms);
+            growth = None;
+        }
+        // With more nodes, these two may have no partition in common.
+        6 if all.len() <= 4 => {
+            plan.add_fault(at_ms, kill);
+            plan.add_fault(at_ms, Fault::MemoryFull { node: other, ms });
+            growth = Some(SerialExpect::NoRoom);
+        }
+        _ => {
+            for &node in &all {
+                plan.add_fault(at_ms, Fault::MemoryFull { node, ms });
+            }
+            growth = Some(SerialExpect::NoRoom);
+        }
+    }
+    let mut groups = vec![(150, Pops, Some(SERVED)), (150, Pushes, growth)];
+    groups.extend((growth == Some(SERVED)).then_some((900, Bulk, growth)));
+    for (every_ms, kind, expect) in groups {
+        let clients = SerialClients { by: by.clone(), expect, ..SerialClients::new(every_ms, vec![kind]) };
+        plan.add_serial_clients(from_ms, clients);
+    }
+}

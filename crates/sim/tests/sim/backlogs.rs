@@ -1,0 +1,33 @@
+//! The rules for backlogs report what they are meant to.
+
+use quorate_sim::plan::Plan;
+use quorate_sim::run::run;
+use quorate_wire::PROTOCOL_BACKLOGS;
+
+/// The first violation of `rule` in a run of `plan`.
+fn violation(plan: &Plan, rule: &str) -> String {
+    run(plan).violations.into_iter().map(|it| it.what).find(|what| what.contains(rule)).unwrap()
+}
+
+fn plan(step: &str) -> Plan {
+    let cluster = "nodes = 3\nkeyspaces = [{ name = 'serial-64' }]\ntuning.wal_segment_bytes = 65536";
+    Plan::parse(&format!("seed = 1\nrun_ms = 500\n[cluster]\n{cluster}\n[[step]]\nat_ms = 0\n{step}"))
+        .unwrap()
+}
+
+#[test]
+fn a_backlog_of_due_jobs_drains_only_once_the_nodes_have_large_runs() {
+    let mut plan = plan("do.jobs = { count = 60, workers = 1, workers_after_ms = 400 }");
+    let report = run(&plan);
+    assert!(report.passed() && report.tally["job delivered"] == 60, "{}", report.text);
+    plan.cluster.tuning.protocol = PROTOCOL_BACKLOGS - 1;
+    let what = violation(&plan, "(J7)");
+    assert!(what.contains("a client of n1 is at Promote, and 60 jobs have reached no worker"), "{what}");
+}
+
+#[test]
+fn a_push_that_succeeds_is_a_violation_if_its_client_expects_a_refusal() {
+    let plan = plan("do.serial = { every_ms = 50, for_ms = 300, what = ['pushes'], expect = 'no_room' }");
+    let what = violation(&plan, "(J8)");
+    assert!(what.contains("must be refused for lack of room"), "{what}");
+}
