@@ -7,6 +7,8 @@ use quorate_test_support::connection::Connection;
 use quorate_test_support::http::request;
 use serde_json::{Value, json};
 
+mod large_runs;
+
 const TINY_PAGES: &str =
     "[limits]\nserial_page_bytes = \"64B\"\nscript_time_max = \"5s\"\nrequest_deadline = \"30s\"\n";
 

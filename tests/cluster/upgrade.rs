@@ -25,7 +25,7 @@ const WRITES_BETWEEN: usize = 400;
 const CLOCK_ERROR_MS: u64 = 500;
 
 /// The `replica` of a release, whose path is in this variable.
-fn released(variable: &str) -> Launch {
+pub fn released(variable: &str) -> Launch {
     let path = std::env::var_os(variable).unwrap_or_else(|| panic!("{variable} is not set"));
     Launch { program: Some(path.into()), ..Launch::default() }
 }
