@@ -10,7 +10,10 @@ QUORATE_TESTS=all CLIENTS=libraries cargo test --test clients libraries::
 #   produce     enqueues a job for each number on its input, and answers each with `ok` or `failed`
 #   work        prints the number of each job that it runs, until SIGTERM
 #   cycle       does the same, and each job enqueues another, so that the backlog stays as it is
-#   fill COUNT  enqueues that many jobs in bulk
+#   fill FIRST COUNT BYTES
+#               enqueues jobs in bulk. They are numbered from FIRST on, and their argument has BYTES more random characters
+#   schedule FIRST COUNT BYTES
+#               does the same with delayed jobs that are already due
 
 import os
 import signal
@@ -94,6 +97,7 @@ class Clients:
 
     def start(self, role: str, port: int, concurrency: int = 1) -> subprocess.Popen[bytes]:
         variables = {"URL": f"redis://{HOST}:{port}/0", "CONCURRENCY": str(concurrency)}
+        variables["PYTHONPYCACHEPREFIX"] = str(self.installed / "libraries-python/bytecode")
         variables["NODE_PATH"] = str(self.installed / "libraries-node/node_modules")
         with self.log.open("ab") as log:
             process = subprocess.Popen(
@@ -157,7 +161,7 @@ def rates_of(options: Options, library: str) -> list[list[object]]:
             servers += [Quorate(stack, "Quorate", options.binaries, nodes, SERIAL) for nodes in (NODES, 1)]
             queues.append([Clients(options, server, library) for server in servers])
             for clients in queues[-1]:
-                if clients.start(f"fill {backlog}", clients.server.port).wait():
+                if clients.start(f"fill 0 {backlog} 0", clients.server.port).wait():
                     raise clients.failure("the queue was not filled")
         results = {(clients, at_once): list[float]() for row in queues for clients in row for at_once in CONCURRENCIES[library]}
         for case, values in in_turn(options, list(results.items())):

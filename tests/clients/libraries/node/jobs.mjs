@@ -1,4 +1,5 @@
 // A producer and a worker of BullMQ, for benches/queues.py, which describes the arguments and the output.
+import { randomBytes } from "node:crypto";
 import { writeSync } from "node:fs";
 import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
@@ -14,7 +15,7 @@ const queue = new Queue("jobs", { connection, defaultJobOptions: { removeOnCompl
 function work(then) {
   const run = async (job) => {
     await then(job);
-    writeSync(1, `${job.data}\n`);
+    writeSync(1, `${parseInt(job.data)}\n`);
   };
   const recovery = { lockDuration: 15_000, stalledInterval: 5000, maxStalledCount: 10, runRetryDelay: 1000 };
   const worker = new Worker("jobs", run, { connection, concurrency: Number(process.env.CONCURRENCY), ...recovery });
@@ -22,9 +23,19 @@ function work(then) {
   process.on("SIGTERM", () => worker.close().then(() => process.exit(0)));
 }
 
+async function fill(opts, first, count, bytes) {
+  const job = (number) => ({ name: "job", data: number + " " + randomBytes(bytes / 2).toString("hex"), opts });
+  for (let done = 0; done < count; done += 1000) {
+    await queue.addBulk(Array.from({ length: Math.min(count - done, 1000) }, (_, at) => job(first + done + at)));
+  }
+  await queue.close();
+}
+
 const roles = {
   work: () => work(() => {}),
   cycle: () => work((job) => queue.add("job", job.data)),
+  fill: (...numbers) => fill({}, ...numbers),
+  schedule: (...numbers) => fill({ delay: 1 }, ...numbers),
 
   async produce() {
     for await (const line of createInterface(process.stdin)) {
@@ -33,13 +44,6 @@ const roles = {
     }
     await queue.close();
   },
-
-  async fill(count) {
-    for (let left = Number(count); left > 0; left -= 1000) {
-      await queue.addBulk(Array.from({ length: Math.min(left, 1000) }, (_, data) => ({ name: "job", data })));
-    }
-    await queue.close();
-  },
 };
 
-await roles[process.argv[3]](process.argv[4]);
+await roles[process.argv[3]](...process.argv.slice(4).map(Number));

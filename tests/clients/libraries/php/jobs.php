@@ -9,10 +9,29 @@ require_once 'Illuminate/Queue/autoload.php';
 
 class Job
 {
-    public function fire($job, int $number): void
+    public function fire($job, int|string $number): void
     {
-        echo "$number\n";
+        echo intval($number) . "\n";
         $job->delete();
+    }
+}
+
+// Laravel sends a command for each job. This stores the same payloads with one command for many.
+class BulkQueue extends RedisQueue
+{
+    public function fill(string $role, int $first, int $count, int $bytes): void
+    {
+        [$redis, $key] = [$this->getConnection()->client(), $this->getQueue(null)];
+        $padding = fn () => substr(bin2hex(random_bytes($bytes + 1)), 0, $bytes);
+        foreach (array_chunk(range($first, $first + $count - 1), 1000) as $numbers) {
+            $jobs = array_map(fn ($number) => $this->createPayload('Job', $key, "$number {$padding()}"), $numbers);
+            if ($role === 'schedule') {
+                $redis->zAdd("$key:delayed", ...array_merge(...array_map(fn ($job) => [time(), $job], $jobs)));
+            } else {
+                $redis->rPush($key, ...$jobs);
+                $redis->rPush("$key:notify", ...array_fill(0, count($jobs), 1));
+            }
+        }
     }
 }
 
@@ -22,7 +41,7 @@ function succeeds(callable $step): bool
     try {
         if ($queue === null) {
             $redis = new RedisManager(new Container(), 'phpredis', ['default' => ['url' => getenv('URL')]]);
-            $queue = new RedisQueue($redis, retryAfter: 15, blockFor: 1);
+            $queue = new BulkQueue($redis, retryAfter: 15, blockFor: 1);
             $queue->setContainer(new Container());
         }
         $step($queue);
@@ -36,6 +55,9 @@ function succeeds(callable $step): bool
     }
 }
 
+if (in_array($argv[2], ['fill', 'schedule'])) {
+    exit(succeeds(fn ($queue) => $queue->fill(...array_slice($argv, 2))) ? 0 : 1);
+}
 while ($argv[2] === 'work') {
     succeeds(fn ($queue) => $queue->pop()?->fire());
 }

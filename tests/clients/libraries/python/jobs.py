@@ -3,21 +3,24 @@
 The function of each library returns one that enqueues a job and one that runs a worker.
 """
 
+import base64
+import json
 import os
 import sys
 import time
 import uuid
+from datetime import UTC, datetime
 
 import redis
 
-LIBRARY, ROLE = sys.argv[1:]
+LIBRARY, ROLE, *NUMBERS = sys.argv[1:]
 URL, CONCURRENCY = os.environ["URL"], int(os.environ["CONCURRENCY"])
 RETRY_SECONDS = 0.2
 # How long a job stays with a worker that does not finish it. It must exceed a fault.
 ABANDONED_SECONDS = 15
 
 
-def run(number):
+def run(number, _padding=None):
     os.write(1, f"{number}\n".encode())
 
 
@@ -29,6 +32,24 @@ def celery():
     app.conf.update(worker_prefetch_multiplier=1, broker_transport_options=recovery)
     work = ["--quiet", "worker", f"--concurrency={CONCURRENCY}", f"--hostname={uuid.uuid4()}", "--without-mingle"]
     return app.task(run, name="run").delay, lambda: app.worker_main(work)
+
+
+def fill_celery(first, count, size):
+    """Celery sends a command for each job. This stores copies of one real message, with one command for many."""
+    client, (enqueue, _) = redis.from_url(URL), celery()
+    enqueue(first, "")
+    message = json.loads(client.lpop("celery"))
+    _, *rest = json.loads(base64.b64decode(message["body"]))
+
+    def copy(number):
+        task = str(uuid.uuid4())
+        message["body"] = base64.b64encode(json.dumps([[number, os.urandom(size // 2).hex()], *rest]).encode()).decode()
+        message["headers"].update(id=task, root_id=task, eta=datetime.now(UTC).isoformat() if ROLE == "schedule" else None)
+        message["properties"].update(correlation_id=task, delivery_tag=task)
+        return json.dumps(message)
+
+    for at in range(first, first + count, 1000):
+        client.lpush("celery", *map(copy, range(at, min(at + 1000, first + count))))
 
 
 def rq():
@@ -102,6 +123,8 @@ def succeeds(function, *arguments):
     return True
 
 
+if ROLE in ("fill", "schedule"):
+    sys.exit(globals()[f"fill_{LIBRARY}"](*map(int, NUMBERS)))
 enqueue, work = globals()[LIBRARY]()
 if ROLE == "work":
     work()

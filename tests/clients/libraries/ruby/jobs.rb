@@ -1,5 +1,5 @@
 # A producer and a worker of Sidekiq, for benches/queues.py, which describes the arguments and the output.
-_, ROLE, COUNT = ARGV
+_, ROLE, *NUMBERS = ARGV
 require "sidekiq/cli" if %w[work cycle].include?(ROLE)
 require "sidekiq"
 
@@ -14,7 +14,7 @@ class Job
 
   def perform(number)
     Job.perform_async(number) if ROLE == "cycle"
-    $stdout.write("#{number}\n")
+    $stdout.write("#{number.to_i}\n")
   end
 end
 
@@ -28,8 +28,13 @@ when "produce"
     sleep 0.2
     puts "failed"
   end
-when "fill"
-  (1..Integer(COUNT)).each_slice(1000) { |numbers| Sidekiq::Client.push_bulk("class" => Job, "args" => numbers.zip) }
+when "fill", "schedule"
+  first, count, bytes = NUMBERS.map { |number| Integer(number) }
+  due = ROLE == "schedule" ? { "at" => Time.now.to_f } : {}
+  (first...first + count).each_slice(1000) do |numbers|
+    arguments = numbers.map { |number| ["#{number} #{SecureRandom.hex(bytes / 2)}"] }
+    Sidekiq::Client.push_bulk({ "class" => Job, "args" => arguments, **due })
+  end
 else
   Sidekiq::CLI.instance.parse(["--require", __FILE__, "--concurrency", ENV.fetch("CONCURRENCY")])
   Sidekiq::CLI.instance.run(boot_app: false)
