@@ -122,7 +122,7 @@ fn the_clients_of_other_nodes_see_no_error_when_the_runner_is_killed() {
 #[test]
 fn a_reply_above_a_frame_reaches_the_redis_clients_of_all_nodes_and_native_ones_learn_whether_they_have_written()
  {
-    let cluster = three_nodes("value_bytes_max = \"1MiB\"\nserial_work_bytes_max = \"256MiB\"\n");
+    let cluster = three_nodes("value_bytes_max = \"1536KiB\"\nserial_work_bytes_max = \"256MiB\"\n");
     let mut subscriber = Client::new(cluster.resp_addr("n2"));
     subscriber.assert_reply("SUBSCRIBE c", "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n");
     let fill = "for i = 1, 20 do redis.call('rpush', 'l', string.rep('x', 1000000)) end redis.call('publish', 'c', 'm')";
