@@ -7,7 +7,7 @@
 //! The committed state is that of the records, overlaid by the journal, overlaid by the decided parts that remain. No request
 //! runs while any part remains, so none has to look into them, and backups, scans and flushes wait.
 //!
-//! - Before the decision no key of a client has changed, so whoever else finds such parts deletes them.
+//! - Before the decision no key of a client has changed, so another runner that finds such parts deletes them.
 //! - A [`Staging`] ends with the first commit that is not known to be its runner's own. So the run that is decided has read the
 //!   state that it changes.
 //! - After the decision each part is in the journal or on a majority, so any runner can apply it.
