@@ -131,6 +131,13 @@ pub enum Effect {
         /// The answer.
         body: Box<ResponseBody>,
     },
+    /// A runner's commit was refused for a higher ballot, and is tried again after a wait.
+    BackingOff {
+        /// Its access.
+        ticket: RunnerTicket,
+        /// The end of the wait.
+        until: Mono,
+    },
     /// A request is slow; its answer is the next effect.
     Slow(Box<SlowRequest>),
     /// Store a hint for a replica that did not acknowledge. At most one per write and replica.

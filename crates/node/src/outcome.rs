@@ -45,6 +45,8 @@ pub(crate) enum Outcome {
     Serial(Origin, Box<Request>),
     /// An access of the runner of a serial keyspace has ended.
     Accessed(RunnerTicket, Box<ResponseBody>),
+    /// The commit of such a runner waits until this time for its next attempt.
+    BackingOff(RunnerTicket, Mono),
     /// An incomplete partition was pulled from all its other replicas.
     Pulled(PartitionId),
     /// The last transfer ended, or the last surplus bucket was dropped.

@@ -96,6 +96,13 @@ impl Serial {
         );
     }
 
+    /// A commit waits for its next attempt. It is coordinated by the shard of its runner, since that owns the journal.
+    pub(crate) fn on_back_off(&mut self, ticket: RunnerTicket, until: Mono) {
+        if let Some(hosted) = self.touch(ticket.keyspace) {
+            hosted.runner.on_back_off(ticket.number, until);
+        }
+    }
+
     pub(crate) fn on_steps(
         &mut self,
         cx: &mut Context,

@@ -149,6 +149,13 @@ impl Runner {
         };
     }
 
+    /// Replicas have answered the commit `ticket`, and it waits `until` its next attempt. [`Runner::poll`] must follow.
+    pub fn on_back_off(&mut self, ticket: u64, until: Mono) {
+        if matches!(self.phase, Phase::Committing(awaited, _) if awaited == ticket) {
+            self.inbox.progress = until;
+        }
+    }
+
     /// The node lends the allowance for a large run, as it was asked to. [`Runner::poll`] must follow.
     pub fn on_lent(&mut self, bytes: usize, time_max: Duration) {
         self.loan.on_lent(Allowance { bytes, time_max, time_used: Duration::ZERO });

@@ -92,6 +92,7 @@ impl Requests {
             Effect::WatchRead { number, result } => cx.emit(Outcome::WatchRead(number, result)),
             Effect::Decided { to, decision } => send_decision(cx, to, decision),
             Effect::Accessed { ticket, body } => cx.emit(Outcome::Accessed(ticket, body)),
+            Effect::BackingOff { ticket, until } => cx.emit(Outcome::BackingOff(ticket, until)),
             Effect::Slow(slow) => self.reading_first.record_slow(cx, *slow),
             Effect::Hint { target, hint } => hints.keep(cx, replica, target, hint),
         }

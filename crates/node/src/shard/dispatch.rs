@@ -96,6 +96,7 @@ impl Shard {
                 self.serial.on_request(cx, &mut self.requests, origin, *request);
             }
             Outcome::Accessed(ticket, body) => self.serial.on_accessed(&self.replica, ticket, *body),
+            Outcome::BackingOff(ticket, until) => self.serial.on_back_off(ticket, until),
             Outcome::Pulled(partition) => self.on_pulled(partition, out),
             Outcome::Progressed => self.cluster.request_report(),
             Outcome::HandedOver(through) => {

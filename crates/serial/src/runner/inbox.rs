@@ -100,7 +100,7 @@ pub(super) struct Inbox {
     sources: BTreeMap<[u8; 20], Bytes>,
     source_bytes: usize,
     paused_until: Option<Mono>,
-    /// When the runner last advanced, or [`ADVANCING`].
+    /// When the runner last advanced. During a wait that ends by itself, it is the end of that wait, or [`ADVANCING`].
     pub(super) progress: Mono,
     /// Whether the runner waits for the allowance for a large run.
     pub(super) awaits_loan: bool,

@@ -258,7 +258,7 @@ fn a_key_that_a_read_has_seen_expired_stays_so_for_a_runner_with_a_slower_clock(
 }
 
 #[test]
-fn senders_hear_of_an_execution_but_not_of_a_commit_that_hangs() {
+fn senders_hear_of_an_execution_and_a_back_off_but_not_of_a_commit_that_hangs() {
     let notices = |host: &mut Host| {
         host.effects.clear();
         for _ in 0..60 {
@@ -278,6 +278,9 @@ fn senders_hear_of_an_execution_but_not_of_a_commit_that_hangs() {
     host.submit("SET k 1");
     host.run_until(&mut records, |host, _| matches!(host.runner.phase, Phase::Committing(..)));
     assert_eq!(notices(&mut host), 0);
+    let Phase::Committing(ticket, _) = host.runner.phase else { panic!("{:?}", host.runner.phase) };
+    host.runner.on_back_off(ticket, host.now.mono + Duration::from_millis(300));
+    assert_eq!(notices(&mut host), 6);
 }
 
 #[test]

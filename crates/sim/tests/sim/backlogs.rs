@@ -34,7 +34,6 @@ fn a_push_that_succeeds_is_a_violation_if_its_client_expects_a_refusal() {
 
 /// The deadline is 400 ms, and a sync takes up to 20 ms. One commit backs off for 260 ms after its ballot was refused.
 #[test]
-#[ignore = "it fails: senders turn to a second runner during that wait, and the requests of the others pass their deadline"]
 fn a_commit_that_backs_off_fails_no_request() {
     let report = run(&Plan::draw(3_000_000_562, Shape { run_ms: 9_000, ..Shape::default() }));
     assert!(report.passed(), "{}", report.text);

@@ -7,6 +7,8 @@ use quorate_types::{Mono, Refusal, Version};
 
 use super::{Phase, Rounds, Step};
 use crate::answer::NotServed;
+use crate::effect::Effect;
+use crate::head::Owner;
 
 impl Rounds {
     /// The wait after the ballot `winner` came first: long enough for its round to end, and different on each node.
@@ -27,6 +29,15 @@ impl Rounds {
         longest * sixteenths(random) / sixteenths(63)
     }
 
+    /// The senders of a runner would take the wait for a failure, and turn to another runner, whose ballots cause further waits.
+    fn announce_back_off(&self, step: &mut Step, delay: Duration) {
+        for waiter in &self.batch {
+            if let Owner::Runner(ticket) = waiter.change.head.owner {
+                step.context.out.push(Effect::BackingOff { ticket, until: step.context.now.mono + delay });
+            }
+        }
+    }
+
     /// The phase can't get enough answers.
     pub(super) fn retry(&mut self, step: &mut Step) {
         let refusals = || self.tracker.refusals.iter().map(|(_, why)| why);
@@ -35,7 +46,11 @@ impl Rounds {
         let delay = match &why {
             // A ballot that is stamped after a wait may be too low again, for ever.
             Some(Refusal::Promised { .. }) if was_preparing && failures.is_multiple_of(3) => Duration::ZERO,
-            Some(Refusal::Promised { version }) => self.back_off(step, *version, failures),
+            Some(Refusal::Promised { version }) => {
+                let delay = self.back_off(step, *version, failures);
+                self.announce_back_off(step, delay);
+                delay
+            }
             Some(why) if is_temporary(why) => self.tracker.topology_delay(step.context),
             Some(why) if self.tracker.silent.is_empty() => {
                 self.fail(step.context, &NotServed::Rejected(why.clone()));
