@@ -168,6 +168,10 @@ impl<Ticket> Sender<Ticket> {
             return self.pauses.on_reply(now, (from, id), reply, &mut self.runners, out);
         };
         let results = match reply {
+            BatchReply::Ran(results) if flight.awaits_worker(now, from, &results) => {
+                self.flight = Some(flight);
+                return;
+            }
             BatchReply::Ran(results) if !results.is_empty() => results,
             // A process with another disk has counted differently. Its ids are of no use to anybody now.
             BatchReply::Outdated(last) => {
@@ -176,7 +180,7 @@ impl<Ticket> Sender<Ticket> {
                 return self.finish(now, flight, vec![WorkResult::Unknown; unknown], out);
             }
             BatchReply::Working => {
-                flight.on_working(now);
+                flight.on_working(now, from);
                 (self.flight, self.last_progress) = (Some(flight), now);
                 return;
             }

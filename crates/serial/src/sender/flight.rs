@@ -66,6 +66,8 @@ pub(super) struct Flight<Ticket> {
     started: Mono,
     /// When a runner first said that it is working on it.
     working_since: Option<Mono>,
+    /// That runner, while it can be reached, and when it said so last.
+    worker: Option<(NodeId, Mono)>,
     first_runner: Option<NodeId>,
     /// The runners that have got it in this pass over all of them.
     tried: Vec<NodeId>,
@@ -93,6 +95,7 @@ impl<Ticket> Flight<Ticket> {
             is_fence: now < fence_until,
             started: now,
             working_since: None,
+            worker: None,
             first_runner,
             tried,
             copies: 0,
@@ -112,10 +115,24 @@ impl<Ticket> Flight<Ticket> {
     }
 
     /// A runner is making progress with it, so no other gets it yet, and its clients go on waiting.
-    pub(super) fn on_working(&mut self, now: Mono) {
+    pub(super) fn on_working(&mut self, now: Mono, from: NodeId) {
         self.working_since.get_or_insert(now);
+        if self.worker.is_none_or(|(worker, _)| worker == from) {
+            self.worker = Some((from, now));
+        }
         self.next_attempt = self.next_attempt.max(now + 2 * PATIENCE_MIN);
         self.requests.iter_mut().for_each(|request| request.on_sent(now));
+    }
+
+    /// Whether to ignore `results` that `from` has found in the journal, because one was too large to be recorded there.
+    /// The runner that has it is silent while it encodes it, and may still send it.
+    pub(super) fn awaits_worker(&mut self, now: Mono, from: NodeId, results: &[WorkResult]) -> bool {
+        let Some((worker, heard)) = self.worker else { return false };
+        let awaits = worker != from && now < heard + PATIENCE_MAX && results.contains(&WorkResult::Unknown);
+        if awaits {
+            self.next_attempt = heard + PATIENCE_MAX;
+        }
+        awaits
     }
 
     /// Whether a copy may have run besides the one that is being answered.
@@ -207,6 +224,7 @@ impl<Ticket> Flight<Ticket> {
     }
 
     pub(super) fn on_link_lost(&mut self, now: Mono, node: NodeId) {
+        self.worker.take_if(|(worker, _)| *worker == node);
         if self.tried.last() == Some(&node) && self.next_attempt > now {
             (self.next_attempt, self.silences) = (now, self.silences.saturating_sub(1));
         }

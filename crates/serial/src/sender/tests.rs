@@ -498,6 +498,31 @@ fn programs_wait_for_a_long_run_and_a_silent_runner_is_replaced_as_early_as_befo
 }
 
 #[test]
+fn a_result_that_the_journal_lacks_is_awaited_for_two_seconds_from_the_runner_that_has_it() {
+    let lost = || BatchReply::Ran(vec![WorkResult::Unknown]);
+    let waiting = || {
+        let mut node = Node::new();
+        node.submit(1, "LPOP jobs 1000");
+        let batch = node.sent_to(A, 0);
+        node.reply(A, &batch, BatchReply::Working);
+        node.sent_to(B, 500);
+        node.reply(B, &batch, lost());
+        assert_eq!((node.poll_after(1_499), node.answers.len()), (None, 0));
+        (node, batch)
+    };
+    let (mut node, batch) = waiting();
+    node.run(A, &batch);
+    node.poll_after(0);
+    assert!(matches!(node.answers[..], [(1, WorkResult::Executed(_))]), "{:?}", node.answers);
+
+    let (mut node, batch) = waiting();
+    node.sent_to(C, 1);
+    node.reply(C, &batch, lost());
+    node.poll_after(0);
+    assert_eq!(node.answers, [(1, WorkResult::Unknown)]);
+}
+
+#[test]
 fn batches_follow_a_new_ranking_and_leave_a_runner_that_has_taken_over_after_three_seconds() {
     let mut node = Node::new();
     let run_at = |node: &mut Node, runner, ms| {

@@ -32,9 +32,9 @@ fn a_push_that_succeeds_is_a_violation_if_its_client_expects_a_refusal() {
     assert!(what.contains("must be refused for lack of room"), "{what}");
 }
 
-/// The deadline is 400 ms, and a sync takes up to 20 ms. One commit backs off for 260 ms after its ballot was refused.
+/// The deadline is 400 ms, and a sync takes up to 20 ms. A replica refuses a commit while an eviction is in its log.
 #[test]
-fn a_commit_that_backs_off_fails_no_request() {
+fn a_commit_that_is_refused_without_a_rival_fails_no_request() {
     let report = run(&Plan::draw(3_000_000_562, Shape { run_ms: 9_000, ..Shape::default() }));
     assert!(report.passed(), "{}", report.text);
 }
