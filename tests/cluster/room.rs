@@ -77,6 +77,46 @@ fn expired_keys_that_a_dead_node_keeps_in_memory_are_reported_early_and_purged_o
 
 #[test]
 #[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
+fn the_command_that_status_names_lets_two_nodes_purge_and_no_deleted_key_returns_with_the_third() {
+    let mut cluster = Cluster::prepare(&Spec { nodes: 3, n: 3, more: QUICK_REPAIR, ..Spec::default() });
+    for k in 1..=3 {
+        cluster.set_variable(k, MEMORY, "32MiB");
+        cluster.set_variable(k, "KV__LIVENESS__GOSSIP_EVERY", "50ms");
+    }
+    cluster.start_all();
+    cluster.await_members(&[1, 2, 3]);
+    for key in ["deleted", "kept"] {
+        cluster.put(1, key, "v", Level::All).unwrap();
+    }
+    cluster.kill(3);
+    cluster.await_peers_up(1, 1);
+    let client = cluster.client_of(&[1]).unwrap();
+    let options = Options::default().coordinator(node_id(1));
+    for key in (0..250).map(long_key).chain(["deleted".to_owned()]) {
+        cluster.block_on(client.delete(key, &options)).unwrap();
+    }
+    await_output(&cluster, "status", "`kvctl keyspace alter default --purge-by-majority`");
+
+    cluster.change("keyspace alter default --purge-by-majority");
+    await_output(&cluster, "status", "n3 is set aside in keyspace default");
+    cluster
+        .await_eq(|| [1, 2].map(|k| cluster.status(k).map(|it| it.keyspaces[0].tombstones)), &[Some(0); 2]);
+    let to = cluster.folder().join("backup");
+    let backup = cluster.kvctl(&["backup", "--to", to.to_str().unwrap(), "-o", "json"]).json();
+    assert_eq!(backup["skipped"][0], "n3");
+
+    cluster.spawn(3);
+    cluster
+        .await_that("n3 is read again", || cluster.get(3, "kept", Level::All).is_ok_and(|it| it.is_some()));
+    cluster.await_that("n3 is taken back", || {
+        cluster.report(3).is_some_and(|it| it.topology.keyspaces[0].spec.options.aside.is_none())
+    });
+    assert_eq!(cluster.get(3, "deleted", Level::All).unwrap(), None);
+    assert_eq!(cluster.status(3).unwrap().keyspaces[0].keys, 1);
+}
+
+#[test]
+#[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_change_that_would_fill_the_memory_is_refused_and_if_forced_pauses_until_there_is_more() {
     let mut cluster = start_with_small_n1(2, 1);
     for number in 0..750 {

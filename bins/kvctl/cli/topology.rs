@@ -243,6 +243,9 @@ pub struct KeyspaceChange {
     /// Run all requests one after another, for job queues, streams and commands on any keys; fixed at creation
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
     pub serial: Option<bool>,
+    /// Go on purging deleted keys while one replica is down; writes that only it has, such as those at ONE, may be lost
+    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
+    pub purge_by_majority: Option<bool>,
     #[command(flatten)]
     pub how: ChangeArgs,
 }
@@ -267,7 +270,7 @@ impl KeyspaceChange {
         (edit.read_level, edit.write_level) = (self.read, self.write);
         (edit.copies, edit.home) = (self.copies.clone().unwrap_or_default(), self.home.clone());
         (edit.memory_compression, edit.cache_bytes_max) = (self.memory_compression, self.cache_bytes_max);
-        edit.serial = self.serial;
+        (edit.serial, edit.purge_by_majority) = (self.serial, self.purge_by_majority);
         edit
     }
 }

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use quorate_client::Round;
 use quorate_status::admin_json;
-use quorate_types::{PARTITIONS, PartitionId};
-use quorate_wire::{DifferingReplica, KeyspaceRepair, RepairView, RingKeyspace};
+use quorate_types::{NodeId, PARTITIONS, PartitionId};
+use quorate_wire::{Aside, DifferingReplica, KeyspaceRepair, RepairView, RingKeyspace};
 use serde_json::{Value, json};
 
 use crate::cli::{RepairCopies, TIMEOUT};
@@ -176,7 +176,7 @@ fn keyspace_text(
         text.push_str("  no partition was compared yet; `kvctl repair --now` compares all\n");
     }
     for replica in &repair.differing {
-        let _ = writeln!(text, "  {}", replica_text(copies, names, *replica));
+        let _ = writeln!(text, "  {}", replica_text(copies, names, keyspace, *replica));
     }
     if !repair.partitions.is_empty() {
         let named =
@@ -199,17 +199,37 @@ fn keyspace_text(
     }
 }
 
-fn replica_text(copies: &RepairStatus, names: &Names, replica: DifferingReplica) -> String {
+fn replica_text(
+    copies: &RepairStatus,
+    names: &Names,
+    keyspace: &RingKeyspace,
+    replica: DifferingReplica,
+) -> String {
     let (name, partitions) = (names.name(replica.node), counted(replica.partitions.into(), "partition"));
     let since = age(copies.total.wall_ms.saturating_sub(replica.since_ms));
     match copies.down_ms(replica.node) {
         Some(down_ms) => {
-            format!(
-                "{name} is down, {}: {partitions} can't be compared, so their deleted and expired keys are not purged",
-                age(down_ms)
-            )
+            let result = purges_without(copies, keyspace, replica.node);
+            format!("{name} is down, {}: {partitions} can't be compared, {result}", age(down_ms))
         }
         None => format!("{name}: {partitions} not identical for {since}"),
+    }
+}
+
+/// What becomes of the purges of `keyspace` while `node` is down.
+fn purges_without(copies: &RepairStatus, keyspace: &RingKeyspace, node: NodeId) -> &'static str {
+    let found = copies.cluster.topology.as_deref().and_then(|it| Some((it, it.keyspace(keyspace.id)?)));
+    match found {
+        Some((_, keyspace)) if keyspace.entry.was_sloppy => {
+            "and no partition is purged, because it may hold writes as a stand-in"
+        }
+        Some((topology, keyspace))
+            if keyspace.spec().options.aside == Some(Aside::Away(node))
+                && topology.may_set_aside(keyspace, node) =>
+        {
+            "and are purged without it, because it is set aside"
+        }
+        _ => "so their deleted and expired keys are not purged",
     }
 }
 

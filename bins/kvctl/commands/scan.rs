@@ -29,7 +29,8 @@ pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> En
     let has_siblings = !args.keys_only && session.call(request, session.has_siblings(&args.request)).await?;
     let page_limit = if args.all { 1000 } else { args.limit.clamp(1, 1000) as u32 };
     let scan = ScanOptions { from: from.clone(), page_limit, ..ScanOptions::default() };
-    let mut walk = session.client.scan_prefix(args.prefix.0.clone(), scan, &options);
+    let begin = if args.keys_only { Client::scan_keys } else { Client::scan_prefix };
+    let mut walk = begin(&session.client, args.prefix.0.clone(), scan, &options);
     let mut listing = Listing::new(args, &session.names, from);
     while !listing.is_full() {
         let Some(mut page) = walk.next().await else { break };

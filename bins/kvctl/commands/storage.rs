@@ -33,7 +33,8 @@ pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) 
             info::info(&links(&Nodes { only: vec![node.clone()], skip: Vec::new() })?[0])
         }
         StorageVerb::Snapshot(SnapshotVerb::Create(args)) => {
-            let (links, pause) = connect_pausing(cli, here, &args.named.nodes, &args.pause)?;
+            let Copied { links, pause, .. } =
+                connect_for_snapshots(cli, here, &args.named.nodes, &args.pause)?;
             snapshot::create(&links, pause.as_ref(), &args.named.name)
         }
         StorageVerb::Snapshot(SnapshotVerb::List(nodes)) => Ok(snapshot::list(&links(nodes)?)),
@@ -51,8 +52,7 @@ pub fn run(verb: &StorageVerb, cli: &Cli, here: &Path, screen: &mut Screen<'_>) 
         StorageVerb::Backup(BackupVerb { verb: None, to, backup: args }) => {
             let to = to.as_deref().expect("the grammar requires it without a further verb");
             let nodes = Nodes { only: Vec::new(), skip: args.skip.clone() };
-            let (links, pause) = connect_pausing(cli, here, &nodes, &args.pause)?;
-            backup::backup(&links, pause.as_ref(), to, args)
+            backup::backup(&connect_for_snapshots(cli, here, &nodes, &args.pause)?, to, args)
         }
         StorageVerb::Lost(LostVerb::List(nodes)) => {
             let (links, names) = connect(cli, here, nodes)?;
@@ -77,17 +77,27 @@ fn connect(cli: &Cli, here: &Path, nodes: &Nodes) -> Result<(Vec<Arc<Link>>, Nam
     connect_on(&runtime()?, cli, here, nodes).map(|(links, session)| (links, session.names))
 }
 
+/// The nodes of which snapshots are taken.
+struct Copied {
+    links: Vec<Arc<Link>>,
+    pause: Option<Pause>,
+    /// The member that is left out because it is set aside, and would refuse.
+    aside: Option<String>,
+}
+
 /// The same nodes, with the means to pause serial keyspaces unless `args` forbid that.
-fn connect_pausing(
-    cli: &Cli,
-    here: &Path,
-    nodes: &Nodes,
-    args: &PauseArgs,
-) -> Result<(Vec<Arc<Link>>, Option<Pause>), Abort> {
+fn connect_for_snapshots(cli: &Cli, here: &Path, nodes: &Nodes, args: &PauseArgs) -> Result<Copied, Abort> {
     let runtime = runtime()?;
-    let (links, session) = connect_on(&runtime, cli, here, nodes)?;
+    let (mut links, session) = connect_on(&runtime, cli, here, nodes)?;
+    let topology = runtime.block_on(session.topology(&Options::default().deadline(session.timeout)));
+    let aside = topology.and_then(|topology| Some(topology.member(topology.aside()?.node())?.name.clone()));
+    let is_left_out = |name: &String| {
+        nodes.only.is_empty() && links.len() > 1 && links.iter().any(|link| link.node == *name)
+    };
+    let aside = aside.filter(is_left_out);
+    links.retain(|link| Some(&link.node) != aside.as_ref());
     let pause = (!args.no_pause).then(|| Pause::new(runtime, session.client, session.timeout)).transpose();
-    Ok((links, pause.map_err(failed("connect", "nothing was changed"))?))
+    Ok(Copied { links, pause: pause.map_err(failed("connect", "nothing was changed"))?, aside })
 }
 
 fn connect_on(

@@ -150,6 +150,30 @@ impl AntiEntropy {
         self.has_changed = true;
     }
 
+    /// Forgets all that was proven but not purged, and all comparisons under way, because the replicas that a proof needs have changed.
+    pub fn forget_proofs(&mut self, out: &mut Vec<Effect>) {
+        self.has_changed = true;
+        self.cancel_repairs();
+        mutant!(aside::ProofSurvivesEpoch => return);
+        // Their answers would pass on the marks of other replicas.
+        let is_comparison = |pending: &Pending| !matches!(pending, Pending::Pull(_));
+        let tickets =
+            self.pending.iter().filter(|(_, pending)| is_comparison(pending)).map(|(ticket, _)| *ticket);
+        for ticket in tickets.collect::<Vec<_>>() {
+            self.on_unanswered(ticket);
+        }
+        self.seals.clear();
+        let answers = std::mem::take(&mut self.answers).into_values();
+        out.extend(answers.map(|answer| Effect::Reply { to: answer.to, result: Err(Refusal::Unreachable) }));
+        (self.proofs, self.purges) = (Proofs::default(), Purges::default());
+    }
+
+    /// A late answer of a member that is set aside could bring a record that the next proof does not cover.
+    fn cancel_repairs(&mut self) {
+        mutant!(aside::PullSurvivesEpoch => return);
+        self.pulls.cancel_settled();
+    }
+
     /// Starts the next round now, or after the current one.
     pub fn start_round_now(&mut self) {
         self.rounds.start_round_now();

@@ -8,7 +8,7 @@
 //!   write as old can follow;
 //! - a seal is never later than the time as of which the replicas were found identical, so it keeps out no hint that is
 //!   still needed;
-//! - a bucket is proven when *every* other replica is equal as of the seal;
+//! - a bucket is proven when *every* other replica is equal as of the seal, except one that is set aside;
 //! - one proof at a time, for as many buckets as a step may read.
 
 use std::collections::BTreeMap;
@@ -68,7 +68,7 @@ impl Proofs {
             && let Some((bucket, _)) = candidates.next()
         {
             if replica.is_due(bucket, through) && replica.may_prove(bucket, through) {
-                records += replica.records(bucket);
+                records += replica.outline_cost(bucket, AsOf::stamped(through, through));
                 batch.push(bucket);
             }
         }

@@ -1,7 +1,7 @@
 //! A pull fetches the records of a bucket that another replica has and this one lacks.
 //!
-//! It narrows the difference down first, so that a small difference causes little traffic. If one of 500 records differs, the
-//! pull compares the digests of 32 token ranges, lists the 16 or so keys of the range that differs, and reads one record. A
+//! It narrows the difference down first, so that a small difference causes little work. If one of 10,000 records differs, the
+//! pull compares the digests of 32 token ranges, lists the 300 or so keys of the range that differs, and reads one record. A
 //! replica whose bucket is empty has nothing to compare, and fetches whole pages instead.
 //!
 //! Invariants:
@@ -23,8 +23,10 @@ use crate::replica::Replica;
 const READS_MAX: usize = 64;
 /// Larger values are read alone, which limits the bytes in flight.
 const SMALL_VALUE_BYTES: u32 = 64 << 10;
-/// Above this many ranges that differ, the keys of the whole bucket are compared at once.
-const RANGES_MAX: usize = 8;
+/// One more request for a list of keys costs about as much as so many more keys in a list.
+const REQUEST_KEYS: usize = 64;
+/// Ranges are joined up to this many records, which one answer can list.
+const JOINED_RECORDS_MAX: usize = 4_096;
 
 /// A pull of one bucket from one replica.
 #[derive(Debug)]
@@ -42,6 +44,8 @@ pub(crate) struct Pull {
     pub(crate) votes_purged: Timestamp,
     /// Where the list of keys with votes continues, if it must be read: last, so that it covers all records.
     votes: Option<PageStart>,
+    /// Which list the keys that are read come from.
+    reading: Listing,
     as_of: AsOf,
     step: Step,
     /// Keys to be read, each with how its value is asked for.
@@ -55,6 +59,12 @@ pub(crate) struct Pull {
     pub(crate) is_source_behind: bool,
     /// Keys that the replica listed in the current range.
     listed: BTreeSet<Bytes>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Listing {
+    Records,
+    Votes,
 }
 
 #[derive(Debug)]
@@ -91,6 +101,7 @@ impl Pull {
             lacks_purged: false,
             votes_purged: Timestamp(0),
             votes: None,
+            reading: Listing::Records,
             as_of,
             step,
             keys,
@@ -124,9 +135,9 @@ impl Pull {
                     (Request::Outline { bucket, as_of, outline }, None)
                 }
                 Step::Page(start) => (Request::Page { bucket, start: start.clone() }, None),
-                // Only a list of keys tells up to when the source has purged, so ask for an empty one.
+                // Only a list of keys tells up to when the source has purged, so ask for an empty one, of the smallest range.
                 Step::Done if self.lacks_purged => {
-                    let outline = Outline::Keys { cut: RangeCount::WHOLE, range: 0, after: None };
+                    let outline = Outline::Keys { cut: RangeCount::FINEST, range: 0, after: None };
                     (
                         Request::Outline {
                             bucket,
@@ -197,6 +208,9 @@ impl Pull {
                 let entries = self.on_page(entries, last, &changed);
                 self.unpurged(replica, entries)
             }
+            (Answer::Read(ReadResult::Record(None)), Some(key)) if self.misses_deletion(replica, &key) => {
+                self.fail()
+            }
             (Answer::Read(ReadResult::Record(record)), Some(key)) => {
                 let deleted = self
                     .without_purged_siblings(replica, &key, record.as_ref())
@@ -223,6 +237,15 @@ impl Pull {
         };
         self.applying += found.len();
         found
+    }
+
+    /// Whether an outdated record of `key` would stay, given that the source has purged the key since it listed it. The next pull
+    /// finds the key missing from the list, and deletes it.
+    fn misses_deletion(&self, replica: &dyn Replica, key: &[u8]) -> bool {
+        mutant!(aside::PurgedWhileListed => return false);
+        self.scope == PullScope::Everything(Source::Complete)
+            && self.reading == Listing::Records
+            && replica.newest(self.bucket, key).is_some()
     }
 
     /// The records of a page that were `changed` are read again, with their chains.
@@ -300,8 +323,10 @@ impl Pull {
             _ if cut == RangeCount::WHOLE && best_cut(replica, self.bucket) != cut => {
                 Step::Ranges(best_cut(replica, self.bucket))
             }
-            1..=RANGES_MAX => Step::Keys { cut, ranges, after: None },
-            _ => Step::Keys { cut: RangeCount::WHOLE, ranges: vec![0], after: None },
+            _ => {
+                let (cut, ranges) = cheapest_listing(cut, &ranges, replica.records(self.bucket));
+                Step::Keys { cut, ranges, after: None }
+            }
         };
         Vec::new()
     }
@@ -315,7 +340,8 @@ impl Pull {
         purged: Timestamp,
     ) -> Vec<(Bytes, Record)> {
         if matches!(self.step, Step::Done) && !self.lacks_purged {
-            (self.votes, self.votes_purged) = (last.map(PageStart::After), purged);
+            (self.votes, self.votes_purged, self.reading) =
+                (last.map(PageStart::After), purged, Listing::Votes);
             self.keys.extend(entries.into_iter().map(|listed| (listed.key, FullIf::UpTo(SMALL_VALUE_BYTES))));
             return Vec::new();
         }
@@ -353,7 +379,10 @@ impl Pull {
         };
         let full = FullIf::UpTo(SMALL_VALUE_BYTES);
         self.keys.extend(entries.into_iter().filter(lacks).map(|listed| (listed.key, full)));
-        // A restored older disk holds records that all others have purged since: these were deleted.
+        // An older disk, or one that was set aside, holds records that all others have purged since: these were deleted.
+        let mut purged = purged;
+        mutant!(aside::DeletesUpToSeal => purged = self.sealed);
+        mutant!(aside::KeepsPurgedKeys => deleted.clear());
         let deletion = |key: &Bytes| match replica.siblings(bucket, key) {
             Some(_) => self.without_purged_siblings(replica, key, None),
             None => {
@@ -383,9 +412,23 @@ impl Pull {
     }
 }
 
-/// The cut for which the digests and the keys of one range need the fewest bytes.
+/// The cut for which the digests and the keys of one range need the fewest bytes, among those whose digests are at hand.
 fn best_cut(replica: &dyn Replica, bucket: BucketId) -> RangeCount {
     RangeCount::of_at_least((2 * replica.records(bucket)).isqrt().max(1))
+        .min(replica.finest_cheap_cut(bucket))
+}
+
+/// The ranges to list so that those of `differing` are covered. If many differ, fewer and wider ones save requests.
+fn cheapest_listing(cut: RangeCount, differing: &[u8], records: usize) -> (RangeCount, Vec<u8>) {
+    let joined = |times: u32| {
+        let mut ranges: Vec<u8> = differing.iter().map(|range| (u32::from(*range) >> times) as u8).collect();
+        ranges.dedup();
+        (RangeCount::of_at_least(cut.ranges() >> times), ranges)
+    };
+    let wider = (1..=cut.ranges().ilog2()).map(joined);
+    let wider = wider.take_while(|(cut, _)| records / cut.ranges() <= JOINED_RECORDS_MAX);
+    let cost = |(cut, ranges): &(RangeCount, Vec<u8>)| ranges.len() * (REQUEST_KEYS + records / cut.ranges());
+    wider.fold(joined(0), |best, other| std::cmp::min_by_key(best, other, cost))
 }
 
 #[cfg(test)]
@@ -458,6 +501,37 @@ mod tests {
         fn is_due(&self, _: BucketId, _: Timestamp) -> bool {
             false
         }
+    }
+
+    #[test]
+    fn only_the_ranges_that_differ_are_listed_and_neighbours_share_a_request() {
+        let listed = |ranges, differing: &[u8], records| {
+            let (cut, ranges) = cheapest_listing(RangeCount::of_at_least(ranges), differing, records);
+            (cut.ranges(), ranges)
+        };
+        let scattered: Vec<u8> = (0..20).map(|range| range * 12).collect();
+        assert_eq!(listed(256, &scattered, 250_000), (256, scattered));
+        assert_eq!(listed(32, &[7], 500), (32, vec![7]));
+        assert_eq!(listed(32, &[6, 7], 10_000), (16, vec![3]));
+        let all: Vec<u8> = (0..=u8::MAX).collect();
+        assert_eq!(listed(32, &all[..32], 500), (1, vec![0]));
+        assert_eq!(listed(256, &all, 250_000), (64, all[..64].to_vec()), "each fits into one answer");
+    }
+
+    #[test]
+    fn a_pull_of_an_older_copy_fails_if_a_listed_deletion_is_purged_before_it_is_read() {
+        let as_of = AsOf::settled(Timestamp(u64::MAX), Timestamp(0));
+        let mut pull = Pull::new(&OneKey, BUCKET, NodeId(2), PullScope::Everything(Source::Complete), as_of);
+        let deletion = ListedKey { key: "k".into(), newest: Timestamp(200), digest: 2 };
+        for answer in [
+            Answer::Outlined(Outlined::Ranges { digests: vec![2], sealed: Timestamp(300) }),
+            Answer::Outlined(Outlined::Keys { entries: vec![deletion], done: true, purged: Timestamp(0) }),
+            Answer::Read(ReadResult::Record(None)),
+        ] {
+            let (_, key) = pull.next_request().expect("it is not over");
+            assert_eq!(pull.on_answer(&OneKey, key, answer), []);
+        }
+        assert_eq!(pull.ended(), Some(false));
     }
 
     #[test]

@@ -82,6 +82,12 @@ impl Pulls {
         self.active.retain(|_, pull| pull.bucket != bucket);
     }
 
+    /// Cancels the pulls that comparisons have asked for. The next round asks for them again.
+    pub(crate) fn cancel_settled(&mut self) {
+        self.waiting.retain(|_, scope| *scope != PullScope::Settled);
+        self.active.retain(|_, pull| pull.scope != PullScope::Settled);
+    }
+
     /// Waiting and active pulls.
     pub(crate) fn len(&self) -> usize {
         self.waiting.len() + self.active.len()

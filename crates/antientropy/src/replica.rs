@@ -62,6 +62,11 @@ pub trait Replica {
         true
     }
 
+    /// Whether `node` is set aside, so that the other replicas of `bucket` compare and purge it among themselves.
+    fn is_left_out(&self, _bucket: BucketId, _node: NodeId) -> bool {
+        false
+    }
+
     /// Whether the bucket is moving here and has only the writes since then: comparing keys would save nothing.
     fn is_new(&self, _bucket: BucketId) -> bool {
         false
@@ -76,8 +81,18 @@ pub trait Replica {
     /// The digest of all records, maintained incrementally. O(1).
     fn digest(&self, bucket: BucketId) -> u128;
 
-    /// The digest of each range. O(records).
+    /// The digest of each range. Up to the [finest cheap cut](Replica::finest_cheap_cut), its cost follows the recent changes.
     fn outline(&self, bucket: BucketId, as_of: AsOf, cut: RangeCount) -> Vec<u128>;
+
+    /// About how many records the outline of a whole bucket reads.
+    fn outline_cost(&self, bucket: BucketId, _as_of: AsOf) -> usize {
+        self.records(bucket)
+    }
+
+    /// With more ranges than these, an outline would read all records of a large bucket.
+    fn finest_cheap_cut(&self, _bucket: BucketId) -> RangeCount {
+        RangeCount::FINEST
+    }
 
     /// The keys of a range.
     fn keys(&self, bucket: BucketId, as_of: AsOf, range: (RangeCount, u8)) -> Vec<Bytes>;

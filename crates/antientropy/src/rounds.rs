@@ -59,13 +59,16 @@ impl LedBucket {
 pub(crate) struct Batches(BTreeMap<(NodeId, u64), Vec<BucketSummary>>);
 
 impl Batches {
-    /// Adds a comparison for every replica of a bucket except `node`. Returns whether all are connected.
+    /// Adds a comparison for every replica of a bucket except `node`. Returns whether all are connected or left out.
     pub(crate) fn add_all(&mut self, replica: &dyn Replica, node: NodeId, summary: BucketSummary) -> bool {
         let others = replica.replicas(summary.bucket).iter().filter(|other| **other != node);
         others.filter(|other| !self.add(replica, **other, summary)).count() == 0
     }
 
     fn add(&mut self, replica: &dyn Replica, to: NodeId, summary: BucketSummary) -> bool {
+        if replica.is_left_out(summary.bucket, to) {
+            return true;
+        }
         let connection = replica.connection(to, summary.bucket.partition);
         if let Some(connection) = connection {
             self.0.entry((to, connection)).or_default().push(summary);
@@ -174,7 +177,9 @@ impl Rounds {
         while next < PARTITIONS && buckets < BUCKETS_PER_STEP {
             for bucket in replica.replicated(PartitionId(next as u16)) {
                 self.include(now, node, replica, bucket, &mut batches);
-                buckets += 1;
+                // Until the sweep of an eviction has passed a bucket, its digest is computed from its records.
+                buckets +=
+                    1 + replica.outline_cost(bucket, AsOf::stamped(Timestamp(u64::MAX), Timestamp(0))) / 2;
             }
             next += 1;
         }
@@ -195,7 +200,11 @@ impl Rounds {
         batches: &mut Batches,
     ) {
         let replicas = replica.replicas(bucket);
-        let is_up = |&other: &NodeId| other == node || replica.connection(other, bucket.partition).is_some();
+        let is_up = |&other: &NodeId| {
+            other == node
+                || (replica.connection(other, bucket.partition).is_some()
+                    && !replica.is_left_out(bucket, other))
+        };
         if replicas.iter().copied().find(is_up) != Some(node) {
             return;
         }
@@ -256,8 +265,8 @@ impl Rounds {
         while records < RECORDS_PER_STEP
             && let Some((bucket, others)) = self.differing_buckets.pop_first()
         {
-            records += replica.records(bucket) + 16;
             let purged = purged(bucket);
+            records += replica.outline_cost(bucket, AsOf::settled(written, purged)) + 16;
             let digest = replica.outline(bucket, AsOf::settled(written, purged), RangeCount::WHOLE)[0];
             if let Some(led) = self.led.get_mut(&bucket) {
                 led.as_of_ms = led.as_of_ms.min(written.wall_ms());
@@ -270,7 +279,7 @@ impl Rounds {
         batches
     }
 
-    /// `from` has the same bucket content. Returns as of when all replicas are identical, if it was the last one missing.
+    /// `from` has the same bucket content. Returns as of when all replicas that a proof needs are identical, if it was the last one missing.
     pub(crate) fn on_equal(
         &mut self,
         replica: &dyn Replica,
@@ -283,7 +292,11 @@ impl Rounds {
         led.equal |= replica_bit(replicas, from) | replica_bit(replicas, node);
         led.differing &= !led.equal;
         if led.equal.count_ones() as usize != replicas.len() {
-            return None;
+            // A proof may begin without a replica that is left out, but the reports still show it as different.
+            let is_known = |other: &NodeId| {
+                led.equal & replica_bit(replicas, *other) != 0 || replica.is_left_out(bucket, *other)
+            };
+            return replicas.iter().all(is_known).then_some(led.as_of_ms);
         }
         (led.identical_ms, led.unequal_since_ms, led.differing) = (Some(led.as_of_ms), None, 0);
         led.identical_ms

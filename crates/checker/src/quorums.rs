@@ -3,6 +3,7 @@
 //! - If `n` changes, these still overlap: two majorities, and ALL with any level. They are the same as with n = 3, so the
 //!   history is checked with that.
 //! - In a keyspace that is ever sloppy, only ALL and LINEARIZABLE are sure to reach any replica.
+//! - If a majority may purge without one replica, a version that only one replica has may be lost.
 //! - With data centres, replicas are counted once for each [`Scope`].
 
 use std::ops::RangeInclusive;
@@ -21,6 +22,7 @@ pub(super) struct Quorums {
     /// Whether keys may have had other replicas than at the end.
     pub(super) has_moved: bool,
     is_sloppy: bool,
+    pub(super) may_lose_only_copy: bool,
     pub(super) scope: Scope,
 }
 
@@ -40,6 +42,7 @@ impl Quorums {
             n_max: *n.end(),
             has_moved,
             is_sloppy,
+            may_lose_only_copy: history.header().keyspaces[keyspace].purge_by_majority,
             scope,
         };
         let layouts = events_of(&history.observed().datacenters, keyspace);
@@ -68,9 +71,15 @@ impl Quorums {
         }
     }
 
+    /// How many replicas are sure to keep a version that `copies` of them have.
+    pub(super) fn kept(&self, copies: usize) -> usize {
+        if copies == 1 && self.may_lose_only_copy { 0 } else { copies }
+    }
+
     /// How many replicas must hold a write at the end, if `required` of [`Quorums::n`] acknowledged it.
     pub(super) fn copies_at_end(&self, required: usize) -> usize {
         match self.scope {
+            _ if required == 0 && self.may_lose_only_copy => 0,
             Scope::Datacenter { has_copies: false, .. } => 0,
             Scope::Datacenter { .. } => required,
             // A majority of the home may be a single replica of many.

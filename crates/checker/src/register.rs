@@ -370,7 +370,7 @@ impl<'a> Register<'a> {
             op.answers.first().map_or_else(|| self.quorums.required(op.level, op.coordinator), required);
         write.required = write.required.min(of_attempt.unwrap_or(0));
         for answer in &op.answers {
-            write.add_answer(answer, required(answer));
+            write.add_answer(answer, required(answer).map(|copies| self.quorums.kept(copies)));
         }
     }
 

@@ -24,7 +24,7 @@ pub(super) fn check(findings: &mut Findings, register: &Register<'_>) {
         write.is_ok_and(|at| register.writes[at].value.is_none())
     };
     let mut deletes = acknowledged(register);
-    deletes.retain(|known| is_delete(known.op));
+    deletes.retain(|known| is_delete(known.op) && (known.copies > 0 || !register.quorums.may_lose_only_copy));
     check_copies(findings, register);
     let Some(newest) = deletes.iter().copied().max_by_key(|known| known.version) else { return };
     findings.checked(deletes.len());

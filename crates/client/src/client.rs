@@ -9,7 +9,7 @@ use quorate_types::{
     Key, KeyspaceId, NodeId, PartitionId, ReadOutcome, Receipt, Record, Version, WriteOutcome,
 };
 use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Datacenters, Explanation, NodeStatus, PageOutcome, RingView};
+use quorate_wire::{Datacenters, Explanation, NodeStatus, PageOutcome, RingView, ScanContent};
 use tokio::task::AbortHandle;
 
 use crate::call::Call;
@@ -264,7 +264,13 @@ impl Client {
 
     /// A [scan](Client::scan) of the keys that begin with `prefix`. The replicas compare every key, but send only these.
     pub fn scan_prefix(&self, prefix: impl Into<Bytes>, scan: ScanOptions, options: &Options) -> Scan {
-        Scan::new(self.clone(), prefix.into(), scan, options.clone())
+        Scan::new(self.clone(), prefix.into(), ScanContent::Records, scan, options.clone())
+    }
+
+    /// The same without the values, so that the replicas need not read their disks. Each record has its version and its expiry. Its
+    /// value is empty, unless a node of release 0.4.0 or older answers.
+    pub fn scan_keys(&self, prefix: impl Into<Bytes>, scan: ScanOptions, options: &Options) -> Scan {
+        Scan::new(self.clone(), prefix.into(), ScanContent::Keys, scan, options.clone())
     }
 
     /// The replicas of `key`, and the version that each has.

@@ -1,7 +1,9 @@
 //! Requests that nodes of earlier releases can answer in an older form.
 
 use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Datacenters, PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_ORDER};
+use quorate_wire::{
+    Datacenters, PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_KEY_SCANS, PROTOCOL_ORDER, ScanContent,
+};
 
 /// Replaces `body` by an older request if a node with `protocol` does not know it.
 pub(crate) fn downgrade(body: &mut RequestBody, protocol: u16) {
@@ -14,6 +16,9 @@ pub(crate) fn downgrade(body: &mut RequestBody, protocol: u16) {
         }
         RequestBody::Datacenters if protocol < PROTOCOL_DATACENTERS => *body = RequestBody::Ring,
         RequestBody::Scan { .. } if protocol < PROTOCOL_ORDER => body.drop_scope(),
+        RequestBody::Scan { scope, .. } if protocol < PROTOCOL_KEY_SCANS => {
+            scope.content = ScanContent::Records;
+        }
         _ => {}
     }
 }

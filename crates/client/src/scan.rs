@@ -13,7 +13,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use quorate_types::{PARTITIONS, PartitionId, Record};
 use quorate_wire::internal::ResponseBody;
-use quorate_wire::{ScanQuery, ScanTicket, Scanner};
+use quorate_wire::{ScanContent, ScanQuery, ScanTicket, Scanner};
 use tokio::task::JoinHandle;
 
 use crate::client::keyspace;
@@ -66,9 +66,15 @@ pub struct Scan {
 }
 
 impl Scan {
-    pub(crate) fn new(client: Client, prefix: Bytes, scan: ScanOptions, options: Options) -> Scan {
+    pub(crate) fn new(
+        client: Client,
+        prefix: Bytes,
+        content: ScanContent,
+        scan: ScanOptions,
+        options: Options,
+    ) -> Scan {
         let mut query = ScanQuery::new(keyspace(&options), options.level, scan.page_limit.max(1));
-        (query.prefix, query.pages_ahead) = (prefix, scan.ahead.max(1));
+        (query.prefix, query.content, query.pages_ahead) = (prefix, content, scan.ahead.max(1));
         let (first, after) = scan.from.map_or((0, None), |from| (usize::from(from.partition.0), from.after));
         // A cursor beyond the ring is sent too, so that the scan fails instead of being empty.
         let scanner = Scanner::new(query, first..PARTITIONS.max(first + 1), after.into());

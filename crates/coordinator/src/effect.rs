@@ -21,6 +21,8 @@ pub enum IfBehind {
     Answer,
     /// It answers if it has pulled from all other replicas of its data centre, because the level counts only those.
     AnswerLocally,
+    /// It answers even if it is set aside, and so may have deleted keys. The sender repairs its own copy, and leaves those out.
+    AnswerOutdated,
 }
 
 /// An action for the node. `to` may be the node itself.

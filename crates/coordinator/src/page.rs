@@ -4,18 +4,17 @@
 //! ends where the first incomplete one does. If A's page ends at key 5 and B's at key 9, key 7 must wait for the next page,
 //! because A may hold a tombstone for it.
 //!
-//! A scan also offers further partitions. Those with the same replicas as the first one are read with it, so that the same answers
-//! meet the level for them. One of them is returned only if every replica that answered has returned it.
+//! A scan also offers [`further`] partitions, which are read with a page that ends its own.
 //!
 //! Pages repair nothing. A later scan may therefore return an older value, which single reads with blocking repair never do.
 //!
 //! Source: CASSANDRA-8933 (short reads).
 
-use quorate_membership::ReplicaSets;
-use quorate_types::{BucketId, Consistency, Mono, NodeId, PartitionId, mutant};
+use quorate_types::{BucketId, Consistency, KeyspaceId, Mono, NodeId, Refusal};
 use quorate_wire::internal::ResponseBody;
-use quorate_wire::{Entries, PageOutcome, PageResult};
+use quorate_wire::{Entries, PageOutcome, PageResult, ScanContent};
 
+use self::further::Further;
 use self::merge::{Bounds, ReplicaPage, entry_bytes, merge};
 use crate::context::Context;
 use crate::effect::{Effect, IfBehind, PageAsk};
@@ -29,17 +28,20 @@ use crate::slab::{Slab, Slot};
 use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
 
+mod further;
 mod merge;
 
 #[derive(Debug)]
 pub(crate) struct PageTask {
     pub(crate) owner: Owner,
     tracker: Tracker,
+    /// Without further partitions, which differ from node to node.
     ask: PageAsk,
+    /// What the owner wants of each record. The replicas may be asked for more.
+    content: ScanContent,
     level: Consistency,
     pages: Vec<ReplicaPage>,
-    /// The further partitions that came with each of `pages`.
-    further: Vec<Box<[Entries]>>,
+    further: Further,
     charge: Charge,
     asked_at: PerReplica<Mono>,
     /// When to look for silent replicas next.
@@ -77,7 +79,10 @@ impl Pages {
     }
 
     pub(crate) fn on_peer_down(&mut self, context: &mut Context, live: &dyn Liveness, node: NodeId) {
-        for slot in self.slots_where(|task| task.tracker.on_peer_down(node).is_some()) {
+        let was_awaited = |task: &mut PageTask| {
+            task.further.stop_waiting(node).is_some() | task.tracker.on_peer_down(node).is_some()
+        };
+        for slot in self.slots_where(was_awaited) {
             self.proceed(context, live, slot);
         }
     }
@@ -89,8 +94,8 @@ impl Pages {
             task.replace_silent(context, live, slot);
             return self.proceed(context, live, slot);
         }
-        let timed_out = task.timed_out();
-        self.answer(context, slot, timed_out);
+        let outcome = if task.tracker.is_met() { task.merged(context) } else { task.timed_out() };
+        self.answer(context, slot, outcome);
     }
 
     /// Ends and returns the pages of changed buckets.
@@ -100,13 +105,16 @@ impl Pages {
         has_changed: impl Fn(BucketId) -> bool,
     ) -> Vec<ClientPage> {
         let slots = self.slots_where(|task| {
-            let mut partitions = further_of(&task.ask).iter().chain([&task.ask.partition]);
-            partitions.any(|&partition| has_changed(BucketId { keyspace: task.ask.keyspace, partition }))
+            task.further.forget_changed(&has_changed);
+            has_changed(BucketId { keyspace: task.ask.keyspace, partition: task.ask.partition })
         });
         let request = |mut task: PageTask| {
             context.load().withdraw(&mut task.charge);
             report_if_slow(context, &task.tracker, task.owner, &task.ask);
-            let PageAsk { keyspace, partition, start, scope, limit, deadline, .. } = task.ask;
+            let PageAsk { keyspace, partition, start, mut scope, limit, deadline, .. } = task.ask;
+            if let Some(scope) = &mut scope {
+                (scope.further, scope.content) = (task.further.offered().to_vec(), task.content);
+            }
             ClientPage {
                 owner: task.owner,
                 keyspace,
@@ -125,8 +133,11 @@ impl Pages {
         let Some(task) = self.get_mut(slot) else { return };
         task.ask_as_many_as_needed(context, live, slot);
         if task.tracker.is_met() {
-            let merged = task.merged(context);
-            self.answer(context, slot, merged);
+            task.ask_for_further(context, live, slot);
+            if !task.further.is_waiting() {
+                let merged = task.merged(context);
+                self.answer(context, slot, merged);
+            }
         } else if !task.tracker.can_be_met() && !task.ask_again(context, live, slot) {
             let failed = task.failed();
             self.answer(context, slot, failed);
@@ -161,26 +172,26 @@ fn report_if_slow(context: &mut Context, tracker: &Tracker, owner: Owner, ask: &
     }
 }
 
-fn further_of(ask: &PageAsk) -> &[PartitionId] {
-    ask.scope.as_ref().map_or(&[], |scope| &scope.further)
+/// Orders replicas: this node, then the others by the magnitude of their round trips.
+fn distance(context: &Context, node: NodeId) -> u32 {
+    let round_trip = context.shared.latencies.long_round_trip_to(node).unwrap_or_default();
+    u32::from(node != context.shared.config.node) + round_trip.as_millis().max(1).ilog2()
 }
 
-/// Whether both have the same nodes in any order, and neither is moving.
-fn are_same_replicas(a: ReplicaSets, b: ReplicaSets) -> bool {
-    let (ReplicaSets::Settled(a), ReplicaSets::Settled(b)) = (a, b) else { return false };
-    a.len() == b.len() && a.iter().all(|node| b.contains(node))
+fn is_serial(context: &Context, keyspace: KeyspaceId) -> bool {
+    context.shared.topology.keyspace(keyspace).is_some_and(|it| it.spec().is_serial())
 }
 
 impl PageTask {
     fn new(context: &mut Context, mut page: ClientPage, plan: &Plan) -> PageTask {
-        if let Some((scope, keyspace)) =
-            page.scope.as_mut().zip(context.shared.topology.keyspace(page.keyspace))
-        {
-            let (first, homes) = (keyspace.replica_sets(page.partition), keyspace.homes(page.partition));
-            scope.further.retain(|other| {
-                are_same_replicas(first, keyspace.replica_sets(*other)) && keyspace.homes(*other) == homes
-            });
-        }
+        let (offered, content) = page.scope.as_mut().map_or_else(Default::default, |scope| {
+            let content = scope.content;
+            // The expiry of a large collection is in its value, and nothing else distinguishes its record from others.
+            if is_serial(context, page.keyspace) {
+                scope.content = ScanContent::Records;
+            }
+            (std::mem::take(&mut scope.further), content)
+        });
         let config = &context.shared.config;
         let held_bytes =
             (page.start.key_bytes() + page.scope.as_ref().map_or(0, |scope| scope.prefix.len())) as u64;
@@ -197,17 +208,16 @@ impl PageTask {
         let mut tracker = Tracker::new(context, plan.quorum);
         let now = context.now.mono;
         let is_silent = |node| context.shared.latencies.silent_since(now, node).is_some();
-        let round_trip = |node| context.shared.latencies.long_round_trip_to(node).unwrap_or_default();
-        let distance = |node| u32::from(node != config.node) + round_trip(node).as_millis().max(1).ilog2();
-        tracker.quorum.sort_by(|node| if is_silent(node) { u32::MAX } else { distance(node) });
+        tracker.quorum.sort_by(|node| if is_silent(node) { u32::MAX } else { distance(context, node) });
         let (asked_at, check_at) = (PerReplica::default(), now + SILENT_AFTER_MIN);
         PageTask {
             owner: page.owner,
             tracker,
             ask,
+            content,
             level: plan.level,
             pages: Vec::new(),
-            further: Vec::new(),
+            further: Further::new(page.keyspace, plan.level, offered),
             charge: context.load().enter(held_bytes),
             asked_at,
             check_at,
@@ -219,6 +229,10 @@ impl PageTask {
         let (now, Tracker { quorum, answered, waiting, .. }) = (context.now.mono, &self.tracker);
         if now < self.check_at {
             return;
+        }
+        if self.further.has_asked_others() {
+            self.check_at = self.further.give_up_silent(context);
+            return context.wake(self.check_at, slot);
         }
         let (expected, check_at) =
             context.shared.latencies.check_silence(now, &quorum.replicas, *waiting, &self.asked_at);
@@ -262,11 +276,22 @@ impl PageTask {
         self.asked_at.set(member, context.now.mono);
         let (to, handle) = (self.tracker.node(member), PageHandle::from(slot));
         let if_behind = self.tracker.quorum.if_behind(member, self.ask.if_behind);
-        context.out.push(Effect::ReadPage { to, handle, ask: PageAsk { if_behind, ..self.ask.clone() } });
+        let mut ask = PageAsk { if_behind, ..self.ask.clone() };
+        if let Some(scope) = &mut ask.scope {
+            scope.further = self.further.ask_with_page(context, to);
+        }
+        context.out.push(Effect::ReadPage { to, handle, ask });
     }
 
     fn take(&mut self, context: &mut Context, from: NodeId, result: PageResult) {
-        let Some(member) = self.tracker.receive(context, from) else { return };
+        if let Some(asked_at) = self.further.stop_waiting(from) {
+            context.shared.latencies.record_page(context.now.mono, from, context.now.mono.since(asked_at));
+            return self.take_further(context, from, result);
+        }
+        let Some(member) = self.tracker.receive(context, from) else {
+            // It may be a node whose further partitions are not awaited any more.
+            return context.shared.latencies.record_untimed(context.now.mono, from);
+        };
         let elapsed = context.now.mono.since(self.asked_at.get(member));
         context.shared.latencies.record_page(context.now.mono, from, elapsed);
         let (entries, done, further) = match result {
@@ -285,7 +310,34 @@ impl PageTask {
         self.tracker.on_answer(context, member, None);
         context.load().add_bytes(&mut self.charge, bytes);
         self.pages.push(ReplicaPage { entries, done });
-        self.further.push(further);
+        self.further.on_answer(from, further);
+    }
+
+    /// Asks the nodes that the further partitions still need, once the page has met its level.
+    fn ask_for_further(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
+        if self.further.has_asked_others() || self.pages.iter().any(|page| !page.done) {
+            return;
+        }
+        let answered = self.tracker.quorum.replicas.nodes_of(self.tracker.answered);
+        for (to, ask) in self.further.ask_others(context, live, &self.ask, &answered) {
+            context.out.push(Effect::ReadPage { to, handle: PageHandle::from(slot), ask });
+        }
+    }
+
+    /// Takes the answer of a node that was asked for further partitions only.
+    fn take_further(&mut self, context: &mut Context, from: NodeId, result: PageResult) {
+        let (entries, further) = match result {
+            PageResult::Page { entries, done: true }
+            | PageResult::WithChanges { entries, done: true, .. } => (entries, Box::default()),
+            PageResult::WithFurther { entries, further } => (entries, further),
+            PageResult::Refused(Refusal::CatchingUp) => {
+                return context.shared.ask_last(context.now.mono, from);
+            }
+            PageResult::Page { .. } | PageResult::WithChanges { .. } | PageResult::Refused(_) => return,
+        };
+        let bytes = entries.iter().chain(further.iter().flatten()).map(entry_bytes).sum();
+        context.load().add_bytes(&mut self.charge, bytes);
+        self.further.on_answer(from, std::iter::once(entries).chain(further));
     }
 
     fn merged(&mut self, context: &Context) -> PageOutcome {
@@ -294,33 +346,21 @@ impl PageTask {
             bytes_max: u64::from(self.ask.bytes_max),
             wall_ms: context.now.wall_ms,
             mark: context.shared.truncated.get(&self.ask.keyspace).copied(),
-            is_serial: context
-                .shared
-                .topology
-                .keyspace(self.ask.keyspace)
-                .is_some_and(|it| it.spec().is_serial()),
+            is_serial: is_serial(context, self.ask.keyspace),
+            content: self.content,
         };
-        let (ring, asked) = (context.shared.topology.ring(), further_of(&self.ask));
-        let (mut entries, next) = merge(ring, std::mem::take(&mut self.pages), &bounds);
-        if let Some(scope) = &self.ask.scope {
-            // Replicas of older releases ignore the prefix.
-            entries.retain(|(key, _)| key.starts_with(&scope.prefix));
-        }
-        if next.is_some() || asked.is_empty() {
+        let (mut entries, next) =
+            merge(context.shared.topology.ring(), std::mem::take(&mut self.pages), &bounds);
+        // Replicas of older releases ignore the prefix.
+        let prefix = self.ask.scope.as_ref().map_or(&[][..], |scope| &scope.prefix);
+        let keep_matching = |entries: &mut Entries| entries.retain(|(key, _)| key.starts_with(prefix));
+        keep_matching(&mut entries);
+        if next.is_some() || self.further.offered().is_empty() {
             return PageOutcome::Page { entries, next };
         }
-        mutant!(scans::MergesOneReplica => self.further.truncate(1));
-        let mut bytes: u64 = entries.iter().map(entry_bytes).sum();
-        let further = asked.iter().enumerate().map_while(|(index, partition)| {
-            let pages = self.further.iter_mut().map(|of_replica| {
-                Some(ReplicaPage { entries: std::mem::take(of_replica.get_mut(index)?), done: true })
-            });
-            let (entries, next) = merge(ring, pages.collect::<Option<_>>()?, &bounds);
-            bytes += entries.iter().map(entry_bytes).sum::<u64>();
-            (next.is_none() && bytes <= bounds.bytes_max).then_some((*partition, entries))
-        });
-        let further: Box<[_]> = further.collect();
-        PageOutcome::WithFurther { entries, is_cut: further.len() < asked.len(), further }
+        let mut further = self.further.merged(context, &bounds, &entries);
+        further.iter_mut().for_each(|(_, entries)| keep_matching(entries));
+        PageOutcome::WithFurther { entries, is_cut: further.len() < self.further.offered().len(), further }
     }
 
     fn timed_out(&self) -> PageOutcome {

@@ -17,7 +17,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use quorate_types::{Consistency, PARTITIONS, PartitionId, Record};
 use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{ScanQuery, ScanTicket, ScannedPage, Scanner};
+use quorate_wire::{ScanContent, ScanQuery, ScanTicket, ScannedPage, Scanner};
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::Instant;
@@ -62,7 +62,7 @@ struct Line<'a> {
     #[serde(flatten)]
     key: KeyText<'a>,
     #[serde(flatten)]
-    value: Text<'a>,
+    value: Option<Text<'a>>,
     version: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at_ms: Option<u64>,
@@ -72,7 +72,7 @@ impl<'a> Line<'a> {
     fn of(key: &'a [u8], record: &'a Record) -> Line<'a> {
         Line {
             key: KeyText::of(key),
-            value: Text::of(record.value.as_deref().unwrap_or_default()),
+            value: Some(Text::of(record.value.as_deref().unwrap_or_default())),
             version: record.version.to_string(),
             expires_at_ms: record.expiry.at_ms,
         }
@@ -126,6 +126,7 @@ impl<'a> Scan<'a> {
         let mut query =
             ScanQuery::new(params.keyspace(frontend)?, level(params)?, limit.min(PAGE_LIMIT) as u32);
         query.prefix = Bytes::copy_from_slice(params.bytes("prefix").unwrap_or_default());
+        query.content = if params.flag("keys-only")? { ScanContent::Keys } else { ScanContent::Records };
         query.pages_ahead = limit.div_ceil(PAGE_LIMIT) as usize;
         Ok(Scan {
             frontend,
@@ -139,6 +140,7 @@ impl<'a> Scan<'a> {
 
     /// Sends the next requests, as far as `requests_max` allows. Fails only if none is in flight.
     fn send_requests(&mut self) -> Result<(), Problem> {
+        self.scanner.want(self.left as usize);
         while let Some((ticket, body)) = self.scanner.next_request() {
             match self.frontend.submit(body, RequestOptions::without_receipt(self.deadline_ms)) {
                 Ok(request) => self.pending.push(Box::pin(async move { (ticket, request.reply().await) })),
@@ -171,11 +173,15 @@ impl<'a> Scan<'a> {
 
     /// Adds the records of `page`, as far as the limit allows; returns where the scan continues, if it does.
     async fn take(&mut self, page: ScannedPage) -> Result<Option<Cursor>, Problem> {
-        let has_siblings =
-            !page.entries.is_empty() && self.frontend.has_siblings(self.scanner.query.keyspace);
+        let is_keys_only = self.scanner.query.content == ScanContent::Keys;
+        let has_siblings = !is_keys_only
+            && !page.entries.is_empty()
+            && self.frontend.has_siblings(self.scanner.query.keyspace);
         for (taken, (key, record)) in (1..).zip(&page.entries) {
             if has_siblings {
                 self.push_siblings(key).await?;
+            } else if is_keys_only {
+                self.push(&Line { value: None, ..Line::of(key, record) });
             } else {
                 self.push(&Line::of(key, record));
             }

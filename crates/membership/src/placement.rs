@@ -84,6 +84,12 @@ impl<'a> Placement<'a> {
         self.layout.changed.get(usize::from(partition.0)).copied().unwrap_or(0)
     }
 
+    /// Whether `node` is set aside in this keyspace, and has not yet been taken back.
+    #[doc(hidden)]
+    pub fn is_set_aside(self, node: NodeId) -> bool {
+        self.entry.spec.options.aside.is_some_and(|aside| aside.node() == node)
+    }
+
     /// The partitions that are not where they belong.
     pub fn misplaced(self) -> impl Iterator<Item = (PartitionId, &'a Place)> {
         self.layout.places.iter().map(|(partition, place)| (*partition, place))

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_types::{Consistency, KeyspaceId, NodeId, PartitionId};
-use quorate_wire::{MemberMoves, Moves, Place};
+use quorate_types::{Consistency, DatacenterId, KeyspaceId, NodeId, PartitionId};
+use quorate_wire::{MemberMoves, Moves};
 
 use crate::{Placement, Topology};
 
@@ -74,8 +74,9 @@ impl Topology {
                 member.needed_by += each_if(!self.is_lost(*node));
             }
             let lost = replicas.iter().filter(|node| self.is_lost(**node)).count();
-            let at_risk =
-                write_levels.iter().filter(|(level, _)| lost > 0 && self.is_met_by_lost(*level, place));
+            let is_met_by_lost =
+                |level| self.is_met_by(level, place.home, replicas, |node| self.is_lost(node));
+            let at_risk = write_levels.iter().filter(|(level, _)| lost > 0 && is_met_by_lost(*level));
             moves.partitions_at_risk += at_risk.map(|(_, keyspaces)| keyspaces).sum::<u64>();
             moves.partitions += count;
             moves.partitions_moving += each_if(place.exchange.is_some());
@@ -83,19 +84,25 @@ impl Topology {
         }
     }
 
-    /// Whether the lost replicas of `place` may have been the only ones to acknowledge a write at `level`.
-    fn is_met_by_lost(&self, level: Consistency, place: &Place) -> bool {
+    /// Whether those of `replicas` that `counts` selects can acknowledge a write at `level` without the others.
+    pub(crate) fn is_met_by(
+        &self,
+        level: Consistency,
+        home: Option<DatacenterId>,
+        replicas: &[NodeId],
+        counts: impl Fn(NodeId) -> bool,
+    ) -> bool {
         let is_met_in = |datacenter| {
-            let replicas = self.within(datacenter, &place.replicas).count();
-            let lost = self.within(datacenter, &place.replicas).filter(|node| self.is_lost(*node)).count();
-            lost >= level.required(replicas).unwrap_or(replicas)
+            let all = self.within(datacenter, replicas).count();
+            let selected = self.within(datacenter, replicas).filter(|node| counts(*node)).count();
+            selected >= level.required(all).unwrap_or(all)
         };
-        let mut datacenters = place.replicas.iter().map(|node| self.datacenter_of(*node));
+        let mut datacenters = replicas.iter().map(|node| self.datacenter_of(*node));
         match level {
             Consistency::All => is_met_in(None),
             Consistency::EachQuorum => datacenters.all(is_met_in),
             _ if level.is_local() => datacenters.any(is_met_in),
-            _ => is_met_in(place.home),
+            _ => is_met_in(home),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The agreement under every fault, the plans of changes, and the rules of moves over chains of epochs.
 
+mod aside;
 mod datacenters;
 mod exploration;
 mod heartbeats;

@@ -6,6 +6,7 @@
 //!   that are not there yet;
 //! - the founding moves no partition and changes no tag: older nodes that can't follow it keep serving.
 
+mod aside;
 mod datacenters;
 mod first;
 mod goal;

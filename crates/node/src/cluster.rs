@@ -16,10 +16,12 @@
 //! clock rather than with each write. Writes acknowledged less than [`REPORT_EVERY`] before the node stopped are not covered.
 
 mod admin;
+mod aside;
 mod automatic;
 mod gossip;
 mod moves;
 mod progress;
+mod stand_ins;
 pub(crate) mod start;
 mod whole_topology;
 

@@ -64,6 +64,7 @@ impl ShardConfig {
         self.repair.interval = new.repair.interval;
         self.repair.bytes_per_second = new.repair.bytes_per_second;
         self.membership.replace_after = new.membership.replace_after;
+        self.membership.set_aside = new.membership.set_aside;
         self.watches = new.watches;
     }
 
@@ -251,6 +252,8 @@ pub struct MembershipConfig {
     pub gossip_every: Duration,
     /// `replace_after`: the copies of a member that a majority has not heard of for this long are made again elsewhere.
     pub replace_after: Option<Duration>,
+    /// When the other replicas go on purging without a member.
+    pub set_aside: SetAsideConfig,
     /// Moves to a member that is down for this long are cancelled: until then, ALL needs it.
     pub cancel_after: Duration,
     /// The partitions that move to this node at a time.
@@ -265,10 +268,28 @@ impl Default for MembershipConfig {
             endpoints: Endpoints::default(),
             gossip_every: Duration::from_millis(500),
             replace_after: None,
+            set_aside: SetAsideConfig::default(),
             cancel_after: Duration::from_secs(3),
             moves_max: 256,
             disk_margin_bytes: 0,
         }
+    }
+}
+
+/// When a node proposes to set a silent member aside. The shares are of the memory for keys that live keys leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SetAsideConfig {
+    /// `set_aside_after`: how long the member must have been silent. `None` forbids it.
+    pub after: Option<Duration>,
+    /// The share that the deleted and expired keys which wait for it must take then.
+    pub dead_percent: u64,
+    /// From this share on, a silence of `purge_delay` is enough.
+    pub urgent_dead_percent: u64,
+}
+
+impl Default for SetAsideConfig {
+    fn default() -> Self {
+        SetAsideConfig { after: Some(Duration::from_mins(10)), dead_percent: 25, urgent_dead_percent: 33 }
     }
 }
 

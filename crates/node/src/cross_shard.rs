@@ -94,7 +94,9 @@ pub enum CrossShardMessage {
 pub struct CachePart {
     /// The mark under which it was measured.
     pub(crate) mark: Option<TruncationMark>,
+    /// The bytes of its keys and values, without the expired ones.
     pub(crate) bytes: u64,
+    pub(crate) expired_bytes: u64,
     /// The bytes that it would have without evictions.
     pub(crate) added_bytes: u64,
     /// The number of partitions of which it is a replica.

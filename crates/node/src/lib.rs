@@ -111,7 +111,8 @@ mod watches;
 pub use budget::Budget;
 pub use cluster::start::AgreementStart;
 pub use config::{
-    ClockConfig, HandoffConfig, LivenessConfig, MembershipConfig, ShardConfig, ShardLimits, WatchLimits,
+    ClockConfig, HandoffConfig, LivenessConfig, MembershipConfig, SetAsideConfig, ShardConfig, ShardLimits,
+    WatchLimits,
 };
 pub use counters::NodeCounters;
 pub use cross_shard::{ActiveTopology, CachePart, CrossShardMessage, Recipient};

@@ -4,19 +4,24 @@
 //! - such a request has no effect until its partitions are loaded, which happens next: it only arrives later;
 //! - requests of clients keep their order, because a session drops a write that too many later ones have overtaken;
 //! - a request of a client waits only until its deadline;
+//! - writes of peers wait only within a part of the memory;
 //! - reads of peers keep their order in each partition, and so do all their batches of writes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use quorate_types::{Mono, Now, PARTITIONS, PartitionId};
-use quorate_wire::PeerMessage;
+use quorate_types::{Mono, Now, PARTITIONS, PartitionId, rarely};
 use quorate_wire::internal::{Request, RequestBody};
+use quorate_wire::{PeerMessage, ReplicaWrite};
 
 use crate::context::Context;
 use crate::event::Event;
 use crate::replica::LocalReplica;
 use crate::topology::ShardTopology;
+
+/// The writes of peers that wait take at most this part of the memory for keys, or [`BATCH_BYTES_MIN`] if that is more.
+const BATCHES_PART_MAX: usize = 32;
+const BATCH_BYTES_MIN: usize = 1 << 20;
 
 /// The requests that wait.
 #[derive(Debug, Default)]
@@ -27,6 +32,8 @@ pub(crate) struct Deferred {
     due: Option<Mono>,
     by_partition: BTreeMap<PartitionId, Vec<Event>>,
     batches: VecDeque<Event>,
+    /// The sum of their [`write_bytes`].
+    batch_bytes: usize,
     comparisons: Vec<Event>,
 }
 
@@ -64,6 +71,7 @@ impl Deferred {
                 self.by_partition.entry(partition).or_default().push(event);
             }
             Some(Needs::Partitions(all)) if !load(replica, &all) || !self.batches.is_empty() => {
+                self.batch_bytes += write_bytes(&event);
                 self.batches.push_back(event);
             }
             Some(Needs::All) => self.comparisons.push(event),
@@ -85,6 +93,18 @@ impl Deferred {
         self.due = self.due.into_iter().chain(deadline).min();
         self.requests.push_back(DeferredRequest { event, partition, deadline });
         None
+    }
+
+    /// Removes the oldest batch of writes if they take too much memory. Its writes to partitions that are not loaded are refused,
+    /// so their coordinators keep hints.
+    pub(crate) fn take_excess(&mut self, replica: &LocalReplica) -> Option<Event> {
+        let bytes_max = (replica.store().limits().index_bytes_max / BATCHES_PART_MAX).max(BATCH_BYTES_MIN);
+        if self.batches.len() < 2 || (self.batch_bytes <= bytes_max && !rarely!("peer.overloaded")) {
+            return None;
+        }
+        let oldest = self.batches.remove(self.batches.iter().position(|batch| write_bytes(batch) > 0)?)?;
+        self.batch_bytes -= write_bytes(&oldest);
+        Some(oldest)
     }
 
     /// Removes the first `overdue` requests of clients, and those after them whose partitions are loaded.
@@ -117,7 +137,10 @@ impl Deferred {
         let mut events: Vec<_> = ready.flat_map(|(_, events)| events).collect();
         events.extend(self.take_requests(cx.now, replica, 0));
         let mut is_ready = |batch: &mut Event| !matches!(needs(cx.topology, batch), Some(Needs::Partitions(all)) if !load(replica, &all));
-        events.extend(std::iter::from_fn(|| self.batches.pop_front_if(&mut is_ready)));
+        while let Some(batch) = self.batches.pop_front_if(&mut is_ready) {
+            self.batch_bytes -= write_bytes(&batch);
+            events.push(batch);
+        }
         if !replica.store().is_loading() {
             events.append(&mut self.comparisons);
         }
@@ -149,6 +172,17 @@ fn needs_of_message(topology: &ShardTopology, message: &PeerMessage) -> Option<N
         PeerMessage::Compare(_) | PeerMessage::CompareSum(_) => Needs::All,
         _ => return None,
     })
+}
+
+/// The memory of the writes in a peer's message.
+fn write_bytes(event: &Event) -> usize {
+    let Event::Peer { message, .. } = event else { return 0 };
+    let message = if let PeerMessage::Traced(traced) = message { &traced.request } else { message };
+    let PeerMessage::Writes(batch) = message else { return 0 };
+    let bytes = |write: &ReplicaWrite| {
+        size_of_val(write) + write.key.len() + write.value.as_ref().map_or(0, bytes::Bytes::len)
+    };
+    batch.writes.iter().map(bytes).sum()
 }
 
 /// Whether it is of a client's session. An operator's requests wait for nothing.

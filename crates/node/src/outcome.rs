@@ -49,6 +49,8 @@ pub(crate) enum Outcome {
     BackingOff(RunnerTicket, Mono),
     /// An incomplete partition was pulled from all its other replicas.
     Pulled(PartitionId),
+    /// This node was set aside, and has now pulled a partition in all keyspaces concerned.
+    CaughtUp(PartitionId),
     /// The last transfer ended, or the last surplus bucket was dropped.
     Progressed,
     /// No member holds an older write as a stand-in.

@@ -21,7 +21,7 @@ use std::time::Duration;
 use quorate_coordinator::{IfBehind, Liveness};
 use quorate_membership::Topology;
 use quorate_types::{BucketId, Mono, NodeId, Now, PartitionId, Refusal, Trace, crash_point, mutant};
-use quorate_wire::{Health, LOCAL_READ_MARK, PeerMessage, Room, Traced};
+use quorate_wire::{Health, LOCAL_READ_MARK, OUTDATED_READ_MARK, PeerMessage, Room, Traced};
 
 use self::inbound::Inbound;
 use self::links::Links;
@@ -374,6 +374,7 @@ impl Peers {
         let tag = match if_behind {
             IfBehind::Answer if protocol.has(Feature::Repair) => !outbound.tag(),
             IfBehind::AnswerLocally if protocol.has(Feature::LocalReads) => outbound.tag() ^ LOCAL_READ_MARK,
+            IfBehind::AnswerOutdated => outbound.tag() ^ OUTDATED_READ_MARK,
             _ => outbound.tag(),
         };
         let Some(request) = protocol.adapt(message(outbound.next_read_id(), tag)) else { return false };

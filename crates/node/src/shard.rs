@@ -168,6 +168,9 @@ impl Shard {
         if let Some(event) = self.deferred.admit(&self.shared.context(now, out), &mut self.replica, event) {
             self.handle(now, event, out);
         }
+        while let Some(batch) = self.deferred.take_excess(&self.replica) {
+            self.handle(now, batch, out);
+        }
     }
 
     fn handle(&mut self, now: Now, event: Event, out: &mut Effects) {

@@ -3,6 +3,8 @@
 //! Invariants:
 //! - a partition that is *behind* (its disk replaced a lost one) accepts writes, but is read only together with all
 //!   other replicas: acknowledged writes may exist on the others alone. Local levels need only the pulls from its data centre;
+//! - a bucket is *outdated* from the moment in which this node learns that it is set aside until it has caught up. It accepts
+//!   writes too, but no client reads it, because it may have keys whose deletions the others have purged;
 //! - after a start, once a peer is linked, reads wait until shard 0 has verified that this disk is the one that the
 //!   cluster has recorded ([`crate::cluster`]);
 //! - each request carries the tag of the topology that it was planned by, which [`Topology::admits`] checks.
@@ -12,14 +14,14 @@ pub(crate) mod inventories;
 use std::sync::Arc;
 
 use quorate_coordinator::IfBehind;
-use quorate_membership::{ReplicaSets, Topology};
+use quorate_membership::{PartitionSet, Placement, ReplicaSets, Topology};
 use quorate_ring::Ring;
 use quorate_store::LostValue;
 use quorate_types::{
     BucketId, KeyspaceId, NodeId, PARTITIONS, PartitionId, Refusal, Timestamp, Token, mutant,
 };
 use quorate_wire::internal::RequestBody;
-use quorate_wire::{LOCAL_READ_MARK, Target};
+use quorate_wire::{LOCAL_READ_MARK, OUTDATED_READ_MARK, Target};
 
 use self::inventories::Inventories;
 use crate::checks::{check_key, wrong_shard};
@@ -39,6 +41,8 @@ pub(crate) struct ShardTopology {
     inventories: Inventories,
     /// No member holds an older write as a stand-in.
     handed_over: Timestamp,
+    /// The partitions that this shard has pulled since the node's return. A restart forgets them, and they are compared again.
+    caught_up: PartitionSet,
     node: NodeId,
     shard: usize,
     shards: usize,
@@ -54,6 +58,7 @@ impl ShardTopology {
             has_siblings: false,
             has_serial: false,
             handed_over: Timestamp(0),
+            caught_up: PartitionSet::EMPTY,
             node,
             shard,
             shards,
@@ -64,7 +69,11 @@ impl ShardTopology {
 
     /// Makes `active` the active topology, and returns the old one.
     pub(crate) fn replace(&mut self, active: ActiveTopology) -> ActiveTopology {
-        self.are_all_readable = active.is_disk_verified && active.behind.is_empty();
+        let is_set_aside = active.topology.aside().is_some_and(|aside| aside.node() == self.node);
+        self.are_all_readable = active.is_disk_verified && active.behind.is_empty() && !is_set_aside;
+        if !active.topology.has_same_aside_as(self.current()) {
+            self.caught_up = PartitionSet::EMPTY;
+        }
         self.has_siblings = active.topology.keyspaces().any(|keyspace| keyspace.policy().has_siblings());
         self.has_serial = active.topology.keyspaces().any(|keyspace| keyspace.spec().is_serial());
         if active.topology != self.active.topology {
@@ -76,6 +85,49 @@ impl ShardTopology {
     /// Records that no member holds an older write as a stand-in. Returns whether that is news.
     pub(crate) fn set_handed_over(&mut self, through: Timestamp) -> bool {
         std::mem::replace(&mut self.handed_over, through) != through
+    }
+
+    /// This shard has pulled `partition` in all keyspaces in which the node is set aside.
+    pub(crate) fn set_caught_up(&mut self, partition: PartitionId) {
+        let aside = self.current().aside();
+        assert!(
+            aside.is_some_and(|aside| !aside.is_away()),
+            "{partition} has caught up in the state {aside:?}"
+        );
+        self.caught_up.insert(partition);
+    }
+
+    /// Whether this node's copy of `bucket` may have keys whose deletions the other replicas have purged.
+    #[inline]
+    pub(crate) fn is_outdated(&self, bucket: BucketId) -> bool {
+        let is_set_aside = |keyspace: Placement<'_>| keyspace.is_set_aside(self.node);
+        !self.are_all_readable
+            && self.current().keyspace(bucket.keyspace).is_some_and(is_set_aside)
+            && !self.caught_up.contains(bucket.partition)
+    }
+
+    /// The outdated buckets of which this shard is a replica.
+    pub(crate) fn outdated_buckets(&self) -> impl Iterator<Item = BucketId> {
+        let keyspaces = self.current().keyspaces().filter(|keyspace| keyspace.is_set_aside(self.node));
+        keyspaces.flat_map(move |keyspace| {
+            let is_outdated = move |partition: &PartitionId| {
+                !self.caught_up.contains(*partition) && keyspace.replicas(*partition).contains(&self.node)
+            };
+            self.partitions()
+                .filter(is_outdated)
+                .map(move |partition| BucketId { keyspace: keyspace.id(), partition })
+        })
+    }
+
+    /// Whether this node's copy of `bucket` must still be pulled, because its disk was replaced or it was set aside.
+    pub(crate) fn is_catching_up(&self, bucket: BucketId) -> bool {
+        self.active.behind.contains(bucket.partition) || self.is_outdated(bucket)
+    }
+
+    /// How a read that repairs this node's copy asks `source`, if even an incomplete copy will do.
+    pub(crate) fn accepting_incomplete(&self, source: NodeId) -> IfBehind {
+        let is_set_aside = self.current().aside().is_some_and(|aside| aside.node() == source);
+        if is_set_aside { IfBehind::AnswerOutdated } else { IfBehind::Answer }
     }
 
     pub(crate) fn inventories(&self) -> &Inventories {
@@ -102,7 +154,11 @@ impl ShardTopology {
         if tag == current.tag() {
             return plain;
         }
-        let marked = [(tag ^ LOCAL_READ_MARK, IfBehind::AnswerLocally), (!tag, IfBehind::Answer)];
+        let marked = [
+            (tag ^ LOCAL_READ_MARK, IfBehind::AnswerLocally),
+            (!tag, IfBehind::Answer),
+            (tag ^ OUTDATED_READ_MARK, IfBehind::AnswerOutdated),
+        ];
         marked.into_iter().find(|(tag, _)| current.epoch_of(*tag).is_some()).unwrap_or(plain)
     }
 
@@ -150,12 +206,24 @@ impl ShardTopology {
         }
     }
 
-    /// Refuses a read of an incomplete partition, unless the request allows it.
-    pub(crate) fn check_readable(&self, partition: PartitionId, if_behind: IfBehind) -> Result<(), Refusal> {
+    /// Refuses a read of an incomplete or outdated bucket, unless the request allows it.
+    #[inline]
+    pub(crate) fn check_read(&self, bucket: BucketId, if_behind: IfBehind) -> Result<(), Refusal> {
         mutant!(ReadWhileBehind => return Ok(()));
-        let may_read =
-            self.are_all_readable || if_behind == IfBehind::Answer || !self.active.behind.contains(partition);
-        if may_read { Ok(()) } else { Err(Refusal::CatchingUp) }
+        if self.are_all_readable {
+            return Ok(());
+        }
+        let mut is_outdated = self.is_outdated(bucket);
+        mutant!(aside::ReturnsComplete => is_outdated = false);
+        mutant!(aside::AnswersWithAll if if_behind == IfBehind::Answer => return Ok(()));
+        match if_behind {
+            // Asking all replicas makes up for missing records, but not for missing deletions. This refusal is final, whereas
+            // the coordinator would answer `CatchingUp` by asking all again.
+            IfBehind::Answer if is_outdated => Err(Refusal::CatchingUp.for_older()),
+            IfBehind::Answer | IfBehind::AnswerOutdated => Ok(()),
+            _ if is_outdated || self.active.behind.contains(bucket.partition) => Err(Refusal::CatchingUp),
+            _ => Ok(()),
+        }
     }
 
     /// Whether `node` is a member in another data centre.
@@ -223,12 +291,12 @@ impl ShardTopology {
             && self.active().is_disk_registered
     }
 
-    /// Whether this replica has all records and promises of a partition that it ever acknowledged.
-    pub(crate) fn is_complete(&self, partition: PartitionId) -> bool {
+    /// Whether this replica has all records and promises of a bucket that it ever acknowledged, and is not outdated.
+    pub(crate) fn is_complete(&self, bucket: BucketId) -> bool {
         let active = self.active();
         active.is_disk_verified
             && active.is_disk_registered
-            && self.check_readable(partition, IfBehind::Refuse).is_ok()
+            && self.check_read(bucket, IfBehind::Refuse).is_ok()
     }
 
     /// Whether no other node holds the partition of `lost`. A node to which the partition is moving does not hold it yet.

@@ -6,7 +6,8 @@
 //! - a call ends after `COUNT` keys, at the end of the ring, or after [`TIME_MAX`]. So one call returns all keys of a small store,
 //!   as in Redis, and calls that find nothing are short.
 //!
-//! The replicas skip the keys that lack the literal prefix of the pattern, and those do not count towards `COUNT`.
+//! The replicas skip the keys that lack the literal prefix of the pattern, and those do not count towards `COUNT`. They read
+//! values only for `TYPE`. No state is kept between calls, so a call asks for little more than the keys that it lacks.
 //!
 //! `KEYS` and `DBSIZE` are one call without a time limit, which must reach the end of the ring.
 
@@ -18,7 +19,7 @@ use quorate_types::collection::type_name;
 use quorate_types::internal::Limit;
 use quorate_types::{Consistency, KeyspaceId, Mono, PageStart, PartitionId, Record, Token};
 use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Entries, ScanQuery, ScanTicket, ScannedPage, Scanner};
+use quorate_wire::{Entries, ScanContent, ScanQuery, ScanTicket, ScannedPage, Scanner};
 
 use crate::cursor::Cursor;
 use crate::effects::Counts;
@@ -111,6 +112,7 @@ impl Scan {
         let mut query = ScanQuery::new(keyspace, level, page_entries);
         query.prefix =
             wanted.pattern.as_ref().map(|it| it.slice_ref(glob::literal_prefix(it))).unwrap_or_default();
+        query.content = if wanted.type_name.is_some() { ScanContent::Records } else { ScanContent::Keys };
         query.pages_ahead = (wanted.count / page_entries as usize).clamp(1, PAGES_AHEAD_MAX);
         // Nodes that return long cursors cover the whole ring.
         let is_long = wanted.cursor.is_some_and(|cursor| cursor.is_long);
@@ -164,6 +166,7 @@ impl Scan {
         if self.end.is_some() {
             return Vec::new();
         }
+        self.scanner.want(self.wanted.count.saturating_sub(self.seen));
         let requests = std::iter::from_fn(|| self.scanner.next_request());
         let (tickets, bodies) = requests.map(|(ticket, body)| (Some(ticket), body)).unzip();
         self.tickets = tickets;

@@ -231,7 +231,7 @@ impl NodeState {
         for id in woken {
             self.inboxes[id.shard()].push(ShardMessage::RedisMessages(id));
         }
-        for (id, bytes) in self.redis_clients.take_largest(self.clients_bytes_max()) {
+        for (id, bytes) in self.redis_clients.choose_to_close(self.clock.mono(), self.clients_bytes_max()) {
             self.inboxes[id.shard()].push(ShardMessage::RedisTooLarge(id, bytes));
         }
         reply

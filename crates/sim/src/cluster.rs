@@ -54,6 +54,7 @@ use crate::clocks::ClockError;
 pub use crate::history::ReadRepairPolicy;
 use crate::kernel::{Kernel, TraceEvent};
 use crate::observe::{Change, MessageEvent};
+use crate::plan::Plan;
 use crate::random::Streams;
 #[doc(hidden)]
 pub use crate::released::cluster::*;
@@ -74,7 +75,7 @@ pub(crate) use machine::DiskEvent;
 pub use machine::Moment;
 use machine::{Exit, Host, Incidents, Machine};
 pub use members::Membership;
-pub(crate) use members::{Topologies, listed};
+pub(crate) use members::{Topologies, aside_in, listed};
 use probe::Probe;
 pub(crate) use process::RESERVE_BYTES;
 use process::{Process, Start};
@@ -175,6 +176,19 @@ impl Cluster {
             listed(seed, &spec, &kinds, membership, &datacenters).expect("a specification that was checked");
         let mut cluster = Cluster::new(seed, (spec, kinds), listed, membership, datacenters, faults);
         cluster.start_all();
+        cluster
+    }
+
+    /// Starts the cluster of `plan`.
+    pub(crate) fn start_planned(plan: &Plan) -> Cluster {
+        let listed = plan.first_topology().expect("a plan that was checked");
+        let (spec, datacenters) = ((plan.cluster.clone(), plan.kinds.clone()), plan.datacenters.clone());
+        let mut cluster =
+            Cluster::new(plan.seed, spec, listed, plan.membership, datacenters, LinkFaults::default());
+        cluster.storage.set_aside_after_ms = plan.storage.set_aside_after_ms;
+        cluster.start_all();
+        cluster.set_storage(plan.storage);
+        cluster.set_capacity(plan.capacity);
         cluster
     }
 
@@ -333,6 +347,8 @@ impl Cluster {
         let out = self.in_process(k, |process, host| process.run_tick(host, shard));
         let Some(mut out) = out.flatten() else { return };
         self.invariants.check_effects(now, &self.replicas, &self.links, ((k, shard), epoch), &out);
+        let records = std::mem::take(&mut self.replicas[k].running_mut().counts.step_records);
+        self.invariants.check_step(now, &self.replicas, k, records);
         self.find_changes(k);
         self.probe.iter_mut().for_each(|probe| probe.note(k, &out));
         self.apply_effects(k, shard, &mut out);
@@ -420,7 +436,7 @@ impl Cluster {
             membership: self.membership,
             initial: self.invariants.topologies().initial(k),
             limits: self.replicas[k].memory_limits(&self.storage),
-            is_lazy: self.storage.lazy_start,
+            storage: &self.storage,
             now: self.now_at(k),
         };
         self.replicas[k].start(&start)?;

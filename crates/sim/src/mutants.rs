@@ -7,7 +7,7 @@
 use std::fmt;
 
 use quorate_types::mutants as cluster;
-use quorate_types::mutants::{backlog, cache, datacenters, load, programs, redis, serial, watches};
+use quorate_types::mutants::{aside, backlog, cache, datacenters, load, programs, redis, serial, watches};
 use quorate_wal::mutants as log;
 
 use crate::plan::{FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED, Plan, SeedRange, Shape};
@@ -41,6 +41,8 @@ pub enum Mutant {
     Serial(serial::Mutant),
     /// Of how a serial keyspace works off a backlog.
     Backlog(backlog::Mutant),
+    /// Of purges while a member is set aside.
+    Aside(aside::Mutant),
     /// Of the log.
     Log(log::Mutant),
 }
@@ -76,11 +78,12 @@ impl Mutant {
             .chain(cache::Mutant::ALL.iter().copied().map(Mutant::Cache))
             .chain(serial::Mutant::ALL.iter().copied().map(Mutant::Serial))
             .chain(backlog::Mutant::ALL.iter().copied().map(Mutant::Backlog))
+            .chain(aside::Mutant::ALL.iter().copied().map(Mutant::Aside))
             .chain(OF_THE_LOG.iter().copied().map(Mutant::Log))
             .collect()
     }
 
-    /// Whether it needs data centres, watchers, load, Redis clients, a cache or a serial keyspace.
+    /// Whether it needs data centres, watchers, load, Redis clients, a cache, a serial keyspace or an absent member.
     /// Few random plans have those, so a scenario must find it.
     pub fn needs_scenario(self) -> bool {
         matches!(
@@ -92,6 +95,7 @@ impl Mutant {
                 | Mutant::Cache(_)
                 | Mutant::Serial(_)
                 | Mutant::Backlog(_)
+                | Mutant::Aside(_)
         )
     }
 
@@ -107,6 +111,7 @@ impl Mutant {
             Mutant::Cache(mutant) => cache::with(Some(mutant), || run(plan)),
             Mutant::Serial(mutant) => serial::with(Some(mutant), || run(plan)),
             Mutant::Backlog(mutant) => backlog::with(Some(mutant), || run(plan)),
+            Mutant::Aside(mutant) => aside::with(Some(mutant), || run(plan)),
             Mutant::Log(mutant) => log::with(Some(mutant), || run(plan)),
         }
     }
@@ -124,6 +129,7 @@ impl fmt::Display for Mutant {
             Mutant::Cache(mutant) => write!(f, "{mutant:?}"),
             Mutant::Serial(mutant) => write!(f, "{mutant:?}"),
             Mutant::Backlog(mutant) => write!(f, "{mutant:?}"),
+            Mutant::Aside(mutant) => write!(f, "{mutant:?}"),
             Mutant::Log(mutant) => write!(f, "wal::{mutant:?}"),
         }
     }
@@ -158,6 +164,7 @@ pub fn search(mutant: Mutant, range: u64, seeds_max: u64) -> Search {
         Mutant::Load(_) => FIRST_CAPACITY_SEED,
         Mutant::Serial(_) => FIRST_SERIAL_SEED,
         Mutant::Backlog(_) => SeedRange::Backlogs.first_seed(),
+        Mutant::Aside(_) => SeedRange::Absences.first_seed(),
         _ => 0,
     };
     let seeds = (offset + (range + 1) * RANGE..).filter(|seed| match mutant {

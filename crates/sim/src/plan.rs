@@ -5,6 +5,7 @@
 //! - removing a step changes no other step;
 //! - a plan in a file is all that is needed to repeat the run.
 
+mod absences;
 mod atomic;
 mod backlogs;
 mod bursts;
@@ -23,6 +24,7 @@ mod limits;
 mod load;
 mod mixed;
 mod programs;
+mod ranges;
 mod redis;
 mod references;
 mod relays;
@@ -47,12 +49,13 @@ pub use backlogs::Jobs;
 pub use bursts::{Burst, BurstKind};
 pub use cache::CacheClients;
 pub use changes::Change;
-pub use draw::{FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED, SeedRange, Shape};
+pub use draw::Shape;
 pub use expect::{Condition, Expect};
 pub use fault::{Fault, LinkConditions, Restart};
 pub use limits::{RUN_MS_MAX, STEPS_MAX, VALUE_BYTES_MAX};
 pub use load::{Grid, Load};
 pub use programs::ListProgram;
+pub use ranges::{FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED, SeedRange};
 pub use redis::RedisClients;
 pub use serial::{SerialClients, SerialExpect, SerialKind};
 pub use sessions::SessionRequest;
@@ -81,6 +84,9 @@ pub struct Plan {
     /// Whether all nodes are backed up and restored at the end.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restore: bool,
+    /// The keys of all requests in its steps fall into the first so many partitions; `None`: into any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partitions: Option<u16>,
     /// Consistency levels that are run in all combinations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grid: Option<Grid>,
@@ -461,8 +467,9 @@ mod tests {
     #[test]
     fn a_plan_is_the_same_after_it_was_written_to_a_file_and_read() {
         let late = [SeedRange::Bursts, SeedRange::Serial, SeedRange::Mixed, SeedRange::Backlogs]
-            .map(SeedRange::first_seed)
             .into_iter()
+            .chain([SeedRange::Absences, SeedRange::FewPartitions])
+            .map(SeedRange::first_seed)
             .flat_map(|first| first..first + 5);
         for seed in (0..15).chain((100..200).step_by(5)).chain(late) {
             let plan = Plan::draw(seed, Shape::default());

@@ -149,7 +149,7 @@ impl Share {
     /// The recorded floor, if the share is further below it than chance explains. The cases of one run are often all judged or all
     /// excused, so the standard error is up to 50 points divided by the root of the runs. Four of these are allowed.
     pub fn missed_floor(&self, range: SeedRange) -> Option<u8> {
-        // No floors are recorded for the range of backlogs.
+        // No floors are recorded for the later ranges.
         let floor = *self.floors.get(range as usize)?;
         (self.percent() + 200.0 / (self.runs as f64).sqrt() < f64::from(floor)).then_some(floor)
     }

@@ -8,6 +8,7 @@
 //!
 //! A failed `assert!` of the code under test is caught and reported as a violation, with the plan.
 
+mod absences;
 mod atomic;
 mod bursts;
 mod cache;

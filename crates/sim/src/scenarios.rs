@@ -28,6 +28,7 @@ macro_rules! files {
 
 /// Use cases and the tour.
 pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
+    "aside-cut-off", "aside-dead-member", "aside-late-hint", "aside-lost-deletion", "aside-old-epoch", "aside-slow-repair",
     "backlog-all-disks-full", "backlog-cold-list", "backlog-cut-link", "backlog-due-jobs", "backlog-expired-lock",
     "backlog-far-datacenter", "backlog-finished-jobs", "backlog-full-and-dead", "backlog-idle-workers",
     "backlog-one-full-disk", "backlog-oversized", "backlog-parts", "backlog-parts-crashes", "backlog-parts-rivals",
@@ -48,7 +49,7 @@ pub const NAMED: &[Scenario] = &files!("../scenarios/", false:
     "rot-repaired", "rwn-grid", "secondary-promotes", "serial-backups", "serial-batch-twice", "serial-below-a-seal",
     "serial-clocks-set-back", "serial-failure-twice", "serial-flush", "serial-late-acknowledgement", "serial-pages",
     "serial-rivals", "serial-stale-runner", "session-after-purge", "session-at-one",
-    "sloppy-then-permanent", "snapshot-plus-log", "stale-own-version", "three-of-four",
+    "sloppy-ends-without-a-stand-in", "sloppy-then-permanent", "snapshot-plus-log", "stale-own-version", "three-of-four",
     "tombstone-not-revived", "truncation-in-a-cut", "truncation-under-changes",
     "update-invalid", "update-nonreplica-failed", "update-one-failed",
     "update-replicates", "update-stabilised", "update-two-failed", "wal-replay",
@@ -90,6 +91,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "ours-removed-node-starts-empty", "ours-request-outwaits-a-slow-start", "ours-rotten-runs-erase-an-epoch",
     "ours-repair-waits-after-congestion", "ours-shards-share-a-slow-disk", "ours-snapshot-before-the-flush-is-logged",
     "ours-stand-in-below-a-seal", "ours-tombstone-repaired-below-a-seal", "ours-truncation-after-a-faster-clock",
+    "ours-tombstone-purged-during-a-restore",
     "ours-whole-topologies-fill-a-link", "ours-write-overtaken-while-loading", "overload-and-retries", "pause-of-30-s",
     "proposer-dies-after-its-prepare", "redis-raft-21", "removed-node-comes-back", "removed-while-cut-off",
     "riak-amnesia-then-repair", "riak-bad-crc-blocks-writes", "riak-claim-same-node-twice",

@@ -5,7 +5,7 @@
 //! Random streams have names, so removing a step does not change the others.
 
 use crate::cluster::{ClusterSpec, KeyspaceSpec, Membership, Storage, Tuning};
-use crate::plan::Change::{Alter, Place};
+use crate::plan::Change::{Alter, Place, PurgeByMajority};
 use crate::plan::{Action, Burst, CacheClients, ClientRequest, Plan, SessionRequest, WatchAction, WatchSpec};
 
 /// The outcome of shrinking.
@@ -147,9 +147,10 @@ fn without_space(plan: &Plan, gone: usize) -> Plan {
         | Action::Watch { what: WatchAction::Start(WatchSpec { space, .. }), .. }
         | Action::Burst(Burst { space, .. })
         | Action::Cache(CacheClients { space, .. })
-        | Action::Change { what: Alter { space, .. } | Place { space, .. }, .. } => {
-            std::mem::replace(space, *space - usize::from(*space > gone)) != gone
-        }
+        | Action::Change {
+            what: Alter { space, .. } | Place { space, .. } | PurgeByMajority { space },
+            ..
+        } => std::mem::replace(space, *space - usize::from(*space > gone)) != gone,
         _ => true,
     });
     plan

@@ -11,7 +11,7 @@ use crate::plan::{Fault, SeedRange};
 pub fn names() -> impl Iterator<Item = &'static str> {
     [Fault::NAMES, COUNTERS, OF_DATACENTERS, OF_WATCHERS, OF_BURSTS, OF_REDIS, OF_CACHES, OF_SERIAL]
         .into_iter()
-        .chain([OF_JOBS, OF_LARGE_RUNS])
+        .chain([OF_JOBS, OF_LARGE_RUNS, OF_ABSENCES])
         .flatten()
         .copied()
         .chain(Point::all().map(Point::name))
@@ -23,8 +23,11 @@ pub fn names_in(range: SeedRange) -> impl Iterator<Item = &'static str> {
         let (of_bursts, of_serial) = (OF_BURSTS.contains(name), OF_SERIAL.contains(name));
         let is_slow_disk = *name == "disk slow";
         let of_backlogs = OF_JOBS.contains(name) || OF_LARGE_RUNS.contains(name);
+        let of_absences = OF_ABSENCES.contains(name);
         match range {
-            SeedRange::General => !of_bursts && !of_serial && !of_backlogs && !is_slow_disk,
+            SeedRange::General => !of_bursts && !of_serial && !of_backlogs && !of_absences && !is_slow_disk,
+            SeedRange::Absences => of_absences,
+            SeedRange::FewPartitions => false,
             SeedRange::Backlogs => of_backlogs,
             SeedRange::Bursts => of_bursts || is_slow_disk,
             SeedRange::Serial => of_serial,
@@ -73,6 +76,17 @@ pub const OF_JOBS: &[&str] = &[
 /// Counters of plans with large runs.
 pub const OF_LARGE_RUNS: &[&str] =
     &["serial_large_runs", "parts decided", "parts discarded", "parts continued by another runner"];
+
+/// Counters of plans in which a member is set aside.
+pub const OF_ABSENCES: &[&str] = &[
+    "member set aside",
+    "run with a purge by a majority",
+    "key purged by a majority",
+    "read of such a key checked",
+    "failure during a return",
+    "serial backup without a member checked",
+    "backup without a member restored",
+];
 
 /// Counters of plans with watchers.
 pub const OF_WATCHERS: &[&str] = &[

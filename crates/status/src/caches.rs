@@ -11,7 +11,7 @@ use crate::text::{age, bytes, count};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct CacheSummary {
-    /// The bytes of its keys and values.
+    /// The bytes of its keys and values, without the expired ones.
     pub bytes: u64,
     /// Its `cache_bytes_max`.
     pub bytes_max: u64,
@@ -34,8 +34,9 @@ impl ClusterStatus {
             statuses().filter_map(|status| CacheFigures::of(status, &keyspace.name)).collect();
         let held = statuses().flat_map(|status| &status.keyspaces).filter(|held| held.id == keyspace.id);
         let copies = CopiesReported::of(self, keyspace);
+        let expired_bytes = figures.iter().map(|it| it.expired_bytes).sum();
         Some(CacheSummary {
-            bytes: copies.once(held.map(|held| held.bytes).sum())?,
+            bytes: copies.once(held.map(|held| held.bytes).sum::<u64>().saturating_sub(expired_bytes))?,
             bytes_max,
             hits: figures.iter().map(|it| it.hits).sum(),
             misses: figures.iter().map(|it| it.misses).sum(),

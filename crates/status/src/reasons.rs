@@ -8,6 +8,7 @@
 
 mod members;
 mod memory;
+mod purges;
 mod security;
 pub(crate) mod storage;
 
@@ -92,7 +93,9 @@ pub struct Finding {
 impl Reason {
     /// All reasons.
     pub fn all() -> impl Iterator<Item = &'static Reason> {
-        [members::REASONS, storage::REASONS, memory::REASONS, security::REASONS].into_iter().flatten()
+        [members::REASONS, storage::REASONS, memory::REASONS, purges::REASONS, security::REASONS]
+            .into_iter()
+            .flatten()
     }
 
     /// A sentence for each case of this reason in `cluster`.

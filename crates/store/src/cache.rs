@@ -5,13 +5,18 @@
 //! nine tenths of the cache, so values that are read or written once, as in a scan, don't displace them. A value that is read
 //! soon after its eviction is protected at once. A write to a cold key [bypasses the cache](crate::unpublished).
 //!
+//! [Expired values](expired) are evicted first.
+//!
 //! Invariant: a value is evicted only when a published run has it.
 //!
 //! Source: Yang et al., FIFO Queues are All You Need for Cache Eviction (SOSP 2023): S3-FIFO, with its three queues as marks in
 //! the records.
 
+mod expired;
+
 use quorate_types::{KeyspaceId, Token, mutant};
 
+use self::expired::ExpiredSearch;
 use crate::bucket::HashedKey;
 use crate::disk::DiskRoom;
 use crate::held::{self, Held, Residency};
@@ -20,8 +25,6 @@ use crate::memory::Store;
 use crate::prefetch;
 use crate::slab::{Pool, Position};
 
-/// What a record takes in the table of its bucket, on average.
-const TABLE_BYTES: usize = 12;
 const READS_MAX: u8 = 3;
 const PROTECTED: u8 = 4;
 /// An epoch ends when half of the cache was evicted. They count from 1, in a circle.
@@ -57,7 +60,8 @@ impl Default for MemoryLimits {
 /// The memory of a store, and how well it serves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryUse {
-    /// What can't be evicted: keys and versions of cold records, tombstones, small values, siblings, votes.
+    /// What can't be evicted: keys and versions of cold records, tombstones, small values, siblings, votes, and the
+    /// tables of many keyspaces.
     pub index_bytes: usize,
     /// Records whose values can be evicted, now or after the next checkpoint.
     pub cache_bytes: usize,
@@ -91,6 +95,9 @@ pub(crate) struct Cache {
     is_stuck: bool,
     /// The epoch, less one, and the bytes evicted in it.
     epoch: (u8, usize),
+    search: ExpiredSearch,
+    /// The time of [`Store::set_time`].
+    pub wall_ms: u64,
 }
 
 /// The bytes that the hand has passed in this round, without changed records.
@@ -181,21 +188,21 @@ impl Store {
         bytes.saturating_mul(self.config().shards) > self.cache.disk_room.backlog_bytes_max
     }
 
-    /// How much memory the store uses. O(keyspaces).
+    /// How much memory the store uses. O(keyspaces that have changed since [`Store::evict`]).
     pub fn memory(&self) -> MemoryUse {
-        let Cache { hits, misses, evictions, .. } = self.cache;
-        let changes_bytes = self.changes.bytes();
-        let mut used = MemoryUse { changes_bytes, hits, misses, evictions, ..MemoryUse::default() };
-        for Keyspace { records, counts, .. } in self.keyspaces.values() {
-            let tables = (counts.totals.keys + counts.totals.tombstones) as usize * TABLE_BYTES;
-            used.index_bytes += records.bytes(Pool::Index) + tables;
-            used.saved_bytes += counts.saved_bytes;
-            used.cache_bytes += records.bytes(Pool::Cache);
+        let (Cache { hits, misses, evictions, .. }, usage) = (&self.cache, self.keyspaces.usage());
+        MemoryUse {
+            index_bytes: (usage.index_bytes + usage.counted_overhead_bytes()) as usize,
+            cache_bytes: usage.cache_bytes as usize,
+            saved_bytes: usage.saved_bytes as usize,
+            changes_bytes: self.changes.bytes(),
+            hits: *hits,
+            misses: *misses,
+            evictions: *evictions,
         }
-        used
     }
 
-    /// Whether the index has reached its limit, so that the caller should refuse new keys. O(keyspaces).
+    /// Whether the index has reached its limit, so that the caller should refuse new keys.
     pub fn is_full(&self) -> bool {
         self.memory().index_bytes >= self.cache.limits.index_bytes_max
     }
@@ -212,19 +219,25 @@ impl Store {
     ///
     /// Only a store of [`open_lazily`](crate::disk::open_lazily) evicts.
     pub fn evict(&mut self, records_max: usize) -> bool {
+        // The owner calls this in every tick, which keeps the sums over all keyspaces cheap.
+        self.keyspaces.settle();
         if !self.changes.is_recording() {
             return false;
         }
         let MemoryUse { index_bytes, cache_bytes, changes_bytes, .. } = self.memory();
         let mut excess =
             (index_bytes + cache_bytes + changes_bytes).saturating_sub(self.cache.limits.bytes_max);
+        if excess > 0 && self.evict_expired(&mut excess, records_max) {
+            return true;
+        }
         let (cache, mut published, mut key) = (&mut self.cache, self.runs.checkpoint(), Vec::new());
         mutant!(ChangedRecordEvicted => published = u64::MAX);
         for _ in 0..records_max {
             if excess == 0 || cache.is_stuck {
+                cache.search.end();
                 return false;
             }
-            let Some((&id, keyspace)) = self.keyspaces.range_mut(KeyspaceId(cache.hand.0)..).next() else {
+            let Some((id, keyspace)) = self.keyspaces.first_from(KeyspaceId(cache.hand.0)) else {
                 cache.end_round();
                 continue;
             };

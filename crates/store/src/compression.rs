@@ -117,18 +117,16 @@ impl Store {
         for &id in keyspaces {
             self.keyspace(id);
         }
-        for (id, Keyspace { compressor, .. }) in &mut self.keyspaces {
-            let is_on = keyspaces.contains(id);
-            if compressor.is_on != is_on {
-                (compressor.is_on, compressor.unconverted) = (is_on, Some((0, None)));
-            }
+        let is_switched = |id, keyspace: &Keyspace| keyspace.compressor.is_on != keyspaces.contains(&id);
+        for Keyspace { compressor, .. } in self.keyspaces.those_mut(is_switched) {
+            (compressor.is_on, compressor.unconverted) = (!compressor.is_on, Some((0, None)));
         }
     }
 
     /// Compresses or decompresses a few values after [`Store::set_compressed`]. Returns whether more may be left.
     pub fn convert_values(&mut self) -> bool {
         let mut spent = 0;
-        for keyspace in self.keyspaces.values_mut() {
+        for keyspace in self.keyspaces.those_mut(|_, keyspace| keyspace.compressor.unconverted.is_some()) {
             while let Some(cost) = keyspace.convert_next_values() {
                 // A converted value moves, possibly behind the hand of the cache.
                 self.cache.wake();

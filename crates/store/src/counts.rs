@@ -3,7 +3,7 @@
 use quorate_types::RecordRef;
 use quorate_types::limits::{SMALL_VALUE_BYTES_MAX, VALUE_BYTES_DEFAULT};
 
-use crate::expiries::Expiries;
+use crate::expiries::{Amount, Expiries};
 use crate::held::Held;
 
 /// Counts over the records of one keyspace.
@@ -49,7 +49,7 @@ impl Counts {
         self.unevictable_bytes += (key.len() + held.unevictable_bytes()) as u64;
         if expires(record) {
             self.expiring += 1;
-            self.expiries.add(record.expiry);
+            self.expiries.add(record.expiry, amount(key, held));
         }
     }
 
@@ -66,7 +66,7 @@ impl Counts {
         self.unevictable_bytes -= (key.len() + held.unevictable_bytes()) as u64;
         if expires(record) {
             self.expiring -= 1;
-            self.expiries.subtract(record.expiry);
+            self.expiries.subtract(record.expiry, amount(key, held));
         }
     }
 
@@ -82,14 +82,28 @@ impl Counts {
             self.subtract(key, old);
             self.add(key, new);
         } else if after.at_ms.is_some() {
-            self.expiries.subtract(before);
-            self.expiries.add(after);
+            self.expiries.subtract(before, amount(key, old));
+            self.expiries.add(after, amount(key, new));
+        }
+    }
+
+    /// Counts `new` in place of `old`, which is the same record with its value in another form.
+    pub fn convert(&mut self, key: &[u8], old: Held<'_>, new: Held<'_>) {
+        self.saved_bytes = self.saved_bytes + new.saved_bytes() - old.saved_bytes();
+        if expires(old.record) {
+            self.expiries.add(new.expiry(), amount(key, new));
+            self.expiries.subtract(old.expiry(), amount(key, old));
         }
     }
 
     fn count(&mut self, record: RecordRef<'_>) -> &mut u64 {
         if record.is_deleted() { &mut self.totals.tombstones } else { &mut self.totals.keys }
     }
+}
+
+fn amount(key: &[u8], held: Held<'_>) -> Amount {
+    let cached_bytes = held.record.value.filter(|_| held.is_cached()).map_or(0, <[u8]>::len) as u64;
+    Amount { values: 1, bytes: (key.len() + held.value_bytes()) as u64, cached_bytes }
 }
 
 fn expires(record: RecordRef<'_>) -> bool {

@@ -21,6 +21,7 @@
 //! - a first start makes identity, log, manifest in this order, and a start that finds the first of them goes on; a
 //!   log with records, or a checkpoint, without a manifest is a loss, never a first start.
 
+mod bucket_reader;
 mod catalog;
 mod checkpoints;
 mod envelope;
@@ -38,8 +39,12 @@ mod scrub;
 pub mod snapshot;
 mod space;
 mod starts;
+mod stored;
+mod survivors;
 mod topology;
+mod waste;
 
+pub(crate) use bucket_reader::{BucketReader, Reading};
 pub use catalog::{Catalog, KeyspaceSummary, RunFile, runs_dir};
 pub use checkpoints::Checkpoints;
 pub use identity::Identity;
@@ -53,11 +58,12 @@ pub use recovery::{OpenOptions, Opened, RecoveryReport, open_lazily, wal_dir};
 pub use reserve::{RESERVE_BYTES, Reserve};
 pub(crate) use run::Contents;
 pub use run::{RunDamage, RunOptions, verify_run};
+pub use runs::Runs;
 pub(crate) use runs::ValueReader;
-pub use runs::{Runs, for_each_record};
 pub use scrub::Scrub;
 pub use space::{DiskRoom, DiskSpace, SpaceLevel, SpaceLimits};
 pub(crate) use starts::Starts;
+pub use stored::for_each_record;
 pub use topology::{FirstTopology, new_disk_id, publish_topology, read_topology, topology_path};
 
 use std::io::ErrorKind;

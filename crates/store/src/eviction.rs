@@ -2,20 +2,26 @@
 
 use quorate_types::{KeyspaceId, Merge, Timestamp, TruncationMark};
 
+use crate::held::Held;
 use crate::memory::Store;
 use crate::usage::index_bytes;
+
+/// A sample without expired values looks at no more records than this for each one that it wants.
+const VISITS_MAX: usize = 16;
 
 /// The size of a keyspace in one store, and what was evicted from it since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CacheUsage {
-    /// Bytes of keys and values.
+    /// Bytes of keys and values that have not expired.
     pub bytes: u64,
+    /// Bytes of the expired ones, as of [`Store::set_time`].
+    pub expired_bytes: u64,
     /// Its part of [`Store::index_bytes_needed`].
     pub index_bytes: u64,
     /// The values that were evicted.
     pub evicted_keys: u64,
-    /// The part of `bytes` that evictions have freed.
+    /// The bytes of keys and values that evictions have freed.
     pub evicted_bytes: u64,
     /// Whether records that its mark hides may be left. Until they are freed, the sizes are wrong.
     pub is_sweeping: bool,
@@ -43,7 +49,8 @@ impl Store {
     #[doc(hidden)]
     pub fn cache_usage(&self, keyspace: KeyspaceId) -> CacheUsage {
         self.keyspaces.get(&keyspace).map_or_else(CacheUsage::default, |it| CacheUsage {
-            bytes: it.counts.totals.bytes,
+            bytes: it.counts.totals.bytes - it.counts.expiries.passed().bytes,
+            expired_bytes: it.counts.expiries.passed().bytes,
             index_bytes: index_bytes(&it.counts),
             evicted_keys: it.evicted.keys,
             evicted_bytes: it.evicted.bytes,
@@ -54,16 +61,35 @@ impl Store {
     /// Up to `records_max` visible records. They are taken in the order of their hashes, which does not depend on their age.
     #[doc(hidden)]
     pub fn sample(&self, keyspace: KeyspaceId, records_max: usize) -> Vec<SampledRecord> {
-        let Some(keyspace) = self.keyspaces.get(&keyspace) else { return Vec::new() };
-        let stored = keyspace.buckets.iter().flat_map(|bucket| bucket.visible(&keyspace.records, None));
-        // The limit comes first, because a search for visible records could pass over all that a truncation has hidden.
-        let visible =
-            stored.take(records_max).filter_map(|(key, held)| Some((key, held.over(keyspace.mark)?)));
-        visible
-            .map(|(key, held)| SampledRecord {
-                written: if held.is_tombstone() { held.newest() } else { held.version() }.timestamp,
-                bytes: (key.len() + held.value_bytes()) as u64,
-            })
-            .collect()
+        self.first_visible(keyspace, records_max).map(sampled).collect()
+    }
+
+    /// As [`Store::sample`], without the values that have expired.
+    #[doc(hidden)]
+    pub fn sample_unexpired(&self, keyspace: KeyspaceId, records_max: usize) -> Vec<SampledRecord> {
+        let visible = self.first_visible(keyspace, records_max * VISITS_MAX);
+        let unexpired =
+            visible.filter(|(_, held)| held.expiry().at_ms.is_none_or(|at| at > self.cache.wall_ms));
+        unexpired.take(records_max).map(sampled).collect()
+    }
+
+    /// The visible ones among the first `records_max` records. A search for so many visible ones could pass over all that a
+    /// truncation has hidden.
+    fn first_visible(
+        &self,
+        keyspace: KeyspaceId,
+        records_max: usize,
+    ) -> impl Iterator<Item = (&[u8], Held<'_>)> {
+        self.keyspaces.get(&keyspace).into_iter().flat_map(move |keyspace| {
+            let stored = keyspace.buckets.iter().flat_map(|bucket| bucket.visible(&keyspace.records, None));
+            stored.take(records_max).filter_map(|(key, held)| Some((key, held.over(keyspace.mark)?)))
+        })
+    }
+}
+
+fn sampled((key, held): (&[u8], Held<'_>)) -> SampledRecord {
+    SampledRecord {
+        written: if held.is_tombstone() { held.newest() } else { held.version() }.timestamp,
+        bytes: (key.len() + held.value_bytes()) as u64,
     }
 }

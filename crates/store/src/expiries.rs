@@ -4,6 +4,7 @@
 //! So a keyspace has at most a few thousand future entries, however many values it has.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included};
 
 use quorate_types::Expiry;
 
@@ -12,29 +13,85 @@ const STEP_BITS_MIN: u32 = 10;
 /// A step is at most 2^-6 of the time to live.
 const PRECISION_BITS: u32 = 6;
 
-/// The number of values for each rounded expiry time.
+/// Some values with their sizes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Amount {
+    pub values: u64,
+    /// The bytes of their keys and values.
+    pub bytes: u64,
+    /// The memory of those values that are cached.
+    pub cached_bytes: u64,
+}
+
+impl Amount {
+    fn plus(self, other: &Amount) -> Amount {
+        Amount {
+            values: self.values + other.values,
+            bytes: self.bytes + other.bytes,
+            cached_bytes: self.cached_bytes + other.cached_bytes,
+        }
+    }
+
+    fn minus(self, other: &Amount) -> Amount {
+        Amount {
+            values: self.values - other.values,
+            bytes: self.bytes - other.bytes,
+            cached_bytes: self.cached_bytes - other.cached_bytes,
+        }
+    }
+}
+
+/// The values of each rounded expiry time.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Expiries(BTreeMap<u64, u64>);
+pub(crate) struct Expiries {
+    by_moment: BTreeMap<u64, Amount>,
+    /// The sum of the moments up to `passed_ms`. While nothing is purged, there is one more of them in every second.
+    passed: Amount,
+    passed_ms: u64,
+}
 
 impl Expiries {
-    pub fn add(&mut self, expiry: Expiry) {
-        if let Some(moment) = moment(expiry) {
-            *self.0.entry(moment).or_default() += 1;
-        }
-    }
-
-    pub fn subtract(&mut self, expiry: Expiry) {
+    pub fn add(&mut self, expiry: Expiry, amount: Amount) {
         let Some(moment) = moment(expiry) else { return };
-        let count = self.0.get_mut(&moment).expect("what is subtracted was added");
-        *count -= 1;
-        if *count == 0 {
-            self.0.remove(&moment);
+        let sum = self.by_moment.entry(moment).or_default();
+        *sum = sum.plus(&amount);
+        if moment <= self.passed_ms {
+            self.passed = self.passed.plus(&amount);
         }
     }
 
-    /// Values that have expired at `wall_ms`, except those of the last step.
+    pub fn subtract(&mut self, expiry: Expiry, amount: Amount) {
+        let Some(moment) = moment(expiry) else { return };
+        let sum = self.by_moment.get_mut(&moment).expect("what is subtracted was added");
+        *sum = sum.minus(&amount);
+        if sum.values == 0 {
+            assert_eq!(*sum, Amount::default(), "a value is subtracted in another form than it was added");
+            self.by_moment.remove(&moment);
+        }
+        if moment <= self.passed_ms {
+            self.passed = self.passed.minus(&amount);
+        }
+    }
+
+    /// Values that have expired at `wall_ms`, except those of the last step. O(moments since [`Expiries::pass_to`]).
     pub fn expired(&self, wall_ms: u64) -> u64 {
-        self.0.range(..=wall_ms).map(|(_, count)| count).sum()
+        self.at(wall_ms).values
+    }
+
+    /// Sets the time of [`Expiries::passed`]. It may go back.
+    pub fn pass_to(&mut self, wall_ms: u64) {
+        (self.passed, self.passed_ms) = (self.at(wall_ms), wall_ms);
+    }
+
+    /// What had expired at the last [`Expiries::pass_to`].
+    pub fn passed(&self) -> Amount {
+        self.passed
+    }
+
+    fn at(&self, wall_ms: u64) -> Amount {
+        let times = (Excluded(wall_ms.min(self.passed_ms)), Included(wall_ms.max(self.passed_ms)));
+        let between = self.by_moment.range(times).map(|(_, amount)| amount);
+        between.fold(self.passed, if wall_ms >= self.passed_ms { Amount::plus } else { Amount::minus })
     }
 }
 
@@ -52,6 +109,8 @@ mod tests {
 
     use super::*;
 
+    const ONE: Amount = Amount { values: 1, bytes: 10, cached_bytes: 7 };
+
     fn expiry(written_ms: u64, at_ms: u64) -> Expiry {
         let version = Version::new(Timestamp::from_parts(written_ms, 0), NodeId(1));
         Expiry { version, at_ms: Some(at_ms) }
@@ -62,11 +121,11 @@ mod tests {
         for ttl_ms in [0, 1, 500, 60_000, 86_400_000, 31_536_000_000] {
             let end = 1_700_000_000_123 + ttl_ms;
             let mut expiries = Expiries::default();
-            expiries.add(expiry(1_700_000_000_123, end));
+            expiries.add(expiry(1_700_000_000_123, end), ONE);
             assert_eq!(expiries.expired(end - 1), 0, "{ttl_ms}");
             assert_eq!(expiries.expired(end + (ttl_ms / 32).max(1_024)), 1, "{ttl_ms}");
-            expiries.subtract(expiry(1_700_000_000_123, end));
-            assert!(expiries.0.is_empty());
+            expiries.subtract(expiry(1_700_000_000_123, end), ONE);
+            assert!(expiries.by_moment.is_empty());
         }
     }
 
@@ -75,16 +134,29 @@ mod tests {
         let year_ms = 31_536_000_000;
         let mut expiries = Expiries::default();
         for i in 0..1_000_000u64 {
-            expiries.add(expiry(year_ms, year_ms + i * (year_ms / 1_000_000)));
+            expiries.add(expiry(year_ms, year_ms + i * (year_ms / 1_000_000)), ONE);
         }
-        assert!(expiries.0.len() < 2_000, "{}", expiries.0.len());
+        assert!(expiries.by_moment.len() < 2_000, "{}", expiries.by_moment.len());
         assert_eq!(expiries.expired(u64::MAX), 1_000_000);
+    }
+
+    #[test]
+    fn the_sum_of_the_past_follows_late_changes_and_a_clock_that_goes_back() {
+        let mut expiries = Expiries::default();
+        expiries.add(expiry(0, 1_024), ONE);
+        expiries.add(expiry(0, 4_096), ONE);
+        expiries.pass_to(5_000);
+        expiries.add(expiry(0, 2_048), ONE);
+        expiries.subtract(expiry(0, 1_024), ONE);
+        assert_eq!(expiries.passed(), Amount { values: 2, bytes: 20, cached_bytes: 14 });
+        expiries.pass_to(2_048);
+        assert_eq!((expiries.passed(), expiries.expired(2_047), expiries.expired(4_096)), (ONE, 0, 2));
     }
 
     #[test]
     fn an_end_that_no_clock_reaches_is_no_overflow() {
         let mut expiries = Expiries::default();
-        expiries.add(expiry(0, u64::MAX));
+        expiries.add(expiry(0, u64::MAX), ONE);
         assert_eq!((expiries.expired(u64::MAX - 1), expiries.expired(u64::MAX)), (0, 1));
     }
 }

@@ -21,10 +21,10 @@ use quorate_types::{BucketId, KeyspaceId, PageStart, PartitionId, Record, Token,
 use crate::bucket::HashedKey;
 use crate::cache::Heat;
 use crate::damage::LostValue;
-use crate::disk::{Contents, Runs, ValueReader};
+use crate::disk::{Runs, ValueReader};
 use crate::error::DiskError;
 use crate::held::{self, Held, Residency};
-use crate::loading::Loaded;
+use crate::loading::{Loaded, PartitionReader};
 use crate::memory::{Access, Page, Store, Ticket};
 use crate::order::Bounds;
 
@@ -89,16 +89,9 @@ pub(crate) enum Purpose {
 #[derive(Clone, Debug)]
 pub(crate) enum Job {
     /// Reads values of one bucket, in (token, key) order.
-    Values {
-        bucket: BucketId,
-        wanted: Vec<Wanted>,
-        purpose: Purpose,
-    },
-    Partition {
-        partition: PartitionId,
-        keyspaces: Vec<KeyspaceId>,
-        contents: Contents,
-    },
+    Values { bucket: BucketId, wanted: Vec<Wanted>, purpose: Purpose },
+    /// Reads the next part of a partition.
+    Partition(Box<PartitionReader>),
 }
 
 /// A read from disk that a store waits for.
@@ -146,9 +139,7 @@ impl Fetch {
                 });
                 Outcome::Values(FetchedValues { bucket, values: values.collect(), purpose })
             }
-            Job::Partition { partition, keyspaces, contents } => {
-                Outcome::Partition(Loaded::read(&runs, partition, &keyspaces, contents))
-            }
+            Job::Partition(reader) => Outcome::Partition(reader.read()),
         };
         Fetched { ticket, bytes, result }
     }
@@ -314,11 +305,13 @@ impl Store {
         limit: usize,
         bytes_max: usize,
     ) -> Access<Result<Page, LostValue>> {
-        self.get_page_with_prefix(bucket, start, &[], limit, bytes_max)
+        self.get_page_of_scan(bucket, start, &[], limit, bytes_max)
     }
 
-    /// [`Store::get_page`] of the keys that begin with `prefix`. The values of other keys are not read.
-    pub fn get_page_with_prefix(
+    /// [`Store::get_page`] of the keys that begin with `prefix`. The values of other keys are not read. If thousands of them
+    /// come first, the page has only a tombstone with the next of these keys, after which the scan continues.
+    #[doc(hidden)]
+    pub fn get_page_of_scan(
         &mut self,
         BucketId { keyspace, partition }: BucketId,
         start: PageStart<&[u8]>,
@@ -381,7 +374,7 @@ impl Store {
         self.release_fetched();
         self.fetches.in_flight_bytes -= fetched.bytes;
         match fetched.result {
-            Outcome::Partition(Ok(loaded)) => self.on_loaded(&loaded),
+            Outcome::Partition(Ok(loaded)) => self.on_loaded(loaded),
             Outcome::Partition(Err(_)) => {}
             Outcome::Values(values) => {
                 let (bucket, purpose) = (values.bucket, values.purpose);

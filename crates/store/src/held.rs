@@ -231,10 +231,10 @@ impl<'a> Held<'a> {
         if self.is_cached() { Pool::Cache } else { Pool::Index }
     }
 
-    /// Stores it in `slab`; the slot's note is its cell of the timing wheel.
+    /// Stores it in `slab`; the slot's note is that of a new record.
     pub(crate) fn insert(self, slab: &mut Slab, key: &[u8]) -> Slot {
         let mut slot = slab.insert(self.pool(), self.len(key), |out| self.write(out, key));
-        slot.set_note(due::cell_of(self.record));
+        slot.set_note(due::note_of(self.record));
         slot
     }
 }

@@ -9,8 +9,11 @@
 //! - a restart may raise the numbers of records and horizons, but it never lowers one to that of a published checkpoint;
 //! - each removal of a record writes the bucket's marks, so the checkpoint of that entry is the horizon after a restart.
 
-use quorate_types::{BucketId, Timestamp, mutant};
+use std::collections::BTreeMap;
 
+use quorate_types::{BucketId, PartitionId, Timestamp, Token, mutant};
+
+use crate::due::Notes;
 use crate::held::Held;
 use crate::keyspace::Keyspace;
 use crate::memory::Store;
@@ -18,18 +21,18 @@ use crate::memory::Store;
 /// In a store without checkpoints, all changes count as those of this one, which is never published.
 const FIRST_CHECKPOINT: u64 = 1;
 
-/// The horizon of each bucket of a keyspace. It takes no memory until a record is removed.
+/// The horizon of each bucket of a keyspace. Only a bucket from which a record was removed takes memory.
 #[derive(Debug, Default)]
-pub(crate) struct Horizons(Vec<u64>);
+pub(crate) struct Horizons(BTreeMap<usize, u64>);
 
 impl Horizons {
     pub fn raise(&mut self, bucket: usize, checkpoint: u64) {
-        self.0.resize(self.0.len().max(bucket + 1), 0);
-        self.0[bucket] = self.0[bucket].max(checkpoint).max(FIRST_CHECKPOINT);
+        let horizon = self.0.entry(bucket).or_insert(FIRST_CHECKPOINT);
+        *horizon = checkpoint.max(*horizon);
     }
 
     fn of(&self, bucket: usize) -> u64 {
-        self.0.get(bucket).copied().unwrap_or(0)
+        self.0.get(&bucket).copied().unwrap_or(0)
     }
 }
 
@@ -37,6 +40,7 @@ impl Horizons {
 #[derive(Clone, Copy)]
 pub struct History<'a> {
     keyspace: &'a Keyspace,
+    partition: PartitionId,
     bucket: usize,
 }
 
@@ -52,19 +56,39 @@ impl<'a> History<'a> {
     }
 
     /// Calls `found` with the records that changed after `checkpoint`, in no order. Returns how many records it examined, which
-    /// is none if the bucket is unchanged. It reads no value.
-    pub fn changes_after(self, checkpoint: u64, mut found: impl FnMut(&'a [u8], Held<'a>)) -> usize {
-        if checkpoint > 0 && self.keyspace.last_change_in(self.bucket) <= checkpoint {
-            return 0;
+    /// are those of the slices that have changed. It reads no value.
+    pub fn changes_after(self, checkpoint: u64, found: impl FnMut(&'a [u8], Held<'a>)) -> usize {
+        self.changes_from(self.partition.first_token(), checkpoint, usize::MAX, found).0
+    }
+
+    /// The same from the slice of the token `from` on, until `records_max` were examined. Also returns the token at which the rest of the
+    /// bucket begins, if any is left.
+    #[doc(hidden)]
+    pub fn changes_from(
+        self,
+        from: Token,
+        checkpoint: u64,
+        records_max: usize,
+        mut found: impl FnMut(&'a [u8], Held<'a>),
+    ) -> (usize, Option<Token>) {
+        let (keyspace, mut examined) = (self.keyspace, 0);
+        let has_changes = |last_change: u64| checkpoint == 0 || last_change > checkpoint;
+        if !has_changes(keyspace.last_change_in(self.bucket)) {
+            return (0, None);
         }
-        let (bucket, records) = (&self.keyspace.buckets[self.bucket], &self.keyspace.records);
-        bucket.touch_keys(records);
-        for (key, held) in bucket.visible(records, self.keyspace.mark) {
-            if held.has_changed_after(checkpoint) {
-                found(key, held);
+        let slices = keyspace.buckets[self.bucket].slices.starting_at(from);
+        for (tokens, slice) in slices.filter(|(_, slice)| has_changes(slice.summary.checkpoint)) {
+            if examined >= records_max.max(1) {
+                return (examined, Some(*tokens.start()));
+            }
+            examined += slice.summary.len as usize;
+            for (key, held) in keyspace.read_slice(slice, Notes::ALL) {
+                if held.has_changed_after(checkpoint) {
+                    found(key, held);
+                }
             }
         }
-        bucket.len()
+        (examined, None)
     }
 }
 
@@ -78,7 +102,7 @@ impl Held<'_> {
 impl Store {
     /// The history of a loaded bucket; `None` if its keyspace was never used.
     pub fn history(&self, BucketId { keyspace, partition }: BucketId) -> Option<History<'_>> {
-        Some(History { keyspace: self.keyspaces.get(&keyspace)?, bucket: self.slot(partition) })
+        Some(History { keyspace: self.keyspaces.get(&keyspace)?, partition, bucket: self.slot(partition) })
     }
 
     /// The last checkpoint that is known to be durable. A crash may cause later numbers to be used again.

@@ -2,32 +2,35 @@
 //!
 //! Invariants:
 //! - once a mark is set, a key reads as the merge of its record with the mark's tombstone;
-//! - a bucket is *swept* when nothing that the mark hides is left in it;
-//! - a truncation resets the counts, and the records that it leaves are counted again when their bucket is swept. After an
-//!   eviction the buckets stay *counted*, with what the mark hides;
-//! - a record is merged only into a counted bucket. It has passed the mark, so it replaces any part that the mark hides.
+//! - a slice of a bucket is *swept* when nothing that the mark hides is left in it;
+//! - a truncation resets the counts, and the records that it leaves are counted again when their slice is swept. After an
+//!   eviction the slices stay *counted*, with what the mark hides;
+//! - a record is merged only into a counted slice. It has passed the mark, so it replaces any part that the mark hides.
+
+mod buckets;
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 
 use quorate_types::{
     KeyspaceId, Merge, PARTITIONS, PartitionId, Record, RecordRef, Timestamp, Token, TruncationMark, mutant,
 };
 
-use crate::bucket::{Bucket, Counted, HashedKey, Shared};
+use self::buckets::{Buckets, filter_bit};
+use crate::bucket::{Bucket, Counted, HashedKey, Shared, Slicing};
 use crate::changes::Changes;
 use crate::compression::Compressor;
 use crate::counts::{Counts, Totals};
 use crate::held::{self, Held, Residency, ValueNeeded};
 use crate::history::Horizons;
 use crate::memory::StoreConfig;
-use crate::order::Orders;
 use crate::prefetch;
 use crate::slab::{Slab, Slot};
 
 pub(crate) struct Keyspace {
     id: KeyspaceId,
     pub config: StoreConfig,
-    pub buckets: Box<[Bucket]>,
+    pub buckets: Buckets,
     pub records: Slab,
     pub counts: Counts,
     pub mark: Option<TruncationMark>,
@@ -37,63 +40,38 @@ pub(crate) struct Keyspace {
     pub evicted: Totals,
     /// The newest stamp that was ever merged into it, its marks included.
     pub newest: Timestamp,
-    latest_by_bucket: Box<[Latest]>,
     pub horizons: Horizons,
     /// The latest seal of any bucket.
     pub sealed: Timestamp,
-    /// For each bucket, the [`filter_bit`] of each of its keys and of some former ones. Unlike the buckets, it stays in the
-    /// processor's cache.
-    filter: Box<[u8]>,
     /// The buckets before this one are swept.
     swept: usize,
-    pub orders: Orders,
+    pub slicing: Arc<Slicing>,
     pub compressor: Compressor,
     /// False from its first vote on. Its digests are then computed on demand.
     pub keeps_digests: bool,
-}
-
-/// What each write notes about its bucket. The fields are together so that it touches only one cache line.
-#[derive(Clone, Copy, Default)]
-struct Latest {
-    /// The newest stamp that the bucket ever had.
-    stamp: Timestamp,
-    /// No record of the bucket has changed after this checkpoint.
-    checkpoint: u64,
-}
-
-impl Latest {
-    #[inline]
-    fn raise_to(&mut self, held: Held<'_>) {
-        self.stamp = self.stamp.max(held.newest().timestamp);
-        self.checkpoint = self.checkpoint.max(held.checkpoint);
-    }
-}
-
-fn filter_bit(token: Token) -> u8 {
-    1 << (token.0 % 8)
+    /// Whether it is missing from the store's sums over all keyspaces.
+    pub has_changed: bool,
 }
 
 impl Keyspace {
-    pub fn new(id: KeyspaceId, config: StoreConfig) -> Keyspace {
-        let buckets = PARTITIONS.div_ceil(config.shards);
+    pub fn new(id: KeyspaceId, config: StoreConfig, slicing: Arc<Slicing>) -> Keyspace {
         Keyspace {
             id,
             config,
-            buckets: (0..buckets).map(|_| Bucket::default()).collect(),
+            buckets: Buckets::new(PARTITIONS.div_ceil(config.shards)),
             records: Slab::default(),
             counts: Counts::default(),
             mark: None,
             counted_from: None,
             evicted: Totals::default(),
             newest: Timestamp(0),
-            latest_by_bucket: vec![Latest::default(); buckets].into(),
             horizons: Horizons::default(),
             sealed: Timestamp(0),
-            filter: vec![0; buckets].into(),
             swept: 0,
-            orders: Orders::default(),
+            slicing,
             compressor: Compressor::default(),
             keeps_digests: true,
+            has_changed: true,
         }
     }
 
@@ -106,18 +84,18 @@ impl Keyspace {
         changes: &mut Changes,
     ) -> Result<Merge, ValueNeeded> {
         self.newest = self.newest.max(incoming.newest().timestamp);
-        self.latest_by_bucket[bucket].raise_to(incoming);
+        self.buckets.latest_mut(bucket).raise_to(incoming);
         if let Some(mark) = self.mark {
             let Some(left) = mark.over(incoming.record) else { return Ok(Merge::Unchanged) };
             if let Some(newer) = mark.over_siblings(left) {
                 return self.apply(bucket, hashed, Held { record: newer.view(), ..incoming }, changes);
             }
             incoming.record = left;
-            if !self.is_counted(bucket) {
-                self.sweep_bucket(bucket);
+            if !self.is_counted(bucket, hashed.token) {
+                self.sweep_slice(bucket, hashed.token, mark);
             }
         }
-        self.filter[bucket] |= filter_bit(hashed.token);
+        *self.buckets.filter_mut(bucket) |= filter_bit(hashed.token);
         let (bucket, mut shared) = self.split(bucket);
         let (merge, unused) = bucket.apply(hashed, incoming, &mut shared, changes)?;
         if let Some(slot) = unused {
@@ -134,7 +112,7 @@ impl Keyspace {
     ) {
         let (at, mark) = (self.bucket_of(partition), self.mark);
         self.sweep_bucket(at);
-        let (mut filter, mut latest) = (0, self.latest_by_bucket[at]);
+        let (mut filter, mut latest) = (0, self.buckets.latest(at));
         let (bucket, mut shared) = self.split(at);
         bucket.reserve(records.size_hint().1.filter(|_| mark.is_none()).unwrap_or(0), &shared);
         for (hashed, held) in records {
@@ -145,20 +123,20 @@ impl Keyspace {
             filter |= filter_bit(hashed.token);
             latest.raise_to(Held { record, ..left });
         }
-        self.filter[at] |= filter;
+        *self.buckets.filter_mut(at) |= filter;
         self.newest = self.newest.max(latest.stamp);
-        self.latest_by_bucket[at] = latest;
+        *self.buckets.latest_mut(at) = latest;
     }
 
     /// No record of the `bucket`-th bucket is newer, and the mark is not either.
     #[inline]
     pub fn newest_in(&self, bucket: usize) -> Timestamp {
-        self.latest_by_bucket[bucket].stamp.max(self.mark.map_or(Timestamp(0), |mark| mark.0))
+        self.buckets.latest(bucket).stamp.max(self.mark.map_or(Timestamp(0), |mark| mark.0))
     }
 
     /// No record of the `bucket`-th bucket has changed after this checkpoint.
     pub fn last_change_in(&self, bucket: usize) -> u64 {
-        self.latest_by_bucket[bucket].checkpoint
+        self.buckets.latest(bucket).checkpoint
     }
 
     /// Removes a key's record.
@@ -181,8 +159,8 @@ impl Keyspace {
         let (from, stored) = self.buckets[bucket].find(hashed, &self.records)?;
         let (old, mut compressed) = (Held::unpack(stored).1, Vec::new());
         let new = self.compressor.stored(change(old)?, &mut compressed);
-        if self.is_counted(bucket) {
-            self.counts.saved_bytes = self.counts.saved_bytes + new.saved_bytes() - old.saved_bytes();
+        if self.is_counted(bucket, hashed.token) {
+            self.counts.convert(hashed.key, old, new);
         }
         let to = new.insert(&mut self.records, hashed.key);
         self.buckets[bucket].relocate(hashed.token, from, to);
@@ -192,14 +170,19 @@ impl Keyspace {
 
     /// False for most absent keys if the keyspace is small.
     pub fn may_contain(&self, bucket: usize, token: Token) -> bool {
-        self.filter[bucket] & filter_bit(token) != 0
+        self.buckets.filter(bucket) & filter_bit(token) != 0
     }
 
     /// Whether the `bucket`-th bucket has records or a seal. The filter spares most empty ones a cache miss.
     #[inline]
     pub fn is_in_use(&self, bucket: usize) -> bool {
-        (self.filter[bucket] != 0 && self.buckets[bucket].len() > 0)
+        (self.buckets.filter(bucket) != 0 && self.buckets[bucket].len() > 0)
             || (self.sealed > Timestamp(0) && self.buckets[bucket].sealed > Timestamp(0))
+    }
+
+    /// Whether no bucket has records or a seal.
+    pub fn is_unused(&self) -> bool {
+        self.buckets.allocated().iter().all(|bucket| bucket.len() == 0 && bucket.sealed == Timestamp(0))
     }
 
     /// The visible record of a key.
@@ -221,7 +204,7 @@ impl Keyspace {
         let (purged, mut shared) = self.split(bucket);
         let unused = purged.purge(through, &mut shared, changes);
         if purged.len() == 0 {
-            self.filter[bucket] = 0;
+            *self.buckets.filter_mut(bucket) = 0;
         }
         mutant!(watches::PurgeKeepsFloor => return self.free_all(unused));
         if let Some(last) = unused.iter().map(|slot| held::checkpoint_of(self.records.get(*slot))).max() {
@@ -232,6 +215,9 @@ impl Keyspace {
 
     /// Empties the `bucket`-th bucket; returns the number of its records.
     pub fn clear(&mut self, bucket: usize) -> usize {
+        if !self.buckets.is_allocated(bucket) {
+            return 0;
+        }
         self.sweep_bucket(bucket);
         let (bucket, mut shared) = self.split(bucket);
         let unused = bucket.clear(&mut shared);
@@ -253,14 +239,15 @@ impl Keyspace {
             return Merge::Unchanged;
         }
         self.mark = Some(mark);
+        self.buckets.sweep_unused(mark);
         self.newest = self.newest.max(mark.0);
         self.swept = 0;
         Merge::Changed
     }
 
     #[inline]
-    fn is_counted(&self, bucket: usize) -> bool {
-        self.buckets[bucket].swept >= self.counted_from
+    fn is_counted(&self, bucket: usize, token: Token) -> bool {
+        self.buckets[bucket].slices.of(token).swept >= self.counted_from
     }
 
     /// Frees hidden records in the next buckets, visiting about `records_max`.
@@ -268,8 +255,8 @@ impl Keyspace {
         let mut looked_at = 0;
         while self.is_sweeping() && looked_at < records_max {
             // An empty bucket has a cost, too.
-            looked_at += 1 + self.sweep_bucket(self.swept);
-            self.swept += 1;
+            looked_at += 1 + self.sweep_slices(self.swept, records_max - looked_at);
+            self.swept += usize::from(self.buckets[self.swept].slices.swept() == self.mark);
         }
     }
 
@@ -278,13 +265,29 @@ impl Keyspace {
         self.mark.is_some() && self.swept < self.buckets.len()
     }
 
-    /// Frees the hidden records of one bucket; returns the number visited.
-    pub fn sweep_bucket(&mut self, bucket: usize) -> usize {
-        let Some(mark) = self.mark.filter(|mark| self.buckets[bucket].swept != Some(*mark)) else { return 0 };
-        let (is_counted, before) = (self.is_counted(bucket), self.counts.totals);
+    /// Frees the hidden records of one bucket.
+    pub fn sweep_bucket(&mut self, bucket: usize) {
+        self.sweep_slices(bucket, usize::MAX);
+    }
+
+    /// Sweeps the next slices of a bucket, until it has visited `records_max`; returns the number visited.
+    fn sweep_slices(&mut self, bucket: usize, records_max: usize) -> usize {
+        let mut looked_at = 0;
+        while looked_at < records_max
+            && let Some(mark) = self.mark
+            && let Some(token) = self.buckets[bucket].slices.first_unswept(mark)
+        {
+            looked_at += self.sweep_slice(bucket, token, mark);
+        }
+        looked_at
+    }
+
+    fn sweep_slice(&mut self, bucket: usize, token: Token, mark: TruncationMark) -> usize {
+        let (is_counted, before) = (self.is_counted(bucket, token), self.counts.totals);
         let (bucket, mut shared) = self.split(bucket);
-        let looked_at = bucket.len();
-        let unused = bucket.sweep(mark, if is_counted { Counted::Yes } else { Counted::No }, &mut shared);
+        let looked_at = bucket.slices.of(token).summary.len as usize;
+        let unused =
+            bucket.sweep(token, mark, if is_counted { Counted::Yes } else { Counted::No }, &mut shared);
         self.free_all(unused);
         if is_counted {
             self.evicted.keys += before.keys - self.counts.totals.keys;
@@ -297,10 +300,10 @@ impl Keyspace {
         usize::from(partition.0) / self.config.shards
     }
 
-    fn split(&mut self, bucket: usize) -> (&mut Bucket, Shared<'_>) {
+    pub fn split(&mut self, bucket: usize) -> (&mut Bucket, Shared<'_>) {
         let (keyspace, seed, keeps_digests) = (self.id, self.config.hash_seed, self.keeps_digests);
-        let Keyspace { buckets, records, counts, compressor, .. } = self;
-        (&mut buckets[bucket], Shared { keyspace, records, counts, compressor, seed, keeps_digests })
+        let Keyspace { buckets, records, counts, compressor, slicing, .. } = self;
+        (&mut buckets[bucket], Shared { keyspace, records, counts, compressor, slicing, seed, keeps_digests })
     }
 
     /// Frees slots that no bucket refers to; returns their number.
@@ -327,10 +330,7 @@ impl Keyspace {
     /// The lookup of `token`. Prefetches what a write changes besides its bucket.
     #[inline]
     pub fn lookup_for_write(&self, token: Token) -> prefetch::Lookup<'_> {
-        let bucket = self.bucket_of(token.partition());
-        quorate_types::prefetch(&self.latest_by_bucket[bucket]);
-        quorate_types::prefetch(&self.filter[bucket]);
-        (&self.buckets[bucket], token, &self.records)
+        (self.buckets.for_write(self.bucket_of(token.partition())), token, &self.records)
     }
 
     /// Prefetches the table entries of the first `records`: those cache misses are most of the cost of moving or evicting them.

@@ -102,6 +102,7 @@ mod hint;
 pub mod hints;
 mod history;
 mod journal;
+mod keys;
 mod keyspace;
 mod loading;
 pub mod log;

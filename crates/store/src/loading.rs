@@ -6,26 +6,31 @@
 //! Invariants:
 //! - a partition's records, seal and digest are used only when it is loaded;
 //! - its entries of the log wait until then, and are replayed in their order;
+//! - few partitions are read at a time, each in parts, so that little is in memory twice and no insertion takes long;
 //! - what concerns a whole keyspace is known from the start: its truncation, its newest stamp and its latest seal.
 
+mod reader;
 mod waiting_log;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
-use quorate_types::{BucketId, KeyspaceId, PARTITIONS, PartitionId, RecordRef, Token, crash_point, mutant};
+use quorate_types::{KeyspaceId, PARTITIONS, PartitionId, RecordRef, Token, crash_point, mutant};
 
-use crate::bucket::HashedKey;
 use crate::counts::Totals;
 use crate::disk::{Contents, KeyspaceSummary, Runs};
-use crate::entry::{Entry, Kind};
-use crate::error::DiskError;
+use crate::entry::Kind;
 use crate::fetch::{Job, Unreadable};
 use crate::log::LogEntry;
 use crate::memory::{Access, Store, StoreConfig, Ticket};
+pub(crate) use reader::{Loaded, PartitionReader};
 use waiting_log::{Place, WaitingLog};
 
-/// Partitions that are read at a time without being asked for.
+/// Partitions that are read at a time. Under writes nearly all are requested at once.
+const READING_MAX: usize = 16;
+/// The same while none is requested.
 const BACKGROUND_MAX: usize = 4;
+/// Their indexes take at most this part of the memory for keys. It is small because they are measured while compressed.
+const READING_PART_MAX: u64 = 256;
 /// What a resident record takes beside key and value.
 const RECORD_BYTES: u64 = 40;
 
@@ -37,7 +42,11 @@ pub(crate) struct Loading {
     left: usize,
     /// No partition before this one is [`Phase::Waiting`].
     next: u16,
+    /// The partitions that are read before all others, in the order of their requests.
+    requested: VecDeque<PartitionId>,
+    /// How many partitions are being read, and the sum of their [`Unloaded::index_bytes`].
     reading: usize,
+    reading_bytes: u64,
     /// This shard's share of the counts at the last checkpoint.
     estimates: BTreeMap<KeyspaceId, Totals>,
     log: WaitingLog,
@@ -46,6 +55,8 @@ pub(crate) struct Loading {
 #[derive(Clone, Copy, Debug, Default)]
 struct Unloaded {
     phase: Phase,
+    /// The size of its indexes in the files. They are in memory while it is read.
+    index_bytes: u64,
     /// The last log entry that waits for this partition.
     last: Option<Place>,
     /// How many of its waiting log entries have been applied.
@@ -56,6 +67,8 @@ struct Unloaded {
 enum Phase {
     #[default]
     Waiting,
+    /// It is in [`Loading::requested`].
+    Requested,
     Reading,
     /// Its records are in memory; the first entry of the log may wait for a value.
     Replaying(Option<Ticket>),
@@ -71,6 +84,35 @@ impl Loading {
         self.unloaded.get_mut(usize::from(partition.0))?.as_mut()
     }
 
+    /// Chooses a partition whose read begins now. Only a single read may have indexes of more than `bytes_max`.
+    fn begin_next(&mut self, bytes_max: u64) -> Option<PartitionId> {
+        let partition = match self.requested.front() {
+            Some(&first) => (self.reading < READING_MAX).then_some(first)?,
+            None => (self.reading < BACKGROUND_MAX).then(|| self.first_waiting())??,
+        };
+        let unloaded = self.unloaded[usize::from(partition.0)].as_mut().expect("it waits to be read");
+        if self.reading > 0 && self.reading_bytes + unloaded.index_bytes > bytes_max {
+            return None;
+        }
+        unloaded.phase = Phase::Reading;
+        (self.reading, self.reading_bytes) = (self.reading + 1, self.reading_bytes + unloaded.index_bytes);
+        self.requested.pop_front();
+        Some(partition)
+    }
+
+    fn first_waiting(&mut self) -> Option<PartitionId> {
+        let is_waiting = |it: &Option<Unloaded>| it.is_some_and(|unloaded| unloaded.phase == Phase::Waiting);
+        self.next +=
+            self.unloaded[usize::from(self.next)..].iter().take_while(|it| !is_waiting(it)).count() as u16;
+        (usize::from(self.next) < PARTITIONS).then_some(PartitionId(self.next))
+    }
+
+    fn end_read(&mut self, partition: PartitionId) {
+        let unloaded = self.unloaded[usize::from(partition.0)].as_mut().expect("it was being read");
+        unloaded.phase = Phase::Replaying(None);
+        (self.reading, self.reading_bytes) = (self.reading - 1, self.reading_bytes - unloaded.index_bytes);
+    }
+
     pub fn partitions(&self) -> Vec<PartitionId> {
         PartitionId::all().take(self.unloaded.len()).filter(|partition| self.contains(*partition)).collect()
     }
@@ -80,63 +122,15 @@ impl Loading {
     }
 }
 
-/// The newest entries of a partition.
-#[derive(Clone, Debug)]
-pub(crate) struct Loaded {
-    partition: PartitionId,
-    buckets: Vec<LoadedBucket>,
-}
-
-#[derive(Clone, Debug)]
-struct LoadedBucket {
-    keyspace: KeyspaceId,
-    bytes: Vec<u8>,
-    /// Token and checkpoint of each entry in `bytes`.
-    places: Vec<(Token, u64)>,
-}
-
-impl Loaded {
-    pub fn read(
-        runs: &Runs,
-        partition: PartitionId,
-        keyspaces: &[KeyspaceId],
-        contents: Contents,
-    ) -> Result<Loaded, DiskError> {
-        let mut buckets = Vec::new();
-        for &keyspace in keyspaces {
-            let sections = runs.read_either(BucketId { keyspace, partition }, .., contents)?;
-            let mut entries = sections.newest()?;
-            entries.retain(|entry| entry.kind != Kind::Removed);
-            mutant!(TombstonesNotInCheckpoint => entries.retain(|entry| entry.held().is_none_or(|held| !held.is_tombstone())));
-            let mut bytes = Vec::with_capacity(entries.iter().map(|entry| entry.bytes.len()).sum());
-            for entry in &entries {
-                bytes.extend_from_slice(entry.bytes);
-            }
-            let places = entries.iter().map(|entry| (entry.hashed.token, entry.checkpoint)).collect();
-            buckets.extend((!bytes.is_empty()).then_some(LoadedBucket { keyspace, bytes, places }));
-        }
-        Ok(Loaded { partition, buckets })
-    }
-}
-
-impl LoadedBucket {
-    fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
-        let mut rest = &self.bytes[..];
-        self.places.iter().map(move |&(token, checkpoint)| {
-            let (kind, key, bytes) = Entry::split(&mut rest).expect("it was parsed when it was read");
-            Entry { hashed: HashedKey { token, key }, kind, bytes, checkpoint }
-        })
-    }
-}
-
 impl Store {
     /// A store that has what `runs` have, once it is loaded, and records its changes.
     pub(crate) fn over(config: StoreConfig, runs: Runs, keyspaces: &[KeyspaceSummary]) -> Store {
         let mut store = Store::new(config);
-        let own = runs.partitions().filter(|partition| partition.shard(config.shards) == config.shard);
-        for partition in own {
+        let stored = PartitionId::all().zip(runs.index_bytes_by_partition()).filter(|(_, bytes)| *bytes > 0);
+        for (partition, index_bytes) in stored.filter(|(it, _)| it.shard(config.shards) == config.shard) {
             store.loading.unloaded.resize(PARTITIONS, None);
-            store.loading.unloaded[usize::from(partition.0)] = Some(Unloaded::default());
+            store.loading.unloaded[usize::from(partition.0)] =
+                Some(Unloaded { index_bytes, ..Unloaded::default() });
             store.loading.left += 1;
         }
         for &KeyspaceSummary { id, mark, newest, sealed, totals } in keyspaces {
@@ -179,40 +173,36 @@ impl Store {
     fn load_next(&mut self, partition: PartitionId) -> bool {
         let Some(unloaded) = self.loading.get_mut(partition) else { return true };
         if unloaded.phase == Phase::Waiting {
-            unloaded.phase = Phase::Reading;
-            self.loading.reading += 1;
+            unloaded.phase = Phase::Requested;
+            self.loading.requested.push_back(partition);
+        }
+        false
+    }
+
+    /// Begins to read the next partitions, as far as the limits allow.
+    pub(crate) fn continue_loading(&mut self) {
+        while self.is_loading() {
+            let bytes_max = self.cache.limits.index_bytes_max as u64 / READING_PART_MAX;
+            let Some(partition) = self.loading.begin_next(bytes_max) else { return };
             let bytes = |all: &Totals| all.bytes + (all.keys + all.tombstones) * RECORD_BYTES;
             let all_bytes: u64 = self.loading.estimates.values().map(bytes).sum();
             // If all values fit, the node should not be slower than before its start.
             let fits = all_bytes <= self.cache.limits.bytes_max as u64 / 4 * 3;
             let contents = if fits { Contents::Blocks } else { Contents::Index };
-            self.fetch(
-                Job::Partition { partition, keyspaces: self.keyspaces.keys().copied().collect(), contents },
-                0,
-            );
-        }
-        false
-    }
-
-    pub(crate) fn continue_loading(&mut self) {
-        while self.is_loading() && self.loading.reading < BACKGROUND_MAX {
-            let mut rest = (self.loading.next..PARTITIONS as u16).map(PartitionId);
-            let Some(partition) = rest.find(|partition| self.loading.contains(*partition)) else {
-                return self.loading.next = PARTITIONS as u16;
-            };
-            self.loading.next = partition.0 + 1;
-            self.load(partition);
+            let keyspaces = self.keyspaces.keys().copied().collect();
+            let reader = PartitionReader::new(&self.runs, partition, keyspaces, contents);
+            self.fetch(Job::Partition(Box::new(reader)), 0);
         }
     }
 
-    pub(crate) fn on_loaded(&mut self, Loaded { partition, buckets }: &Loaded) {
-        self.loading.reading -= 1;
-        for loaded in buckets {
+    /// Inserts a part of a partition. After the last one, its log is replayed.
+    pub(crate) fn on_loaded(&mut self, Loaded { partition, pieces, rest }: Loaded) {
+        for loaded in pieces {
             let keyspace = self.keyspace(loaded.keyspace);
             if let Some(first) = loaded.entries().next()
                 && let Some(marks) = first.marks()
             {
-                let (at, mut horizon) = (keyspace.bucket_of(*partition), first.checkpoint);
+                let (at, mut horizon) = (keyspace.bucket_of(partition), first.checkpoint);
                 (keyspace.buckets[at].sealed, keyspace.buckets[at].purged) = marks;
                 mutant!(watches::FloorLostAtStart => horizon = 0);
                 keyspace.horizons.raise(at, horizon);
@@ -221,24 +211,26 @@ impl Store {
             let entries = loaded
                 .entries()
                 .inspect(|entry| lost.extend((entry.kind == Kind::Lost).then_some(entry.hashed)));
-            keyspace.insert(*partition, entries.filter_map(|entry| Some((entry.hashed, entry.held()?))));
+            keyspace.insert(partition, entries.filter_map(|entry| Some((entry.hashed, entry.held()?))));
             for hashed in lost {
                 self.damage.add_lost(loaded.keyspace, hashed, Unreadable::Corrupt);
             }
         }
         self.cache.wake();
-        crash_point!("store.loaded");
-        if let Some(unloaded) = self.loading.get_mut(*partition) {
-            unloaded.phase = Phase::Replaying(None);
+        if let Some(reader) = rest {
+            self.fetch(Job::Partition(reader), 0);
+            return;
         }
-        self.continue_replay(*partition, None);
+        crash_point!("store.loaded");
+        self.loading.end_read(partition);
+        self.continue_replay(partition, None);
     }
 
     /// Replays the log of a partition if it waits for `ticket`.
     pub(crate) fn continue_replay(&mut self, partition: PartitionId, ticket: Option<Ticket>) {
         let at = usize::from(partition.0);
         let is_waiting = |unloaded: &mut Unloaded| unloaded.phase == Phase::Replaying(ticket);
-        let Some(Unloaded { last, replayed, .. }) =
+        let Some(unloaded @ Unloaded { last, replayed, .. }) =
             self.loading.unloaded.get_mut(at).and_then(|unloaded| unloaded.take_if(is_waiting))
         else {
             return;
@@ -247,7 +239,7 @@ impl Store {
         for (replayed, entry) in log.entries(last).enumerate().skip(replayed) {
             if let Access::Pending(ticket) = self.apply_entry(entry) {
                 self.loading.unloaded[at] =
-                    Some(Unloaded { phase: Phase::Replaying(Some(ticket)), last, replayed });
+                    Some(Unloaded { phase: Phase::Replaying(Some(ticket)), replayed, ..unloaded });
                 break;
             }
         }

@@ -4,11 +4,12 @@
 //! - a shard holds exactly the partitions p with p mod `shards` = `shard`; any other is a bug in the router and
 //!   stops the process rather than misplace data;
 //! - applying is commutative, associative and idempotent ([`quorate_types::Record::merge`]); nothing here looks at a clock;
-//! - a keyspace exists from its first record on, whether the configuration names it or not.
+//! - a keyspace exists from its first record on, whether the configuration names it or not, and until it is forgotten.
 //!
 //! Source: DeCandia et al., Dynamo (SOSP 2007) §6.2, strategy 3: fixed equal partitions.
 
-use std::collections::BTreeMap;
+mod keyspaces;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,6 +18,7 @@ use quorate_types::{
     Token, TruncationMark,
 };
 
+use self::keyspaces::Keyspaces;
 use crate::bucket::{Bucket, HashedKey};
 use crate::cache::{Cache, Heat};
 use crate::changes::Changes;
@@ -83,7 +85,7 @@ pub struct Page {
 /// The records of one shard.
 pub struct Store {
     pub(crate) config: StoreConfig,
-    pub(crate) keyspaces: BTreeMap<KeyspaceId, Keyspace>,
+    pub(crate) keyspaces: Keyspaces,
     pub(crate) newest: Timestamp,
     pub(crate) runs: Runs,
     pub(crate) changes: Changes,
@@ -103,7 +105,7 @@ impl Store {
         assert!(shard < shards && shards <= PARTITIONS, "shard {shard} of {shards}");
         Store {
             config,
-            keyspaces: BTreeMap::new(),
+            keyspaces: Keyspaces::default(),
             newest: Timestamp(0),
             runs: Runs::default(),
             changes: Changes::default(),
@@ -181,7 +183,7 @@ impl Store {
         );
         self.newest = self.newest.max(record.newest().timestamp);
         let incoming = Held { record, residency, heat: Heat::default(), checkpoint: self.changes.checkpoint };
-        let keyspace = self.keyspaces.entry(id).or_insert_with(|| Keyspace::new(id, self.config));
+        let keyspace = self.keyspaces.or_new(id, self.config);
         keyspace.keeps_digests &= residency != Residency::Pinned;
         let merge = keyspace.apply(slot, hashed, incoming, &mut self.changes).ok()?;
         if merge == Merge::Changed {
@@ -246,12 +248,30 @@ impl Store {
         clear(keyspace).unwrap_or(0)
     }
 
+    /// Frees what is left of a dropped keyspace, of its votes and of its copies for stand-ins, if all their buckets are dropped.
+    ///
+    /// Only a truncation stays: the runs may have records that it hides, and peers would send it again.
+    #[doc(hidden)]
+    pub fn forget_keyspace(&mut self, keyspace: KeyspaceId) {
+        let ids = [keyspace, keyspace.for_votes(), keyspace.for_stand_ins()];
+        if self.is_loading() || !ids.iter().filter_map(|id| self.keyspaces.get(id)).all(Keyspace::is_unused) {
+            return;
+        }
+        for id in ids {
+            if let Some(mark) = self.keyspaces.remove(id).and_then(|forgotten| forgotten.mark) {
+                let kept = self.keyspace(id);
+                let _: Merge = kept.truncate(mark);
+                kept.sweep(usize::MAX);
+            }
+        }
+    }
+
     /// The keyspaces that were truncated, each with its last mark. O(keyspaces).
     pub fn truncations(&self) -> impl Iterator<Item = (KeyspaceId, TruncationMark)> {
         self.keyspaces.iter().filter_map(|(&id, keyspace)| Some((id, keyspace.mark?)))
     }
 
-    /// Frees records that a truncation has hidden, until about `records_max` were looked at (one partition at least);
+    /// Frees records that a truncation has hidden, until about `records_max` were looked at (one slice of a bucket at least);
     /// whether more may be left.
     ///
     /// About 0.2 µs per record. Until it is done, [`Store::stats`] omits the surviving records of unswept buckets after a
@@ -259,7 +279,7 @@ impl Store {
     pub fn sweep(&mut self, records_max: usize) -> bool {
         // Each keyspace gets a part, so that a cache does not wait for the sweep of a large truncation.
         let sweeping = self.keyspaces.values().filter(|keyspace| keyspace.is_sweeping()).count();
-        for keyspace in self.keyspaces.values_mut() {
+        for keyspace in self.keyspaces.those_mut(|_, keyspace| keyspace.is_sweeping()) {
             keyspace.sweep(records_max.div_ceil(sweeping.max(1)));
         }
         self.is_sweeping()
@@ -271,7 +291,7 @@ impl Store {
     }
 
     pub(crate) fn keyspace(&mut self, keyspace: KeyspaceId) -> &mut Keyspace {
-        self.keyspaces.entry(keyspace).or_insert_with(|| Keyspace::new(keyspace, self.config))
+        self.keyspaces.or_new(keyspace, self.config)
     }
 
     /// The newest stamp that was ever merged into this store, of any key; recovery merges what was durable.

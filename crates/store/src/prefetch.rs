@@ -1,8 +1,8 @@
 //! Loads what lookups will need into the CPU cache.
 //!
-//! A lookup is four dependent cache misses: the bucket, the tags of its table, the slot, and the record. Those of different keys
-//! overlap only in a loop that does little else, so each step has its own loop. That is also true of prefetch instructions,
-//! because the processor waits for the translation of their addresses.
+//! A lookup is up to five dependent cache misses: the bucket, its slice if it is split, the tags of the table, the slot, and the
+//! record. Those of different keys overlap only in a loop that does little else, so each step has its own loop. That is also true
+//! of prefetch instructions, because the processor waits for the translation of their addresses.
 
 use std::hint::black_box;
 
@@ -26,6 +26,7 @@ pub(crate) fn tables<'a>(lookups: impl Iterator<Item = Lookup<'a>>) -> [Option<L
     all.iter_mut().zip(lookups).for_each(|(place, lookup)| *place = Some(lookup));
     let lookups = || all.iter().map_while(Option::as_ref);
     lookups().for_each(|(bucket, ..)| prefetch(*bucket));
+    lookups().filter_map(|(bucket, token, _)| bucket.slices.part(*token)).for_each(prefetch);
     let slots = || lookups().map(|(bucket, token, _)| bucket.first_slot(*token));
     // This loads the tags without branching on them.
     black_box(slots().map(|slot| usize::from(slot.is_some())).sum::<usize>());

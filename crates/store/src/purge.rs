@@ -19,7 +19,7 @@ impl Store {
     /// Seals a partition up to `through` and frees the records that are dead by then
     /// ([`quorate_types::RecordRef::dead_from`]); returns their number.
     ///
-    /// Passes over each record, at about 1 ns, and reads those that may be dead.
+    /// Passes over the slots of the slices that are due, at about 1 ns each, and reads the records that may be dead.
     pub fn purge(&mut self, keyspace: KeyspaceId, partition: PartitionId, through: Timestamp) -> usize {
         let (bucket, is_repeated) =
             (BucketId { keyspace, partition }, through <= self.purged(keyspace, partition));
@@ -38,6 +38,14 @@ impl Store {
     /// Seals a partition up to `through`: see [`Store::is_sealed`]. An earlier seal changes nothing.
     pub fn seal(&mut self, keyspace: KeyspaceId, partition: PartitionId, through: Timestamp) {
         self.raise_marks(BucketId { keyspace, partition }, through, Timestamp(0));
+    }
+
+    /// Makes the outlines of a bucket as of its seal cheap: from now on they read few records that are older.
+    #[doc(hidden)]
+    pub fn prepare_proof(&mut self, keyspace: KeyspaceId, partition: PartitionId) {
+        let slot = self.slot(partition);
+        let (bucket, mut shared) = self.keyspace(keyspace).split(slot);
+        bucket.settle(&mut shared);
     }
 
     fn raise_marks(&mut self, id: BucketId, sealed: Timestamp, purged: Timestamp) {
@@ -131,8 +139,9 @@ impl Store {
     ///
     /// Approximate: it may be early by a minute or more.
     pub fn dead_since(&self, keyspace: KeyspaceId) -> Timestamp {
-        let buckets = self.keyspaces.get(&keyspace).into_iter().flat_map(|keyspace| &keyspace.buckets);
-        buckets.map(|bucket| bucket.due).min().unwrap_or(NEVER)
+        let buckets =
+            self.keyspaces.get(&keyspace).into_iter().flat_map(|keyspace| keyspace.buckets.allocated());
+        buckets.map(|bucket| bucket.slices.summary().due).min().unwrap_or(NEVER)
     }
 
     /// How many values of each keyspace have expired at `wall_ms` and are held still, in the order of [`Store::stats`].

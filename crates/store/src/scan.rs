@@ -1,9 +1,11 @@
-//! Reads whole buckets for a scan of many partitions, from memory only and within a budget.
+//! Reads the keys with a prefix: a page of one bucket, or whole buckets from memory and within a budget.
 
 use bytes::Bytes;
-use quorate_types::{BucketId, Record};
+use quorate_types::{BucketId, PageStart, Record};
 
-use crate::memory::Store;
+use crate::damage::LostValue;
+use crate::held::Held;
+use crate::memory::{Access, Page, Store};
 
 /// What one request of a scan may still return and examine.
 #[derive(Debug)]
@@ -23,6 +25,24 @@ impl ScanBudget {
 }
 
 impl Store {
+    /// [`Store::get_page`] of the keys that begin with `prefix`. The values of other keys are not read.
+    pub fn get_page_with_prefix(
+        &mut self,
+        bucket: BucketId,
+        start: PageStart<&[u8]>,
+        prefix: &[u8],
+        limit: usize,
+        bytes_max: usize,
+    ) -> Access<Result<Page, LostValue>> {
+        let mut page = self.get_page_of_scan(bucket, start, prefix, limit, bytes_max);
+        while let Access::Ready(Ok(Page { entries, .. })) = &page
+            && let Some((skipped, _)) = entries.first().filter(|(key, _)| !key.starts_with(prefix))
+        {
+            page = self.get_page_of_scan(bucket, PageStart::After(skipped), prefix, limit, bytes_max);
+        }
+        page
+    }
+
     /// All records of a bucket whose keys begin with `prefix`, unordered, tombstones and expired ones included.
     ///
     /// `None` if they exceed the `budget`, or if one of their values is on disk. O(records in the bucket).
@@ -32,15 +52,30 @@ impl Store {
         prefix: &[u8],
         budget: &mut ScanBudget,
     ) -> Option<Vec<(Bytes, Record)>> {
+        self.scan_bucket_with(id, prefix, budget, |held, bytes_max| {
+            (held.value_bytes() <= bytes_max).then(|| self.record_of(id.keyspace, held))?
+        })
+    }
+
+    /// The same with the records that `read` returns. It is also given the most bytes that the value may have.
+    pub(crate) fn scan_bucket_with(
+        &self,
+        id: BucketId,
+        prefix: &[u8],
+        budget: &mut ScanBudget,
+        read: impl Fn(Held<'_>, usize) -> Option<Record>,
+    ) -> Option<Vec<(Bytes, Record)>> {
         let mut entries = Vec::new();
         let Some((bucket, records)) = self.bucket(id.keyspace, id.partition) else { return Some(entries) };
         budget.keys_examined = budget.keys_examined.checked_sub(bucket.len())?;
-        bucket.touch_keys(records);
+        self.keyspaces.slicing.count_examined(bucket.len());
         let visible = bucket.visible(records, self.truncation(id.keyspace));
         for (key, held) in visible.filter(|(key, _)| key.starts_with(prefix)) {
             budget.records = budget.records.checked_sub(1)?;
-            budget.bytes = budget.bytes.checked_sub(key.len() + held.value_bytes())?;
-            entries.push((Bytes::copy_from_slice(key), self.record_of(id.keyspace, held)?));
+            let record = read(held, budget.bytes)?;
+            budget.bytes =
+                budget.bytes.checked_sub(key.len() + record.value.as_ref().map_or(0, Bytes::len))?;
+            entries.push((Bytes::copy_from_slice(key), record));
         }
         Some(entries)
     }

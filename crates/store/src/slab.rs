@@ -19,6 +19,8 @@ const EXACT_BYTES_MAX: usize = 96;
 const STEP_BYTES: usize = 8;
 /// Records up to this size share chunks; a larger one has an allocation of its own.
 const SHARED_BYTES_MAX: usize = 2040;
+/// The last page of a size class takes memory however little of it is used.
+const PAGE_BYTES: usize = 4_096;
 
 /// A record's address. Only six bytes, because there is one per record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,19 +90,24 @@ fn class_of(len: usize) -> usize {
 pub(crate) struct Slab([Classes; 2]);
 
 /// The records of one pool.
+#[derive(Default)]
 struct Classes {
-    /// The size classes, indexed by [`class_of`].
-    shared: Box<[SizeClass]>,
+    /// The size classes, indexed by [`class_of`], up to the largest that was ever used.
+    shared: Vec<SizeClass>,
+    /// The number of those that have records.
+    in_use: usize,
     large: Vec<Box<[u8]>>,
     /// The total size of the slots in use.
     bytes: usize,
 }
 
-impl Default for Classes {
-    fn default() -> Classes {
+impl Classes {
+    /// Adds the size classes up to `last`.
+    #[cold]
+    fn extend_to(&mut self, last: usize) {
         let sizes = (0..EXACT_BYTES_MAX).chain((EXACT_BYTES_MAX..=SHARED_BYTES_MAX).step_by(STEP_BYTES));
-        let shared = sizes.map(SizeClass::new).collect();
-        Classes { shared, large: Vec::new(), bytes: 0 }
+        self.shared.reserve_exact(last + 1 - self.shared.len());
+        self.shared.extend(sizes.take(last + 1).skip(self.shared.len()).map(SizeClass::new));
     }
 }
 
@@ -117,7 +124,11 @@ impl Slab {
         debug_assert!(len > 0, "a record has a head");
         let classes = &mut self.0[pool as usize];
         let index = if len <= SHARED_BYTES_MAX {
+            if class_of(len) >= classes.shared.len() {
+                classes.extend_to(class_of(len));
+            }
             let class = &mut classes.shared[class_of(len)];
+            classes.in_use += usize::from(class.len == 0);
             classes.bytes += class.slot_bytes;
             class.push(|slot| write(&mut slot[..len]))
         } else {
@@ -158,6 +169,7 @@ impl Slab {
                 (classes.large.len(), classes.large.get(to).map_or(&[][..], |record| record))
             }
             class => {
+                classes.in_use -= usize::from(classes.shared[class].len == 1);
                 classes.bytes -= classes.shared[class].slot_bytes;
                 classes.shared[class].swap_remove(to)
             }
@@ -169,6 +181,11 @@ impl Slab {
     /// The memory of a pool's records.
     pub fn bytes(&self, pool: Pool) -> usize {
         self.0[pool as usize].bytes
+    }
+
+    /// About the memory that it takes beside its records.
+    pub fn overhead_bytes(&self) -> usize {
+        self.0.iter().map(|classes| size_of_val(&classes.shared[..]) + classes.in_use * PAGE_BYTES).sum()
     }
 
     /// The next record of [`Pool::Cache`], possibly followed by padding; `None` after the last.

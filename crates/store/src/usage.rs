@@ -3,22 +3,99 @@
 use quorate_types::{KeyspaceId, PartitionId};
 
 use crate::cache::MemoryLimits;
-use crate::counts::Counts;
+use crate::counts::{Counts, Totals};
+use crate::keyspace::Keyspace;
 use crate::memory::Store;
+use crate::slab::Pool;
 
 /// The memory of a record beside its key and value: its header, its version, and its entry in the bucket's table.
 const RECORD_BYTES: u64 = 33;
 const EXPIRY_BYTES: u64 = 8;
+/// What a record takes in the table of its bucket, on average.
+const TABLE_BYTES: u64 = 12;
+/// This much overhead, that of a few keyspaces, is a fixed cost of the process and does not count for the index.
+const FIXED_OVERHEAD_BYTES: u64 = 2 << 20;
+
+/// The sizes of one keyspace, or their sums over several.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Usage {
+    /// The records that can't be evicted, and the entries of all records in the tables.
+    pub index_bytes: u64,
+    /// What `index_bytes` is once all values are evicted.
+    index_bytes_needed: u64,
+    /// What buckets and size classes take however few records they have.
+    overhead_bytes: u64,
+    pub cache_bytes: u64,
+    /// The part of `cache_bytes` for expired values.
+    pub expired_cached_bytes: u64,
+    pub saved_bytes: u64,
+    large_bytes: u64,
+    above_small: u64,
+}
+
+impl Usage {
+    #[inline]
+    pub fn plus(self, other: Usage) -> Usage {
+        self.combined(other, |ours, theirs| ours + theirs)
+    }
+
+    #[inline]
+    pub fn minus(self, other: Usage) -> Usage {
+        self.combined(other, |ours, theirs| ours - theirs)
+    }
+
+    /// The overhead that counts for the index of a store with these sums.
+    pub fn counted_overhead_bytes(self) -> u64 {
+        self.overhead_bytes.saturating_sub(FIXED_OVERHEAD_BYTES)
+    }
+
+    #[inline]
+    fn combined(self, other: Usage, combine: impl Fn(u64, u64) -> u64) -> Usage {
+        Usage {
+            index_bytes: combine(self.index_bytes, other.index_bytes),
+            index_bytes_needed: combine(self.index_bytes_needed, other.index_bytes_needed),
+            overhead_bytes: combine(self.overhead_bytes, other.overhead_bytes),
+            cache_bytes: combine(self.cache_bytes, other.cache_bytes),
+            expired_cached_bytes: combine(self.expired_cached_bytes, other.expired_cached_bytes),
+            saved_bytes: combine(self.saved_bytes, other.saved_bytes),
+            large_bytes: combine(self.large_bytes, other.large_bytes),
+            above_small: combine(self.above_small, other.above_small),
+        }
+    }
+}
+
+impl Keyspace {
+    pub fn usage(&self) -> Usage {
+        let Keyspace { buckets, records, counts, .. } = self;
+        let table_bytes = (counts.totals.keys + counts.totals.tombstones) * TABLE_BYTES;
+        Usage {
+            index_bytes: records.bytes(Pool::Index) as u64 + table_bytes,
+            index_bytes_needed: index_bytes(counts),
+            overhead_bytes: (size_of::<Keyspace>() + buckets.bytes() + records.overhead_bytes()) as u64,
+            cache_bytes: records.bytes(Pool::Cache) as u64,
+            expired_cached_bytes: counts.expiries.passed().cached_bytes,
+            saved_bytes: counts.saved_bytes as u64,
+            large_bytes: counts.large_bytes,
+            above_small: counts.above_small,
+        }
+    }
+}
+
+/// About the part of [`index_bytes`] that is neither deleted nor expired at `wall_ms`.
+fn live_index_bytes(counts: &Counts, wall_ms: u64) -> u64 {
+    let live = counts.totals.keys.saturating_sub(counts.expiries.expired(wall_ms));
+    let share = live as f64 / (counts.totals.keys + counts.totals.tombstones).max(1) as f64;
+    (index_bytes(counts) as f64 * share) as u64
+}
 
 pub(crate) fn index_bytes(Counts { totals, unevictable_bytes, expiring, .. }: &Counts) -> u64 {
     unevictable_bytes + (totals.keys + totals.tombstones) * RECORD_BYTES + expiring * EXPIRY_BYTES
 }
 
 impl Store {
-    /// The keyspaces that have records or a seal in a partition, in order. O(keyspaces that ever had any).
+    /// The keyspaces that have records or a seal in a partition, in order. O(keyspaces that ever had any in it).
     pub fn keyspaces_in(&self, partition: PartitionId) -> impl Iterator<Item = KeyspaceId> {
-        let slot = self.slot(partition);
-        self.keyspaces.iter().filter(move |(_, keyspace)| keyspace.is_in_use(slot)).map(|(id, _)| *id)
+        self.keyspaces.using(self.slot(partition)).into_iter()
     }
 
     /// The size of the runs, which all shards of the node share.
@@ -37,10 +114,10 @@ impl Store {
         plain.map(move |(id, bytes)| (id, (bytes as f64 * ratio) as u64))
     }
 
-    /// The total size of its values above 1 MiB. O(keyspaces).
+    /// The total size of its values above 1 MiB.
     #[doc(hidden)]
     pub fn large_value_bytes(&self) -> u64 {
-        self.keyspaces.values().map(|keyspace| keyspace.counts.large_bytes).sum()
+        self.keyspaces.usage().large_bytes
     }
 
     /// Whether it has a value above 1 MiB in `keyspace`.
@@ -49,10 +126,10 @@ impl Store {
         self.keyspaces.get(&keyspace).is_some_and(|it| it.counts.large_bytes > 0)
     }
 
-    /// Whether none of its values exceeds [`SMALL_VALUE_BYTES_MAX`](quorate_types::limits::SMALL_VALUE_BYTES_MAX). O(keyspaces).
+    /// Whether none of its values exceeds [`SMALL_VALUE_BYTES_MAX`](quorate_types::limits::SMALL_VALUE_BYTES_MAX).
     #[doc(hidden)]
     pub fn are_values_small(&self) -> bool {
-        self.keyspaces.values().all(|keyspace| keyspace.counts.above_small == 0)
+        self.keyspaces.usage().above_small == 0
     }
 
     /// The limits of its memory.
@@ -60,22 +137,40 @@ impl Store {
         self.cache.limits
     }
 
-    /// About the size that the index has once all values are evicted. O(keyspaces).
+    /// About the size that the index has once all values are evicted.
     ///
     /// Unlike [`MemoryUse::index_bytes`](crate::MemoryUse::index_bytes), it includes the keys of cached values.
     pub fn index_bytes_needed(&self) -> u64 {
-        self.keyspaces.values().map(|keyspace| index_bytes(&keyspace.counts)).sum()
+        let usage = self.keyspaces.usage();
+        usage.index_bytes_needed + usage.counted_overhead_bytes()
     }
 
-    /// For each keyspace, about the part of [`Store::index_bytes_needed`] that is neither deleted nor expired at `wall_ms`.
+    /// For each keyspace, about the part of [`Store::index_bytes_needed`] for keys that are neither deleted nor expired at `wall_ms`.
     /// It has the order and the cost of [`Store::expired`].
     pub fn live_index_bytes(&self, wall_ms: u64) -> impl Iterator<Item = (KeyspaceId, u64)> {
-        self.keyspaces.iter().map(move |(id, keyspace)| {
-            let counts = &keyspace.counts;
-            let live = counts.totals.keys.saturating_sub(counts.expiries.expired(wall_ms));
-            let share = live as f64 / (counts.totals.keys + counts.totals.tombstones).max(1) as f64;
-            (*id, (index_bytes(counts) as f64 * share) as u64)
+        self.keyspaces.iter().map(move |(id, keyspace)| (*id, live_index_bytes(&keyspace.counts, wall_ms)))
+    }
+
+    /// The same for the deleted and expired keys, which wait for their purge.
+    #[doc(hidden)]
+    pub fn dead_index_bytes(&self, wall_ms: u64) -> impl Iterator<Item = (KeyspaceId, u64)> {
+        self.keyspaces.iter().map(move |(id, Keyspace { counts, .. })| {
+            (*id, index_bytes(counts).saturating_sub(live_index_bytes(counts, wall_ms)))
         })
+    }
+
+    /// The number of tombstones and expired values of one keyspace.
+    #[doc(hidden)]
+    pub fn dead_records(&self, keyspace: KeyspaceId, wall_ms: u64) -> u64 {
+        let expired = self.keyspaces.get(&keyspace).map_or(0, |it| it.counts.expiries.expired(wall_ms));
+        self.totals(keyspace).tombstones + expired
+    }
+
+    /// The entry of one keyspace in [`Store::stats`]; all zero if it is unknown.
+    #[doc(hidden)]
+    pub fn totals(&self, keyspace: KeyspaceId) -> Totals {
+        let counted = || Some(self.keyspaces.get(&keyspace)?.counts.totals);
+        self.loading.estimate(keyspace).or_else(counted).unwrap_or_default()
     }
 }
 

@@ -107,6 +107,7 @@ const TABLE: &[(&str, Kind, &str)] = &[
     ("store.loaded", C, "a partition is loaded, its part of the log is not replayed"),
     ("store.pending", R, "a value is evicted just before it is read"),
     ("store.compression", R, "a shard switches the compression of its values in memory on or off"),
+    ("store.small_piece", R, "a merge or a start reads only the next few entries of a bucket"),
 ];
 
 impl Point {

@@ -241,6 +241,8 @@ pub mod scans {
         #[non_exhaustive]
         ReadsIncomplete: "a replica returns further partitions of a scan before it has caught up with them",
         MergesOneReplica: "the further partitions of a scan are taken from one replica only",
+        FurtherMissesLevel: "a further partition of a scan is returned when one of its replicas has answered",
+        KeysAreRecords: "a replica reads the values for a scan that wants only keys",
     }
 }
 
@@ -398,5 +400,26 @@ pub mod load {
         ProgramsNotProlonged: "a program whose outcome is open at its deadline gets no more time",
         TurnNeverEnds: "a connection keeps its turn in the start queue for as long as it has requests",
         SerialTakesBudget: "the commands of a busy serial keyspace use up the budget of the other keyspaces",
+    }
+}
+
+/// Bugs in purges by a majority, and in the return of the member that was set aside.
+pub mod aside {
+    mutants! {
+        #[non_exhaustive]
+        NoFence: "requests that were planned before a member was set aside are still served",
+        AsideIsAsked: "a member that does not know that it is set aside answers requests of later epochs",
+        PullSurvivesEpoch: "a pull from a member goes on after that was set aside",
+        ProofSurvivesEpoch: "a proof without a member leads to a purge after that has returned",
+        ReturnsComplete: "a member that was set aside answers reads before it has caught up",
+        OneSource: "a returning member pulls from only one replica",
+        KeepsPurgedKeys: "an outdated copy keeps the keys that its sources have deleted and purged",
+        DeletesUpToSeal: "an outdated copy deletes what a source lacks below its seal, instead of its purge mark",
+        SealNotTaken: "a returning member does not take over the seals of its sources",
+        MarkNotTaken: "a returning member does not take over the purge marks of its sources",
+        AnswersWithAll: "an outdated copy answers a read that asks all replicas",
+        PulledOnce: "a returning member does not pull again after it has purged its own deletions",
+        PurgedWhileListed: "a pull is complete although a listed deletion was purged before it was read",
+        StandInsEndEarly: "purges stop waiting for stand-ins as soon as a keyspace is not sloppy",
     }
 }

@@ -107,6 +107,10 @@ impl Admin {
             Admin::Extended {
                 change: ClusterChange::CreateKeyspace { edit, .. } | ClusterChange::AlterKeyspace { edit, .. },
                 ..
+            } if edit.purge_by_majority.is_some() => crate::PROTOCOL_SET_ASIDE,
+            Admin::Extended {
+                change: ClusterChange::CreateKeyspace { edit, .. } | ClusterChange::AlterKeyspace { edit, .. },
+                ..
             } if edit.cache_bytes_max.is_some() || edit.serial.is_some() => PROTOCOL_CACHES,
             Admin::Extended { .. } => PROTOCOL_DATACENTERS,
             Admin::DryRun(change) | Admin::Apply { change, .. } => {

@@ -16,6 +16,8 @@ pub struct CacheFigures {
     pub evicted_keys: u64,
     /// The time since the oldest key of a sample was written.
     pub oldest_age_ms: u64,
+    /// The bytes of its expired keys and values, which wait for their purge.
+    pub expired_bytes: u64,
 }
 
 impl CacheFigures {
@@ -27,6 +29,8 @@ impl CacheFigures {
             misses: LabelledFigure::KeyspaceMisses.of(status, keyspace)?,
             evicted_keys: LabelledFigure::EvictedKeys.of(status, keyspace)?,
             oldest_age_ms: LabelledFigure::OldestKeyAgeMs.of(status, keyspace)?,
+            // Release 0.4.0 does not report it.
+            expired_bytes: LabelledFigure::CacheExpiredBytes.of(status, keyspace).unwrap_or(0),
         })
     }
 
@@ -37,13 +41,14 @@ impl CacheFigures {
     }
 
     /// Its entries in a status.
-    pub fn counters(self, keyspace: &str) -> [(String, u64); 5] {
+    pub fn counters(self, keyspace: &str) -> [(String, u64); 6] {
         [
             LabelledFigure::CacheBytesMax.entry(keyspace, self.bytes_max),
             LabelledFigure::KeyspaceHits.entry(keyspace, self.hits),
             LabelledFigure::KeyspaceMisses.entry(keyspace, self.misses),
             LabelledFigure::EvictedKeys.entry(keyspace, self.evicted_keys),
             LabelledFigure::OldestKeyAgeMs.entry(keyspace, self.oldest_age_ms),
+            LabelledFigure::CacheExpiredBytes.entry(keyspace, self.expired_bytes),
         ]
     }
 
@@ -52,6 +57,7 @@ impl CacheFigures {
         self.hits += other.hits;
         self.misses += other.misses;
         self.evicted_keys += other.evicted_keys;
+        self.expired_bytes += other.expired_bytes;
         self.oldest_age_ms = self.oldest_age_ms.max(other.oldest_age_ms);
     }
 }

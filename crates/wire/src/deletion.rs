@@ -16,7 +16,7 @@ use bytes::Bytes;
 use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PartitionId, WriteOutcome};
 
 use crate::internal::{RequestBody, ResponseBody};
-use crate::{PageOutcome, ScanQuery, ScanTicket, Scanner};
+use crate::{PageOutcome, ScanContent, ScanQuery, ScanTicket, Scanner};
 
 /// The records of one page.
 const PAGE_LIMIT: u32 = 1_000;
@@ -96,7 +96,7 @@ impl PrefixDeletion {
             other => other,
         });
         let mut scan = ScanQuery::new(query.keyspace, level, PAGE_LIMIT);
-        scan.prefix = query.prefix.clone();
+        (scan.prefix, scan.content) = (query.prefix.clone(), ScanContent::Keys);
         let (first, after) = query.from.clone().unwrap_or((PartitionId(0), None));
         let scanner = Scanner::new(scan, first.0.into()..PARTITIONS, after.into());
         let pause = query.rate.map_or(0, |rate| 1_000_000_000_u64.div_ceil(rate.get().into()));
@@ -140,7 +140,7 @@ impl PrefixDeletion {
             if self.query.is_dry_run {
                 self.counts.keys += page.entries.len() as u64;
             } else {
-                // Copies, so that the values of the page are freed.
+                // Copies, so that the buffer of the page is freed.
                 self.listed.extend(page.entries.iter().map(|(key, _)| Bytes::copy_from_slice(key)));
             }
             if self.listed.is_empty() {

@@ -105,6 +105,7 @@ quorate_types::labels! {
     KeyspaceHits = "keyspace_hits:",
     KeyspaceMisses = "keyspace_misses:",
     EvictedKeys = "evicted_keys:",
+    CacheExpiredBytes = "cache_expired_bytes:",
     OldestKeyAgeMs = "oldest_key_age_ms:",
     SerialRunner = "serial_runner:",
 

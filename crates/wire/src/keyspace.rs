@@ -1,5 +1,6 @@
 //! The definition of a keyspace.
 
+mod aside;
 mod copies;
 mod edit;
 mod encoding;
@@ -7,6 +8,7 @@ mod encoding;
 use quorate_types::{Compression, Consistency, DEFAULT_DATACENTER, KeyspaceId, KeyspacePolicy};
 use serde::{Deserialize, Serialize};
 
+pub use self::aside::{Aside, OUTDATED_READ_MARK};
 pub use self::copies::Copies;
 pub use self::edit::{KeyspaceEdit, NO_HOME};
 
@@ -45,6 +47,16 @@ pub struct KeyspaceOptions {
     pub cache_bytes_max: Option<u64>,
     /// Whether its requests run one after another, so that each may use any keys. Needs protocol 7.
     pub serial: bool,
+    /// Whether a majority may purge deleted keys while one replica is down, although that can lose writes which only this replica
+    /// has. Serial keyspaces and caches don't need it. Needs protocol 8.
+    pub purge_by_majority: bool,
+    /// The member that is set aside. It is no setting: the members change it themselves. Needs protocol 8.
+    #[doc(hidden)]
+    pub aside: Option<Aside>,
+    /// Set only in a proposed goal: no stand-in holds a copy any more, so [`was_sloppy`](crate::KeyspaceEntry::was_sloppy) ends.
+    /// Needs protocol 8.
+    #[doc(hidden)]
+    pub is_handed_over: bool,
 }
 
 impl KeyspaceSpec {
@@ -76,9 +88,22 @@ impl KeyspaceSpec {
         self.is_cache() || self.is_serial()
     }
 
-    /// If it is a cache or a serial keyspace that can't work: the key of the setting that prevents it, and why.
+    /// Whether it has any setting or state that needs protocol 8.
+    #[doc(hidden)]
+    pub fn needs_protocol_8(&self) -> bool {
+        self.options.purge_by_majority || self.options.aside.is_some()
+    }
+
+    /// Whether a member may be set aside in it. A serial keyspace acknowledges nothing without a majority, and a cache may lose keys.
+    #[doc(hidden)]
+    pub fn purges_by_majority(&self) -> bool {
+        self.options.purge_by_majority || self.is_serial() || self.is_cache()
+    }
+
+    /// If its options can't work together: the key of the setting that prevents it, and why.
     pub fn conflicting_setting(&self) -> Option<(&'static str, &'static str)> {
         let (is_cache, is_serial, policy) = (self.is_cache(), self.is_serial(), self.policy);
+        let by_majority = self.options.purge_by_majority;
         let is_tiny = self.options.cache_bytes_max.is_some_and(|bytes| bytes < CACHE_BYTES_MIN);
         let conflicts = [
             (is_serial && is_cache, "cache_bytes_max", "a serial keyspace can't be a cache"),
@@ -96,6 +121,16 @@ impl KeyspaceSpec {
                 is_cache && policy.sloppy,
                 "sloppy",
                 "a cache can't be sloppy, because it must not return replaced values",
+            ),
+            (
+                by_majority && policy.has_siblings(),
+                "purge_by_majority",
+                "a keyspace with siblings can't purge by a majority",
+            ),
+            (
+                by_majority && policy.sloppy,
+                "purge_by_majority",
+                "a sloppy keyspace can't purge by a majority, because any member may hold its writes",
             ),
         ];
         conflicts.into_iter().find_map(|(applies, key, why)| applies.then_some((key, why)))

@@ -91,6 +91,7 @@ mod response;
 mod ring_view;
 mod room;
 mod scanner;
+mod scope;
 mod serial;
 mod status;
 mod storage;
@@ -130,12 +131,13 @@ pub use gossip::{Contact, Endpoints, Gossip, Heartbeat};
 pub use handshake::{
     HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, LOCAL_READ_MARK, MAGIC,
     PROTOCOL_BACKLOGS, PROTOCOL_CACHES, PROTOCOL_CHANGES, PROTOCOL_COMBINED, PROTOCOL_CONFIRM,
-    PROTOCOL_DATACENTERS, PROTOCOL_DELEGATE, PROTOCOL_HOT_KEYS, PROTOCOL_LOCAL_READS, PROTOCOL_MAX,
-    PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_PAUSE, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR, PROTOCOL_RUNNER_PAUSES,
-    PROTOCOL_STARTS, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED, PROTOCOL_VALUE_SIZES, PROTOCOL_WATCH, Role, Welcome,
+    PROTOCOL_DATACENTERS, PROTOCOL_DELEGATE, PROTOCOL_HOT_KEYS, PROTOCOL_KEY_SCANS, PROTOCOL_LOCAL_READS,
+    PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_PAUSE, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR,
+    PROTOCOL_RUNNER_PAUSES, PROTOCOL_SET_ASIDE, PROTOCOL_STARTS, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED,
+    PROTOCOL_VALUE_SIZES, PROTOCOL_WATCH, Role, Welcome,
 };
 pub use hot_keys::{BusyKey, HotKeys, KeyName, LargeKey};
-pub use keyspace::{Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME};
+pub use keyspace::{Aside, Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME, OUTDATED_READ_MARK};
 pub use lineage::Lineage;
 pub use login::Login;
 pub use peer::{MarkArrival, PeerMessage};
@@ -144,7 +146,7 @@ pub use proposal::{
     Base, Bases, CHAIN_BYTES_MAX, Chain, ChainedRecord, CombinedProposal, MadeChange, Promise, Proposal,
 };
 pub use quorate_types::KeyspaceSettings;
-pub use reading::{Entries, FURTHER_PARTITIONS_MAX, FullIf, PageResult, ReadDigest, ReadResult, ScanScope};
+pub use reading::{Entries, FullIf, PageResult, ReadDigest, ReadResult};
 pub use released::{Kind, Message, Request, RequestBody, Response, ResponseBody, decode};
 pub use repair::{
     BucketSummary, Compare, CompareSum, Difference, DifferenceKind, Inventory, Outline, OutlineRequest,
@@ -159,6 +161,7 @@ pub use response::PageOutcome;
 pub use ring_view::{Capacity, RingKeyspace, RingNode, RingView};
 pub use room::{Health, Room};
 pub use scanner::{ScanQuery, ScanTicket, ScannedPage, Scanner};
+pub use scope::{FURTHER_PARTITIONS_MAX, ScanContent, ScanScope};
 pub use serial::{Batch, BatchId, BatchReply, Blocked, Piece, SerialMessage, Work, WorkResult};
 pub use status::{HintStatus, KeyspaceStatus, NodeStatus, PeerStatus, WalStatus};
 pub use storage::{

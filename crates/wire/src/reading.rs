@@ -6,7 +6,7 @@
 //!   larger hash of two values under one version is that of the winner.
 
 use bytes::Bytes;
-use quorate_types::{Expiry, PartitionId, Record, Refusal, Timestamp, Version, value_hash};
+use quorate_types::{Expiry, Record, Refusal, Timestamp, Version, value_hash};
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// When the answer to a read carries the value.
@@ -108,26 +108,6 @@ impl ReadResult {
 
 /// Keys with their records.
 pub type Entries = Vec<(Bytes, Record)>;
-
-/// The most further partitions of one request.
-pub const FURTHER_PARTITIONS_MAX: usize = 255;
-
-/// What a scan adds to the request for a page.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct ScanScope {
-    /// Only keys that begin with it are returned.
-    pub prefix: Bytes,
-    /// Partitions that may be returned whole if the page ends its own partition, in ascending order.
-    pub further: Vec<PartitionId>,
-}
-
-impl ScanScope {
-    /// A scope with at most [`FURTHER_PARTITIONS_MAX`] partitions.
-    pub fn new(prefix: Bytes, further: Vec<PartitionId>) -> ScanScope {
-        ScanScope { prefix, further }
-    }
-}
 
 /// A replica's reply to a page read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,7 +7,8 @@
 //! Invariants:
 //! - each partition that was not returned yet is either unread, or in one request, or read;
 //! - an error is returned in the place of its page, and that page is then requested again;
-//! - the next page can always be requested. Later ones are requested only while few records are waiting.
+//! - the next page can always be requested. Later ones are requested only while few records are waiting, and the caller
+//!   is likely to want theirs.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -17,7 +18,7 @@ use quorate_types::limits::KEY_BYTES_MAX;
 use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PageStart, PartitionId};
 
 use crate::internal::{RequestBody, ResponseBody};
-use crate::{Entries, FURTHER_PARTITIONS_MAX, PageOutcome, ScanScope};
+use crate::{Entries, FURTHER_PARTITIONS_MAX, PageOutcome, ScanContent, ScanScope};
 
 /// The most requests of one scan in flight, apart from that for its next page.
 const REQUESTS_MAX: usize = 16;
@@ -32,18 +33,27 @@ pub struct ScanQuery {
     pub keyspace: KeyspaceId,
     /// How many replicas must answer.
     pub level: Option<Consistency>,
-    /// The most records of one response.
+    /// The most records of one page.
     pub limit: u32,
     /// Only keys that begin with it are returned.
     pub prefix: Bytes,
+    /// What is returned of each record.
+    pub content: ScanContent,
     /// About how many full pages may be read before they are needed.
     pub pages_ahead: usize,
 }
 
 impl ScanQuery {
-    /// A query for all keys, which reads one page ahead.
+    /// A query for all records, which reads one page ahead.
     pub fn new(keyspace: KeyspaceId, level: Option<Consistency>, limit: u32) -> ScanQuery {
-        ScanQuery { keyspace, level, limit, prefix: Bytes::new(), pages_ahead: 1 }
+        ScanQuery {
+            keyspace,
+            level,
+            limit,
+            prefix: Bytes::new(),
+            content: ScanContent::Records,
+            pages_ahead: 1,
+        }
     }
 }
 
@@ -86,6 +96,10 @@ pub struct Scanner<E> {
     last_weight: Option<usize>,
     /// The number of partitions in the next request, so that together they fill about one page.
     width: usize,
+    /// The number of records after which the caller stops, if it has named one.
+    wanted: Option<usize>,
+    /// So many records are requested beyond those. It grows with each response, because replicas count deleted keys too.
+    spare: usize,
 }
 
 impl<E> Scanner<E> {
@@ -101,7 +115,14 @@ impl<E> Scanner<E> {
             in_flight: 0,
             last_weight: None,
             width: 1 + FURTHER_PARTITIONS_MAX,
+            wanted: None,
+            spare: 1,
         }
+    }
+
+    /// The caller will stop after about so many more `records`. Later requests read little beyond them.
+    pub fn want(&mut self, records: usize) {
+        self.wanted = Some(records);
     }
 
     /// The partition of the next page, and the key after which it begins; `None` at the end.
@@ -119,9 +140,11 @@ impl<E> Scanner<E> {
         let first = self.unread.pop_front()?;
         let further: Vec<_> = self.unread.drain(..self.unread.len().min(self.width - 1)).collect();
         self.in_flight += 1;
-        let ScanQuery { keyspace, level, limit, ref prefix, .. } = self.query;
+        let ScanQuery { keyspace, level, limit, ref prefix, content, .. } = self.query;
+        let limit =
+            self.wanted.map_or(limit, |wanted| wanted.saturating_add(self.spare).min(limit as usize) as u32);
         let prefix = prefix.slice(..prefix.len().min(KEY_BYTES_MAX));
-        let scope = Box::new(ScanScope::new(prefix, further.clone()));
+        let scope = Box::new(ScanScope { prefix, further: further.clone(), content });
         let start = if is_next { self.start.clone() } else { PageStart::First };
         let body = RequestBody::Scan { keyspace, partition: first, start, limit, level, scope };
         Some((ScanTicket { first, further }, body))
@@ -130,7 +153,11 @@ impl<E> Scanner<E> {
     fn may_read_ahead(&self) -> bool {
         let Some(weight) = self.last_weight else { return false };
         let expected = self.read_weight + self.in_flight * weight;
-        self.in_flight < REQUESTS_MAX && expected / PAGE_WEIGHT < self.query.pages_ahead
+        // The rest of a partition that has several pages may have any number of records.
+        let is_within_partition = matches!(self.start, PageStart::After(_));
+        let expected_records = expected.saturating_mul(self.query.limit as usize) / PAGE_WEIGHT;
+        let is_wanted = self.wanted.is_none_or(|wanted| !is_within_partition && expected_records < wanted);
+        is_wanted && self.in_flight < REQUESTS_MAX && expected / PAGE_WEIGHT < self.query.pages_ahead
     }
 
     /// Takes the response to a request. If it has no page, `error` is called with it.
@@ -165,6 +192,7 @@ impl<E> Scanner<E> {
         self.width =
             (pages * PAGE_WEIGHT / weight.max(1)).min(width_max).clamp(1, 1 + FURTHER_PARTITIONS_MAX);
         self.last_weight = Some(weight);
+        self.spare = self.spare.saturating_mul(4);
     }
 
     fn keep(&mut self, partition: PartitionId, entries: Entries, next: Option<Bytes>) {

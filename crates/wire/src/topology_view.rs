@@ -53,6 +53,24 @@ impl TopologyView {
         self.specs().any(KeyspaceSpec::needs_protocol_7)
     }
 
+    /// Whether a majority may purge one of its keyspaces by the operator's choice, or a member is set aside. Peers before protocol 8
+    /// can't decode that.
+    #[doc(hidden)]
+    pub fn needs_protocol_8(&self) -> bool {
+        self.specs().any(KeyspaceSpec::needs_protocol_8)
+    }
+
+    /// Removes what a client before protocol 8 can't decode. The rest can be shown, but is no valid topology.
+    #[doc(hidden)]
+    pub fn remove_options_of_protocol_8(&mut self) {
+        if self.needs_protocol_8() {
+            self.invalidate();
+            for entry in &mut self.keyspaces {
+                (entry.spec.options.purge_by_majority, entry.spec.options.aside) = (false, None);
+            }
+        }
+    }
+
     /// Its keyspaces, and those that an undo would bring back.
     fn specs(&self) -> impl Iterator<Item = &KeyspaceSpec> {
         let undone = self.undo.iter().flat_map(|(_, goal)| &goal.keyspaces);
@@ -61,6 +79,7 @@ impl TopologyView {
 
     /// Removes what a client before protocol 7 can't decode. The rest can be shown, but is no valid topology.
     pub fn remove_options_of_protocol_7(&mut self) {
+        self.remove_options_of_protocol_8();
         if self.needs_protocol_7() {
             self.invalidate();
             for entry in &mut self.keyspaces {

@@ -154,14 +154,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Keys and versions take most of memory_bytes_max; soon new keys are refused."
           action: "Raise the limit, delete keys, or add nodes."
-      - alert: QuoratePurgesHeldBack
-        expr: "quorate_health_reason{reason=\"purges-held-back\"} == 1"
-        for: 5m
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ $labels.instance }}: Deleted and expired keys stay in memory, because one of their replicas is down or its data centre is cut off."
-          action: "Start that node or restore the link. If it is gone for good, give it up with the command that `kvctl status` shows."
       - alert: QuorateMovesPaused
         expr: "quorate_health_reason{reason=\"moves-paused\"} == 1"
         for: 5m
@@ -194,6 +186,22 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: Requests of a serial keyspace keep exceeding serial_work_bytes_max or serial_time_max. If a library repeats one, its queue may have stopped."
           action: "Raise the setting that the alert and `kvctl status` name, on all nodes."
+      - alert: QuoratePurgesHeldBack
+        expr: "quorate_health_reason{reason=\"purges-held-back\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: Deleted and expired keys stay in memory, because one of their replicas is down or its data centre is cut off. `kvctl status` shows the time until the memory is full."
+          action: "Start that node or restore the link, or give it up with the command that `kvctl status` shows. `kvctl keyspace alter NAME --purge-by-majority` lets the others purge without it, which can lose writes that only it has."
+      - alert: QuorateMemberSetAside
+        expr: "quorate_health_reason{reason=\"member-set-aside\"} == 1"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: A majority has purged deleted keys without one member. In these keyspaces it answers no reads until it has caught up."
+          action: "Start that node, and keep the others running until it has caught up. If it is gone for good, replace it."
       - alert: QuorateCertificateExpired
         expr: "quorate_health_reason{reason=\"certificate-expired\"} == 1"
         for: 0m

@@ -1,16 +1,16 @@
 //! `backup` and `backup list`.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Instant;
 
 use quorate_backup::{
-    BackupOptions, BackupReport, Coverage, Entry, Error, IfDown, Link, NextBackup, Pause, Summary, back_up,
+    BackupOptions, BackupReport, Coverage, Entry, Error, IfDown, NextBackup, Summary, back_up,
 };
+use quorate_wire::StorageFailureKind;
 use serde_json::{Value, json};
 
-use super::failed;
 use super::warning::{self, notes};
+use super::{Copied, failed};
 use crate::cli::storage::Backup;
 use crate::output::answer::Answer;
 use crate::output::exit::Exit;
@@ -24,27 +24,29 @@ const AFTER_REPAIR: &str =
 const MAY_BE_PUBLISHED: &str =
     "`kvctl backup list` shows whether the new backup is complete; all that it lists are intact";
 
-/// Backs up the nodes of `links` into `to`.
-pub fn backup(
-    links: &[Arc<Link>],
-    pause: Option<&Pause>,
-    to: &Path,
-    args: &Backup,
-) -> Result<Answer, Answer> {
-    let started = Instant::now();
+/// Backs up the `copied` nodes into `to`.
+pub(super) fn backup(copied: &Copied, to: &Path, args: &Backup) -> Result<Answer, Answer> {
+    let (started, links, pause) = (Instant::now(), &copied.links, copied.pause.as_ref());
     let next = NextBackup::begin(to).map_err(failed("backup", "nothing was written"))?;
     let state = match next.previous() {
         Some(created) => format!("no new backup; that of {created} is unchanged"),
         None => "no backup was made; runs that were copied are kept for the next attempt".to_owned(),
     };
     let if_down = if args.skip_down { IfDown::Skip } else { IfDown::Fail };
-    let coverage = Coverage::connect(links, args.skip.clone(), if_down).map_err(|error| {
+    let mut coverage = Coverage::connect(links, args.skip.clone(), if_down).map_err(|error| {
         let mut problem = Problem::from(error);
         if problem.exit == Exit::Unavailable && !args.skip_down {
             problem.advice += ", or all such nodes with --skip-down";
         }
         problem.answer("backup", &state)
     })?;
+    // It counts as down, so the other nodes must have every write that was acknowledged at QUORUM.
+    if let Some(node) = copied.aside.clone() {
+        coverage.skipped.push(node.clone());
+        coverage
+            .down
+            .push(Error::Node { node, failure: StorageFailureKind::Unavailable.because("it is set aside") });
+    }
     let options = BackupOptions {
         snapshot: args.snapshot.clone(),
         keep: args.keep,

@@ -84,6 +84,9 @@ pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
     if topology.keyspaces.iter().any(|entry| entry.spec.is_serial()) {
         keys.push("serial");
     }
+    if topology.keyspaces.iter().any(|entry| entry.spec.options.purge_by_majority) {
+        keys.push("purge_by_majority");
+    }
     let titles: Vec<String> = keys.iter().map(|key| key.to_uppercase()).collect();
     let columns: Vec<_> = titles.iter().map(|title| (title.as_str(), Left)).collect();
     let (mut table, rows) = (Table::new(&columns), admin_json::keyspaces(topology));

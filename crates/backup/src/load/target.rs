@@ -182,7 +182,7 @@ pub(crate) async fn check_empty(client: &Client, keyspace: &str, args: &LoadOpti
 /// Whether `keyspace` has a key with the prefix of `args`.
 async fn has_keys(client: &Client, keyspace: &str, args: &LoadOptions) -> Result<bool, ClientError> {
     let mut scan =
-        client.scan_prefix(prefix(args).to_vec(), ScanOptions::default(), &options(args).keyspace(keyspace));
+        client.scan_keys(prefix(args).to_vec(), ScanOptions::default(), &options(args).keyspace(keyspace));
     while let Some(page) = scan.next().await {
         if !page?.entries.is_empty() {
             return Ok(true);

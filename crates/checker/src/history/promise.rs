@@ -25,6 +25,9 @@ pub struct Promise {
     /// Whether acknowledged writes are on disk.
     #[serde(default, skip_serializing_if = "text::is_default")]
     pub sync: Sync,
+    /// Whether a majority may purge without one replica, and so lose a write that only this replica has.
+    #[serde(default, skip_serializing_if = "text::is_default")]
+    pub purge_by_majority: bool,
 }
 
 /// What sessions are promised.
@@ -60,6 +63,7 @@ impl Promise {
             linearizable: linearizable(),
             sessions: Sessions::None,
             sync: Sync::Always,
+            purge_by_majority: false,
         }
     }
 

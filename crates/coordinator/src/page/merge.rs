@@ -12,6 +12,7 @@ use quorate_ring::Ring;
 use quorate_types::internal::Head;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{Record, RecordKind, Token, TruncationMark};
+use quorate_wire::ScanContent;
 
 /// The page of one replica.
 #[derive(Debug)]
@@ -29,6 +30,7 @@ pub(super) struct Bounds {
     pub(super) mark: Option<TruncationMark>,
     /// Whether the keyspace is serial, so that its reserved keys are not those of clients.
     pub(super) is_serial: bool,
+    pub(super) content: ScanContent,
 }
 
 /// Live records ordered by (token, key), and the key after which to continue.
@@ -74,6 +76,10 @@ fn cut(newest: BTreeMap<Place, Record>, end: Option<Bytes>, bounds: &Bounds) -> 
         }
         let is_reserved = bounds.is_serial && key.starts_with(&RESERVED_KEY_PREFIX);
         let visible = record.value.is_some() && !record.is_expired(bounds.wall_ms) && !is_reserved;
+        if bounds.content == ScanContent::Keys {
+            // Siblings arrive whole, and so do the records of serial keyspaces and of older replicas.
+            record.value = record.value.map(|_| Bytes::new());
+        }
         let entry = (key.clone(), record);
         if visible {
             bytes += entry_bytes(&entry);
@@ -132,7 +138,14 @@ mod tests {
         let ring = ring();
         let behind = holdings(&ring, &[(1, 3, 3), (2, 5, 5)]);
         let mark = Some(TruncationMark(Timestamp(4)));
-        let bounds = Bounds { is_serial: false, entries_max: 10, bytes_max: 1_000, wall_ms: 10, mark };
+        let bounds = Bounds {
+            is_serial: false,
+            entries_max: 10,
+            bytes_max: 1_000,
+            wall_ms: 10,
+            mark,
+            content: ScanContent::Records,
+        };
         let pages = vec![page(&BTreeMap::new(), None, 10), page(&behind, None, 10)];
         let (entries, next) = merge(&ring, pages, &bounds);
         let keys: Vec<_> = entries.into_iter().map(|(key, _)| key).collect();
@@ -155,7 +168,7 @@ mod tests {
             let live = all.into_iter().filter(|(_, r)| r.value.is_some() && !r.is_expired(10));
             let wanted: Vec<_> = live.map(|((_, key), record)| (key, record)).collect();
 
-            let bounds = Bounds { is_serial: false, entries_max: limit, bytes_max, wall_ms: 10, mark: None };
+            let bounds = Bounds { is_serial: false, entries_max: limit, bytes_max, wall_ms: 10, mark: None, content: ScanContent::Records };
             let (mut seen, mut after, mut rounds) = (Vec::new(), None::<Bytes>, 0);
             loop {
                 let place = after.as_ref().map(|key| (ring.token(key), key.clone()));

@@ -138,6 +138,17 @@ async fn a_scan_whose_limit_ends_with_a_partition_continues_with_the_next() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_scan_of_keys_asks_for_no_values_and_shows_none_that_an_older_node_has_sent() {
+    let server = TestServer::new();
+    says_page(&server, &["a"], None);
+    let found = lines(server.send("GET /api/v1/scan?keys-only=true", "", "").await.text());
+    assert_eq!(found, [json!({"key":"a","version":"5.1@00000009"}), json!({"next":null})]);
+    let asked = server.node.asked.lock().unwrap();
+    let RequestBody::Scan { scope, .. } = &asked[0].body else { panic!("a page") };
+    assert_eq!(scope.content, quorate_wire::ScanContent::Keys);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_scan_that_can_not_be_answered_says_why() {
     let server = TestServer::new();
     server.node.respond_with(ResponseBody::Page(PageOutcome::Unavailable { required: 2, alive: 1 }));

@@ -35,6 +35,7 @@ impl Topology {
         for node in lost_or_returned.map(|one| one.node).collect::<Vec<NodeId>>() {
             moves::reset_places_of(&mut next, &rings, node);
         }
+        self.fence_aside(&mut next, &rings);
         moves::remove_unused(&mut next, &rings);
         self.record(&mut next, change, &rings);
         Topology::validated(next, &rings.all())
@@ -71,11 +72,13 @@ impl Topology {
             let layout =
                 index_of(&mut layouts, (old.map(|old| usize::from(old.layout)).or_else(alike), replication));
             let recreated = next.dropped.remove(&spec.id).then_some(TruncationMark(change.time));
+            let mut spec = spec.clone();
+            let is_handed_over = std::mem::take(&mut spec.options.is_handed_over);
             next.keyspaces.push(KeyspaceEntry {
-                spec: spec.clone(),
                 layout,
                 cleared: old.map_or(recreated, |old| old.cleared),
-                was_sloppy: spec.policy.sloppy || old.is_some_and(|old| old.was_sloppy),
+                was_sloppy: spec.policy.sloppy || (old.is_some_and(|old| old.was_sloppy) && !is_handed_over),
+                spec,
             });
         }
         let layout = |(old, replication): (Option<usize>, Replication)| match old {
@@ -144,11 +147,12 @@ impl Topology {
         }
         if moves_copies && !change.is_undo {
             next.undo = Some((description.clone(), self.goal()));
-        } else if change.is_undo || is_rename || self.is_balanced() {
+        } else if change.is_undo || is_rename || (self.is_balanced() && !self.is_about_purges(change)) {
             next.undo = None;
         }
         if let Some((_, goal)) = &mut next.undo {
             goal.keyspaces.retain(|spec| !next.dropped.contains(&spec.id));
+            goal.keyspaces.iter_mut().for_each(|spec| spec.options.aside = None);
         }
         next.history.push(PastChange { id: change.id, epoch: next.epoch, description });
         next.history.drain(..next.history.len().saturating_sub(HISTORY_MAX));

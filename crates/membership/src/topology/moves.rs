@@ -189,6 +189,7 @@ pub(super) fn remove_unused(view: &mut TopologyView, rings: &Rings) {
     let mut members = std::mem::take(&mut view.members);
     members.retain(|member| member.state != MemberState::Lost || is_in_a_place(view, member.node));
     view.members = members;
+    super::aside::forget_if_replaced(view);
     let (targets, mut kept, mut indexes) = (rings.targets_of(view), Vec::new(), Vec::new());
     for (layout, target) in std::mem::take(&mut view.layouts).into_iter().zip(&targets) {
         let is_equal = |(other, replication): (&Layout, &&Replication)| {

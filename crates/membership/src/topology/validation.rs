@@ -80,5 +80,6 @@ fn is_consistent(view: &TopologyView) -> bool {
         && members.iter().all(|member| member.since <= *epoch)
         && keyspaces.is_sorted_by(|a, b| a.spec.id < b.spec.id)
         && keyspaces.iter().all(has_layout)
+        && super::aside::is_consistent(view)
         && layouts.iter().enumerate().all(is_valid)
 }

@@ -40,6 +40,9 @@ const KEY_MEMORY_KEPT: f64 = 0.1;
 /// While partitions move, a node's part of the size is at least that of this many partitions. Otherwise a few large values on a
 /// node that has just joined would evict from the whole cache.
 const MOVING_PARTITIONS_MIN: usize = 256;
+/// Expired values count for the size only above one part in this many of the free disk space. Their purge may wait for a node
+/// that is down, and a mark is then the only way to free that space.
+const EXPIRED_DISK_ONE_IN: u64 = 4;
 
 /// The job that evicts.
 #[derive(Debug, Default)]
@@ -58,6 +61,8 @@ struct Cache {
     /// How much was added while the last eviction was under way. The next one makes room for at least as much.
     growth_bytes: u64,
     ages: Ages,
+    /// Whether the partitions of this shard's last report were counted under the current topology.
+    are_partitions_counted: bool,
 }
 
 /// Measures the age of this shard's versions by the monotonic clock.
@@ -77,6 +82,8 @@ struct Ages {
 struct Excess {
     bytes: f64,
     records: f64,
+    /// Whether `bytes` is a share of all values, and not only of those that have not expired.
+    counts_expired: bool,
 }
 
 impl Job for Evictions {
@@ -101,7 +108,7 @@ impl Job for Evictions {
             if store.cache_usage(id).is_sweeping || replica.marks.is_pending(id) {
                 continue;
             }
-            let own = CachePart::measure(cx, store, placement);
+            let own = cache.measure(cx, store, placement);
             if cache.parts.insert(cx.config.shard, own) != Some(own) {
                 cx.out.cross_shard.push((Recipient::Others, CrossShardMessage::Cache(id, own)));
             }
@@ -117,6 +124,7 @@ impl Job for Evictions {
     fn on_result(&mut self, cx: &mut Context, _: &mut LocalReplica, result: &JobResult) {
         if let JobResult::TopologyReplaced(_) = result {
             self.caches.retain(|id, _| !cx.topology.current().dropped().contains(id));
+            self.caches.values_mut().for_each(|cache| cache.are_partitions_counted = false);
             self.due = caches(cx.topology).next().map(|_| self.due.unwrap_or(cx.now.mono));
         }
     }
@@ -135,29 +143,11 @@ fn caches(topology: &ShardTopology) -> impl Iterator<Item = (Placement<'_>, u64)
 }
 
 impl CachePart {
-    fn measure(cx: &Context, store: &Store, cache: Placement<'_>) -> CachePart {
-        let (keyspace, CacheUsage { bytes, evicted_bytes, .. }) = (cache.id(), store.cache_usage(cache.id()));
-        let (mut held, mut surplus) = (0, 0);
-        for partition in cx.topology.partitions() {
-            if cache.is_held_by(partition, cx.config.node) {
-                held += 1;
-            } else if store.records_in(BucketId { keyspace, partition }) > 0 {
-                surplus += 1;
-            }
-        }
-        CachePart {
-            mark: store.truncation(keyspace),
-            bytes,
-            added_bytes: bytes + evicted_bytes,
-            held,
-            surplus,
-        }
-    }
-
     fn plus(self, other: &CachePart) -> CachePart {
         CachePart {
             mark: self.mark,
             bytes: self.bytes + other.bytes,
+            expired_bytes: self.expired_bytes + other.expired_bytes,
             added_bytes: self.added_bytes + other.added_bytes,
             held: self.held + other.held,
             surplus: self.surplus + other.surplus,
@@ -165,7 +155,32 @@ impl CachePart {
     }
 }
 
+/// The partitions of a cache of which this shard is a replica, and the others of which it has records.
+fn count_partitions(cx: &Context, store: &Store, cache: Placement<'_>) -> (usize, usize) {
+    let (mut held, mut surplus) = (0, 0);
+    for partition in cx.topology.partitions() {
+        if cache.is_held_by(partition, cx.config.node) {
+            held += 1;
+        } else if store.records_in(BucketId { keyspace: cache.id(), partition }) > 0 {
+            surplus += 1;
+        }
+    }
+    (held, surplus)
+}
+
 impl Cache {
+    /// The part of this shard.
+    fn measure(&mut self, cx: &Context, store: &Store, cache: Placement<'_>) -> CachePart {
+        let CacheUsage { bytes, expired_bytes, evicted_bytes, .. } = store.cache_usage(cache.id());
+        let (held, surplus) = match self.parts.get(&cx.config.shard) {
+            Some(last) if self.are_partitions_counted && last.surplus == 0 => (last.held, 0),
+            _ => count_partitions(cx, store, cache),
+        };
+        self.are_partitions_counted = true;
+        let (mark, added_bytes) = (store.truncation(cache.id()), bytes + expired_bytes + evicted_bytes);
+        CachePart { mark, bytes, expired_bytes, added_bytes, held, surplus }
+    }
+
     /// The part of the whole node, once all shards have measured theirs under `mark`, and unless that mark is too recent.
     fn sum(&mut self, cx: &Context, mark: Option<TruncationMark>) -> Option<CachePart> {
         if self.parts.values().filter(|part| part.mark == mark).count() < cx.config.shards {
@@ -200,10 +215,14 @@ impl Cache {
         let for_keys = store.limits().index_bytes_max as f64 * KEY_MEMORY_SHARE;
         let of_others = (store.index_bytes_needed() - index_bytes) as f64;
         let index_bytes_max = (for_keys - of_others).max(for_keys * KEY_MEMORY_KEPT);
-        let growth = self.growth_bytes as f64 / all.bytes.max(1) as f64;
+        let free_bytes = store.disk_room().available_bytes.unwrap_or(u64::MAX);
+        let counts_expired = all.expired_bytes > free_bytes / EXPIRED_DISK_ONE_IN;
+        let bytes = all.bytes + if counts_expired { all.expired_bytes } else { 0 };
+        let growth = self.growth_bytes as f64 / bytes.max(1) as f64;
         let excess = Excess {
-            bytes: share_to_evict(all.bytes as f64, own_bytes_max, growth),
+            bytes: share_to_evict(bytes as f64, own_bytes_max, growth),
             records: share_to_evict(index_bytes as f64, index_bytes_max, growth),
+            counts_expired,
         };
         (excess.bytes > 0.0 || excess.records > 0.0).then_some(excess)
     }
@@ -240,25 +259,35 @@ fn choose_mark(
     if cx.clock.refusal_if_ahead(cx.now, cx.peers).is_some() {
         return None;
     }
-    let oldest = last_to_evict(store.sample(cache, SAMPLE_RECORDS), excess)?;
+    let oldest = last_to_evict(store, cache, excess)?;
     // The wall clock decides where it can, because it also protects new writes of nodes that have not seen this shard's versions.
     let by_wall_clock = before(cx.now, EVICTED_AGE_MIN);
     let limit = if oldest.wall_ms() > cx.now.wall_ms { aged.max(by_wall_clock) } else { by_wall_clock };
     Some(TruncationMark(oldest.min(limit)))
 }
 
-/// The version up to which the records of `sample` make up `excess`.
-fn last_to_evict(mut sample: Vec<SampledRecord>, excess: Excess) -> Option<Timestamp> {
+/// The version up to which the records of a cache make up `excess`, estimated from samples.
+fn last_to_evict(store: &Store, cache: KeyspaceId, excess: Excess) -> Option<Timestamp> {
+    let all = || store.sample(cache, SAMPLE_RECORDS);
+    let counted =
+        || if excess.counts_expired { all() } else { store.sample_unexpired(cache, SAMPLE_RECORDS) };
+    // One large value can outweigh the rest of a sample, and must not take all older records with it at once.
+    let by_bytes =
+        || first_where(counted(), |records, bytes| bytes >= excess.bytes || records >= 2.0 * excess.bytes);
+    // The key of an expired value takes as much memory as any other.
+    let by_records = || first_where(all(), |records, _| records >= excess.records);
+    (excess.bytes > 0.0).then(by_bytes).max((excess.records > 0.0).then(by_records))?
+}
+
+/// The oldest version of `sample` up to which the shares of its records and of its bytes are enough.
+fn first_where(mut sample: Vec<SampledRecord>, is_enough: impl Fn(f64, f64) -> bool) -> Option<Timestamp> {
     sample.sort_unstable();
     let (all_bytes, mut bytes) = (sample.iter().map(|record| record.bytes).sum::<u64>() as f64, 0);
-    let all_records = sample.len() as f64;
-    let is_enough = |(records, record): &(u32, &SampledRecord)| {
+    let found = (1..).zip(&sample).find(|(records, record): &(u32, &SampledRecord)| {
         bytes += record.bytes;
-        let share = f64::from(*records) / all_records;
-        // One large value can outweigh the rest of a sample, and must not take all older records with it at once.
-        share >= excess.records && (bytes as f64 >= excess.bytes * all_bytes || share >= 2.0 * excess.bytes)
-    };
-    (1..).zip(&sample).find(is_enough).map(|(_, record)| record.written)
+        is_enough(f64::from(*records) / sample.len() as f64, bytes as f64 / all_bytes)
+    });
+    found.map(|(_, record)| record.written)
 }
 
 #[cfg(test)]
@@ -276,7 +305,7 @@ mod tests {
             let key = time.to_be_bytes();
             let _ = store.apply(KeyspaceId(1), Token::of(&key, 0), &key, &record);
         }
-        last_to_evict(store.sample(KeyspaceId(1), SAMPLE_RECORDS), Excess { bytes, records }).unwrap().0
+        last_to_evict(&store, KeyspaceId(1), Excess { bytes, records, counts_expired: false }).unwrap().0
     }
 
     #[test]

@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::Duration;
 
-use quorate_coordinator::IfBehind;
 use quorate_store::LostValue;
 use quorate_types::{Mono, NodeId, Version};
 use quorate_wire::{ChainedRecord, FullIf, PeerMessage, ReadResult};
@@ -120,7 +119,13 @@ impl LostValueFetches {
         for to in others {
             let (key, full, time_left_ms) = (key.clone(), FullIf::Always, ANSWER_WAIT.as_millis() as u32);
             // An incomplete replica may be unable to catch up until this value is restored or given up.
-            let read = RemoteRead { to, partition, if_behind: IfBehind::Answer, sent, trace: None };
+            let read = RemoteRead {
+                to,
+                partition,
+                if_behind: cx.topology.accepting_incomplete(to),
+                sent,
+                trace: None,
+            };
             let message =
                 |id, ring_hash| PeerMessage::Read { id, ring_hash, keyspace, key, full, time_left_ms };
             if !cx.peers.ask(read, message, cx.out) {

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use quorate_membership::Placement;
 use quorate_store::log::PartitionMark;
-use quorate_types::{BucketId, KeyspaceId, Mono, Now, PartitionId, Timestamp};
+use quorate_types::{BucketId, KeyspaceId, Mono, Now, PartitionId, Timestamp, mutant};
 
 use super::Job;
 use crate::config::ShardConfig;
@@ -22,7 +22,7 @@ use crate::context::Context;
 use crate::outcome::JobResult;
 use crate::peers::Peers;
 use crate::replica::LocalReplica;
-use crate::replica::seals::{BACKLOG_DELAY, before, dead_records};
+use crate::replica::seals::{BACKLOG_DELAY, before};
 use crate::topology::ShardTopology;
 
 /// The time between two steps of a round.
@@ -127,6 +127,13 @@ impl Job for Purges {
     }
 
     fn on_result(&mut self, cx: &mut Context, replica: &mut LocalReplica, result: &JobResult) {
+        if let JobResult::TopologyReplaced(old) = result
+            && cx.topology.current().voids_proofs_of(&old.topology)
+        {
+            mutant!(aside::ProofSurvivesEpoch => return);
+            // Votes are purged by their age alone.
+            self.agreed.retain(|(keyspace, _), _| cx.topology.keyspace_of_votes(*keyspace).is_some());
+        }
         match result {
             JobResult::TopologyReplaced(old) if unreplicated_keyspaces(cx.topology).next().is_some() => {
                 let until = cx.now.mono + cx.config.repair.purge_delay;
@@ -200,9 +207,9 @@ impl Purges {
 
 /// A round looks at all records, so it is early only if a tenth of them are dead.
 fn has_backlog(now: Now, replica: &LocalReplica, keyspace: KeyspaceId) -> bool {
-    let totals = replica.store().stats().find(|(id, _)| *id == keyspace);
-    let records = totals.map_or(0, |(_, totals)| totals.keys + totals.tombstones);
-    dead_records(replica.store(), now, keyspace) > BACKLOG_RECORDS.max(records / 10)
+    let totals = replica.store().totals(keyspace);
+    let records = totals.keys + totals.tombstones;
+    replica.store().dead_records(keyspace, now.wall_ms) > BACKLOG_RECORDS.max(records / 10)
 }
 
 /// The keyspaces with one replica, in order.

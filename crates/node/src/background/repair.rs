@@ -112,6 +112,9 @@ impl Job for Repair {
             }
             JobResult::TopologyReplaced(old) => {
                 let new = cx.topology.active();
+                if new.topology.voids_proofs_of(&old.topology) {
+                    self.with_machine(cx, replica, |machine, _, _, effects| machine.forget_proofs(effects));
+                }
                 if new.topology != old.topology
                     || new.is_disk_registered != old.is_disk_registered
                     || new.behind.is_empty() != old.behind.is_empty()
@@ -290,7 +293,12 @@ impl Repair {
         let checked = replica.check_peer_request(cx.topology, tag, keyspace, bucket.partition, time_left_ms);
         let is_unproven = !cx.topology.active().is_disk_verified && if_behind == IfBehind::Refuse;
         let checked = if is_unproven { checked.and(Err(Refusal::CatchingUp)) } else { checked };
-        let result = match checked.and_then(|()| cx.topology.check_readable(bucket.partition, if_behind)) {
+        // An inventory only lists keyspaces, which is right even if the first of them is outdated.
+        let read = BucketId {
+            keyspace: cx.topology.keyspace_of_votes(bucket.keyspace).unwrap_or(bucket.keyspace),
+            ..bucket
+        };
+        let result = match checked.and_then(|()| cx.topology.check_read(read, if_behind)) {
             Err(why) => Outlined::Refused(why),
             Ok(()) => match inventories::answer(replica.store(), topology, id, [bucket].into_iter()) {
                 Some(inventory) => return cx.out.sends.push((link, PeerMessage::Inventory(inventory))),
@@ -344,7 +352,11 @@ impl Repair {
                 let growth = cx.peers.detector().distance(to) * ANSWER_WAIT_ROUND_TRIPS;
                 let wait = ANSWER_WAIT + growth.min(ANSWER_WAIT_GROWTH_MAX);
                 let sent = PendingRead { deadline: cx.now.mono + wait, kind: ReadKind::Repair(ticket) };
-                let if_behind = if source == Source::Any { IfBehind::Answer } else { IfBehind::Refuse };
+                let if_behind = if source == Source::Any {
+                    cx.topology.accepting_incomplete(to)
+                } else {
+                    IfBehind::Refuse
+                };
                 let partition = request.bucket().partition;
                 if matches!(request, Request::Compare { stage: Stage::Written(_), .. })
                     && let Some(link) = cx.peers.links().link_with(Feature::Repair, to, partition)

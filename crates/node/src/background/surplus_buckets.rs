@@ -25,7 +25,7 @@ use quorate_coordinator::WriteResult;
 use quorate_membership::Topology;
 use quorate_store::{Access, Page, Ticket};
 use quorate_types::{
-    BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PageStart, Timestamp, crash_point, mutant,
+    BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Timestamp, crash_point, mutant,
 };
 use quorate_wire::Purpose;
 
@@ -151,7 +151,7 @@ impl Job for SurplusBuckets {
             JobResult::Dropped(bucket)
                 if self.buckets.get(&bucket).is_some_and(|it| it.phase == Phase::Dropping) =>
             {
-                self.forget_surplus(cx, bucket);
+                self.forget_surplus(cx, replica, bucket);
             }
             _ => {}
         }
@@ -174,13 +174,14 @@ impl SurplusBuckets {
     }
 
     /// Finds the surplus buckets of the store at a start.
-    fn find_surplus(&mut self, cx: &mut Context, replica: &LocalReplica) {
+    fn find_surplus(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
         let topology = cx.topology.current();
         let stored: Vec<KeyspaceId> = replica.store().stats().map(|(id, _)| id).collect();
         for keyspace in stored.into_iter().filter(|_| topology.is_founded()) {
             let is_of_stand_in = topology.keyspace(keyspace.for_stand_ins()).is_some();
             let is_dropped =
                 [keyspace, keyspace.for_stand_ins()].iter().any(|id| topology.dropped().contains(id));
+            forget_if_dropped(cx, replica, keyspace);
             // A keyspace that was only taken out of the configuration before the founding keeps its data.
             if !is_of_stand_in && !is_dropped & topology.keyspace(keyspace).is_none() {
                 continue;
@@ -301,7 +302,7 @@ impl SurplusBuckets {
                 replica.storage.append_drop(bucket, cx.out);
                 crash_point!("handover.drop_queued");
             }
-            _ => self.forget_surplus(cx, bucket),
+            _ => self.forget_surplus(cx, replica, bucket),
         }
         records + 1
     }
@@ -351,11 +352,23 @@ impl SurplusBuckets {
         }
     }
 
-    fn forget_surplus(&mut self, cx: &mut Context, bucket: BucketId) {
+    fn forget_surplus(&mut self, cx: &mut Context, replica: &mut LocalReplica, bucket: BucketId) {
         self.buckets.remove(&bucket);
+        let next = self.buckets.range(BucketId { partition: PartitionId(0), ..bucket }..).next();
+        if next.is_none_or(|(next, _)| next.keyspace != bucket.keyspace) {
+            forget_if_dropped(cx, replica, bucket.keyspace);
+        }
         if self.buckets.is_empty() {
             cx.emit(Outcome::Progressed);
         }
+    }
+}
+
+/// Frees the tables of a dropped keyspace once they are empty. `stored` is its id, or the one for its stand-ins.
+fn forget_if_dropped(cx: &Context, replica: &mut LocalReplica, stored: KeyspaceId) {
+    let dropped = cx.topology.current().dropped();
+    if let Some(keyspace) = [stored, stored.for_stand_ins()].into_iter().find(|id| dropped.contains(id)) {
+        replica.storage.forget_keyspace(keyspace);
     }
 }
 

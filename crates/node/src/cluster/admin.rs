@@ -247,7 +247,9 @@ pub(super) fn plan(
     };
     let time = newest.max(Timestamp::from_parts(cx.clock.fastest_ms(cx.now, cx.peers), 0));
     let (planned, next) = topology.plan(id, change, time)?;
-    if next.view().needs_protocol_7() && !topology.view().needs_protocol_7() {
+    if next.view().needs_protocol_8() && !topology.view().needs_protocol_8() {
+        check_all_upgraded(cx, topology, Feature::SetAside, "purges by a majority")?;
+    } else if next.view().needs_protocol_7() && !topology.view().needs_protocol_7() {
         check_all_upgraded(cx, topology, Feature::Caches, "caches and serial keyspaces")?;
     } else if next.view().is_extended() && !topology.view().is_extended() {
         check_all_upgraded(
@@ -280,17 +282,21 @@ fn check_all_upgraded(
     feature: Feature,
     what: &str,
 ) -> Result<(), ChangeRefused> {
-    let started =
-        topology.members().iter().filter(|member| member.disk.is_some() && member.state != MemberState::Lost);
-    let is_upgraded = |node| node == cx.config.node || cx.peers.links().had(node, feature) == Some(true);
-    let mut names: Vec<&str> =
-        started.filter(|member| !is_upgraded(member.node)).map(|member| member.name.as_str()).collect();
+    let mut names = not_upgraded(cx, topology, feature);
     if names.is_empty() {
         return Ok(());
     }
     names.sort_unstable();
     let problem = format!("{what} need this release on all members");
     Err(Unavailable.because(problem, format!("start or upgrade {}", names.join(", "))))
+}
+
+/// The names of the members that may run again, and are not known to have `feature`.
+pub(super) fn not_upgraded<'a>(cx: &Context, topology: &'a Topology, feature: Feature) -> Vec<&'a str> {
+    let started =
+        topology.members().iter().filter(|member| member.disk.is_some() && member.state != MemberState::Lost);
+    let is_upgraded = |node| node == cx.config.node || cx.peers.links().had(node, feature) == Some(true);
+    started.filter(|member| !is_upgraded(member.node)).map(|member| member.name.as_str()).collect()
 }
 
 /// The names of the members that `change` declares lost.

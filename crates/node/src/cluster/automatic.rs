@@ -1,4 +1,5 @@
-//! Changes that a node proposes without an operator: edited `[[keyspace]]` entries, `replace_after`, its own return.
+//! Changes that a node proposes without an operator: edited `[[keyspace]]` entries, `replace_after`, its own return, and the
+//! steps that let purges go on.
 
 use quorate_types::{Mono, NodeId, mutant};
 use quorate_wire::ChangeRefusedKind::Conflict;
@@ -9,7 +10,7 @@ use quorate_wire::{
 
 use super::AgreementDriver;
 use super::admin::plan;
-
+use super::stand_ins::LastStandIn;
 use crate::context::Context;
 use crate::replica::LocalReplica;
 
@@ -18,11 +19,12 @@ pub(super) struct Automatic {
     edits: Vec<KeyspaceSpec>,
     /// What was planned since the change of this epoch; `None`: it was refused.
     planned: (u64, Vec<(ClusterChange, Option<GoalChange>)>),
+    pub(super) last_stand_in: Option<LastStandIn>,
 }
 
 impl Automatic {
     pub(super) fn new(edits: Vec<KeyspaceSpec>) -> Automatic {
-        Automatic { edits, planned: (0, Vec::new()) }
+        Automatic { edits, planned: (0, Vec::new()), last_stand_in: None }
     }
 
     pub(super) fn has_edits(&self) -> bool {
@@ -106,6 +108,8 @@ impl AgreementDriver {
         self.member_changes(cx.now.mono)
             .into_iter()
             .find_map(|change| self.step_for(cx, replica, change.into()))
+            .or_else(|| self.aside_step(cx, replica))
+            .or_else(|| self.stand_ins_step(cx))
     }
 
     /// Plans a change once for each goal.

@@ -26,6 +26,12 @@ pub(super) struct OwnMoves {
 }
 
 impl OwnMoves {
+    /// Whether no shard has an outdated copy in `epoch`.
+    pub(super) fn have_all_caught_up(&self, epoch: u64, shards: usize) -> bool {
+        let is_current = |progress: &&Progress| progress.epoch == epoch && progress.outdated.is_empty();
+        self.shards.values().filter(is_current).count() == shards
+    }
+
     /// No shard holds an older write as a stand-in.
     pub(super) fn handed_over(&self, shards: usize) -> Timestamp {
         let handed_over = self.shards.values().map(|progress| progress.handed_over).min();

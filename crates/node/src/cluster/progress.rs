@@ -53,7 +53,11 @@ fn measure_progress(cx: &Context, replica: &LocalReplica, surplus: &SurplusBucke
         shard: cx.config.shard,
         epoch: topology.epoch(),
         pulled,
-        outdated: surplus.outdated().map(|bucket| bucket.partition).collect(),
+        outdated: surplus
+            .outdated()
+            .chain(cx.topology.outdated_buckets())
+            .map(|bucket| bucket.partition)
+            .collect(),
         has_surplus: surplus.len() > 0,
         is_writable: replica.storage.check_disk_below(quorate_store::disk::SpaceLevel::Full).is_ok(),
         // Rounded down, for fewer reports.

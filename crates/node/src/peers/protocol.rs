@@ -38,6 +38,10 @@ pub(crate) enum Feature {
     RunnerPauses,
     /// They rank runners, answer peeks, and commit large runs in parts.
     Backlogs,
+    /// They can set a member aside, and end the wait for stand-ins.
+    SetAside,
+    /// They list keys without their values.
+    KeyScans,
 }
 
 /// The protocol that both ends of a link speak.
@@ -68,6 +72,8 @@ impl Protocol {
             Feature::Caches => wire::PROTOCOL_CACHES,
             Feature::RunnerPauses => wire::PROTOCOL_RUNNER_PAUSES,
             Feature::Backlogs => wire::PROTOCOL_BACKLOGS,
+            Feature::SetAside => wire::PROTOCOL_SET_ASIDE,
+            Feature::KeyScans => wire::PROTOCOL_KEY_SCANS,
         };
         self.0 >= first
     }
@@ -81,6 +87,9 @@ impl Protocol {
             }
             // The coordinator filters the page by the prefix itself.
             PeerMessage::ReadPage { scope, .. } if !self.has(Feature::Order) => *scope = None,
+            PeerMessage::ReadPage { scope: Some(scope), .. } if !self.has(Feature::KeyScans) => {
+                scope.content = wire::ScanContent::Records;
+            }
             _ => {}
         }
         (self.0 >= message.protocol_min()).then_some(message)

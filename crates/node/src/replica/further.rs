@@ -1,17 +1,35 @@
-//! Reads the further partitions of a scan, after the page of its first partition.
+//! Fills a page from the store, and reads the further partitions of a scan after it.
 //!
 //! A further partition is returned whole or not at all, and the replica stops at the first one that it can't return at once.
 //! The scan later asks for that one as a first partition, which may wait for the disk, be cut into pages, or be refused.
 
 use quorate_coordinator::{IfBehind, PageAsk};
-use quorate_store::{Page, ScanBudget, Store};
+use quorate_store::{Access, LostValue, Page, ScanBudget, Store};
 use quorate_types::{BucketId, PartitionId, mutant};
-use quorate_wire::PageResult;
+use quorate_wire::{PageResult, ScanContent};
 
 use crate::context::Context;
 
 /// The most keys of further partitions that one request compares with its prefix. It bounds how long other requests wait.
 const KEYS_EXAMINED_MAX: usize = 8_192;
+
+fn is_keys_only(ask: &PageAsk) -> bool {
+    mutant!(scans::KeysAreRecords => return false);
+    ask.scope.as_ref().is_some_and(|scope| scope.content == ScanContent::Keys)
+}
+
+/// The page of the first partition of `ask`. Only one with values may have to wait for the disk.
+pub(super) fn fill_page(store: &mut Store, ask: &PageAsk) -> Access<Result<Page, LostValue>> {
+    let (bucket, start) =
+        (BucketId { keyspace: ask.keyspace, partition: ask.partition }, ask.start.as_deref());
+    let (limit, bytes_max) = (ask.limit as usize, ask.bytes_max as usize);
+    let prefix = ask.scope.as_ref().map_or(&[][..], |scope| &scope.prefix);
+    if is_keys_only(ask) {
+        Access::Ready(Ok(store.page_of_keys(bucket, start, prefix, limit, bytes_max)))
+    } else {
+        store.get_page_of_scan(bucket, start, prefix, limit, bytes_max)
+    }
+}
 
 /// The reply to `ask`, whose first partition has this page.
 pub(super) fn with_further(cx: &Context, store: &Store, ask: &PageAsk, page: Page) -> PageResult {
@@ -25,12 +43,16 @@ pub(super) fn with_further(cx: &Context, store: &Store, ask: &PageAsk, page: Pag
         mutant!(scans::ReadsIncomplete => if_behind = IfBehind::Answer);
         placement.as_ref().is_some_and(|it| it.is_held_by(*partition, cx.config.node))
             && store.is_loaded(*partition)
-            && cx.topology.check_readable(*partition, if_behind).is_ok()
+            && cx
+                .topology
+                .check_read(BucketId { keyspace: ask.keyspace, partition: *partition }, if_behind)
+                .is_ok()
     };
     let mut budget =
         ScanBudget::after(&entries, ask.limit as usize, ask.bytes_max as usize, KEYS_EXAMINED_MAX);
+    let scan = if is_keys_only(ask) { Store::scan_keys } else { Store::scan_bucket };
     let further = scope.further.iter().copied().take_while(is_readable).map_while(|partition| {
-        store.scan_bucket(BucketId { keyspace: ask.keyspace, partition }, &scope.prefix, &mut budget)
+        scan(store, BucketId { keyspace: ask.keyspace, partition }, &scope.prefix, &mut budget)
     });
     PageResult::WithFurther { entries, further: further.collect() }
 }

@@ -103,8 +103,7 @@ impl Headroom {
 
     /// Measures the rest, a few times a second, and resumes the moves if there is room for them.
     pub(crate) fn measure(&mut self, now: Now, store: &Store, lost_members: usize) {
-        let live: u64 = store.live_index_bytes(now.wall_ms).map(|(_, bytes)| bytes).sum();
-        self.dead_key_bytes = store.index_bytes_needed().saturating_sub(live);
+        self.dead_key_bytes = store.dead_index_bytes(now.wall_ms).map(|(_, bytes)| bytes).sum();
         // Clients go on writing, and merges need room in proportion to the data.
         let margin = self.disk_margin_bytes.max(store.run_bytes() / 10);
         self.disk_bytes = store.disk_room().available_bytes.map(|bytes| bytes.saturating_sub(margin));

@@ -94,6 +94,7 @@ impl Memory {
     /// Frees the store's buffers if nothing was written for [`Changes::KEPT_FOR`], and measures the free room.
     pub(super) fn run_periodic(&mut self, cx: &Context, store: &mut Store) {
         self.compression.run_periodic();
+        store.set_time(cx.now.wall_ms);
         let (applied, since) = self.applied;
         if applied != cx.counters.applied {
             self.applied = (cx.counters.applied, cx.now.mono);
@@ -141,7 +142,9 @@ impl Memory {
             || (headroom.is_purge_enough() && store.is_due(write.bucket(), by_now));
         if enables_purge
             && headroom.has_room_for_purges()
-            && replicas.iter().all(|node| cx.peers.is_alive(*node))
+            && replicas.iter().all(|node| {
+                cx.peers.is_alive(*node) || cx.topology.current().may_purge_without(write.bucket(), *node)
+            })
         {
             return Ok(());
         }

@@ -71,7 +71,7 @@ pub(super) fn check_order(
         }
         Ok(_) => {
             mutant!(order::NoReport => return admitted);
-            let supersedes = hides_it && cx.topology.is_complete(write.token.partition());
+            let supersedes = hides_it && cx.topology.is_complete(write.bucket());
             Err(if supersedes { Refusal::Superseded { version } } else { Refusal::Promised { version } })
         }
         Err(_) => admitted,

@@ -1,7 +1,7 @@
 //! Describes what a bucket contains, as digests of ranges or as a list of keys, for anti-entropy and for operators.
 
 use quorate_store::Store;
-use quorate_types::{AsOf, BucketId, RangeCount, Refusal, Timestamp};
+use quorate_types::{AsOf, BucketId, Refusal};
 use quorate_wire::internal::ResponseBody;
 use quorate_wire::{Outline, Outlined};
 
@@ -29,15 +29,7 @@ pub(crate) fn outline_of(
     if !placement.is_held_by(partition, cx.config.node) {
         return Err(Refusal::NotReplica);
     }
-    let everything = AsOf::stamped(Timestamp(u64::MAX), Timestamp(0));
-    let outlined = match outline {
-        // Maintained incrementally: no record is read.
-        Outline::Ranges(RangeCount::WHOLE) if as_of == everything => Outlined::Ranges {
-            digests: vec![store.digest(keyspace, partition).0],
-            sealed: store.sealed(keyspace, partition),
-        },
-        outline => outlined(store, bucket, as_of, outline, KEYS_MAX),
-    };
+    let outlined = outlined(store, bucket, as_of, outline, KEYS_MAX);
     Ok(ResponseBody::Outlined { purged: store.purged(keyspace, partition), outlined })
 }
 

@@ -182,6 +182,10 @@ impl LocalReplica {
         self.storage.check_disk(cx.counters, || needs_space(cx.config.node, cx.topology, cx.peers, write))?;
         cx.counters.peer_writes_expired += u64::from(time_left_ms == 0);
         self.check_peer_request(cx.topology, tag, write.keyspace, write.token.partition(), time_left_ms)?;
+        if !self.store().is_loaded(write.token.partition()) {
+            cx.counters.hits.add(Limit::Loading);
+            return Err(Refusal::overloaded(Limit::Loading));
+        }
         check_key(write.key.len())?;
         check_size(cx.config, mutation)?;
         self.backlog.check_peer_limits(cx, write_bytes(write))?;
@@ -230,7 +234,7 @@ impl LocalReplica {
             let partition = token.partition();
             let mut checked = self
                 .check_peer_request(cx.topology, request.tag, keyspace, partition, u32::MAX)
-                .and_then(|()| cx.topology.check_readable(partition, IfBehind::Refuse));
+                .and_then(|()| cx.topology.check_read(BucketId { keyspace, partition }, IfBehind::Refuse));
             mutant!(reads::ConfirmedUnchecked => checked = Ok(()));
             // The batch does not name the levels of its reads, but a separate read does.
             if checked == Err(Refusal::CatchingUp)

@@ -13,7 +13,7 @@ use quorate_types::{BucketId, KeyVote, KeyspaceId, Record, Refusal, Token, crash
 use quorate_wire::{ChainedRecord, FullIf, PageResult, PeerMessage, ReadDigest, ReadResult};
 
 use super::READ_AHEAD;
-use super::further::with_further;
+use super::further::{fill_page, with_further};
 use super::incoming::Incoming;
 use super::log_queue::PendingVote;
 use super::recent_promises::RecentPromises;
@@ -149,7 +149,7 @@ impl Reader<'_> {
     /// Refuses a read of an incomplete bucket, unless the request allows it.
     #[inline]
     fn check_readable(&self, cx: &Context, bucket: BucketId, if_behind: IfBehind) -> Result<(), Refusal> {
-        match cx.topology.check_readable(bucket.partition, if_behind) {
+        match cx.topology.check_read(bucket, if_behind) {
             Err(_) if if_behind == IfBehind::AnswerLocally && self.answers_locally(cx, bucket) => Ok(()),
             checked => checked,
         }
@@ -159,6 +159,7 @@ impl Reader<'_> {
     #[cold]
     pub(super) fn answers_locally(&self, cx: &Context, bucket: BucketId) -> bool {
         self.incoming.is_pulled_locally(bucket)
+            && !cx.topology.is_outdated(bucket)
             && cx.topology.active().is_disk_verified
             && !self.marks.is_pending(bucket.keyspace)
     }
@@ -241,7 +242,7 @@ impl Reader<'_> {
         if self.must_wait(cx, keyspace) || self.promises.is_lagging(keyspace, token, key) {
             return None;
         }
-        cx.topology.check_readable(token.partition(), IfBehind::Refuse).ok()?;
+        cx.topology.check_read(BucketId { keyspace, partition: token.partition() }, IfBehind::Refuse).ok()?;
         mutant!(ReplicaJudgesExpiry => return None);
         self.store.get_cached(keyspace, token, key)
     }
@@ -255,11 +256,7 @@ impl Reader<'_> {
         if let Err(why) = readable.and_then(|()| self.check_disk_reads(cx.counters)) {
             return self.reply_page(cx, &read, PageResult::Refused(why));
         }
-        let PageAsk { ref start, limit, bytes_max, .. } = read.ask;
-        let (limit, bytes_max) = (limit as usize, bytes_max as usize);
-        let prefix = read.ask.scope.as_ref().map_or(&[][..], |scope| &scope.prefix);
-        let result = match self.store.get_page_with_prefix(bucket, start.as_deref(), prefix, limit, bytes_max)
-        {
+        let result = match fill_page(self.store, &read.ask) {
             Access::Ready(Ok(page)) => with_further(cx, self.store, &read.ask, page),
             Access::Ready(Err(_)) => PageResult::Refused(unreadable(cx.counters)),
             Access::Pending(ticket) => {

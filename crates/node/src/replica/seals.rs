@@ -99,8 +99,7 @@ impl Seals {
     ) -> Result<(), Refusal> {
         let bucket = write.bucket();
         let version = if purpose == Purpose::Hint { write.record.version } else { write.record.newest() };
-        let is_incomplete =
-            incoming.is_pending(bucket) || cx.topology.active().behind.contains(bucket.partition);
+        let is_incomplete = incoming.is_pending(bucket) || cx.topology.is_catching_up(bucket);
         if purpose == Purpose::Repair || !is_incomplete {
             return Ok(());
         }
@@ -141,6 +140,7 @@ impl Seals {
         out: &mut Effects,
     ) {
         self.seal(storage, mark);
+        storage.store.prepare_proof(mark.keyspace, mark.partition);
         storage.log.append_seal(mark, ticket, &mut out.log);
     }
 
@@ -240,9 +240,7 @@ pub(crate) fn before(now: Now, time: Duration) -> Timestamp {
 
 /// The tombstones and expired values of a keyspace in this shard.
 pub(crate) fn dead_records(store: &Store, now: Now, keyspace: KeyspaceId) -> u64 {
-    let tombstones = store.stats().map(|(id, totals)| (id, totals.tombstones));
-    let dead = tombstones.chain(store.expired(now.wall_ms)).filter(|(id, _)| *id == keyspace);
-    dead.map(|(_, records)| records).sum()
+    store.dead_records(keyspace, now.wall_ms)
 }
 
 #[cfg(test)]

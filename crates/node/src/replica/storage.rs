@@ -13,7 +13,7 @@ use quorate_store::disk::{DiskRoom, Runs, SpaceLevel};
 use quorate_store::{Access, LostValue, MemoryLimits, Page, Store};
 use quorate_types::internal::Limit;
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
-use quorate_types::{BucketId, Mono, PageStart, PartitionId, Refusal, crash_point, mutant};
+use quorate_types::{BucketId, KeyspaceId, Mono, PageStart, PartitionId, Refusal, crash_point, mutant};
 
 use super::log_queue::LogQueue;
 use super::log_waits::{LogWait, LogWaits};
@@ -115,6 +115,10 @@ impl Storage {
     /// Whether a partition is loaded. If not, it is loaded next.
     pub(crate) fn load_partition(&mut self, partition: PartitionId) -> bool {
         self.store.load(partition)
+    }
+
+    pub(crate) fn forget_keyspace(&mut self, dropped: KeyspaceId) {
+        self.store.forget_keyspace(dropped);
     }
 
     pub(crate) fn set_runs(&mut self, runs: Runs) {

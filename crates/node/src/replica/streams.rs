@@ -21,7 +21,7 @@ use std::time::Duration;
 use quorate_store::Store;
 use quorate_types::internal::Limit;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{KeyspaceId, Mono, Refusal, Timestamp, mutant};
+use quorate_types::{BucketId, KeyspaceId, Mono, Refusal, Timestamp, mutant};
 use quorate_wire::{
     ChangedKeys, ChangesAsk, ChangesReply, ChangesRequest, NextPage, PeerMessage, Position, Since,
     WatchFilter,
@@ -365,10 +365,17 @@ impl Streams {
 fn current_position(cx: &Context, store: &Store, request: &ChangesRequest) -> Result<Position, Refusal> {
     let (topology, active) = (cx.topology, cx.topology.active());
     let is_complete = match &request.filter {
-        WatchFilter::Key(key) => topology.is_complete(topology.checked_key(key)?.partition()),
+        WatchFilter::Key(key) => topology.is_complete(BucketId {
+            keyspace: request.keyspace,
+            partition: topology.checked_key(key)?.partition(),
+        }),
         WatchFilter::Prefix(_) => {
             let is_known = active.is_disk_verified && active.is_disk_registered;
-            is_known && (topology.are_all_readable() || topology.incomplete_partitions().next().is_none())
+            let has_caught_up = || {
+                topology.incomplete_partitions().next().is_none()
+                    && topology.outdated_buckets().all(|bucket| bucket.keyspace != request.keyspace)
+            };
+            is_known && (topology.are_all_readable() || has_caught_up())
         }
     };
     if store.is_loading() || !is_complete {

@@ -146,7 +146,7 @@ impl Acceptor<'_> {
     /// Whether `vote` raises the promise of its key, or why it is refused.
     fn check_vote(&self, cx: &Context, vote: &KeyedRecord) -> Result<Merge, Refusal> {
         let (store, &KeyedRecord { keyspace, token, ref key, ref record }) = (&self.storage.store, vote);
-        check_complete(cx.topology, token)?;
+        check_complete(cx.topology, vote.bucket())?;
         let ballot = KeyVote(record.view()).promise();
         self.votes.check_ballot(
             store,
@@ -449,9 +449,9 @@ pub(super) fn reply_vote(cx: &mut Context, to: ReplyTo<ReadHandle>, result: Resu
     }
 }
 
-fn check_complete(topology: &ShardTopology, token: Token) -> Result<(), Refusal> {
+fn check_complete(topology: &ShardTopology, bucket: BucketId) -> Result<(), Refusal> {
     mutant!(LostDiskPromises => return Ok(()));
-    if topology.is_complete(token.partition()) { Ok(()) } else { Err(Refusal::CatchingUp) }
+    if topology.is_complete(bucket) { Ok(()) } else { Err(Refusal::CatchingUp) }
 }
 
 fn check_votes(

@@ -84,8 +84,8 @@ impl LocalReplica {
         }
         self.memory.check_room_for_pulled(cx, &self.storage.store, &write)?;
         // An incomplete replica does not vote, so no round may be able to end the promises of its old disk.
-        let is_incomplete = self.incoming.is_pending(write.bucket())
-            && cx.topology.active().behind.contains(write.token.partition());
+        let is_incomplete =
+            self.incoming.is_pending(write.bucket()) && cx.topology.is_catching_up(write.bucket());
         if !is_incomplete {
             self.votes.check_promise(self.store(), &write, Purpose::Hint)?;
         }

@@ -1,14 +1,13 @@
-//! Starts the read of a page, with those further partitions of a scan that are in the same shard on every node.
+//! Starts the read of a page, with those further partitions of a scan that are in the same shard on each of their replicas.
 
 use quorate_coordinator::{ClientPage, PageAsk, PageHandle};
-use quorate_types::{NodeId, Refusal};
+use quorate_types::{NodeId, PartitionId, Refusal};
 use quorate_wire::PeerMessage;
 
 use super::Requests;
 use crate::checks::wrong_shard;
 use crate::context::Context;
 use crate::peers::RemoteRead;
-use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
 use crate::replica::reads::LocalPage;
 use crate::report::traces::SpanKey;
@@ -24,12 +23,15 @@ impl Requests {
         if let Some((scope, keyspace)) =
             page.scope.as_mut().zip(cx.topology.current().keyspace(page.keyspace))
         {
-            scope.further.retain(|other| cx.topology.owns(*other));
-            for replica in keyspace.replica_sets(page.partition).replicas() {
-                let link_of = |partition| cx.peers.links().link_with(Feature::Order, replica, partition);
-                let first = link_of(page.partition);
-                scope.further.retain(|other| link_of(*other) == first);
-            }
+            // A node gets one request, and so one of its shards must have all partitions that it is asked for.
+            let is_in_same_shard = |node, other: PartitionId| {
+                let shards = usize::from(cx.peers.links().shards_of(node));
+                other.shard(shards) == page.partition.shard(shards)
+            };
+            scope.further.retain(|&other| {
+                cx.topology.owns(other)
+                    && keyspace.replica_sets(other).replicas().all(|node| is_in_same_shard(node, other))
+            });
         }
         self.coordinator.start_page(cx.now, cx.peers, page, &mut self.effects);
         Ok(())
@@ -45,7 +47,12 @@ impl Requests {
         ask: PageAsk,
     ) {
         let trace = self.trace_of(cx.report, handle.raw());
+        let sent = PendingRead { deadline: ask.deadline, kind: ReadKind::Page(handle) };
         if to == cx.config.node {
+            // A request has waited only for its first partition, and this may be a further one.
+            if !replica.store().is_loaded(ask.partition) {
+                return self.fail_read(cx, to, sent);
+            }
             let (reply, keyspace, token) =
                 (ReplyTo::Coordinator(handle), ask.keyspace, ask.partition.first_token());
             let span =
@@ -54,7 +61,6 @@ impl Requests {
             return replica.reader().read_page(cx, LocalPage { ask, reply });
         }
         let PageAsk { keyspace, partition, start, scope, limit, bytes_max, if_behind, deadline } = ask;
-        let sent = PendingRead { deadline, kind: ReadKind::Page(handle) };
         let time_left_ms = time_left_ms(cx.now.mono, deadline);
         let message = |id, ring_hash| PeerMessage::ReadPage {
             id,

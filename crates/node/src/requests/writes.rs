@@ -95,7 +95,7 @@ impl Requests {
         {
             let (head, bucket) = (&pending.write.head, pending.write.head.bucket());
             if !cx.topology.current().replicas(bucket).contains(&cx.config.node)
-                || !cx.topology.is_complete(bucket.partition)
+                || !cx.topology.is_complete(bucket)
             {
                 let is_local = write_level(cx, head).is_local();
                 let level = if is_local { Consistency::LocalOne } else { Consistency::One };

@@ -134,7 +134,8 @@ impl Shard {
         let oldest = store.sample(cache, SAMPLE_RECORDS).into_iter().min();
         figures.oldest_age_ms =
             oldest.map_or(0, |record| now.wall_ms.saturating_sub(record.written.wall_ms()));
-        figures.evicted_keys = store.cache_usage(cache).evicted_keys;
+        let usage = store.cache_usage(cache);
+        (figures.evicted_keys, figures.expired_bytes) = (usage.evicted_keys, usage.expired_bytes);
         figures
     }
 
@@ -215,6 +216,11 @@ impl Shard {
     /// The incomplete partitions of this shard. None before the node's disk is registered.
     pub fn incomplete_partitions(&self) -> impl Iterator<Item = PartitionId> + '_ {
         self.shared.topology.incomplete_partitions()
+    }
+
+    /// Whether this node is set aside, and this shard's copy of `bucket` has not caught up.
+    pub fn is_outdated(&self, bucket: quorate_types::BucketId) -> bool {
+        self.shared.topology.is_outdated(bucket)
     }
 
     /// Whether no other node holds the partition of `lost`. A node to which the partition is moving does not hold it yet.

@@ -98,6 +98,7 @@ impl Shard {
             Outcome::Accessed(ticket, body) => self.serial.on_accessed(&self.replica, ticket, *body),
             Outcome::BackingOff(ticket, until) => self.serial.on_back_off(ticket, until),
             Outcome::Pulled(partition) => self.on_pulled(partition, out),
+            Outcome::CaughtUp(partition) => self.shared.topology.set_caught_up(partition),
             Outcome::Progressed => self.cluster.request_report(),
             Outcome::HandedOver(through) => {
                 if self.shared.topology.set_handed_over(through) {

@@ -278,6 +278,31 @@ fn one_call_returns_all_keys_of_a_small_store_unless_that_takes_long() {
 }
 
 #[test]
+fn a_scan_asks_for_values_only_if_it_filters_by_type() {
+    use quorate_wire::ScanContent::{Keys, Records};
+    use quorate_wire::internal::RequestBody;
+    for (line, content) in [("SCAN 0", Keys), ("KEYS *", Keys), ("SCAN 0 TYPE list", Records)] {
+        let mut client = TestClient::new();
+        client.sends(format!("{line}\r\n").into());
+        let RequestBody::Scan { scope, .. } = &client.waiting[0].body else { panic!("{line} scans") };
+        assert_eq!(scope.content, content, "{line}");
+    }
+}
+
+#[test]
+fn a_scan_that_has_nearly_enough_keys_asks_for_few_more_and_reads_nothing_ahead() {
+    use quorate_wire::PageOutcome;
+    use quorate_wire::internal::{RequestBody, ResponseBody};
+    let mut client = TestClient::new();
+    client.sends("SCAN 0 COUNT 100\r\n".into());
+    let record = quorate_types::Record::put("1.0@00000001".parse().unwrap(), "", None);
+    let entries = (0..90).map(|k| (format!("key:{k}").into(), record.clone())).collect();
+    client.answer_with(ResponseBody::Page(PageOutcome::Page { entries, next: None }));
+    let [request] = &*client.waiting.make_contiguous() else { panic!("one request") };
+    assert!(matches!(request.body, RequestBody::Scan { limit: 14, .. }), "{request:?}");
+}
+
+#[test]
 fn a_scan_passes_deleted_keys_within_one_call() {
     let mut client = TestClient::new();
     let partition = |key: &str| quorate_types::Token::of(key.as_bytes(), node::SEED).partition();

@@ -207,6 +207,9 @@ section! {
         /// Runs all requests of the keyspace one after another, as Redis does. Commands, transactions and scripts may then use any
         /// keys, and blocking commands, streams and large collections work. Fixed when the keyspace is created.
         serial: bool = false; [private]
+        /// Lets a majority purge deleted and expired keys while one replica is down for long. Writes that only this replica has,
+        /// such as those at ONE, may then be lost. Serial keyspaces and caches always do this.
+        purge_by_majority: bool = false; [private]
     }
     without_key {
         /// Default level of reads. A level that refers to data centres appears here as ONE or QUORUM.
@@ -527,6 +530,9 @@ section! {
         /// Deleted and expired keys are removed from memory after about twice this time, or after this time if n = 1. A value
         /// below 2 × (request_deadline + clock_skew_max) is raised to that.
         purge_delay: Duration = secs(30), secs(1) => secs(86_400);
+        /// When a member is silent for this long, and deleted keys take a quarter of the memory that other keys leave, the others
+        /// purge without it in keyspaces that allow that. At a third, purge_delay is enough. "0s" on all nodes forbids it.
+        set_aside_after: Duration = secs(600), secs(0) => secs(30 * 86_400); [private, reloadable]
     }
 }
 

@@ -220,7 +220,7 @@ impl Snapshots {
     /// `None`: the topology changed meanwhile.
     fn attempt(&self, name: &str) -> Result<Option<Snapshot>, StorageFailure> {
         let (files, name, (reply, result)) = (self.files.clone(), name.to_owned(), mpsc::channel());
-        let begun = (wall_ms(), files.topology()?.1);
+        let begun = (wall_ms(), files.topology(self.state.identity.node)?.1);
         let state = Arc::clone(&self.state);
         self.checkpoints.after_checkpoint(move |checkpoints| {
             let written =
@@ -300,13 +300,19 @@ impl Snapshots {
 
 impl Files {
     /// The payload of the file `topology`, and its epoch.
-    fn topology(&self) -> Result<(Vec<u8>, u64), StorageFailure> {
+    fn topology(&self, own: quorate_types::NodeId) -> Result<(Vec<u8>, u64), StorageFailure> {
         let payload = disk::read_topology(&*self.io, &self.dir)
             .map_err(|failure| of_disk(&failure))?
             .unwrap_or_default();
         let saved = Saved::decode(&payload, None);
         let saved =
             saved.map_err(|why| Unavailable.because(format!("the topology is not saved yet: {why}")))?;
+        // A restore of all nodes merges their copies, and would bring back the keys that were purged without this one.
+        if saved.topology.aside().is_some_and(|aside| aside.node() == own) {
+            return Err(Unavailable.because(
+                "the node is set aside and may have deleted keys; leave it out, or wait until it has caught up",
+            ));
+        }
         Ok((payload, saved.topology.epoch()))
     }
 
@@ -318,12 +324,12 @@ impl Files {
         name: &str,
         (created_ms, epoch): (u64, u64),
     ) -> Result<Option<Snapshot>, StorageFailure> {
-        let (topology, current) = self.topology()?;
+        let identity = Identity::read(&*self.io, &self.dir).map_err(|failure| of_disk(&failure))?;
+        let identity = identity.ok_or_else(|| Damaged.because("the data directory has no identity file"))?;
+        let (topology, current) = self.topology(identity.node)?;
         if current != epoch {
             return Ok(None);
         }
-        let identity = Identity::read(&*self.io, &self.dir).map_err(|failure| of_disk(&failure))?;
-        let identity = identity.ok_or_else(|| Damaged.because("the data directory has no identity file"))?;
         let (manifest, catalog) = (checkpoints.manifest().clone(), checkpoints.catalog().clone());
         let snapshot = Snapshot { identity, manifest, catalog, topology, created_ms, epoch };
         node.retry_if_full(|| snapshot.create(&*self.io, &self.dir, name))

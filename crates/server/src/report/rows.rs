@@ -303,6 +303,8 @@ metrics! {
         "Epoch of the topology that the members have agreed on; 1: the cluster is not founded.";
     Topology Gauge "quorate_topology_members" ["state"] = Found(members),
         "Members that are active, leaving, lost or absent.";
+    Topology Gauge "quorate_member_set_aside" = Found(|s| bare(u64::from(s.topology.aside().is_some()))),
+        "1 while a member is set aside, so that a majority purges without it, and until it has caught up.";
     Topology Gauge "quorate_topology_partitions_to_move" = Found(|s| bare(s.figure(Figure::PartitionsToMove))),
         "Partitions of the cluster that are not yet where they belong; each keyspace counts separately.";
     Topology Counter "quorate_topology_copies_moved" = Found(|s| bare(s.topology.view().copies_moved)),

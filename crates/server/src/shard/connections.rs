@@ -279,10 +279,13 @@ impl ConnectionTable {
         }
         if let (ResponseBody::Admin(reply), ConnectionKind::Client(_, client)) =
             (&mut response.body, &open.kind)
-            && client.protocol < PROTOCOL_CACHES
+            && client.protocol < quorate_wire::PROTOCOL_SET_ASIDE
             && let AdminReply::Cluster(report) = &mut **reply
         {
-            report.topology.remove_options_of_protocol_7();
+            report.topology.remove_options_of_protocol_8();
+            if client.protocol < PROTOCOL_CACHES {
+                report.topology.remove_options_of_protocol_7();
+            }
             if client.protocol < PROTOCOL_DATACENTERS {
                 report.topology.remove_extensions();
             }

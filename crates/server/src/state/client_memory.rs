@@ -1,14 +1,40 @@
 //! The memory that each Redis client holds, and which clients to close when all together hold too much.
 //!
+//! Clients that have made no progress for [`STALLED_AFTER`] go first. Within each of the two groups, the order is by memory times
+//! the time without progress. So even in a sudden burst, a client that reads its replies outlasts smaller ones that don't.
+//!
 //! Invariant: a client that was chosen counts as holding nothing from then on. Otherwise more would be closed while its shard
 //! has not got to it yet.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use quorate_types::Mono;
+
+const STALLED_AFTER: Duration = Duration::from_secs(1);
+/// A shorter time without progress is that of any working client, and counts as this long.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+
+/// What one client holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Holding {
+    pub(crate) bytes: usize,
+    /// When it last sent or read anything, if its memory stays until it does so again.
+    pub(crate) idle_since: Option<Mono>,
+}
+
+impl Holding {
+    /// The client with the highest rank is closed first.
+    fn rank(self, now: Mono) -> (bool, u128) {
+        let idle = self.idle_since.map_or(Duration::ZERO, |since| now.since(since));
+        (idle >= STALLED_AFTER, self.bytes as u128 * idle.max(PAUSE_MIN).as_millis())
+    }
+}
 
 /// The bytes of the commands and replies of each connection.
 #[derive(Debug, Default)]
 pub(crate) struct ClientMemory {
-    by_client: BTreeMap<u64, usize>,
+    by_client: BTreeMap<u64, Holding>,
     bytes: usize,
     chosen: BTreeSet<u64>,
 }
@@ -20,41 +46,42 @@ impl ClientMemory {
     }
 
     pub(crate) fn bytes_of(&self, client: u64) -> usize {
-        self.by_client.get(&client).copied().unwrap_or(0)
+        self.by_client.get(&client).map_or(0, |holding| holding.bytes)
     }
 
-    pub(crate) fn set(&mut self, client: u64, bytes: usize) {
-        self.bytes -= self.by_client.remove(&client).unwrap_or(0);
-        if bytes > 0 && !self.chosen.contains(&client) {
-            self.by_client.insert(client, bytes);
-            self.bytes += bytes;
+    pub(crate) fn set(&mut self, client: u64, holding: Holding) {
+        self.bytes -= self.by_client.remove(&client).unwrap_or_default().bytes;
+        if holding.bytes > 0 && !self.chosen.contains(&client) {
+            self.by_client.insert(client, holding);
+            self.bytes += holding.bytes;
         }
     }
 
     /// The connection is closed.
     pub(crate) fn remove(&mut self, client: u64) {
-        self.set(client, 0);
+        self.set(client, Holding::default());
         self.chosen.remove(&client);
     }
 
-    /// Chooses the largest clients, until the others hold at most `bytes_max`. `subscribers` are further bytes of some clients.
+    /// Chooses clients to close, until the others hold at most `bytes_max`. `subscribers` are further bytes of some clients.
     /// Returns the chosen ones, each with its bytes. O(n log n).
-    pub(crate) fn choose_largest(
+    pub(crate) fn choose(
         &mut self,
+        now: Mono,
         subscribers: impl Iterator<Item = (u64, usize)>,
         bytes_max: usize,
     ) -> Vec<(u64, usize)> {
         let mut all = self.by_client.clone();
         for (client, bytes) in subscribers {
-            *all.entry(client).or_default() += bytes;
+            all.entry(client).or_default().bytes += bytes;
         }
-        let mut left: usize = all.values().sum();
-        let mut all: Vec<(u64, usize)> = all.into_iter().collect();
-        all.sort_unstable_by_key(|(_, bytes)| *bytes);
+        let mut left: usize = all.values().map(|holding| holding.bytes).sum();
+        let mut all: Vec<(u64, Holding)> = all.into_iter().collect();
+        all.sort_unstable_by_key(|(_, holding)| holding.rank(now));
         let mut chosen = Vec::new();
-        while let Some((client, bytes)) = all.pop_if(|_| left > bytes_max) {
+        while let Some((client, Holding { bytes, .. })) = all.pop_if(|_| left > bytes_max) {
             left -= bytes;
-            self.set(client, 0);
+            self.set(client, Holding::default());
             self.chosen.insert(client);
             chosen.push((client, bytes));
         }
@@ -66,15 +93,42 @@ impl ClientMemory {
 mod tests {
     use super::*;
 
+    const NOW: Mono = Mono(3_600_000_000_000);
+
+    fn working(bytes: usize) -> Holding {
+        Holding { bytes, idle_since: None }
+    }
+
+    fn idle(bytes: usize, ms: u64) -> Holding {
+        Holding { bytes, idle_since: Some(Mono(NOW.0 - ms * 1_000_000)) }
+    }
+
+    /// The clients in the order in which they are closed.
+    fn order(holdings: &[Holding]) -> Vec<u64> {
+        let mut memory = ClientMemory::default();
+        (1..).zip(holdings).for_each(|(client, holding)| memory.set(client, *holding));
+        memory.choose(NOW, std::iter::empty(), 0).into_iter().map(|(client, _)| client).collect()
+    }
+
+    #[test]
+    fn clients_without_progress_are_closed_before_a_larger_one_that_works() {
+        assert_eq!(order(&[working(8_000), idle(16, 1_000), idle(1_000, 200)]), [2, 3, 1]);
+    }
+
+    #[test]
+    fn a_short_pause_does_not_put_a_small_client_before_a_large_one() {
+        assert_eq!(order(&[idle(16, 50), working(8_000), idle(4_000, 5)]), [2, 3, 1]);
+    }
+
     #[test]
     fn the_largest_are_chosen_with_their_messages_and_only_once() {
         let mut memory = ClientMemory::default();
         for (client, bytes) in [(1, 50), (2, 40), (3, 10)] {
-            memory.set(client, bytes);
+            memory.set(client, working(bytes));
         }
-        assert_eq!(memory.choose_largest([(3, 60), (4, 5)].into_iter(), 50), [(3, 70), (1, 50)]);
-        memory.set(1, 80);
+        assert_eq!(memory.choose(NOW, [(3, 60), (4, 5)].into_iter(), 50), [(3, 70), (1, 50)]);
+        memory.set(1, working(80));
         assert_eq!(memory.bytes(), 40);
-        assert_eq!(memory.choose_largest([(4, 5)].into_iter(), 50), []);
+        assert_eq!(memory.choose(NOW, [(4, 5)].into_iter(), 50), []);
     }
 }

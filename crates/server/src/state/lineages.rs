@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 
 use quorate_membership::{LineageGuard, Topology};
 use quorate_types::{NodeId, is_name};
-use quorate_wire::{HandshakeRefusal, Lineage, PROTOCOL_CACHES, PROTOCOL_MAX, PROTOCOL_MIN};
+use quorate_wire::{
+    HandshakeRefusal, Lineage, PROTOCOL_CACHES, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_SET_ASIDE,
+};
 use tracing::error;
 
 use crate::mutex::Mutex;
@@ -40,8 +42,14 @@ impl Lineages {
         theirs: Option<&Lineage>,
         protocol: u16,
     ) -> Result<(), HandshakeRefusal> {
-        if protocol < PROTOCOL_CACHES && topology.view().needs_protocol_7() {
-            let (ours_min, ours_max, theirs_min) = (PROTOCOL_CACHES, PROTOCOL_MAX, PROTOCOL_MIN);
+        let needed = [
+            (PROTOCOL_SET_ASIDE, topology.view().needs_protocol_8()),
+            (PROTOCOL_CACHES, topology.view().needs_protocol_7()),
+        ];
+        if let Some((ours_min, _)) =
+            needed.into_iter().find(|(first, is_needed)| *is_needed && protocol < *first)
+        {
+            let (ours_max, theirs_min) = (PROTOCOL_MAX, PROTOCOL_MIN);
             return Err(HandshakeRefusal::ProtocolMismatch {
                 ours_min,
                 ours_max,

@@ -9,10 +9,11 @@ use std::time::Duration;
 use quorate_resp::{
     ClientFilter, ClientInfo, CommandTotals, PurgeHorizon, ScriptCache, SlowCommands, Subscriptions,
 };
+use quorate_types::Mono;
 
 use crate::connection_id::ConnectionId;
 use crate::mutex::Mutex;
-use crate::state::client_memory::ClientMemory;
+use crate::state::client_memory::{ClientMemory, Holding};
 use crate::state::partial_commands::PartialCommands;
 
 /// The node's list of Redis clients. Locked only when a client connects, disconnects, changes its name or lists the others.
@@ -46,9 +47,9 @@ impl RedisClients {
         self.memory.lock().remove(connection.0);
     }
 
-    /// Sets the bytes of the commands and replies of a connection.
-    pub(crate) fn set_memory(&self, connection: ConnectionId, bytes: usize) {
-        self.memory.lock().set(connection.0, bytes);
+    /// Sets what a connection holds in commands and replies.
+    pub(crate) fn set_memory(&self, connection: ConnectionId, holding: Holding) {
+        self.memory.lock().set(connection.0, holding);
     }
 
     /// The memory that all clients hold.
@@ -57,20 +58,20 @@ impl RedisClients {
         subscribers + self.memory.lock().bytes()
     }
 
-    /// If all clients hold more than `bytes_max`, returns the largest with their bytes. They must be closed, and get no further
+    /// If all clients hold more than `bytes_max`, returns those that must be closed, with their bytes. They get no further
     /// message.
-    pub(crate) fn take_largest(&self, bytes_max: usize) -> Vec<(ConnectionId, usize)> {
+    pub(crate) fn choose_to_close(&self, now: Mono, bytes_max: usize) -> Vec<(ConnectionId, usize)> {
         let mut subscriptions = self.subscriptions.lock();
         let mut memory = self.memory.lock();
         if subscriptions.bytes() + memory.bytes() <= bytes_max {
             return Vec::new();
         }
         // A little more than necessary, so that the next message does not cause another search.
-        let largest = memory.choose_largest(subscriptions.bytes_by_client(), bytes_max / 16 * 15);
-        for (client, _) in &largest {
+        let chosen = memory.choose(now, subscriptions.bytes_by_client(), bytes_max / 16 * 15);
+        for (client, _) in &chosen {
             subscriptions.remove(*client);
         }
-        largest.into_iter().map(|(client, bytes)| (ConnectionId(client), bytes)).collect()
+        chosen.into_iter().map(|(client, bytes)| (ConnectionId(client), bytes)).collect()
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -128,9 +128,7 @@ impl Cluster {
             tag: Tag::new(self.kernel.now(), 0),
         };
         let running = self.replicas[k].shards().get(shard);
-        let datacenter =
-            running.and_then(|shard| shard.active_topology().topology.datacenter_of(super::node_id(k)));
-        self.invariants.on_request(session, &request, datacenter);
+        self.invariants.on_request(session, &request, k, running.map(|it| &*it.active_topology().topology));
         self.in_process(k, |process, _| process.counts.requests += 1);
         let event = match trace {
             Some(trace) => Event::TracedRequest(Box::new(TracedRequest { origin, request, trace })),

@@ -158,6 +158,9 @@ impl Cluster {
                 topology.misplaced().count()
             ));
         }
+        if let Some(aside) = topology.aside() {
+            return Some(format!("n{} has not returned: {aside:?}", self.number_of(aside.node())));
+        }
         (1..=self.spec.nodes).filter(|k| self.is_up(*k)).find_map(|k| {
             let active = self.active_topology(k);
             if active.topology != *topology {

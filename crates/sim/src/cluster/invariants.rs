@@ -14,13 +14,16 @@
 //! | C3 | a promise never falls, and no new write passes below it | [`promises`] |
 //! | C5 | a combined or direct change writes only what a full round could have written | [`single_steps`] |
 //! | J2 | a committed write of a serial keyspace is in its journal or on a majority; no record has another state | [`journals`] |
-//! | P1 | a bucket is purged only after all its replicas were sealed for `purge_delay`; no pull outlasts that | [`copies`] |
+//! | P1 | a bucket is purged only after all its replicas that are not set aside were sealed for `purge_delay`; no pull outlasts that | [`copies`] |
+//! | P2 | no read returns a value whose deletion was purged without a member | [`purged`] |
+//! | X1 | no step examines more records than a bound that does not depend on its partition | here |
 
 mod copies;
 mod journals;
 mod levels;
 mod logged;
 mod promises;
+mod purged;
 mod requests;
 mod single_steps;
 mod votes;
@@ -35,17 +38,19 @@ use quorate_node::{ActiveTopology, CrossShardMessage, LinkId, Topology};
 use quorate_ring::Ring;
 use quorate_store::Store;
 use quorate_store::log::{self, LogEntry};
-use quorate_types::{BucketId, DatacenterId, KeyVote, KeyspaceId, Mono, NodeId, PartitionId, Version};
+use quorate_types::{BucketId, KeyVote, KeyspaceId, Mono, NodeId, PartitionId, Version};
 use quorate_wire::PeerMessage;
 use quorate_wire::internal::Request;
 
 use super::links::{Links, Route};
 use super::members::Topologies;
+use super::node_id;
 use super::replica::Replicas;
 use super::tasks::ShardId;
 use journals::Journals;
 use logged::Logged;
 use promises::Promises;
+use purged::Purged;
 
 pub(crate) use levels::counted_groups;
 
@@ -55,12 +60,16 @@ type ReadId = (LinkId, u64);
 /// One bug often shows in every partition, so later violations are dropped.
 const VIOLATIONS_MAX: usize = 16;
 
+/// Twice what a step of anti-entropy may read. Tests with large partitions set a lower bound.
+const STEP_RECORDS_MAX: u64 = 32_768;
+
 /// Shows each message, log entry and answer to the checks that it concerns. It never changes a replica.
 pub(crate) struct Invariants {
     observed: Observed,
     copies: copies::Copies,
     journals: Journals,
     promises: Promises,
+    purged: Purged,
     requests: requests::Requests,
     single_steps: single_steps::SingleSteps,
     votes: votes::Votes,
@@ -119,8 +128,18 @@ impl Invariants {
     pub fn new(first: Topology, purge_delay: Duration, serial: Option<KeyspaceId>) -> Invariants {
         let (logged, violations, copies, promises, requests, single_steps, votes) = Default::default();
         let observed = Observed { topologies: Topologies::new(first), logged, purge_delay, violations };
-        let journals = Journals::new(serial);
-        Invariants { observed, copies, journals, promises, requests, single_steps, votes, have_ended: false }
+        let (journals, purged) = (Journals::new(serial), Purged::default());
+        Invariants {
+            observed,
+            copies,
+            journals,
+            promises,
+            purged,
+            requests,
+            single_steps,
+            votes,
+            have_ended: false,
+        }
     }
 
     pub fn topologies(&self) -> &Topologies {
@@ -143,6 +162,10 @@ impl Invariants {
         &self.promises
     }
 
+    pub fn purged(&self) -> &Purged {
+        &self.purged
+    }
+
     /// The receiver of each message that has carried a write from one data centre to another.
     pub fn far_receivers(&self, key: &[u8], version: Version) -> &[usize] {
         self.requests.far_receivers.get(&(Bytes::copy_from_slice(key), version)).map_or(&[], Vec::as_slice)
@@ -161,8 +184,19 @@ impl Invariants {
         self.have_ended = true;
     }
 
-    pub fn on_request(&mut self, session: u64, request: &Request, datacenter: Option<DatacenterId>) {
-        self.requests.note_request(session, request, datacenter);
+    /// A request arrives at node `k`, whose shard has `topology` if it runs.
+    pub fn on_request(&mut self, session: u64, request: &Request, k: usize, topology: Option<&Topology>) {
+        self.requests.note_request(session, request, topology.and_then(|it| it.datacenter_of(node_id(k))));
+        self.purged.note_request(session, request, topology.map_or(0, Topology::epoch));
+    }
+
+    /// X1: the longest step in a tick of node `k` has examined so many records.
+    pub fn check_step(&mut self, now: Mono, replicas: &Replicas, k: usize, records: u64) {
+        let most = replicas[k].machine.capacity.step_records_max.unwrap_or(STEP_RECORDS_MAX);
+        if records > most {
+            let what = format!("one step of n{k} examines {records} records, which is more than {most} (X1)");
+            self.observed.context(now, replicas).violated(what);
+        }
     }
 
     pub fn check_slow_requests(&self, now: Mono, slow_after: Duration, out: &mut Effects) {
@@ -236,7 +270,7 @@ impl Invariants {
             if links.is_far(k, peer) {
                 self.requests.note_far_message(cx, peer, message);
             }
-            self.copies.check_pull(cx, Route { link, shard, peer }, message);
+            self.copies.check_pull(cx, Route { link, shard, peer }, epoch, message);
             self.promises.note_proposal(link, k, message);
             self.single_steps.check_sent(cx, k, message);
             self.votes.check_decision(cx, k, message);
@@ -245,6 +279,7 @@ impl Invariants {
         let cx = &mut self.observed.context(now, replicas);
         for (origin, response) in &out.answers {
             self.single_steps.check_answer(cx, k, &response.body);
+            self.purged.check_answer(cx, (origin.session.0, origin.number), &response.body);
             self.requests.check_answer(cx, shard, epoch, origin, response);
         }
     }
@@ -257,6 +292,12 @@ impl Invariants {
             match entry {
                 Ok(LogEntry::Mutation { keyspace, key, record }) => {
                     self.promises.check_write(cx, k, keyspace, key, record.newest());
+                    self.purged.note_record(
+                        k,
+                        BucketId { keyspace, partition: cx.partition_of(key) },
+                        key,
+                        record,
+                    );
                 }
                 Ok(LogEntry::Truncation { keyspace, mark }) => {
                     self.requests.note_truncation(k, keyspace, mark.version());
@@ -266,7 +307,9 @@ impl Invariants {
                     self.promises.check_key_vote(cx, k, keyspace, key, KeyVote(vote));
                 }
                 Ok(LogEntry::Purge(mark)) if newest.keyspace(mark.keyspace.for_votes()).is_none() => {
-                    self.copies.check_purge(cx, k, mark);
+                    if self.copies.check_purge(cx, (k, epoch), mark) {
+                        self.purged.note_purge(cx, (k, epoch), mark);
+                    }
                 }
                 Ok(LogEntry::Drop(bucket)) => self.copies.check_drop(cx, shard, bucket),
                 Ok(_) => {}
@@ -288,6 +331,7 @@ impl Invariants {
         let cx = &mut self.observed.context(now, replicas);
         if is_new {
             self.copies.check_moves(cx, topology);
+            self.copies.check_return(cx, topology);
             self.journals.on_topology(cx);
         } else if cx.topologies[&epoch] != *topology {
             cx.violated(format!("n{k} has another topology of epoch {epoch} than other nodes"));

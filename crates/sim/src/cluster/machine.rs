@@ -216,6 +216,14 @@ impl Machine {
         inbox.busy_until.0 = inbox.busy_until.0.saturating_add_signed(more * event_ns.cast_signed());
     }
 
+    /// The tick that has begun at `now` has examined so many records.
+    pub fn add_records_to_tick(&mut self, now: Mono, shard: usize, records: u64) {
+        if let Some(record_ns) = self.capacity.record_ns {
+            let busy_until = &mut self.inboxes[shard].busy_until;
+            *busy_until = now.max(*busy_until) + Duration::from_nanos(records * record_ns);
+        }
+    }
+
     pub fn set_timer(&mut self, shard: usize, timer: Option<Mono>) {
         self.inboxes[shard].timer = timer;
     }

@@ -7,11 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_node::{ActiveTopology, MembershipConfig, Topology};
-use quorate_types::{BucketId, NodeId};
+use quorate_types::{BucketId, KeyspaceId, NodeId};
+use quorate_wire::Aside;
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterSpec, Datacenters, Kinds, node_id};
+use super::{ClusterSpec, Datacenters, Kinds, Storage, node_id};
 use crate::random::Streams;
+
+/// With this time between two heartbeats, a silent member is suspected within three seconds.
+const QUICK_GOSSIP_EVERY: Duration = Duration::from_millis(150);
 
 /// Which nodes are members at first, and how members change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,8 +36,12 @@ impl Membership {
         *self == Membership::default()
     }
 
-    pub(super) fn config(self) -> MembershipConfig {
-        let default = MembershipConfig::default();
+    pub(super) fn config(self, storage: &Storage) -> MembershipConfig {
+        let mut default = MembershipConfig::default();
+        default.set_aside.after = storage.set_aside_after_ms.map(Duration::from_millis);
+        if default.set_aside.after.is_some() {
+            (default.set_aside.dead_percent, default.gossip_every) = (0, QUICK_GOSSIP_EVERY);
+        }
         let replace_after = self.replace_after_ms.map(Duration::from_millis);
         MembershipConfig { replace_after, moves_max: self.moves_max.unwrap_or(default.moves_max), ..default }
     }
@@ -54,6 +62,17 @@ pub(crate) fn listed(
     let founders = spec.clone().with_nodes(spec.nodes.saturating_sub(membership.spares));
     founders.check_with(kinds).map_err(|why| format!("without the spares, {why}"))?;
     datacenters.first_topology(Streams::new(seed).number("ring", &[]), &founders, kinds)
+}
+
+/// The member that is set aside in a keyspace, or is returning.
+pub(crate) fn aside_in(topology: &Topology, keyspace: KeyspaceId) -> Option<Aside> {
+    topology.keyspace(keyspace)?.spec().options.aside
+}
+
+/// The replica of a bucket that is set aside, and has not begun its return.
+pub(crate) fn absent_replica(topology: &Topology, bucket: BucketId) -> Option<NodeId> {
+    let away = aside_in(topology, bucket.keyspace).filter(|aside| aside.is_away());
+    away.map(Aside::node).filter(|node| topology.replicas(bucket).contains(node))
 }
 
 /// All topologies that nodes have had.

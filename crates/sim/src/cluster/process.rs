@@ -27,13 +27,16 @@ use super::probe::Setup;
 use super::run_files::{RETRY_AFTER, RunFiles};
 use super::start_queues::StartQueues;
 use super::tasks::Work;
-use super::{ClusterSpec, KeyspaceKind, Kinds, Membership};
+use super::{ClusterSpec, KeyspaceKind, Kinds, Membership, Storage};
 use crate::interpreter::ListScripts;
 
 /// How long after a failure the state of the agreement is saved again.
 const SAVE_AGAIN_AFTER: Duration = Duration::from_millis(20);
 /// The disk space that a replica holds back. It is smaller than that of a server.
 pub(crate) const RESERVE_BYTES: u64 = 512 << 10;
+
+/// Far fewer than on a real node, so that a few dozen keys give a partition many slices.
+const SLICE_RECORDS: usize = 4;
 
 pub(crate) struct Process {
     pub log: LogWriter,
@@ -60,6 +63,8 @@ pub(crate) struct Counts {
     pub answered: u64,
     /// The largest depth of each queue at the end of a tick.
     pub queues: BTreeMap<&'static str, Queue>,
+    /// The most records that one step has examined since this was last reset. A step handles one event, or ends a tick.
+    pub step_records: u64,
 }
 
 /// What a replica starts with.
@@ -72,14 +77,14 @@ pub(crate) struct Start<'a> {
     pub membership: Membership,
     pub initial: Arc<Topology>,
     pub limits: MemoryLimits,
-    pub is_lazy: bool,
+    pub storage: &'a Storage,
     pub now: Now,
 }
 
 impl Process {
     /// Recovers from the disk of `machine`.
     pub fn open(machine: &Machine, start: &Start<'_>) -> Result<(Process, RecoveryReport), DiskError> {
-        let &Start { spec, kinds, setup, entries, membership, ref initial, limits, is_lazy, now } = start;
+        let &Start { spec, kinds, setup, entries, membership, ref initial, limits, storage, now } = start;
         let (dir, node, shards) = (Path::new(DIR), machine.id(), machine.shards());
         let io: Arc<dyn Io> = Arc::new(machine.disk().clone());
         let identity = Identity {
@@ -106,7 +111,8 @@ impl Process {
         let mut opened = space.with_reserve(open)?;
         for store in &mut opened.stores {
             store.set_limits(limits);
-            if !is_lazy {
+            store.set_slice_records(SLICE_RECORDS);
+            if !storage.lazy_start {
                 store.finish_fetches()?;
             }
         }
@@ -125,7 +131,7 @@ impl Process {
                 config.limits.serial_page_bytes = bytes;
             }
             let config = setup.map(|setup| setup.shard_config(&config)).unwrap_or(config);
-            let config = ShardConfig { membership: membership.config(), ..config };
+            let config = ShardConfig { membership: membership.config(storage), ..config };
             let mut shard = Shard::with_agreement(config, &agreement, store, opened.clock_start);
             shard.set_interpreter(Box::new(ListScripts));
             shard
@@ -186,14 +192,25 @@ impl Process {
     fn handle_events(&mut self, machine: &mut Machine, index: usize, now: Now) -> Option<Effects> {
         let (shard, mut out) = (&mut self.shards[index], Effects::new());
         let events = machine.begin_tick(now.mono, index)?;
-        let more =
-            self.start_queues.run((index, now.mono), events, |event| shard.on_event(now, event, &mut out));
+        let before = shard.store().records_examined();
+        let (mut examined, most) = (before, &mut self.counts.step_records);
+        let mut end_step = |shard: &Shard| {
+            let earlier = std::mem::replace(&mut examined, shard.store().records_examined());
+            *most = (examined - earlier).max(*most);
+        };
+        let more = self.start_queues.run((index, now.mono), events, |event| {
+            shard.on_event(now, event, &mut out);
+            end_step(shard);
+        });
         machine.add_to_tick(index, more);
         if shard.next_timer().is_some_and(|at| at <= now.mono) {
             shard.on_event(now, Event::Tick, &mut out);
+            end_step(shard);
         }
         shard.on_log_durable(self.log.wal().durable_lsn().get());
         shard.end_tick(now, &mut out);
+        end_step(shard);
+        machine.add_records_to_tick(now.mono, index, examined - before);
         let queue_timer = self.start_queues.end_tick((index, now.mono), &out);
         machine.set_timer(index, shard.next_timer().into_iter().chain(queue_timer).min());
         for queue in shard.queues() {

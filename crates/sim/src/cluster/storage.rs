@@ -38,6 +38,9 @@ pub struct Storage {
     /// The longest time that an execution of a large run takes; `None`: a millisecond. Most take far less.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub execution_ms_most: Option<u64>,
+    /// A member that is missed for so long is set aside, however few keys are dead; `None`: none is. It applies from the next start on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub set_aside_after_ms: Option<u64>,
 }
 
 impl Default for Storage {
@@ -54,6 +57,7 @@ impl Default for Storage {
             full_memory: None,
             rotten_hints: None,
             execution_ms_most: None,
+            set_aside_after_ms: None,
         }
     }
 }

@@ -45,6 +45,11 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         sloppy: Option<bool>,
     },
+    /// Allows a majority to purge the keyspace with this index without a member that is away.
+    PurgeByMajority {
+        #[serde(default)]
+        space: usize,
+    },
     /// Changes the copies of a keyspace in the named data centres, or its home, which may be `none`.
     Place {
         #[serde(default)]
@@ -75,6 +80,7 @@ impl Change {
             Change::Force { lost } => lost.clone(),
             Change::Undo
             | Change::Alter { .. }
+            | Change::PurgeByMajority { .. }
             | Change::Place { .. }
             | Change::AddDatacenter { .. }
             | Change::RenameDatacenter { .. }
@@ -108,6 +114,11 @@ impl Change {
             Change::Alter { space, n, sloppy } => {
                 let settings = KeyspaceSettings { n, sloppy, ..KeyspaceSettings::default() };
                 Basic::AlterKeyspace { name: plan.cluster.keyspaces[space].name.clone(), settings }.into()
+            }
+            Change::PurgeByMajority { space } => {
+                let mut edit = KeyspaceEdit::default();
+                edit.purge_by_majority = Some(true);
+                ClusterChange::AlterKeyspace { name: plan.cluster.keyspaces[space].name.clone(), edit }
             }
             Change::Place { space, ref copies, ref home } => {
                 let mut edit = KeyspaceEdit::default();
@@ -218,7 +229,7 @@ impl Plan {
 
     /// Whether members or keyspaces may change.
     pub fn has_changes(&self) -> bool {
-        self.membership.replace_after_ms.is_some()
+        self.membership.replace_after_ms.or(self.storage.set_aside_after_ms).is_some()
             || self.steps.iter().any(|step| matches!(step.act, Action::Change { .. }))
     }
 }

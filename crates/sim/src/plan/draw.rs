@@ -4,9 +4,11 @@
 
 use quorate_types::Consistency;
 
+use super::ranges::{FIRST_CACHE_SEED, FIRST_CAPACITY_SEED, SeedRange};
 use super::{
-    Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart, Step, backlogs, bursts,
-    changes, combinations, crash_points, datacenters, disks, inspections, mixed, relays, serial, watches,
+    Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart, Step, absences, backlogs,
+    bursts, changes, combinations, crash_points, datacenters, disks, inspections, mixed, relays, serial,
+    watches,
 };
 use crate::clocks::ClockError;
 use crate::cluster::{ClusterSpec, KeyspaceSpec, ReadRepairPolicy, Tuning};
@@ -18,53 +20,6 @@ use crate::random::{Stream, Streams, pick};
 pub(super) const HOT_KEYS: u64 = 6;
 /// Kinds of fault that [`one_fault`] knows.
 const KINDS: u64 = 18;
-
-/// The plans of this seed and all later ones, up to [`FIRST_CAPACITY_SEED`], have a cache.
-const FIRST_CACHE_SEED: u64 = 500_000_000;
-
-/// The plans of this seed and all later ones, up to [`FIRST_SERIAL_SEED`], have a limited capacity and a burst.
-pub const FIRST_CAPACITY_SEED: u64 = 1_000_000_000;
-
-/// The plans of this seed and all later ones have a serial keyspace, except for those of [`SeedRange::Mixed`].
-pub const FIRST_SERIAL_SEED: u64 = 2_000_000_000;
-
-/// The seeds whose plans are drawn in one way.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum SeedRange {
-    /// Ordinary keyspaces under all kinds of fault. The seed says whether there are data centres, watchers, Redis clients or a cache.
-    General,
-    /// A burst, and few faults.
-    Bursts,
-    /// A serial keyspace alone.
-    Serial,
-    /// Each feature is drawn independently of the others.
-    Mixed,
-    /// A serial keyspace alone, with a small journal and workers that fall behind.
-    Backlogs,
-}
-
-/// The first seed of each range. A seed keeps its plan, so new kinds of plan get a new range.
-const RANGES: [(u64, SeedRange); 6] = [
-    (0, SeedRange::General),
-    (FIRST_CAPACITY_SEED, SeedRange::Bursts),
-    (FIRST_SERIAL_SEED, SeedRange::Serial),
-    (3_000_000_000, SeedRange::Mixed),
-    (4_000_000_000, SeedRange::Serial),
-    (5_000_000_000, SeedRange::Backlogs),
-];
-
-impl SeedRange {
-    /// The range of `seed`.
-    pub fn of(seed: u64) -> SeedRange {
-        RANGES[RANGES.partition_point(|(first, _)| *first <= seed) - 1].1
-    }
-
-    /// Its smallest seed.
-    pub fn first_seed(self) -> u64 {
-        RANGES.iter().find(|(_, range)| *range == self).expect("each range is in the table").0
-    }
-}
 
 /// The fixed parameters of a random plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -214,6 +169,19 @@ const MIXED_STAGES: &[(&str, Stage)] = &[
     ("plan: mixed steps", mixed::reconcile),
 ];
 
+/// The stages of a plan in which a member is set aside.
+const ABSENCE_STAGES: &[(&str, Stage)] = &[
+    ("plan: absence keyspaces", absences::keyspaces),
+    ("plan: absence clients", absences::clients),
+    ("plan: absence serial keyspace", absences::serial_keyspace),
+    ("plan: mixed cache", mixed::cache),
+    ("plan: absence", absences::absence),
+    ("plan: mixed steps", mixed::reconcile),
+];
+
+/// The stage that follows [`STAGES`] in a plan with few partitions.
+const PARTITION_STAGES: &[(&str, Stage)] = &[("plan: few partitions", few_partitions)];
+
 impl Plan {
     /// Whether the plan of a seed has data centres, unless the number of nodes is given: every fifth from 100 on.
     pub fn draws_datacenters(seed: u64) -> bool {
@@ -243,6 +211,8 @@ impl Plan {
             SeedRange::Serial => Plan::draw_stages(seed, shape, SERIAL_STAGES),
             SeedRange::Mixed => Plan::draw_stages(seed, shape, MIXED_STAGES),
             SeedRange::Backlogs => Plan::draw_stages(seed, shape, BACKLOG_STAGES),
+            SeedRange::Absences => Plan::draw_stages(seed, shape, ABSENCE_STAGES),
+            SeedRange::FewPartitions => Plan::draw_stages(seed, shape, &[STAGES, PARTITION_STAGES].concat()),
         }
     }
 
@@ -362,6 +332,11 @@ fn repair(draw: &mut Stream, plan: &mut Plan) {
     }
 }
 
+/// All keys fall into a few partitions, which then have many slices, and each record that a step examines takes time.
+pub(super) fn few_partitions(draw: &mut Stream, plan: &mut Plan) {
+    (plan.partitions, plan.capacity.record_ns) = (Some(pick(draw, &[1, 2, 8])), Some(1_000));
+}
+
 fn faults(draw: &mut Stream, plan: &mut Plan) {
     let kinds: Vec<u64> = (0..KINDS).filter(|_| !draw.one_in(3)).collect();
     let gentle = draw.one_in(4);
@@ -453,7 +428,7 @@ pub(super) fn clock(draw: &mut Stream, clocks: &[u64]) -> ClockError {
     }
 }
 
-fn asks(draw: &mut Stream, plan: &mut Plan) {
+pub(super) fn asks(draw: &mut Stream, plan: &mut Plan) {
     let per_second = pick(draw, &[13, 28, 45]);
     let count = plan.run_ms * per_second / 1_000;
     let mix = draw.below(3);

@@ -102,6 +102,13 @@ pub enum Condition {
     },
     /// Every other running node suspects exactly these members.
     Suspected(Vec<usize>),
+    /// Exactly these members are set aside, or have not finished their return.
+    SetAside(Vec<usize>),
+    /// No running node has a record that has been dead for so long, in the keyspaces in which another member is set aside.
+    Purged {
+        /// The time since its deletion or expiry.
+        dead_for_ms: u64,
+    },
     /// A watcher has caught up.
     Synced {
         /// Its number.
@@ -132,15 +139,17 @@ impl Condition {
             Condition::Up(node) => vec![*node],
             Condition::HintsAt { node, target, .. } => [*node].into_iter().chain(*target).collect(),
             Condition::Counter { node, .. } => node.iter().copied().collect(),
-            Condition::Members(nodes) | Condition::Replicas { nodes, .. } | Condition::Suspected(nodes) => {
-                nodes.clone()
-            }
+            Condition::Members(nodes)
+            | Condition::Replicas { nodes, .. }
+            | Condition::Suspected(nodes)
+            | Condition::SetAside(nodes) => nodes.clone(),
             Condition::Shares(shares) => vec![shares.len()],
             Condition::Hints(_)
             | Condition::Happened { .. }
             | Condition::Copies { .. }
             | Condition::Tombstones { .. }
             | Condition::Lag { .. }
+            | Condition::Purged { .. }
             | Condition::Synced { .. }
             | Condition::Equal => Vec::new(),
         }
@@ -247,6 +256,10 @@ impl fmt::Display for Condition {
             }
             Condition::Synced { watcher, keys, resets } => {
                 write!(f, "watcher {watcher} is synced, with {keys} keys after {resets} resets")
+            }
+            Condition::SetAside(nodes) => write!(f, "the members {nodes:?} are set aside"),
+            Condition::Purged { dead_for_ms } => {
+                write!(f, "all that has been dead for {dead_for_ms} ms is purged")
             }
             Condition::Equal => f.write_str("all copies are equal"),
             Condition::Up(node) => write!(f, "n{node} is up"),

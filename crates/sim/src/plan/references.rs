@@ -110,9 +110,11 @@ impl EarlierRequests {
                 wanted.unknown_name().map_or(Ok(()), Err)?;
                 wanted.nodes()
             }
-            Action::Change { what: Change::Alter { space, .. } | Change::Place { space, .. }, .. }
-                if *space >= cluster.keyspaces.len() =>
-            {
+            Action::Change {
+                what:
+                    Change::Alter { space, .. } | Change::Place { space, .. } | Change::PurgeByMajority { space },
+                ..
+            } if *space >= cluster.keyspaces.len() => {
                 return Err(format!("there is no keyspace {space}"));
             }
             Action::Change { by, what } => [what.nodes(), vec![*by]].concat(),

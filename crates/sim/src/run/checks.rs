@@ -9,12 +9,12 @@ use quorate_types::failpoints::Point;
 use quorate_types::{Consistency, Record};
 
 use super::context::Context;
-use super::disks::check_contents;
+use super::disks::{check_contents, check_slices};
 use super::liveness::{LAST_KEYS, check_overwrites};
 use super::recorder::Key;
 use super::requests::{Intent, Op, READER, WRITER, value};
 use super::sessions::circumstances;
-use super::{Run, datacenters, full_disks, full_memory, pairs, watches};
+use super::{Run, absences, datacenters, full_disks, full_memory, pairs, watches};
 use crate::cluster::{Capacity, KeyspaceSpec, ReadRepairPolicy};
 use crate::history::{Event, NodeEventKind, StateTime};
 use crate::plan::{ClientRequest, RequestKind};
@@ -349,9 +349,11 @@ fn may_lack_hint(cx: &Context<'_>, key: &Key) -> bool {
 
 /// Counts what the running replicas have counted, and the faults of all disks.
 fn count_at_end(cx: &mut Context<'_>) {
+    absences::count(cx);
     for k in cx.nodes() {
         if cx.cluster.is_up(k) {
             cx.add_counters(k);
+            check_slices(cx, k);
         }
         let fired = cx.cluster.fired(k);
         for (name, count) in [

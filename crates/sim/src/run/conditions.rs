@@ -2,6 +2,7 @@
 
 use quorate_types::{BucketId, PartitionId, Record};
 
+use super::absences;
 use super::atomic::{self, AtomicKeys};
 use super::context::Context;
 use super::requests::Requests;
@@ -39,6 +40,11 @@ pub(super) fn unmet(
             within(lag.as_millis() as u64, least_ms, most_ms)
         }
         Condition::Synced { watcher, keys, resets } => watchers.unmet(watcher, keys, resets),
+        Condition::SetAside(ref nodes) => {
+            let aside = Vec::from_iter(absences::member(cx));
+            (!are_same(&aside, nodes)).then(|| format!("they are {aside:?}"))
+        }
+        Condition::Purged { dead_for_ms } => absences::unpurged(cx, dead_for_ms),
         Condition::Equal => (!cx.cluster.converged()).then(|| "they are not".to_owned()),
         Condition::Up(node) => (!cx.cluster.is_up(node)).then(|| "it is not".to_owned()),
         Condition::Members(ref nodes) => {

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use quorate_transport::memory::LinkFaults;
 use quorate_types::{BucketId, Consistency, Mono, Record, Timestamp};
 use quorate_wire::internal::{Request, RequestBody};
 
@@ -34,7 +33,7 @@ pub(super) struct Context<'a> {
     /// How many of the cluster's own violations are among the findings.
     reported: usize,
     requests_sent: u64,
-    /// The actual names of the plan's placed keys.
+    /// The actual names of the keys that the plan places.
     key_names: BTreeMap<String, String>,
 }
 
@@ -63,15 +62,7 @@ pub(super) struct Sent {
 
 impl<'a> Context<'a> {
     pub fn new(plan: Plan, observer: Option<&'a mut dyn Observer>) -> Context<'a> {
-        let mut cluster = Cluster::start_with_kinds(
-            plan.seed,
-            (plan.cluster.clone(), plan.kinds.clone()),
-            plan.membership,
-            plan.datacenters.clone(),
-            LinkFaults::default(),
-        );
-        cluster.set_storage(plan.storage);
-        cluster.set_capacity(plan.capacity);
+        let mut cluster = Cluster::start_planned(&plan);
         let begin = cluster.now().mono;
         let mut recorder = Recorder::new(&plan, begin);
         if observer.is_some() {
@@ -318,7 +309,8 @@ impl<'a> Context<'a> {
     }
 }
 
-/// For each placed key of the plan, a name whose replicas are the wanted ones.
+/// For each placed key of the plan, a name whose replicas are the wanted ones. If the plan has few partitions, each other key gets a
+/// name in one of these.
 fn key_names(plan: &Plan, cluster: &Cluster) -> BTreeMap<String, String> {
     /// Far more than needed: there are at most a few hundred orders of replicas.
     const TRIES: u64 = 100_000;
@@ -327,5 +319,12 @@ fn key_names(plan: &Plan, cluster: &Cluster) -> BTreeMap<String, String> {
         let found = names.find(|key| cluster.replicas_in(0, key.as_bytes()).starts_with(replicas));
         found.expect("a ring of vnodes has every order of replicas")
     };
-    plan.keys.iter().map(|key| (key.name.clone(), placed(&key.name, &key.replicas))).collect()
+    let in_few = |name: &String| {
+        let partitions = plan.partitions?;
+        let mut names = (0_u64..).map(|i| format!("{name}-{i}"));
+        Some((name.clone(), names.find(|key| cluster.partition_of(key.as_bytes()).0 < partitions)?))
+    };
+    let asked: BTreeSet<_> = plan.steps.iter().filter_map(|step| Some(&step.act.request()?.key)).collect();
+    let placed = plan.keys.iter().map(|key| (key.name.clone(), placed(&key.name, &key.replicas)));
+    asked.into_iter().filter_map(in_few).chain(placed).collect()
 }

@@ -196,6 +196,7 @@ impl Disks {
 
     pub fn before_stop(&mut self, cx: &mut Context<'_>, k: usize) {
         cx.add_counters(k);
+        check_slices(cx, k);
         cx.recorder.record_copies(&cx.cluster, k);
         let (shards, incarnation) = (cx.cluster.shards(k), cx.cluster.incarnation(k));
         let contents = cx.cluster.replica(k).running().has_applied_log().then(|| cx.cluster.contents(k));
@@ -302,6 +303,20 @@ pub(super) fn check_contents(cx: &mut Context<'_>, k: usize, before: &Contents) 
     if let Some(bucket) = before.keys().chain(now.keys()).find(|it| before.get(it) != now.get(it)) {
         let (before, now) = (before.get(bucket), now.get(bucket));
         cx.fail(format!("n{k} had {before:?} in {bucket:?}, and has {now:?} after its restart"));
+    }
+}
+
+/// X2: the slices of each bucket of node `k`, which runs, hold what the store assumes of them.
+pub(super) fn check_slices(cx: &mut Context<'_>, k: usize) {
+    let (process, mut buckets) =
+        (cx.cluster.replica(k).running(), cx.cluster.invariants().logged().buckets(k));
+    let wrong = buckets.find_map(|(bucket, _)| {
+        let why = process.store_of(bucket.partition).check_slices(*bucket).err()?;
+        Some(format!("in {bucket:?} of n{k}, {why} (X2)"))
+    });
+    drop(buckets);
+    if let Some(what) = wrong {
+        cx.fail(what);
     }
 }
 

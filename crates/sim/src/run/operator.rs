@@ -98,6 +98,7 @@ impl Operator {
         for new in cx.topologies().after(self.topology.epoch()).cloned().collect::<Vec<_>>() {
             let old = std::mem::replace(&mut self.topology, Arc::clone(&new));
             cx.add("copies moved", new.view().copies_moved.saturating_sub(old.view().copies_moved));
+            cx.add("member set aside", (old.aside().is_none() && new.aside().is_some()).into());
             if new.last_change() != old.last_change() {
                 self.record_change(cx, &old, &new);
             }

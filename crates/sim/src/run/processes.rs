@@ -89,6 +89,9 @@ impl Processes {
         if cx.running().any(|other| other != k && cx.cluster.replica(other).running().is_refilling()) {
             cx.count(FAILURE_DURING_REFILL);
         }
+        if cx.cluster.topology().aside().is_some_and(|aside| !aside.is_away()) {
+            cx.count("failure during a return");
+        }
         self.disks.before_stop(cx, k);
         if how == NodeEventKind::PowerCut {
             cx.cluster.cut_power(k);

@@ -6,10 +6,10 @@ use std::fmt;
 use quorate_types::{Consistency, Mono, Record, Version, WriteOutcome};
 use quorate_wire::internal::{Response, ResponseBody};
 
-use super::Tally;
 use super::requests::{Intent, Op};
+use super::{Tally, absences};
 use crate::cluster::responses::ClientResponse;
-use crate::cluster::{Cluster, KeyspaceSpec, node_id};
+use crate::cluster::{Cluster, KeyspaceSpec, aside_in, node_id};
 use crate::history::{
     Complete, CopyEvent, CopyTime, Counter, Duplicate, Event, FORMAT_VERSION, Header, History, Initial,
     Invoke, Limits, NodeEvent, NodeEventKind, NodeName, Outcome, Promise, StateTime, StoredRecord,
@@ -217,16 +217,16 @@ impl Recorder {
 
     /// Records a copy if its version has changed.
     fn record_copy(&mut self, cluster: &Cluster, k: usize, key: &Key) {
+        // A member that returns deletes its outdated values under their own versions.
+        if absences::is_set_aside(cluster, k, key.space) {
+            return;
+        }
         let record = cluster.copy_in(key.space, k, key.name.as_bytes());
         let version = record.as_ref().map(Record::newest);
         if version == self.copies[k].get(key).copied() {
             return;
         }
-        let is_dropped = version < self.copies[k].get(key).copied()
-            && cluster
-                .invariants()
-                .logged()
-                .has_dropped(k, cluster.bucket_of(key.space, key.name.as_bytes()));
+        let is_dropped = version < self.copies[k].get(key).copied() && may_have_dropped(cluster, k, key);
         match version {
             Some(version) => self.copies[k].insert(key.clone(), version),
             None => self.copies[k].remove(key),
@@ -245,11 +245,7 @@ impl Recorder {
         let keys = std::mem::take(&mut self.keys);
         for key in &keys {
             for k in cluster.replicas_in(key.space, key.name.as_bytes()) {
-                if cluster
-                    .invariants()
-                    .logged()
-                    .has_dropped(k, cluster.bucket_of(key.space, key.name.as_bytes()))
-                {
+                if may_have_dropped(cluster, k, key) {
                     self.record_copy(cluster, k, key);
                 }
                 let record = cluster.copy_in(key.space, k, key.name.as_bytes());
@@ -311,6 +307,14 @@ impl Recorder {
     }
 }
 
+/// Whether node `k` has ever given up its copy of `key`, because that has moved away or the node was set aside.
+fn may_have_dropped(cluster: &Cluster, k: usize, key: &Key) -> bool {
+    let (bucket, invariants) = (cluster.bucket_of(key.space, key.name.as_bytes()), cluster.invariants());
+    let mut asides =
+        invariants.topologies().after(0).filter_map(|topology| aside_in(topology, bucket.keyspace));
+    invariants.logged().has_dropped(k, bucket) || asides.any(|aside| aside.node() == node_id(k))
+}
+
 fn outcome(response: &Response) -> Outcome {
     match &response.body {
         ResponseBody::Write(outcome) => Outcome::from(outcome).with_receipt(response.receipt.as_deref()),
@@ -355,7 +359,8 @@ impl Truncation {
 pub fn history_header(plan: &Plan) -> Header {
     let faults: Vec<String> =
         plan.faults().map(|(at_ms, fault)| format!("{at_ms} ms {}", fault.to_toml())).collect();
-    let promise = |space: &KeyspaceSpec| Promise {
+    let promise = |(index, space): (usize, &KeyspaceSpec)| Promise {
+        purge_by_majority: plan.may_purge_by_majority(index),
         read_repair: Some(space.read_repair),
         ..Promise::of(&space.name, plan.datacenters.total_copies(space.n) as u8)
     };
@@ -366,7 +371,7 @@ pub fn history_header(plan: &Plan) -> Header {
         plan: Some(if faults.is_empty() { "no faults".to_owned() } else { faults.join("; ") }),
         replay: None,
         initial: Initial::Empty,
-        keyspaces: plan.cluster.keyspaces.iter().map(promise).collect(),
+        keyspaces: plan.cluster.keyspaces.iter().enumerate().map(promise).collect(),
         nodes: (1..=plan.cluster.nodes)
             .map(|k| NodeName { node: node_id(k), name: format!("n{k}") })
             .collect(),

@@ -4,7 +4,8 @@
 //! `CHAOS_FROM=1000` on. `CHAOS_FIRST=1` stops at the first failure, `CHAOS_MS=100000` sets the duration of each run.
 //! `CHAOS_DATACENTERS=1` runs only the seeds whose plans have data centres, and `CHAOS_WATCHES=1` those with watchers.
 //! `CHAOS_CAPACITY=1` runs the seeds whose plans have a limited capacity and a burst, `CHAOS_SERIAL=1` those with a serial
-//! keyspace alone, `CHAOS_MIXED=1` those that mix all features, and `CHAOS_BACKLOGS=1` those whose workers fall behind.
+//! keyspace alone, `CHAOS_MIXED=1` those that mix all features, `CHAOS_BACKLOGS=1` those whose workers fall behind,
+//! `CHAOS_ABSENCES=1` those in which a member is set aside, and `CHAOS_PARTITIONS=1` those with few partitions.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -22,6 +23,8 @@ const SEEDS: u64 = 6;
 const SEEDS_FOR_ALL_EVENTS: u64 = 70;
 /// With so many seeds of all kinds, every pair of features is judged.
 const SEEDS_FOR_ALL_PAIRS: u64 = 1_000;
+/// The least share of the runs with an absence in which a majority purges. Other faults prevent that in some.
+const PURGING_PERCENT_MIN: u64 = 60;
 
 /// Runs those of `seeds` that no other thread has taken.
 fn sweep_from(next: &AtomicUsize, seeds: &[u64]) -> Sweep {
@@ -49,6 +52,8 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
         ("CHAOS_SERIAL", SeedRange::Serial),
         ("CHAOS_MIXED", SeedRange::Mixed),
         ("CHAOS_BACKLOGS", SeedRange::Backlogs),
+        ("CHAOS_ABSENCES", SeedRange::Absences),
+        ("CHAOS_PARTITIONS", SeedRange::FewPartitions),
     ];
     let offset =
         ranges.iter().find(|(name, _)| number(name).is_some()).map_or(0, |(_, range)| range.first_seed());
@@ -78,6 +83,10 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
     // The floors are those of whole ranges, and of runs of the usual length.
     for share in sweep.shares().iter().filter(|_| !is_filtered && number("CHAOS_MS").is_none()) {
         assert_eq!(share.missed_floor(range), None, "only {:.0} % are judged: {share:?}", share.percent());
+    }
+    if range == SeedRange::Absences && count >= SEEDS_FOR_ALL_EVENTS {
+        let purging = sweep.count("run with a purge by a majority");
+        assert!(100 * purging >= PURGING_PERCENT_MIN * count, "only {purging} runs purge without a member");
     }
     let is_expected = |name: &str| match range {
         _ if sometimes::names().all(|event| event != name) => count >= SEEDS_FOR_ALL_PAIRS && !is_filtered,

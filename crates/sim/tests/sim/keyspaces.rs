@@ -78,6 +78,12 @@ fn a_dropped_keyspace_is_refused_and_its_records_are_gone_after_a_restart() {
             cluster.get(k, "k1", Level::One),
             ReadOutcome::Rejected { reason: Refusal::UnknownKeyspace }
         );
+        let stored = cluster.running_shards(k).iter().flat_map(|shard| shard.store().stats());
+        assert_eq!(
+            stored.filter(|(id, _)| *id == cluster.keyspace()).count(),
+            0,
+            "n{k} has not forgotten it"
+        );
         cluster.cut_power(k);
         cluster.restart(k);
         assert!((0..KEYS).all(|i| cluster.copy(k, format!("k{i}").as_bytes()).is_none()));

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec, WriteResult};
-use quorate_types::{Level, Refusal};
-use quorate_wire::Change;
+use quorate_types::{KeyspaceId, Level, Refusal};
+use quorate_wire::internal::RequestBody;
+use quorate_wire::{Admin, AdminReply, Change, ClusterChange, ExpiryRequest, KeyspaceEdit};
 
 use crate::keyspaces::apply;
 
@@ -86,4 +87,28 @@ fn the_copies_of_a_lost_member_move_although_deleted_keys_fill_the_memory_of_all
     cluster.run_for(3 * PURGED_WITHIN);
     assert_eq!(cluster.unbalanced(), None);
     assert!(keys[150..].iter().all(|key| cluster.put(1, key, "v", Level::All).is_written()));
+}
+
+#[test]
+fn expired_values_that_wait_for_a_dead_node_do_not_evict_live_ones_from_a_cache() {
+    let (mut cluster, keyspace) = (Cluster::start(1, ClusterSpec::default()), KeyspaceId::of_name("pages"));
+    let mut edit = KeyspaceEdit::default();
+    edit.cache_bytes_max = Some(64 << 10);
+    let create = ClusterChange::CreateKeyspace { name: "pages".to_owned(), edit };
+    assert!(matches!(cluster.admin(1, Admin::apply(1, create)), AdminReply::Applied(_)));
+    cluster.run_for(Duration::from_secs(1));
+    cluster.kill(4);
+    let mut write_and_count_evicted = |numbers: std::ops::Range<u32>, ttl_ms| {
+        for number in numbers {
+            let (key, value) = (number.to_string().into(), vec![7; 1_000].into());
+            let (level, expiry) = (Some(Level::Quorum.into()), ExpiryRequest::TtlMs(ttl_ms));
+            cluster.execute(1, RequestBody::Put { keyspace, key, value, level, expiry, version: None });
+            cluster.run_for(Duration::from_millis(100));
+        }
+        let shards = cluster.running_shards(1).iter();
+        shards.map(|shard| shard.store().cache_usage(keyspace).evicted_keys).sum::<u64>()
+    };
+    assert_eq!(write_and_count_evicted(0..10, 86_400_000), 0);
+    assert_eq!(write_and_count_evicted(10..130, 100), 0);
+    assert!(write_and_count_evicted(130..220, 86_400_000) > 0);
 }

@@ -1,16 +1,13 @@
 //! Reasons that concern the room of a node: its memory, and what can't be copied to it.
 
-use quorate_wire::{Figure, LabelledFigure, MemberState, NodeStatus};
+use quorate_wire::{Figure, LabelledFigure, NodeStatus};
 
 use super::{Alert, Check, Reason, Severity, nonzero};
-use crate::cluster::{ClusterStatus, NodeSummary};
 use crate::moves;
 use crate::text::{bytes, counted};
 
 /// The share of their memory that keys may take without a warning.
 const KEYS_PERCENT_WARN: u64 = 80;
-/// The same for deleted and expired keys that can't be purged.
-const DEAD_KEYS_PERCENT_WARN: u64 = 10;
 /// So many refusals by a limit of a serial keyspace suggest that a library repeats a request. The alert has this number too.
 const SERIAL_REFUSALS_WARN: u64 = 3;
 
@@ -32,15 +29,6 @@ pub(super) const REASONS: &[Reason] = &[
         meaning: "Keys and versions take most of memory_bytes_max; soon new keys are refused.",
         action: "Raise the limit, delete keys, or add nodes.",
         check: Check::Node(memory_fills),
-    },
-    Reason {
-        name: "purges-held-back",
-        severity: Severity::Warning,
-        fails_readiness: false,
-        alert: Alert::warning("QuoratePurgesHeldBack", "5m"),
-        meaning: "Deleted and expired keys stay in memory, because one of their replicas is down or its data centre is cut off.",
-        action: "Start that node or restore the link. If it is gone for good, give it up with the command that `kvctl status` shows.",
-        check: Check::Cluster(purges_held_back),
     },
     Reason {
         name: "moves-paused",
@@ -135,37 +123,4 @@ fn memory_fills(node: &NodeStatus) -> Option<String> {
             node.name
         )
     })
-}
-
-fn purges_held_back(cluster: &ClusterStatus) -> Vec<String> {
-    let dead = cluster
-        .statuses
-        .iter()
-        .flatten()
-        .filter_map(|it| Some((nonzero(it, Figure::DeadKeysMemoryPercent)?, &it.name)));
-    let Some((percent, fullest)) = dead.max().filter(|(percent, _)| *percent >= DEAD_KEYS_PERCENT_WARN)
-    else {
-        return Vec::new();
-    };
-    let (lines, n) =
-        (cluster.lines(), cluster.view.keyspaces.iter().map(|it| usize::from(it.n)).max().unwrap_or(1));
-    let has_started = |line: &NodeSummary<'_>| {
-        let member = cluster.topology.as_ref().and_then(|topology| topology.member(line.node.node));
-        member.is_none_or(|member| member.disk.is_some())
-    };
-    let holds_back = |line: &&NodeSummary<'_>| {
-        n > 1 && !line.serves_peers && !line.membership.is_lost() && has_started(line)
-    };
-    let describe = |line: &NodeSummary<'_>| {
-        let name = &line.node.name;
-        let others =
-            lines.iter().filter(|other| other.membership == MemberState::Active && other.node.name != *name);
-        let command =
-            if others.count() >= n { format!("remove {name}") } else { format!("replace {name} --with NEW") };
-        format!(
-            "{name} holds purges back, so deleted and expired keys take {percent} % of the memory for keys on {fullest}: start \
-             {name}, or run `kvctl topology {command} --lost`"
-        )
-    };
-    lines.iter().filter(holds_back).map(describe).collect()
 }

@@ -12,11 +12,10 @@ use std::sync::Mutex;
 use quorate_types::BucketId;
 
 use super::catalog::RunFile;
-use super::checkpoints::{Checkpoints, Truncations};
-use super::merge::{Merger, lock_checkpoints, survivors};
-use super::run::Contents;
-use super::runs::Runs;
-use crate::entry::{Entry, Kind};
+use super::checkpoints::Checkpoints;
+use super::merge::{Merger, lock_checkpoints};
+use super::survivors::{Fate, Survivors};
+use crate::entry::Kind;
 use crate::error::DiskError;
 
 /// One pass over the runs of a directory.
@@ -79,13 +78,13 @@ impl RunErasure {
             return Ok(ErasureStep::Done);
         };
         let first = self.position.filter(|(id, _)| *id == run.file.id).map_or(0, |(_, next)| next);
-        let mut bytes = 0;
+        let (mut survivors, mut bytes) = (Survivors::of_index(&runs, &truncations, at), 0);
         for (next, section) in run.sections.iter().enumerate().skip(first) {
             self.position = Some((run.file.id, next));
             if bytes > bytes_max {
                 return Ok(ErasureStep::Continued);
             }
-            if has_dead_entry(&runs, &truncations, at, section.bucket)? {
+            if has_dead_entry(&mut survivors, section.bucket)? {
                 let has_begun = merger.begin_rewrite(&lock_checkpoints(checkpoints), run.file.id)?;
                 self.rewriting = has_begun.then_some(run.file);
                 return Ok(if has_begun { ErasureStep::Continued } else { ErasureStep::Waiting });
@@ -107,26 +106,10 @@ fn check_gone(checkpoints: &Checkpoints, run: &RunFile) -> Result<(), DiskError>
     Ok(())
 }
 
-/// Whether a rewrite of the `at`-th run would drop a key of `bucket`.
-fn has_dead_entry(
-    runs: &Runs,
-    truncations: &Truncations,
-    at: usize,
-    bucket: BucketId,
-) -> Result<bool, DiskError> {
-    let keys = |entries: &[Entry<'_>]| entries.iter().filter(|entry| entry.kind != Kind::Marks).count();
-    let mut kept = 0;
-    let count = |_, entries: &[Entry<'_>]| {
-        kept = keys(entries);
-        Ok(())
-    };
-    survivors(
-        runs,
-        truncations,
-        at..at + 1,
-        bucket,
-        |run, section| run.read(section, Contents::Index),
-        count,
-    )?;
-    Ok(kept < keys(&runs.read(bucket, at..=at, Contents::Index)?.newest()?))
+/// Whether a rewrite would drop a key of `bucket`.
+fn has_dead_entry(survivors: &mut Survivors, bucket: BucketId) -> Result<bool, DiskError> {
+    let mut is_found = false;
+    survivors
+        .visit_bucket(bucket, |entry, fate| is_found |= fate == Fate::Dropped && entry.kind != Kind::Marks)?;
+    Ok(is_found)
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | 8 or more neighbours | none of them has more than a fifth of their bytes, so a byte is rewritten once for each growth by five |
 //! | one run | half of it is dead, by a sample; a tenth, if the disk is low on space |
+//! | one run | floors hide a tenth of it, as after the node has given partitions away |
 //! | one run | it has damage, and its damaged buckets were rewritten |
 //! | one run | an [erasure](super::erasure) has found a dead entry in it |
 //!
@@ -12,12 +13,10 @@
 //!
 //! Invariants:
 //! - the run of a merge covers the checkpoints of its inputs, so records in memory need no update to find their values;
-//! - a removal, a floor or a truncated record is dropped only if it hides nothing in older runs. Older removals and floors
-//!   can't take its place, because a paused merge may be dropping them for this one;
+//! - it holds a few blocks of each input, and the indexes of one bucket;
 //! - a merge reads only published runs: it never asks a shard.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -27,18 +26,18 @@ use std::time::Duration;
 use quorate_types::{BucketId, crash_point, mutant};
 use quorate_wal::Io;
 
+use super::bucket_reader::Reading;
 use super::catalog::runs_dir;
-use super::checkpoints::{Checkpoints, Truncations};
-use super::run::{Contents, ReadAhead, Run, RunWriter, Section};
+use super::checkpoints::Checkpoints;
+use super::run::RunWriter;
 use super::runs::Runs;
 use super::space::{DiskSpace, SpaceLevel};
-use crate::entry::{Entry, Kind};
+use super::survivors::{Fate, OpenBucket, Survivors};
+use super::waste::wasteful_runs;
 use crate::error::DiskError;
 
-/// Entries of a run from which its dead part is estimated.
-const SAMPLE_ENTRIES: usize = 512;
-/// Runs with less than this part of all bytes are left to be merged with their neighbours.
-const SAMPLED_PART_MIN: u64 = 8;
+/// What a piece counts for in a step besides its entries, so that a step through empty sections ends too.
+const PIECE_BYTES_MIN: u64 = 32;
 /// So many runs of checkpoints are merged together while the node is busy.
 const FRESH_RUNS_MAX: usize = 24;
 /// With so many runs in all, no merge waits for more of them.
@@ -97,16 +96,16 @@ type Due = (Range<usize>, u64);
 struct Merge {
     /// The runs as they were when the merge began.
     runs: Runs,
-    truncations: Truncations,
     inputs: Range<usize>,
+    survivors: Survivors,
+    /// The bucket that is partly written, and those after it.
+    bucket: Option<OpenBucket>,
     buckets: std::vec::IntoIter<BucketId>,
     writer: RunWriter,
     /// It is given up if the disk has less free space than this.
     margin_bytes: u64,
     /// Whether it frees much of a full disk, and therefore pauses for no other merge while that is full.
     goes_first: bool,
-    /// The read buffer of each input, by the id of its run.
-    read_ahead: BTreeMap<u64, ReadAhead>,
 }
 
 impl Merger {
@@ -143,7 +142,7 @@ impl Merger {
         }
     }
 
-    /// Merges about `bytes_max`, one bucket at least. It locks `checkpoints` only to begin and to publish a merge.
+    /// Merges about `bytes_max`, however large a bucket is. It locks `checkpoints` only to begin and to publish a merge.
     /// It also frees the space of removed runs.
     ///
     /// After an error that merge is given up, its file is removed, and the runs are as before.
@@ -158,42 +157,23 @@ impl Merger {
         let Some(mut merge) = self.merges.pop() else { return Ok(MergeStep::Idle) };
         self.make_room(&*io, &dir, &merge.inputs, merge.margin_bytes)
             .map_err(DiskError::io("merge runs in", &dir))?;
-        let mut bytes = 0;
-        while let Some(bucket) = merge.buckets.next() {
-            let Merge { runs, truncations, inputs, writer, read_ahead, .. } = &mut merge;
-            let read = |run: &Run, section: &Section| {
-                bytes += section.bytes();
-                run.read_in_order(section, read_ahead.entry(run.file.id).or_default())
-            };
-            let add = |is_floor, entries: &[Entry<'_>]| writer.add(bucket, is_floor, entries);
-            survivors(runs, truncations, inputs.clone(), bucket, read, add)?;
-            if bytes >= bytes_max {
-                self.merges.push(merge);
-                return Ok(MergeStep::Continued);
-            }
+        if !merge.advance(bytes_max)? {
+            self.merges.push(merge);
+            return Ok(MergeStep::Continued);
         }
         merge.publish(checkpoints).map(|()| MergeStep::Published)
     }
 
-    /// Samples the large runs, or all if space is low, for entries that no longer count. Some milliseconds: call it some seconds after changes.
+    /// Looks for runs with many entries that no longer count. It samples the large runs, or all if space is low. Some
+    /// milliseconds: call it some seconds after changes.
     pub fn find_waste(&mut self, checkpoints: &Mutex<Checkpoints>) {
-        let (runs, truncations, all_bytes) = {
+        let (runs, truncations) = {
             let checkpoints = lock_checkpoints(checkpoints);
-            (checkpoints.runs.clone(), checkpoints.truncations.clone(), checkpoints.catalog.bytes())
+            (checkpoints.runs.clone(), checkpoints.truncations.clone())
         };
         self.samples += 1;
-        // With many runs, those that are left out have less than half of all bytes.
-        let bytes_min = all_bytes / SAMPLED_PART_MIN.max(2 * runs.all.len() as u64);
-        let (bytes_min, live_tenths_max) = if self.is_urgent() { (0, 9) } else { (bytes_min, 5) };
-        let large = (0..runs.all.len()).filter(|&at| runs.all[at].file.bytes >= bytes_min);
-        let wasteful = large.filter_map(|at| {
-            // Damage is noted in its run, and dealt with first.
-            let (live, all) = sample(&runs, &truncations, at, self.samples).ok()?;
-            let file = runs.all[at].file;
-            let live_bytes = (u128::from(file.bytes) * u128::from(live) / u128::from(all.max(1))) as u64;
-            (live < all && live * 10 <= all * live_tenths_max).then_some((file.id, live_bytes))
-        });
-        self.wasteful = wasteful.collect();
+        let level = self.space.as_ref().map_or(SpaceLevel::Ample, |space| space.level());
+        self.wasteful = wasteful_runs(&runs, &truncations, level, self.samples);
     }
 
     /// Begins to rewrite the run `id`. Returns false if it is gone, or must wait for unfinished merges.
@@ -316,14 +296,45 @@ impl Merger {
         let (oldest, mut newest) = (catalog.runs[inputs.start], catalog.runs[inputs.end - 1]);
         mutant!(OldPlaceAfterMerge => newest = oldest);
         let writer = RunWriter::create(io, dir, oldest.first..=newest.last, options)?;
-        let buckets = runs.buckets(inputs.clone()).into_iter();
-        let (runs, truncations, read_ahead) = (runs.clone(), truncations.clone(), BTreeMap::new());
-        let margin_bytes = self.margin(checkpoints, bytes);
-        Ok(Merge { runs, truncations, inputs, buckets, writer, margin_bytes, goes_first: false, read_ahead })
+        let mut buckets = runs.buckets(inputs.clone());
+        buckets.retain(|bucket| !runs.has_floor(*bucket, inputs.end..));
+        Ok(Merge {
+            runs: runs.clone(),
+            survivors: Survivors::new(runs, truncations, inputs.clone(), Reading::AllValues),
+            inputs,
+            buckets: buckets.into_iter(),
+            bucket: None,
+            writer,
+            margin_bytes: self.margin(checkpoints, bytes),
+            goes_first: false,
+        })
     }
 }
 
 impl Merge {
+    /// Merges pieces until they have `bytes_max`. Returns whether all buckets are done.
+    fn advance(&mut self, bytes_max: u64) -> Result<bool, DiskError> {
+        let Merge { survivors, buckets, writer, .. } = self;
+        let mut bytes = 0;
+        while let Some(mut bucket) = self.bucket.take().or_else(|| Some(survivors.open(buckets.next()?))) {
+            let id = bucket.id;
+            survivors.visit_piece(&mut bucket, |entry, fate| {
+                bytes += entry.bytes.len() as u64;
+                if fate == Fate::Kept { writer.add_entry(id, entry) } else { Ok(()) }
+            })?;
+            if survivors.is_done() {
+                writer.end_section(id, bucket.keeps_floor)?;
+            } else {
+                self.bucket = Some(bucket);
+            }
+            bytes += PIECE_BYTES_MIN;
+            if bytes >= bytes_max {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     fn publish(self, checkpoints: &Mutex<Checkpoints>) -> Result<(), DiskError> {
         let run = self.writer.finish()?;
         crash_point!("merge.written");
@@ -357,82 +368,6 @@ fn neighbours(sizes: &[u64], is_blocked: &[bool], first: usize, tiers: Tiers) ->
         }
     }
     due
-}
-
-/// Calls `keep` with what a merge of `inputs` keeps of a bucket: whether it is a floor, and its entries.
-pub(super) fn survivors(
-    runs: &Runs,
-    truncations: &Truncations,
-    inputs: Range<usize>,
-    bucket: BucketId,
-    read: impl FnMut(&Run, &Section) -> Result<Vec<u8>, DiskError>,
-    keep: impl FnOnce(bool, &[Entry<'_>]) -> Result<(), DiskError>,
-) -> Result<(), DiskError> {
-    if runs.has_floor(bucket, inputs.end..) {
-        return keep(false, &[]);
-    }
-    let mut own = inputs.clone();
-    mutant!(MergeSkipsNeighbour if own.len() > 1 => own.start += 1);
-    // Among neighbours, reading the newer runs costs more than copying what they replace.
-    let newer = if inputs.len() == 1 { inputs.end..runs.all.len() } else { 0..0 };
-    let (own, newer) = (runs.read_by(bucket, own, read)?, runs.read_either(bucket, newer, Contents::Index)?);
-    let (mut entries, newer) = (own.newest()?, newer.newest()?);
-    let find = |entries: &[Entry<'_>], entry: &Entry<'_>| {
-        entries.binary_search_by(|other| other.hashed.cmp(&entry.hashed)).ok()
-    };
-    entries.retain(|entry| find(&newer, entry).is_none());
-    let mark = truncations.get(&bucket.keyspace).copied().flatten();
-    // Such an entry is needed only to hide an older one.
-    let is_negative = |entry: &Entry<'_>| {
-        entry.kind == Kind::Removed
-            || (mark.is_some() && entry.held().is_some_and(|held| held.over(mark).is_none()))
-    };
-    let is_floor = runs.has_floor(bucket, inputs.clone());
-    if !is_floor && !entries.iter().any(is_negative) {
-        return keep(false, &entries);
-    }
-    let index_bytes =
-        |range: Range<usize>| runs.sections(bucket, range).map(|(_, it)| it.index_bytes()).sum::<u64>();
-    let mut older_bytes = index_bytes(0..inputs.start);
-    let keeps_floor = is_floor && older_bytes > 0;
-    mutant!(RemovalDroppedEarly => older_bytes = 0);
-    if is_floor || older_bytes == 0 {
-        entries.retain(|entry| !is_negative(entry));
-    } else if inputs.len() == 1 || older_bytes <= 4 * index_bytes(inputs.clone()) + 4096 {
-        // Larger indexes would cost a merge of small neighbours more than it saves.
-        let older = runs.read_either(bucket, ..inputs.start, Contents::Index)?;
-        let hidden = older.newest_where(|entry| !is_negative(entry))?;
-        entries.retain(|entry| !is_negative(entry) || find(&hidden, entry).is_some());
-    }
-    keep(keeps_floor, &entries)
-}
-
-/// The bytes that a merge of the `at`-th run would keep of some of its buckets, and all bytes of these.
-fn sample(runs: &Runs, truncations: &Truncations, at: usize, round: usize) -> Result<(u64, u64), DiskError> {
-    let weight = |entries: &[Entry<'_>]| {
-        let bytes =
-            entries.iter().map(|entry| entry.bytes.len() + entry.held().map_or(0, crate::Held::value_bytes));
-        bytes.sum::<usize>() as u64
-    };
-    let (sections, mut sums) = (&runs.all[at].sections, (0, 0));
-    let wanted = sections.len() * SAMPLE_ENTRIES / (runs.all[at].file.entries as usize).max(1);
-    let step = (sections.len() / wanted.max(8)).max(1);
-    for bucket in sections.iter().skip(round % step).step_by(step).map(|section| section.bucket) {
-        let count = |_, entries: &[Entry<'_>]| {
-            sums.0 += weight(entries);
-            Ok(())
-        };
-        survivors(
-            runs,
-            truncations,
-            at..at + 1,
-            bucket,
-            |run, section| run.read(section, Contents::Index),
-            count,
-        )?;
-        sums.1 += weight(&runs.read(bucket, at..=at, Contents::Index)?.newest()?);
-    }
-    Ok(sums)
 }
 
 #[cfg(test)]

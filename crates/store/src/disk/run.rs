@@ -8,6 +8,7 @@
 //! - a read that finds damage records it in the run, and returns none of the damaged bytes.
 
 mod block;
+mod block_reader;
 mod directory;
 mod table;
 #[cfg(test)]
@@ -32,6 +33,7 @@ use crate::entry::Entry;
 use crate::error::{Damage, DiskError};
 use crate::packed::read_u32;
 use block::BlockId;
+pub(crate) use block_reader::BlockReader;
 pub(crate) use directory::Section;
 use table::BlockTable;
 pub use writer::RunOptions;
@@ -62,10 +64,28 @@ pub struct RunDamage {
 }
 
 /// The bytes of a run that were read last, for reads in order.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct ReadAhead {
     start: u64,
     bytes: Vec<u8>,
+}
+
+impl ReadAhead {
+    /// The bytes of `run` in `range`. If it lacks them, it also reads those that follow, up to `limit` at most.
+    fn read(&mut self, run: &Run, Range { start, end }: Range<u64>, limit: u64) -> Result<&[u8], DiskError> {
+        if start < self.start || end > self.start + self.bytes.len() as u64 {
+            let bytes = run.read_range(start..limit.min(start + READ_AHEAD_BYTES).max(end))?;
+            *self = ReadAhead { start, bytes };
+        }
+        Ok(&self.bytes[(start - self.start) as usize..(end - self.start) as usize])
+    }
+
+    /// Frees the copy of a large block.
+    fn release_if_large(&mut self) {
+        if self.bytes.len() as u64 > READ_AHEAD_BYTES {
+            *self = ReadAhead::default();
+        }
+    }
 }
 
 /// An open run.
@@ -138,26 +158,14 @@ impl Run {
         Some(&self.sections[found.ok()?])
     }
 
-    /// The entries of a section.
-    pub fn read(&self, section: &Section, contents: Contents) -> Result<Vec<u8>, DiskError> {
+    /// The entries of a section's index.
+    pub fn read_index(&self, section: &Section) -> Result<Vec<u8>, DiskError> {
         let mut entries = Vec::new();
-        match contents {
-            Contents::Blocks => {
-                self.read_blocks(Some(section.bucket), 0, section.blocks.clone(), &mut entries)?;
-            }
-            Contents::Index => {
-                self.read_blocks(Some(section.bucket), block::INDEX, section.index.clone(), &mut entries)?;
-                let rows = table::rows(&entries).ok_or_else(|| self.invalid(section, Damage::Fields))?;
-                section.keep_table(&entries);
-                entries.drain(..4 + rows.len());
-            }
-        }
+        self.read_blocks(Some(section.bucket), block::INDEX, section.index.clone(), &mut entries)?;
+        let rows = table::rows(&entries).ok_or_else(|| self.invalid(section, Damage::Fields))?;
+        section.keep_table(&entries);
+        entries.drain(..4 + rows.len());
         Ok(entries)
-    }
-
-    /// The entries of a section's blocks. Small sections that are read in order share one read from the file.
-    pub fn read_in_order(&self, section: &Section, ahead: &mut ReadAhead) -> Result<Vec<u8>, DiskError> {
-        self.read_ahead(section.bucket, 0, section.blocks.clone(), self.file.directory_at, ahead)
     }
 
     /// The blocks of a section. Unless they are known, they are read from its index.
@@ -180,8 +188,13 @@ impl Run {
         ahead: Option<&mut ReadAhead>,
     ) -> Result<Vec<u8>, DiskError> {
         let mut entries = Vec::new();
-        if let Some(ahead) = ahead {
-            return self.read_ahead(section.bucket, number as u32, range, section.blocks.end, ahead);
+        if let Some(ahead) = ahead.filter(|_| range.end - range.start <= READ_AHEAD_BYTES / 4) {
+            let id = self.block_id(Some(section.bucket), number as u32);
+            let stored = ahead.read(self, range.clone(), section.blocks.end);
+            if stored.is_ok_and(|stored| self.take_blocks(stored, range.end, id, &mut entries).is_ok()) {
+                return Ok(entries);
+            }
+            entries.clear();
         }
         self.read_blocks(Some(section.bucket), number as u32, range, &mut entries).map(|()| entries)
     }
@@ -198,14 +211,32 @@ impl Run {
 
     /// Checks the blocks and the index of a section.
     pub fn verify_section(&self, section: &Section) -> Result<(), DiskError> {
-        for contents in [Contents::Blocks, Contents::Index] {
-            let entries = self.read(section, contents)?;
-            let mut rest = &entries[..];
-            while !rest.is_empty() {
-                Entry::split(&mut rest).map_err(|damage| self.invalid(section, damage))?;
+        self.verify_part(section, &mut BlockReader::new(section), u64::MAX).map(drop)
+    }
+
+    /// Checks about `bytes_max` of a section's next `blocks`, and its index after the last one. Returns the bytes read.
+    pub fn verify_part(
+        &self,
+        section: &Section,
+        blocks: &mut BlockReader,
+        bytes_max: u64,
+    ) -> Result<u64, DiskError> {
+        let check = |mut entries: &[u8]| {
+            while !entries.is_empty() {
+                Entry::split(&mut entries).map_err(|damage| self.invalid(section, damage))?;
             }
+            Ok::<(), DiskError>(())
+        };
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        while !blocks.is_done() {
+            if bytes > bytes_max {
+                return Ok(bytes);
+            }
+            entries.clear();
+            bytes += blocks.read(self, &mut entries)?;
+            check(&entries)?;
         }
-        Ok(())
+        check(&self.read_index(section)?).map(|()| bytes + section.index_bytes())
     }
 
     /// Makes the next read of a section come from the device: the page cache hides rot.
@@ -270,31 +301,6 @@ impl Run {
         self.read_blocks(None, copy, start..start + copy_bytes, &mut encoded)?;
         directory::decode(&encoded, directory_at)
             .ok_or_else(|| self.note(None, self.corrupt(start, Damage::Fields)))
-    }
-
-    /// [`Run::read_blocks`] from `ahead`, which is filled up to `limit` at most if it lacks a small range.
-    fn read_ahead(
-        &self,
-        bucket: BucketId,
-        first: u32,
-        Range { start, end }: Range<u64>,
-        limit: u64,
-        ahead: &mut ReadAhead,
-    ) -> Result<Vec<u8>, DiskError> {
-        let mut entries = Vec::new();
-        if end - start <= READ_AHEAD_BYTES / 4 {
-            if start < ahead.start || end > ahead.start + ahead.bytes.len() as u64 {
-                let bytes = self.read_range(start..limit.min(start + READ_AHEAD_BYTES)).unwrap_or_default();
-                *ahead = ReadAhead { start, bytes };
-            }
-            let stored = ahead.bytes.get((start - ahead.start) as usize..(end - ahead.start) as usize);
-            let id = self.block_id(Some(bucket), first);
-            if stored.is_some_and(|stored| self.take_blocks(stored, end, id, &mut entries).is_ok()) {
-                return Ok(entries);
-            }
-            entries.clear();
-        }
-        self.read_blocks(Some(bucket), first, start..end, &mut entries).map(|()| entries)
     }
 
     /// Appends the contents of the blocks in `range`, which are numbered from `first`. Only a failure that repeats is damage.

@@ -10,14 +10,16 @@ use std::time::Duration;
 use super::catalog::RunFile;
 use super::checkpoints::Checkpoints;
 use super::merge::lock_checkpoints;
-use super::run::Run;
+use super::run::{BlockReader, Run};
 use crate::error::DiskError;
 
 /// The position of the scrub of a directory.
 #[derive(Default)]
 pub struct Scrub {
-    /// The run that is being read, and its next section.
+    /// The run that is being read, and its current section.
     position: Option<(Arc<Run>, usize)>,
+    /// The position in that section; done if the section is not begun.
+    blocks: BlockReader,
     /// When runs with damage were checked, by id. Not in the manifest, because a restart forgets the damage.
     damaged_ms: BTreeMap<u64, u64>,
 }
@@ -39,6 +41,9 @@ impl Scrub {
             let all = checkpoints.catalog.runs.iter().zip(&*checkpoints.runs.all);
             let begun =
                 self.position.take().filter(|(run, _)| all.clone().any(|(file, _)| file.id == run.file.id));
+            if begun.is_none() {
+                self.blocks = BlockReader::default();
+            }
             let checked_ms =
                 |file: &RunFile| self.damaged_ms.get(&file.id).copied().unwrap_or(file.verified_ms);
             let due = all.filter(|(file, _)| !is_within(checked_ms(file), wall_ms, interval / 2));
@@ -52,9 +57,15 @@ impl Scrub {
                 self.position = Some((run, next));
                 return Ok(bytes);
             }
-            run.forget_cached(section);
-            let _ = run.verify_section(section);
-            (next, bytes) = (next + 1, bytes + section.bytes());
+            if self.blocks.is_done() {
+                run.forget_cached(section);
+                self.blocks = BlockReader::new(section);
+            }
+            bytes += run.verify_part(section, &mut self.blocks, bytes_max).unwrap_or_else(|_| {
+                self.blocks.close();
+                section.bytes()
+            });
+            next += usize::from(self.blocks.is_done());
         }
         let _ = run.verify_frame();
         if !run.damaged().is_empty() {

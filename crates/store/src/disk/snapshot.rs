@@ -23,7 +23,7 @@ use quorate_wal::io::OpenMode;
 
 pub use self::restore::{NODE_FILES, Restore, has_data};
 use super::envelope::{self, Kind};
-pub use super::runs::{Stored, for_each_stored};
+pub use super::stored::{Stored, for_each_stored};
 use super::{
     Catalog, Identity, Manifest, RunFile, ensure_dir, names, publish_topology, read_topology, runs_dir,
     topology_path, verify_run,

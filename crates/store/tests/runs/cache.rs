@@ -197,3 +197,49 @@ fn a_value_that_does_not_shrink_is_read_without_decompression() {
         assert_eq!(store.view(KEYSPACE, token(&key), &key), Access::Ready(Some(expected.view())));
     }
 }
+
+/// Writes values that expire at `at_ms`.
+fn put_expiring(store: &mut Store, numbers: std::ops::Range<u32>, at_ms: u64) {
+    for key in numbers.map(key) {
+        let record = Record::put(version(10), noise(token(&key).0, VALUE_BYTES), Some(at_ms));
+        store.apply(KEYSPACE, token(&key), &key, &record);
+    }
+}
+
+/// How many of these keys have their value in memory.
+fn cached(store: &Store, numbers: std::ops::Range<u32>) -> usize {
+    numbers.map(key).filter(|key| store.read(KEYSPACE, token(key), key).ready().is_some()).count()
+}
+
+#[test]
+fn expired_values_leave_memory_before_live_ones_even_if_they_were_read() {
+    let (mut node, _) = Node::new(1);
+    node.stores[0].set_limits(MemoryLimits::default());
+    put_expiring(&mut node.stores[0], 0..CACHED, 86_400_000);
+    put_expiring(&mut node.stores[0], CACHED..2 * CACHED, 1_000);
+    node.checkpoint();
+    (CACHED..2 * CACHED).for_each(|number| drop(node.get(KEYSPACE, &key(number))));
+    let store = &mut node.stores[0];
+    store.set_time(5_000);
+    let bytes_max = used(store) - 250 * VALUE_BYTES;
+    store.set_limits(MemoryLimits { bytes_max, ..NO_CACHE });
+    while store.evict(100) {}
+    assert!(used(store) <= bytes_max);
+    assert_eq!(cached(store, 0..CACHED), CACHED as usize);
+    let usage = store.cache_usage(KEYSPACE);
+    assert_eq!([usage.bytes, usage.expired_bytes], [u64::from(CACHED) * (4 + VALUE_BYTES as u64); 2]);
+}
+
+#[test]
+fn live_values_are_evicted_while_no_run_has_the_expired_ones() {
+    let (mut node, _) = Node::new(1);
+    node.stores[0].set_limits(MemoryLimits::default());
+    put_expiring(&mut node.stores[0], 0..CACHED, 86_400_000);
+    node.checkpoint();
+    let store = &mut node.stores[0];
+    put_expiring(store, CACHED..2 * CACHED, 1_000);
+    store.set_time(5_000);
+    store.set_limits(NO_CACHE);
+    assert!((0..100).any(|_| !store.evict(100)));
+    assert_eq!([0..CACHED, CACHED..2 * CACHED].map(|keys| cached(store, keys)), [0, CACHED as usize]);
+}

@@ -35,7 +35,10 @@ fn one_dead_value_leaves_its_run_and_a_second_erasure_rewrites_nothing() {
         [write(Record::tombstone(version(20))), write(value_of(key, 20, 100)), Write::Drop(bucket(key))]
     {
         let (mut node, mut oracle) = Node::new(1);
-        node.put(&mut oracle, &KEYS, 10, 100);
+        // The key's bucket has less than a tenth of the run, so merges leave it alone.
+        let (own, others): (Vec<_>, Vec<_>) = KEYS.iter().cloned().partition(|it| bucket(it) == bucket(key));
+        node.put(&mut oracle, &own, 10, 100);
+        node.put(&mut oracle, &others, 10, 500);
         node.checkpoint();
         node.write(&mut oracle, &removal);
         node.checkpoint();

@@ -8,6 +8,8 @@ mod cache;
 mod damage;
 mod erasure;
 mod faults;
+mod keyspaces;
+mod large;
 mod merges;
 mod migration;
 mod model;

@@ -6,9 +6,10 @@ use std::time::Duration;
 use quorate_store::disk::{self, MergeStep, Scrub};
 use quorate_store::log::PartitionMark;
 use quorate_store::{DiskError, LostValue, MemoryLimits, Store, Unreadable};
+use quorate_types::failpoints::{Failpoints, Seeds, with_failpoints};
 use quorate_types::{
     Actor, BucketId, Dot, DotRange, EncodedChain, Expiry, KeyVote, KeyspaceId, NodeId, PartitionId, Record,
-    Sibling, Siblings, TruncationMark, Version,
+    Sibling, Siblings, TruncationMark, Version, rarely,
 };
 use quorate_wal::testkit::{SimIo, SplitMix};
 
@@ -306,12 +307,27 @@ impl World {
     }
 }
 
+/// Seeds with which buckets are often read in small pieces and written in small blocks, but reads evict no value.
+fn small_pieces(times: u64) -> Seeds {
+    let is_wanted = |seeds: &Seeds| {
+        let draw =
+            |_| [rarely!("store.small_piece"), rarely!("checkpoint.small_slice"), rarely!("store.pending")];
+        let draws =
+            with_failpoints(&mut Failpoints::new(Some(*seeds)), || (0..100).map(draw).collect::<Vec<_>>());
+        [0, 1, 2].map(|at| draws.iter().flatten().any(|fired| fired[at])) == [true, true, false]
+    };
+    (0..1_000).map(|sites| Seeds { sites, times }).find(is_wanted).unwrap()
+}
+
 /// Runs `scenario` with each seed, and asserts that each of its counts has a sum above 20.
 fn for_each_seed<const N: usize>(scenario: fn(World) -> [u64; N]) {
     let only = std::env::var("STORE_SEED").ok().map(|seed| seed.parse().unwrap());
     let mut sums = [0; N];
     for seed in only.map_or(0..long_seeds().unwrap_or(20), |seed| seed..seed + 1) {
-        let result = std::panic::catch_unwind(|| scenario(World::new(seed)));
+        let result = std::panic::catch_unwind(|| {
+            let mut failpoints = Failpoints::new((seed % 2 == 1).then(|| small_pieces(seed)));
+            with_failpoints(&mut failpoints, || scenario(World::new(seed))).unwrap()
+        });
         let counts = result.unwrap_or_else(|_| panic!("replay it with STORE_SEED={seed}"));
         sums = std::array::from_fn(|at| sums[at] + counts[at]);
     }

@@ -76,6 +76,17 @@ fn dropped_buckets_leave_no_entry() {
 }
 
 #[test]
+fn a_sixth_of_the_partitions_gives_its_space_back_from_runs_of_any_size() {
+    for runs in [1, 4] {
+        let (mut node, mut oracle) = filled(runs);
+        let before = node.catalog().bytes();
+        node.write(&mut oracle, &Write::Drop(bucket(&KEYS[0])));
+        let after = settle(&mut node, &mut oracle);
+        assert!(after < before / 100 * 85, "{after} of {before}");
+    }
+}
+
+#[test]
 fn a_truncation_leaves_no_run() {
     let (mut node, mut oracle) = filled(6);
     node.write(&mut oracle, &Write::Truncation(KEYSPACE, TruncationMark(version(20).timestamp)));

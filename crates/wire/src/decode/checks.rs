@@ -44,7 +44,8 @@ impl<'a> Body<'a> {
         Err(WireError::NoSuchPartition { kind: self.kind.into(), partition: partition.0, partitions })
     }
 
-    pub(super) fn check_scope(&self, ScanScope { prefix, further }: &ScanScope) -> Result<(), WireError> {
+    pub(super) fn check_scope(&self, scope: &ScanScope) -> Result<(), WireError> {
+        let ScanScope { prefix, further, .. } = scope;
         self.check_encoding(further.len() <= FURTHER_PARTITIONS_MAX && further.is_sorted_by(|a, b| a < b))?;
         further.last().map(|last| self.partition(*last)).transpose()?;
         if prefix.is_empty() { Ok(()) } else { self.check_key(prefix) }

@@ -33,6 +33,8 @@ pub struct KeyspaceEdit {
     pub cache_bytes_max: Option<u64>,
     /// Whether the keyspace is serial. This is fixed when it is created.
     pub serial: Option<bool>,
+    /// Whether a majority may purge deleted keys while one replica is down.
+    pub purge_by_majority: Option<bool>,
 }
 
 impl KeyspaceEdit {
@@ -44,6 +46,7 @@ impl KeyspaceEdit {
             "memory_compression",
             "cache_bytes_max",
             "serial",
+            "purge_by_majority",
         ])
     }
 
@@ -60,6 +63,7 @@ impl KeyspaceEdit {
                     Some(size_from_text(text).ok_or_else(|| format!("it must be {SIZE_EXPECTED}"))?);
             }
             "serial" => self.serial = Some(parse(text)?),
+            "purge_by_majority" => self.purge_by_majority = Some(parse(text)?),
             _ => self.settings.set(key, text)?,
         }
         Ok(())
@@ -77,6 +81,7 @@ impl KeyspaceEdit {
                 "memory_compression" => self.memory_compression?.to_string(),
                 "cache_bytes_max" => size_to_text(self.cache_bytes_max?),
                 "serial" => self.serial?.to_string(),
+                "purge_by_majority" => self.purge_by_majority?.to_string(),
                 _ => self.settings.given().find(|(given, _)| *given == key)?.1,
             };
             Some((key, value))
@@ -104,6 +109,7 @@ impl KeyspaceEdit {
             memory_compression: changed(&Compression::None, options.memory_compression),
             cache_bytes_max: options.cache_bytes_max,
             serial: changed(&false, options.serial),
+            purge_by_majority: changed(&false, options.purge_by_majority),
         }
     }
 
@@ -130,6 +136,7 @@ impl KeyspaceEdit {
             memory_compression: changed(&old.options.memory_compression, new.options.memory_compression),
             cache_bytes_max: changed(&old.options.cache_bytes_max, new.options.cache_bytes_max).flatten(),
             serial: changed(&old.options.serial, new.options.serial),
+            purge_by_majority: changed(&old.options.purge_by_majority, new.options.purge_by_majority),
         }
     }
 
@@ -147,6 +154,7 @@ impl KeyspaceEdit {
             memory_compression: self.memory_compression.filter(|_| others.memory_compression.is_none()),
             cache_bytes_max: self.cache_bytes_max.filter(|_| others.cache_bytes_max.is_none()),
             serial: self.serial.filter(|_| others.serial.is_none()),
+            purge_by_majority: self.purge_by_majority.filter(|_| others.purge_by_majority.is_none()),
         }
     }
 
@@ -167,6 +175,7 @@ impl KeyspaceEdit {
         spec.options.memory_compression = self.memory_compression.unwrap_or(old.options.memory_compression);
         spec.options.cache_bytes_max = self.cache_bytes_max.or(old.options.cache_bytes_max);
         spec.options.serial = self.serial.unwrap_or(old.options.serial);
+        spec.options.purge_by_majority = self.purge_by_majority.unwrap_or(old.options.purge_by_majority);
         spec
     }
 

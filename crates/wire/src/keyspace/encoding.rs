@@ -1,12 +1,12 @@
 //! The encodings of a keyspace's options, and of changes to them.
 //!
-//! Both end with the compression in protocol 6. The settings of protocol 7 are in further variants of that field, so whatever does
+//! Both end with the compression in protocol 6. The settings of later protocols are in further variants of that field, so whatever does
 //! not use them keeps its bytes, and an older node fails to decode whatever does.
 
 use quorate_types::{Compression, Consistency, KeyspaceSettings};
 use serde::{Deserialize, Serialize};
 
-use super::{Copies, KeyspaceEdit, KeyspaceOptions};
+use super::{Aside, Copies, KeyspaceEdit, KeyspaceOptions};
 
 /// The first two variants are those of [`Compression`].
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -15,18 +15,26 @@ enum Last {
     Lz4,
     Cache { memory_compression: Option<Compression>, cache_bytes_max: u64 },
     Serial { memory_compression: Option<Compression>, cache_bytes_max: Option<u64>, serial: bool },
+    All(LastSettings),
 }
 
 /// The settings that [`Last`] holds.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
 struct LastSettings {
     memory_compression: Option<Compression>,
     cache_bytes_max: Option<u64>,
     serial: Option<bool>,
+    purge_by_majority: Option<bool>,
+    aside: Option<Aside>,
+    is_handed_over: bool,
 }
 
 impl Last {
-    fn new(LastSettings { memory_compression, cache_bytes_max, serial }: LastSettings) -> Option<Last> {
+    fn new(settings: LastSettings) -> Option<Last> {
+        let LastSettings { memory_compression, cache_bytes_max, serial, .. } = settings;
+        if settings.purge_by_majority.is_some() || settings.aside.is_some() || settings.is_handed_over {
+            return Some(Last::All(settings));
+        }
         match (serial, cache_bytes_max) {
             (Some(serial), _) => Some(Last::Serial { memory_compression, cache_bytes_max, serial }),
             (None, Some(cache_bytes_max)) => Some(Last::Cache { memory_compression, cache_bytes_max }),
@@ -46,8 +54,9 @@ impl Last {
             Last::Serial { memory_compression, cache_bytes_max, serial } => {
                 (memory_compression, cache_bytes_max, Some(serial))
             }
+            Last::All(settings) => return settings,
         };
-        LastSettings { memory_compression, cache_bytes_max, serial }
+        LastSettings { memory_compression, cache_bytes_max, serial, ..LastSettings::default() }
     }
 }
 
@@ -62,29 +71,41 @@ pub(super) struct EncodedOptions {
 
 impl From<KeyspaceOptions> for EncodedOptions {
     fn from(options: KeyspaceOptions) -> EncodedOptions {
-        let KeyspaceOptions {
+        let last = Last::new(LastSettings {
+            memory_compression: Some(options.memory_compression),
+            cache_bytes_max: options.cache_bytes_max,
+            serial: options.serial.then_some(true),
+            purge_by_majority: options.purge_by_majority.then_some(true),
+            aside: options.aside,
+            is_handed_over: options.is_handed_over,
+        });
+        let KeyspaceOptions { copies, home, read_level, write_level, .. } = options;
+        EncodedOptions {
             copies,
             home,
             read_level,
             write_level,
-            memory_compression,
-            cache_bytes_max,
-            serial,
-        } = options;
-        let (memory_compression, serial) = (Some(memory_compression), serial.then_some(true));
-        let last =
-            Last::new(LastSettings { memory_compression, cache_bytes_max, serial }).unwrap_or(Last::None);
-        EncodedOptions { copies, home, read_level, write_level, memory_compression: last }
+            memory_compression: last.unwrap_or(Last::None),
+        }
     }
 }
 
 impl From<EncodedOptions> for KeyspaceOptions {
     fn from(encoded: EncodedOptions) -> KeyspaceOptions {
         let EncodedOptions { copies, home, read_level, write_level, memory_compression: last } = encoded;
-        let LastSettings { memory_compression, cache_bytes_max, serial } = last.into_settings();
-        let (memory_compression, serial) =
-            (memory_compression.unwrap_or_default(), serial.unwrap_or_default());
-        KeyspaceOptions { copies, home, read_level, write_level, memory_compression, cache_bytes_max, serial }
+        let last = last.into_settings();
+        KeyspaceOptions {
+            copies,
+            home,
+            read_level,
+            write_level,
+            memory_compression: last.memory_compression.unwrap_or_default(),
+            cache_bytes_max: last.cache_bytes_max,
+            serial: last.serial.unwrap_or_default(),
+            purge_by_majority: last.purge_by_majority.unwrap_or_default(),
+            aside: last.aside,
+            is_handed_over: last.is_handed_over,
+        }
     }
 }
 
@@ -100,17 +121,14 @@ pub(super) struct EncodedEdit {
 
 impl From<KeyspaceEdit> for EncodedEdit {
     fn from(edit: KeyspaceEdit) -> EncodedEdit {
-        let KeyspaceEdit {
-            settings,
-            copies,
-            home,
-            read_level,
-            write_level,
-            memory_compression,
-            cache_bytes_max,
-            serial,
-        } = edit;
-        let last = Last::new(LastSettings { memory_compression, cache_bytes_max, serial });
+        let last = Last::new(LastSettings {
+            memory_compression: edit.memory_compression,
+            cache_bytes_max: edit.cache_bytes_max,
+            serial: edit.serial,
+            purge_by_majority: edit.purge_by_majority,
+            ..LastSettings::default()
+        });
+        let KeyspaceEdit { settings, copies, home, read_level, write_level, .. } = edit;
         EncodedEdit { settings, copies, home, read_level, write_level, memory_compression: last }
     }
 }
@@ -119,7 +137,7 @@ impl From<EncodedEdit> for KeyspaceEdit {
     fn from(encoded: EncodedEdit) -> KeyspaceEdit {
         let EncodedEdit { settings, copies, home, read_level, write_level, memory_compression: last } =
             encoded;
-        let LastSettings { memory_compression, cache_bytes_max, serial } =
+        let LastSettings { memory_compression, cache_bytes_max, serial, purge_by_majority, .. } =
             last.map(Last::into_settings).unwrap_or_default();
         KeyspaceEdit {
             settings,
@@ -130,6 +148,7 @@ impl From<EncodedEdit> for KeyspaceEdit {
             memory_compression,
             cache_bytes_max,
             serial,
+            purge_by_majority,
         }
     }
 }

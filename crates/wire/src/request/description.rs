@@ -109,6 +109,7 @@ impl<B> RequestBody<B> {
     /// The oldest protocol in which a node can decode it.
     pub fn protocol_min(&self) -> u16 {
         match self {
+            Scan { scope, .. } if scope.content == crate::ScanContent::Keys => crate::PROTOCOL_KEY_SCANS,
             _ if self.verb_and_level(|| None).1.is_some_and(Consistency::uses_datacenters) => {
                 PROTOCOL_DATACENTERS
             }

@@ -125,7 +125,7 @@ fn a_scan_is_refused_if_its_further_partitions_are_too_many_repeated_or_unknown(
         decode(frame).next().unwrap().is_ok()
     };
     assert!(is_decoded((1..=255).collect()));
-    assert_eq!([(1..=256).collect(), vec![1, 1], vec![4_096]].map(is_decoded), [false; 3]);
+    assert_eq!([(1..=256).collect(), vec![1, 1], vec![4_096], vec![u16::MAX, 1]].map(is_decoded), [false; 4]);
 }
 
 proptest! {

@@ -69,6 +69,10 @@ impl Replica for ShardReplica<'_> {
         self.topology.may_prove(bucket, through)
     }
 
+    fn is_left_out(&self, bucket: BucketId, node: NodeId) -> bool {
+        self.topology.current().may_purge_without(bucket, node)
+    }
+
     fn is_new(&self, bucket: BucketId) -> bool {
         self.transfers.is_new(bucket)
     }
@@ -96,7 +100,7 @@ impl Replica for ShardReplica<'_> {
     fn is_behind(&self, bucket: BucketId) -> bool {
         let active = self.topology.active();
         !active.is_disk_verified
-            || active.behind.contains(bucket.partition)
+            || self.topology.is_catching_up(bucket)
             || self.incoming.is_pending(bucket)
             || !self.replicas(bucket).contains(&self.node)
     }
@@ -111,6 +115,14 @@ impl Replica for ShardReplica<'_> {
 
     fn outline(&self, bucket: BucketId, as_of: AsOf, cut: RangeCount) -> Vec<u128> {
         self.store.outline(bucket, as_of, cut).into_iter().map(|digest| digest.0).collect()
+    }
+
+    fn outline_cost(&self, bucket: BucketId, as_of: AsOf) -> usize {
+        self.store.outline_cost(bucket, as_of)
+    }
+
+    fn finest_cheap_cut(&self, bucket: BucketId) -> RangeCount {
+        self.store.finest_cheap_cut(bucket)
     }
 
     fn keys(&self, bucket: BucketId, as_of: AsOf, range: (RangeCount, u8)) -> Vec<Bytes> {

@@ -1,4 +1,4 @@
-//! Pulls whole buckets: those that move to this node, and all of them after its disk was replaced.
+//! Pulls whole buckets: those that move to this node, all of them after its disk was replaced, and those in which it was set aside.
 //!
 //! New writes already reach this node while it pulls, so one pass over each source is enough. For example, a partition of
 //! n1, n2 and n3 moves from n3 to n4. n4 pulls it from all three, logs their seal, and reports the partition to shard 0
@@ -17,7 +17,8 @@
 //! - where keyspaces share a layout, their [inventory](inventories) is pulled first, and adds the buckets that are in use;
 //! - a complete bucket refuses the same late writes as its sources, whose tombstones may be purged; until then it refuses
 //!   all that may be late;
-//! - incomplete replicas are pulled last, and only by each other: records that the complete ones have purged do not come back.
+//! - incomplete replicas are pulled last, and only by each other: records that the complete ones have purged do not come back;
+//! - an outdated bucket is pulled only from complete replicas, because only their marks show which of its keys were deleted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,6 +27,7 @@ use quorate_antientropy::{AntiEntropy, PullScope, Pulled, Source};
 use quorate_membership::{Placement, Topology};
 use quorate_store::log::PartitionMark;
 use quorate_types::{BucketId, Mono, NodeId, PartitionId, Timestamp, crash_point, mutant};
+use quorate_wire::Aside;
 
 use crate::context::Context;
 use crate::outcome::Outcome;
@@ -57,6 +59,8 @@ enum Phase {
     Pulling,
     /// It waits for this log record.
     Syncing(u64),
+    /// It waits for this log record, and is then pulled again.
+    Purging(u64),
     Complete,
 }
 
@@ -143,7 +147,8 @@ impl Transfers {
         self.due = Mono(0);
         let are_inventories_valid = replica.incoming.reset(inventories);
         for (bucket, transfer) in std::mem::take(&mut self.buckets) {
-            let layout = roots.get(&inventories.root(bucket.keyspace, bucket.partition));
+            let layout =
+                roots.get(&inventories.root(bucket.keyspace, bucket.partition)).or(roots.get(&bucket));
             if layout.is_some_and(|layout| layout.changed(bucket.partition) == transfer.changed)
                 && transfer.is_early == is_early
                 && (are_inventories_valid || !is_inventory(topology, bucket))
@@ -235,7 +240,8 @@ impl Transfers {
     ) {
         let Pulled { bucket, from, .. } = pulled;
         let topology = cx.topology.current();
-        let is_behind = cx.topology.active().behind.contains(bucket.partition)
+        let is_outdated = cx.topology.is_outdated(bucket);
+        let may_accept_incomplete = (cx.topology.active().behind.contains(bucket.partition) && !is_outdated)
             & topology.replicas(placed(topology, bucket)).contains(&cx.config.node);
         let transfer = self.buckets.get_mut(&bucket).filter(|_| pulled.scope != PullScope::Settled);
         let Some(transfer) = transfer.filter(|transfer| transfer.sources.contains_key(&from)) else { return };
@@ -254,9 +260,15 @@ impl Transfers {
                 replica.incoming.set_pulled_locally(bucket);
             }
             mutant!(CaughtUpFromOne => transfer.sources.clear());
+            mutant!(aside::OneSource if is_outdated => transfer.sources.clear());
+            mutant!(aside::SealNotTaken if is_outdated => transfer.sealed = Timestamp(0));
+            mutant!(aside::MarkNotTaken if is_outdated => transfer.purged = Timestamp(0));
         } else if let Some(other) = transfer.sources.get_mut(&from) {
-            let refusals =
-                if pulled.is_source_behind && is_behind { other.refusals.saturating_add(1) } else { 0 };
+            let refusals = if pulled.is_source_behind && may_accept_incomplete {
+                other.refusals.saturating_add(1)
+            } else {
+                0
+            };
             *other = SourceReplica { is_pulling: false, refusals };
         }
         if transfer.are_all_incomplete() {
@@ -279,8 +291,11 @@ impl Transfers {
         let (store, mark) = (replica.store(), PartitionMark { keyspace, partition, through: sealed });
         let needs_seal = sealed > store.sealed(keyspace, partition);
         match phase {
-            Phase::Syncing(_) => {}
-            Phase::Complete => report_if_caught_up(cx, replica, partition),
+            Phase::Syncing(_) | Phase::Purging(_) => {}
+            Phase::Complete => {
+                report_if_caught_up(cx, replica, partition);
+                self.report_if_returned(cx, bucket);
+            }
             _ if !transfer.sources.is_empty() => {
                 if needs_seal {
                     replica.seals.append_seal(&mut replica.storage, mark, NOBODY, cx.out);
@@ -293,12 +308,19 @@ impl Transfers {
                 self.complete(cx, replica, machine, bucket);
             }
             _ => {
-                if purged > store.purged(keyspace, partition) {
+                let needs_purge = purged > store.purged(keyspace, partition);
+                // A deletion that only this copy has kept the older value of the sources out. The purge drops that deletion,
+                // and a copy with this mark must not lack the value: the next member to return would take it for deleted.
+                let mut is_repeated =
+                    needs_purge && cx.topology.is_outdated(bucket) && store.is_due(bucket, purged);
+                mutant!(aside::PulledOnce => is_repeated = false);
+                if needs_purge {
                     let purge = PartitionMark { through: purged, ..mark };
                     replica.seals.append_purge(&mut replica.storage, purge, cx.out);
                 }
                 replica.purge_votes_of(bucket, votes_purged, cx.out);
-                self.set_phase(bucket, Phase::Syncing(replica.log().next_sequence()));
+                let phase = if is_repeated { Phase::Purging } else { Phase::Syncing };
+                self.set_phase(bucket, phase(replica.log().next_sequence()));
                 replica.seals.append_transferred(&mut replica.storage, mark, cx.out);
             }
         }
@@ -312,9 +334,16 @@ impl Transfers {
         machine: &mut AntiEntropy,
         bucket: BucketId,
     ) {
-        if self.phase(bucket) == Some(Phase::Syncing(replica.log().applied_through())) {
+        let (phase, applied) = (self.phase(bucket), replica.log().applied_through());
+        if phase == Some(Phase::Syncing(applied)) {
             crash_point!("transfer.durable");
             self.complete(cx, replica, machine, bucket);
+        } else if phase == Some(Phase::Purging(applied))
+            && let Some(keyspace) = cx.topology.current().keyspace(bucket.keyspace)
+        {
+            let mut again = Transfer::new(cx, keyspace, bucket.partition);
+            again.pull(bucket, machine);
+            self.buckets.insert(bucket, again);
         }
     }
 
@@ -337,6 +366,24 @@ impl Transfers {
             cx.emit(Outcome::Progressed);
         }
         report_if_caught_up(cx, replica, bucket.partition);
+        self.report_if_returned(cx, bucket);
+    }
+
+    /// Makes the partition of `bucket` readable once it is complete in all keyspaces in which this node is set aside.
+    fn report_if_returned(&self, cx: &mut Context, bucket: BucketId) {
+        let (topology, node, partition) = (cx.topology.current(), cx.config.node, bucket.partition);
+        let is_lacking = |keyspace: Placement<'_>| {
+            keyspace.is_set_aside(node)
+                && keyspace.replicas(partition).contains(&node)
+                && self.phase(BucketId { keyspace: keyspace.id(), partition }) != Some(Phase::Complete)
+        };
+        // A transfer from before the return does not count, because the others have gone on purging without this node.
+        if cx.topology.is_outdated(bucket)
+            && topology.aside() == Some(Aside::Returning(node))
+            && !topology.keyspaces().any(is_lacking)
+        {
+            cx.emit(Outcome::CaughtUp(partition));
+        }
     }
 
     fn insert(&mut self, replica: &mut LocalReplica, bucket: BucketId, transfer: Transfer) {
@@ -354,6 +401,8 @@ impl Transfers {
 }
 
 /// The roots of the partitions that are incomplete in this shard or are moving to it, each with its layout.
+///
+/// Outdated buckets are added one by one, because an inventory would keep the other keyspaces of its layout waiting too.
 fn roots_to_pull<'a>(cx: &Context, topology: &'a Topology) -> BTreeMap<BucketId, Placement<'a>> {
     let (node, inventories) = (cx.config.node, cx.topology.inventories());
     let mut roots = BTreeMap::new();
@@ -366,6 +415,10 @@ fn roots_to_pull<'a>(cx: &Context, topology: &'a Topology) -> BTreeMap<BucketId,
             layout.exchanges().filter(|(_, exchange)| is_registered && exchange.pulling.contains(&node));
         let own = lacking.chain(moving.map(|(partition, _)| partition)).filter(|one| cx.topology.owns(*one));
         roots.extend(own.map(|partition| (inventories.root(layout.id(), partition), layout)));
+    }
+    if is_registered && topology.aside() == Some(Aside::Returning(node)) {
+        let outdated = cx.topology.outdated_buckets();
+        roots.extend(outdated.filter_map(|bucket| Some((bucket, topology.keyspace(bucket.keyspace)?))));
     }
     roots
 }

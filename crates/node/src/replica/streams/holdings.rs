@@ -20,8 +20,13 @@ impl Holdings {
         Holdings(held(cx, placement).map(|partition| (partition, placement.changed(partition))).collect())
     }
 
-    /// Follows a new topology. Returns whether the shard has gained or lost a partition.
+    /// Follows a new topology. Returns whether the shard has gained or lost a partition, or its history.
     pub(super) fn update(&mut self, cx: &Context, placement: Placement<'_>) -> bool {
+        // It has missed deletions, so its history can't vouch for a position from before its return.
+        if placement.is_set_aside(cx.config.node) {
+            *self = Holdings::new(cx, placement);
+            return true;
+        }
         if held(cx, placement).eq(self.0.keys().copied()) {
             return false;
         }

@@ -84,7 +84,7 @@ impl<'a> Pass<'a> {
         page
     }
 
-    /// The next page of the store, and how many buckets and records were examined for it. It ends with the bucket in
+    /// The next page of the store, and how many buckets and records were examined for it. It ends with the slice in
     /// which that number reaches `work_max`.
     pub(super) fn page_of_store(&self, work_max: usize) -> (ChangedKeys, usize) {
         let ((mut page, mut room), start) = (self.empty_page(), self.start());
@@ -95,8 +95,12 @@ impl<'a> Pass<'a> {
                 break;
             }
             let history = self.store.history(BucketId { keyspace: self.request.keyspace, partition });
-            work += 1 + history
-                .map_or(0, |history| self.find(history, self.reported_after(held_since), &mut found));
+            let (from, checkpoint) =
+                (start.token.max(partition.first_token()), self.reported_after(held_since));
+            let (examined, rest) = history.map_or((0, None), |history| {
+                self.find(history, from, checkpoint, work_max - work, &mut found)
+            });
+            work += 1 + examined;
             found.retain(|&(token, key, _)| (token, key) >= (start.token, &start.key[..]));
             found.sort_unstable_by_key(|&(token, key, _)| (token, key));
             for (token, key, held) in found.drain(..) {
@@ -106,6 +110,10 @@ impl<'a> Pass<'a> {
                     break 'page;
                 }
                 self.report(&mut page, key, Some(held));
+            }
+            if let Some(token) = rest {
+                page.next = Some(NextPage { token, key: Bytes::new() });
+                break;
             }
             let list = if self.vouches(history, held_since) {
                 &mut coverage.vouched
@@ -145,13 +153,15 @@ impl<'a> Pass<'a> {
         matches!(self.request.since, Since::Position(since) if since.has_disk_of(self.position) && !self.is_own)
     }
 
-    /// Adds the matching records of a bucket that changed after `checkpoint` to `found`. Returns how many it examined.
+    /// Adds the matching records of a bucket that changed after `checkpoint` to `found`. See [`History::changes_from`].
     fn find(
         &self,
         history: History<'a>,
+        from: Token,
         checkpoint: u64,
+        work_max: usize,
         found: &mut Vec<(Token, &'a [u8], Held<'a>)>,
-    ) -> usize {
+    ) -> (usize, Option<Token>) {
         match &self.request.filter {
             WatchFilter::Key(key) => {
                 let token = self.token(key);
@@ -160,9 +170,9 @@ impl<'a> Pass<'a> {
                     held.filter(|held| held.has_changed_after(checkpoint))
                         .map(|held| (token, &key[..], held)),
                 );
-                1
+                (1, None)
             }
-            WatchFilter::Prefix(prefix) => history.changes_after(checkpoint, |key, held| {
+            WatchFilter::Prefix(prefix) => history.changes_from(from, checkpoint, work_max, |key, held| {
                 if key.starts_with(prefix) {
                     found.push((self.token(key), key, held));
                 }

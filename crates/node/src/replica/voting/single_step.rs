@@ -30,7 +30,7 @@ impl Acceptor<'_> {
         let Head { keyspace, token, ref key, .. } = *head;
         let (store, bucket) = (&self.storage.store, BucketId { keyspace, partition: token.partition() });
         let may_promise =
-            check_complete(cx.topology, token).and(self.votes.pauses.check(cx.now.mono, keyspace));
+            check_complete(cx.topology, bucket).and(self.votes.pauses.check(cx.now.mono, keyspace));
         if self.headroom.is_memory_full() || may_promise.is_err() {
             return None;
         }
@@ -93,7 +93,7 @@ impl Acceptor<'_> {
         let (base, proposal) = (proposal.base, proposal.into_accept());
         self.check_fits(cx, token, &proposal)?;
         self.check_memory(cx, token, &proposal)?;
-        check_complete(cx.topology, token)?;
+        check_complete(cx.topology, BucketId { keyspace: proposal.keyspace, partition: token.partition() })?;
         self.votes.pauses.check(cx.now.mono, proposal.keyspace)?;
         self.check_base(token, &proposal, base)?;
         self.promise_and_accept(cx, token, proposal, VoteWaiter::Combined(link, id));

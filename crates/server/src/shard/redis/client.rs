@@ -16,6 +16,7 @@ use super::pipelines::Pipeline;
 use super::reader::ReadControl;
 use crate::connection_id::ConnectionId;
 use crate::inbox::caller::{Caller, Counted};
+use crate::state::client_memory::Holding;
 use crate::state::counters::Counters;
 use crate::state::partial_commands::PartialCommand;
 
@@ -42,7 +43,9 @@ pub(super) struct RedisClient {
     pub(super) pipeline: Pipeline,
     pub(super) partial_command: PartialCommand,
     /// The memory that the node knows it to hold.
-    pub(super) reported_bytes: usize,
+    pub(super) reported: Holding,
+    /// When it last sent something, or its socket took replies.
+    pub(super) last_progress: Mono,
     /// Whether it is not read from, because it does not read its replies and its commands have no space.
     pub(super) is_read_stopped: bool,
     /// Whether messages wait for room in its output.
@@ -77,12 +80,20 @@ impl RedisClient {
             || self.machine.awaits_replicas()
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.machine.memory_bytes() / MEMORY_STEP_BYTES * MEMORY_STEP_BYTES
+    pub(super) fn holding(&self) -> Holding {
+        let bytes = self.machine.memory_bytes() / MEMORY_STEP_BYTES * MEMORY_STEP_BYTES;
+        Holding { bytes, idle_since: (bytes > 0 && !self.waits_for_node()).then_some(self.last_progress) }
+    }
+
+    /// Whether the node will free its memory, so that a pause is not the client's fault. That is not so if it leaves replies
+    /// unread, a command or a transaction incomplete, or commands behind one that is blocked.
+    fn waits_for_node(&self) -> bool {
+        let machine = &self.machine;
+        self.blocked.is_none() && !machine.is_blocked() && (machine.is_paused() || machine.kept_bytes() == 0)
     }
 
     pub(super) fn memory_has_changed(&self) -> bool {
-        self.memory_bytes() != self.reported_bytes
+        self.holding() != self.reported
     }
 
     /// Counts the bytes of its commands, and lets its reader go on if more are useful and have space. `false`: there is no

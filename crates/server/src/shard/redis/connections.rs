@@ -34,6 +34,7 @@ use crate::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 use crate::inbox::new_connection::NewRedisClient;
 use crate::state::NodeState;
+use crate::state::client_memory::Holding;
 use crate::state::partial_commands::PartialCommand;
 use key_reports::KeyReports;
 use timeouts::TimeoutCheck;
@@ -229,7 +230,8 @@ impl RedisConnections {
             is_dirty: false,
             pipeline: Pipeline::default(),
             partial_command: PartialCommand::new(&clients.partial_commands),
-            reported_bytes: 0,
+            reported: Holding::default(),
+            last_progress: self.now.mono,
             is_read_stopped: false,
             has_messages: false,
             creating: None,
@@ -248,6 +250,7 @@ impl RedisConnections {
         } else if let Some(blocked) = &mut client.blocked {
             blocked.since = self.now.mono;
         }
+        client.last_progress = self.now.mono;
         client.pipeline.on_input();
         client.machine.set_share(self.share, self.serial_share);
         client.machine.on_bytes(self.now, bytes, &mut self.effects);
@@ -433,11 +436,15 @@ impl RedisConnections {
         client.is_dirty = false;
         let is_paused = client.machine.is_paused() || !client.machine.wants_bytes();
         let is_last = self.is_draining && client.machine.is_over();
+        let unsent = client.machine.output().len();
         let sent = match client.blocked {
             Some(_) => Ok(()),
             None if is_last => client.send(Socket::try_write_last),
             None => client.send(Socket::try_write),
         };
+        if client.machine.output().len() < unsent {
+            client.last_progress = self.now.mono;
+        }
         if let Err(failure) = sent {
             if failure.kind() != io::ErrorKind::WouldBlock {
                 return self.close(id);

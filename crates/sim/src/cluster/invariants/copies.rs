@@ -6,10 +6,11 @@ use std::sync::Arc;
 use quorate_node::{Placement, Topology};
 use quorate_store::log::PartitionMark;
 use quorate_types::{BucketId, Mono, NodeId, PartitionId, Timestamp};
-use quorate_wire::{Outline, Outlined, PeerMessage, Purpose};
+use quorate_wire::{Outline, OutlineRequest, Outlined, PeerMessage, Purpose};
 
 use super::{Context, ReadId};
 use crate::cluster::links::Route;
+use crate::cluster::members::{absent_replica, aside_in};
 use crate::cluster::node_id;
 use crate::cluster::tasks::ShardId;
 
@@ -26,8 +27,12 @@ pub(super) struct Copies {
     pull_began: BTreeMap<CopyId, Mono>,
     /// Pulls that began before this time have ended with a purge.
     cancelled_before: BTreeMap<CopyId, Mono>,
+    /// The copies whose last pull is a repair that began while no member was set aside.
+    repairing: BTreeSet<CopyId>,
     /// The seals of each copy, and when they were logged.
     seals: BTreeMap<CopyId, Vec<(Timestamp, Mono)>>,
+    /// The highest mark up to which any node has purged each bucket.
+    purged: BTreeMap<BucketId, Timestamp>,
     /// The buckets of which a node has sent hints.
     handed_over: BTreeSet<CopyId>,
 }
@@ -46,13 +51,20 @@ impl Copies {
         others.all(|other| self.pulled.get(&(copy, *other)) >= Some(&since))
     }
 
-    /// Follows pulls and handovers through the messages that a shard sends.
-    pub fn check_pull(&mut self, cx: &mut Context<'_>, route: Route, message: &PeerMessage) {
+    /// Follows pulls and handovers through the messages that a shard sends in a tick which began in `epoch_before`.
+    pub fn check_pull(
+        &mut self,
+        cx: &mut Context<'_>,
+        route: Route,
+        epoch_before: u64,
+        message: &PeerMessage,
+    ) {
         let Route { link, shard: from, peer: to } = route;
         let (epoch, sender) = (cx.replicas.topology_of(from).epoch(), cx.replicas[from.0].machine.id());
         match message {
             PeerMessage::Outline(request) => {
                 let copy = (sender, request.bucket);
+                self.check_repair(cx, from, epoch_before, request);
                 if matches!(request.outline, Outline::Ranges(_)) {
                     self.pulls.insert((link, request.id), request.bucket);
                     self.pull_began.extend(self.seals.contains_key(&copy).then_some((copy, cx.now)));
@@ -90,6 +102,24 @@ impl Copies {
         }
     }
 
+    /// A repair ends when a member is set aside, because the proofs that follow would not cover what it still brings.
+    fn check_repair(&mut self, cx: &mut Context<'_>, by: ShardId, epoch: u64, request: &OutlineRequest) {
+        let (copy, partition) = ((node_id(by.0), request.bucket), request.bucket.partition);
+        let is_away = |topology: &Topology| absent_replica(topology, request.bucket).is_some();
+        if !matches!(request.outline, Outline::Ranges(_)) {
+            if self.repairing.remove(&copy) && cx.topologies.get(&epoch).is_some_and(|it| is_away(it)) {
+                cx.violated(format!(
+                    "n{} continues a repair of partition {partition} after a member was set aside",
+                    by.0
+                ));
+            }
+        } else if is_away(cx.replicas.topology_of(by)) || request.as_of.written == Timestamp(u64::MAX) {
+            self.repairing.remove(&copy);
+        } else {
+            self.repairing.insert(copy);
+        }
+    }
+
     /// Checks the exchanges that end with a new topology.
     pub fn check_moves(&mut self, cx: &mut Context<'_>, new: &Topology) {
         let Some(old) = cx.topologies.get(&(new.epoch() - 1)).cloned() else { return };
@@ -111,6 +141,36 @@ impl Copies {
                         "partition {partition} has moved without a pull from one of its replicas"
                     ));
                 }
+            }
+        }
+    }
+
+    /// Checks the return of a member that ends with a new topology.
+    pub fn check_return(&self, cx: &mut Context<'_>, new: &Topology) {
+        for keyspace in new.keyspaces().map(Placement::id).filter(|id| aside_in(new, *id).is_none()) {
+            let earlier = cx.topologies.range(..new.epoch()).rev().map(|(_, topology)| topology);
+            let mut asides =
+                earlier.map_while(|topology| Some((topology, aside_in(topology, keyspace)?))).peekable();
+            let Some(member) = asides.peek().map(|(_, aside)| aside.node()) else { continue };
+            let returning: Vec<_> =
+                asides.filter(|(_, aside)| !aside.is_away()).map(|(then, _)| then).collect();
+            let since = returning.last().map_or(u64::MAX, |first| first.epoch());
+            let is_outdated = |&bucket: &BucketId| {
+                // The replicas may have changed since it pulled.
+                let is_pulled = |then: &&Arc<Topology>| {
+                    !then.replicas(bucket).contains(&member) || self.has_pulled((member, bucket), then, since)
+                };
+                new.replicas(bucket).contains(&member)
+                    && !new.is_lost(member)
+                    && !returning.iter().any(is_pulled)
+            };
+            if let Some(bucket) =
+                PartitionId::all().map(|partition| BucketId { keyspace, partition }).find(is_outdated)
+            {
+                let (k, partition) = (cx.replicas.number_of(member), bucket.partition);
+                return cx.violated(format!(
+                    "n{k} has returned without a pull of partition {partition} from each replica"
+                ));
             }
         }
     }
@@ -159,8 +219,14 @@ impl Copies {
         }
     }
 
-    /// A new replica takes over the purges of the old ones, so the replicas of any epoch may have proven it.
-    pub fn check_purge(&mut self, cx: &mut Context<'_>, k: usize, mark: PartitionMark) {
+    /// A new replica takes over the purges of the old ones, so the replicas of any epoch may have proven it. A proof without a
+    /// member counts only until node `k` learns of its return. Returns whether no node has purged up to that mark before.
+    pub fn check_purge(
+        &mut self,
+        cx: &mut Context<'_>,
+        (k, epoch): (usize, u64),
+        mark: PartitionMark,
+    ) -> bool {
         let PartitionMark { keyspace, partition, through } = mark;
         let (now, delay, bucket) = (cx.now, cx.purge_delay, BucketId { keyspace, partition });
         let due_at = |node: &NodeId| {
@@ -170,11 +236,20 @@ impl Copies {
         let is_proven_by =
             |replicas: &[NodeId]| replicas.len() == 1 || replicas.iter().all(|one| due_at(one).is_some());
         self.cancelled_before.extend(due_at(&node_id(k)).map(|due| ((node_id(k), bucket), due)));
+        if self.purged.get(&bucket) >= Some(&through) {
+            return false;
+        }
+        self.purged.insert(bucket, through);
+        let is_proven_by_majority = cx.topologies.get(&epoch).is_some_and(|topology| {
+            let (replicas, absent) = (topology.replicas(bucket), absent_replica(topology, bucket));
+            replicas.len() > 2 && replicas.iter().all(|one| Some(*one) == absent || due_at(one).is_some())
+        });
         let mut keyspaces = cx.topologies.values().rev().filter_map(|topology| topology.keyspace(keyspace));
-        if !keyspaces.any(|keyspace| is_proven_by(keyspace.replicas(partition))) {
+        if !is_proven_by_majority && !keyspaces.any(|keyspace| is_proven_by(keyspace.replicas(partition))) {
             cx.violated(format!(
                 "n{k} purges partition {partition} before all replicas were sealed for purge_delay"
             ));
         }
+        true
     }
 }

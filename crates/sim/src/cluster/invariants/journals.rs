@@ -6,17 +6,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::identity;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_node::Topology;
 use quorate_serial::{Journal, journal_key};
 use quorate_store::log::LogEntry;
 use quorate_types::{
     BucketId, Consistency, KeyspaceId, Mono, NodeId, RecordRef, Timestamp, Version, value_hash,
 };
-use quorate_wire::WorkResult;
+use quorate_wire::{Aside, WorkResult};
 
 use super::{Context, counted_groups};
-use crate::cluster::node_id;
+use crate::cluster::{aside_in, node_id};
 
 /// The journal of the serial keyspace, if there is one.
 #[derive(Default)]
@@ -91,7 +93,15 @@ impl Journals {
                 let state = (record.version, record.value.map(value_hash));
                 // A read repair gives a replica that has missed a flush a tombstone with its mark.
                 let is_flushed = record.value.is_none() && self.flushes.contains(&record.version.timestamp);
-                if !is_flushed && !self.committed.get(key).is_some_and(|states| states.contains(&state)) {
+                // A member that returns deletes what the others have purged, under the version that it has.
+                let is_returning = |topology: &Arc<Topology>| {
+                    aside_in(topology, keyspace) == Some(Aside::Returning(node_id(k)))
+                };
+                let is_outdated = record.value.is_none() && cx.topologies.values().any(is_returning);
+                if !is_flushed
+                    && !is_outdated
+                    && !self.committed.get(key).is_some_and(|states| states.contains(&state))
+                {
                     let (key, version) = (key.escape_ascii(), record.version);
                     cx.violated(format!("n{k} stores {version} of {key}, which was not committed (J2)"));
                 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use quorate_node::LinkId;
-use quorate_types::{KeyVote, KeyspaceId, Timestamp, Version};
+use quorate_types::{BucketId, KeyVote, KeyspaceId, Timestamp, Version};
 use quorate_wire::PeerMessage;
 
 use super::{Context, ReadId};
@@ -114,7 +114,10 @@ impl Promises {
         let Some(&promise) = self.open.get(&id) else { return };
         let is_truncated = cx.store_of(k, key).truncation(keyspace).is_some();
         // A disk that turns out to be old must catch up, whatever it has promised before: no round would end these promises.
-        let is_incomplete = cx.replicas.is_behind(k, cx.partition_of(key));
+        // The same holds for a member that was set aside.
+        let (partition, shards) = (cx.partition_of(key), cx.replicas[k].shards());
+        let is_incomplete = cx.replicas.is_behind(k, partition)
+            || shards[partition.shard(shards.len())].is_outdated(BucketId { keyspace, partition });
         if cx.logged.newest_appended(node_id(k), &id.2) < Some(version)
             && version < promise
             && !is_incomplete

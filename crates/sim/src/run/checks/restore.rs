@@ -57,23 +57,31 @@ fn back_up_and_restore(
             expected.push((key, values));
         }
     }
-    let cluster = &mut cx.cluster;
-    members.iter().try_for_each(|k| cluster.back_up(*k)).map_err(|why| format!("the backup fails: {why}"))?;
+    let skipped = purge_without_a_member(cx, members[0], &mut expected)?;
+    let (cluster, saved) = (&mut cx.cluster, || members.iter().filter(|k| Some(**k) != skipped));
+    saved().try_for_each(|k| cluster.back_up(*k)).map_err(|why| format!("the backup fails: {why}"))?;
+    if let Some(k) = skipped {
+        cluster.restart(k);
+    }
 
     others.push(join_and_truncate(cluster, members[0], streams)?);
     expected.push((put(cx, members[0], "after-the-backup")?.0, Vec::new()));
     let cluster = &mut cx.cluster;
     members.iter().chain(&others).for_each(|k| cluster.kill(*k));
-    members
-        .iter()
+    saved()
         .try_for_each(|k| cluster.restore_backup(*k))
         .map_err(|why| format!("the restore fails: {why}"))?;
+    if let Some(k) = skipped {
+        cluster.wipe_disk(k);
+    }
 
     let (early, late): (Vec<usize>, Vec<usize>) = others.iter().partition(|_| draw.one_in(2));
     start(cluster, &early, &mut draw);
     start(cluster, &members, &mut draw);
-    let is_complete =
-        |cluster: &Cluster| members.iter().all(|k| cluster.active_topology(*k).behind.is_empty());
+    let is_complete = |cluster: &Cluster| {
+        let mut actives = members.iter().map(|k| cluster.active_topology(*k));
+        actives.all(|active| active.behind.is_empty() && active.topology.aside().is_none())
+    };
     cluster
         .run_until("the copies are complete", CATCH_UP_MAX, is_complete)
         .map_err(|late| late.to_string())?;
@@ -85,8 +93,38 @@ fn back_up_and_restore(
     check_values(cx, &members, expected)?;
     watchers.check_after_restore(cx, members[0]);
     cx.count("backup restored");
+    cx.add("backup without a member restored", skipped.is_some().into());
     cx.add("old disk started before the restored ones", early.len() as u64);
     Ok(())
+}
+
+/// If the plan allows it, stops a member other than `by`, and deletes a key that the others then purge. Returns that member,
+/// which the backup must leave out.
+fn purge_without_a_member(
+    cx: &mut Context<'_>,
+    by: usize,
+    expected: &mut Vec<(Key, Values)>,
+) -> Result<Option<usize>, String> {
+    let keyspace = cx.cluster.topology().keyspace(cx.cluster.keyspace()).expect("plans drop no keyspace");
+    // A node that has joined could not start with an empty disk in the restored cluster.
+    if !keyspace.spec().options.purge_by_majority || keyspace.policy().n < 3 || cx.plan.membership.spares > 0
+    {
+        return Ok(None);
+    }
+    let (key, _) = put(cx, by, "purged-before-the-backup")?;
+    let (cluster, name) = (&mut cx.cluster, key.name.clone());
+    let others: Vec<usize> = cluster.replicas_of(name.as_bytes()).into_iter().filter(|k| *k != by).collect();
+    cluster.kill(others[0]);
+    let (keyspace, level) = (cluster.keyspace(), Some(Consistency::Quorum));
+    let delete = RequestBody::Delete { keyspace, key: name.clone().into(), level, version: None };
+    repeat(cluster, by, &delete, PAUSE, is_written).map_err(|why| format!("a deletion {why}"))?;
+    cluster
+        .run_until("a key is purged", CATCH_UP_MAX, |cluster| {
+            cluster.copy(others[1], name.as_bytes()).is_none_or(|copy| copy.version.is_of_mark())
+        })
+        .map_err(|late| late.to_string())?;
+    expected.push((key, Vec::new()));
+    Ok(Some(others[0]))
 }
 
 /// Makes the changes that a restore must undo. Returns the new node.

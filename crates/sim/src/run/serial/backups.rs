@@ -16,6 +16,7 @@ use super::workload::{Program, draw_program};
 use crate::plan::SerialKind;
 use crate::random::{Stream, pick};
 use crate::rules::{Excuse, Rule};
+use crate::run::absences;
 use crate::run::context::Context;
 
 /// After a request has taken so long, its sender may have turned to a second runner, and prefers that for some seconds.
@@ -42,11 +43,14 @@ impl Backup {
     pub fn begin(cx: &mut Context<'_>, requests: &mut Requests, draw: &mut Stream, by: usize) -> Backup {
         let mut nodes: Vec<usize> = cx.nodes().collect();
         nodes.rotate_left(draw.below(cx.plan.cluster.nodes as u64) as usize);
+        nodes.retain(|k| Some(*k) != absences::member(cx));
         let (begun, settle) = (requests.moment(cx), draw_program(draw, SerialKind::Backups, 0));
         // The others stand for nodes that are skipped, and whose clients go on writing.
         let asks_all = draw.one_in(2);
-        let asked: Vec<usize> =
-            cx.nodes().filter(|k| *k == by || asks_all && cx.takes_requests(*k)).collect();
+        let asked: Vec<usize> = cx
+            .nodes()
+            .filter(|k| *k == by || asks_all && cx.takes_requests(*k) && nodes.contains(k))
+            .collect();
         Backup {
             by,
             begun,
@@ -135,5 +139,6 @@ impl Backup {
             Err(why) => cx.fail(format!("in a backup, {why} (J3)")),
         }
         cx.count("serial backup checked");
+        cx.add("serial backup without a member checked", absences::member(cx).is_some().into());
     }
 }

@@ -179,7 +179,10 @@ pub(super) fn check_answer(
         _ => matches!(outcome, Outcome::Ran(..)) || program.is_aborted(),
     };
     let [limits, faults] = excuses_at(cx, ended.0);
-    let may_time_out = !program.is_patient() && cx.plan.has_large_runs();
+    let deadline = Duration::from_millis(cx.plan.longest_deadline_ms().into());
+    let is_paused = *body == ResponseBody::Refused(Refusal::DeadlinePassed)
+        && all.iter().any(|other| pause_after(other, sent.0) > deadline / 2);
+    let may_time_out = !program.is_patient() && (cx.plan.has_large_runs() || is_paused);
     if cx.must_judge(Rule::J5, [limits, faults, (Excuse::Waiting, may_time_out)]) && !is_expected {
         cx.fail(format!("#{id}, `{command:.100}`, fails without any fault: {body:?}"));
     }
@@ -198,6 +201,12 @@ pub(super) fn check_answer(
             cx.fail(format!("#{id}, `{command}`, ends before its timeout"));
         }
     }
+}
+
+/// For how long after the time `at` a backup may pause writes because of `operation`. A read waits for the earlier writes of its node.
+fn pause_after(operation: &Operation, at: Mono) -> Duration {
+    let pause_ms = operation.program.commands[0].strip_prefix("KV.SETTLE ").and_then(|ms| ms.parse().ok());
+    Duration::from_millis(pause_ms.unwrap_or(0)).saturating_sub(at.since(operation.ended.0))
 }
 
 /// Why requests may fail or be slow at the time `at`.

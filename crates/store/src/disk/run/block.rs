@@ -13,7 +13,7 @@ use quorate_types::{BucketId, mutant};
 use crate::error::Damage;
 use crate::packed::read_u32;
 
-const HEAD_BYTES: usize = 12;
+pub(super) const HEAD_BYTES: usize = 12;
 /// LZ4 can't make anything smaller than this part of it.
 const RATIO_MAX: usize = 256;
 /// The number of a section's index.
@@ -84,6 +84,11 @@ pub(super) fn write_stored(out: &mut Vec<u8>, id: BlockId, contents: &[u8], stor
     out.extend_from_slice(stored);
     let crc = id.crc(&out[start + 4..]);
     out[start..start + 4].copy_from_slice(&crc.to_le_bytes());
+}
+
+/// The size of the block with this `head`, which is not checked yet.
+pub(super) fn stored_bytes(head: &[u8]) -> Option<u64> {
+    head.get(..HEAD_BYTES).map(|head| HEAD_BYTES as u64 + u64::from(read_u32(&head[4..])))
 }
 
 /// Takes the first block off `rest`, and appends its contents.

@@ -59,10 +59,11 @@ fn the_file_is_frozen_because_it_is_on_disk() {
     let run = Run::open(&sim, DIR.as_ref(), written.file).unwrap();
     for (bucket, is_floor, entries) in sections {
         let section = run.section(bucket).unwrap();
-        assert_eq!(
-            (section.is_floor, &run.read(section, Contents::Blocks).unwrap()[..]),
-            (is_floor, entries)
-        );
+        let (mut blocks, mut found) = (BlockReader::new(section), Vec::new());
+        while !blocks.is_done() {
+            blocks.read(&run, &mut found).unwrap();
+        }
+        assert_eq!((section.is_floor, &found[..]), (is_floor, entries));
     }
 }
 
@@ -108,6 +109,6 @@ fn a_large_section_knows_its_blocks_once_it_was_written_or_its_index_was_loaded(
     let opened = Run::open(&sim, DIR.as_ref(), written.file).unwrap();
     let knows_blocks = |run: &Run| run.sections[0].table.get().is_some();
     assert!(knows_blocks(&written) && !knows_blocks(&opened));
-    opened.read(&opened.sections[0], Contents::Index).unwrap();
+    opened.read_index(&opened.sections[0]).unwrap();
     assert!(knows_blocks(&opened));
 }

@@ -44,8 +44,22 @@ pub(crate) struct RunWriter {
     sections: Vec<Section>,
     /// The indexes that are not written yet, and the first section that they belong to.
     indexes: (Vec<u8>, usize),
-    /// Reused: the entries of a block, and the table and entries of an index.
-    scratch: [Vec<u8>; 3],
+    open: OpenSection,
+}
+
+/// What is not written yet of the section after the last one. Its memory is reused.
+#[derive(Default)]
+struct OpenSection {
+    /// The entries of the next block, and the token bits of the last of them.
+    block: Vec<u8>,
+    last_bits: u32,
+    block_bytes_max: usize,
+    /// The number and the size of the blocks before it.
+    blocks: u32,
+    stored_bytes: u64,
+    /// The rows and the entries of the index.
+    table: Vec<u8>,
+    index: Vec<u8>,
 }
 
 struct Output {
@@ -82,7 +96,7 @@ impl RunWriter {
             compressor: Compressor::new(COMPRESSED_BYTES_MIN),
             sections: Vec::new(),
             indexes: (Vec::new(), 0),
-            scratch: Default::default(),
+            open: OpenSection::default(),
         })
     }
 
@@ -90,39 +104,64 @@ impl RunWriter {
     #[allow(clippy::fn_params_excessive_bools)] // a field of the section, never a literal
     #[expect(clippy::fn_params_excessive_bools, reason = "the flag of a section")]
     pub fn add(&mut self, bucket: BucketId, is_floor: bool, entries: &[Entry<'_>]) -> Result<(), DiskError> {
-        if entries.is_empty() && !is_floor {
+        entries.iter().try_for_each(|entry| self.add_entry(bucket, *entry))?;
+        self.end_section(bucket, is_floor)
+    }
+
+    /// Adds the next entry of the section after the last one.
+    #[inline]
+    pub fn add_entry(&mut self, bucket: BucketId, entry: Entry<'_>) -> Result<(), DiskError> {
+        if self.open.index.is_empty() {
+            self.open.block_bytes_max = if rarely!("checkpoint.small_slice") { 0 } else { BLOCK_BYTES };
+        } else if self.open.block.len() + entry.bytes.len() > self.open.block_bytes_max {
+            self.write_block(bucket)?;
+        }
+        self.open.block.extend_from_slice(entry.bytes);
+        self.open.last_bits = token_bits(entry.hashed.token);
+        entry.write_to_index(&mut self.open.index);
+        self.file.entries += 1;
+        Ok(())
+    }
+
+    fn write_block(&mut self, bucket: BucketId) -> Result<(), DiskError> {
+        let RunWriter { open, output, .. } = self;
+        let compressor = Some(&mut self.compressor).filter(|_| !self.uncompressed.contains(&bucket.keyspace));
+        let (id, before) =
+            (BlockId { run: self.file.id, bucket: Some(bucket), number: open.blocks }, output.buffer.len());
+        block::write(&mut output.buffer, id, &open.block, compressor);
+        let bytes = output.buffer.len() - before;
+        open.table.put_u32_le(open.last_bits);
+        open.table.put_u32_le(bytes as u32);
+        open.block.clear();
+        (open.blocks, open.stored_bytes) = (open.blocks + 1, open.stored_bytes + bytes as u64);
+        output.write_if_full()
+    }
+
+    /// Ends the section that has the entries since the last one. Without entries, only a floor gets a section.
+    #[expect(clippy::fn_params_excessive_bools, reason = "the flag of a section")]
+    pub fn end_section(&mut self, bucket: BucketId, is_floor: bool) -> Result<(), DiskError> {
+        if !self.open.block.is_empty() {
+            self.write_block(bucket)?;
+        } else if !is_floor {
             return Ok(());
         }
-        let block_bytes = if rarely!("checkpoint.small_slice") { 0 } else { BLOCK_BYTES };
-        let mut compressor =
-            Some(&mut self.compressor).filter(|_| !self.uncompressed.contains(&bucket.keyspace));
-        let (start, mut id) =
-            (self.output.position(), BlockId { run: self.file.id, bucket: Some(bucket), number: 0 });
-        self.scratch.iter_mut().for_each(Vec::clear);
-        let [block, table, index] = &mut self.scratch;
-        table.put_u32_le(0);
-        for (at, entry) in entries.iter().enumerate() {
-            block.extend_from_slice(entry.bytes);
-            entry.write_to_index(index);
-            if entries.get(at + 1).is_none_or(|next| block.len() + next.bytes.len() > block_bytes) {
-                let before = self.output.buffer.len();
-                block::write(&mut self.output.buffer, id, block, compressor.as_deref_mut());
-                table.put_u32_le(token_bits(entry.hashed.token));
-                table.put_u32_le((self.output.buffer.len() - before) as u32);
-                block.clear();
-                id.number += 1;
-                self.output.write_if_full()?;
-            }
-        }
-        table[..4].copy_from_slice(&id.number.to_le_bytes());
-        table.extend_from_slice(index);
-        let (before, indexes) = (self.indexes.0.len() as u64, &mut self.indexes.0);
-        block::write(indexes, BlockId { number: block::INDEX, ..id }, table, compressor);
-        let (blocks, index) = (start..self.output.position(), before..indexes.len() as u64);
-        let section = Section { bucket, is_floor, blocks, index, table: OnceLock::new() };
-        section.keep_table(table);
+        let OpenSection { blocks, stored_bytes, table, index, .. } = &mut self.open;
+        index.splice(..0, std::mem::take(blocks).to_le_bytes().into_iter().chain(table.drain(..)));
+        let compressor = Some(&mut self.compressor).filter(|_| !self.uncompressed.contains(&bucket.keyspace));
+        let (id, before) =
+            (BlockId { run: self.file.id, bucket: Some(bucket), number: block::INDEX }, self.indexes.0.len());
+        block::write(&mut self.indexes.0, id, index, compressor);
+        let end = self.output.position();
+        let section = Section {
+            bucket,
+            is_floor,
+            blocks: end - std::mem::take(stored_bytes)..end,
+            index: before as u64..self.indexes.0.len() as u64,
+            table: OnceLock::new(),
+        };
+        section.keep_table(index);
+        index.clear();
         self.sections.push(section);
-        self.file.entries += entries.len() as u64;
         if self.indexes.0.len() >= BUFFER_BYTES {
             self.write_indexes()?;
         }

@@ -2,12 +2,14 @@
 
 use quorate_types::{PageStart, PartitionId};
 use quorate_wire::internal::{Message, Request, RequestBody, Response, ResponseBody};
-use quorate_wire::{PageOutcome, PageResult, PeerMessage, ScanScope};
+use quorate_wire::{PageOutcome, PageResult, PeerMessage, ScanContent, ScanScope};
 
 use super::{KS, read_page, record};
 
 pub fn messages() -> Vec<Message> {
     let scope = Box::new(ScanScope::new("k".into(), vec![PartitionId(8), PartitionId(4095)]));
+    let mut of_keys = scope.clone();
+    of_keys.content = ScanContent::Keys;
     let entries = || vec![("k1".into(), record())];
     let result = PageResult::WithFurther { entries: Vec::new(), further: [entries()].into() };
     let further = [(PartitionId(8), entries())].into();
@@ -20,5 +22,6 @@ pub fn messages() -> Vec<Message> {
         Message::Peer(read),
         Message::Peer(PeerMessage::PageReply { id: 6, result }),
         Message::Response(Response { number: 1, body: ResponseBody::Page(outcome), receipt: None }),
+        Message::Peer(read_page(Some(of_keys))),
     ]
 }

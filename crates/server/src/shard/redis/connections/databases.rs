@@ -32,6 +32,8 @@ impl RedisConnections {
         let mut edit = KeyspaceEdit::creating(model.spec());
         // Libraries keep sessions and queues in other databases than their cache.
         edit.cache_bytes_max = None;
+        // The operator accepts its price for each keyspace.
+        edit.purge_by_majority = None;
         let change = ClusterChange::CreateKeyspace { name: name.clone(), edit };
         let body = RequestBody::Admin(Box::new(Admin::apply(RandomState::new().hash_one(id.0), change)));
         if self.state.authorize(&client.caller, creator, &Action::of_body(&body)).is_err() {

@@ -1,0 +1,218 @@
+//! The random plans in which one member is away for so long that the others purge without it.
+
+use std::ops::Range;
+
+use quorate_types::Consistency::{self, All, One, Quorum};
+use quorate_types::failpoints::Point;
+
+use super::{
+    Action, Change, ClientRequest, Condition, Fault, Plan, RequestKind, Restart, SerialClients, SerialKind,
+    SessionRequest, Step, serial,
+};
+use crate::cluster::{KeyspaceKind, KeyspaceSpec, Moment, ReadRepairPolicy};
+use crate::cuts::Cut;
+use crate::random::{Stream, pick};
+
+/// The first id of their requests.
+const IDS: u64 = 60_000_000;
+/// When the member leaves.
+const LEAVES_MS: u64 = 1_000;
+/// Without other faults, it is set aside within this time, and what was deleted when it left is purged. The rounds of
+/// repair wait for a silent member until its links are closed, which takes ten seconds.
+const AWAY_MS_MIN: u64 = 14_000;
+/// How long a run goes on after its return.
+const AFTER_MS: u64 = 3_000;
+const PUT: RequestKind = RequestKind::Put { ttl_ms: None, bytes: 0 };
+
+impl Plan {
+    /// Whether the keyspace with this index may be purged without one of its replicas.
+    pub(crate) fn may_purge_by_majority(&self, space: usize) -> bool {
+        let is_allowed = |step: &Step| matches!(step.act, Action::Change { what: Change::PurgeByMajority { space: of }, .. } if of == space);
+        self.storage.set_aside_after_ms.is_some()
+            && (self.kinds.of(&self.cluster.keyspaces[space]) != KeyspaceKind::Ordinary
+                || self.steps.iter().any(is_allowed))
+    }
+}
+
+/// Two ordinary keyspaces, of which only the first will allow purges by a majority, on nodes that purge within seconds.
+pub(super) fn keyspaces(draw: &mut Stream, plan: &mut Plan) {
+    plan.run_ms = LEAVES_MS + plan.run_ms.max(AWAY_MS_MIN) + AFTER_MS;
+    plan.cluster.shards = pick(draw, &[1, 1, 1, 2]);
+    let n = if draw.one_in(6) { plan.cluster.nodes } else { plan.cluster.nodes.min(3) };
+    let first = KeyspaceSpec { n, ..plan.cluster.keyspaces[0].clone() };
+    plan.cluster.keyspaces = vec![first.clone(), KeyspaceSpec { name: "kept".to_owned(), ..first }];
+    serial::settings(draw, plan);
+    let tuning = &mut plan.cluster.tuning;
+    (tuning.repair_interval_ms, tuning.clock_skew_max_ms, tuning.purge_delay_ms) = (1_000, 100, 1_000);
+    (plan.storage.syncs_every_write, plan.storage.set_aside_after_ms) = (true, Some(1_000));
+}
+
+/// Random requests for both keyspaces. Some plans also have changes, sessions, truncations or watchers, and half have few partitions.
+pub(super) fn clients(draw: &mut Stream, plan: &mut Plan) {
+    super::draw::asks(draw, plan);
+    plan.steps.truncate((plan.run_ms / 100) as usize);
+    super::inspections::inspections(draw, plan);
+    super::sessions::requests(draw, plan);
+    super::mixed::watchers(draw, plan);
+    if draw.one_in(2) {
+        super::inspections::truncations(draw, plan);
+        super::atomic::requests(draw, plan);
+    }
+    if draw.one_in(2) {
+        super::draw::few_partitions(draw, plan);
+    }
+}
+
+/// Half of the plans have a serial keyspace, with deletions, expiries and backups.
+pub(super) fn serial_keyspace(draw: &mut Stream, plan: &mut Plan) {
+    use SerialKind::{Backups, Expiry, Flushes, Large, Lists, Native, Reads, Scans, Strings};
+    if draw.one_in(2) {
+        return;
+    }
+    let jobs = KeyspaceSpec { name: "serial-64".to_owned(), ..plan.cluster.keyspaces[0].clone() };
+    plan.cluster.keyspaces.push(jobs);
+    let what = vec![Reads, Reads, Strings, Lists, Large, Expiry, Native, Scans];
+    plan.add_serial_clients(0, SerialClients::new(120, what));
+    plan.add_serial_clients(0, SerialClients::new(900, vec![Backups]));
+    if draw.one_in(6) {
+        plan.add_serial_clients(0, SerialClients::new(5_000, vec![Flushes]));
+    }
+}
+
+/// The absence and the requests around it. Half of the plans have no other fault until the return, and so must purge.
+pub(super) fn absence(draw: &mut Stream, plan: &mut Plan) {
+    let (away, is_calm) =
+        (LEAVES_MS..plan.run_ms - AFTER_MS, plan.faults().next().is_none() && !draw.one_in(3));
+    if !is_calm {
+        other_faults(draw, plan);
+    }
+    allow_purges(draw, plan, if is_calm { 1 } else { away.end });
+    let founders = plan.cluster.nodes - plan.membership.spares;
+    let member = 1 + draw.below(founders as u64) as usize;
+    let (ms, ways) = (away.end - away.start, Cut::Sides { side: vec![member] });
+    // Even a member that dies is cut off first, so that it has writes which the others lack.
+    let cut_ms = if draw.one_in(2) { ms } else { 300 };
+    plan.add_fault(away.start, Fault::Cut { ways, ms: cut_ms, flap_ms: 0 });
+    if cut_ms < ms {
+        plan.add_fault(away.start + 250, stop(draw, member, ms - 250));
+    }
+    if is_calm {
+        for wanted in [Condition::SetAside(vec![member]), Condition::Purged { dead_for_ms: ms - 1_000 }] {
+            plan.steps.push(Step { at_ms: away.end - 1, act: Action::Until { wanted, within_ms: 0 } });
+        }
+    }
+    if !draw.one_in(3) {
+        second_failure(draw, plan, member, away.end);
+    }
+    let mut keys = Keys { member, away, next_id: IDS };
+    (0..2).for_each(|space| keys.add_all(draw, plan, space));
+    plan.restore = draw.one_in(8);
+}
+
+fn other_faults(draw: &mut Stream, plan: &mut Plan) {
+    if plan.cluster.keyspaces[0].n == 3 {
+        serial::moves(draw, plan);
+    }
+    if draw.one_in(2) {
+        serial::clocks(draw, plan);
+        serial::faults(draw, plan);
+    }
+}
+
+/// The operator allows it for the first keyspace, at once or before `within_ms`.
+fn allow_purges(draw: &mut Stream, plan: &mut Plan, within_ms: u64) {
+    let at_ms = if draw.one_in(3) { draw.below(within_ms) } else { 0 };
+    plan.add_change(draw, at_ms, Change::PurgeByMajority { space: 0 });
+    // A session that has seen a write which is then lost can't read any more, so sessions see only what a majority has.
+    for step in &mut plan.steps {
+        if let Action::Session(SessionRequest { ask: ClientRequest { space: 0, level, .. }, .. }) =
+            &mut step.act
+        {
+            *level = if *level == One { Quorum } else { *level };
+            plan.cluster.keyspaces[0].read_repair = ReadRepairPolicy::Blocking;
+        }
+    }
+}
+
+fn stop(draw: &mut Stream, node: usize, ms: u64) -> Fault {
+    let back = Restart { after_ms: ms, shards: 1 + draw.below(2) as usize, ..Restart::default() };
+    match draw.below(3) {
+        0 => Fault::Kill { node, back },
+        1 => Fault::CutPower { node, back },
+        _ => Fault::Pause { node, ms },
+    }
+}
+
+/// The member or another node fails just before or during the return. No plan loses two disks, which could be a majority.
+fn second_failure(draw: &mut Stream, plan: &mut Plan, member: usize, returns_ms: u64) {
+    let other = 1 + (member + draw.below(plan.cluster.nodes.max(2) as u64 - 1) as usize) % plan.cluster.nodes;
+    let (node, ms) = (pick(draw, &[member, other, other]), pick(draw, &[100, 1_000, 6_000]));
+    let back = Restart { after_ms: ms, ..Restart::default() };
+    let has_lost_disk = plan.faults().any(|(_, fault)| matches!(fault, Fault::Wipe { .. }));
+    let fault = match draw.below(7) {
+        0 => {
+            let point = pick(draw, &["transfer.pulled", "transfer.durable"]);
+            let point = Point::find(point).expect("transfers have it");
+            Fault::CrashAt { node: member, point, nth: 1 + draw.below(10), moment: Moment::Turn, back }
+        }
+        1 => Fault::Cut { ways: Cut::Partial { a: member, b: other }, ms, flap_ms: 0 },
+        // The member is linked again, but can't save the topology that has set it aside.
+        3 => return plan.add_fault(returns_ms - 1, Fault::Stall { node: member, ms: ms.min(1_500) }),
+        2 if !has_lost_disk => Fault::Wipe { node, back },
+        _ => stop(draw, node, ms),
+    };
+    let within_ms = pick(draw, &[20, 300, 1_500]);
+    plan.add_fault(returns_ms + 1 + draw.below(within_ms), fault);
+}
+
+/// Keys that are written before and during the absence, and read at all levels around the return.
+struct Keys {
+    member: usize,
+    away: Range<u64>,
+    next_id: u64,
+}
+
+impl Keys {
+    fn add_all(&mut self, draw: &mut Stream, plan: &mut Plan, space: usize) {
+        use RequestKind::Delete;
+        let (member, Range { start, end }) = (self.member, self.away.clone());
+        for round in 0..2 {
+            let other = 1 + (member + round) % plan.cluster.nodes;
+            let (early, late) = (start + 100 + draw.below(700), start + draw.below(end - start));
+            let (first, alone) = ((draw.below(start - 300), other, All, PUT), start + 20 + draw.below(200));
+            let expiring = RequestKind::Put { ttl_ms: Some(100), bytes: 0 };
+            let histories = [
+                ("deleted", vec![first.clone(), (early, other, Quorum, Delete)]),
+                ("deleted-late", vec![first.clone(), (late, other, Quorum, Delete)]),
+                ("expired", vec![first.clone(), (early, other, Quorum, expiring)]),
+                ("again", vec![first.clone(), (early, other, Quorum, Delete), (late, other, Quorum, PUT)]),
+                ("put-alone", vec![(alone, member, One, PUT)]),
+                ("put-alone-deleted", vec![(alone, member, One, PUT), (early + 200, other, Quorum, Delete)]),
+                ("deleted-alone", vec![first, (alone, member, One, Delete)]),
+            ];
+            for (name, writes) in histories {
+                let read = |draw: &mut Stream| {
+                    let within_ms = pick(draw, &[30, 400, AFTER_MS]);
+                    let (by, level) = (pick(draw, &[member, other]), pick(draw, &[One, One, Quorum, All]));
+                    (end + draw.below(within_ms), by, level, RequestKind::Get)
+                };
+                let reads: Vec<_> = (0..3).map(|_| read(draw)).collect();
+                self.add(plan, space, &format!("{name}-{round}"), writes.into_iter().chain(reads));
+            }
+        }
+    }
+
+    fn add(
+        &mut self,
+        plan: &mut Plan,
+        space: usize,
+        key: &str,
+        requests: impl Iterator<Item = (u64, usize, Consistency, RequestKind)>,
+    ) {
+        for (at_ms, by, level, what) in requests {
+            let request = ClientRequest::new(self.next_id, by, key.to_owned(), level, what);
+            plan.add_request(at_ms, ClientRequest { client: 8, space, ..request });
+            self.next_id += 1;
+        }
+    }
+}

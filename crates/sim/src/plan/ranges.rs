@@ -1,0 +1,54 @@
+//! The ranges of seeds. The plans of each are drawn in their own way.
+
+/// The plans of this seed and all later ones, up to [`FIRST_CAPACITY_SEED`], have a cache.
+pub(super) const FIRST_CACHE_SEED: u64 = 500_000_000;
+
+/// The plans of this seed and all later ones, up to [`FIRST_SERIAL_SEED`], have a limited capacity and a burst.
+pub const FIRST_CAPACITY_SEED: u64 = 1_000_000_000;
+
+/// The plans of this seed and all later ones have a serial keyspace, except for those of [`SeedRange::Mixed`].
+pub const FIRST_SERIAL_SEED: u64 = 2_000_000_000;
+
+/// The seeds whose plans are drawn in one way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SeedRange {
+    /// Ordinary keyspaces under all kinds of fault. The seed says whether there are data centres, watchers, Redis clients or a cache.
+    General,
+    /// A burst, and few faults.
+    Bursts,
+    /// A serial keyspace alone.
+    Serial,
+    /// Each feature is drawn independently of the others.
+    Mixed,
+    /// A serial keyspace alone, with a small journal and workers that fall behind.
+    Backlogs,
+    /// One member is away for so long that the others purge without it.
+    Absences,
+    /// Ordinary keyspaces under all kinds of fault, with all keys in a few partitions.
+    FewPartitions,
+}
+
+/// The first seed of each range. A seed keeps its plan, so new kinds of plan get a new range.
+const RANGES: [(u64, SeedRange); 8] = [
+    (0, SeedRange::General),
+    (FIRST_CAPACITY_SEED, SeedRange::Bursts),
+    (FIRST_SERIAL_SEED, SeedRange::Serial),
+    (3_000_000_000, SeedRange::Mixed),
+    (4_000_000_000, SeedRange::Serial),
+    (5_000_000_000, SeedRange::Backlogs),
+    (6_000_000_000, SeedRange::Absences),
+    (7_000_000_000, SeedRange::FewPartitions),
+];
+
+impl SeedRange {
+    /// The range of `seed`.
+    pub fn of(seed: u64) -> SeedRange {
+        RANGES[RANGES.partition_point(|(first, _)| *first <= seed) - 1].1
+    }
+
+    /// Its smallest seed.
+    pub fn first_seed(self) -> u64 {
+        RANGES.iter().find(|(_, range)| *range == self).expect("each range is in the table").0
+    }
+}

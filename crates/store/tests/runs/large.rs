@@ -1,0 +1,113 @@
+//! Large partitions are merged, scrubbed and loaded in parts, and a start reads only a few partitions at a time.
+
+use std::time::Duration;
+
+use quorate_store::MemoryLimits;
+use quorate_store::disk::{MergeStep, Merger, Scrub};
+use quorate_store::log::PartitionMark;
+use quorate_types::{PartitionId, Record};
+
+use crate::node::*;
+
+const VALUE_BYTES: usize = 12_000;
+
+/// 64 keys of partition 0. With their values they take 768 KB.
+fn keys() -> Vec<Vec<u8>> {
+    let all = (0u32..).map(u32::to_be_bytes).filter(|key| partition(key) == PartitionId(0));
+    all.take(64).map(Vec::from).collect()
+}
+
+fn one_run() -> (Node, Oracle) {
+    let (mut node, mut oracle) = Node::new(1);
+    node.put(&mut oracle, &keys(), 10, VALUE_BYTES);
+    node.checkpoint();
+    (node, oracle)
+}
+
+/// Restarts with room for all values. Returns the number of reads and the most bytes that one of them added to the cache.
+fn load_with_values(node: &mut Node) -> (usize, usize) {
+    node.restart(1);
+    node.stores[0].set_limits(MemoryLimits::default());
+    let (mut reads, mut bytes_max) = (0, 0);
+    while node.stores[0].is_loading() {
+        let before = node.stores[0].memory().cache_bytes;
+        node.take_fetches();
+        node.fetch(0);
+        (reads, bytes_max) = (reads + 1, bytes_max.max(node.stores[0].memory().cache_bytes - before));
+    }
+    (reads, bytes_max)
+}
+
+#[test]
+fn a_merge_of_one_large_partition_takes_many_steps_and_keeps_the_newest_entries() {
+    let ((mut node, mut oracle), keys) = (one_run(), keys());
+    node.put(&mut oracle, &keys[10..], 11, VALUE_BYTES);
+    node.checkpoint();
+    node.put(&mut oracle, &keys[20..], 12, VALUE_BYTES);
+    for key in keys.iter().step_by(7) {
+        node.write(&mut oracle, &Write::Record(KEYSPACE, key.clone(), Record::tombstone(version(13))));
+    }
+    let mark =
+        PartitionMark { keyspace: KEYSPACE, partition: PartitionId(0), through: version(13).timestamp };
+    node.write(&mut oracle, &Write::Purge(mark));
+    node.checkpoint();
+    node.merger = Merger::eager();
+
+    let mut step = || node.merger.step(&node.checkpoints, 1).unwrap();
+    let steps = (0..1_000).take_while(|_| step() == MergeStep::Continued).count();
+    assert!((10..64).contains(&steps), "{steps}");
+    let entries: Vec<u64> = node.catalog().runs.iter().map(|run| run.entries).collect();
+    assert_eq!(entries, [54 + 1], "the keys that were not purged, and the marks");
+    node.restart(1);
+    node.check(&mut oracle);
+}
+
+#[test]
+fn a_step_of_the_scrub_reads_a_part_of_a_large_partition() {
+    let ((node, _), mut scrub) = (one_run(), Scrub::default());
+    let step = || scrub.step(&node.checkpoints, (1 << 50, Duration::from_secs(2)), 50_000).unwrap();
+    let steps: Vec<u64> = std::iter::repeat_with(step).take(100).take_while(|bytes| *bytes > 0).collect();
+    assert!(steps.iter().all(|bytes| *bytes < 70_000), "{steps:?}");
+    assert!((768_000..800_000).contains(&steps.iter().sum::<u64>()), "{steps:?}");
+}
+
+#[test]
+fn a_large_partition_is_loaded_in_parts() {
+    let (mut node, mut oracle) = one_run();
+    let (reads, bytes_max) = load_with_values(&mut node);
+    assert!(reads >= 3 && bytes_max < 400_000, "{reads} reads of up to {bytes_max} bytes");
+    node.check(&mut oracle);
+}
+
+#[test]
+fn a_load_that_meets_a_damaged_block_takes_the_remaining_keys_from_the_index() {
+    let (mut node, _) = one_run();
+    node.sim.flip_bit(node.catalog().runs[0].path(dir()), 400_000, 0);
+    load_with_values(&mut node);
+    assert_eq!(node.stores[0].records_in(bucket(&keys()[0])), 64);
+    assert_eq!(keys().iter().filter(|key| node.get(KEYSPACE, key).is_err()).count(), 1);
+}
+
+/// The partitions that are read at once after a start, if `requested` of 100 are waited for.
+fn first_reads(requested: usize, index_bytes_max: usize) -> usize {
+    let (mut node, mut oracle) = Node::new(1);
+    let keys: Vec<_> = (0u32..100).map(|key| key.to_be_bytes().to_vec()).collect();
+    node.put(&mut oracle, &keys, 10, 100);
+    node.checkpoint();
+    node.restart(1);
+    node.stores[0].set_limits(MemoryLimits { index_bytes_max, ..NO_CACHE });
+    assert!(keys[..requested].iter().all(|key| !node.stores[0].load(partition(key))));
+    node.take_fetches();
+    let reads = node.fetches.len();
+    node.fetch(0);
+    assert!(requested == 0 || node.stores[0].is_loaded(partition(&keys[0])));
+    node.check(&mut oracle);
+    reads
+}
+
+#[test]
+fn a_start_reads_few_partitions_at_a_time_and_the_requested_ones_first() {
+    assert_eq!(first_reads(0, usize::MAX), 4);
+    assert_eq!(first_reads(100, usize::MAX), 16);
+    assert_eq!(first_reads(100, 1_000), 1, "one index is more than its part of this memory");
+}
