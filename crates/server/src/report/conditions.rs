@@ -81,7 +81,9 @@ fn capacity(state: &NodeState) -> impl Iterator<Item = (String, u64)> {
     let free =
         state.storage.fullness().into_iter().map(|shard| shard.key_bytes_max.saturating_sub(shard.key_bytes));
     let known = [Figure::RecordBytesMax.entry(state.info.config.record_bytes_max() as u64)];
-    let is_measured = state.storage.fullness().iter().all(|shard| shard.key_bytes_max > 0);
+    // A shard has no limit until it gets its part of the budget.
+    let is_measured =
+        state.storage.fullness().iter().all(|shard| (1..u64::MAX).contains(&shard.key_bytes_max));
     let memory = is_measured.then(|| Figure::KeysMemoryFreeBytes.entry(free.fold(0, u64::saturating_add)));
     let disk = state.info.disk_room().available_bytes.map(|bytes| Figure::ValuesDiskFreeBytes.entry(bytes));
     known.into_iter().chain(memory).chain(disk)
