@@ -13,7 +13,7 @@ use std::time::Duration;
 use quorate_store::Store;
 use quorate_store::log::PartitionMark;
 use quorate_types::limits::REPLICAS_MAX;
-use quorate_types::{KeyedRecord, KeyspaceId, Now, RecordKind, Refusal, Timestamp, mutant};
+use quorate_types::{KeyedRecord, Now, RecordKind, Refusal, Timestamp, mutant};
 use quorate_wire::{PeerMessage, Purpose};
 
 use super::incoming::Incoming;
@@ -236,11 +236,6 @@ pub(crate) fn oldest_for_stand_in(cx: &Context) -> Timestamp {
 
 pub(crate) fn before(now: Now, time: Duration) -> Timestamp {
     Timestamp::from_parts(now.wall_ms.saturating_sub(time.as_millis() as u64), 0)
-}
-
-/// The tombstones and expired values of a keyspace in this shard.
-pub(crate) fn dead_records(store: &Store, now: Now, keyspace: KeyspaceId) -> u64 {
-    store.dead_records(keyspace, now.wall_ms)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Merges: runs that are neighbours in age become one, without the entries that no longer count.
+//! Merges: runs that are neighbours in age become one, without their dead entries.
 //!
 //! | merged | when |
 //! |---|---|
@@ -164,7 +164,7 @@ impl Merger {
         merge.publish(checkpoints).map(|()| MergeStep::Published)
     }
 
-    /// Looks for runs with many entries that no longer count. It samples the large runs, or all if space is low. Some
+    /// Looks for runs with many dead entries. It samples the large runs, or all if space is low. Some
     /// milliseconds: call it some seconds after changes.
     pub fn find_waste(&mut self, checkpoints: &Mutex<Checkpoints>) {
         let (runs, truncations) = {

@@ -1,4 +1,4 @@
-//! Finds the runs that are worth a rewrite because much of them no longer counts.
+//! Finds the runs that are worth a rewrite because many of their entries are dead.
 //!
 //! Overwritten and deleted entries are estimated from a sample. What a floor hides is known exactly from the directories, and a
 //! rewrite skips it unread. A node has many such sections after it has given partitions away.

@@ -12,7 +12,6 @@ use crate::config::ShardConfig;
 use crate::peers::Peers;
 use crate::peers::protocol::Feature;
 use crate::replica::LocalReplica;
-use crate::replica::seals::dead_records;
 use crate::topology::ShardTopology;
 use crate::topology::inventories::placed;
 
@@ -94,7 +93,7 @@ fn with_dead(now: Now, replica: &LocalReplica, compared: KeyspaceRepair) -> Keys
     let (store, keyspace) = (replica.store(), compared.keyspace);
     let since_ms = store.dead_since(keyspace).wall_ms();
     KeyspaceRepair {
-        dead: dead_records(replica.store(), now, keyspace),
+        dead: replica.store().dead_records(keyspace, now.wall_ms),
         dead_since_ms: (since_ms <= now.wall_ms).then_some(since_ms),
         ..compared
     }
