@@ -11,6 +11,7 @@ use tracing::error;
 use crate::disk::checkpoints::CheckpointRequests;
 use crate::disk::readers::Readers;
 use crate::inbox::message::{ChangesRequest, TakenChanges};
+use crate::release_memory::Pace;
 use crate::shard::log::ShardLog;
 use crate::state::NodeState;
 use crate::state::process::resident_bytes;
@@ -82,7 +83,15 @@ impl StoreDriver {
 
     fn set_limits(&mut self, state: &NodeState, shard: &mut Shard) {
         let (storage, budget) = (&state.storage, &state.storage.budget);
-        let other_bytes = resident_bytes().unwrap_or_default().saturating_sub(storage.store_bytes());
+        let resident_bytes = resident_bytes().unwrap_or_default();
+        // Loading can fill the budget within the second for which the allocator keeps what requests have freed.
+        if shard.store().is_loading()
+            && resident_bytes > budget.bytes() / 2
+            && let Some(release) = state.release_memory
+        {
+            release(Pace::Quiet);
+        }
+        let other_bytes = resident_bytes.saturating_sub(storage.store_bytes());
         if self.lent_bytes == 0 {
             self.other_bytes = other_bytes;
             shard.set_memory_limits(budget.limits(other_bytes));
