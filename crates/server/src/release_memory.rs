@@ -23,14 +23,14 @@ const WORK_MIN: Duration = Duration::from_millis(1);
 /// How busy a thread was during the last second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
-    /// Almost idle after a burst, or short of memory while it loads its keys: release all free memory.
+    /// Almost idle after a burst, or short of memory: release all free memory.
     Quiet,
     /// Busy: most of the free memory will be used again.
     Busy,
 }
 
 /// Makes the allocator release memory that the calling thread has freed. Each thread calls it at most once a second, except
-/// while the node loads its keys.
+/// while the node is short of memory.
 pub type ReleaseMemory = fn(Pace);
 
 /// Calls `report` with the pace of this thread when there may be memory to release. Never returns.

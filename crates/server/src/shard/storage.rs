@@ -84,9 +84,9 @@ impl StoreDriver {
     fn set_limits(&mut self, state: &NodeState, shard: &mut Shard) {
         let (storage, budget) = (&state.storage, &state.storage.budget);
         let resident_bytes = resident_bytes().unwrap_or_default();
-        // Loading can fill the budget within the second for which the allocator keeps what requests have freed.
-        if shard.store().is_loading()
-            && resident_bytes > budget.bytes() / 2
+        // The allocator keeps freed memory for a second. Loading can fill the budget in less time, so it begins to release earlier.
+        let release_above = budget.bytes() / if shard.store().is_loading() { 2 } else { 1 };
+        if resident_bytes > release_above
             && let Some(release) = state.release_memory
         {
             release(Pace::Quiet);
