@@ -5,7 +5,8 @@
 //!
 //! Invariants:
 //! - a node whose disk is not registered yet links only to the voters of its topology. It can't know whether it was restored
-//!   alone or with all others, and in the second case any other node may have the data that the restore was meant to undo;
+//!   alone or with all others, and in the second case any other node may have the data that the restore was meant to undo.
+//!   The same holds for an empty node, which the backup may have skipped, from the moment that it has learned of the founding;
 //! - a node changes its lineage only for one that has registered its new disk;
 //! - a node that is not founded yet links to one lineage only, so that it passes nothing from one to another.
 
@@ -51,7 +52,9 @@ pub struct LineageGuard {
     name: String,
     /// The disk with which the process started.
     disk: DiskId,
-    /// The disk that its topology had registered for the node then, if that is another one.
+    /// Whether the node has had a founded topology.
+    knows_founding: bool,
+    /// The disk that the first such topology had registered for the node, if that is another one.
     replaced: Option<DiskId>,
     /// The lineage of the first founded peer. It stands in for the node's own until it has one.
     first_linked: Option<u64>,
@@ -60,8 +63,18 @@ pub struct LineageGuard {
 impl LineageGuard {
     /// The guard of `node`, which is called `name` and starts with `topology` on `disk`.
     pub fn new(node: NodeId, name: &str, disk: DiskId, topology: &Topology) -> LineageGuard {
-        let replaced = topology.disk_of(node).filter(|registered| *registered != disk);
-        LineageGuard { node, name: name.to_owned(), disk, replaced, first_linked: None }
+        let name = name.to_owned();
+        let mut guard =
+            LineageGuard { node, name, disk, knows_founding: false, replaced: None, first_linked: None };
+        guard.note_replaced_disk(topology);
+        guard
+    }
+
+    fn note_replaced_disk(&mut self, topology: &Topology) {
+        if !self.knows_founding {
+            self.knows_founding = topology.is_founded();
+            self.replaced = topology.disk_of(self.node).filter(|registered| *registered != self.disk);
+        }
     }
 
     /// What this node tells `peer`, or a client, while `topology` is active.
@@ -90,6 +103,7 @@ impl LineageGuard {
         peer: NodeId,
         theirs: Option<&Lineage>,
     ) -> Result<(), HandshakeRefusal> {
+        self.note_replaced_disk(topology);
         let is_other = match theirs {
             Some(theirs) => are_separate(&self.announce(topology, Some(peer)), theirs),
             // The members that are not lost took part in the restore, or were added after it.

@@ -86,3 +86,15 @@ fn an_empty_node_links_to_one_lineage_only() {
     assert_eq!(admit(&mut own, empty, (2, NEW, &restored(&old, NEW))), Ok(()));
     assert_eq!(admit(&mut own, empty, (3, disk(node(3)), &old)), Err(other_lineage()));
 }
+
+#[test]
+fn an_empty_node_that_has_learned_the_topology_of_a_backup_refuses_a_node_that_joined_later() {
+    let (listed, backup) = (listed_as(&[1, 2, 3].map(node)), cluster(3));
+    let later = backup.then("add n4");
+    let (mut own, skipped) = (guard((1, DiskId(2), &listed)), (1, DiskId(2), &backup));
+    assert_eq!(
+        admit(&mut own, skipped, (4, disk(node(4)), &later)),
+        Err(HandshakeRefusal::DiskNotRegistered { node: "n1".to_owned() })
+    );
+    assert_eq!(admit(&mut own, skipped, (2, NEW, &backup)), Ok(()));
+}

@@ -76,8 +76,11 @@ fn back_up_and_restore(
     }
 
     let (early, late): (Vec<usize>, Vec<usize>) = others.iter().partition(|_| draw.one_in(2));
-    start(cluster, &early, &mut draw);
-    start(cluster, &members, &mut draw);
+    // An empty node takes the topology of the first node that reaches it, so that must be a restored one.
+    let order = if skipped.is_some() { [&members, &early] } else { [&early, &members] };
+    for nodes in order {
+        start(cluster, nodes, &mut draw);
+    }
     let is_complete = |cluster: &Cluster| {
         let mut actives = members.iter().map(|k| cluster.active_topology(*k));
         actives.all(|active| active.behind.is_empty() && active.topology.aside().is_none())
@@ -94,7 +97,10 @@ fn back_up_and_restore(
     watchers.check_after_restore(cx, members[0]);
     cx.count("backup restored");
     cx.add("backup without a member restored", skipped.is_some().into());
-    cx.add("old disk started before the restored ones", early.len() as u64);
+    cx.add(
+        "old disk started before the restored ones",
+        if skipped.is_some() { 0 } else { early.len() as u64 },
+    );
     Ok(())
 }
 
