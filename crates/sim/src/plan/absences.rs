@@ -57,6 +57,9 @@ pub(super) fn clients(draw: &mut Stream, plan: &mut Plan) {
     if draw.one_in(2) {
         super::inspections::truncations(draw, plan);
         super::atomic::requests(draw, plan);
+        // These may have chosen the keyspace with siblings, which takes only the requests of sessions.
+        let spaces = &plan.cluster.keyspaces;
+        plan.steps.retain(|step| !matches!(&step.act, Action::Ask(ask) if spaces[ask.space].has_siblings()));
     }
     if draw.one_in(2) {
         super::draw::few_partitions(draw, plan);
