@@ -2,16 +2,22 @@
 """A fourth node joins three: the time until --keys have moved to it, and what a client sees meanwhile.
 
 The client is probe.py, which needs redis-py. The latencies are its median, its p99 and its longest.
+The part `conversion` runs only if it is named.
 """
 
 import sys
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from itertools import repeat
 from pathlib import Path
+from threading import Event
 
 from bursts import VALUE, Options, print_table, run
 from servers import HOST, Failure, Peer, Quorate, Server, free_port, output_of, wait_for
+
+WRITERS = 12
 
 
 @contextmanager
@@ -72,5 +78,50 @@ def redis(options: Options, stack: ExitStack) -> None:
     print_move(nodes[0], lambda: output_of(*move.split(), timeout=None), lambda at: int(nodes[at].call("DBSIZE")), 4 * options.keys)
 
 
+def conversion(options: Options, stack: ExitStack) -> None:
+    """--keys become serial while clients write through each of three nodes"""
+    cluster = Quorate(stack, "Quorate", options.binaries, 3)
+    cluster.fill("key", repeat(VALUE, options.keys))
+    cluster.wait_until("the health", cluster.is_healthy, every=0.5)
+    has_ended = Event()
+
+    def write(client: int) -> tuple[float, int, int, int]:
+        """Returns its longest wait, and how many of its writes were acknowledged, have failed, and are lost."""
+        longest, stored, counted, sent = 0.0, list[str](), 0, 0
+        with cluster.connect(cluster.ports[client % 3]) as connection:
+            while not has_ended.is_set():
+                keys, began = [f"new:{client}:{sent}:{index}" for index in range(9)], time.monotonic()
+                *replies, count = connection.pipeline([*(["SET", key, key] for key in keys), ["INCR", f"count:{client}"]])
+                longest, sent = max(longest, time.monotonic() - began), sent + 10
+                stored += [key for key, reply in zip(keys, replies) if reply == b"OK"]
+                counted += not isinstance(count, Failure)
+            values = connection.require(["GET", key] for key in stored)
+            lost = sum(value != key.encode() for key, value in zip(stored, values))
+            lost += max(0, counted - int(connection.call("GET", f"count:{client}") or 0))
+        return longest, len(stored) + counted, sent - len(stored) - counted, lost
+
+    with ThreadPoolExecutor(WRITERS) as pool:
+        writers = [pool.submit(write, client) for client in range(WRITERS)]
+        try:
+            time.sleep(2)
+            began = time.monotonic()
+            cluster.steer("keyspace alter default --serial")
+            took = time.monotonic() - began
+            time.sleep(2)
+        finally:
+            has_ended.set()
+        waits, *counts = zip(*(writer.result() for writer in writers))
+    acknowledged, failed, lost = map(sum, counts)
+    with cluster.connect() as connection:
+        for first in range(0, options.keys, 1000):
+            keys = [f"key:{number:012}" for number in range(first, min(first + 1000, options.keys))]
+            lost += len(keys) - int(connection.call("EXISTS", *keys))
+    head = ["keys", "the command, s", "longest pause, s", "writes acknowledged", "failed", "acknowledged and lost"]
+    row = [f"{options.keys:,}", f"{took:.2f}", f"{max(waits):.2f}", f"{acknowledged:,}", failed, lost]
+    print_table(f"An ordinary keyspace becomes serial under {WRITERS} clients", head, [row])
+    if lost:
+        raise Failure(f"{lost:,} acknowledged writes are lost")
+
+
 if __name__ == "__main__":
-    run(__doc__, [quorate, redis], keys=250_000)
+    run(__doc__, [quorate, redis, conversion], 2, keys=250_000)

@@ -30,6 +30,9 @@ pub(crate) struct NodeFlags {
     /// Address for Redis clients.
     #[arg(long, requires = "addr", value_name = "HOST:PORT")]
     resp_addr: Option<String>,
+    /// Address for clients that are set up for Redis Sentinel.
+    #[arg(long, requires = "resp_addr", value_name = "HOST:PORT")]
+    sentinel_addr: Option<String>,
     /// Address for HTTP clients.
     #[arg(long, requires = "addr", value_name = "HOST:PORT")]
     http_addr: Option<String>,
@@ -51,6 +54,7 @@ impl NodeFlags {
             ("--zone", own("zone"), &self.zone),
             ("--capacity", own("capacity"), &self.capacity),
             ("--resp-addr", own("resp_addr"), &self.resp_addr),
+            ("--sentinel-addr", own("sentinel_addr"), &self.sentinel_addr),
             ("--http-addr", own("http_addr"), &self.http_addr),
             ("--admin-addr", own("admin_addr"), &self.admin_addr),
         ];

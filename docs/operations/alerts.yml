@@ -90,6 +90,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: The node refuses writes: its clock is more than clock_skew_max ahead of most nodes' clocks."
           action: "Correct its clock."
+      - alert: QuorateKeyspaceMissing
+        expr: "quorate_health_reason{reason=\"keyspace-missing\"} == 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The keyspace in resp.keyspace or http.keyspace does not exist, so requests that name no other one fail."
+          action: "Run `kvctl keyspace create`, or correct the setting and restart the node."
       - alert: QuorateLogFailed
         expr: "quorate_health_reason{reason=\"log-stopped\"} == 1"
         for: 0m

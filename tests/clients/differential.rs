@@ -5,6 +5,7 @@ mod connection;
 mod differences;
 pub mod documented;
 mod generator;
+pub mod notifications;
 mod peer;
 pub mod scripts;
 mod several_keys;

@@ -18,7 +18,7 @@ use crate::{endpoints, runs};
 
 const NODES: usize = 4;
 /// The number of rows, so that none can drop out of the tests unnoticed.
-const ROWS: usize = 42;
+const ROWS: usize = 49;
 
 /// The cases that run unless `CLIENTS` is set. They cover each use, and each language but Go, which takes too long to compile.
 const DEFAULT_CASES: &[&str] = &[

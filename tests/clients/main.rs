@@ -190,6 +190,11 @@ impl Suite {
                 name("a_serial_keyspace_replies_to_random_commands_as_redis_does"),
                 serial,
             ),
+            self.trial(
+                "redis-server",
+                name("keyspace_notifications_are_those_of_redis"),
+                differential::notifications::events_are_those_of_redis,
+            ),
             self.trial("redis-server", name("generated_scripts_run_as_in_redis"), scripts),
             self.trial(
                 "redis-server",

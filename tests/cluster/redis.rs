@@ -1,7 +1,10 @@
 //! What Redis clients see of a cluster: databases, channels and refusals.
 
 mod channels;
+mod conversion;
 mod databases;
+mod notifications;
+mod programs;
 mod script_keys;
 mod transactions;
 

@@ -50,6 +50,8 @@ REFUSED = {
     "auth: {users: {a: {read: [shop-*]}}}": "shop-*",
     "tls: {hosts: ['kv:7379']}": "kv:7379",
     "networkPolicy: {clients: [{app: shop}]}": "app",
+    "{sentinel: {enabled: true}, config: {resp: {cluster: true}}}": "excludes config.resp.cluster",
+    "{sentinel: {enabled: true}, image: {tag: 0.4.0}}": "release 0.5 or later",
 }
 
 
@@ -92,6 +94,13 @@ def nodes_accept_plausible_values(folder: Path) -> None:
     assert 'read_repair = "off"' in rendered and 'localhost,kv.example.org"' in rendered
 
 
+def nodes_accept_the_sentinel_port(folder: Path) -> None:
+    rendered = render("{sentinel: {enabled: true}, config: {resp: {sentinel_names: 'a, b'}}}", "--set=tls.source=chart")
+    write_secrets(folder, rendered)
+    config = configs(rendered)[0]
+    assert (config.count("sentinel_addr"), problems(folder, config)) == (3, "")
+
+
 def helm_refuses_values_that_would_stop_the_nodes(_: Path) -> None:
     for values, message in REFUSED.items():
         ran = helm(values)
@@ -110,6 +119,7 @@ def options_add_and_remove_what_they_name(_: Path) -> None:
     added = {
         "monitoring: {rules: true}": "QuorateBackupMissing",
         "service: {appProtocol: tls}": '{name: http, port: 7380, appProtocol: "tls"}',
+        "sentinel: {enabled: true}": "{name: sentinel, port: 26379}",
         "networkPolicy: {enabled: true}": 'from: [{"podSelector":{}}]',
         "backup: {serviceAccount: {create: true}}": 'serviceAccountName: "db-quorate-backup"',
         "backup: {ca: {secret: mine}}": "AWS_CA_BUNDLE",
@@ -131,7 +141,7 @@ def options_add_and_remove_what_they_name(_: Path) -> None:
 
 
 def the_reused_values_of_release_0_4_get_the_new_defaults(_: Path) -> None:
-    new = ["auth.appUser", "service.appProtocol", "networkPolicy", "openshift", "scaleHook.currentReplicas"]
+    new = ["auth.appUser", "service.appProtocol", "networkPolicy", "sentinel", "openshift", "scaleHook.currentReplicas"]
     new += [f"backup.{key}" for key in ["env", "serviceAccount", "ca", "skipDown"]]
     rendered = render("backup: {enabled: true, to: s3://a/b}", *(f"--set={key}=null" for key in new))
     assert all(text in rendered for text in ["app.secret", "--skip-down", "pre-upgrade", "/health/serving"])
@@ -177,6 +187,7 @@ def helm_accepts_exactly_the_settings_that_a_node_does(folder: Path) -> None:
 
 CASES = [
     nodes_accept_plausible_values,
+    nodes_accept_the_sentinel_port,
     helm_refuses_values_that_would_stop_the_nodes,
     a_copy_of_the_folder_renders_the_alerts,
     options_add_and_remove_what_they_name,

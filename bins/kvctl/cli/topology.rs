@@ -240,12 +240,15 @@ pub struct KeyspaceChange {
     /// Evict the oldest keys above this size of one copy, such as 256MiB; only a new keyspace can become a cache
     #[arg(long, value_parser = size, value_name = "SIZE")]
     pub cache_bytes_max: Option<u64>,
-    /// Run all requests one after another, for job queues, streams and commands on any keys; fixed at creation
+    /// Run all requests one after another, for job queues, streams and commands on any keys; `alter` can turn this on, but not off
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
     pub serial: Option<bool>,
     /// Go on purging deleted keys while one replica is down; writes that only it has, such as those at ONE, may be lost
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
     pub purge_by_majority: Option<bool>,
+    /// Events that a serial keyspace announces to Redis subscribers, such as Egx, or none
+    #[arg(long, value_name = "FLAGS")]
+    pub notify_keyspace_events: Option<quorate_wire::Notifications>,
     #[command(flatten)]
     pub how: ChangeArgs,
 }
@@ -271,6 +274,7 @@ impl KeyspaceChange {
         (edit.copies, edit.home) = (self.copies.clone().unwrap_or_default(), self.home.clone());
         (edit.memory_compression, edit.cache_bytes_max) = (self.memory_compression, self.cache_bytes_max);
         (edit.serial, edit.purge_by_majority) = (self.serial, self.purge_by_majority);
+        edit.notify_keyspace_events = self.notify_keyspace_events;
         edit
     }
 }

@@ -135,6 +135,13 @@ fn print_banner(
     {
         writeln!(screen.out, "Redis clients   redis-cli -h {host} -p {port}")?;
     }
+    let config = &cluster.config;
+    let local =
+        config.nodes.iter().filter(|node| config.datacenter(&node.id) == config.datacenter(&first.id));
+    let sentinels: Vec<&str> = local.filter_map(|node| config.sentinel_addr(&node.id)).take(3).collect();
+    if !sentinels.is_empty() {
+        writeln!(screen.out, "Sentinel        mymaster at {}", sentinels.join(","))?;
+    }
     if let Some(addr) = Some(&first.http_addr).filter(|addr| !addr.is_empty()) {
         writeln!(screen.out, "HTTP            curl -X PUT -d hi http://{addr}/api/v1/store/hello")?;
     }

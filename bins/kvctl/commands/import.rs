@@ -3,7 +3,6 @@
 //! Every record is counted once: as imported, existing, expired, deleted or rejected. What is wrong with one record rejects
 //! that record. What would go wrong with all others too, such as a missing permission or a full disk, ends the import.
 
-mod caveats;
 mod duplicates;
 mod forecast;
 mod manifest;
@@ -240,7 +239,7 @@ impl Importer<'_> {
         if let Err(reason) = self.check(entry) {
             return self.reject(line, Some(&entry.key), &reason, &key::to_text(&entry.key)).map(|()| false);
         }
-        if let Some(caveat) = caveats::of(entry) {
+        if let Some(caveat) = entry.caveat {
             self.caveats.add(line, Some(&entry.key), caveat);
             if self.args.dry_run {
                 let record = reasons::record(line, Some(&entry.key));

@@ -22,7 +22,7 @@ use crate::proof::Proofs;
 use crate::pulls::{PullRequest, Pulls};
 use crate::purges::Purges;
 use crate::replica::Replica;
-use crate::rounds::{BUCKETS_MAX, Batches, Rounds, differing};
+use crate::rounds::{BUCKETS_MAX, Batches, RECORDS_PER_STEP, Rounds, differing};
 use crate::sources::Sources;
 use crate::status::{BucketReport, RepairStatus};
 
@@ -110,6 +110,12 @@ impl AntiEntropy {
         self.rounds.start_round_by(now + interval);
         self.sources.set_interval(interval);
         self.pulls.set_rate(now, bytes_per_second);
+    }
+
+    /// Changes [`RepairConfig::settle`], and cancels the repairs that began before.
+    pub fn set_settle(&mut self, settle: Duration) {
+        (self.config.settle, self.has_changed) = (settle, true);
+        self.cancel_repairs();
     }
 
     /// When [`AntiEntropy::poll`] is due if nothing else happens.
@@ -254,7 +260,8 @@ impl AntiEntropy {
             return false;
         }
         let buckets = led_by(replica, self.node, from, &request.partitions);
-        let are_equal = checksum(replica, &buckets) == request.sum;
+        let cost: usize = buckets.iter().map(|bucket| replica.digest_cost(*bucket)).sum();
+        let are_equal = cost <= RECORDS_PER_STEP && checksum(replica, &buckets) == request.sum;
         for bucket in buckets.into_iter().filter(|_| are_equal) {
             self.sources.on_equal(bucket);
         }
@@ -273,7 +280,7 @@ impl AntiEntropy {
         out: &mut Vec<Effect>,
     ) {
         let mut differences = Vec::new();
-        let (mut to_seal, mut seals) = (Vec::new(), true);
+        let (mut to_seal, mut seals, mut cost) = (Vec::new(), true, 0);
         mutant!(PurgeUnsealed => seals = false);
         let latest = Timestamp::from_parts(before(now, self.config.purge_delay / 2), 0);
         for (index, &summary) in (0..).zip(&request.buckets) {
@@ -287,7 +294,16 @@ impl AntiEntropy {
                     to_seal.push((index, summary));
                     continue;
                 }
-                stage => self.differs(now, from, stage, summary, replica),
+                // The sender knows only the cost of its own digests, and its sweep may be far ahead. The next round asks again.
+                Stage::Now | Stage::Written(_)
+                    if cost > RECORDS_PER_STEP && replica.digest_cost(summary.bucket) > 0 =>
+                {
+                    Some(DifferenceKind::Refused)
+                }
+                stage => {
+                    cost += replica.digest_cost(summary.bucket);
+                    self.differs(now, from, stage, summary, replica)
+                }
             };
             differences.extend(kind.map(|kind| Difference { index, kind }));
         }

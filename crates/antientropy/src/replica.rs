@@ -78,8 +78,13 @@ pub trait Replica {
     /// The number of records in a bucket, dead ones included.
     fn records(&self, bucket: BucketId) -> usize;
 
-    /// The digest of all records, maintained incrementally. O(1).
+    /// The digest of all records, maintained incrementally.
     fn digest(&self, bucket: BucketId) -> u128;
+
+    /// About how many records that digest reads. It reads any only between an eviction or a truncation and its sweep.
+    fn digest_cost(&self, _bucket: BucketId) -> usize {
+        0
+    }
 
     /// The digest of each range. Up to the [finest cheap cut](Replica::finest_cheap_cut), its cost follows the recent changes.
     fn outline(&self, bucket: BucketId, as_of: AsOf, cut: RangeCount) -> Vec<u128>;

@@ -177,9 +177,7 @@ impl Rounds {
         while next < PARTITIONS && buckets < BUCKETS_PER_STEP {
             for bucket in replica.replicated(PartitionId(next as u16)) {
                 self.include(now, node, replica, bucket, &mut batches);
-                // Until the sweep of an eviction has passed a bucket, its digest is computed from its records.
-                buckets +=
-                    1 + replica.outline_cost(bucket, AsOf::stamped(Timestamp(u64::MAX), Timestamp(0))) / 2;
+                buckets += 1 + replica.digest_cost(bucket) / 2;
             }
             next += 1;
         }

@@ -20,6 +20,9 @@ fn bucket(partition: u16) -> BucketId {
     BucketId { keyspace: KeyspaceId(1), partition: PartitionId(partition) }
 }
 
+/// With this digest, no bucket is swept yet, and each digest reads 10,000 records.
+const UNSWEPT: u128 = 7;
+
 /// Empty buckets on three replicas. The first has this digest.
 struct Buckets(u128);
 
@@ -50,6 +53,10 @@ impl Replica for Buckets {
 
     fn digest(&self, of: BucketId) -> u128 {
         if of == bucket(0) { self.0 } else { 0 }
+    }
+
+    fn digest_cost(&self, _: BucketId) -> usize {
+        if self.0 == UNSWEPT { 10_000 } else { 0 }
     }
 
     fn outline(&self, of: BucketId, _: AsOf, _: RangeCount) -> Vec<u128> {
@@ -207,4 +214,20 @@ fn digests_are_sent_only_if_their_checksum_differs() {
     assert_eq!(asked.len(), 8, "four messages for each replica");
     answer(&mut leader, 10, &asked, &differs);
     assert_eq!(leader.take_identical_ms(), Some(at(0).wall_ms));
+}
+
+#[test]
+fn a_replica_that_is_sweeping_compares_only_a_few_buckets_in_one_step() {
+    let summary = |partition| BucketSummary { bucket: bucket(partition), digest: 0, purged: Timestamp(0) };
+    let compare = Compare {
+        id: 1,
+        ring_hash: 0,
+        stage: Stage::Now,
+        buckets: (1..5).map(summary).collect(),
+        time_left_ms: 1,
+    };
+    let mut effects = Vec::new();
+    machine(OWN).on_compare(at(0), REMOTE, 1, &compare, &Buckets(UNSWEPT), &mut effects);
+    let [Effect::Reply { result: Ok(differences), .. }] = &effects[..] else { panic!("{effects:?}") };
+    assert_eq!(differences[..], [2, 3].map(|index| Difference { index, kind: DifferenceKind::Refused }));
 }

@@ -3,7 +3,7 @@
 //! A `Settle` request is answered when all earlier writes are on a majority of their replicas, with a number that changes whenever the
 //! data does. If that number is the same after the snapshots as before, they are exact, whether or not the pause has held.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -35,7 +35,9 @@ pub struct Pause {
     runtime: Runtime,
     client: Client,
     options: Options,
-    keyspaces: Vec<String>,
+    keyspaces: RefCell<Vec<String>>,
+    /// The epoch in which they were first listed, if the user may know it.
+    epoch: Option<u64>,
     snapshots_took: Cell<Duration>,
 }
 
@@ -43,15 +45,31 @@ impl Pause {
     /// Asks the cluster which of its keyspaces are serial. `client` was connected on `runtime`, and `timeout` is for each request.
     pub fn new(runtime: Runtime, client: Client, timeout: Duration) -> Result<Pause, Error> {
         let options = Options::default().deadline(timeout);
-        let keyspaces = runtime
+        let (epoch, keyspaces) = runtime
             .block_on(serial_keyspaces(&client, &options))
             .map_err(|error| problem(&error, "the cluster"))?;
-        Ok(Pause { runtime, client, options, keyspaces, snapshots_took: Cell::default() })
+        Ok(Pause {
+            runtime,
+            client,
+            options,
+            keyspaces: keyspaces.into(),
+            epoch,
+            snapshots_took: Cell::default(),
+        })
     }
 
     /// How long the last snapshots took, without the requests that begin and end their pause.
     pub fn snapshots_took(&self) -> Duration {
         self.snapshots_took.get()
+    }
+
+    /// Whether it has covered every keyspace that is serial in `epoch`. If one has become serial meanwhile, the next pause covers it.
+    pub(crate) fn has_covered(&self, epoch: u64) -> bool {
+        self.epoch == Some(epoch)
+            || self.runtime.block_on(serial_keyspaces(&self.client, &self.options)).is_ok_and(|(_, names)| {
+                let covered = self.keyspaces.replace(names);
+                self.keyspaces.borrow().iter().all(|name| covered.contains(name))
+            })
     }
 
     /// Runs `work`, which takes snapshots over `links`, while writes are held back for up to `pause_ms`. Returns its result, and
@@ -71,7 +89,7 @@ impl Pause {
         let after = self.settle(links, 0);
         let (before, result) = done?;
         let mut stood_still = Ok(());
-        for ((name, before), after) in self.keyspaces.iter().zip(before).zip(after) {
+        for ((name, before), after) in self.keyspaces.borrow().iter().zip(before).zip(after) {
             // The first request ends the pause, so the others may see new writes. One unchanged number is proof enough, because
             // it was read after all snapshots, and a number never comes back.
             if after.iter().any(|after| before.iter().all(|before| is_same(before, after))) {
@@ -109,8 +127,8 @@ impl Pause {
             replies(output.map_err(|error| problem(&error, &what))?)
                 .map_err(|why| Error::from(Unavailable::Pause { what, why }))
         };
-        let asked =
-            self.keyspaces.iter().map(|name| join_all(links.iter().map(|link| ask(name, &link.node))));
+        let keyspaces = self.keyspaces.borrow();
+        let asked = keyspaces.iter().map(|name| join_all(links.iter().map(|link| ask(name, &link.node))));
         self.runtime.block_on(join_all(asked))
     }
 }
@@ -119,17 +137,16 @@ fn is_same(a: &Result<Vec<Reply>, Error>, b: &Result<Vec<Reply>, Error>) -> bool
     matches!((a, b), (Ok(a), Ok(b)) if a == b)
 }
 
-async fn serial_keyspaces(client: &Client, options: &Options) -> Result<Vec<String>, ClientError> {
+/// The names of the serial keyspaces, with the epoch of the topology if the user may see that.
+async fn serial_keyspaces(
+    client: &Client,
+    options: &Options,
+) -> Result<(Option<u64>, Vec<String>), ClientError> {
     if let Ok(reply) = client.topology(options).await
         && let Ok(topology) = Topology::of_view(reply.value.topology, None)
     {
-        return Ok(topology
-            .goal()
-            .keyspaces
-            .into_iter()
-            .filter(KeyspaceSpec::is_serial)
-            .map(|spec| spec.name)
-            .collect());
+        let serial = topology.goal().keyspaces.into_iter().filter(KeyspaceSpec::is_serial);
+        return Ok((Some(topology.epoch()), serial.map(|spec| spec.name).collect()));
     }
     // The user may lack the permission to observe.
     let mut names = Vec::new();
@@ -138,7 +155,7 @@ async fn serial_keyspaces(client: &Client, options: &Options) -> Result<Vec<Stri
             names.push(keyspace.name);
         }
     }
-    Ok(names)
+    Ok((None, names))
 }
 
 fn problem(error: &ClientError, what: &str) -> Error {

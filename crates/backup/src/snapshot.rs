@@ -69,7 +69,9 @@ pub(crate) fn create_on_all(
         let names: Vec<_> =
             results.iter().map(|result| result.as_ref().ok().map(|one| one.name.clone())).collect();
         let (created, problem) = partition(results);
-        let are_complete = problem.is_none() && created.iter().all(|one| one.epoch == created[0].epoch);
+        let are_complete = problem.is_none()
+            && created.iter().all(|one| one.epoch == created[0].epoch)
+            && pause.zip(created.first()).is_none_or(|(pause, one)| pause.has_covered(one.epoch));
         if are_complete && stood_still.is_ok() {
             return Ok(created);
         }

@@ -27,7 +27,8 @@ pub fn needs_serial(what: &str) -> Error {
         Code::Unsupported,
         format!(
             "{what} is not offered in this keyspace, where each key is one record with its own replicas; nothing \
-             was written. Use a serial keyspace (`kvctl keyspace create NAME --serial`)."
+             was written. Make the keyspace serial with `kvctl keyspace alter NAME --serial`; database 0 is \
+             usually `default`, and database 1 is `db1`."
         ),
     )
 }

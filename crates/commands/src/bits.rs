@@ -41,16 +41,13 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
 const WORD_BITS: usize = u64::BITS as usize;
 
 fn count(args: &Args<'_>, key: &KeyState) -> Outcome {
-    let value = key.string()?;
-    let bits = match args.len() {
-        _ if key.value.is_none() => 0..0,
-        2 => 0..value.len() * 8,
-        4 | 5 => match (args.number(2)?, args.number(3)?) {
-            (start @ ..0, end) if start > end => 0..0,
-            (start, end) => bit_range(value, start, end, unit_bits(args, 4)?),
-        },
+    let (start, end, unit) = match args.len() {
+        2 => (0, -1, 8),
+        4 | 5 => (args.number(2)?, args.number(3)?, unit_bits(args, 4)?),
         _ => return Err(SYNTAX_ERROR.into()),
     };
+    let value = key.string()?;
+    let bits = if start < 0 && start > end { 0..0 } else { bit_range(value, start, end, unit) };
     let [before, words, after] = split_at_words(bits);
     let at_ends = masks(before).chain(masks(after)).map(|(at, mask)| (value[at] & mask).count_ones());
     Ok(Reply::count(at_ends.sum::<u32>() + words_of(value, &words).map(u64::count_ones).sum::<u32>()))
@@ -58,15 +55,15 @@ fn count(args: &Args<'_>, key: &KeyState) -> Outcome {
 
 fn position(args: &Args<'_>, key: &KeyState) -> Outcome {
     let wanted @ 0..=1 = args.number(2)? else { return Err("The bit argument must be 1 or 0.".into()) };
-    let value = key.string()?;
-    if key.value.is_none() {
-        return Ok(Reply::Integer(if wanted == 0 { 0 } else { -1 }));
-    }
     if args.len() > 6 {
         return Err(SYNTAX_ERROR.into());
     }
     let optional = |at| (at < args.len()).then(|| args.number(at)).transpose();
     let (start, unit, end) = (optional(3)?, unit_bits(args, 5)?, optional(4)?);
+    let value = key.string()?;
+    if key.value.is_none() {
+        return Ok(Reply::Integer(if wanted == 0 { 0 } else { -1 }));
+    }
     let bits = bit_range(value, start.unwrap_or(0), end.unwrap_or(-1), unit);
     // Without an end, the value counts as followed by zeros.
     let beyond = (wanted == 0 && end.is_none() && !bits.is_empty()).then_some(bits.end);
@@ -248,6 +245,25 @@ fn offset(text: &[u8], unit: u8) -> Result<u32, &'static str> {
 mod tests {
     use super::*;
     use crate::{OwnedArgs, call};
+
+    #[test]
+    fn bad_arguments_are_refused_whatever_the_key_has() {
+        let run = |line: &str, key: &mut KeyState| call(&line.split(' ').collect::<OwnedArgs>().args(), key);
+        for write in ["DEL k", "SET k a", "RPUSH k a"] {
+            let mut key = KeyState { value_bytes_max: 64, ..KeyState::default() };
+            run(write, &mut key);
+            for (line, error) in [
+                ("BITCOUNT k 1", SYNTAX_ERROR),
+                ("BITCOUNT k a 1", crate::NOT_A_NUMBER),
+                ("BITCOUNT k -1 -5 WORD", SYNTAX_ERROR),
+                ("BITPOS k 1 a", crate::NOT_A_NUMBER),
+                ("BITPOS k 1 0 1 WORD", SYNTAX_ERROR),
+                ("BITPOS k 1 0 1 BIT more", SYNTAX_ERROR),
+            ] {
+                assert_eq!(run(line, &mut key), Error::from(error).into(), "{line} after {write}");
+            }
+        }
+    }
 
     #[test]
     fn words_give_the_same_counts_and_positions_as_single_bits() {

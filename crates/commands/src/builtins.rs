@@ -4,17 +4,24 @@
 
 use quorate_auth::Rights;
 
-use crate::spec::Flag::{FindsKeys, FromTools, InScripts, SerialPrograms};
+use crate::spec::Flag::{FindsKeys, FromTools, InScripts, SerialPrograms, Since05};
 use crate::spec::{Access, Flag, Keys};
 
 /// What the host does for a built-in command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
+    /// It is a [`Question`](crate::Question).
+    Ask,
+    CountKeys,
+    Flush,
     ListKeys,
     LoadRecord,
     MemoryUsage,
     Publish,
+    PublishSharded,
+    RandomKey,
     ReportUsedKeys,
+    Scan,
     Slice,
     StartTransaction,
     Time,
@@ -49,6 +56,12 @@ macro_rules! builtins {
 }
 
 const BUILTINS: &[Builtin] = builtins! {
+    "cluster" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "command" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "dbsize" Read Rights::READ, NONE [InScripts, SerialPrograms, Since05], CountKeys;
+    "flushall" Write Rights::WRITE, NONE [InScripts, SerialPrograms, FindsKeys, Since05], Flush;
+    "flushdb" Write Rights::WRITE, NONE [InScripts, SerialPrograms, FindsKeys, Since05], Flush;
+    "info" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
     "keys" Read Rights::READ, NONE [InScripts, SerialPrograms, FindsKeys], ListKeys;
     // It can write the pages of any collection.
     "kv.load" Write Rights::WRITE.with(Rights::OPERATE), ONE [FromTools, SerialPrograms], LoadRecord;
@@ -57,7 +70,17 @@ const BUILTINS: &[Builtin] = builtins! {
     "memory" Read Rights::READ, NONE [InScripts, SerialPrograms], MemoryUsage;
     "multi" Read Rights::READ, PAIRS [FromTools, SerialPrograms], StartTransaction;
     "publish" Write Rights::WRITE, NONE [InScripts], Publish;
+    "pubsub" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "randomkey" Read Rights::READ, NONE [InScripts, SerialPrograms, Since05], RandomKey;
+    "readonly" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "readwrite" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "scan" Read Rights::READ, NONE [InScripts, SerialPrograms, Since05], Scan;
+    "select" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "slowlog" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "spublish" Write Rights::WRITE, NONE [InScripts, Since05], PublishSharded;
     "time" None Rights::LOGIN, NONE [InScripts], Time;
+    "wait" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
+    "waitaof" None Rights::LOGIN, NONE [InScripts, SerialPrograms], Ask;
     "watch" Read Rights::READ, ALL [FromTools, SerialPrograms], Watch;
 };
 

@@ -25,6 +25,7 @@ use crate::statement::{Parsed, Part, Statement};
 use crate::tree::{Direction, Purpose};
 
 pub(crate) mod algebra;
+pub(crate) mod geo;
 pub(crate) mod hashes;
 pub(crate) mod lists;
 mod named;
@@ -56,7 +57,7 @@ pub(crate) fn read(args: &Args<'_>, run: fn(&Args<'_>, &KeyState) -> Outcome) ->
     Ok(Statement::read(Part::Value, move |key| run(&args.args(), key)))
 }
 
-fn write(args: &Args<'_>, run: fn(&Args<'_>, &mut KeyState) -> Outcome) -> Parsed {
+pub(crate) fn write(args: &Args<'_>, run: fn(&Args<'_>, &mut KeyState) -> Outcome) -> Parsed {
     let args = args.owned();
     Ok(Statement::write(move |key| run(&args.args(), key)))
 }
@@ -83,7 +84,7 @@ fn name_of(args: &Args<'_>) -> String {
 }
 
 /// Whether the arguments at `positions` all name the same key.
-fn is_one_key(args: &Args<'_>, mut positions: Range<usize>) -> bool {
+pub(crate) fn is_one_key(args: &Args<'_>, mut positions: Range<usize>) -> bool {
     let first = args.at(positions.start);
     positions.all(|at| args.at(at) == first)
 }

@@ -6,6 +6,8 @@
 
 mod counting;
 mod due;
+mod events;
+mod expiries;
 mod finish;
 mod listing;
 mod memory;
@@ -20,12 +22,18 @@ use bytes::Bytes;
 use quorate_types::internal::{Head, Limit};
 use quorate_types::limits::{KEY_BYTES_MAX, RESERVED_KEY_PREFIX};
 use quorate_types::{ReadOutcome, Record, Timestamp, Version};
+use quorate_wire::internal::KeyEvent;
 use quorate_wire::{Blocked, Changed, Command, Reply};
 
 use self::counting::STATE_BYTES;
 use self::due::Cleanup;
-pub use self::listing::{listed_keys_max, listed_prefix};
+pub use self::events::Announcing;
+pub(crate) use self::events::Called;
+use self::events::Events;
+use self::listing::Window;
+pub use self::listing::{check_flush, listed_keys_max, listed_prefix};
 pub use self::watches::{is_absent_token, transaction_start};
+use crate::args::OwnedArgs;
 use crate::chunks::Chunks;
 use crate::error::{Code, Error};
 use crate::records::{Conditions, NoRecords, Records, Stored};
@@ -60,6 +68,10 @@ pub struct Finished {
     pub is_too_large: bool,
     /// The latest expiry of a key that it has seen expired, in milliseconds since 1970, or 0.
     pub expired_ms: u64,
+    /// The notifications that must follow its commit.
+    pub events: Vec<KeyEvent>,
+    /// Whether it has written records of a backup, whose expiries `due` does not list.
+    pub has_loaded: bool,
 }
 
 /// The keys that one request has used so far.
@@ -72,8 +84,11 @@ pub struct Database {
     /// Stands for the key of commands that have none, and provides the random numbers of scripts.
     keyless: KeyState,
     guessed: Vec<Bytes>,
+    /// The window of the last `SCAN`.
+    scanned: Option<Arc<Window>>,
     blocked: Option<Blocked>,
     cleanup: Cleanup,
+    events: Events,
     /// The records that `KV.LOAD` has written.
     loaded: BTreeMap<Bytes, Stored>,
     /// Whether a command has run that can add data.
@@ -95,8 +110,10 @@ impl Database {
             absent: BTreeSet::new(),
             keyless,
             guessed: Vec::new(),
+            scanned: None,
             blocked: None,
             cleanup: Cleanup::default(),
+            events: Events::default(),
             loaded: BTreeMap::new(),
             may_grow: false,
             has_drained: false,
@@ -124,11 +141,18 @@ impl Database {
     pub fn run_commands(&mut self, name: &[u8], commands: &[Command]) -> Result<Changed, Error> {
         let written = self.run.conditions.version;
         self.may_grow |= !commands.iter().all(|command| matches!(command, Command::Delete(_)));
+        let words = commands.iter().filter(|_| self.records_events()).find_map(events::redis_words);
+        let before = self.before_write(words.map(|_| name).into_iter());
         let key = self.key(name)?;
         let based_on = key.versions.map(|(_, last)| last);
         let results = key.run_all(commands);
         let version = if key.is_written { Some(written) } else { based_on.filter(|_| key.value.is_some()) };
         let (is_written, expires_at_ms) = (key.is_written, key.expires_at_ms);
+        if let Some(words) = words {
+            let args = words.iter().copied().collect::<OwnedArgs>();
+            let command = Called { name: words[0], args: &args.args(), last_key: 1, reply: None };
+            self.record_events(&command, &before);
+        }
         Ok(Changed { results, is_written, version, based_on, expires_at_ms, ..Changed::default() })
     }
 
@@ -170,6 +194,7 @@ impl Database {
     pub(crate) fn discard_writes(&mut self) {
         self.keys.clear();
         self.loaded.clear();
+        self.events.recorded.clear();
         self.blocked = None;
     }
 

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use bytes::Bytes;
 use quorate_types::Refusal;
 use quorate_types::internal::Limit;
 use quorate_wire::Reply;
@@ -31,6 +32,8 @@ codes! {
     WrongArity "ERR";
     /// The key holds another type.
     WrongType "WRONGTYPE";
+    /// The HyperLogLog is damaged.
+    InvalidObject "INVALIDOBJ";
     /// Redis would do it, and Quorate does not. Nothing was written.
     Unsupported "UNSUPPORTED";
     /// Nothing was written, and the same command may succeed later.
@@ -66,6 +69,8 @@ pub enum Reason {
     SecondKey,
     /// A script in a program without a key has used this one.
     NeedsKey(Box<[u8]>),
+    /// A script has asked a [`Question`](crate::Question) with these words, and its program lacks the answer.
+    NeedsReply(Box<[Bytes]>),
 }
 
 impl Reason {
@@ -73,20 +78,28 @@ impl Reason {
     pub(crate) const SECOND_KEY: &str = "a script can use only one key";
     /// The text of [`Reason::NeedsKey`] before the key, in which a character stands for each byte.
     pub(crate) const NEEDS_KEY: &str = "the script must run on the key ";
+    /// The same for [`Reason::NeedsReply`]. A client gets it only if its connection has not expected a question.
+    pub(crate) const NEEDS_REPLY: &str =
+        "this command needs a node newer than 0.4.0, and the script must call it by a literal name: ";
+    /// Separates its words. It stands for no byte.
+    pub(crate) const BLANK: &str = "\u{2423}";
 }
 
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = |bytes: &[u8]| bytes.iter().copied().map(char::from).collect::<String>();
         match self {
-            Reason::Sentence(text) => f.write_str(text),
+            Reason::Sentence(sentence) => f.write_str(sentence),
             Reason::SecondKey => write!(
                 f,
-                "{}, as each key has its own replicas; nothing was written. Use a serial keyspace, or one script for each \
-                 key, and in a transaction the key of the other commands",
+                "{}, as each key has its own replicas; nothing was written. Use one script for each key, and in a \
+                 transaction the key of the other commands, or a serial keyspace (`kvctl keyspace alter NAME --serial`)",
                 Reason::SECOND_KEY
             ),
-            Reason::NeedsKey(key) => {
-                write!(f, "{}{}", Reason::NEEDS_KEY, key.iter().copied().map(char::from).collect::<String>())
+            Reason::NeedsKey(key) => write!(f, "{}{}", Reason::NEEDS_KEY, text(key)),
+            Reason::NeedsReply(words) => {
+                let words: Vec<_> = words.iter().map(|word| text(word)).collect();
+                write!(f, "{}{}", Reason::NEEDS_REPLY, words.join(Reason::BLANK))
             }
         }
     }
@@ -122,7 +135,7 @@ impl Error {
         Error::new(Code::Unsupported, sentence).with_limit(limit)
     }
 
-    /// The refusal of a script that has used a key which its program does not have.
+    /// The refusal of a script that needs a key or a reply which its program does not have.
     pub const fn of_key(reason: Reason) -> Error {
         Error { code: Code::Unsupported, limit: None, aborts: true, reason }
     }

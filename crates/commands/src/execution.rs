@@ -7,7 +7,7 @@ use quorate_types::{NodeId, Timestamp, Version};
 use quorate_wire::Reply;
 
 use crate::args::Args;
-use crate::database::{Database, STOPPED};
+use crate::database::{Called, Database, STOPPED};
 use crate::error::Error;
 use crate::records::Conditions;
 use crate::spec::{Access, Flag, Spec};
@@ -48,7 +48,14 @@ impl Database {
             usage.end_command();
             usage.steps = args.len();
         });
+        let before = (self.records_events() && command.access == Access::Write)
+            .then(|| self.before_write(command.key_positions(args).map(|at| args.at(at))));
         let reply = self.call(command, args);
+        if let Some(before) = before {
+            let last_key = command.key_positions(args).last().unwrap_or_default();
+            let called = Called { name: command.name, args, last_key, reply: reply.as_ref().ok() };
+            self.record_events(&called, &before);
+        }
         if command.access == Access::Write || self.run.is_large() {
             command.key_positions(args).for_each(|at| self.count_key(args.at(at)));
         }

@@ -6,19 +6,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_types::internal::Limit;
 use quorate_types::limits::KEY_BYTES_MAX;
-use quorate_wire::{ChannelRequest, Program, Publication, Reply, Script};
+use quorate_wire::{ChannelKind, ChannelRequest, Program, Publication, Reply, Script};
 
 use crate::allowance::Allowance;
 use crate::args::{Args, wrong_arity};
 use crate::builtins::{Action, Builtin};
 use crate::database::Database;
 use crate::error::{Code, Error, Reason};
+use crate::publications::publication;
 use crate::spec::{Access, Flag, Spec};
 use crate::state::KeyState;
 use crate::statement::Parse;
 use crate::table::{command_of, find, run, unknown_command};
 use crate::usage::RESULT_BYTES_MAX;
-use crate::used_keys;
+use crate::{questions, used_keys};
 
 /// The limit `script_bytes_max`. It bounds the time and the memory of the compiler.
 pub const SCRIPT_BYTES_MAX: usize = 64 << 10;
@@ -32,6 +33,11 @@ pub trait Interpreter: Debug + Send {
     /// Runs a command of a transaction by [`Host::run_command`], within the limit on time that its scripts have.
     fn run_timed(&mut self, args: &Args<'_>, host: &mut Host<'_>) -> Result<Reply, Error> {
         host.run_command(args)
+    }
+
+    /// Whether `PUBLISH` in a script or transaction returns 0, as it did up to release 0.4.0.
+    fn publish_returns_0(&self) -> bool {
+        false
     }
 }
 
@@ -49,6 +55,8 @@ enum Scope<'a> {
 pub struct Host<'a> {
     /// The time that the scripts of this program have taken. The interpreter adds to it, so that they share one limit.
     pub time_used: Duration,
+    /// See [`Interpreter::publish_returns_0`].
+    pub(crate) publish_returns_0: bool,
     program: &'a Program,
     scope: Scope<'a>,
     /// Whether the current script was called by `EVAL_RO` or `EVALSHA_RO`.
@@ -69,6 +77,7 @@ impl<'a> Host<'a> {
     fn with_scope(program: &'a Program, scope: Scope<'a>) -> Host<'a> {
         Host {
             time_used: Duration::ZERO,
+            publish_returns_0: false,
             program,
             scope,
             is_read_only: false,
@@ -200,14 +209,22 @@ impl<'a> Host<'a> {
     fn run_builtin(&mut self, action: Action, args: &Args<'_>) -> Result<Reply, Error> {
         let result = match (action, &mut self.scope) {
             (Action::Time, _) => return self.time(args),
-            (Action::Publish, _) => return self.publish(args),
-            (Action::LoadRecord, _) if !self.program.may_write => return Err(no_permission(args)),
+            (Action::Publish, _) => return self.publish(ChannelKind::Plain, args),
+            (Action::PublishSharded, _) => return self.publish(ChannelKind::Sharded, args),
+            (Action::Flush | Action::LoadRecord, _) if !self.program.may_write => {
+                return Err(no_permission(args));
+            }
             // A transaction starts only with the first instruction, which `Database::check_watches` removes.
             (Action::StartTransaction, _) | (_, Scope::One(..)) => Err(unknown_command(args)),
+            (Action::Ask, Scope::All(_)) => questions::ask(self.program, args),
+            (Action::CountKeys, Scope::All(all)) => all.count_keys(args),
+            (Action::Flush, Scope::All(all)) => all.flush(args),
             (Action::ListKeys, Scope::All(all)) => all.list(args),
             (Action::LoadRecord, Scope::All(all)) => all.load_record(args),
             (Action::MemoryUsage, Scope::All(all)) => all.memory_usage(args),
+            (Action::RandomKey, Scope::All(all)) => all.random_key(args),
             (Action::ReportUsedKeys, Scope::All(all)) => Ok(used_keys::report(args, self.program, all)),
+            (Action::Scan, Scope::All(all)) => all.scan(args),
             (Action::Slice, Scope::All(all)) => all.slice(args),
             (Action::Watch, Scope::All(all)) => all.watch(args),
         };
@@ -252,10 +269,11 @@ impl<'a> Host<'a> {
         Ok(Reply::Array(seconds_and_micros.map(|number| Reply::Bulk(number.to_string().into())).into()))
     }
 
-    /// Keeps a message until the commit. Nobody has received it yet, so the reply is 0.
-    fn publish(&mut self, args: &Args<'_>) -> Result<Reply, Error> {
+    /// Keeps a message until the commit. Only their own nodes know the subscribers, so the reply is 1 for a message that is
+    /// accepted. Scripts take a 0 as a reason to stop publishing.
+    fn publish(&mut self, kind: ChannelKind, args: &Args<'_>) -> Result<Reply, Error> {
         if args.len() != 3 {
-            return Err(wrong_arity("publish"));
+            return Err(wrong_arity(&args.text(0).to_lowercase()));
         }
         if !self.program.may_publish {
             return Err(no_permission(args));
@@ -271,8 +289,8 @@ impl<'a> Host<'a> {
             )
             .aborting());
         }
-        let [channel, message] = [1, 2].map(|at| Bytes::copy_from_slice(args.at(at)));
-        let bytes = size_of::<Publication>() + channel.len() + message.len();
+        let kept = publication(kind, args.at(1), args.at(2));
+        let bytes = size_of::<Publication>() + kept.channel.len() + kept.message.len();
         self.published_bytes += bytes;
         let is_within_limits = match self.database().filter(|database| database.run.is_large()) {
             Some(database) => database.run.count(|usage| usage.other += bytes),
@@ -284,8 +302,8 @@ impl<'a> Host<'a> {
                  nothing was written"
             )).aborting());
         }
-        self.publications.push(Publication { channel, message });
-        Ok(Reply::Integer(0))
+        self.publications.push(kept);
+        Ok(Reply::Integer((!self.publish_returns_0).into()))
     }
 }
 

@@ -43,12 +43,16 @@ mod execution;
 mod expiry;
 pub mod glob;
 mod host;
+mod hyperloglog;
 mod keys;
 mod members;
 mod numbers;
 mod program;
+mod publications;
+mod questions;
 mod records;
 mod released;
+mod scan_arguments;
 mod slices;
 mod spec;
 mod state;
@@ -69,14 +73,20 @@ pub use args::{
 };
 pub use builtins::Builtin;
 pub use collections::{REPLY_TOO_LARGE, check_reply_size};
-pub use database::{Database, Finished, is_absent_token, listed_keys_max, listed_prefix, transaction_start};
+pub use database::{
+    Announcing, Database, Finished, check_flush, is_absent_token, listed_keys_max, listed_prefix,
+    transaction_start,
+};
 pub use error::{Code, Error, Reason};
 pub use expiry::expiry_option;
 pub use glob::PATTERN_TOO_SLOW;
 pub use host::{Host, Interpreter, SCRIPT_BYTES_MAX};
-pub use program::{Environment, may_block, run_program};
+pub use program::{Environment, may_block, newer_command, run_program};
+pub use publications::channel_of;
+pub use questions::{Question, may_ask};
 pub use quorate_wire::{Publication, Reply, Script};
 pub use records::{Conditions, Records, Stored};
+pub use scan_arguments::{Cursor, SCAN_COUNT_MAX, ScanArguments};
 pub use slices::{Selection, Slice};
 pub use spec::{Access, Flag, Group, Keys, Movable, Spec, script_keys};
 pub use state::{KeyState, WRONG_TYPE};

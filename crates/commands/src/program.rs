@@ -9,6 +9,7 @@ use quorate_types::{Mono, mutant};
 use quorate_wire::{CommandError, Instruction, Output, Program, Reply};
 
 use crate::args::Args;
+use crate::builtins::Builtin;
 use crate::database::Database;
 use crate::error::{Code, Error};
 use crate::host::{Host, Interpreter};
@@ -95,6 +96,20 @@ pub fn may_block(program: &Program) -> bool {
     )
 }
 
+/// The name of a command in `program` that a node of release 0.4.0 does not know. Such a node would still run the others.
+pub fn newer_command(program: &Program) -> Option<&'static str> {
+    program.instructions.iter().find_map(|instruction| {
+        let Instruction::Command(buffer, spans) = instruction else { return None };
+        let name = Args::new(buffer, 0, spans).at(0);
+        match find(name) {
+            Some(command) => command.has(Flag::Since05).then_some(command.name),
+            None => {
+                Builtin::find(name).filter(|builtin| builtin.has(Flag::Since05)).map(|builtin| builtin.name)
+            }
+        }
+    })
+}
+
 fn may_be_slow(program: &Program) -> bool {
     program.has_script() || program.instructions.len() > FEW_INSTRUCTIONS
 }
@@ -139,6 +154,7 @@ fn run_instructions(
 ) -> Result<Vec<Reply>, Error> {
     let omitted = || Reply::from(Error::from(CommandError::ResultsTooLarge));
     let (mut replies, mut returned) = (Vec::with_capacity(instructions.len()), 0);
+    host.publish_returns_0 = environment.interpreter.as_ref().is_some_and(|it| it.publish_returns_0());
     // Even one command of a large run is timed, because its attempts share one limit.
     let is_timed = instructions.len() > 1 || host.allowance().is_some();
     for instruction in instructions {

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use quorate_types::{Timestamp, Version};
+use quorate_types::{Timestamp, Token, Version};
 
 use crate::allowance::Allowance;
 
@@ -23,9 +23,20 @@ pub trait Records: Debug + Send + Sync {
     /// The state of `key`, or `None` if it has not been read.
     fn get(&self, key: &[u8]) -> Option<&Stored>;
 
-    /// All keys with `prefix` that exist, and possibly others; `None` if the records have not been scanned for them.
-    fn keys_with_prefix(&self, _prefix: &[u8]) -> Option<Vec<Bytes>> {
+    /// What a scan for the keys with `prefix` has found from the token `from` on, in the order of the ring, and further keys with that
+    /// prefix which the records may lack. `None` if there was no such scan.
+    fn keys_with_prefix(&self, _from: Token, _prefix: &[u8]) -> Option<(&[Bytes], Vec<Bytes>)> {
         None
+    }
+
+    /// The seed of the token hash.
+    fn hash_seed(&self) -> u64 {
+        0
+    }
+
+    /// Whether the keyspace must not be flushed.
+    fn is_protected(&self) -> bool {
+        false
     }
 }
 

@@ -11,12 +11,17 @@ impl Error {
     pub fn from_text(text: &str) -> Option<Error> {
         let (word, sentence) = text.split_once(' ')?;
         let code = *Code::ALL.iter().find(|code| code.word() == word)?;
-        let needed_key = || {
-            sentence.strip_prefix(Reason::NEEDS_KEY)?.chars().map(|byte| u8::try_from(byte).ok()).collect()
+        let bytes =
+            |text: &str| text.chars().map(|byte| u8::try_from(byte).ok()).collect::<Option<Box<[u8]>>>();
+        let needed_key = || bytes(sentence.strip_prefix(Reason::NEEDS_KEY)?);
+        let question = || {
+            let words = sentence.strip_prefix(Reason::NEEDS_REPLY)?.split(Reason::BLANK);
+            words.map(|word| bytes(word).map(Into::into)).collect()
         };
         let (reason, limit) = match code {
             Code::Unsupported if sentence.starts_with(Reason::SECOND_KEY) => (Reason::SecondKey, None),
             Code::Unsupported if let Some(key) = needed_key() => (Reason::NeedsKey(key), None),
+            Code::Unsupported if let Some(words) = question() => (Reason::NeedsReply(words), None),
             _ => (Reason::Sentence(sentence.to_owned().into()), Limit::of_error(text)),
         };
         Some(Error { code, limit, aborts: false, reason })

@@ -21,6 +21,8 @@ pub enum Group {
     SortedSet,
     List,
     Stream,
+    HyperLogLog,
+    Geo,
     Transactions,
     PubSub,
     Scripting,
@@ -41,6 +43,8 @@ impl Group {
             Group::SortedSet => "sorted-set",
             Group::List => "list",
             Group::Stream => "stream",
+            Group::HyperLogLog => "hyperloglog",
+            Group::Geo => "geo",
             Group::Transactions => "transactions",
             Group::PubSub => "pubsub",
             Group::Scripting => "scripting",
@@ -67,8 +71,10 @@ pub enum Flag {
     Blocks,
     /// A script may call it. The commands that are [statements](crate::Statement) need no such flag.
     InScripts,
-    /// A transaction may have it. Statements need no such flag either.
+    /// The program of a transaction may have it. Statements need no such flag either.
     InTransactions,
+    /// It changes how replies are sent, so that it can't run while the reply to `EXEC` is written.
+    ChangesReplies,
     /// `kvctl` may send it over the native port. Statements need no such flag either.
     FromTools,
     /// It can be a part of a program only in a serial keyspace.
@@ -91,6 +97,8 @@ pub enum Flag {
     Secret,
     /// Its handler checks the number of arguments, because it has an effect even if that is wrong.
     ChecksArity,
+    /// Programs can have it since release 0.5.0, so they are refused while an older member might have to run them.
+    Since05,
     /// It is refused without `resp.cluster`.
     NeedsCluster,
 }
@@ -115,8 +123,8 @@ pub enum Movable {
     Counted(usize),
     /// Their number is the first argument, and each is followed by a value.
     CountedPairs,
-    /// One may follow the last `STORE` of `SORT`.
-    Store,
+    /// One may follow the last `STORE` or `STOREDIST` among the options, which begin at this position.
+    Store(usize),
     /// They are the first half of the arguments after `STREAMS`.
     Streams,
     /// They are the [`script_keys`].
@@ -145,7 +153,7 @@ impl Movable {
         // The positions of the options from `first` on. Their operands are skipped, as those may look like options.
         let options = |first: usize| {
             let next = |at: &usize| {
-                let operands = [("BY", 1), ("GET", 1), ("STORE", 1), ("GROUP", 2)];
+                let operands = [("BY", 1), ("GET", 1), ("STORE", 1), ("STOREDIST", 1), ("GROUP", 2)];
                 let found = operands.into_iter().find(|(word, _)| *at < args.len() && args.is(*at, word));
                 Some(at + 1 + found.map_or(0, |(_, count)| count))
             };
@@ -154,8 +162,9 @@ impl Movable {
         match self {
             Movable::Counted(at) => counted(at, 1),
             Movable::CountedPairs => counted(1, 2),
-            Movable::Store => {
-                let last = options(2).filter(|at| args.is(*at, "STORE")).last();
+            Movable::Store(first) => {
+                let last =
+                    options(first).filter(|at| args.is(*at, "STORE") || args.is(*at, "STOREDIST")).last();
                 Some(last.map_or(0..0, |at| at + 1..at + 2).step_by(1))
             }
             Movable::Streams => {
@@ -193,7 +202,11 @@ impl Keys {
     /// The first argument, and as many as the second says.
     pub const ONE_AND_COUNTED: Keys = Keys::ONE.and(Movable::Counted(2));
     /// The first argument, and the one after `STORE`.
-    pub const ONE_AND_STORE: Keys = Keys::ONE.and(Movable::Store);
+    pub const ONE_AND_STORE: Keys = Keys::ONE.and(Movable::Store(2));
+    /// The same if a member and a radius precede the options.
+    pub const ONE_AND_STORE_AFTER_MEMBER: Keys = Keys::ONE.and(Movable::Store(5));
+    /// The same if a position and a radius precede the options.
+    pub const ONE_AND_STORE_AFTER_POSITION: Keys = Keys::ONE.and(Movable::Store(6));
     /// The keys after `STREAMS`.
     pub const STREAMS: Keys = Keys::NONE.and(Movable::Streams);
     /// The keys that the call of a script declares.

@@ -6,19 +6,21 @@ use hashbrown::HashTable;
 use quorate_wire::Reply;
 
 use crate::args::{Args, wrong_arity};
-use crate::collections::{algebra, hashes, lists, pops, sets, sort, sorted_sets};
+use crate::collections::{algebra, geo, hashes, lists, pops, sets, sort, sorted_sets};
 use crate::error::Error;
 use crate::spec::{Group, Spec};
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Part, Read, Statement};
-use crate::{bits, echo, err, expiry, keys, numbers, streams, strings, subsequence};
+use crate::{bits, echo, err, expiry, hyperloglog, keys, numbers, streams, strings, subsequence};
 
 const FAMILIES: &[&[Spec<Parse>]] = &[
     algebra::COMMANDS,
     bits::COMMANDS,
     echo::COMMANDS,
     expiry::COMMANDS,
+    geo::COMMANDS,
     hashes::COMMANDS,
+    hyperloglog::COMMANDS,
     keys::COMMANDS,
     lists::COMMANDS,
     numbers::COMMANDS,
@@ -98,7 +100,7 @@ pub(crate) fn run_statement(
     statement: Statement,
     key: &mut KeyState,
 ) -> Result<Reply, Error> {
-    if matches!(command.group, Group::Hash | Group::Set | Group::SortedSet | Group::List) {
+    if matches!(command.group, Group::Hash | Group::Set | Group::SortedSet | Group::List | Group::Geo) {
         key.prepare_for(command.access);
     } else if matches!(statement, Statement::Read(Read { part: Part::Value, .. })) {
         // A command such as `DUMP` reads the encoded value.

@@ -43,7 +43,7 @@ mod waiter;
 use std::time::Duration;
 
 use hashbrown::HashTable;
-use quorate_types::{BucketId, NodeId, Now, Refusal, Token, Version};
+use quorate_types::{BucketId, KeyspaceId, NodeId, Now, Refusal, Token, Version};
 use quorate_wire::Promise;
 
 use self::direct::{DirectChanges, has_only_copy};
@@ -125,6 +125,10 @@ impl Changes {
                 waiter.fail(context, &Tracker::new(context, nobody), &NotServed::Rejected(why));
             }
         }
+    }
+
+    pub(crate) fn has_rounds_in(&self, keyspace: KeyspaceId) -> bool {
+        self.rounds.values().any(|rounds| rounds.plan.bucket.keyspace == keyspace)
     }
 
     pub(crate) fn on_stamp(

@@ -531,6 +531,15 @@ impl Coordinator {
         }
     }
 
+    /// Whether it may still send a write or a proposal for `keyspace`, apart from read repairs. O(requests in flight).
+    #[doc(hidden)]
+    pub fn has_writes_in(&self, keyspace: KeyspaceId) -> bool {
+        self.writes.tasks.values().any(|task| task.head.keyspace == keyspace)
+            || self.queries.values().any(|task| task.write.head.keyspace == keyspace)
+            || self.delegations.values().any(|task| task.change.head.keyspace == keyspace)
+            || self.changes.has_rounds_in(keyspace)
+    }
+
     /// The counters since the start.
     pub fn counters(&self) -> &Counters {
         &self.shared.counters

@@ -54,7 +54,7 @@ enum Phase {
 
 #[derive(Debug)]
 pub(crate) struct Task {
-    change: ClientChange,
+    pub(crate) change: ClientChange,
     charge: Charge,
     phase: Phase,
     /// When the phase stops waiting.

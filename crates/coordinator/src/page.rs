@@ -184,14 +184,10 @@ fn is_serial(context: &Context, keyspace: KeyspaceId) -> bool {
 
 impl PageTask {
     fn new(context: &mut Context, mut page: ClientPage, plan: &Plan) -> PageTask {
-        let (offered, content) = page.scope.as_mut().map_or_else(Default::default, |scope| {
-            let content = scope.content;
-            // The expiry of a large collection is in its value, and nothing else distinguishes its record from others.
-            if is_serial(context, page.keyspace) {
-                scope.content = ScanContent::Records;
-            }
-            (std::mem::take(&mut scope.further), content)
-        });
+        let (offered, content) = page
+            .scope
+            .as_mut()
+            .map_or_else(Default::default, |scope| (std::mem::take(&mut scope.further), scope.content));
         let config = &context.shared.config;
         let held_bytes =
             (page.start.key_bytes() + page.scope.as_ref().map_or(0, |scope| scope.prefix.len())) as u64;

@@ -166,6 +166,10 @@ impl<T> Slab<T> {
         Some(&mut entry.value)
     }
 
+    pub(crate) fn values(&self) -> impl Iterator<Item = &T> {
+        self.entries.iter().filter_map(|entry| entry.value.as_ref())
+    }
+
     /// The slots in use for which `wanted` holds, in index order.
     pub(crate) fn slots_where(&mut self, wanted: impl Fn(&mut T) -> bool) -> Vec<Slot> {
         let entries = self.entries.iter_mut().enumerate();

@@ -24,7 +24,7 @@ pub(crate) async fn range(State(frontend): Shared, request: Request) -> Result<R
     let body = RequestBody::Program { keyspace, key: Some(key), program };
     if !frontend.node.names().specs.get(&keyspace).is_some_and(KeyspaceSpec::is_serial) {
         access::authorize(&body)?;
-        let what = "a range needs a serial keyspace; get the whole value".to_owned();
+        let what = "a range needs a serial keyspace; get the whole value, or run `kvctl keyspace alter NAME --serial`".to_owned();
         return Err(outcome::refused(&Refusal::Unsupported { what }));
     }
     let pending = frontend.submit(body, options)?;

@@ -15,8 +15,8 @@ use std::io::{self, BufRead, Read as _};
 use quorate_types::limits::VALUE_BYTES_MAX;
 
 use self::input::Input;
-use self::layouts::Part::{Bytes, FieldsOfModule, Numbers, Text};
-use self::layouts::{skip, skip_value};
+use self::layouts::Part::{Bytes, FieldsOfModule, List, Numbers, Text};
+use self::layouts::{CLASSES_OF_METADATA, skip, skip_value};
 pub(crate) use self::payload::read_payload;
 pub use self::payload::{PayloadError, from_payload, to_payload};
 use crate::entry::{Collections, Event, Sink, Value, checked_string, invalid, too_large, unsupported_type};
@@ -25,6 +25,7 @@ use crate::entry::{Collections, Event, Sink, Value, checked_string, invalid, too
 pub(crate) type PartSink<'a> = &'a mut dyn FnMut(Value) -> io::Result<()>;
 
 /// The first byte of each item in a file. Other bytes are the types of keys.
+const METADATA_OR_MIGRATION: u8 = 243;
 const SLOT_SIZES: u8 = 244;
 const FUNCTIONS: u8 = 245;
 const MODULE_STATE: u8 = 247;
@@ -121,15 +122,30 @@ pub fn read_items(
     if !is_snapshot(&magic) {
         return Err(invalid("it is not a snapshot of Redis"));
     }
-    let (mut database, mut expiry) = (0, None);
+    let (mut database, mut expiry, mut has_metadata) = (0, None, false);
     loop {
         match input.byte()? {
+            // Redis and Valkey have given this byte different meanings.
+            METADATA_OR_MIGRATION if magic.starts_with(b"VALKEY") => {
+                skip(input, &[Text, List(&[Numbers(2)])])?;
+                receive(Item::Note(
+                    "slots were migrating to this server, so it may have only some of their keys",
+                ))?;
+            }
+            METADATA_OR_MIGRATION => {
+                skip(input, &[CLASSES_OF_METADATA])?;
+                if !std::mem::replace(&mut has_metadata, true) {
+                    receive(Item::Note(
+                        "keys are imported without the metadata that modules have attached to them",
+                    ))?;
+                }
+            }
             SLOT_SIZES => skip(input, &[Numbers(3)])?,
             FUNCTIONS => {
                 skip(input, &[Text])?;
                 receive(Item::Note("a library of functions is not imported"))?;
             }
-            MODULE_STATE => skip(input, &[FieldsOfModule])?,
+            MODULE_STATE => skip(input, &[Numbers(1), FieldsOfModule])?,
             IDLE_TIME => skip(input, &[Numbers(1)])?,
             FREQUENCY => skip(input, &[Bytes(1)])?,
             PROPERTY => skip(input, &[Text, Text])?,

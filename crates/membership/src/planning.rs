@@ -25,6 +25,8 @@ const TEXT_BYTES_MAX: usize = 300;
 struct Planner<'a> {
     topology: &'a Topology,
     goal: Goal,
+    /// The id of the operator's request.
+    request: u64,
 }
 
 impl Topology {
@@ -38,7 +40,7 @@ impl Topology {
         time: Timestamp,
     ) -> Result<(GoalChange, Topology), ChangeRefused> {
         let change = change.into();
-        let mut planner = Planner { topology: self, goal: self.goal() };
+        let mut planner = Planner { topology: self, goal: self.goal(), request: id };
         let description = planner.apply(&change)?;
         let (follows, is_undo) = (self.last_change(), change == Change::Undo.into());
         let planned = GoalChange { id, follows, description, goal: planner.goal, is_undo, time };

@@ -1,6 +1,7 @@
 //! The agreement under every fault, the plans of changes, and the rules of moves over chains of epochs.
 
 mod aside;
+mod conversion;
 mod datacenters;
 mod exploration;
 mod heartbeats;

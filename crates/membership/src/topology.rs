@@ -7,6 +7,7 @@
 //! - the founding moves no partition and changes no tag: older nodes that can't follow it keep serving.
 
 mod aside;
+mod conversion;
 mod datacenters;
 mod first;
 mod goal;

@@ -18,6 +18,7 @@
 mod admin;
 mod aside;
 mod automatic;
+mod conversion;
 mod gossip;
 mod moves;
 mod progress;
@@ -35,6 +36,7 @@ use quorate_wire::{DiskMark, DiskReport, PeerMessage, TopologyMessage};
 
 use self::admin::AdminRequests;
 use self::automatic::Automatic;
+use self::conversion::survey::Survey;
 use self::gossip::GossipState;
 use self::moves::{OwnMoves, is_reachable};
 use self::start::AgreementStart;
@@ -332,6 +334,7 @@ pub(crate) struct Cluster {
     /// What shard 0 knows of this shard, and whether that is known to be current.
     reported: Option<Progress>,
     is_report_current: bool,
+    survey: Survey,
 }
 
 impl Cluster {
@@ -421,7 +424,7 @@ impl Cluster {
         }
     }
 
-    /// A `Topology`, `Vote` or `Gossip` message from a peer.
+    /// A `Topology`, `Vote`, `Gossip` or `Conversion` message from a peer.
     pub(crate) fn on_message(&mut self, cx: &mut Context, link: LinkId, message: PeerMessage) {
         let Some((peer, agreement)) =
             self.agreement.as_mut().and_then(|agreement| Some((agreement.prefer(link)?, agreement)))
@@ -431,6 +434,7 @@ impl Cluster {
         agreement.has_changed = true;
         match message {
             PeerMessage::Gossip(gossip) => return agreement.on_gossip(cx.now.mono, peer, *gossip),
+            PeerMessage::Conversion(report) => return agreement.automatic.conversion.insert(peer, *report),
             PeerMessage::Vote(ref vote) if vote.epoch == agreement.machine.topology().epoch() + 1 => {
                 let (node, backoff) = (agreement.machine.node(), agreement.backoff());
                 backoff.quiet_until = cx.now.mono + ballot_time(cx.peers) + delay(node, backoff.attempts + 1);
@@ -480,12 +484,12 @@ impl Cluster {
     }
 
     pub(crate) fn next_timer(&self, config: &ShardConfig) -> Option<Mono> {
-        let agreement = self.agreement.as_deref()?;
+        let Some(agreement) = &self.agreement else { return self.survey.next_timer() };
         // A round of gossip may be late: usually it leaves in the same frames as pings or answers.
         let slack = config.membership.gossip_every / 2;
         let gossip =
             (agreement.active.members().len() > 1).then(|| agreement.gossip.table.next_round() + slack);
-        earliest(&[agreement.next_timer(), gossip])
+        earliest(&[agreement.next_timer(), gossip, self.survey.next_timer()])
     }
 }
 

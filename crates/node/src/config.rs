@@ -171,7 +171,7 @@ impl Default for ShardLimits {
             peer_bytes_max: 256 << 20,
             link_outstanding_bytes_max: 64 << 20,
             link_outstanding_batches_max: 2_048,
-            hints_pending_max: 16_384,
+            hints_pending_max: 131_072,
             clock_parked_max: 4_096,
             session_numbers: 1_024,
             session_slots_max: 1 << 18,

@@ -7,7 +7,7 @@ use quorate_coordinator::{Origin, RequestTarget, RunnerTicket, WatchRead, WatchR
 use quorate_membership::{Contacts, PartitionSet, Topology};
 use quorate_serial::{Access, Accessed, Route};
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Timestamp, Token, TruncationMark};
-use quorate_wire::internal::Request;
+use quorate_wire::internal::{ConversionReport, Request};
 use quorate_wire::{ChangesAsk, ChangesReply, PeerMessage, PlaceId, Work, WorkResult};
 
 /// The active topology, as shard 0 sends it to the other shards and to the driver.
@@ -194,6 +194,8 @@ pub struct Progress {
     pub(crate) is_writable: bool,
     /// As in [`Heartbeat`](quorate_wire::Heartbeat).
     pub(crate) handed_over: Timestamp,
+    /// Set once it is ready for the next step by which a keyspace becomes serial.
+    pub(crate) conversion: Option<ConversionReport>,
 }
 
 /// One hint of one page.

@@ -41,6 +41,8 @@ pub struct Effects {
     pub fetches: Vec<Fetch>,
     /// Large runs of serial keyspaces, for another thread; each is answered by the event that [`LargeRun::run`] returns.
     pub executions: Vec<LargeRun>,
+    /// Keyspace notifications for the Redis subscribers of all nodes, in order.
+    pub notifications: Vec<quorate_wire::internal::KeyEvents>,
     /// Peers to dial now: a message came from them, but they count as down here.
     pub redial: Vec<NodeId>,
     /// Links to close. No `LinkDown` is needed for them.
@@ -81,6 +83,7 @@ impl Effects {
         self.hints.clear();
         self.fetches.clear();
         self.executions.clear();
+        self.notifications.clear();
         self.redial.clear();
         self.close.clear();
         self.cross_shard.clear();
@@ -101,6 +104,7 @@ impl Effects {
             && self.hints.is_empty()
             && self.fetches.is_empty()
             && self.executions.is_empty()
+            && self.notifications.is_empty()
             && self.redial.is_empty()
             && self.close.is_empty()
             && self.cross_shard.is_empty()

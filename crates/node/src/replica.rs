@@ -32,7 +32,9 @@ mod writes;
 
 use quorate_store::disk::SpaceLevel;
 use quorate_store::{Access, Changes, Fetched, Store, Ticket};
-use quorate_types::{KeyspaceId, Merge, Mono, NodeId, PartitionId, Token, crash_point, mutant, prefetch};
+use quorate_types::{
+    BucketId, KeyspaceId, Merge, Mono, NodeId, PartitionId, Token, crash_point, mutant, prefetch,
+};
 
 use self::backlog::Backlog;
 use self::damage::Damage;
@@ -65,6 +67,8 @@ enum Stall {
     Checkpoint,
     /// It merges with a value on disk, which is rare.
     Value(Ticket),
+    /// It is a large purge or drop, whose next part follows in the next tick. Reads are answered in between.
+    NextPart,
 }
 
 /// The parts of the replica. Its own methods are the steps that involve several of them.
@@ -195,7 +199,8 @@ impl LocalReplica {
     /// Whether durable entries may be waiting to be applied. If there are several, prefetches the next [`READ_AHEAD`].
     #[inline]
     pub(crate) fn prefetch_durable(&self) -> bool {
-        let may_apply = self.storage.log.has_durable() && !matches!(self.stall, Some(Stall::Value(_)));
+        let may_apply =
+            self.storage.log.has_durable() && !matches!(self.stall, Some(Stall::Value(_) | Stall::NextPart));
         if may_apply && self.storage.log.len() > 1 {
             self.storage.store.prefetch_for_writes(self.storage.log.places_ahead(READ_AHEAD));
             if self.votes.are_used() {
@@ -223,6 +228,11 @@ impl LocalReplica {
         self.stall.take_if(|stall| *stall == Stall::Checkpoint).is_some()
     }
 
+    /// Ends the pause between two parts of an entry. Returns whether there was one.
+    pub(crate) fn resume_parts(&mut self) -> bool {
+        self.stall.take_if(|stall| *stall == Stall::NextPart).is_some()
+    }
+
     /// Applies the next durable entry. Every record of the log enters the store here, in the order of the log.
     #[inline]
     pub(crate) fn apply_next(&mut self, cx: &mut Context) -> Applied {
@@ -237,7 +247,17 @@ impl LocalReplica {
             self.stall = Some(Stall::Value(ticket));
             return Applied::Nothing;
         }
-        match log.next_durable().expect("it was durable above") {
+        let is_done = match *entry {
+            Entry::Purge(mark) => self.seals.apply_purge(cx, store, mark),
+            Entry::Drop(bucket) => self.apply_drop(cx, bucket),
+            _ => true,
+        };
+        if !is_done {
+            // The entry stays in the log, so it is repeated after a crash.
+            self.stall = Some(Stall::NextPart);
+            return Applied::Nothing;
+        }
+        match self.storage.log.next_durable().expect("it was durable above") {
             Entry::Mutation(mutation) => {
                 cx.counters.applied += 1;
                 cx.counters.applied_changed +=
@@ -246,7 +266,7 @@ impl LocalReplica {
                 return Applied::Write(mutation.waiter);
             }
             Entry::Truncation(keyspace, mark) => {
-                if self.marks.apply(cx, store, keyspace, mark) == Merge::Changed {
+                if self.marks.apply(cx, &mut self.storage.store, keyspace, mark) == Merge::Changed {
                     if cx.topology.has_siblings(keyspace) {
                         self.dots.on_truncated();
                     }
@@ -256,18 +276,24 @@ impl LocalReplica {
             }
             Entry::Vote(vote) => self.acceptor().apply_vote(cx, vote),
             Entry::Seal(ticket) => cx.notify_jobs(JobResult::Sealed(ticket)),
-            Entry::Purge(mark) => self.seals.apply_purge(cx, store, mark),
             Entry::Transferred(bucket) => cx.notify_jobs(JobResult::Transferred(bucket)),
             Entry::Drop(bucket) => {
-                self.votes.store_promises(&mut self.storage);
-                cx.counters.records_dropped += self.storage.store.drop_bucket(bucket) as u64;
                 self.dots.forget(bucket.partition);
                 crash_point!("handover.dropped");
                 cx.notify_jobs(JobResult::Dropped(bucket));
             }
-            Entry::Ceiling => {}
+            Entry::Purge(_) | Entry::Ceiling => {}
         }
         Applied::Other
+    }
+
+    /// Drops the next part of a bucket. Returns whether it was the last.
+    fn apply_drop(&mut self, cx: &mut Context, bucket: BucketId) -> bool {
+        self.votes.store_promises(&mut self.storage);
+        let store = &mut self.storage.store;
+        let (dropped, is_done) = store.drop_part(bucket, store.step_records());
+        cx.counters.records_dropped += dropped as u64;
+        is_done
     }
 
     /// What has changed since the last checkpoint began, with all promises that the log has.
@@ -294,7 +320,7 @@ impl LocalReplica {
     }
 
     pub(crate) fn next_timer(&self) -> Option<Mono> {
-        if self.memory.has_work() {
+        if self.memory.has_work() || self.stall == Some(Stall::NextPart) {
             Some(Mono(0))
         } else {
             earliest(&[self.marks.next_timer(), self.streams.next_timer()])

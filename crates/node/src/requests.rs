@@ -9,6 +9,7 @@ mod causal;
 mod changes;
 mod delegated;
 mod direct_reads;
+mod held;
 mod pages;
 mod read_first;
 mod route;
@@ -39,8 +40,10 @@ use quorate_wire::internal::{Request, RequestBody, Response};
 use quorate_wire::{ExpiryRequest, Target};
 
 use self::causal::check_context;
+pub(crate) use self::changes::check_newer_commands;
 use self::changes::check_program;
 use self::direct_reads::DirectReads;
+use self::held::HeldRequests;
 use self::read_first::ReadingFirst;
 use self::sessions::Sessions;
 use self::siblings::SiblingWrites;
@@ -141,6 +144,7 @@ pub(crate) struct Requests {
     reading_first: ReadingFirst,
     siblings: SiblingWrites,
     truncations: Truncations,
+    held: HeldRequests,
 }
 
 /// What a write has if it came with a context, or its keyspace has siblings.
@@ -181,6 +185,7 @@ impl Requests {
             reading_first: ReadingFirst::default(),
             siblings: SiblingWrites::default(),
             truncations: Truncations::new(config.shard),
+            held: HeldRequests::default(),
         }
     }
 
@@ -230,13 +235,22 @@ impl Requests {
         request: Request,
     ) {
         cx.counters.requests += 1;
+        self.admit(cx, replica, origin, request);
+    }
+
+    #[inline]
+    fn admit(&mut self, cx: &mut Context, replica: &mut LocalReplica, origin: Origin, request: Request) {
         cx.record_if_slow(origin, None, || {
             Some((request.body.keyspace()?, target_of(&request.body)?, WaitedFor::Shard))
         });
         let store = replica.store();
         let started = if replica.draining().is_some() {
             Err(Refusal::ShuttingDown)
-        } else if cx.topology.has_serial() && is_serial(cx, &request.body) {
+        } else if self.held.must_hold(cx, &request.body) {
+            self.held.hold(cx, origin, request)
+        } else if cx.topology.has_serial()
+            && ordered_in(&request.body).is_some_and(|it| cx.topology.is_serial(it))
+        {
             return cx.emit(Outcome::Serial(origin, Box::new(request)));
         } else if store.is_loading()
             && cx.topology.partition_for(&request.body).is_some_and(|partition| !store.is_loaded(partition))
@@ -355,7 +369,10 @@ impl Requests {
     }
 
     /// Ends the requests whose deadlines have passed.
-    pub(crate) fn on_tick(&mut self, cx: &Context) {
+    pub(crate) fn on_tick(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
+        if self.held.next_timer().is_some_and(|at| at <= cx.now.mono) {
+            self.retry_held(cx, replica);
+        }
         self.make_direct_reads_tasks(cx, Some(cx.now.mono));
         if self.coordinator.next_timer().is_some_and(|at| at <= cx.now.mono) {
             self.coordinator.on_tick(cx.now, cx.peers, &mut self.effects);
@@ -385,6 +402,7 @@ impl Requests {
             self.direct.next_timer(),
             self.siblings.next_timer(),
             self.stamps.next_timer(),
+            self.held.next_timer(),
         ])
     }
 
@@ -397,6 +415,14 @@ impl Requests {
         );
     }
 
+    /// Whether a request that has started may still write to `keyspace`. Those that wait for the clock and truncations are rare,
+    /// and count in any keyspace.
+    pub(crate) fn has_writes_in(&self, keyspace: KeyspaceId) -> bool {
+        self.parked() + self.truncations.len() > 0
+            || self.reading_first.has_writes_in(keyspace)
+            || self.coordinator.has_writes_in(keyspace)
+    }
+
     /// Whether no request is in flight.
     pub(crate) fn is_idle(&self) -> bool {
         self.parked() == 0
@@ -405,21 +431,21 @@ impl Requests {
             && self.siblings.is_empty()
             && self.coordinator.in_flight().is_idle()
             && self.truncations.len() == 0
+            && self.held.next_timer().is_none()
     }
 }
 
-/// Whether a request goes through the journal of a serial keyspace. The others look at replicas, and change nothing.
-fn is_serial(cx: &Context, body: &RequestBody) -> bool {
+/// The keyspace through whose journal a request goes, if that is serial. The others look at replicas, and change nothing.
+fn ordered_in(body: &RequestBody) -> Option<KeyspaceId> {
     use RequestBody::{Explain, Outline, Unwatch, Watch};
-    !matches!(body, Explain { .. } | Outline { .. } | Watch(_) | Unwatch { .. })
-        && body.keyspace().is_some_and(|keyspace| cx.topology.is_serial(keyspace))
+    body.keyspace().filter(|_| !matches!(body, Explain { .. } | Outline { .. } | Watch(_) | Unwatch { .. }))
 }
 
 /// Why a request that needs a serial keyspace is refused in another one.
 #[cold]
 fn not_serial(cx: &Context, keyspace: KeyspaceId) -> Refusal {
     match cx.topology.current().keyspace(keyspace) {
-        Some(_) => Refusal::Unsupported { what: "this needs a serial keyspace".to_owned() },
+        Some(keyspace) => keyspace.spec().refusal_unless_serial("this"),
         None => Refusal::UnknownKeyspace,
     }
 }

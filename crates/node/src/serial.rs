@@ -371,6 +371,8 @@ impl Serial {
                 }
             }
         }
+        // A runner begins to list the expiring keys as soon as they must be announced.
+        self.hosted.values_mut().for_each(|hosted| hosted.due = Mono(0));
         for keyspace in topology.keyspaces().filter(|keyspace| keyspace.spec().is_serial()) {
             let partition = cx.topology.partition_of(&journal_key(keyspace.id()));
             if cx.topology.owns(partition) {

@@ -243,7 +243,7 @@ impl Shard {
             self.run_periodic(now, out);
         }
         // The driver takes a checkpoint between two ticks, and no event reports that.
-        if self.replica.awaits_checkpoint() {
+        if self.replica.resume_parts() || self.replica.awaits_checkpoint() {
             self.apply_durable(now, out);
         }
         if self.deferred.next_timer().is_some_and(|due| due <= now.mono) {
@@ -259,7 +259,7 @@ impl Shard {
         // The changes of a tick start together, so that their records are prefetched together.
         self.requests.start_arrived_changes(&mut self.shared.context(now, out), &mut self.replica);
         // Deadlines come after all events, so that an answer which has arrived in this tick still counts.
-        self.requests.on_tick(&self.shared.context(now, out));
+        self.requests.on_tick(&mut self.shared.context(now, out), &mut self.replica);
         self.dispatch_effects(now, out);
         // The answers of this tick are counted by the topology under which they came, so this precedes the next one.
         self.requests.truncator().poll(&mut self.shared.context(now, out), &mut self.replica);
@@ -294,7 +294,8 @@ impl Shard {
         // After all jobs, whose progress it reports.
         self.cluster.report_progress(
             &mut self.shared.context(now, out),
-            &self.replica,
+            &mut self.replica,
+            &self.requests,
             &self.jobs.surplus_buckets,
         );
     }
@@ -466,6 +467,7 @@ impl Shard {
         }
         self.notify(now, JobResult::TopologyReplaced(old), out);
         self.replica.reader().read_held_back(&mut self.shared.context(now, out));
+        self.requests.retry_held(&mut self.shared.context(now, out), &mut self.replica);
         self.dispatch_outcomes(now, out);
     }
 }

@@ -7,6 +7,8 @@
 //!   others. At most `EXTRA_REQUESTS_MAX` are in progress;
 //! - the size of a value is unknown until it is read, so only as many reads start as the memory has room for the largest values
 //!   that are stored. The same holds for changes, if the large values together would not fit;
+//! - small requests of a keyspace that is becoming serial start beside the budget, up to `HELD_MAX`. The shard only holds them, and
+//!   they would keep those of other keyspaces from starting;
 //! - a request of a Redis client waits as long as it takes, since such a client can't repeat one command of a pipeline. Its
 //!   deadline begins when it starts. Any other request is refused if it would have less than half of its time left.
 
@@ -14,12 +16,12 @@ use std::collections::VecDeque;
 use std::hash::BuildHasherDefault;
 use std::time::Duration;
 
-use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
+use hashbrown::{HashMap, HashSet};
 use quorate_coordinator::{Origin, Tag};
 use quorate_types::internal::Limit;
 use quorate_types::limits::VALUE_BYTES_MAX;
-use quorate_types::{Mono, Refusal, Trace, mutant};
+use quorate_types::{KeyspaceId, Mono, Refusal, Trace, mutant};
 use quorate_wire::Verb;
 use quorate_wire::internal::Request;
 
@@ -30,6 +32,7 @@ use crate::number_hasher::NumberHasher;
 /// The work that a connection starts in one turn. Its replies then share a write.
 const TURN_WORK: u32 = 32;
 const EXTRA_REQUESTS_MAX: usize = 64;
+const HELD_MAX: usize = 4_096;
 const READS_MIN: usize = 8;
 /// The work of all shards in serial keyspaces from which their clients are slowed down, and the least for one shard. At 4 KiB for
 /// each unit, that is half of `serial_queue_bytes_max`.
@@ -142,6 +145,10 @@ pub struct StartQueue {
     large: NumberMap<(u64, u64), u32>,
     /// The number of the request that each of these connections has started beside the budget.
     extra: NumberMap<u64, u64>,
+    /// The keyspace that is becoming serial.
+    converting: Option<KeyspaceId>,
+    /// Its requests that have started beside the budget, by connection and number.
+    held: HashSet<(u64, u64), BuildHasherDefault<NumberHasher>>,
     /// No queue in it is empty.
     queues: NumberMap<u64, VecDeque<Waiting>>,
     /// The keys of `queues`. The first has its turn.
@@ -168,6 +175,8 @@ impl StartQueue {
             serial_work: 0,
             large: HashMap::default(),
             extra: HashMap::default(),
+            converting: None,
+            held: HashSet::default(),
             queues: HashMap::default(),
             turns: VecDeque::new(),
             turn_work: 0,
@@ -193,6 +202,12 @@ impl StartQueue {
     pub fn set_large_bytes(&mut self, bytes: u64) {
         (self.reads_max, self.changes_max) =
             (self.value_room.reads_max(bytes), self.value_room.changes_max(bytes));
+    }
+
+    /// Sets the keyspace that is becoming serial.
+    #[inline]
+    pub fn set_converting(&mut self, keyspace: Option<KeyspaceId>) {
+        self.converting = keyspace;
     }
 
     /// Sets the time of this tick.
@@ -264,6 +279,12 @@ impl StartQueue {
             self.start_beside_budget(origin, request);
             return true;
         }
+        if self.converting.is_some()
+            && !self.queues.contains_key(&origin.connection)
+            && self.try_start_held(origin, request)
+        {
+            return true;
+        }
         let weight = Budget::weight(Budget::bytes_of(&request.body));
         if self.is_empty() && self.has_room() {
             self.start(origin, weight);
@@ -299,6 +320,15 @@ impl StartQueue {
         *self.large.entry((origin.connection, origin.number)).or_default() += weight - 1;
     }
 
+    /// All that are held run together afterwards, so their values must fit into memory as those of started requests do.
+    #[cold]
+    fn try_start_held(&mut self, origin: &Origin, request: &Request) -> bool {
+        request.body.keyspace() == self.converting
+            && Budget::weight(Budget::bytes_of(&request.body)) == 1
+            && self.held.len() < HELD_MAX.min(self.reads_max).min(self.changes_max)
+            && self.held.insert((origin.connection, origin.number))
+    }
+
     #[inline(never)]
     fn try_start_extra(&mut self, origin: &Origin) -> bool {
         let may_start = !self.queues.contains_key(&origin.connection)
@@ -321,6 +351,9 @@ impl StartQueue {
             if Labels::of(origin.tag).is_serial() {
                 self.serial_work -= self.take_weight(origin).unwrap_or(1) as usize;
             }
+            return;
+        }
+        if !self.held.is_empty() && self.held.remove(&(origin.connection, origin.number)) {
             return;
         }
         let are_all_small = self.extra.is_empty() && self.large.is_empty();
@@ -374,7 +407,9 @@ impl StartQueue {
             }
             // The budget follows the latency without this wait, which it causes itself.
             next.origin.tag = Tag::new(now, next.origin.tag.own()).with_slot(next.origin.tag.slot());
-            self.start(&next.origin, Budget::weight(Budget::bytes_of(&next.request.body)));
+            if self.converting.is_none() || !self.try_start_held(&next.origin, &next.request) {
+                self.start(&next.origin, Budget::weight(Budget::bytes_of(&next.request.body)));
+            }
             return Some(next);
         }
         None

@@ -16,11 +16,12 @@ use std::sync::Arc;
 use quorate_coordinator::IfBehind;
 use quorate_membership::{PartitionSet, Placement, ReplicaSets, Topology};
 use quorate_ring::Ring;
+use quorate_serial::is_journal_key;
 use quorate_store::LostValue;
 use quorate_types::{
     BucketId, KeyspaceId, NodeId, PARTITIONS, PartitionId, Refusal, Timestamp, Token, mutant,
 };
-use quorate_wire::internal::RequestBody;
+use quorate_wire::internal::{Conversion, RequestBody};
 use quorate_wire::{LOCAL_READ_MARK, OUTDATED_READ_MARK, Target};
 
 use self::inventories::Inventories;
@@ -30,6 +31,7 @@ use crate::cross_shard::ActiveTopology;
 
 /// The topology of a shard, and what is derived from it.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each spares requests a search of the topology")]
 pub(crate) struct ShardTopology {
     active: ActiveTopology,
     /// Whether every partition may be read: the usual case, and then a read checks nothing else.
@@ -38,6 +40,10 @@ pub(crate) struct ShardTopology {
     has_siblings: bool,
     /// Whether any keyspace is serial.
     has_serial: bool,
+    /// The keyspace that is becoming serial, with its state.
+    conversion: Option<(KeyspaceId, Conversion)>,
+    /// Whether any keyspace has become serial.
+    has_converted: bool,
     inventories: Inventories,
     /// No member holds an older write as a stand-in.
     handed_over: Timestamp,
@@ -57,6 +63,8 @@ impl ShardTopology {
             are_all_readable: false,
             has_siblings: false,
             has_serial: false,
+            conversion: None,
+            has_converted: false,
             handed_over: Timestamp(0),
             caught_up: PartitionSet::EMPTY,
             node,
@@ -76,6 +84,9 @@ impl ShardTopology {
         }
         self.has_siblings = active.topology.keyspaces().any(|keyspace| keyspace.policy().has_siblings());
         self.has_serial = active.topology.keyspaces().any(|keyspace| keyspace.spec().is_serial());
+        self.conversion = active.topology.conversion().map(|(keyspace, state)| (keyspace.id(), state));
+        self.has_converted =
+            active.topology.keyspaces().any(|keyspace| keyspace.spec().converted_at().is_some());
         if active.topology != self.active.topology {
             self.inventories = Inventories::new(&active.topology);
         }
@@ -268,6 +279,43 @@ impl ShardTopology {
     #[inline]
     pub(crate) fn is_serial(&self, keyspace: KeyspaceId) -> bool {
         self.has_serial && self.current().keyspace(keyspace).is_some_and(|it| it.spec().is_serial())
+    }
+
+    /// The keyspace that is becoming serial.
+    #[inline]
+    pub(crate) fn converting(&self) -> Option<KeyspaceId> {
+        self.conversion.map(|(keyspace, _)| keyspace)
+    }
+
+    /// The same, if its replicas are being compared.
+    #[inline]
+    pub(crate) fn sealed(&self) -> Option<KeyspaceId> {
+        if let Some((keyspace, Conversion::Sealed { .. })) = self.conversion { Some(keyspace) } else { None }
+    }
+
+    /// Refuses a write, a proposal or a truncation while its keyspace is sealed. With this refusal, its sender waits for the next
+    /// topology, which may be that of the first commit.
+    #[inline]
+    pub(crate) fn check_not_sealed(&self, keyspace: KeyspaceId) -> Result<(), Refusal> {
+        mutant!(conversion::ConvertedWithoutSeal => return Ok(()));
+        if self.sealed() == Some(keyspace) {
+            return Err(Refusal::RingMismatch { theirs: 0, ours: self.current().tag() });
+        }
+        Ok(())
+    }
+
+    #[inline]
+    pub(crate) fn has_converted(&self) -> bool {
+        self.has_converted
+    }
+
+    /// Whether only runners may change the record of `key`, although hints and promises may be left from the time when its keyspace
+    /// was ordinary. These mean nothing any more: all replicas were equal afterwards.
+    #[inline]
+    pub(crate) fn is_left_to_runner(&self, keyspace: KeyspaceId, key: &[u8]) -> bool {
+        self.has_converted
+            && self.current().keyspace(keyspace).is_some_and(|it| it.spec().converted_at().is_some())
+            && !is_journal_key(key)
     }
 
     pub(crate) fn is_cache(&self, keyspace: KeyspaceId) -> bool {

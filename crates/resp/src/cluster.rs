@@ -94,9 +94,8 @@ impl ClusterMap {
         self.id(self.own)
     }
 
-    /// 40 hexadecimal digits, as clients expect: cluster id, then node number.
     fn id(&self, node: NodeId) -> String {
-        format!("{:016x}{:024x}", self.cluster.0, node.0)
+        node_id(self.cluster, node)
     }
 
     /// The slots in order. Nodes in `down` have none while another is up.
@@ -206,6 +205,11 @@ impl ClusterMap {
         }
         text
     }
+}
+
+/// 40 hexadecimal digits, as clients expect: cluster id, then node number.
+pub(crate) fn node_id(cluster: ClusterId, node: NodeId) -> String {
+    format!("{:016x}{:024x}", cluster.0, node.0)
 }
 
 /// The slot of a key: the hash of what is between its first braces if that is not empty, else of the whole key.

@@ -20,6 +20,8 @@
 //! - after `QUIT` or a protocol error nothing is executed, and the connection closes after the last reply. After the end of the
 //!   input, all complete commands are executed first.
 
+mod follow_ups;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +29,7 @@ use bytes::{Bytes, BytesMut};
 use quorate_auth::{Rights, Users};
 use quorate_commands::Args;
 use quorate_types::internal::Limit;
-use quorate_types::{KeyspacePolicy, Mono, Now};
+use quorate_types::{Consistency, KeyspacePolicy, Mono, Now};
 use quorate_wire::internal::Response;
 
 use crate::call::{Call, Value};
@@ -39,6 +41,7 @@ use crate::handlers::{self, oversized, table};
 use crate::input::{Input, Parsed};
 use crate::limits::{AuthState, Limits};
 use crate::login::Login;
+use crate::notifications::may_receive;
 use crate::outcome::argument_too_large;
 use crate::parse::Skipped;
 use crate::pipeline::Pipeline;
@@ -76,6 +79,8 @@ pub struct Connection {
     input: Input,
     pipeline: Pipeline,
     closing: Closing,
+    /// The settings of its keyspace, which has become serial, until the commands that began in the ordinary way have ended.
+    serial_settings: Option<Arc<Settings>>,
 }
 
 impl Connection {
@@ -103,11 +108,19 @@ impl Connection {
             slow_commands: Arc::default(),
             peer,
             session,
+            follow_up: None,
             eof: false,
             muted: false,
             now,
         };
-        Connection { context, login, input: Input::default(), pipeline, closing: Closing::No }
+        Connection {
+            context,
+            login,
+            input: Input::default(),
+            pipeline,
+            closing: Closing::No,
+            serial_settings: None,
+        }
     }
 
     /// Uses the scripts of the node instead of a cache of its own.
@@ -149,6 +162,12 @@ impl Connection {
         &self.context.settings.about.keyspace
     }
 
+    /// The levels of its reads and of its writes; `None`: that of the keyspace.
+    pub fn levels(&self) -> [Option<Consistency>; 2] {
+        let Context { session, settings, .. } = &self.context;
+        [session.read.or(settings.read), session.write.or(settings.write)]
+    }
+
     /// A time by which all its writes so far were answered, or `None` if it has not written. `now` must be read from the clock
     /// after their responses have arrived: another shard may have answered one after this shard's tick began.
     pub fn last_write(&mut self, now: Mono) -> Option<Mono> {
@@ -157,20 +176,49 @@ impl Connection {
 
     /// Bytes of published messages that it takes now.
     pub fn room_for_messages(&self) -> usize {
-        let takes_any = self.context.session.is_subscribed && self.closing == Closing::No;
+        let takes_any = self.context.session.is_subscribed
+            && self.closing == Closing::No
+            && self.context.follow_up.is_none();
         if takes_any { self.pipeline.room_for_messages(self.limits()) } else { 0 }
     }
 
     /// Messages for its subscriptions.
     pub fn on_messages(&mut self, messages: &[Push]) {
         let w = &mut Writer::new(self.pipeline.output(), self.context.session.proto);
-        for message in messages {
+        let about = &self.context.settings.about;
+        for message in messages.iter().filter(|it| may_receive(it, &self.login, about)) {
             message.write(w);
         }
     }
 
     /// Replaces the settings after a change of members or keyspaces, or for a `SELECT`.
     pub fn set_settings(&mut self, settings: Arc<Settings>) {
+        let old = &self.context.settings;
+        if settings.keyspace == old.keyspace && settings.about.is_serial && !old.about.is_serial {
+            self.serial_settings = Some(settings);
+        } else {
+            self.serial_settings = None;
+            self.apply_settings(settings);
+        }
+    }
+
+    /// Switches to [`Connection::serial_settings`] if it can. Returns whether the next command may start.
+    ///
+    /// The commands of a serial keyspace wait for no earlier one, so they could overtake those of the ordinary one. A transaction
+    /// ends in the way in which it began, which the node still accepts.
+    #[cold]
+    fn become_serial(&mut self) -> bool {
+        let Session { transaction, watched, .. } = &self.context.session;
+        if transaction.is_some() || watched.is_some() {
+            return true;
+        }
+        if let Some(settings) = self.serial_settings.take_if(|_| self.pipeline.is_empty()) {
+            self.apply_settings(settings);
+        }
+        self.serial_settings.is_none()
+    }
+
+    fn apply_settings(&mut self, settings: Arc<Settings>) {
         self.context.has_outdated_slots |= settings.cluster != self.context.settings.cluster;
         if settings.keyspace != self.context.settings.keyspace {
             self.login.select(settings.keyspace);
@@ -219,6 +267,14 @@ impl Connection {
     /// A reply of the driver.
     pub fn on_driver_reply(&mut self, now: Now, id: u64, reply: &DriverReply, effects: &mut Effects) {
         self.context.now = now;
+        let mut reply = std::borrow::Cow::Borrowed(reply);
+        if let DriverReply::Subscriptions(_) = *reply
+            && let DriverReply::Subscriptions(Some(confirmation)) = reply.to_mut()
+        {
+            // It has the messages that were waiting.
+            confirmation.pushes.retain(|it| may_receive(it, &self.login, &self.context.settings.about));
+        }
+        let reply = &*reply;
         self.pipeline.on_driver_reply(id, reply, &self.context, effects);
         match reply {
             DriverReply::Selected => (self.context.has_database, effects.client_info_changed) = (true, true),
@@ -285,7 +341,10 @@ impl Connection {
     fn close_with_error(&mut self, why: &str, effects: &mut Effects) {
         self.input = Input::default();
         self.context.muted = false;
-        self.error(&format!("{why}; the commands were not executed, the connection is closed"), effects);
+        // The error would take the place of the reply to a program that may have been committed.
+        if self.context.follow_up.take().is_none() {
+            self.error(&format!("{why}; the commands were not executed, the connection is closed"), effects);
+        }
         self.closing = Closing::DiscardInput;
     }
 
@@ -364,7 +423,8 @@ impl Connection {
     /// The bytes of its buffered commands and unsent replies.
     #[inline]
     pub fn memory_bytes(&self) -> usize {
-        self.kept_bytes() + self.input.taken_bytes() + self.pipeline.memory_bytes()
+        let follow_up_bytes = self.context.follow_up.as_ref().map_or(0, |follow_up| follow_up.bytes);
+        self.kept_bytes() + self.input.taken_bytes() + self.pipeline.memory_bytes() + follow_up_bytes
     }
 
     /// Whether the oldest command is a paused `WAIT`, which needs [`Connection::on_tick`].
@@ -400,7 +460,7 @@ impl Connection {
     /// Executes received commands, as far as flow control allows. Every event that causes requests ends here.
     #[inline]
     fn execute(&mut self, effects: &mut Effects) {
-        if !self.input.is_empty() || self.context.eof {
+        if !self.input.is_empty() || self.context.eof || self.context.follow_up.is_some() {
             self.start_commands(effects);
             self.pipeline.release_arguments();
         }
@@ -409,6 +469,15 @@ impl Connection {
 
     fn start_commands(&mut self, effects: &mut Effects) {
         while self.closing == Closing::No && self.pipeline.can_start_command(self.limits()) {
+            if self.context.follow_up.is_some() {
+                if self.continue_follow_up(effects) {
+                    continue;
+                }
+                return;
+            }
+            if self.serial_settings.is_some() && !self.become_serial() {
+                return;
+            }
             let restricted;
             let (limits, auth) = if self.login.is_authenticated() {
                 (&self.context.settings.limits, AuthState::Authenticated)
@@ -449,10 +518,19 @@ impl Connection {
 
     fn command(&mut self, args: &Args<'_>, value: Value, effects: &mut Effects) {
         effects.counts.commands += 1;
+        self.context.begin_command();
+        self.dispatch(args, value, effects);
+    }
+
+    #[inline]
+    fn call<'a>(&'a mut self, value: Value, effects: &'a mut Effects) -> Call<'a> {
         let Connection { context, login, pipeline, .. } = self;
-        context.begin_command();
-        let mut call =
-            Call { context, login, pipeline, effects, commands: &table::COMMANDS, value, closes: false };
+        Call { context, login, pipeline, effects, commands: &table::COMMANDS, value, closes: false }
+    }
+
+    #[inline]
+    fn dispatch(&mut self, args: &Args<'_>, value: Value, effects: &mut Effects) {
+        let mut call = self.call(value, effects);
         match handlers::dispatch(&mut call, args) {
             Ok(()) if call.closes => self.closing = Closing::Close,
             Ok(()) => {}

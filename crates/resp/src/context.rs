@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use quorate_commands::Cursor;
 use quorate_types::{Consistency, KeyspacePolicy, Now, Token};
 use quorate_wire::internal::{Request, RequestBody};
 
 use crate::cluster::ClusterMap;
 use crate::command_stats::{CommandTotals, Label};
-use crate::cursor::Cursor;
 use crate::effects::Effects;
+use crate::follow_up::FollowUp;
 use crate::pending::Work;
 use crate::purges::PurgeHorizon;
 use crate::request_options::RequestOptions;
@@ -37,6 +38,8 @@ pub(crate) struct Context {
     pub(crate) slow_commands: Arc<SlowCommands>,
     pub(crate) peer: Peer,
     pub(crate) session: Session,
+    /// What is left to do for the last command, if that is a program with commands on the node.
+    pub(crate) follow_up: Option<Box<FollowUp>>,
     /// Whether the client has closed its sending side.
     pub(crate) eof: bool,
     /// Whether the current command gets no reply.

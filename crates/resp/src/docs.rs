@@ -8,7 +8,6 @@ use quorate_commands::Group;
 
 use crate::Limits;
 use crate::call::Command;
-use crate::handlers::keyspace::SCAN_COUNT_MAX;
 use crate::handlers::table::COMMANDS;
 use crate::limits::{UNAUTHENTICATED_ARGUMENT_BYTES_MAX, UNAUTHENTICATED_ARGUMENTS_MAX};
 use crate::unsupported::{Refused, UNSUPPORTED};
@@ -22,6 +21,8 @@ const HEADINGS: &[(Group, &str)] = &[
     (Group::SortedSet, "Sorted sets"),
     (Group::List, "Lists"),
     (Group::Stream, "Streams"),
+    (Group::HyperLogLog, "HyperLogLogs"),
+    (Group::Geo, "Positions"),
     (Group::Generic, "Keys"),
     (Group::Transactions, "Transactions"),
     (Group::Scripting, "Scripts"),
@@ -31,7 +32,7 @@ const HEADINGS: &[(Group, &str)] = &[
     (Group::Server, "Server"),
 ];
 /// The commands whose syntax or summary differs from Redis in a way that the template does not describe.
-const DIFFERENT: [&str; 19] = [
+const DIFFERENT: [&str; 20] = [
     "BITFIELD_RO",
     "CLIENT NO-EVICT",
     "CLIENT NO-TOUCH",
@@ -51,6 +52,7 @@ const DIFFERENT: [&str; 19] = [
     "SORT",
     "TOUCH",
     "WAIT",
+    "WAITAOF",
 ];
 
 fn page() -> String {
@@ -70,7 +72,7 @@ fn page() -> String {
         ("command_timeout", seconds(limits.command_timeout)),
         ("write_timeout", seconds(limits.write_timeout)),
         ("output_bytes_max", size(limits.output_bytes_max)),
-        ("scan_count_max", count(&SCAN_COUNT_MAX)),
+        ("scan_count_max", count(&quorate_commands::SCAN_COUNT_MAX)),
         ("keys_listed_max", count(&crate::scan::KEYS_LISTED_MAX)),
         ("change_commands_max", count(&quorate_wire::Command::PER_CHANGE_MAX)),
         ("transaction_bytes_max", size(crate::transaction::TRANSACTION_BYTES_MAX)),

@@ -7,7 +7,7 @@ use quorate_auth::{Principal, Rights, Subject};
 use quorate_types::internal::Limit;
 use quorate_types::{KeyspaceId, NodeId};
 use quorate_wire::internal::Request;
-use quorate_wire::{Broadcast, BroadcastReply, ChannelRequest};
+use quorate_wire::{Broadcast, BroadcastReply, ChannelRequest, Notifications};
 
 use crate::command_stats::CommandStats;
 use crate::settings::{ClientInfo, ClientType};
@@ -28,6 +28,13 @@ pub enum DriverRequest {
         keyspace: String,
         /// The user for whom it is created if it is missing.
         creator: Option<Principal>,
+    },
+    /// Alter the selected keyspace.
+    SetNotifications {
+        /// Its new flags.
+        flags: Notifications,
+        /// The user for whom it is altered.
+        user: Principal,
     },
     /// Remove the connection's subscriptions, and select the listener's keyspace.
     Reset,
@@ -143,6 +150,8 @@ pub enum DriverReply {
     NoKeyspace(String),
     /// The keyspace could not be created for this reason.
     NotCreated(String),
+    /// The keyspace has the new flags, or could not be altered for this reason.
+    Altered(Result<(), String>),
     /// The result of [`Subscriptions::change`](crate::Subscriptions::change).
     Subscriptions(Option<Confirmation>),
     /// The merged answers of the nodes.

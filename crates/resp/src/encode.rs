@@ -69,6 +69,11 @@ impl<'a> Writer<'a> {
         }
     }
 
+    /// A reply that another writer of the same protocol has encoded.
+    pub(crate) fn encoded(&mut self, reply: &[u8]) {
+        self.out.extend_from_slice(reply);
+    }
+
     /// `+OK` and the like.
     pub fn status(&mut self, text: &str) {
         self.line(b'+', text);

@@ -43,9 +43,10 @@ pub(crate) struct View<'a> {
     pub(crate) wall_ms: u64,
     /// The number of commands and the time at the last `INFO`.
     pub(crate) since: (u64, u64),
-    /// Estimates of the number of keys, and of those with an expiry.
+    /// An estimate of the number of keys in the selected database.
     pub(crate) keys: u64,
-    pub(crate) expires: u64,
+    /// The number of each database, with estimates of its keys and of those with an expiry.
+    pub(crate) databases: Vec<(usize, (u64, u64))>,
     /// The fields of the section `Commandstats`.
     pub(crate) commands: Vec<(String, String)>,
 }
@@ -57,9 +58,13 @@ pub(crate) fn commands(status: &NodeStatus) -> u64 {
 
 type Field<'a> = (&'a str, String);
 
+fn borrowed(fields: &[(String, String)]) -> Vec<Field<'_>> {
+    fields.iter().map(|(name, value)| (name.as_str(), value.clone())).collect()
+}
+
 impl View<'_> {
     pub(crate) fn text(&self, sections: &Sections) -> String {
-        let database = format!("db{}", self.about.database());
+        let databases = self.keyspace();
         let all: [(&str, Vec<Field<'_>>); 10] = [
             ("Server", self.server()),
             ("Clients", self.clients()),
@@ -67,12 +72,9 @@ impl View<'_> {
             ("Persistence", self.persistence()),
             ("Stats", self.stats()),
             ("Replication", replication()),
-            (
-                "Commandstats",
-                self.commands.iter().map(|(name, value)| (name.as_str(), value.clone())).collect(),
-            ),
+            ("Commandstats", borrowed(&self.commands)),
             ("Cluster", vec![("cluster_enabled", u8::from(self.mode == "cluster").to_string())]),
-            ("Keyspace", self.keyspace(&database)),
+            ("Keyspace", borrowed(&databases)),
             ("Kv", self.kv()),
         ];
         let mut text = String::new();
@@ -126,9 +128,14 @@ impl View<'_> {
         let bytes: u64 = self.status.keyspaces.iter().map(|keyspace| keyspace.bytes).sum();
         let resident = Figure::ProcessResidentBytes.of(self.status);
         let (used, (maxmemory, policy)) = (resident.unwrap_or(bytes), self.about.eviction());
+        let peak = Figure::ProcessPeakBytes.of(self.status).unwrap_or(0).max(used);
+        let human = |bytes: u64| format!("{:.2}M", bytes as f64 / f64::from(1 << 20));
         let mut fields = vec![
             ("used_memory", used.to_string()),
-            ("used_memory_human", format!("{:.2}M", used as f64 / f64::from(1 << 20))),
+            ("used_memory_human", human(used)),
+            ("used_memory_peak", peak.to_string()),
+            ("used_memory_peak_human", human(peak)),
+            ("used_memory_peak_perc", format!("{:.2}%", 100.0 * used as f64 / peak.max(1) as f64)),
             ("used_memory_dataset", bytes.to_string()),
             ("maxmemory", maxmemory),
             ("maxmemory_policy", policy),
@@ -164,10 +171,12 @@ impl View<'_> {
         ]
     }
 
-    fn keyspace<'a>(&self, database: &'a str) -> Vec<Field<'a>> {
+    fn keyspace(&self) -> Vec<(String, String)> {
         // Metrics exporters require both fields.
-        let line = || format!("keys={},expires={}", self.keys, self.expires);
-        if self.keys == 0 { Vec::new() } else { vec![(database, line())] }
+        let line = |(number, (keys, expires)): &(usize, (u64, u64))| {
+            (format!("db{number}"), format!("keys={keys},expires={expires}"))
+        };
+        self.databases.iter().filter(|(_, (keys, _))| *keys > 0).map(line).collect()
     }
 
     fn kv(&self) -> Vec<Field<'_>> {

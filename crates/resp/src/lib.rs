@@ -52,13 +52,13 @@ mod cluster;
 mod command_stats;
 mod connection;
 mod context;
-mod cursor;
 mod deletion;
 #[cfg(test)]
 mod docs;
 mod effects;
 mod encode;
 mod flow_control;
+mod follow_up;
 mod handlers;
 mod held_messages;
 mod info;
@@ -70,6 +70,7 @@ mod kv_replies;
 mod limits;
 mod login;
 mod multi_key;
+mod notifications;
 mod operation;
 mod order;
 mod outcome;
@@ -86,6 +87,7 @@ mod scan;
 mod script_cache;
 mod sections;
 mod seen;
+mod sentinel;
 mod session;
 mod settings;
 mod slow_commands;
@@ -103,6 +105,7 @@ pub use effects::{AccessEvent, ClientFilter, Counts, DriverReply, DriverRequest,
 pub use encode::{Proto, Writer};
 pub use held_messages::HeldMessages;
 pub use limits::{Limits, Split};
+pub use notifications::publications_of;
 pub use parse::ProtocolError;
 pub use program::broadcast_of;
 pub use purges::PurgeHorizon;
@@ -122,4 +125,7 @@ pub type About = ServerInfo;
 pub mod internal {
     pub use crate::connection::Connection;
     pub use crate::effects::Effects;
+    pub use crate::sentinel::{
+        Observation, OtherSentinel, Ranking, SentinelAccess, SentinelConnection, SentinelStep, SentinelView,
+    };
 }

@@ -295,7 +295,7 @@ impl MultiKey {
             }
             ForEach::Exists | ForEach::Del(_) | ForEach::Unlink => w.integer(self.results.count),
             ForEach::Set => w.status("OK"),
-            ForEach::CountReplicas(wait) => w.count(wait.with_acked(self.results.acked).reply()),
+            ForEach::CountReplicas(wait) => wait.with_acked(self.results.acked).reply(w),
         }
     }
 

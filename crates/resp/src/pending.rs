@@ -89,8 +89,8 @@ pub(crate) enum Work {
     Wait(Wait),
     /// `FLUSHDB`: later commands wait until it is finished.
     Flush(Flush),
-    /// Finished with this number.
-    Count(u64),
+    /// A `WAIT` that has ended.
+    Waited(Wait),
 }
 
 /// The state of a `FLUSHDB`.
@@ -154,14 +154,13 @@ impl Work {
         match self {
             Work::One(request) => matches!(request.operation, Operation::Blocking),
             Work::MultiKey(command) => command.wait().is_some(),
-            // Only `WAIT` ends with a bare count.
-            work => matches!(work, Work::Count(_)),
+            work => matches!(work, Work::Waited(_)),
         }
     }
 
     pub(crate) fn is_done(&self) -> bool {
         match self {
-            Work::Ready(_) | Work::Receipt | Work::SlowLog(_) | Work::Count(_) => true,
+            Work::Ready(_) | Work::Receipt | Work::SlowLog(_) | Work::Waited(_) => true,
             Work::Wait(_) | Work::Deferred(_) | Work::DeferredOne(_) | Work::DeferredDriver(..) => false,
             Work::Flush(flush) => matches!(flush, Flush::Answered(_)),
             Work::One(request) => request.is_done(),

@@ -9,6 +9,7 @@
 
 mod counting;
 mod driver;
+mod holding;
 mod multi_key;
 mod replies;
 mod ring;
@@ -24,6 +25,7 @@ use quorate_types::{Mono, ReadOutcome, Refusal, WriteOutcome};
 use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
 use quorate_wire::{CommandResult, Output, Watch};
 
+use self::holding::Hold;
 use crate::context::Context;
 use crate::effects::Effects;
 use crate::encode::Writer;
@@ -45,6 +47,7 @@ pub(crate) struct Pipeline {
     order: KeyOrder,
     /// The scripts in progress, by the numbers of their requests.
     key_searches: BTreeMap<u64, Box<KeySearch>>,
+    hold: Option<Box<Hold>>,
     flow: FlowControl,
     last: LastResults,
     output: BytesMut,
@@ -60,6 +63,7 @@ impl Pipeline {
             pending,
             order,
             key_searches,
+            hold: None,
             flow: FlowControl::new(limits),
             last,
             output,
@@ -156,7 +160,7 @@ impl Pipeline {
 
     /// Replies to the current command.
     pub(crate) fn reply(&mut self, context: &Context, write: impl FnOnce(&mut Writer<'_>)) {
-        if self.pending.is_empty() {
+        if self.pending.is_empty() && self.hold.is_none() {
             if !context.muted {
                 let start = self.output.len();
                 write(&mut Writer::new(&mut self.output, context.session.proto));
@@ -207,7 +211,7 @@ impl Pipeline {
     fn begin_deferred_request(&mut self, context: &Context, effects: &mut Effects) {
         let Some((position, Work::DeferredOne(_))) = self.pending.oldest() else { return };
         if let Some(entry) = self.pending.at(position)
-            && let Work::DeferredOne(deferred) = std::mem::replace(&mut entry.work, Work::Count(0))
+            && let Work::DeferredOne(deferred) = std::mem::replace(&mut entry.work, Work::Receipt)
         {
             let (request, body) = *deferred;
             self.flow.remove_barrier();
@@ -246,7 +250,7 @@ impl Pipeline {
                 self.flow.add_barrier();
             }
             Work::One(request) => self.flow.start(request),
-            Work::Receipt | Work::SlowLog(_) | Work::Count(_) => {}
+            Work::Receipt | Work::SlowLog(_) | Work::Waited(_) => {}
         }
         let started = self.timing.current;
         self.timing.current.number = 0;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use quorate_commands::{Args, Group, Reply, Script, Statement, find};
+use quorate_commands::{Args, Group, Reply, Script, Statement, channel_of, find};
 use quorate_types::KeyspaceId;
-use quorate_wire::{Broadcast, ChannelKind, ChannelRequest, Instruction, Program, Publication, Writes};
+use quorate_wire::{Broadcast, ChannelRequest, Instruction, Program, Publication, Writes};
 
 use crate::script_cache::Sha1;
 
@@ -24,6 +24,11 @@ impl Step {
     /// A command that uses no key.
     pub(crate) fn without_key(args: &Args<'_>) -> Step {
         Step { instruction: args.to_instruction(), writes: Writes::Never, needs_upgrade: false }
+    }
+
+    /// `FLUSHDB` or `FLUSHALL`.
+    pub(crate) fn flush(args: &Args<'_>) -> Step {
+        Step { writes: Writes::OnlyDeletes, ..Step::without_key(args) }
     }
 
     /// The command `args`, which was parsed as `statement`.
@@ -66,6 +71,6 @@ impl From<Step> for Program {
 
 /// The broadcast that delivers the message of a committed program to the channels of `keyspace`.
 pub fn broadcast_of(publication: &Publication, keyspace: KeyspaceId) -> Broadcast {
-    let Publication { channel, message } = publication.clone();
-    Broadcast::Channels(keyspace, ChannelRequest::Publish { kind: ChannelKind::Plain, channel, message })
+    let ((kind, channel), message) = (channel_of(publication), publication.message.clone());
+    Broadcast::Channels(keyspace, ChannelRequest::Publish { kind, channel, message })
 }

@@ -9,19 +9,20 @@
 //! The replicas skip the keys that lack the literal prefix of the pattern, and those do not count towards `COUNT`. They read
 //! values only for `TYPE`. No state is kept between calls, so a call asks for little more than the keys that it lacks.
 //!
-//! `KEYS` and `DBSIZE` are one call without a time limit, which must reach the end of the ring.
+//! `KEYS` and `DBSIZE` are one call without a time limit, which must reach the end of the ring. `RANDOMKEY` is one that begins
+//! at a random token, continues past the end of the ring, and chooses among the first keys that it finds.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{PATTERN_TOO_SLOW, glob};
+use quorate_commands::{Cursor, PATTERN_TOO_SLOW, glob};
 use quorate_types::collection::type_name;
 use quorate_types::internal::Limit;
 use quorate_types::{Consistency, KeyspaceId, Mono, PageStart, PartitionId, Record, Token};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{Entries, ScanContent, ScanQuery, ScanTicket, ScannedPage, Scanner};
 
-use crate::cursor::Cursor;
 use crate::effects::Counts;
 use crate::encode::Writer;
 use crate::outcome;
@@ -36,6 +37,8 @@ const PAGE_ENTRIES_MAX: u32 = 1_000;
 /// The most keys that `KEYS` examines, and the bytes of found keys after which a call ends.
 pub(crate) const KEYS_LISTED_MAX: usize = 100_000;
 const FOUND_BYTES_MAX: usize = 64 << 20;
+/// `RANDOMKEY` chooses among this many keys or more. The first key alone would be as likely as the gap before it is long.
+const RANDOM_CHOICES: usize = 16;
 /// Each byte of a key adds this many steps to `match_steps_max`, so that a plain pattern works for any number of keys.
 const MATCH_STEPS_PER_BYTE: usize = 8;
 
@@ -89,12 +92,20 @@ pub(crate) enum ScanReply {
     Keys,
     /// `DBSIZE`, with its reply if the scan fails.
     Count { estimate: u64 },
+    /// `RANDOMKEY`, with the number that chooses the key.
+    Random(u32),
 }
 
 impl ScanOptions {
     /// All keys of a small store.
     pub(crate) fn all(reply: ScanReply) -> ScanOptions {
         ScanOptions { cursor: None, pattern: None, count: KEYS_LISTED_MAX + 1, type_name: None, reply }
+    }
+
+    /// A few keys that follow a `random` token, in the whole ring.
+    pub(crate) fn around(random: Token) -> ScanOptions {
+        let cursor = Some(Cursor { from: random, rest: 0, is_long: true });
+        ScanOptions { cursor, count: RANDOM_CHOICES, ..ScanOptions::all(ScanReply::Random(random.0 as u32)) }
     }
 }
 
@@ -234,6 +245,9 @@ impl Scan {
         if let Some((section, rest)) = self.sections.next((section, self.at.rest), self.taken_over) {
             self.go_to(section, rest);
             self.open_section();
+        } else if matches!(self.wanted.reply, ScanReply::Random(_)) && self.wanted.cursor.take().is_some() {
+            self.go_to(0, 0);
+            self.open_section();
         } else {
             self.end = Some(Ok(0));
         }
@@ -278,6 +292,14 @@ impl Scan {
                 w.bulk(cursor.to_string().as_bytes());
                 w.bulks(self.found.iter());
             }
+            (Some(Ok(_)), ScanReply::Random(number)) => {
+                // In a small store, the scan has come to some keys twice.
+                let keys: BTreeSet<_> = self.found.iter().collect();
+                match keys.iter().nth(number as usize % keys.len().max(1)) {
+                    Some(key) => w.bulk(key),
+                    None => w.null(),
+                }
+            }
             (Some(Err(error)), _) => w.error(error),
             (None, _) => w.error("ERR the scan is not finished"),
         }
@@ -290,8 +312,10 @@ impl Scan {
 
     pub(crate) fn count(&self, counts: &mut Counts) {
         let too_many = matches!((&self.end, self.wanted.reply), (Some(Ok(1..)), ScanReply::Keys));
-        let failed =
-            matches!((&self.end, self.wanted.reply), (Some(Err(_)), ScanReply::Page | ScanReply::Keys));
+        let failed = matches!(
+            (&self.end, self.wanted.reply),
+            (Some(Err(_)), ScanReply::Page | ScanReply::Keys | ScanReply::Random(_))
+        );
         counts.add_limit(self.exceeded);
         if too_many {
             counts.limits.push(Limit::KeysListed);

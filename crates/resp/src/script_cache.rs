@@ -33,12 +33,23 @@ pub(crate) enum KeyUse {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cached {
     pub(crate) source: Bytes,
+    pub(crate) traits: Traits,
+}
+
+/// What the node knows of the calls of a script.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Traits {
     pub(crate) key_use: KeyUse,
+    /// Whether it [may call](quorate_commands::may_ask) commands on the node.
+    pub(crate) may_ask: bool,
 }
 
 impl Cached {
     pub(crate) fn new(source: Bytes) -> Cached {
-        Cached { source, key_use: KeyUse::Unknown }
+        Cached {
+            traits: Traits { key_use: KeyUse::Unknown, may_ask: quorate_commands::may_ask(&source) },
+            source,
+        }
     }
 }
 
@@ -80,7 +91,7 @@ impl ScriptCache {
     /// Notes which key a call of the script has used.
     pub(crate) fn remember(&self, sha: Sha1, key_use: KeyUse) {
         if let Some(cached) = self.lock().recent.get_mut(&sha) {
-            cached.key_use = cached.key_use.max(key_use);
+            cached.traits.key_use = cached.traits.key_use.max(key_use);
         }
     }
 
@@ -113,11 +124,12 @@ mod tests {
 
     #[test]
     fn a_full_cache_evicts_the_sources_that_are_not_used() {
-        let (cache, large) = (ScriptCache::default(), Bytes::from(vec![0; CACHE_BYTES_MAX / 5]));
+        let cache = ScriptCache::default();
+        let large = Cached { source: vec![0; CACHE_BYTES_MAX / 5].into(), ..Cached::new(Bytes::new()) };
         cache.insert(b"used");
         cache.insert(b"unused");
         for name in 0..10 {
-            cache.lock().add([name; 20], Cached::new(large.clone()));
+            cache.lock().add([name; 20], large.clone());
             assert_eq!(cache.script(sha1(b"used")), Some(Cached::new("used".into())));
         }
         assert_eq!((cache.script(sha1(b"unused")), cache.take_evictions()), (None, 7));

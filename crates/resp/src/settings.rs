@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_types::{Consistency, KeyspaceId, NodeId};
+use quorate_wire::Notifications;
 
 use crate::Limits;
 use crate::cluster::ClusterMap;
@@ -61,8 +62,10 @@ pub struct ServerInfo {
     pub cache_bytes_max: Option<u64>,
     /// Whether the keyspace is serial.
     pub is_serial: bool,
-    /// Partitions of which the node holds a copy.
-    pub partitions_held: usize,
+    /// The events that the keyspace announces.
+    pub notifications: Notifications,
+    /// For the selected keyspace and for that of each database, the number of partitions of which the node holds a copy.
+    pub partitions_held: BTreeMap<String, usize>,
     /// The sync policy as a value of Redis' `appendfsync`.
     pub appendfsync: &'static str,
     /// The names of the members.
@@ -105,6 +108,19 @@ impl ServerInfo {
     /// The number of the selected database, or the first unused number if its keyspace has none.
     pub(crate) fn database(&self) -> usize {
         self.databases.iter().take_while(|name| **name != self.keyspace).count()
+    }
+
+    /// The keyspace of each database with its number, and the selected one if it is none of them.
+    pub(crate) fn numbered_keyspaces(&self) -> impl Iterator<Item = (usize, &str)> {
+        let names = || self.databases.iter().chain([&self.keyspace]).map(String::as_str);
+        names()
+            .enumerate()
+            .filter(move |(number, name)| !names().take(*number).any(|earlier| earlier == *name))
+    }
+
+    /// The number of partitions of `keyspace` of which the node holds a copy.
+    pub(crate) fn partitions_of(&self, keyspace: &str) -> usize {
+        self.partitions_held.get(keyspace).copied().unwrap_or(0)
     }
 
     /// The name of `node`, or else its number.

@@ -44,6 +44,10 @@ pub(crate) struct Block {
     pub(crate) programs: Vec<(Option<Bytes>, Program)>,
     pub(crate) commands: Vec<Vec<Position>>,
     pub(crate) declarations: Vec<Declaration>,
+    /// The commands on the node or the connection, by their positions.
+    pub(crate) after_commit: BTreeMap<usize, OwnedArgs>,
+    /// Whether it has such commands, or scripts that may call some.
+    pub(crate) needs_follow_up: bool,
 }
 
 /// The kind of all commands of a transaction, which decides whether it is split by default.
@@ -77,11 +81,13 @@ pub(crate) struct Transaction {
 pub(crate) enum NotQueued {
     #[error(
         "this MULTI with more than one key is not offered: it would not be atomic, as each key has its own replicas. Use \
-         one MULTI per key or a plain pipeline (redis-py: pipeline(transaction=False)), set resp.split = \"all\", or use a serial keyspace"
+         one MULTI per key or a plain pipeline (redis-py: pipeline(transaction=False)), set resp.split = \"all\", or use a serial keyspace \
+         (`kvctl keyspace alter NAME --serial`)"
     )]
     SecondKey,
     #[error(
-        "WATCH and its transaction must all be on one key, as each key has its own replicas; a serial keyspace allows any keys"
+        "WATCH and its transaction must all be on one key, as each key has its own replicas; a serial keyspace allows any keys \
+         (`kvctl keyspace alter NAME --serial`)"
     )]
     NotWatchedKey,
     #[error("it follows a WATCH that failed")]
@@ -90,6 +96,10 @@ pub(crate) enum NotQueued {
     ValueTooLarge(usize),
     #[error("{0} is not offered in MULTI. Send it on its own")]
     Unsupported(String),
+    #[error(
+        "{0} is not offered in MULTI outside a serial keyspace (`kvctl keyspace alter NAME --serial`). Send it on its own"
+    )]
+    NeedsSerial(String),
     #[error("{0}")]
     Refused(String),
     #[error(
@@ -129,6 +139,21 @@ impl Transaction {
     /// Adds a command whose reply is already known.
     pub(crate) fn add_reply(&mut self, reply: Reply) -> Result<(), NotQueued> {
         self.add([(None, Step::reply(reply))])
+    }
+
+    /// Adds a command that the connection runs after the commit. A reply keeps its place in the program.
+    pub(crate) fn add_after_commit(&mut self, args: &Args<'_>) -> Result<(), NotQueued> {
+        self.bytes += args.to_instruction().bytes();
+        self.block
+            .after_commit
+            .insert(self.block.commands.len(), (0..args.len()).map(|at| args.at(at)).collect());
+        self.block.needs_follow_up = true;
+        self.add_reply(Reply::Null)
+    }
+
+    /// Notes that one of its scripts may call commands on the node.
+    pub(crate) fn expect_questions(&mut self) {
+        self.block.needs_follow_up = true;
     }
 
     /// Adds a call of a script to the program of its first key.

@@ -15,13 +15,16 @@ pub(crate) struct Refused {
 }
 
 pub(crate) const UNSUPPORTED: &[Refused] = &[
-    Refused { parent: "", names: "fcall fcall_ro function", why: "nodes do not store functions. Use EVAL" },
+    Refused {
+        parent: "",
+        names: "fcall fcall_ro function",
+        why: "nodes do not store functions. Make each one a script, and call it with EVAL or EVALSHA",
+    },
     Refused {
         parent: "",
         names: "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext \
-            arop arring arscan arseek arset geoadd geodist geohash geopos georadius georadius_ro georadiusbymember \
-            georadiusbymember_ro geosearch geosearchstore pfadd pfcount pfdebug pfmerge pfselftest vadd vcard vdim vemb \
-            vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim",
+            arop arring arscan arseek arset vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem \
+            vsetattr vsim",
         why: "the only types are strings, hashes, sets, sorted sets, lists and streams",
     },
     Refused {
@@ -36,24 +39,39 @@ pub(crate) const UNSUPPORTED: &[Refused] = &[
     },
     Refused {
         parent: "",
-        names: "_ft.* bf.* cf.* cms.* ft.* json.* search.* tdigest.* timeseries.* topk.* ts.*",
+        names: "json.*",
+        why: "there is no type for JSON. Store a document as a string and change it in a script with cjson, or store its fields in a hash",
+    },
+    Refused {
+        parent: "",
+        names: "_ft.* ft.* search.*",
+        why: "there are no search indexes. Keep your own in sets or sorted sets, or feed a search engine from a watch",
+    },
+    Refused {
+        parent: "",
+        names: "bf.* cf.* cms.* tdigest.* timeseries.* topk.* ts.*",
         why: "there are no modules, and the only types are strings, hashes, sets, sorted sets, lists and streams",
     },
     Refused {
         parent: "",
-        names: "hexpire hexpireat hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl",
-        why: "hashes have the commands of Redis 7.2, in which fields do not expire. Use EXPIRE on the key, or one key per field",
+        names: "hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl",
+        why: "hashes have the commands of Redis 7.2, in which fields do not expire. Use EXPIRE on the key, one key per field, or in Redisson RMapCache instead of RMapCacheNative",
+    },
+    Refused {
+        parent: "",
+        names: "pfdebug pfselftest",
+        why: "they serve the tests of Redis. GET returns the bytes of a HyperLogLog",
     },
     Refused { parent: "", names: "increx", why: "use INCRBY and EXPIRE in a transaction, or a script" },
     Refused {
         parent: "",
-        names: "move randomkey swapdb",
+        names: "move swapdb",
         why: "keys are distributed over all nodes. Use SCAN to iterate over them, and UNLINK to delete them",
     },
     Refused {
         parent: "",
-        names: "asking bgrewriteaof bgsave debug failover lastsave migrate monitor psync replconf replicaof role save \
-            shutdown slaveof sync trimslots waitaof",
+        names: "asking bgrewriteaof bgsave debug failover lastsave migrate monitor psync replconf replicaof save \
+            shutdown slaveof sync trimslots",
         why: "nodes are administered by kvctl",
     },
     Refused {
@@ -86,7 +104,7 @@ pub(crate) const UNSUPPORTED: &[Refused] = &[
     Refused {
         parent: "client",
         names: "caching getredir tracking trackinginfo",
-        why: "nodes do not track the keys that a client has read. Turn off the client's own cache",
+        why: "nodes do not track the keys that a client has read. Turn off the client's own cache (DisableCache in rueidis, no clientSideCache in node-redis, no cache_config in redis-py), or use a watch",
     },
     Refused {
         parent: "client",

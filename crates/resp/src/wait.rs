@@ -1,8 +1,10 @@
-//! The state of a `WAIT`.
+//! The state of a `WAIT` or `WAITAOF`.
 
 use std::time::Duration;
 
 use quorate_types::Mono;
+
+use crate::encode::Writer;
 
 /// The first pause between two checks; pauses double up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -23,6 +25,8 @@ pub(crate) struct Wait {
     pause: Duration,
     /// The deadline of each request, milliseconds; 0 for the default.
     pub(crate) request_ms: u32,
+    /// Whether it is a `WAITAOF`, whose reply counts the first replica too.
+    pub(crate) is_aof: bool,
 }
 
 impl Wait {
@@ -38,6 +42,7 @@ impl Wait {
             due: Mono::default(),
             pause: PAUSE_MIN,
             request_ms: 0,
+            is_aof: false,
         }
     }
 
@@ -84,8 +89,11 @@ impl Wait {
         self.wanted
     }
 
-    /// The number in the reply.
-    pub(crate) fn reply(&self) -> u64 {
-        u64::from(self.have.saturating_sub(1))
+    pub(crate) fn reply(&self, w: &mut Writer<'_>) {
+        if self.is_aof {
+            w.array(2);
+            w.count(self.have.min(1).into());
+        }
+        w.count(self.have.saturating_sub(1).into());
     }
 }

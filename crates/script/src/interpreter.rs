@@ -23,19 +23,26 @@ thread_local! {
 pub struct Luau {
     limits: Limits,
     writes_all_digits: bool,
+    publish_returns_0: bool,
     on_limit: Box<dyn Fn(Limit) + Send>,
 }
 
 impl Luau {
     /// An interpreter that calls `on_limit` for each script that it stops. Its virtual machine is created for the first script.
     pub fn new(limits: Limits, on_limit: impl Fn(Limit) + Send + 'static) -> Luau {
-        Luau { limits, writes_all_digits: false, on_limit: Box::new(on_limit) }
+        Luau { limits, writes_all_digits: false, publish_returns_0: false, on_limit: Box::new(on_limit) }
     }
 
     /// Lets a number that is used as a string keep all its digits, where Redis writes 14. `tostring` and `cjson` don't change.
     #[must_use]
     pub fn with_all_digits(self) -> Luau {
         Luau { writes_all_digits: true, ..self }
+    }
+
+    /// Lets `PUBLISH` in a script or transaction return 0 instead of 1.
+    #[must_use]
+    pub fn with_publish_returning_0(self) -> Luau {
+        Luau { publish_returns_0: true, ..self }
     }
 
     /// The processor time for all scripts and commands of the program of `host`.
@@ -108,6 +115,10 @@ impl Luau {
 }
 
 impl Interpreter for Luau {
+    fn publish_returns_0(&self) -> bool {
+        self.publish_returns_0
+    }
+
     fn run_timed(&mut self, args: &Args<'_>, host: &mut Host<'_>) -> Result<Reply, Error> {
         if host.time_used > self.time_max(host) {
             return Err(self.error_of(Stop::Excess(Excess::Time), host));

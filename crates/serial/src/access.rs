@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_commands::Stored;
 use quorate_types::{ReadOutcome, Refusal, Timestamp, Version, WriteOutcome};
 use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{PageOutcome, WorkResult};
+use quorate_wire::{Executed, Output, PageOutcome, Reply, WorkResult};
 
 /// An operation on records.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,6 +62,18 @@ pub(crate) fn stored(body: ResponseBody) -> Result<Stored, WorkResult> {
         }
         other => Err(failure(other)),
     }
+}
+
+/// The result of a command that has written nothing.
+pub(crate) fn replied(reply: Reply) -> WorkResult {
+    let output = Output::Finished { replies: vec![reply], publications: Vec::new() };
+    WorkResult::Executed(Box::new(Executed { output, is_written: false, version: None }))
+}
+
+/// If `result` is that of a pop whose key has another type: its result unless it has waited before.
+pub(crate) fn error_of_blocked(result: &WorkResult) -> Option<WorkResult> {
+    let WorkResult::Blocked(blocked) = result else { return None };
+    matches!(blocked.reply, Reply::Error(_)).then(|| replied(blocked.reply.clone()))
 }
 
 /// What the requests get that depended on an access which has failed with `body`.

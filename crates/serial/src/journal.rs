@@ -9,8 +9,9 @@ use quorate_types::{KeyspaceId, NodeId, Timestamp, Version};
 use quorate_wire::{BatchId, WorkResult};
 use serde::{Deserialize, Serialize};
 
-/// Format 2 adds the time and the parts. It is written once all members can read it.
-const FORMATS: [u8; 2] = [1, 2];
+/// Format 2 adds the time and the parts. It is written once all members can read it. Format 3 adds [`Expiries`], and is
+/// written only while expired keys are announced.
+const FORMATS: [u8; 3] = [1, 2, 3];
 const PART_TAG: u8 = b's';
 /// The most that a write takes in the journal besides its key and value.
 const WRITE_OVERHEAD_BYTES: usize = 40;
@@ -18,6 +19,11 @@ const WRITE_OVERHEAD_BYTES: usize = 40;
 /// The key of the journal. It includes the keyspace, so that different keyspaces have different runners.
 pub fn journal_key(keyspace: KeyspaceId) -> Bytes {
     [&RESERVED_KEY_PREFIX[..], b"j", &keyspace.0.to_be_bytes()].concat().into()
+}
+
+/// Whether `key` is that of a journal.
+pub fn is_journal_key(key: &[u8]) -> bool {
+    matches!(key.strip_prefix(&RESERVED_KEY_PREFIX), Some([b'j', ..]))
 }
 
 /// The key of a part of a large run.
@@ -69,12 +75,23 @@ pub struct Parts {
     pub is_decided: bool,
 }
 
+/// How far `due` lists the keys that will expire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Expiries {
+    /// Every commit from this one on has listed the expiries that it has set, and removed those that it has ended.
+    pub(crate) since: Timestamp,
+    /// Whether the older ones are listed too.
+    pub(crate) is_complete: bool,
+}
+
 /// A journal without its batches and writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Header {
     pub(crate) times: Times,
     pub(crate) time_ms: u64,
     pub(crate) parts: Parts,
+    #[serde(skip)]
+    pub(crate) expiries: Option<Expiries>,
 }
 
 impl Header {
@@ -84,8 +101,12 @@ impl Header {
             let (times, rest) = postcard::take_from_bytes(rest).ok()?;
             return Some((Header { times, ..Header::default() }, rest));
         }
-        let (header, rest): (Header, _) =
-            postcard::take_from_bytes(value.strip_prefix(&[FORMATS[1]])?).ok()?;
+        let (header, rest): (Header, _) = if let Some(rest) = value.strip_prefix(&[FORMATS[2]]) {
+            let ((header, expiries), rest) = postcard::take_from_bytes(rest).ok()?;
+            (Header { expiries: Some(expiries), ..header }, rest)
+        } else {
+            postcard::take_from_bytes(value.strip_prefix(&[FORMATS[1]])?).ok()?
+        };
         (header.parts.applied < header.parts.count || header.parts == Parts::default())
             .then_some((header, rest))
     }
@@ -121,7 +142,7 @@ impl Journal {
 
     /// The journal in `value`, or `None` if this release can't read it.
     pub fn decode(value: &[u8]) -> Option<Journal> {
-        let (Header { times, time_ms, parts }, rest) = Header::decode(value)?;
+        let (Header { times, time_ms, parts, .. }, rest) = Header::decode(value)?;
         let (batches, writes): (_, Vec<EncodedWrite<Bytes>>) = postcard::from_bytes(rest).ok()?;
         let writes = writes
             .into_iter()
@@ -141,7 +162,9 @@ pub(crate) fn encode<'a>(
         Vec::with_capacity(writes.clone().map(|(key, state)| write_bytes(key, state)).sum::<usize>() + 1024);
     let writes: Vec<EncodedWrite<&Bytes>> =
         writes.map(|(key, state)| (key, state.value.as_ref(), state.expires_at_ms, state.version)).collect();
-    let value = if header.is_format_2() {
+    let value = if let Some(expiries) = header.expiries {
+        postcard::to_extend(&(FORMATS[2], header, expiries, batches, writes), value)
+    } else if header.is_format_2() {
         postcard::to_extend(&(FORMATS[1], header, batches, writes), value)
     } else {
         postcard::to_extend(&(FORMATS[0], header.times, batches, writes), value)
@@ -183,9 +206,15 @@ mod tests {
         let first = Journal { times, writes, batches, ..Journal::default() };
         let second =
             Journal { time_ms: 6, parts: Parts { count: 3, applied: 2, is_decided: true }, ..first.clone() };
-        for (journal, header) in [(first, &[1, 9, 8, 2][..]), (second, &[2, 9, 8, 2, 6, 3, 2, 1])] {
+        let listed = Some(Expiries { since: Timestamp(4), is_complete: true });
+        for (journal, expiries, header) in [
+            (first, None, &[1, 9, 8, 2][..]),
+            (second.clone(), None, &[2, 9, 8, 2, 6, 3, 2, 1]),
+            (second, listed, &[3, 9, 8, 2, 6, 3, 2, 1, 4, 1]),
+        ] {
             let bytes = [header, &[1, 5, 3, 4, 9, 1, 7, 1, 1, b'k', 1, 1, b'v', 1, 7, 1, 8, 1]].concat();
-            let header = Header { times, time_ms: journal.time_ms, parts: journal.parts };
+            let header = Header { times, time_ms: journal.time_ms, parts: journal.parts, expiries };
+            assert_eq!(Header::decode(&bytes).map(|(header, _)| header), Some(header));
             assert_eq!(encode(header, &journal.batches, journal.writes.iter()), bytes);
             assert_eq!(Journal::decode(&bytes), Some(journal));
             assert!((0..bytes.len()).all(|end| Journal::decode(&bytes[..end]).is_none()));

@@ -21,6 +21,7 @@
 mod announcements;
 mod cache;
 mod ending;
+mod expiry_scan;
 mod host;
 mod inbox;
 mod last_journal;
@@ -43,6 +44,7 @@ use quorate_wire::{Batch, WorkResult};
 
 use self::announcements::Announcements;
 use self::cache::Cache;
+use self::expiry_scan::ExpiryScan;
 use self::host::Tickets;
 pub use self::host::{Caller, Context, RunnerCounters, RunnerEffect};
 use self::inbox::{ADVANCING, Arrived, Inbox};
@@ -84,6 +86,7 @@ pub struct Runner {
     reads: Reads,
     puts: Puts,
     upkeep: Upkeep,
+    expiry_scan: ExpiryScan,
     announcements: Announcements,
     loan: Loan,
     staging: Option<Staging>,
@@ -95,6 +98,13 @@ impl Runner {
     /// A runner that knows nothing yet. Its accesses have other numbers than those of any that was created before `now`.
     pub fn new(now: Mono) -> Runner {
         Runner { tickets: Tickets(now.0), ..Runner::default() }
+    }
+
+    /// The same runner for a keyspace that was ordinary before, if no record from that time has a timestamp above `top`.
+    #[must_use]
+    pub fn converted_at(mut self, top: Option<Timestamp>) -> Runner {
+        self.journal.converted_at = top;
+        self
     }
 
     /// A batch has arrived. [`Runner::poll`] runs it.
@@ -120,6 +130,9 @@ impl Runner {
 
     /// The access `ticket` has ended. [`Runner::poll`] must follow.
     pub fn on_accessed(&mut self, now: Now, ticket: u64, accessed: Accessed, out: &mut Vec<RunnerEffect>) {
+        if self.expiry_scan.has(ticket) {
+            return self.expiry_scan.on_page(ticket, accessed.body);
+        }
         self.phase = match std::mem::take(&mut self.phase) {
             Phase::ReadingJournal(awaited, run) if awaited == ticket => {
                 return self.on_journal(now, accessed.body, run, out);
@@ -185,6 +198,9 @@ impl Runner {
         self.poll_puts(now, out);
         if self.upkeep.is_check_due(now) {
             self.check(cx);
+        }
+        if self.expiry_scan.poll(cx, (&self.journal, &self.view), &mut self.tickets, out) {
+            self.upkeep.free_soon();
         }
         match std::mem::take(&mut self.phase) {
             Phase::Idle | Phase::Resting(_) => self.begin(cx, out),
@@ -417,8 +433,10 @@ impl Runner {
                 self.inbox.take_large()
             }
             _ => {
-                if stamp.is_some() && self.upkeep.is_freeing_due(cx.now) && !self.inbox.begins_with_flush() {
-                    purpose = Purpose::Freeing { next_due_ms: None };
+                let is_deferred = self.inbox.begins_with_flush()
+                    || self.upkeep.owes_requests_a_run() && self.inbox.ready().next().is_some();
+                if stamp.is_some() && self.upkeep.is_freeing_due(cx.now) && !is_deferred {
+                    purpose = Purpose::Freeing { next_due_ms: None, found: self.expiry_scan.found() };
                 }
                 self.inbox.take()
             }
@@ -428,6 +446,8 @@ impl Runner {
             run.rewrite(&self.view, sealed);
         }
         self.reads.on_new_run(run.allowance());
+        let view = exclusive(&mut self.view);
+        (view.hash_seed, view.is_protected) = (cx.hash_seed, cx.is_protected);
         self.execute(cx, run, out);
     }
 
@@ -450,7 +470,8 @@ impl Runner {
     }
 
     fn continue_reads(&mut self, cx: &mut Context, mut run: Box<Run>, out: &mut Vec<RunnerEffect>) {
-        run.unreadable.extend(self.reads.poll_listing(&mut self.tickets, exclusive(&mut self.view), out));
+        let (flushed, view) = (self.journal.header.times.flushed, exclusive(&mut self.view));
+        run.unreadable.extend(self.reads.poll_listing(flushed, &mut self.tickets, view, out));
         if !self.reads.poll(cx, &mut self.tickets, out) {
             self.phase = Phase::ReadingKeys(run);
             return;

@@ -38,6 +38,7 @@ mod render;
 mod section;
 pub(crate) mod security;
 mod seeds;
+mod sentinel;
 mod setting;
 mod suggest;
 mod table;

@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `native` | peers and clients of the native protocol |
 //! | `redis` | Redis clients |
-//! | `thread` | the thread of both |
+//! | `sentinel`, `referrals` | Sentinel clients, and the check that decides which node they get |
+//! | `thread` | the thread of these |
 //! | `http`, `http_node`, `http_security` | HTTP clients and operators; a thread each |
 //! | `admin` | the commands of operators |
 //! | `storage` | operators who ask for snapshots; a thread each |
@@ -19,5 +20,7 @@ pub(crate) mod http_security;
 pub(crate) mod native;
 pub(crate) mod recovering;
 pub(crate) mod redis;
+mod referrals;
+mod sentinel;
 pub(crate) mod storage;
 pub(crate) mod thread;

@@ -76,6 +76,8 @@ const LOADED_AT_ONCE: (u64, u64) = (50_000, 8 << 20);
 struct BoundListeners {
     /// For peers and native clients. Only checked here: it is bound again after recovery.
     native: SocketAddr,
+    /// Likewise, so that its clients ask another node at once during recovery.
+    sentinel: Option<SocketAddr>,
     resp: Vec<Bound>,
     http: Option<Bound>,
     admin: Option<Bound>,
@@ -86,7 +88,8 @@ impl BoundListeners {
         let native = Bound::at(&setup.addr)?.local_addr;
         let at = |addr: &String| (!addr.is_empty()).then(|| Bound::at(addr)).transpose();
         let resp = setup.resp_addrs.iter().map(|addr| Bound::at(addr)).collect::<Result<_, _>>()?;
-        Ok(BoundListeners { native, resp, http: at(&setup.http)?, admin: at(&setup.admin)? })
+        let sentinel = setup.sentinel.as_deref().map(Bound::at).transpose()?.map(|bound| bound.local_addr);
+        Ok(BoundListeners { native, sentinel, resp, http: at(&setup.http)?, admin: at(&setup.admin)? })
     }
 
     fn recovering(&self, name: &str, security: &Arc<Security>) -> Result<ListenerThread, StartError> {
@@ -99,6 +102,7 @@ impl BoundListeners {
         let all = all.chain(self.http.iter().map(|bound| ("http_addr", bound)));
         let all = all.chain(self.admin.iter().map(|bound| ("admin_addr", bound)));
         let all = [("addr", self.native)].into_iter().chain(all.map(|(key, bound)| (key, bound.local_addr)));
+        let all = all.chain(self.sentinel.map(|addr| ("sentinel_addr", addr)));
         let exposed = all.filter(|(_, addr)| !addr.ip().to_canonical().is_loopback());
         exposed.map(|(key, addr)| Exposed { node: node.to_owned(), key, addr: addr.to_string() }).collect()
     }
@@ -168,7 +172,7 @@ impl Replica {
             join::check_not_separate(config, agreement.topology(), &security)?;
         }
         // Checked only now: if this node runs already, "data directory locked" explains more than "address in use".
-        let BoundListeners { native, resp, http, admin } = listeners?;
+        let BoundListeners { native, resp, http, admin, .. } = listeners?;
         starter.warn_if_hidden(native);
         let (state, shards) = starter.state_and_shards(&mut opened, &agreement, security, options);
         drop(recovering);
@@ -351,7 +355,9 @@ impl Starter<'_> {
             (bound, settings)
         });
         let watch_files = reload::watch_files(Arc::clone(state));
-        replica.threads.listener = Some(ListenerThread::start(state, native, redis.collect(), watch_files)?);
+        let sentinel = self.setup.sentinel.as_deref().map(Bound::at).transpose()?;
+        replica.threads.listener =
+            Some(ListenerThread::start(state, native, redis.collect(), sentinel, watch_files)?);
         Ok(())
     }
 

@@ -19,11 +19,13 @@ mod lineages;
 pub(crate) mod log_limiter;
 pub(crate) mod memory_budget;
 pub(crate) mod node_info;
+pub(crate) mod outage;
 pub(crate) mod partial_commands;
 pub(crate) mod peer_health;
 pub(crate) mod peer_protocols;
 pub(crate) mod process;
 pub(crate) mod redis_clients;
+mod referrals;
 pub(crate) mod ring_view;
 pub(crate) mod run_state;
 pub(crate) mod security;
@@ -72,6 +74,7 @@ use heartbeats::{HUNG_AFTER, Heartbeats};
 use node_info::NodeInfo;
 use peer_health::{PeerHealth, PeerTransition};
 use redis_clients::RedisClients;
+use referrals::Referrals;
 use run_state::RunState;
 use security::Security;
 use span_ids::SpanIds;
@@ -112,6 +115,7 @@ pub(crate) struct NodeState {
     pub(crate) descriptors: Descriptors,
     pub(crate) heartbeats: Heartbeats,
     pub(crate) redis_clients: RedisClients,
+    pub(crate) referrals: Referrals,
     pub(crate) unacknowledged: Unacknowledged,
     pub(crate) span_ids: SpanIds,
     pub(crate) large_runs: Mutex<Option<std::sync::mpsc::Sender<QueuedRun>>>,
@@ -165,6 +169,7 @@ impl NodeState {
             descriptors: Descriptors::new(shards),
             heartbeats: Heartbeats::new(shards),
             span_ids: SpanIds::new(&identity),
+            referrals: Referrals::new(&info.config, &identity),
             large_runs: Mutex::default(),
             drained: Mutex::new(vec![None; shards]),
             identity,
@@ -329,6 +334,7 @@ impl NodeState {
     /// Reports the node as not ready; it still serves.
     pub(crate) fn set_ends_soon(&self) {
         self.ends_soon.store(true, Ordering::Relaxed);
+        self.referrals.changed.notify_one();
     }
 
     /// Whether clients should use another node.
@@ -339,6 +345,7 @@ impl NodeState {
     /// Refuses new connections and requests, of clients or also of peers.
     pub(crate) fn drain(&self, drain: Drain) {
         self.refused.send_modify(|refused| *refused = (*refused).max(Some(drain)));
+        self.referrals.changed.notify_one();
         self.events.publish(&NodeEvent::DrainBegun);
         self.send_to_all(|| ShardMessage::Drain(drain));
     }
@@ -359,9 +366,11 @@ impl NodeState {
             }
             PeerTransition::Down(why) => {
                 warn!(peer, %why, "peer down");
+                self.referrals.on_peer_down(change.peer);
                 NodeEvent::PeerDown { peer, why: why.to_string() }
             }
         });
+        self.referrals.changed.notify_one();
     }
 
     /// A sentence for each shard that hangs, and for the disk if it does.

@@ -7,7 +7,9 @@
 use std::fmt;
 
 use quorate_types::mutants as cluster;
-use quorate_types::mutants::{aside, backlog, cache, datacenters, load, programs, redis, serial, watches};
+use quorate_types::mutants::{
+    aside, backlog, cache, conversion, datacenters, load, programs, redis, serial, watches,
+};
 use quorate_wal::mutants as log;
 
 use crate::plan::{FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED, Plan, SeedRange, Shape};
@@ -43,6 +45,8 @@ pub enum Mutant {
     Backlog(backlog::Mutant),
     /// Of purges while a member is set aside.
     Aside(aside::Mutant),
+    /// Of the steps by which a keyspace becomes serial.
+    Conversion(conversion::Mutant),
     /// Of the log.
     Log(log::Mutant),
 }
@@ -79,11 +83,12 @@ impl Mutant {
             .chain(serial::Mutant::ALL.iter().copied().map(Mutant::Serial))
             .chain(backlog::Mutant::ALL.iter().copied().map(Mutant::Backlog))
             .chain(aside::Mutant::ALL.iter().copied().map(Mutant::Aside))
+            .chain(conversion::Mutant::ALL.iter().copied().map(Mutant::Conversion))
             .chain(OF_THE_LOG.iter().copied().map(Mutant::Log))
             .collect()
     }
 
-    /// Whether it needs data centres, watchers, load, Redis clients, a cache, a serial keyspace or an absent member.
+    /// Whether it needs data centres, watchers, load, Redis clients, a cache, a serial keyspace, a conversion or an absent member.
     /// Few random plans have those, so a scenario must find it.
     pub fn needs_scenario(self) -> bool {
         matches!(
@@ -96,6 +101,7 @@ impl Mutant {
                 | Mutant::Serial(_)
                 | Mutant::Backlog(_)
                 | Mutant::Aside(_)
+                | Mutant::Conversion(_)
         )
     }
 
@@ -112,6 +118,7 @@ impl Mutant {
             Mutant::Serial(mutant) => serial::with(Some(mutant), || run(plan)),
             Mutant::Backlog(mutant) => backlog::with(Some(mutant), || run(plan)),
             Mutant::Aside(mutant) => aside::with(Some(mutant), || run(plan)),
+            Mutant::Conversion(mutant) => conversion::with(Some(mutant), || run(plan)),
             Mutant::Log(mutant) => log::with(Some(mutant), || run(plan)),
         }
     }
@@ -130,6 +137,7 @@ impl fmt::Display for Mutant {
             Mutant::Serial(mutant) => write!(f, "{mutant:?}"),
             Mutant::Backlog(mutant) => write!(f, "{mutant:?}"),
             Mutant::Aside(mutant) => write!(f, "{mutant:?}"),
+            Mutant::Conversion(mutant) => write!(f, "{mutant:?}"),
             Mutant::Log(mutant) => write!(f, "wal::{mutant:?}"),
         }
     }
@@ -165,6 +173,7 @@ pub fn search(mutant: Mutant, range: u64, seeds_max: u64) -> Search {
         Mutant::Serial(_) => FIRST_SERIAL_SEED,
         Mutant::Backlog(_) => SeedRange::Backlogs.first_seed(),
         Mutant::Aside(_) => SeedRange::Absences.first_seed(),
+        Mutant::Conversion(_) => SeedRange::Conversions.first_seed(),
         _ => 0,
     };
     let seeds = (offset + (range + 1) * RANGE..).filter(|seed| match mutant {

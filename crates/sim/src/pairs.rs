@@ -72,7 +72,7 @@ const EXCEPTIONS: &[(Feature, &[Feature], &str, &str)] = &[
         "redis",
         "is delivered at most once and is not stored",
     ),
-    (Messages, &[Watches], "watch", "There are no keyspace notifications."),
+    (Messages, &[Watches], "watch", "Redis clients have no watches."),
     (
         Eviction,
         &[Siblings, Sloppy, Watches],

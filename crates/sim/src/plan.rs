@@ -12,6 +12,7 @@ mod bursts;
 mod cache;
 mod changes;
 mod combinations;
+mod conversions;
 mod crash_points;
 mod datacenters;
 mod disks;
@@ -49,6 +50,7 @@ pub use backlogs::Jobs;
 pub use bursts::{Burst, BurstKind};
 pub use cache::CacheClients;
 pub use changes::Change;
+pub use conversions::ConversionClients;
 pub use draw::Shape;
 pub use expect::{Condition, Expect};
 pub use fault::{Fault, LinkConditions, Restart};
@@ -174,6 +176,8 @@ pub enum Action {
     Serial(SerialClients),
     /// A producer begins to add jobs to the serial keyspace, and workers run them.
     Jobs(Jobs),
+    /// Clients begin to use a keyspace that will become serial.
+    Conversion(ConversionClients),
     /// The request with this id is sent a second time.
     Again(u64),
     /// Waits until a condition holds. All later steps are delayed by that time.
@@ -468,7 +472,7 @@ mod tests {
     fn a_plan_is_the_same_after_it_was_written_to_a_file_and_read() {
         let late = [SeedRange::Bursts, SeedRange::Serial, SeedRange::Mixed, SeedRange::Backlogs]
             .into_iter()
-            .chain([SeedRange::Absences, SeedRange::FewPartitions])
+            .chain([SeedRange::Absences, SeedRange::FewPartitions, SeedRange::Conversions])
             .map(SeedRange::first_seed)
             .flat_map(|first| first..first + 5);
         for seed in (0..15).chain((100..200).step_by(5)).chain(late) {

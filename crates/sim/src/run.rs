@@ -15,6 +15,7 @@ mod cache;
 mod checks;
 mod conditions;
 mod context;
+mod conversions;
 mod datacenters;
 mod disks;
 mod expiries;
@@ -55,6 +56,7 @@ use bursts::{BURST_KEYS, Bursts};
 use cache::Caches;
 use conditions::unmet;
 use context::Context;
+use conversions::Conversions;
 use datacenters::{Lags, record_layout};
 use expiries::Expiries;
 use faults::Faults;
@@ -91,6 +93,7 @@ struct Run<'a> {
     redis: Redis,
     caches: Caches,
     serial: Serial,
+    conversions: Conversions,
 }
 
 /// Runs a plan.
@@ -164,6 +167,7 @@ impl<'a> Run<'a> {
             redis: Redis::default(),
             caches: Caches::default(),
             serial: Serial::default(),
+            conversions: Conversions::default(),
         }
     }
 
@@ -192,6 +196,7 @@ impl<'a> Run<'a> {
                 Action::Cache(clients) => self.caches.begin(&self.cx, *clients),
                 Action::Serial(clients) => self.serial.begin(&self.cx, clients),
                 Action::Jobs(jobs) => self.serial.begin_jobs(&self.cx, *jobs),
+                Action::Conversion(clients) => self.conversions.begin(&self.cx, *clients),
                 Action::Again(id) => self.requests.duplicate(&mut self.cx, *id),
                 Action::Until { wanted, within_ms } => later += self.wait_until(wanted, *within_ms),
                 Action::Throughout { wanted, for_ms } => later += self.check_throughout(wanted, *for_ms),
@@ -219,7 +224,7 @@ impl<'a> Run<'a> {
                 .into_iter()
                 .chain(clients)
                 .chain([self.bursts.next_timer(), self.redis.next_timer(), self.caches.next_timer()])
-                .chain([self.serial.next_timer()])
+                .chain([self.serial.next_timer(), self.conversions.next_timer()])
                 .flatten()
                 .min();
             self.cx.cluster.run_until_event(next.map_or(until, |at| at.min(until)));
@@ -238,6 +243,7 @@ impl<'a> Run<'a> {
             self.redis.advance(&mut self.cx);
             self.caches.advance(&mut self.cx);
             self.serial.advance(&mut self.cx);
+            self.conversions.advance(&mut self.cx);
             self.cx.report_events();
         }
     }
@@ -274,6 +280,7 @@ impl<'a> Run<'a> {
                 || self.redis.on_answer(&mut self.cx, &answer)
                 || self.caches.on_answer(&self.cx, &answer)
                 || self.serial.on_answer(&mut self.cx, &answer)
+                || self.conversions.on_answer(&self.cx, &answer)
             {
                 continue;
             }

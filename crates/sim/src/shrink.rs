@@ -5,8 +5,11 @@
 //! Random streams have names, so removing a step does not change the others.
 
 use crate::cluster::{ClusterSpec, KeyspaceSpec, Membership, Storage, Tuning};
-use crate::plan::Change::{Alter, Place, PurgeByMajority};
-use crate::plan::{Action, Burst, CacheClients, ClientRequest, Plan, SessionRequest, WatchAction, WatchSpec};
+use crate::plan::Change::{Alter, Place, PurgeByMajority, Serial};
+use crate::plan::{
+    Action, Burst, CacheClients, ClientRequest, ConversionClients, Plan, SessionRequest, WatchAction,
+    WatchSpec,
+};
 
 /// The outcome of shrinking.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -147,8 +150,9 @@ fn without_space(plan: &Plan, gone: usize) -> Plan {
         | Action::Watch { what: WatchAction::Start(WatchSpec { space, .. }), .. }
         | Action::Burst(Burst { space, .. })
         | Action::Cache(CacheClients { space, .. })
+        | Action::Conversion(ConversionClients { space, .. })
         | Action::Change {
-            what: Alter { space, .. } | Place { space, .. } | PurgeByMajority { space },
+            what: Alter { space, .. } | Place { space, .. } | PurgeByMajority { space } | Serial { space },
             ..
         } => std::mem::replace(space, *space - usize::from(*space > gone)) != gone,
         _ => true,

@@ -11,7 +11,7 @@ use crate::plan::{Fault, SeedRange};
 pub fn names() -> impl Iterator<Item = &'static str> {
     [Fault::NAMES, COUNTERS, OF_DATACENTERS, OF_WATCHERS, OF_BURSTS, OF_REDIS, OF_CACHES, OF_SERIAL]
         .into_iter()
-        .chain([OF_JOBS, OF_LARGE_RUNS, OF_ABSENCES])
+        .chain([OF_JOBS, OF_LARGE_RUNS, OF_ABSENCES, OF_CONVERSIONS])
         .flatten()
         .copied()
         .chain(Point::all().map(Point::name))
@@ -25,9 +25,10 @@ pub fn names_in(range: SeedRange) -> impl Iterator<Item = &'static str> {
         let of_backlogs = OF_JOBS.contains(name) || OF_LARGE_RUNS.contains(name);
         let of_absences = OF_ABSENCES.contains(name);
         match range {
+            _ if OF_CONVERSIONS.contains(name) => range == SeedRange::Conversions,
             SeedRange::General => !of_bursts && !of_serial && !of_backlogs && !of_absences && !is_slow_disk,
             SeedRange::Absences => of_absences,
-            SeedRange::FewPartitions => false,
+            SeedRange::FewPartitions | SeedRange::Conversions => false,
             SeedRange::Backlogs => of_backlogs,
             SeedRange::Bursts => of_bursts || is_slow_disk,
             SeedRange::Serial => of_serial,
@@ -45,6 +46,10 @@ pub const OF_BURSTS: &[&str] = &["burst checked", "recovery from a burst checked
 /// Counters of plans with Redis clients.
 pub const OF_REDIS: &[&str] =
     &["pipelined read checked", "read after a message checked", "read after a far message checked"];
+
+/// Counters of plans in which a keyspace becomes serial.
+pub const OF_CONVERSIONS: &[&str] =
+    &["keyspace converted under load", "conversion cancelled", "read around a conversion checked"];
 
 /// Counters of plans with a cache.
 pub const OF_CACHES: &[&str] = &["eviction_marks", "read of an evicted key checked"];

@@ -188,17 +188,27 @@ impl Bucket {
         self.slices.summary().due <= through
     }
 
-    /// Removes the records that are dead at `through` and returns their slots. It skips the slices in which none is due.
-    pub fn purge(&mut self, through: Timestamp, shared: &mut Shared<'_>, changes: &mut Changes) -> Vec<Slot> {
-        let mut dead = Vec::new();
+    /// Removes the records that are dead at `through`, until it has read about `records_max`. It skips the slices in which none is due.
+    /// Returns their slots, and whether none is left.
+    pub fn purge(
+        &mut self,
+        through: Timestamp,
+        records_max: usize,
+        shared: &mut Shared<'_>,
+        changes: &mut Changes,
+    ) -> (Vec<Slot>, bool) {
+        let (mut dead, mut is_done, before) = (Vec::new(), true, shared.slicing.examined());
         if self.is_due(through) {
             self.slices.change_all(shared, |slice, shared| {
                 if slice.summary.due <= through {
-                    slice.purge(through, shared, changes, &mut dead);
+                    is_done = shared.slicing.examined() - before < records_max as u64;
+                    if is_done {
+                        slice.purge(through, shared, changes, &mut dead);
+                    }
                 }
             });
         }
-        dead
+        (dead, is_done)
     }
 
     /// Takes the note "recent" from the records below the seal, in the slices that have later ones and so must be read for a proof.
@@ -210,18 +220,24 @@ impl Bucket {
         });
     }
 
-    /// Removes all records, the seal and the purge mark. Returns the slots.
-    pub fn clear(&mut self, shared: &mut Shared<'_>) -> Vec<Slot> {
-        let old = std::mem::replace(self, Bucket::empty(self.slices.swept()));
-        let mut unused = Vec::with_capacity(old.len());
-        for slice in old.slices.all() {
-            slice.begin_pass(Notes::ALL, shared);
-            for (key, held) in slice.stored(Notes::ALL, shared.records).map(Held::unpack) {
-                shared.counts.subtract(key, held);
+    /// Removes about `records_max`, and with the last record the seal and the purge mark. Returns the slots, and whether it is empty.
+    pub fn clear(&mut self, records_max: usize, shared: &mut Shared<'_>) -> (Vec<Slot>, bool) {
+        let mut unused = Vec::new();
+        self.slices.change_all(shared, |slice, shared| {
+            if unused.len() < records_max {
+                slice.begin_pass(Notes::ALL, shared);
+                for (key, held) in slice.stored(Notes::ALL, shared.records).map(Held::unpack) {
+                    shared.counts.subtract(key, held);
+                }
+                unused.extend(&slice.table);
+                *slice = Slice { swept: slice.swept, ..Slice::default() };
             }
-            unused.extend(&slice.table);
+        });
+        let is_empty = self.len() == 0;
+        if is_empty {
+            *self = Bucket::empty(self.slices.swept());
         }
-        unused
+        (unused, is_empty)
     }
 
     /// Updates the slot of a record that was moved within the slab.

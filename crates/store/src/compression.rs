@@ -92,7 +92,7 @@ impl Keyspace {
         let (from, after) = self.compressor.unconverted.take()?;
         let bucket = (from..self.buckets.len()).find(|at| self.is_in_use(*at))?;
         let (start, limit) = (after.as_deref().into(), STEP_BYTES / VISIT_BYTES);
-        let (found, done) = self.ordered(bucket, Bounds { start, prefix: &[], limit, bytes_max: STEP_BYTES });
+        let (found, done) = self.ordered(bucket, Bounds::new(start, limit, STEP_BYTES));
         let cost: usize = found.iter().map(|(_, held)| VISIT_BYTES + held.value_bytes()).sum();
         let last = found.last().filter(|_| !done).map(|(hashed, _)| hashed.key.to_vec());
         let old_form = if self.compressor.is_on { Residency::Cached } else { Residency::Compressed };

@@ -1,7 +1,7 @@
 //! The numbers of a keyspace's records, kept up to date by every change.
 
 use quorate_types::RecordRef;
-use quorate_types::limits::{SMALL_VALUE_BYTES_MAX, VALUE_BYTES_DEFAULT};
+use quorate_types::limits::{RESERVED_KEY_PREFIX, SMALL_VALUE_BYTES_MAX, VALUE_BYTES_DEFAULT};
 
 use crate::expiries::{Amount, Expiries};
 use crate::held::Held;
@@ -31,6 +31,8 @@ pub(crate) struct Counts {
     pub saved_bytes: usize,
     /// Records with a value that expire, or have.
     pub expiring: u64,
+    /// Records with a value whose keys are reserved in a serial keyspace, such as the pages of collections.
+    pub reserved: u64,
     /// The times at which the records expire.
     pub expiries: Expiries,
 }
@@ -39,6 +41,7 @@ impl Counts {
     pub fn add(&mut self, key: &[u8], held: Held<'_>) {
         let record = held.record;
         *self.count(record) += 1;
+        self.reserved += u64::from(is_reserved(key, record));
         let value_bytes = held.value_bytes();
         self.totals.bytes += (key.len() + value_bytes) as u64;
         self.above_small += u64::from(value_bytes > SMALL_VALUE_BYTES_MAX);
@@ -56,6 +59,7 @@ impl Counts {
     pub fn subtract(&mut self, key: &[u8], held: Held<'_>) {
         let record = held.record;
         *self.count(record) -= 1;
+        self.reserved -= u64::from(is_reserved(key, record));
         let value_bytes = held.value_bytes();
         self.totals.bytes -= (key.len() + value_bytes) as u64;
         self.above_small -= u64::from(value_bytes > SMALL_VALUE_BYTES_MAX);
@@ -104,6 +108,10 @@ impl Counts {
 fn amount(key: &[u8], held: Held<'_>) -> Amount {
     let cached_bytes = held.record.value.filter(|_| held.is_cached()).map_or(0, <[u8]>::len) as u64;
     Amount { values: 1, bytes: (key.len() + held.value_bytes()) as u64, cached_bytes }
+}
+
+fn is_reserved(key: &[u8], record: RecordRef<'_>) -> bool {
+    key.starts_with(&RESERVED_KEY_PREFIX) && !record.is_deleted()
 }
 
 fn expires(record: RecordRef<'_>) -> bool {

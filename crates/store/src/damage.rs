@@ -1,8 +1,11 @@
 //! What a store does about damaged runs.
 //!
-//! A bucket with damage in any run is *rewritten*: all its records go into the next checkpoint, above a floor. A value that can't
-//! be read is *lost*: its record stays, so the store never shows an older one, until the owner restores the value from another
-//! replica, or the key is written again.
+//! A bucket with damage in any run is *rewritten*: its records go into the next checkpoints, a part at a time. When the last part is
+//! published, the damaged section is *replaced*, and a merge puts an empty floor in its place. A bucket of one part gets its floor
+//! with that part.
+//!
+//! A value that can't be read is *lost*: its record stays, so the store never shows an older one, until the owner restores the value
+//! from another replica, or the key is written again.
 //!
 //! Invariant: after an I/O error, a value's run stays until it can be read or replaced. The exception is a write that needs the
 //! value, and holds up all later writes: it waits only for some seconds.
@@ -13,6 +16,7 @@ use bytes::Bytes;
 use quorate_types::{BucketId, KeyspaceId, PageStart, RecordRef, Token, value_hash};
 
 use crate::bucket::HashedKey;
+use crate::disk::Runs;
 use crate::fetch::{FetchedValues, Purpose, Unreadable};
 use crate::held::{Held, Residency};
 use crate::memory::Store;
@@ -20,8 +24,11 @@ use crate::order::Bounds;
 
 /// Most lost values that are listed; others are found again when they are read.
 const LOST_MAX: usize = 65_536;
-const ALL: Bounds<'_> =
-    Bounds { start: PageStart::First, prefix: &[], limit: usize::MAX, bytes_max: usize::MAX };
+/// A part of a rewrite ends at this size, or with the records of so many slices.
+const PART_BYTES_MAX: usize = 1 << 20;
+const PART_SLICES: usize = 2;
+/// One part follows the other at once while the changes are smaller than this, and than half of their limit.
+const CHANGES_BYTES_MAX: usize = 8 << 20;
 
 /// A record whose value can't be read.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,11 +47,19 @@ impl LostValue {
     }
 }
 
+/// The progress of a rewrite. Each record before its position has changed since it began, or was written again.
+#[derive(Clone, Debug)]
+enum Rewrite {
+    Continues(PageStart),
+    /// This checkpoint has the last part.
+    EndsIn(u64),
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct DamageState {
     lost: BTreeMap<LostValue, Unreadable>,
-    /// Rewritten buckets, each with the checkpoint that has its floor.
-    rewritten: BTreeMap<BucketId, u64>,
+    /// Each with the last checkpoint that was published when it began.
+    rewrites: BTreeMap<BucketId, (u64, Rewrite)>,
     is_fetching: bool,
     /// The bucket whose rewrite was tried last.
     last: Option<BucketId>,
@@ -59,6 +74,15 @@ impl DamageState {
     ) {
         if self.lost.len() < LOST_MAX {
             self.lost.insert(LostValue { keyspace, token, key: Bytes::copy_from_slice(key) }, why);
+        }
+    }
+
+    /// Ends the rewrites that `runs` have in full.
+    pub fn on_published(&mut self, runs: &Runs) {
+        let is_published =
+            |rewrite: &Rewrite| matches!(rewrite, Rewrite::EndsIn(last) if *last <= runs.checkpoint());
+        for (bucket, (began, _)) in self.rewrites.extract_if(.., |_, (_, rewrite)| is_published(rewrite)) {
+            runs.note_replaced(bucket, began);
         }
     }
 
@@ -108,11 +132,14 @@ impl Store {
     /// Sets or removes a key's record without merging.
     pub(crate) fn replace(&mut self, id: KeyspaceId, hashed: HashedKey<'_>, new: Option<Held<'_>>) {
         let new = new.map(|new| Held::new(new.record, new.residency, self.changes.checkpoint));
-        let keyspace = self.keyspace(id);
+        let keyspace = self.keyspaces.or_new(id, self.config);
         keyspace.remove(hashed);
-        keyspace.insert(hashed.token.partition(), new.map(|new| (hashed, new)).into_iter());
         match new {
-            Some(new) => self.changes.put(id, hashed, new),
+            Some(new) => {
+                let bucket = keyspace.bucket_of(hashed.token.partition());
+                let applied = keyspace.apply(bucket, hashed, new, &mut self.changes);
+                assert!(applied.is_ok(), "a key without a record needs no value");
+            }
             None => self.changes.remove(id, hashed),
         }
         if let Some(journal) = &mut self.journal {
@@ -138,36 +165,45 @@ impl Store {
         }
     }
 
-    /// Begins to rewrite one damaged bucket, if there is one, and retries the fetches of writes. Call it a few times a second.
+    /// Continues to rewrite one damaged bucket, if there is one, and retries the fetches of writes. Call it a few times a second.
     pub fn check_damage(&mut self) {
         self.fetches.resume();
         let mut lost = std::mem::take(&mut self.damage.lost);
         // Purged, dropped or truncated since.
         lost.retain(|lost, _| self.unchecked(lost.keyspace, lost.hashed()).is_some_and(Held::is_cold));
         self.damage.lost = lost;
-        let published = self.runs.checkpoint();
-        self.damage.rewritten.retain(|_, checkpoint| *checkpoint > published);
         let mut damaged = self.runs.damaged_buckets();
+        self.damage.rewrites.retain(|bucket, _| damaged.contains(bucket));
         damaged.retain(|bucket| {
             bucket.partition.shard(self.config.shards) == self.config.shard
                 && self.is_loaded(bucket.partition)
-                && !self.damage.rewritten.contains_key(bucket)
+                && !matches!(self.damage.rewrites.get(bucket), Some((_, Rewrite::EndsIn(_))))
         });
         let next = damaged.iter().find(|bucket| Some(**bucket) > self.damage.last).or(damaged.first());
-        let Some(&bucket) = next.filter(|_| !self.damage.is_fetching) else { return };
-        let wanted = self
-            .available_values(bucket.keyspace)
-            .wanted(&self.ordered(bucket.keyspace, bucket.partition, ALL).0);
-        (self.damage.is_fetching, self.damage.last) = (true, Some(bucket));
-        self.fetch_values(bucket.keyspace, bucket.partition, wanted, Purpose::Rewrite);
+        if let Some(&bucket) = next.filter(|_| !self.damage.is_fetching && !self.needs_checkpoint()) {
+            let begun = (self.runs.checkpoint(), Rewrite::Continues(PageStart::First));
+            self.damage.rewrites.entry(bucket).or_insert(begun);
+            self.fetch_part(bucket);
+        }
     }
 
-    /// The cold values of a damaged bucket are in memory. If one is missing, a later attempt fetches them again.
-    pub(crate) fn finish_rewrite(&mut self, bucket: BucketId) {
+    /// The bounds of the next part of a rewrite, if it has one.
+    fn next_part(&self, bucket: BucketId) -> Option<Bounds<'_>> {
+        let (_, Rewrite::Continues(start)) = self.damage.rewrites.get(&bucket)? else { return None };
+        Some(Bounds::new(start.as_deref(), PART_SLICES * self.keyspaces.slicing.records(), PART_BYTES_MAX))
+    }
+
+    fn fetch_part(&mut self, bucket @ BucketId { keyspace, partition }: BucketId) {
+        let Some(bounds) = self.next_part(bucket) else { return };
+        let wanted = self.available_values(keyspace).wanted(&self.ordered(keyspace, partition, bounds).0);
+        (self.damage.is_fetching, self.damage.last) = (true, Some(bucket));
+        self.fetch_values(keyspace, partition, wanted, Purpose::Rewrite);
+    }
+
+    /// The cold values of the next part are in memory. If one is missing, a later attempt fetches them again.
+    pub(crate) fn rewrite_part(&mut self, bucket @ BucketId { keyspace, partition }: BucketId) {
         self.damage.is_fetching = false;
-        let BucketId { keyspace, partition } = bucket;
-        let slot = self.slot(partition);
-        self.keyspace(keyspace).sweep_bucket(slot);
+        let Some(bounds) = self.next_part(bucket) else { return };
         let mut available = self.available_values(keyspace);
         let copy = |(hashed, held): (HashedKey<'_>, Held<'_>)| {
             let fetched = if held.is_cold() { Some(available.value(hashed, held)?) } else { None };
@@ -178,16 +214,29 @@ impl Store {
             };
             let record = self.record_of(keyspace, held).unwrap_or_else(|| held.record.to_record());
             let residency = if held.is_cached() { Residency::Cached } else { held.residency };
-            Some((hashed.token, hashed.key.to_vec(), record, residency))
+            Some((hashed.token, Bytes::copy_from_slice(hashed.key), record, residency))
         };
-        let records = self.ordered(keyspace, partition, ALL).0.into_iter().map(copy);
-        let Some(records) = records.collect::<Option<Vec<_>>>() else { return };
-        self.changes.raise_floor(bucket);
+        let (found, is_last) = self.ordered(keyspace, partition, bounds);
+        let Some(records) = found.into_iter().map(copy).collect::<Option<Vec<_>>>() else { return };
+        if is_last && bounds.start == PageStart::First {
+            self.changes.raise_floor(bucket);
+        }
         self.write_marks(bucket);
         for (token, key, record, residency) in &records {
             let hashed = HashedKey { token: *token, key };
             self.replace(keyspace, hashed, Some(Held::new(record.view(), *residency, 0)));
         }
-        self.damage.rewritten.insert(bucket, self.changes.checkpoint);
+        let next = match records.last().filter(|_| !is_last) {
+            Some((_, key, ..)) => Rewrite::Continues(PageStart::After(key.clone())),
+            None => Rewrite::EndsIn(self.changes.checkpoint),
+        };
+        self.damage.rewrites.entry(bucket).and_modify(|(_, rewrite)| *rewrite = next);
+        // Writes of clients would wait if the changes reached their limit.
+        let bytes = self.changes.bytes();
+        if bytes < CHANGES_BYTES_MAX.min(self.limits().changes_bytes_max / 2)
+            && !self.exceeds_disk_room(2 * bytes)
+        {
+            self.fetch_part(bucket);
+        }
     }
 }

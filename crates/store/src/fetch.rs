@@ -305,22 +305,18 @@ impl Store {
         limit: usize,
         bytes_max: usize,
     ) -> Access<Result<Page, LostValue>> {
-        self.get_page_of_scan(bucket, start, &[], limit, bytes_max)
+        self.get_page_of_scan(bucket, Bounds::new(start, limit, bytes_max))
     }
 
-    /// [`Store::get_page`] of the keys that begin with `prefix`. The values of other keys are not read. If thousands of them
+    /// [`Store::get_page`] of the keys that begin with a prefix. The values of other keys are not read. If thousands of them
     /// come first, the page has only a tombstone with the next of these keys, after which the scan continues.
     #[doc(hidden)]
     pub fn get_page_of_scan(
         &mut self,
         BucketId { keyspace, partition }: BucketId,
-        start: PageStart<&[u8]>,
-        prefix: &[u8],
-        limit: usize,
-        bytes_max: usize,
+        bounds: Bounds<'_>,
     ) -> Access<Result<Page, LostValue>> {
-        let (found, done) =
-            self.ordered(keyspace, partition, Bounds { start, prefix, limit: limit.max(1), bytes_max });
+        let (found, done) = self.ordered(keyspace, partition, bounds);
         let (mut entries, mut available) = (Vec::with_capacity(found.len()), self.available_values(keyspace));
         let mut keys = joined(found.iter().map(|(hashed, _)| hashed.key));
         for &(hashed, held) in &found {
@@ -381,7 +377,7 @@ impl Store {
                 self.note_lost(&values);
                 self.fetches.available = Some(values);
                 if purpose == Purpose::Rewrite {
-                    self.finish_rewrite(bucket);
+                    self.rewrite_part(bucket);
                 }
                 self.continue_replay(bucket.partition, Some(fetched.ticket));
             }
@@ -415,6 +411,7 @@ impl Store {
     /// The runs have changed, by a checkpoint or a merge.
     pub fn set_runs(&mut self, runs: Runs) {
         self.unpublished.release(runs.checkpoint());
+        self.damage.on_published(&runs);
         self.runs = runs;
         self.cache.wake();
     }

@@ -91,9 +91,7 @@ impl Keyspace {
                 return self.apply(bucket, hashed, Held { record: newer.view(), ..incoming }, changes);
             }
             incoming.record = left;
-            if !self.is_counted(bucket, hashed.token) {
-                self.sweep_slice(bucket, hashed.token, mark);
-            }
+            self.count_slice(bucket, hashed.token);
         }
         *self.buckets.filter_mut(bucket) |= filter_bit(hashed.token);
         let (bucket, mut shared) = self.split(bucket);
@@ -111,7 +109,7 @@ impl Keyspace {
         records: impl Iterator<Item = (HashedKey<'a>, Held<'a>)>,
     ) {
         let (at, mark) = (self.bucket_of(partition), self.mark);
-        self.sweep_bucket(at);
+        self.sweep_slices(at, usize::MAX);
         let (mut filter, mut latest) = (0, self.buckets.latest(at));
         let (bucket, mut shared) = self.split(at);
         bucket.reserve(records.size_hint().1.filter(|_| mark.is_none()).unwrap_or(0), &shared);
@@ -142,7 +140,7 @@ impl Keyspace {
     /// Removes a key's record.
     pub fn remove(&mut self, hashed: HashedKey<'_>) {
         let at = self.bucket_of(hashed.token.partition());
-        self.sweep_bucket(at);
+        self.count_slice(at, hashed.token);
         let (bucket, mut shared) = self.split(at);
         if let Some(slot) = bucket.remove(hashed, &mut shared) {
             self.free(slot);
@@ -198,30 +196,41 @@ impl Keyspace {
         held.or_else(|| Some(Held::new(RecordRef::tombstone(self.mark?.version()), Residency::Pinned, 0)))
     }
 
-    /// Drops the `bucket`-th bucket's records that are dead at `through`; returns their number.
-    pub fn purge(&mut self, bucket: usize, through: Timestamp, changes: &mut Changes) -> usize {
-        self.sweep_bucket(bucket);
+    /// Drops the `bucket`-th bucket's records that are dead at `through`, until it has read about `records_max`. Returns their number,
+    /// and whether none is left.
+    pub fn purge(
+        &mut self,
+        bucket: usize,
+        through: Timestamp,
+        records_max: usize,
+        changes: &mut Changes,
+    ) -> (usize, bool) {
+        if self.sweep_slices(bucket, records_max) >= records_max {
+            return (0, false);
+        }
         let (purged, mut shared) = self.split(bucket);
-        let unused = purged.purge(through, &mut shared, changes);
+        let (unused, is_done) = purged.purge(through, records_max, &mut shared, changes);
         if purged.len() == 0 {
             *self.buckets.filter_mut(bucket) = 0;
         }
-        mutant!(watches::PurgeKeepsFloor => return self.free_all(unused));
+        mutant!(watches::PurgeKeepsFloor => return (self.free_all(unused), is_done));
         if let Some(last) = unused.iter().map(|slot| held::checkpoint_of(self.records.get(*slot))).max() {
             self.horizons.raise(bucket, last);
         }
-        self.free_all(unused)
+        (self.free_all(unused), is_done)
     }
 
-    /// Empties the `bucket`-th bucket; returns the number of its records.
-    pub fn clear(&mut self, bucket: usize) -> usize {
+    /// Drops about `records_max` of the `bucket`-th bucket. Returns their number, and whether the bucket is empty.
+    pub fn clear(&mut self, bucket: usize, records_max: usize) -> (usize, bool) {
         if !self.buckets.is_allocated(bucket) {
-            return 0;
+            return (0, true);
         }
-        self.sweep_bucket(bucket);
+        if self.sweep_slices(bucket, records_max) >= records_max {
+            return (0, false);
+        }
         let (bucket, mut shared) = self.split(bucket);
-        let unused = bucket.clear(&mut shared);
-        self.free_all(unused)
+        let (unused, is_done) = bucket.clear(records_max, &mut shared);
+        (self.free_all(unused), is_done)
     }
 
     /// Hides everything up to `mark`, at once; unchanged if it is hidden already.
@@ -265,9 +274,12 @@ impl Keyspace {
         self.mark.is_some() && self.swept < self.buckets.len()
     }
 
-    /// Frees the hidden records of one bucket.
-    pub fn sweep_bucket(&mut self, bucket: usize) {
-        self.sweep_slices(bucket, usize::MAX);
+    /// Sweeps the slice of `token` if the counts lack its records.
+    #[inline]
+    fn count_slice(&mut self, bucket: usize, token: Token) {
+        if let Some(mark) = self.mark.filter(|_| !self.is_counted(bucket, token)) {
+            self.sweep_slice(bucket, token, mark);
+        }
     }
 
     /// Sweeps the next slices of a bucket, until it has visited `records_max`; returns the number visited.

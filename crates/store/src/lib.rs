@@ -141,4 +141,6 @@ pub mod internal {
     pub use crate::disk::erasure::{ErasureStep, RunErasure};
     pub use crate::disk::protocols::{KnownPeer, publish_protocols, read_protocols};
     pub use crate::eviction::{CacheUsage, SampledRecord};
+    pub use crate::keys::ListedValues;
+    pub use crate::order::Bounds;
 }

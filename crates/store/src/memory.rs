@@ -237,15 +237,29 @@ impl Store {
     }
 
     /// Frees all records and votes of a bucket and forgets its seal; returns the number of records. O(records).
-    pub fn drop_bucket(&mut self, BucketId { keyspace, partition }: BucketId) -> usize {
+    pub fn drop_bucket(&mut self, bucket: BucketId) -> usize {
+        self.drop_part(bucket, usize::MAX).0
+    }
+
+    /// The same for about `records_max`. Also returns whether that was all; if not, repeat it before any write to the bucket.
+    #[doc(hidden)]
+    pub fn drop_part(
+        &mut self,
+        BucketId { keyspace, partition }: BucketId,
+        records_max: usize,
+    ) -> (usize, bool) {
         let slot = self.slot(partition);
         let mut clear = |id| {
-            let keyspace = self.keyspaces.get_mut(&id)?;
-            self.changes.raise_floor(BucketId { keyspace: id, partition });
-            Some(keyspace.clear(slot))
+            let Some(keyspace) = self.keyspaces.get_mut(&id) else { return (0, true) };
+            let (dropped, is_done) = keyspace.clear(slot, records_max);
+            // Until then the runs keep all records, and the log has the drop.
+            if is_done {
+                self.changes.raise_floor(BucketId { keyspace: id, partition });
+            }
+            (dropped, is_done)
         };
-        clear(keyspace.for_votes());
-        clear(keyspace).unwrap_or(0)
+        let (_, are_votes_gone) = clear(keyspace.for_votes());
+        if are_votes_gone { clear(keyspace) } else { (0, false) }
     }
 
     /// Frees what is left of a dropped keyspace, of its votes and of its copies for stand-ins, if all their buckets are dropped.
@@ -379,7 +393,7 @@ impl Store {
     }
 
     /// At most `limit` records from `start` on, in (token, key) order, until keys and values pass
-    /// `bytes_max`; one at least unless the partition is done. The first page is O(records in the partition).
+    /// `bytes_max`; one at least unless the partition is done.
     ///
     /// With a value on disk it is [`Access::Pending`], and that is not fetched: [`Store::get_page`] does that.
     pub fn page(
@@ -390,8 +404,7 @@ impl Store {
         limit: usize,
         bytes_max: usize,
     ) -> Access<Page> {
-        let (found, done) =
-            self.ordered(keyspace, partition, Bounds { start, prefix: &[], limit: limit.max(1), bytes_max });
+        let (found, done) = self.ordered(keyspace, partition, Bounds::new(start, limit, bytes_max));
         let entry = |(hashed, held): (HashedKey<'_>, Held<'_>)| {
             Some((Bytes::copy_from_slice(hashed.key), self.record_of(keyspace, held)?))
         };
@@ -409,7 +422,7 @@ impl Store {
         self.bucket(keyspace, partition).map_or(0, |(bucket, _)| bucket.len())
     }
 
-    /// The digest of one bucket, kept up to date by every apply. O(1), except for votes and while a truncation is being swept.
+    /// The digest of one bucket, kept up to date by every apply. O(1), except for votes, and until the bucket is swept after a truncation or an eviction.
     pub fn digest(&self, keyspace: KeyspaceId, partition: PartitionId) -> BucketDigest {
         if self.keyspaces.get(&keyspace).is_some_and(|keyspace| !keyspace.keeps_digests) {
             return self.recomputed_digest(keyspace, partition);
@@ -434,6 +447,12 @@ impl Store {
     /// The number of values with an expiry, past or future, by keyspace as in [`Store::stats`]. O(keyspaces).
     pub fn expiring(&self) -> impl Iterator<Item = (KeyspaceId, u64)> {
         self.keyspaces.iter().map(|(&id, keyspace)| (id, keyspace.counts.expiring))
+    }
+
+    /// The number of values whose keys are reserved in a serial keyspace, by keyspace as in [`Store::stats`]. O(keyspaces).
+    #[doc(hidden)]
+    pub fn reserved(&self) -> impl Iterator<Item = (KeyspaceId, u64)> {
+        self.keyspaces.iter().map(|(&id, keyspace)| (id, keyspace.counts.reserved))
     }
 
     /// The records of a bucket with their keys, in no order; none while its partition is loaded.

@@ -8,6 +8,7 @@ use quorate_types::{PageStart, PartitionId, RecordRef, Token};
 use crate::bucket::{HashedKey, Slice};
 use crate::due::Notes;
 use crate::held::{self, Held, Residency};
+use crate::keys::ListedValues;
 use crate::keyspace::Keyspace;
 use crate::packed;
 
@@ -17,12 +18,22 @@ const RECORD_FRAMING_BYTES: usize = 8;
 const SKIPPED_SLICES_MAX: usize = 40;
 
 /// The bounds of an ordered walk over a bucket.
-#[derive(Clone, Copy)]
-pub(crate) struct Bounds<'a> {
-    pub start: PageStart<&'a [u8]>,
+#[derive(Clone, Copy, Debug)]
+pub struct Bounds<'a> {
+    pub(crate) start: PageStart<&'a [u8]>,
+    limit: usize,
+    bytes_max: usize,
+    /// Keys that don't begin with it are skipped.
     pub prefix: &'a [u8],
-    pub limit: usize,
-    pub bytes_max: usize,
+    /// The values that are returned, and that count for the size.
+    pub values: ListedValues,
+}
+
+impl<'a> Bounds<'a> {
+    /// At most `limit` whole records from `start` on, and at most `bytes_max`. A walk returns at least one.
+    pub fn new(start: PageStart<&'a [u8]>, limit: usize, bytes_max: usize) -> Bounds<'a> {
+        Bounds { start, limit: limit.max(1), bytes_max, prefix: &[], values: ListedValues::All }
+    }
 }
 
 impl HashedKey<'_> {
@@ -65,6 +76,7 @@ impl Keyspace {
             }
             skipped += slice.summary.len as usize;
             for (hashed, held) in self.sorted(slice, after, bounds.prefix) {
+                let held = bounds.values.of(hashed.key, held);
                 bytes += packed::len(hashed.key, RecordRef { value: None, ..held.record });
                 bytes += held.value_bytes() + RECORD_FRAMING_BYTES;
                 // One at least, so that a walk always goes on.

@@ -21,18 +21,23 @@ impl Store {
     ///
     /// Passes over the slots of the slices that are due, at about 1 ns each, and reads the records that may be dead.
     pub fn purge(&mut self, keyspace: KeyspaceId, partition: PartitionId, through: Timestamp) -> usize {
+        self.purge_part(PartitionMark { keyspace, partition, through }, usize::MAX).0
+    }
+
+    /// The same, but it ends when it has read about `records_max`. Also returns whether that was all; if not, repeat it.
+    #[doc(hidden)]
+    pub fn purge_part(&mut self, mark: PartitionMark, records_max: usize) -> (usize, bool) {
+        let PartitionMark { keyspace, partition, through } = mark;
         let (bucket, is_repeated) =
             (BucketId { keyspace, partition }, through <= self.purged(keyspace, partition));
         self.raise_marks(bucket, through, through);
         let slot = self.slot(partition);
-        let dropped = self
-            .keyspaces
-            .get_mut(&keyspace)
-            .map_or(0, |keyspace| keyspace.purge(slot, through, &mut self.changes));
+        let records = self.keyspaces.or_new(keyspace, self.config);
+        let (dropped, is_done) = records.purge(slot, through, records_max, &mut self.changes);
         if is_repeated && dropped > 0 {
             self.write_marks(bucket);
         }
-        dropped
+        (dropped, is_done)
     }
 
     /// Seals a partition up to `through`: see [`Store::is_sealed`]. An earlier seal changes nothing.

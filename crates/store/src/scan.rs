@@ -4,8 +4,9 @@ use bytes::Bytes;
 use quorate_types::{BucketId, PageStart, Record};
 
 use crate::damage::LostValue;
-use crate::held::Held;
+use crate::keys::ListedValues;
 use crate::memory::{Access, Page, Store};
+use crate::order::Bounds;
 
 /// What one request of a scan may still return and examine.
 #[derive(Debug)]
@@ -34,11 +35,15 @@ impl Store {
         limit: usize,
         bytes_max: usize,
     ) -> Access<Result<Page, LostValue>> {
-        let mut page = self.get_page_of_scan(bucket, start, prefix, limit, bytes_max);
+        let mut bounds = Bounds::new(start, limit, bytes_max);
+        bounds.prefix = prefix;
+        let mut page = self.get_page_of_scan(bucket, bounds);
         while let Access::Ready(Ok(Page { entries, .. })) = &page
             && let Some((skipped, _)) = entries.first().filter(|(key, _)| !key.starts_with(prefix))
         {
-            page = self.get_page_of_scan(bucket, PageStart::After(skipped), prefix, limit, bytes_max);
+            let mut rest = bounds;
+            rest.start = PageStart::After(skipped);
+            page = self.get_page_of_scan(bucket, rest);
         }
         page
     }
@@ -52,18 +57,17 @@ impl Store {
         prefix: &[u8],
         budget: &mut ScanBudget,
     ) -> Option<Vec<(Bytes, Record)>> {
-        self.scan_bucket_with(id, prefix, budget, |held, bytes_max| {
-            (held.value_bytes() <= bytes_max).then(|| self.record_of(id.keyspace, held))?
-        })
+        self.scan_bucket_with(id, prefix, budget, ListedValues::All)
     }
 
-    /// The same with the records that `read` returns. It is also given the most bytes that the value may have.
-    pub(crate) fn scan_bucket_with(
+    /// The same with only some of the values.
+    #[doc(hidden)]
+    pub fn scan_bucket_with(
         &self,
         id: BucketId,
         prefix: &[u8],
         budget: &mut ScanBudget,
-        read: impl Fn(Held<'_>, usize) -> Option<Record>,
+        values: ListedValues,
     ) -> Option<Vec<(Bytes, Record)>> {
         let mut entries = Vec::new();
         let Some((bucket, records)) = self.bucket(id.keyspace, id.partition) else { return Some(entries) };
@@ -72,10 +76,9 @@ impl Store {
         let visible = bucket.visible(records, self.truncation(id.keyspace));
         for (key, held) in visible.filter(|(key, _)| key.starts_with(prefix)) {
             budget.records = budget.records.checked_sub(1)?;
-            let record = read(held, budget.bytes)?;
-            budget.bytes =
-                budget.bytes.checked_sub(key.len() + record.value.as_ref().map_or(0, Bytes::len))?;
-            entries.push((Bytes::copy_from_slice(key), record));
+            let held = values.of(key, held);
+            budget.bytes = budget.bytes.checked_sub(key.len() + held.value_bytes())?;
+            entries.push((Bytes::copy_from_slice(key), self.record_of(id.keyspace, held)?));
         }
         Some(entries)
     }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use quorate_store::internal::Bounds;
+use quorate_store::log::PartitionMark;
 use quorate_store::{BucketDigest, Store, StoreConfig, record_digest};
 use quorate_types::{
     Actor, AsOf, BucketId, Dot, DotRange, Expiry, KeyspaceId, NodeId, PageStart, PartitionId, RangeCount,
@@ -358,6 +360,35 @@ fn no_insert_page_watch_or_sweep_reads_more_than_a_few_slices() {
     assert_eq!(store.records_in(BUCKET), 1);
 }
 
+/// Repeats a purge or a drop in parts of 1,000 records, and returns the number of removed records.
+fn in_parts(store: &mut Store, part: impl Fn(&mut Store, usize) -> (usize, bool)) -> usize {
+    let (mut removed, mut is_done) = (0, false);
+    while !is_done {
+        let step = |store: &mut Store| {
+            let (records, is_last) = part(store, 1_000);
+            (removed, is_done) = (removed + records, is_last);
+        };
+        assert!(examined(store, step) < 4_000);
+        assert_eq!(store.check_slices(BUCKET), Ok(()));
+    }
+    removed
+}
+
+#[test]
+fn a_large_purge_or_drop_takes_short_steps_even_before_a_sweep() {
+    let mark = PartitionMark { keyspace: KEYSPACE, partition: PARTITION, through: second(5) };
+    let mut stores = [(); 2].map(|()| filled(8_000, Some(2_000)));
+    for store in &mut stores {
+        write(store, 0, &Record::put(version(9), "v", None));
+        let _ = store.truncate(KEYSPACE, TruncationMark(Timestamp(1)));
+    }
+    assert_eq!(in_parts(&mut stores[0], |store, records| store.purge_part(mark, records)), 7_999);
+    stores[1].seal(KEYSPACE, PARTITION, second(5));
+    assert_eq!(in_parts(&mut stores[1], |store, records| store.drop_part(BUCKET, records)), 8_000);
+    let left = stores.map(|store| (store.totals(KEYSPACE).keys, store.sealed(KEYSPACE, PARTITION)));
+    assert_eq!(left, [(1, second(5)), (0, Timestamp(0))]);
+}
+
 #[test]
 fn a_page_with_a_rare_prefix_ends_early_and_the_scan_still_finds_its_key() {
     let mut store = filled(3_000, None);
@@ -365,7 +396,9 @@ fn a_page_with_a_rare_prefix_ends_early_and_the_scan_still_finds_its_key() {
     store.set_slice_records(15);
     let (mut after, mut found, mut pages) = (None::<Bytes>, Vec::new(), 0);
     loop {
-        let page = store.get_page_of_scan(BUCKET, after.as_deref().into(), &last, 10, usize::MAX).ready();
+        let mut bounds = Bounds::new(after.as_deref().into(), 10, usize::MAX);
+        bounds.prefix = &last;
+        let page = store.get_page_of_scan(BUCKET, bounds).ready();
         let page = page.unwrap().unwrap();
         (after, pages) = (page.entries.last().map(|(key, _)| key.clone()), pages + 1);
         found.extend(

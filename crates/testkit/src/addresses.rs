@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
 use quorate_transport::internal::ReservedPorts;
 
-/// For peers, Redis clients and HTTP clients.
-const PORTS: [u16; 3] = [7381, 7379, 7380];
+/// For peers, Redis clients, HTTP clients and Sentinel clients.
+const PORTS: [u16; 4] = [7381, 7379, 7380, 26379];
 /// Bound at the first address of a subnet to reserve all of it.
 const RESERVATION_PORT: u16 = 7377;
 /// Networks of 256 addresses that are tried before single ports.
@@ -15,8 +15,9 @@ const SUBNETS_TRIED: u32 = 1024;
 /// Free addresses: a subnet of 127.0.0.0/8, or else ports of 127.0.0.1. They are reserved against other clusters until this is dropped.
 #[derive(Debug)]
 pub struct Addresses {
-    /// Three for each node, in the order of [`PORTS`].
+    /// Four for each node, in the order of [`PORTS`].
     addrs: Vec<SocketAddr>,
+    has_sentinels: bool,
     _subnet: Option<TcpListener>,
     _ports: ReservedPorts,
 }
@@ -27,6 +28,12 @@ impl Addresses {
         let first = std::process::id().wrapping_mul(31);
         let subnet = (0..SUBNETS_TRIED).find_map(|step| in_subnet(first.wrapping_add(step * 7), nodes).ok());
         subnet.map_or_else(|| any_ports(nodes), Ok)
+    }
+
+    /// The same, whose tables also have a `sentinel_addr`.
+    #[must_use]
+    pub fn with_sentinels(self) -> Addresses {
+        Addresses { has_sentinels: true, ..self }
     }
 
     /// The `[[node]]` tables of nodes n1, n2 and so on. Each data directory has the name of its node.
@@ -44,10 +51,15 @@ impl Addresses {
     }
 
     fn tables<'a>(&self, nodes: impl Iterator<Item = (String, Option<&'a str>)>) -> String {
-        let table = |((id, datacenter), [addr, resp, http]): ((String, Option<&str>), &[SocketAddr; 3])| {
+        let table = |((id, datacenter), [addr, resp, http, sentinel]): (
+            (String, Option<&str>),
+            &[SocketAddr; 4],
+        )| {
+            let sentinel =
+                if self.has_sentinels { format!("sentinel_addr = \"{sentinel}\"\n") } else { String::new() };
             let datacenter = datacenter.map_or_else(String::new, |name| format!("datacenter = {name:?}\n"));
             format!(
-                "\n[[node]]\nid = {id:?}\naddr = \"{addr}\"\nresp_addr = \"{resp}\"\nhttp_addr = \"{http}\"\ndata_dir = {id:?}\n{datacenter}"
+                "\n[[node]]\nid = {id:?}\naddr = \"{addr}\"\nresp_addr = \"{resp}\"\nhttp_addr = \"{http}\"\n{sentinel}data_dir = {id:?}\n{datacenter}"
             )
         };
         nodes.zip(self.addrs.as_chunks().0).map(table).collect()
@@ -59,12 +71,17 @@ fn in_subnet(number: u32, nodes: u8) -> io::Result<Addresses> {
     let reservation = TcpListener::bind((host(1), RESERVATION_PORT))?;
     let wanted = (1..=nodes).flat_map(|k| PORTS.map(|port| (host(k), port)));
     let addrs = wanted.map(|addr| TcpListener::bind(addr)?.local_addr()).collect::<io::Result<_>>()?;
-    Ok(Addresses { addrs, _subnet: Some(reservation), _ports: ReservedPorts::default() })
+    Ok(Addresses {
+        addrs,
+        has_sentinels: false,
+        _subnet: Some(reservation),
+        _ports: ReservedPorts::default(),
+    })
 }
 
 fn any_ports(nodes: u8) -> io::Result<Addresses> {
     let ports = ReservedPorts::new(usize::from(nodes) * PORTS.len())?;
-    Ok(Addresses { addrs: ports.addrs().to_vec(), _subnet: None, _ports: ports })
+    Ok(Addresses { addrs: ports.addrs().to_vec(), has_sentinels: false, _subnet: None, _ports: ports })
 }
 
 #[cfg(test)]
@@ -77,6 +94,6 @@ mod tests {
     fn clusters_share_no_address_even_before_their_nodes_listen() {
         let clusters = [Addresses::reserve(4), Addresses::reserve(4), any_ports(4)].map(Result::unwrap);
         let distinct: BTreeSet<_> = clusters.iter().flat_map(|cluster| &cluster.addrs).collect();
-        assert_eq!(distinct.len(), 3 * 4 * 3);
+        assert_eq!(distinct.len(), 3 * 4 * 4);
     }
 }

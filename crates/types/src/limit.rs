@@ -119,6 +119,8 @@ limits! {
     DiskStall = fixed "disk_stall", Shard "limit_disk_stall";
     /// Requests refused after a start, because their partition was not loaded by their deadline.
     Loading = fixed "loading", Shard "limit_loading";
+    /// Requests refused because their keyspace was becoming serial, and they could not wait for the end of that.
+    Conversion = fixed "conversion", Shard "limit_conversion";
     /// Peers' writes refused because `peer_requests_max` was reached.
     PeerRequests = setting "peer_requests_max", Shard "limit_peer_requests";
     /// Peers' writes refused because `peer_bytes_max` was reached.
@@ -224,6 +226,10 @@ limits! {
     RespSubscriberBytes = setting "resp.subscriber_bytes_max", Server "resp_subscriber_bytes_max_hit";
     /// Connections of Redis clients refused because `resp.connections_max` were open.
     RespConnections = setting "resp.connections_max", Server "resp_connections_max_hit";
+    /// Connections of Sentinel clients refused because `resp.sentinel_connections_max` were open.
+    SentinelConnections = setting "resp.sentinel_connections_max", Server "resp_sentinel_connections_max_hit";
+    /// Sentinel clients closed because a command or their subscriptions were too large: `sentinel_input_max`.
+    SentinelInput = fixed "sentinel_input_max", Server "resp_sentinel_input_max_hit";
     /// Commands of Redis clients refused because their reply would have been too large: `resp.output_bytes_max`.
     RespOutputBytes = setting "resp.output_bytes_max", Server "resp_output_bytes_max_hit";
     /// Connections of Redis clients closed because they read none of their replies for `resp.write_timeout`.

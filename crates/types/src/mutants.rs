@@ -403,6 +403,17 @@ pub mod load {
     }
 }
 
+/// Bugs in the steps by which an ordinary keyspace becomes serial.
+pub mod conversion {
+    mutants! {
+        #[non_exhaustive]
+        ConvertedWithoutSeal: "replicas take old writes and hints while their keyspace becomes serial, and afterwards",
+        PromiseOutlivesConversion: "an open promise is finished by a round after its keyspace has become serial",
+        FirstTopTooLow: "the first journal begins at the time of one clock, and not above all records",
+        ConvertedUncompared: "a keyspace becomes serial although its replicas differ",
+    }
+}
+
 /// Bugs in purges by a majority, and in the return of the member that was set aside.
 pub mod aside {
     mutants! {

@@ -107,7 +107,9 @@ impl Admin {
             Admin::Extended {
                 change: ClusterChange::CreateKeyspace { edit, .. } | ClusterChange::AlterKeyspace { edit, .. },
                 ..
-            } if edit.purge_by_majority.is_some() => crate::PROTOCOL_SET_ASIDE,
+            } if edit.purge_by_majority.is_some() || edit.notify_keyspace_events.is_some() => {
+                crate::PROTOCOL_SET_ASIDE
+            }
             Admin::Extended {
                 change: ClusterChange::CreateKeyspace { edit, .. } | ClusterChange::AlterKeyspace { edit, .. },
                 ..

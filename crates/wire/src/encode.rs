@@ -128,16 +128,14 @@ impl sealed::Body for PeerMessage {
 
     fn body(&self, out: &mut BoundedBuffer<'_>) -> postcard::Result<()> {
         match self {
-            PeerMessage::Ping { number, wall_ms } | PeerMessage::Pong { number, wall_ms } => {
-                out.put(&(number, wall_ms))
-            }
-            PeerMessage::Writes(batch) => out.put(batch),
-            PeerMessage::Acks(acks) => out.put(acks),
-            PeerMessage::Read { id, ring_hash, keyspace, key, full, time_left_ms } => {
+            Self::Ping { number, wall_ms } | Self::Pong { number, wall_ms } => out.put(&(number, wall_ms)),
+            Self::Writes(batch) => out.put(batch),
+            Self::Acks(acks) => out.put(acks),
+            Self::Read { id, ring_hash, keyspace, key, full, time_left_ms } => {
                 out.put(&(id, ring_hash, keyspace, key, full, time_left_ms))
             }
-            PeerMessage::ReadReply { id, result } => out.put(&(id, result)),
-            PeerMessage::ReadPage {
+            Self::ReadReply { id, result } => out.put(&(id, result)),
+            Self::ReadPage {
                 id,
                 ring_hash,
                 keyspace,
@@ -151,51 +149,49 @@ impl sealed::Body for PeerMessage {
                 out.put(&(id, ring_hash, keyspace, partition, start, limit, bytes_max, time_left_ms))?;
                 scope.as_ref().map_or(Ok(()), |scope| out.put(scope))
             }
-            PeerMessage::PageReply { id, result } => out.put(&(id, result)),
-            PeerMessage::Traced(traced) => traced_body(traced, out),
-            PeerMessage::Truncate { keyspace, mark, time_left_ms } => {
-                out.put(&(keyspace, mark, time_left_ms))
-            }
-            PeerMessage::Truncated { keyspace, mark, refused, epoch } => {
+            Self::PageReply { id, result } => out.put(&(id, result)),
+            Self::Traced(traced) => traced_body(traced, out),
+            Self::Truncate { keyspace, mark, time_left_ms } => out.put(&(keyspace, mark, time_left_ms)),
+            Self::Truncated { keyspace, mark, refused, epoch } => {
                 out.put(&(keyspace, mark, refused))?;
                 epoch.map_or(Ok(()), |epoch| out.put(&epoch))
             }
-            PeerMessage::AskNewest { id, keyspace } => out.put(&(id, keyspace)),
-            PeerMessage::Newest { id, newest } => out.put(&(id, newest)),
-            PeerMessage::Resume { id, keyspace, mark } => out.put(&(id, keyspace, mark)),
-            PeerMessage::Resumed { id, arrival } => out.put(&(id, arrival)),
-            PeerMessage::LatestSeal { through } => out.put(through),
-            PeerMessage::Inventory(inventory) => out.put(inventory),
-            PeerMessage::Room(room) => out.put(room),
-            PeerMessage::Health(health) => out.put(health),
-            PeerMessage::Reasons(names) => out.put(names),
-            PeerMessage::ValueSizes { bytes_max, large_bytes } => out.put(&(bytes_max, large_bytes)),
-            PeerMessage::Broadcast { id, request } => out.put(&(id, request)),
-            PeerMessage::BroadcastReply { id, reply } => out.put(&(id, reply)),
-            PeerMessage::Compare(compare) => out.put(compare),
-            PeerMessage::CompareSum(compare) => out.put(compare),
-            PeerMessage::Identical { as_of_ms } => out.put(as_of_ms),
-            PeerMessage::Compared { id, result } => out.put(&(id, result)),
-            PeerMessage::Outline(request) => out.put(request),
-            PeerMessage::Outlined { id, result } => out.put(&(id, result)),
-            PeerMessage::Propose { id, tag, proposal, time_left_ms } => {
-                out.put(&(id, tag, proposal, time_left_ms))
-            }
-            PeerMessage::ProposeReply { id, result } => out.put(&(id, result)),
-            PeerMessage::ProposeCombined { tag, proposals } => out.put(&(tag, proposals)),
-            PeerMessage::Accepted(ids) => out.put(ids),
-            PeerMessage::ConfirmReads(request) => out.put(request),
-            PeerMessage::ReadsConfirmed { id, except } => out.put(&(id, except)),
-            PeerMessage::Changes { stream, ask } => out.put(&(stream, ask)),
-            PeerMessage::Changed(reply) => out.put(reply),
-            PeerMessage::Serial { number, message } => out.put(&(number, message)),
-            PeerMessage::Delegate { id, delegation } => out.put(&(id, delegation)),
-            PeerMessage::Decided { id, decision } => out.put(&(id, decision)),
-            PeerMessage::IssueDot { id, request } => out.put(&(id, request)),
-            PeerMessage::DotIssued { id, result } => out.put(&(id, result)),
-            PeerMessage::Topology(update) => out.put(update),
-            PeerMessage::Vote(vote) => out.put(vote),
-            PeerMessage::Gossip(gossip) => out.put(gossip),
+            Self::AskNewest { id, keyspace } => out.put(&(id, keyspace)),
+            Self::Newest { id, newest } => out.put(&(id, newest)),
+            Self::Resume { id, keyspace, mark } => out.put(&(id, keyspace, mark)),
+            Self::Resumed { id, arrival } => out.put(&(id, arrival)),
+            Self::LatestSeal { through } => out.put(through),
+            Self::Inventory(inventory) => out.put(inventory),
+            Self::Room(room) => out.put(room),
+            Self::Health(health) => out.put(health),
+            Self::Conversion(report) => out.put(report),
+            Self::Readiness(readiness) => out.put(readiness),
+            Self::Reasons(names) => out.put(names),
+            Self::ValueSizes { bytes_max, large_bytes } => out.put(&(bytes_max, large_bytes)),
+            Self::Broadcast { id, request } => out.put(&(id, request)),
+            Self::BroadcastReply { id, reply } => out.put(&(id, reply)),
+            Self::Compare(compare) => out.put(compare),
+            Self::CompareSum(compare) => out.put(compare),
+            Self::Identical { as_of_ms } => out.put(as_of_ms),
+            Self::Compared { id, result } => out.put(&(id, result)),
+            Self::Outline(request) => out.put(request),
+            Self::Outlined { id, result } => out.put(&(id, result)),
+            Self::Propose { id, tag, proposal, time_left_ms } => out.put(&(id, tag, proposal, time_left_ms)),
+            Self::ProposeReply { id, result } => out.put(&(id, result)),
+            Self::ProposeCombined { tag, proposals } => out.put(&(tag, proposals)),
+            Self::Accepted(ids) => out.put(ids),
+            Self::ConfirmReads(request) => out.put(request),
+            Self::ReadsConfirmed { id, except } => out.put(&(id, except)),
+            Self::Changes { stream, ask } => out.put(&(stream, ask)),
+            Self::Changed(reply) => out.put(reply),
+            Self::Serial { number, message } => out.put(&(number, message)),
+            Self::Delegate { id, delegation } => out.put(&(id, delegation)),
+            Self::Decided { id, decision } => out.put(&(id, decision)),
+            Self::IssueDot { id, request } => out.put(&(id, request)),
+            Self::DotIssued { id, result } => out.put(&(id, result)),
+            Self::Topology(update) => out.put(update),
+            Self::Vote(vote) => out.put(vote),
+            Self::Gossip(gossip) => out.put(gossip),
         }
     }
 }

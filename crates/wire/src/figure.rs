@@ -44,6 +44,7 @@ quorate_types::labels! {
     // Memory
     MemoryBytesMax = "memory_bytes_max",
     ProcessResidentBytes = "process_resident_bytes",
+    ProcessPeakBytes = "process_peak_bytes",
     IndexBytes = "index_bytes",
     KeysMemoryPercent = "keys_memory_percent",
     KeysMemoryFreeBytes = "keys_memory_free_bytes",
@@ -101,6 +102,7 @@ quorate_types::labels! {
     // By keyspace
     KeysExpiring = "keys_expiring_",
     KeysExpired = "keys_expired_",
+    KeysReserved = "keys_reserved:",
     CacheBytesMax = "cache_bytes_max:",
     KeyspaceHits = "keyspace_hits:",
     KeyspaceMisses = "keyspace_misses:",
@@ -108,6 +110,7 @@ quorate_types::labels! {
     CacheExpiredBytes = "cache_expired_bytes:",
     OldestKeyAgeMs = "oldest_key_age_ms:",
     SerialRunner = "serial_runner:",
+    ListenerKeyspaceMissing = "listener_keyspace_missing:",
 
     // By setting and keyspace, with a colon between them
     SerialRefusals = "serial_refusals:",

@@ -1,16 +1,22 @@
 //! The definition of a keyspace.
 
 mod aside;
+mod conversion;
 mod copies;
 mod edit;
 mod encoding;
+mod notifications;
 
-use quorate_types::{Compression, Consistency, DEFAULT_DATACENTER, KeyspaceId, KeyspacePolicy};
+use quorate_types::{
+    Compression, Consistency, DEFAULT_DATACENTER, KeyspaceId, KeyspacePolicy, Refusal, Timestamp,
+};
 use serde::{Deserialize, Serialize};
 
 pub use self::aside::{Aside, OUTDATED_READ_MARK};
+pub use self::conversion::{Conversion, ConversionReport};
 pub use self::copies::Copies;
 pub use self::edit::{KeyspaceEdit, NO_HOME};
+pub use self::notifications::{KeyEvent, KeyEvents, Notifications};
 
 /// The smallest `cache_bytes_max`. A smaller one is more likely a mistake in the unit than a cache.
 const CACHE_BYTES_MIN: u64 = 64 << 10;
@@ -50,6 +56,8 @@ pub struct KeyspaceOptions {
     /// Whether a majority may purge deleted keys while one replica is down, although that can lose writes which only this replica
     /// has. Serial keyspaces and caches don't need it. Needs protocol 8.
     pub purge_by_majority: bool,
+    /// The events that a serial keyspace announces to Redis subscribers. Needs protocol 8.
+    pub notify_keyspace_events: Notifications,
     /// The member that is set aside. It is no setting: the members change it themselves. Needs protocol 8.
     #[doc(hidden)]
     pub aside: Option<Aside>,
@@ -57,6 +65,9 @@ pub struct KeyspaceOptions {
     /// Needs protocol 8.
     #[doc(hidden)]
     pub is_handed_over: bool,
+    /// Set if it was created as an ordinary keyspace, and is or is becoming serial. It is no setting. Needs protocol 8.
+    #[doc(hidden)]
+    pub conversion: Option<Conversion>,
 }
 
 impl KeyspaceSpec {
@@ -91,7 +102,24 @@ impl KeyspaceSpec {
     /// Whether it has any setting or state that needs protocol 8.
     #[doc(hidden)]
     pub fn needs_protocol_8(&self) -> bool {
-        self.options.purge_by_majority || self.options.aside.is_some()
+        self.options.purge_by_majority
+            || !self.options.notify_keyspace_events.is_empty()
+            || self.options.aside.is_some()
+            || self.options.conversion.is_some()
+    }
+
+    /// If it was ordinary and has become serial: a timestamp that none of its records had exceeded until then.
+    #[doc(hidden)]
+    #[inline]
+    pub fn converted_at(&self) -> Option<Timestamp> {
+        if let Some(Conversion::Done { top }) = self.options.conversion { Some(top) } else { None }
+    }
+
+    /// The refusal of `what`, which only a serial keyspace offers.
+    #[doc(hidden)]
+    pub fn refusal_unless_serial(&self, what: &str) -> Refusal {
+        let what = format!("{what} needs a serial keyspace (`kvctl keyspace alter {} --serial`)", self.name);
+        Refusal::Unsupported { what }
     }
 
     /// Whether a member may be set aside in it. A serial keyspace acknowledges nothing without a majority, and a cache may lose keys.
@@ -114,6 +142,11 @@ impl KeyspaceSpec {
                 "home",
                 "a serial keyspace with copies in several data centres needs home = none, because copies outside \
                  its home could hold parts of transactions",
+            ),
+            (
+                !is_serial && !self.options.notify_keyspace_events.is_empty(),
+                "notify_keyspace_events",
+                "only a serial keyspace has notifications",
             ),
             (is_tiny, "cache_bytes_max", "a cache has at least 64KiB"),
             (is_cache && policy.has_siblings(), "conflict", "a cache can't have siblings"),

@@ -80,6 +80,7 @@ mod message;
 mod peer;
 mod program;
 mod proposal;
+mod readiness;
 mod reading;
 mod released;
 mod repair;
@@ -137,7 +138,9 @@ pub use handshake::{
     PROTOCOL_VALUE_SIZES, PROTOCOL_WATCH, Role, Welcome,
 };
 pub use hot_keys::{BusyKey, HotKeys, KeyName, LargeKey};
-pub use keyspace::{Aside, Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME, OUTDATED_READ_MARK};
+pub use keyspace::{
+    Aside, Copies, KeyspaceEdit, KeyspaceOptions, KeyspaceSpec, NO_HOME, Notifications, OUTDATED_READ_MARK,
+};
 pub use lineage::Lineage;
 pub use login::Login;
 pub use peer::{MarkArrival, PeerMessage};
@@ -146,6 +149,7 @@ pub use proposal::{
     Base, Bases, CHAIN_BYTES_MAX, Chain, ChainedRecord, CombinedProposal, MadeChange, Promise, Proposal,
 };
 pub use quorate_types::KeyspaceSettings;
+pub use readiness::Readiness;
 pub use reading::{Entries, FullIf, PageResult, ReadDigest, ReadResult};
 pub use released::{Kind, Message, Request, RequestBody, Response, ResponseBody, decode};
 pub use repair::{
@@ -183,6 +187,7 @@ pub use watcher::Watcher;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::decode::{Messages, decode};
+    pub use crate::keyspace::{Conversion, ConversionReport, KeyEvent, KeyEvents};
     pub use crate::message::{Kind, Message};
     pub use crate::request::settle::settle_bytes;
     pub use crate::request::{Request, RequestBody};

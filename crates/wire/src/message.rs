@@ -79,6 +79,8 @@ kinds! {
     ValueSizes = 84,
     Serial = 85,
     Health = 86,
+    Conversion = 87,
+    Readiness = 90,
 }
 
 impl Request {
@@ -127,7 +129,7 @@ impl PeerMessage {
             M::Delegate { .. } | M::Decided { .. } => handshake::PROTOCOL_DELEGATE,
             M::Serial { message, .. } => message.protocol_min(),
             M::ValueSizes { .. } => handshake::PROTOCOL_VALUE_SIZES,
-            M::Health(_) => handshake::PROTOCOL_BACKLOGS,
+            M::Health(_) | M::Conversion(_) | M::Readiness(_) => handshake::PROTOCOL_BACKLOGS,
         }
     }
 }

@@ -184,6 +184,8 @@ pub enum PeerMessage {
     /// The names of the sender's own reasons for attention, for the dashboard of the receiver. Sent each second while there
     /// are any, from [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER) on.
     Reasons(Vec<String>),
+    /// Sent by the dialler's shard 0 twice a second and after each change, if it has `sentinel_addr` or `resp.cluster`. Needs protocol 8.
+    Readiness(Box<crate::Readiness>),
     /// Sent to the dialler first on each link, and by the dialler each second while it holds large values. Needs protocol 7.
     ValueSizes {
         /// The largest value that the sender's own settings and memory allow.
@@ -298,4 +300,6 @@ pub enum PeerMessage {
     Vote(Box<Vote>),
     /// Heartbeats and addresses.
     Gossip(Box<Gossip>),
+    /// Repeated to the first member while the sender is ready for the next step by which a keyspace becomes serial. Needs protocol 8.
+    Conversion(Box<crate::internal::ConversionReport>),
 }

@@ -53,20 +53,22 @@ impl TopologyView {
         self.specs().any(KeyspaceSpec::needs_protocol_7)
     }
 
-    /// Whether a majority may purge one of its keyspaces by the operator's choice, or a member is set aside. Peers before protocol 8
-    /// can't decode that.
+    /// Whether a majority may purge one of its keyspaces by the operator's choice, one has notifications, or a member is set aside.
+    /// Peers before protocol 8 can't decode that.
     #[doc(hidden)]
     pub fn needs_protocol_8(&self) -> bool {
         self.specs().any(KeyspaceSpec::needs_protocol_8)
     }
 
-    /// Removes what a client before protocol 8 can't decode. The rest can be shown, but is no valid topology.
+    /// Removes what a client before protocol 8 can't decode. The rest stays valid, so that it still finds the replicas of each partition.
     #[doc(hidden)]
     pub fn remove_options_of_protocol_8(&mut self) {
         if self.needs_protocol_8() {
-            self.invalidate();
+            self.undo = None;
             for entry in &mut self.keyspaces {
                 (entry.spec.options.purge_by_majority, entry.spec.options.aside) = (false, None);
+                entry.spec.options.conversion = None;
+                entry.spec.options.notify_keyspace_events = crate::Notifications::default();
             }
         }
     }
@@ -89,7 +91,8 @@ impl TopologyView {
     }
 
     /// Keeps an older node that joins from saving this in place of the agreed topology. It refuses a list of this length.
-    fn invalidate(&mut self) {
+    #[doc(hidden)]
+    pub fn invalidate(&mut self) {
         self.undo = None;
         self.layouts.iter_mut().for_each(|layout| layout.changed = vec![0]);
     }

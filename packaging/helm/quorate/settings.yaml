@@ -15,6 +15,7 @@ keyspace:
   "cache_bytes_max": {default: "0B", expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "serial": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
   "purge_by_majority": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
+  "notify_keyspace_events": {default: "", expected: "flags of Redis' notify-keyspace-events, like \"Egx\"", pattern: 'none|[Ag$lshzxetdaKE]*'}
 server:
   "shards": {default: 0, range: [0, 8], expected: "a whole number", pattern: '\d+'}
   "listen_host": {default: "", expected: "a string", pattern: '[ -~]*'}
@@ -34,6 +35,7 @@ limits:
   "script_time_max": {default: "100ms", range: ["20ms", "5s"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
   "script_memory_max": {default: "32MiB", range: ["4MiB", "256MiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "script_all_digits": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
+  "script_publish_returns_0": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
   "serial_page_bytes": {default: "1KiB", range: ["64B", "64KiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "serial_work_bytes_max": {default: "0B", range: ["0B", "64GiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "serial_time_max": {default: "10s", range: ["20ms", "10m"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
@@ -61,6 +63,9 @@ resp:
   "command_timeout": {default: "2m", range: ["10ms", "1h"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
   "pipeline_bytes_max": {default: "512MiB", range: ["1MiB", "4GiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "commands_bytes_max": {default: "1GiB", range: ["1MiB", "4GiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
+  "sentinel_names": {default: "mymaster", expected: "one or more names, with commas between them: \"mymaster, jobs\"", pattern: '[\w.-]{1,64}( *, *[\w.-]{1,64})*'}
+  "sentinel_open": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
+  "sentinel_connections_max": {default: 10000, range: [1, 1000000], expected: "a whole number", pattern: '\d+'}
 http:
   "keyspace": {default: "default", expected: "a string", pattern: '[ -~]*'}
   "hosts": {default: "", expected: "names of hosts without port, with commas between them: \"kv.example.com, kv\"", pattern: '([\w.-]+( *, *[\w.-]+)*)?'}
@@ -120,7 +125,7 @@ checkpoint:
 hints:
   "hint_window": {default: "3h", range: ["0s", "30d"], expected: "a duration like \"2s\" (units us, ms, s, m, h, d)", pattern: '\b(\d+ *d *)?(\d+ *h *)?(\d+ *m *)?(\d+ *s *)?(\d+ *ms *)?(\d+ *us *)?(\d+ *ns)?'}
   "hints_bytes_per_target_max": {default: "256MiB", range: ["1MiB", "1TiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
-  "hints_pending_max": {default: 16384, range: [1, 1048576], expected: "a whole number", pattern: '\d+'}
+  "hints_pending_max": {default: 131072, range: [1, 1048576], expected: "a whole number", pattern: '\d+'}
   "hint_segment_bytes": {default: "4MiB", range: ["64KiB", "256MiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "hint_credit_bytes": {default: "1MiB", range: ["64KiB", "16MiB"], expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
 repair:

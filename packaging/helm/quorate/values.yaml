@@ -58,6 +58,11 @@ service:
   # The appProtocol of all ports. Set "tls" with Istio, which takes a port called `http` for plain HTTP.
   appProtocol: ""
 
+# Whether the nodes answer clients that are set up for Redis Sentinel, on port 26379 with the name `mymaster`.
+# `config.resp` has its settings, such as `sentinel_open: true`. Clients get the name of a pod, so they must run in the cluster.
+sentinel:
+  enabled: false
+
 # Limits who can connect to the nodes. Both lists have the peers of a NetworkPolicy, such as `podSelector: {matchLabels: {app: shop}}`.
 networkPolicy:
   enabled: false

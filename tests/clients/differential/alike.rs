@@ -63,6 +63,43 @@ fn is_same_score(ours: &Reply, theirs: &Reply) -> bool {
     score(ours).is_some() && score(ours) == score(theirs)
 }
 
+/// The same HyperLogLogs, apart from the count in their headers.
+pub fn same_registers(_: &Command, ours: &Reply, theirs: &Reply) -> bool {
+    same_structure(ours, theirs, |ours, theirs| {
+        let (Reply::Bulk(ours), Reply::Bulk(theirs)) = (ours, theirs) else { return false };
+        ours.starts_with(b"HYLL") && ours.get(..8) == theirs.get(..8) && ours.get(16..) == theirs.get(16..)
+    })
+}
+
+/// The same result of a command on positions. Coordinates may differ where Redis prints 16 digits or more, and a search may
+/// choose what its options leave open.
+pub fn same_positions(command: &Command, ours: &Reply, theirs: &Reply) -> bool {
+    let has = |option: &str| (2..command.0.len()).any(|at| command.word(at) == option);
+    let is_search = ["GEORADIUS", "GEOSEARCH"].iter().any(|name| command.word(0).starts_with(name));
+    let in_order = |reply: &Reply| {
+        let mut reply = reply.clone();
+        if let Reply::Array(found) = &mut reply
+            && is_search
+            && !["ASC", "DESC", "COUNT"].into_iter().any(has)
+        {
+            found.sort_by_cached_key(Reply::to_string);
+        }
+        reply
+    };
+    let are_alike: fn(&Reply, &Reply) -> bool = |ours, theirs| {
+        let number = |reply: &Reply| reply.text()?.parse::<f64>().ok();
+        let is_near =
+            number(ours).zip(number(theirs)).is_some_and(|(ours, theirs)| (ours - theirs).abs() < 1e-17);
+        is_near && theirs.text().is_some_and(|digits| digits.len() >= 16)
+    };
+    command.word(0).starts_with("GEO")
+        && if has("ANY") {
+            same_count(command, ours, theirs)
+        } else {
+            same_structure(&in_order(ours), &in_order(theirs), are_alike)
+        }
+}
+
 /// A cursor and a page.
 pub fn same_shape(ours: &Reply, theirs: &Reply) -> bool {
     let parts = |reply: &Reply| match reply {

@@ -5,7 +5,7 @@ use crate::reply::Reply;
 
 use super::alike::{
     same_client_info, same_commands, same_count, same_docs, same_long_scores, same_members, same_memory,
-    same_scores, same_settings, same_shape, same_type,
+    same_positions, same_registers, same_scores, same_settings, same_shape, same_type,
 };
 use super::connection::Command;
 use super::peer::Peer;
@@ -59,6 +59,8 @@ pub const OTHER_PRECISION: &str =
 pub const LENIENT_NUMBERS: &str =
     "an empty string counts as 0 and blanks may precede a number, as in Redis 7";
 
+const ARGUMENTS_FIRST: &str = "older versions look at the key before they check the arguments";
+
 /// In `shown_by`: a name that is too long.
 pub const LONG_NAME: &str = "LONG-NAME";
 
@@ -81,6 +83,45 @@ pub const DIFFERENCES: &[Difference] = &[
         !matches!(ours, Reply::Error(_)) && is_error(theirs, "can't be converted")
     }),
     unlisted(&["HRANDFIELD", "SRANDMEMBER", "ZRANDMEMBER"], "the choice is random", &[], same_count),
+    unlisted(&["BITCOUNT", "BITPOS"], ARGUMENTS_FIRST, &["BITCOUNT nobody 1"], |_, ours, _| {
+        is_error(ours, "syntax error") || is_error(ours, "not an integer")
+    }),
+    unlisted(&["WAITAOF"], AS_IN_7_2, &[], |_, _, theirs| is_error(theirs, "unknown command")),
+    difference(
+        &["PUBLISH", "SPUBLISH"],
+        "in a script or transaction, the reply is always 1",
+        &[],
+        |_, ours, theirs| (ours, theirs) == (&Reply::Integer(1), &Reply::Integer(0)),
+    ),
+    unlisted(&["RANDOMKEY"], "the key is random", &[], same_type),
+    difference(
+        &["PFCOUNT"],
+        "it stores no count in the value, and works in read-only scripts",
+        &[],
+        |_, ours, theirs| !is_error(ours, "read-only") && is_error(theirs, "read-only scripts"),
+    ),
+    unlisted(
+        &[],
+        "only Redis has stored a count",
+        &["PFADD counted x", "PFCOUNT counted", "GET counted"],
+        same_registers,
+    ),
+    unlisted(
+        &[],
+        "the order and the choice that a search leaves open, and the last digits of coordinates",
+        &[],
+        same_positions,
+    ),
+    difference(
+        &["GEORADIUS", "GEOSEARCH"],
+        "these and their variants also find the members at longitude 180 and near the poles that Redis misses",
+        &["GEOADD edge 180 0 m", "GEORADIUS edge 179.9 0 20 km"],
+        |command, ours, theirs| {
+            command.word(1) == "EDGE"
+                && *theirs == Reply::Array(Vec::new())
+                && same_type(command, ours, theirs)
+        },
+    ),
     difference(
         &["EVAL", "EVAL_RO"],
         "a number from 2^63 up is returned as the largest integer",
@@ -215,7 +256,7 @@ pub const DIFFERENCES: &[Difference] = &[
         same_memory,
     ),
     unlisted(
-        &["CLIENT ID", "CLIENT LIST", "INFO", "MODULE LIST", "SLOWLOG GET", "SLOWLOG LEN", "TIME"],
+        &["CLIENT ID", "CLIENT LIST", "INFO", "MODULE LIST", "ROLE", "SLOWLOG GET", "SLOWLOG LEN", "TIME"],
         "the reply describes this server",
         &["CLIENT LIST"],
         same_type,
@@ -264,6 +305,8 @@ pub const DIFFERENCES: &[Difference] = &[
 pub fn applies_to(peer: &Peer, reason: &str) -> bool {
     if reason == LENIENT_NUMBERS {
         return !peer.is_before(8, 0);
+    } else if reason == ARGUMENTS_FIRST {
+        return peer.is_before(8, 0);
     }
     !reason.ends_with(AS_IN_7_2) || peer.is_before(7, 2)
 }

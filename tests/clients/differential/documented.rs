@@ -17,7 +17,7 @@ use crate::reply::Reply;
 type Words = Vec<Vec<u8>>;
 
 /// A bound on the calls of one command, which only those reach that are refused by their name.
-const CALLS_MAX: usize = 1_000;
+const CALLS_MAX: usize = 1_500;
 const SCRIPT: &str = "return 1";
 const SCRIPT_SHA1: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
 
@@ -50,6 +50,8 @@ fn made_valid(name: &str, mut call: Words) -> Words {
     match name {
         "bitop" if !has("NOT") => call.push("k".into()),
         "zrangestore" if !has("BYLEX") => call[3..5].fill("1".into()),
+        // The first call decides on the keyspace, and with equal keys it needs no serial one.
+        "geosearchstore" => call[1] = "other".into(),
         // The group 1 exists.
         "xgroup|create" => call[3] = "2".into(),
         _ => {}
@@ -77,9 +79,14 @@ impl Check<'_> {
         let (group, calls) = if is_refused { ("", &calls[..1]) } else { (group, calls) };
         assert!(calls.len() < CALLS_MAX, "{name} has too many combinations of options");
         let mut untested: BTreeSet<&Vec<u8>> = calls.iter().flatten().collect();
-        for call in calls {
-            let alone = Command(call.clone());
-            if call.iter().any(|word| untested.contains(word)) {
+        for (number, call) in calls.iter().enumerate() {
+            let (alone, has_untested) =
+                (Command(call.clone()), call.iter().any(|word| untested.contains(word)));
+            // Searches of positions have thousands of combinations, of which a sample suffices.
+            if group == "geo" && !has_untested && !number.is_multiple_of(17) {
+                continue;
+            }
+            if has_untested {
                 let eval = Command::of(&["EVAL", FORWARDERS[0], "1", "k"]);
                 self.passes(group, &[Command([eval.0, call.clone()].concat())])?;
                 self.passes(group, &[Command::of(&["MULTI"]), alone.clone(), Command::of(&["EXEC"])])?;
@@ -118,7 +125,7 @@ fn errors(addr: &str, group: &str, commands: &[Command]) -> io::Result<Vec<Strin
         "string" | "bitmap" => vec![Command::of(&["SET", "k", "1"])],
         "hash" => on_new_key(&["HSET", "k", "1", "1"]),
         "set" => on_new_key(&["SADD", "k", "1"]),
-        "sorted-set" => on_new_key(&["ZADD", "k", "1", "1"]),
+        "sorted-set" | "geo" => on_new_key(&["ZADD", "k", "1", "1"]),
         "list" | "generic" => on_new_key(&["RPUSH", "k", "1"]),
         "stream" => {
             let group = ["XGROUP CREATE k 1 0", "XREADGROUP GROUP 1 1 STREAMS k >"];

@@ -10,7 +10,9 @@ use proptest::strategy::Union;
 use super::connection::Command;
 use super::peer::Peer;
 use super::several_keys;
-use super::templates::{ANY_TYPE, FAMILIES, FIXED, FORWARDERS, SCRIPTS, SERIES, STRINGS, Weighted};
+use super::templates::{
+    ANY_TYPE, FAMILIES, FIXED, FORWARDERS, HYPERLOGLOGS, SCRIPTS, SERIES, STRINGS, Weighted,
+};
 
 /// Few keys, so that commands use the same ones.
 pub const KEYS: [&[u8]; 6] = [b"a", b"b", b"key:1", b"key:2", b"k\x00\xff\r\n", b"KEY:1"];
@@ -130,6 +132,10 @@ fn word(template: &'static str) -> BoxedStrategy<Vec<u8>> {
         "W" => (0..60_u32).prop_map(|number| (1_000_000_000 + number).to_string().into_bytes()).boxed(),
         "T" => word("/a/ab/abcabc/cbacab/xaxbxcx/~~~~~~~~~~~"),
         "U" => word("0.001/0.001/0.001/1e-3/.002/-1/x/"),
+        "X" => degrees(&[13.0, 13.0, 13.0, 13.0, 179.5, -179.5]),
+        "Y" => degrees(&[38.0, 38.0, 38.0, 38.0, 0.0, -60.0]),
+        "Z" => word("0/20/50/50/100/100/300/2000/-1/x"),
+        "E" => word("p/q/r/s/t/u/v/w"),
         "M" => word("x/y/xy/X/1/10/-2.5/\u{e9}\r\n/"),
         "G" => word("*/x*/?/[0-9]*/[^x]/nope"),
         "J" => word("0/0/0/1/1/2/3/7/-1/-1/-1/-2/-3/-7/9223372036854775807/-9223372036854775807"),
@@ -154,14 +160,36 @@ fn number() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
+/// A coordinate within half a degree of one of `middles`.
+fn degrees(middles: &'static [f64]) -> BoxedStrategy<Vec<u8>> {
+    (select(middles), -0.499..0.499)
+        .prop_map(|(middle, offset): (f64, f64)| format!("{:.6}", middle + offset).into_bytes())
+        .boxed()
+}
+
 fn words(template: &'static str) -> BoxedStrategy<Words> {
+    if let Some(start) = template.strip_suffix(" ...") {
+        let numbers =
+            |first: u32, count| (first..first + count).map(|number| number.to_string().into_bytes());
+        let parts = (words(start), 0..5_000_u32, select(vec![20, 200, 4_000]));
+        return parts
+            .prop_map(move |(start, first, count)| start.into_iter().chain(numbers(first, count)).collect())
+            .boxed();
+    }
     template.split(' ').map(word).collect::<Vec<_>>().boxed()
 }
 
 /// A command on data that Redis knows, mostly of the family of `source`.
 fn data(source: Source<'_>, is_wanted: impl Fn(&str) -> bool) -> BoxedStrategy<Words> {
+    // These would read or damage the count that only Redis stores in a HyperLogLog.
+    let has_counts = [HYPERLOGLOGS, several_keys::HYPERLOGLOGS].contains(&source.family);
+    let uses_count = |line: &str| {
+        has_counts && ["RANGE", "SUBSTR", "BIT", "APPEND"].iter().any(|word| line.contains(word))
+    };
     let one_of = |templates: &[Weighted]| {
-        let wanted = templates.iter().filter(|(_, line)| source.peer.knows(line) && is_wanted(line));
+        let wanted = templates
+            .iter()
+            .filter(|(_, line)| source.peer.knows(line) && is_wanted(line) && !uses_count(line));
         Union::new_weighted(wanted.map(|(weight, line)| (*weight, words(line))).collect())
     };
     let mut choices = vec![(12, one_of(source.family)), (1, one_of(ANY_TYPE)), (1, one_of(STRINGS))];
@@ -172,9 +200,9 @@ fn data(source: Source<'_>, is_wanted: impl Fn(&str) -> bool) -> BoxedStrategy<W
 /// A command on data with something wrong: an argument less or more, or another one.
 fn mutated(source: Source<'_>) -> impl Strategy<Value = Words> + use<> {
     // The result would depend on Redis' limits, rounding or version, on chance, on a second key, or on unequal scores.
-    const EXCLUDED: [&str; 15] = [
+    const EXCLUDED: [&str; 18] = [
         "BIT", "FLOAT", "DELEX", " IF", "ZRANK", "LSET", "SCAN", "RAND", "SPOP", "SUNION", "SORT", "MPOP",
-        " a a", "ZADD C 0", "ZADD K 0",
+        " a a", "ZADD C 0", "ZADD K 0", "PFCOUNT", "PFMERGE", "STORE a",
     ];
     // These could get a long timeout, or another database.
     let is_unsafe =
@@ -255,9 +283,11 @@ fn step(source: Source<'_>) -> impl Strategy<Value = Step> + use<> {
     let series = Union::new(SERIES.iter().map(|series| series.split("; ").map(words).collect::<Vec<_>>()));
     let in_program = data(source, |line| !line.starts_with("MEMORY") && source.peer.allows_in_script(line));
     // These can write without changing the key, or change only its consumer groups. Redis does not abort a transaction for
-    // that, and Quorate does.
-    let rewrites =
-        ["SETBIT", "BITFIELD", "UNLINK", "XAT", "ABSTTL", "GROUP", "XACK", "CLAIM", "XSETID", "XDELEX"];
+    // that, and Quorate does. With `PFCOUNT`, it is the other way round.
+    let rewrites = [
+        "SETBIT", "BITFIELD", "UNLINK", "XAT", "ABSTTL", "GROUP", "XACK", "CLAIM", "XSETID", "XDELEX",
+        "PFCOUNT",
+    ];
     let watched = data(source, |line| !rewrites.iter().any(|word| line.contains(word)));
     prop_oneof![
         20 => one(data(source, |_| true)),

@@ -5,8 +5,8 @@
 use super::templates::Weighted;
 
 /// Further families, which the sequences for a serial keyspace prefer.
-pub const FAMILIES: [&[Weighted]; 6] =
-    [STRINGS, SETS, SORTED_SETS, LISTS, SORTING, super::streams::TEMPLATES];
+pub const FAMILIES: [&[Weighted]; 8] =
+    [STRINGS, SETS, SORTED_SETS, LISTS, SORTING, HYPERLOGLOGS, POSITIONS, super::streams::TEMPLATES];
 
 /// Mixed into each of these sequences.
 pub const ANY_TYPE: &[Weighted] = &[
@@ -84,6 +84,24 @@ const LISTS: &[Weighted] = &[
     (2, "LREM D 0/1/-1/-3/17/-17 x/X"),
     (2, "LPOS D x/X RANK I COUNT 0/1/5 MAXLEN 0/17/70"),
     (1, "LINSERT D BEFORE/AFTER W M"),
+];
+
+pub const HYPERLOGLOGS: &[Weighted] = &[
+    (3, "PFADD D M W"),
+    (3, "PFADD D ..."),
+    (2, "PFCOUNT D"),
+    (4, "PFCOUNT/PFMERGE D D"),
+    (3, "PFCOUNT/PFMERGE K D K"),
+    (2, "GET/STRLEN D"),
+];
+
+const POSITIONS: &[Weighted] = &[
+    (8, "GEOADD D X Y W X Y W X Y W X Y W X Y W X Y W X Y W X Y W X Y E X Y E"),
+    (3, "GEOSEARCH D FROMLONLAT X Y BYRADIUS Z km COUNT 1/3/20 WITHDIST"),
+    (2, "GEOSEARCH D FROMMEMBER E BYBOX Z Z km COUNT 1/3/20 ASC/DESC"),
+    (2, "GEOSEARCHSTORE K D FROMLONLAT X Y BYBOX Z Z km COUNT 2/50"),
+    (2, "GEORADIUS/GEORADIUS_RO D X Y Z km STORE K"),
+    (1, "GEORADIUSBYMEMBER D E Z km STORE K DESC/WITHHASH"),
 ];
 
 /// `BY` is not combined with `ALPHA`, for which Redis does not define the order of equal weights.

@@ -13,6 +13,8 @@
 //! | `O` | the offset of a bit field | `L` | a bound of members |
 //! | `D` | one of three keys | `W` | one of 60 members, which fill several small pages |
 //! | `T` | a short text | `U` | a timeout of about a millisecond, or an invalid one |
+//! | `X`, `Y` | a longitude and a latitude in a few regions | `E` | a member with a position |
+//! | `Z` | a distance | `...` | at the end: 20, 200 or 4,000 consecutive numbers |
 //!
 //! Increments of `INCRBYFLOAT` are binary fractions, because the rounding of others by Redis depends on the processor.
 
@@ -20,13 +22,14 @@
 pub type Weighted = (u32, &'static str);
 
 /// A sequence takes most of its commands from one of these, so that they build on each other.
-pub const FAMILIES: [&[Weighted]; 7] = [STRINGS, STRINGS, HASHES, SETS, SORTED_SETS, EQUAL_SCORES, LISTS];
+pub const FAMILIES: [&[Weighted]; 9] =
+    [STRINGS, STRINGS, HASHES, SETS, SORTED_SETS, EQUAL_SCORES, LISTS, HYPERLOGLOGS, POSITIONS];
 
 /// Commands whose arguments are not data, each as it is.
 pub const FIXED: &str = "PING|PING x|PING a b|ECHO x|ECHO|ECHO a b|SELECT 0|\
     HELLO|HELLO 2|HELLO 3|HELLO 3 SETNAME me|HELLO 3 SETNAME a¤b|HELLO 2 SETNAME a¤b AUTH default x|CLIENT SETNAME a¤b|HELLO 3 SETNAME|HELLO 4|HELLO x|HELLO 3 BOGUS|\
     HELLO 2 AUTH default x|HELLO 2 AUTH nobody x|HELLO 3 AUTH default|AUTH x|AUTH default x|AUTH nobody x|AUTH|AUTH a b c|\
-    RESET|RESET x|READONLY|READWRITE|READONLY x|TIME|TIME x|DBSIZE|DBSIZE x|DUMP|DUMP missing|\
+    RESET|RESET x|READONLY|READWRITE|READONLY x|ROLE|ROLE x|TIME|TIME x|DBSIZE|DBSIZE x|DUMP|DUMP missing|\
     EXEC|EXEC x|DISCARD|DISCARD x|MULTI x|KEYS|KEYS *|KEYS key:?|BITFIELD a|BITFIELD a OVERFLOW x|BITFIELD a GET u8|\
     GETBIT a -1|GETBIT a #1|SETBIT a 4294967296 1|SETBIT a 4294967295 1|BITFIELD a SET u8 0 1 SET u8 #2000000 1|\
     COMMAND INFO append bitfield bitfield_ro decr decrby getbit getdel getset incr incrby incrbyfloat setbit setnx setrange|\
@@ -51,6 +54,9 @@ pub const FIXED: &str = "PING|PING x|PING a b|ECHO x|ECHO|ECHO a b|SELECT 0|\
     COMMAND GETKEYS XREADGROUP GROUP streams c COUNT 1 STREAMS a b 0 0|COMMAND GETKEYS XREAD STREAMS a 0|\
     COMMAND INFO bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin copy lcs lmove lmpop msetnx rename renamenx|\
     COMMAND INFO sdiffstore sintercard smove sort zdiff zdiffstore zintercard zinterstore zmpop zrangestore zunion xadd xread|\
+    COMMAND INFO pfadd pfcount pfmerge randomkey geoadd geodist geohash geopos georadius georadius_ro|RANDOMKEY|RANDOMKEY x|\
+    COMMAND INFO georadiusbymember georadiusbymember_ro geosearch geosearchstore|COMMAND DOCS pfadd georadius_ro randomkey|\
+    COMMAND GETKEYS GEORADIUS a 1 1 1 m STOREDIST b|COMMAND GETKEYS GEORADIUSBYMEMBER a store 1 m STORE b ASC|\
     COMMAND GETKEYS MEMORY USAGE k|COMMAND GETKEYS SET k v EX 10|COMMAND GETKEYS DEL a b c|\
     CONFIG|CONFIG BOGUS|CONFIG GET|CONFIG GET nope|CONFIG GET nope*|CONFIG GET databases|CONFIG GET save appendonly|CONFIG HELP|\
     CONFIG SET list-max-listpack-size 5|CONFIG SET list-compress-depth 0 x|RENAME nobody b|WATCH|UNWATCH|UNWATCH x|\
@@ -63,7 +69,7 @@ pub const FIXED: &str = "PING|PING x|PING a b|ECHO x|ECHO|ECHO a b|SELECT 0|\
     MEMORY USAGE a SAMPLES -1|MEMORY USAGE a BOGUS 5|MEMORY USAGE a SAMPLES|\
     MODULE|MODULE BOGUS|MODULE HELP|MODULE LIST|OBJECT|OBJECT BOGUS a|OBJECT ENCODING|OBJECT FREQ a b|OBJECT HELP|OBJECT HELP x|\
     CLIENT KILL TYPE pubsub|CLIENT KILL TYPE master|CLIENT KILL TYPE x|CLIENT KILL USER nobody|CLIENT LIST TYPE replica|\
-    WAIT|WAIT 0|WAIT 0 0|WAIT 0 10|WAIT 1 1|WAIT x 0|WAIT 0 x|WAIT 0 -1|WAIT -1 1|\
+    WAIT|WAIT 0|WAIT 0 0|WAIT 0 10|WAIT 1 1|WAIT x 0|WAIT 0 x|WAIT 0 -1|WAIT -1 1|WAITAOF 0 0|WAITAOF 2 0 0|WAITAOF 0 0 x|\
     SCAN|SCAN x|SCAN -1|SCAN 0|SCAN 0 COUNT 0|SCAN 0 COUNT x|SCAN 0 COUNT -1|SCAN 0 BOGUS|SCAN 0 BOGUS x|SCAN 0 MATCH|\
     SCAN 0 TYPE list|SCAN 0 TYPE bogus|SCAN 0 MATCH nope*|SCAN 18446744073709551616|SCAN 00|SCAN 0x|SCAN  0|\
     NOSUCH|nosuch a b|NOSUCH ''|GET|get|MSET a|MSET a 1 b|mget|del|SUBSTR a 0|EXPIRE a|EXPIRE a 1000000 BOGUS|\
@@ -180,6 +186,8 @@ const HASHES: &[Weighted] = &[
     (2, "HGET C M"),
     (1, "HMGET C M M M"),
     (3, "HDEL C M M"),
+    (2, "HGETDEL C FIELDS 2 M M"),
+    (1, "HGETDEL C FIELDS/FIELDS/x 1/1/0/2/x M"),
     (1, "HEXISTS/HSTRLEN C M"),
     (3, "HGETALL/HKEYS/HVALS/HLEN C"),
     (2, "HINCRBY C M I"),
@@ -262,6 +270,36 @@ const LISTS: &[Weighted] = &[
     (1, "SORT/SORT_RO C ALPHA ASC/DESC GET #"),
 ];
 
+pub const HYPERLOGLOGS: &[Weighted] = &[
+    (1, "PFADD C"),
+    (4, "PFADD C M V W"),
+    (3, "PFADD C ..."),
+    (4, "PFCOUNT C"),
+    (1, "PFCOUNT/PFMERGE a a"),
+    (1, "PFMERGE C"),
+    (2, "GET/STRLEN C"),
+];
+
+/// No member is near a pole, where Redis misses some.
+const POSITIONS: &[Weighted] = &[
+    (12, "GEOADD C X Y E X Y E X Y E X Y E"),
+    (2, "GEOADD C NX/XX/CH CH/CH/XX X Y E X Y E"),
+    (1, "GEOADD C 1/181/x/inf 1/-86/nan E"),
+    (2, "GEODIST C E E"),
+    (2, "GEODIST C E E m/KM/ft/mi/x"),
+    (3, "GEOPOS/GEOHASH C E E"),
+    (1, "ZREM/ZSCORE C E"),
+    (2, "GEORADIUS/GEORADIUS_RO C X Y Z km/mi"),
+    (3, "GEORADIUS/GEORADIUS_RO C X Y Z km/mi/m ASC/DESC WITHDIST/WITHHASH/WITHCOORD"),
+    (3, "GEORADIUSBYMEMBER/GEORADIUSBYMEMBER_RO C E Z km/ft COUNT 1/2/5/0 WITHDIST/DESC"),
+    (1, "GEORADIUSBYMEMBER/GEORADIUSBYMEMBER_RO a E Z km STORE a"),
+    (3, "GEOSEARCH C FROMLONLAT X Y BYRADIUS Z km WITHCOORD WITHDIST/ASC/ANY"),
+    (3, "GEOSEARCH C FROMMEMBER E BYBOX Z Z km/mi ASC/DESC WITHDIST"),
+    (3, "GEOSEARCH C BYBOX Z Z km FROMLONLAT X Y COUNT 1/3 ASC/DESC/ANY/WITHHASH"),
+    (1, "GEOSEARCH C FROMMEMBER/COUNT 1 FROMLONLAT/BYRADIUS 1 1/m ASC"),
+    (1, "GEOSEARCHSTORE a a FROMLONLAT X Y BYRADIUS Z km ASC/ASC/WITHDIST"),
+];
+
 /// Templates that are sent together, and leave the connection as they found it. Each command has one reply.
 pub const SERIES: &[&str] = &[
     "MULTI; SET K V; SETEX K 1000000 V; MSET K V K V; EXPIRE K 1000000; DEL/UNLINK K K; EXEC",
@@ -270,6 +308,9 @@ pub const SERIES: &[&str] = &[
     "DEL b; RPUSH/ZADD b I I I I; SORT b BY nosort ASC/DESC LIMIT J J; DEL b",
     "DEL b; RPUSH/SADD/ZADD/HSET b I I I 1/-2.5/1e3/x; SORT b ASC/DESC LIMIT J J; DEL b",
     "SELECT 1; GET K; RPUSH b M; KEYS *; FLUSHDB; SELECT 0",
+    "DEL b; PFADD b M W; APPEND b hello/!/~; PFCOUNT b; PFMERGE b; DEL b",
+    "DEL b; PFADD b ...; SETRANGE b 0/3/4 x; PFCOUNT b; PFADD b M; DEL b",
+    "DEL b; GEOADD b X Y p X Y q X Y r; GEORADIUS b X Y Z km STOREDIST b; ZRANGE b 0 -1 WITHSCORES; DEL b",
     "SELECT -1/16/x; SELECT 0",
     "SUBSCRIBE c; SUBSCRIBE c; PING; PING V; GET K; PUBSUB NUMSUB c d; PUBSUB CHANNELS; UNSUBSCRIBE d; UNSUBSCRIBE",
     "PSUBSCRIBE c*; SUBSCRIBE d; PUBSUB NUMPAT; PUBSUB CHANNELS c*/?; PUNSUBSCRIBE; UNSUBSCRIBE d",
@@ -301,6 +342,6 @@ pub const SCRIPTS: &[&str] = &[
     "redis.call('RPUSH', KEYS[1], ARGV[2] / 4) redis.call('INCR', KEYS[1])",
     "local reply = redis.pcall('LPOP', KEYS[1], ARGV[2]) return {type(reply), reply and reply.err}",
     "return {pcall(redis.call, 'SADD', KEYS[1], ARGV[1])}",
-    "return {redis.call('TYPE', KEYS[1]).ok, redis.call('PUBLISH', 'c', ARGV[1])}",
+    "return {redis.call('TYPE', KEYS[1]).ok, redis.call('PUBLISH', 'c', ARGV[1]) >= 0}",
     "return {redis.pcall('GET'), redis.pcall('GET', {}), redis.pcall()}",
 ];

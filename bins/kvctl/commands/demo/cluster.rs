@@ -96,7 +96,7 @@ impl Cluster {
         let mut groups = lock(&self.groups);
         let others = groups.iter().flat_map(|group| &group.nodes.config().nodes);
         let seeds: Vec<&str> = others.map(|node| node.addr.as_str()).collect();
-        let addresses = Addresses::reserve(1).map_err(|error| format!("no free addresses: {error}"))?;
+        let addresses = reserve(1)?;
         let node = addresses.to_toml().replace("id = \"n1\"", &format!("id = {name:?}"));
         let mut node = node.replace("data_dir = \"n1\"", &format!("data_dir = \"added-{name}\""));
         node.extend(
@@ -293,6 +293,12 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Addresses for `count` nodes. They have Sentinel ports unless the environment sets `resp.cluster`, which excludes those.
+fn reserve(count: u8) -> Result<Addresses, String> {
+    let addresses = Addresses::reserve(count).map_err(|error| format!("no free addresses: {error}"))?;
+    Ok(if std::env::var_os("KV__RESP__CLUSTER").is_some() { addresses } else { addresses.with_sentinels() })
+}
+
 /// The configuration of `count` nodes on addresses that are free now; refused if `file` describes another cluster.
 fn config_text(file: &Path, count: u8, datacenters: &[(&str, u8)]) -> Result<(String, Addresses), String> {
     if file.exists() {
@@ -310,7 +316,7 @@ fn config_text(file: &Path, count: u8, datacenters: &[(&str, u8)]) -> Result<(St
             ));
         }
     }
-    let addresses = Addresses::reserve(count).map_err(|error| format!("no free addresses: {error}"))?;
+    let addresses = reserve(count)?;
     let nodes = if datacenters.is_empty() { addresses.to_toml() } else { addresses.to_toml_in(datacenters) };
     let keyspace = keyspace_table("default", count, datacenters);
     Ok((format!("{CONFIG_START}{nodes}{keyspace}{CONFIG_END}"), addresses))

@@ -11,7 +11,7 @@ use std::io::{self, BufRead};
 
 use bytes::Bytes;
 use quorate_commands::{
-    Access, Context, Database, Flag, Group, KeyState, OwnedArgs, Parse, Reply, Spec, find,
+    Access, Context, Database, Flag, Group, KeyState, Movable, OwnedArgs, Parse, Reply, Spec, find,
 };
 use quorate_interchange::aof::Commands;
 use quorate_interchange::rdb::{self, Item};
@@ -169,10 +169,7 @@ impl Replay {
                 Some(command) if command.access != Access::Write => {}
                 Some(command) if command.has(Flag::Blocks) || command.keys.first == 0 => return None,
                 Some(command) => self.run(command, words)?,
-                None => {
-                    let stored = after(arguments, "store").filter(|_| name.starts_with("georadius"));
-                    self.lose(stored.or(arguments.first())?, name);
-                }
+                None => self.lose(arguments.first()?, name),
             },
         }
         Some(())
@@ -183,7 +180,8 @@ impl Replay {
         let (name, args) = (command.name, words.iter().collect::<OwnedArgs>());
         let mut others: Vec<&Bytes> = command.key_positions(&args.args()).map(|at| &words[at]).collect();
         let last = others.len().checked_sub(1)?;
-        let target = others.remove(if MOVES.contains(&name) || name == "sort" { last } else { 0 });
+        let has_store_option = matches!(command.keys.movable, Some(Movable::Store(_)));
+        let target = others.remove(if MOVES.contains(&name) || has_store_option { last } else { 0 });
         let is_unknown = |key: &&Bytes| self.keys.get(&self.place(key)).is_some_and(Result::is_err);
         if command.group == Group::Stream || others.iter().any(is_unknown) {
             self.lose(target, name);
@@ -194,6 +192,7 @@ impl Replay {
             "set" => words.len() == 3 || !["nx", "xx", "keepttl"].into_iter().any(has),
             "restore" => has("replace"),
             "setex" | "psetex" | "getset" | "getdel" => true,
+            "pfmerge" => false,
             _ => !others.is_empty() && !MOVES.contains(&name),
         };
         let counts_from_now = match name {
@@ -353,14 +352,16 @@ mod tests {
                 r#"l=["b"]@9 m=["c","a"]"#,
             ),
             ("sadd s a;smove s t a;smove s t b", r#"t=["a"]"#),
-            ("pfadd h x;expire h 5;rename h i;xadd s * a b;del s;sunionstore u a b;set u 1", "i? u=1"),
+            ("vadd h x;expire h 5;rename h i;xadd s * a b;del s;sunionstore u a b;set u 1", "i? u=1"),
             ("set a 1;bitop or b a;sort l store c;lpush a x;setrange d 64 x", "a? b=1 d?"),
-            ("sadd s b a;pfadd u x;sunionstore u s t;sort u alpha desc store l;del s u", r#"l=["b","a"]"#),
+            ("sadd s b a;vadd u x;sunionstore u s t;sort u alpha desc store l;del s u", r#"l=["b","a"]"#),
+            ("vadd h x;bitop not b h;sunionstore h h;lmove h m left left;xgroup create s g 0", "b? h? m? s?"),
+            ("rpush l 1 2;sort l by w* store c;vadd m x;lmove l m left left", r#"c? l=["2"] m?"#),
             (
-                "pfadd h x;bitop not b h;sunionstore h h;lmove h m left left;xgroup create s g 0",
-                "b? h? m? s?",
+                "vadd h x;pfadd i x;pfmerge h i;del i;hset j a 1 b 2;hgetdel j fields 1 a",
+                r#"h? j=[["b","2"]]"#,
             ),
-            ("rpush l 1 2;sort l by w* store c;pfadd m x;lmove l m left left", r#"c? l=["2"] m?"#),
+            ("geoadd g 0 0 m;georadiusbymember g m 1 km storedist d;del g", r#"d=[["m","0"]]"#),
             (&format!("mset a {} b 2", "x".repeat(65)), "a? b=2"),
             (&format!("rpush l {0} b;rpush m {0};lmove l m left left", "x".repeat(40)), r#"l=["b"] m?"#),
         ] {

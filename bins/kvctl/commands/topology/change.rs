@@ -28,12 +28,12 @@ impl AdminSession<'_> {
         if how.force && !matches!(change, ClusterChange::Basic(Change::DropKeyspace { .. })) {
             options = options.without_room_check();
         }
-        let loss = loss(&change).filter(|_| !how.yes);
+        let (loss, caveat) = (loss(&change).filter(|_| !how.yes), caveat(&change));
         if how.dry_run || loss.is_some() {
             let planned =
                 session.call(self.request, client.dry_run_cluster(change.clone(), &options)).await?;
             let Some((warning, names)) = loss.filter(|_| !how.dry_run) else {
-                let text = summary(&planned.value) + "dry run: nothing was changed\n";
+                let text = summary(&planned.value) + caveat + "dry run: nothing was changed\n";
                 return Ok(screen.show(&self.answer("planned", text, &planned.value))?);
             };
             screen.err.write_all(summary(&planned.value).as_bytes())?;
@@ -41,7 +41,7 @@ impl AdminSession<'_> {
             options = options.coordinator(planned.coordinator);
         }
         let report = session.call(self.request, client.change_cluster(change, &options)).await?.value;
-        let mut text = format!("ok  epoch {}  {}", report.epoch, summary(&report));
+        let mut text = format!("ok  epoch {}  {}{caveat}", report.epoch, summary(&report));
         if !how.wait && report.moves.partitions > 0 {
             text.push_str("progress: `kvctl topology`; until it ends: `kvctl topology wait`\n");
         }
@@ -71,6 +71,17 @@ fn summary(report: &ChangeReport) -> String {
     let mut text = format!("{}: {}\n", report.description, moves::plan(&report.moves));
     text.extend(moves::risks(&report.moves).iter().flat_map(|risk| ["WARN  ", risk, "\n"]));
     text
+}
+
+/// A line on what clients can't do after `change`, or nothing.
+fn caveat(change: &ClusterChange) -> &'static str {
+    match change {
+        ClusterChange::AlterKeyspace { edit, .. } if edit.serial == Some(true) => {
+            "WARN  a keyspace stays serial for good; it needs a majority at every level, and refuses writes that bring their own \
+             version or id\n"
+        }
+        _ => "",
+    }
 }
 
 /// For a change that gives up data: the warning, and the names that confirm it.

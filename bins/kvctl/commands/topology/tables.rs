@@ -87,6 +87,9 @@ pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
     if topology.keyspaces.iter().any(|entry| entry.spec.options.purge_by_majority) {
         keys.push("purge_by_majority");
     }
+    if topology.keyspaces.iter().any(|entry| !entry.spec.options.notify_keyspace_events.is_empty()) {
+        keys.push("notify_keyspace_events");
+    }
     let titles: Vec<String> = keys.iter().map(|key| key.to_uppercase()).collect();
     let columns: Vec<_> = titles.iter().map(|title| (title.as_str(), Left)).collect();
     let (mut table, rows) = (Table::new(&columns), admin_json::keyspaces(topology));

@@ -31,6 +31,9 @@ pub(crate) const COMMANDS: &[Spec<Parse>] = crate::commands! {
     "hgetall" 2 Read READ ONE Hash "2.0.0" |args, _| read(args, |_, key| all(key, with_value).map(Reply::Map));
         "HGETALL key"
         "Returns all fields with their values, in the order in which they were added. A large hash of a serial keyspace is ordered by field.";
+    "hgetdel" -5 Write READ_WRITE ONE Hash [Drains, Since05] "8.0.0" |args, _| removal(args, take_fields);
+        "HGETDEL key FIELDS numfields field [field ...]"
+        "Removes fields, and returns their values.";
     "hincrby" 4 Write READ_WRITE ONE Hash "2.0.0" |args, _| write(args, increment);
         "HINCRBY key field increment"
         "Adds to the integer in a field, and returns the sum.";
@@ -87,6 +90,24 @@ fn value_length(args: &Args<'_>, key: &KeyState) -> Outcome {
 
 fn get_each(args: &Args<'_>, key: &KeyState) -> Outcome {
     reply_for_each(args, key, Hash, value_or_null)
+}
+
+/// `HGETDEL`. A field that is named twice is absent the second time.
+fn take_fields(args: &Args<'_>, key: &mut KeyState) -> Outcome {
+    let (hash, names) = (key.collection(Hash)?, args.skip(4).iter());
+    if !args.is(2, "FIELDS") {
+        return Err("Mandatory argument FIELDS is missing or not at the right position".into());
+    }
+    if at_least(1, args, 3).ok_or("Number of fields must be a positive integer")? != names.len() {
+        return Err("The `numfields` parameter must match the number of arguments".into());
+    }
+    let values = {
+        let found = Members::found(key, hash, names.clone());
+        let mut left: Vec<_> = found.elements().iter().copied().map(Some).collect();
+        names.map(|name| value_or_null(found.position(name).and_then(|at| left[at].take()))).collect()
+    };
+    remove_members(&args.skip(2), key, Hash)?;
+    Ok(Reply::Array(values))
 }
 
 fn all<Item>(key: &KeyState, reply: fn(Element<'_>) -> Item) -> Result<Vec<Item>, Error> {

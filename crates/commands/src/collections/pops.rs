@@ -2,14 +2,15 @@
 
 use std::ops::Range;
 
-use quorate_types::collection::Element;
 use quorate_types::collection::Kind::{self, List, SortedSet};
+use quorate_types::collection::{Element, type_name};
 use quorate_wire::{Blocked, Reply, Writes};
 
 use super::End::{self, Back, Front};
 use super::{Outcome, at_least, bulk, is_one_key, member, name_of, pair, pop};
 use crate::args::{Args, SYNTAX_ERROR};
 use crate::database::Database;
+use crate::error::Code;
 use crate::spec::Spec;
 use crate::state::KeyState;
 use crate::statement::{Context, Parse, Parsed, Statement};
@@ -121,13 +122,13 @@ fn pop_now(args: &Args<'_>, kind: Kind, on_several_keys: &'static str) -> Parsed
 fn await_one(args: &Args<'_>, context: Context, kind: Kind, end: End) -> Parsed {
     let pop = Pop { kind, keys: 1..args.len() - 1, end, count: None };
     let timeout_ms = timeout_ms(args.at(args.len() - 1), context)?;
-    blocking(args, pop.keys.clone(), timeout_ms, move |args, database| pop.run(args, database))
+    blocking(args, kind, pop.keys.clone(), timeout_ms, move |args, database| pop.run(args, database))
 }
 
 /// `BLMPOP` and `BZMPOP`.
 fn await_many(args: &Args<'_>, context: Context, kind: Kind) -> Parsed {
     let (pop, timeout_ms) = (Pop::parse(args, kind, 2)?, timeout_ms(args.at(1), context)?);
-    blocking(args, pop.keys.clone(), timeout_ms, move |args, database| pop.run(args, database))
+    blocking(args, kind, pop.keys.clone(), timeout_ms, move |args, database| pop.run(args, database))
 }
 
 /// A move of one element from an end of a list to an end of a list.
@@ -195,26 +196,40 @@ fn move_now(args: &Args<'_>, on_several_keys: &'static str) -> Parsed {
 /// `BLMOVE` and `BRPOPLPUSH`.
 fn await_move(args: &Args<'_>, context: Context) -> Parsed {
     let (ends, timeout_ms) = (Move::parse(args)?, timeout_ms(args.at(args.len() - 1), context)?);
-    blocking(args, 1..2, timeout_ms, move |args, database| ends.run(args, database))
+    blocking(args, List, 1..2, timeout_ms, move |args, database| ends.run(args, database))
 }
 
 /// A command that waits for a write of the arguments at `keys` if its `attempt` returns nil.
+///
+/// If one of those keys has another type and none is of `kind`, the command is blocked with the error as its reply. Only its sender
+/// knows whether it has waited before: then it goes on waiting, as in Redis, and otherwise it gets the error at once.
 fn blocking(
     args: &Args<'_>,
+    kind: Kind,
     keys: Range<usize>,
     timeout_ms: u64,
     attempt: impl Fn(&Args<'_>, &mut Database) -> Outcome + Send + Sync + 'static,
 ) -> Parsed {
     let (name, args) = (name_of(args), args.owned());
     Ok(Statement::blocking(name, Writes::Sometimes, move |database| {
-        let reply = attempt(&args.args(), database)?;
-        if matches!(reply, Reply::Null | Reply::NullArray) {
-            let mut names: Vec<_> = keys.clone().map(|at| args.args().bytes(at)).collect();
-            names.sort_unstable();
-            names.dedup();
-            database.block(Blocked::pop(names, timeout_ms, Reply::NullArray));
-        }
-        Ok(reply)
+        let outcome = attempt(&args.args(), database);
+        let is_of_kind =
+            |key: &&KeyState| key.value.as_deref().is_some_and(|value| type_name(value) == kind.name());
+        let reply = match &outcome {
+            Ok(Reply::Null | Reply::NullArray) => Reply::NullArray,
+            Err(error)
+                if error.code == Code::WrongType
+                    && !database.keys(keys.clone().map(|at| args.args().at(at)))?.iter().any(is_of_kind) =>
+            {
+                error.clone().into()
+            }
+            _ => return outcome,
+        };
+        let mut names: Vec<_> = keys.clone().map(|at| args.args().bytes(at)).collect();
+        names.sort_unstable();
+        names.dedup();
+        database.block(Blocked::pop(names, timeout_ms, reply));
+        outcome
     }))
 }
 

@@ -134,15 +134,15 @@ fn pop(args: &Args<'_>, key: &mut KeyState, end: End) -> Outcome {
 }
 
 /// The options of `ZADD`.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "each is an option of the command")]
-struct AddOptions {
-    only_new: bool,
-    only_existing: bool,
-    only_greater: bool,
-    only_less: bool,
-    counts_changed: bool,
-    increments: bool,
+pub(super) struct AddOptions {
+    pub(super) only_new: bool,
+    pub(super) only_existing: bool,
+    pub(super) only_greater: bool,
+    pub(super) only_less: bool,
+    pub(super) counts_changed: bool,
+    pub(super) increments: bool,
 }
 
 impl AddOptions {
@@ -180,16 +180,20 @@ impl AddOptions {
     }
 }
 
-/// `ZADD` and `ZINCRBY`. A member that is given twice is changed twice, in the order of the arguments.
+/// `ZADD` and `ZINCRBY`.
 fn add(args: &Args<'_>, key: &mut KeyState) -> Outcome {
     let (options, first) = AddOptions::parse(args)?;
     // Adding zero turns -0 into 0, as Redis does in a small sorted set.
     let parse = |at| Some(Element::scored(args.at(at + 1), parse_score(args.at(at))? + 0.0));
     let given: Option<SmallVec<[_; 2]>> = (first..args.len()).step_by(2).map(parse).collect();
-    let given = given.ok_or("value is not a valid float")?;
+    add_elements(key, &given.ok_or("value is not a valid float")?, options)
+}
+
+/// A member that is given twice is changed twice, in the order of the arguments.
+pub(super) fn add_elements(key: &mut KeyState, given: &[Element<'_>], options: AddOptions) -> Outcome {
     let old = Members::found(key, key.collection(SortedSet)?, given.iter().map(|element| element.member));
     let (mut new, mut added, mut changed, mut last) = (Members::of(key, []), 0, 0, None);
-    for Element { member, score, .. } in given {
+    for &Element { member, score, .. } in given {
         let current = new.get(member).or_else(|| old.get(member));
         last = options.apply(current.map(|old| old.score), score)?.map(|new| Element::scored(member, new));
         if let Some(element) = last.filter(|_| last != current) {

@@ -4,6 +4,7 @@
 //! commit that makes the pages unreachable, so a failed commit leaves no garbage.
 //!
 //! An entry for a key may be earlier than the key's expiry, or outlive its value. So extending an expiry does not write `due`.
+//! With notifications, it also lists the other [keys that will expire](super::expiries).
 
 use std::collections::BTreeMap;
 
@@ -12,6 +13,7 @@ use quorate_types::collection::{Element, Kind};
 use quorate_types::internal::Head;
 use quorate_types::mutant;
 use quorate_wire::ExpiryRequest;
+use quorate_wire::internal::KeyEvent;
 
 use super::Database;
 use crate::chunks::Chunks;
@@ -21,7 +23,7 @@ use crate::state::KeyState;
 use crate::tree::{Due, Inner, PageChanges, Subtree, due_key};
 
 /// About the most pages that one call of [`Database::free_due`] deletes.
-const FREED_PAGES_MAX: usize = 256;
+pub(super) const FREED_PAGES_MAX: usize = 256;
 /// It deletes at most one page for this many bytes of the journal, so that its commit fits even into a small one.
 const JOURNAL_BYTES_PER_PAGE: usize = 512;
 /// What an inner page or a key counts among those, at least. It is counted before the record is known.
@@ -34,7 +36,11 @@ const DELETED_LEAVES_MAX: usize = 32;
 pub(super) struct Cleanup {
     pub(super) pages: PageChanges,
     /// The members of `due` that change, each with its new time, or `None` if it is removed.
-    entries: BTreeMap<Vec<u8>, Option<u64>>,
+    pub(super) entries: BTreeMap<Vec<u8>, Option<u64>>,
+    /// The keys that were absent before the run wrote them. They have expired if `due` has their entries.
+    pub(super) absent: Vec<Bytes>,
+    /// The events of the keys that have expired. They precede those of the commands.
+    pub(super) expired: Vec<KeyEvent>,
     /// Whether a page of `due` itself is missing or invalid.
     is_due_damaged: bool,
 }
@@ -52,7 +58,8 @@ impl Cleanup {
 }
 
 impl Database {
-    /// Frees some pages of deleted and expired collections. Returns when more may be due, in milliseconds since 1970.
+    /// Frees some pages of deleted and expired collections, and announces some expired keys.
+    /// Returns when more may be due, in milliseconds since 1970.
     pub fn free_due(&mut self) -> Option<u64> {
         let Conditions { wall_ms, value_bytes_max, .. } = self.run.conditions;
         let pages_max = (value_bytes_max as usize / JOURNAL_BYTES_PER_PAGE).clamp(1, FREED_PAGES_MAX);
@@ -68,6 +75,7 @@ impl Database {
             left = left.saturating_sub(match Due::parse(entry.member) {
                 Some(Due::Pages(subtree)) => self.free_subtree(subtree),
                 Some(Due::Key(name)) => self.free_if_expired(name),
+                Some(Due::Expiry(since, name)) => self.announce_if_expired(since, name, pages_max),
                 None => 1,
             });
         }
@@ -140,10 +148,15 @@ impl Database {
                 entries.insert(Due::Pages(subtree).member(), Some(0));
             }
         }
-        if entries.is_empty() && !self.cleanup.is_due_damaged {
+        if entries.is_empty() && self.cleanup.absent.is_empty() && !self.cleanup.is_due_damaged {
             return None;
         }
         let mut due = self.load_due();
+        self.announce_replaced(&due);
+        self.cleanup.is_due_damaged |= self.run.progress().damage.take().is_some();
+        if self.cleanup.entries.is_empty() && !self.cleanup.is_due_damaged {
+            return None;
+        }
         self.change_entries(&mut due);
         // Without `due`, no large collection could be deleted any more. Starting a new one only leaves pages unused.
         if self.run.progress().damage.take().is_some() || self.cleanup.is_due_damaged {

@@ -78,6 +78,7 @@ impl Database {
         for (name, mut key) in keys.into_iter().filter(|(_, key)| key.is_written) {
             let stored = self.finish_key(&mut key);
             self.list_due(&name, &stored, &kept);
+            self.follow_expiry(&name, &stored);
             writes.insert(name, stored);
         }
         if let Some(mut due) = self.update_due() {
@@ -94,6 +95,9 @@ impl Database {
         }
         let loaded_pages = self.loaded.keys().filter_map(|name| PageId::from_key(name));
         finished.newest_page = loaded_pages.map(|id| id.timestamp).max().unwrap_or_default();
+        finished.has_loaded = !self.loaded.is_empty();
+        finished.events = std::mem::take(&mut self.cleanup.expired);
+        finished.events.append(&mut self.events.recorded);
         writes.append(&mut self.loaded);
         finished.writes = writes.into_iter().collect();
         finished.grows = self.may_grow && self.needs_room(&finished.writes);

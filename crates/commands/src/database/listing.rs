@@ -1,71 +1,216 @@
-//! `KEYS` in a script or a transaction.
+//! The commands of a script or a transaction that concern all keys: `KEYS`, `SCAN`, `DBSIZE`, `RANDOMKEY` and `FLUSHDB`.
 //!
-//! The runner has to scan all records for it, so it is as slow as in Redis. The list that it lacks is a guess like any other: a
-//! reserved key stands for it, and the run is repeated when the scan has ended.
+//! The runner has to scan the records for them. The list that it lacks is a guess like any other: a reserved key stands for it, and
+//! the run is repeated when the scan has ended. A scan stops after [`listed_keys_max`] keys, so it gives a *window* of the ring.
+//! `KEYS` and `FLUSHDB` need a window that reaches the end of the ring. The other commands work with any number of keys.
 
-use std::collections::BTreeSet;
 use std::ops::Bound::{Included, Unbounded};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use quorate_types::Token;
+use quorate_types::collection::type_name;
 use quorate_types::internal::Limit;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_wire::Reply;
+use quorate_wire::{ExpiryRequest, Reply};
 
 use super::Database;
 use crate::allowance::Allowance;
-use crate::args::{Args, wrong_arity};
+use crate::args::{Args, SYNTAX_ERROR, unsupported, wrong_arity};
 use crate::error::Error;
 use crate::glob::{self, PATTERN_TOO_SLOW};
+use crate::scan_arguments::{Cursor, SCAN_COUNT_DEFAULT, ScanArguments};
 use crate::usage::RECORD_BYTES;
 
 /// The limit `serial_keys_listed_max`, for small runs.
 const LISTED_KEYS_MAX: usize = 10_000;
 const TAG: u8 = b'l';
 
-/// The most keys that may begin as the pattern of `KEYS` does.
+/// The number of keys beyond which a scan stops.
 pub fn listed_keys_max(allowance: Option<Allowance>) -> usize {
     allowance.map_or(0, |allowance| allowance.bytes / RECORD_BYTES).max(LISTED_KEYS_MAX)
 }
 
-/// If the guess `key` stands for all keys with a prefix: that prefix.
-pub fn listed_prefix(key: &Bytes) -> Option<Bytes> {
-    key.strip_prefix(&RESERVED_KEY_PREFIX)?
-        .starts_with(&[TAG])
-        .then(|| key.slice(RESERVED_KEY_PREFIX.len() + 1..))
+/// If the guess `key` stands for a scan: the token at which that begins, and the prefix of its keys.
+pub fn listed_prefix(key: &Bytes) -> Option<(Token, Bytes)> {
+    let (from, prefix) = key.strip_prefix(&RESERVED_KEY_PREFIX)?.strip_prefix(&[TAG])?.split_first_chunk()?;
+    Some((Token(u64::from_be_bytes(*from)), key.slice_ref(prefix)))
+}
+
+/// Checks the arguments of `FLUSHDB` or `FLUSHALL`.
+pub fn check_flush(args: &Args<'_>) -> Result<(), &'static str> {
+    let is_valid = args.len() == 1 || args.len() == 2 && (args.is(1, "ASYNC") || args.is(1, "SYNC"));
+    is_valid.then_some(()).ok_or(SYNTAX_ERROR)
+}
+
+/// The keys with a prefix that may exist in a part of the ring.
+#[derive(Debug)]
+pub(super) struct Window {
+    prefix: Bytes,
+    from: Token,
+    /// The place at which the next window begins, unless this one reaches the end of the ring.
+    until: Option<Token>,
+    /// The keys with the first tokens of their places, in that order.
+    keys: Vec<(Token, Bytes)>,
 }
 
 impl Database {
+    /// `KEYS`.
     pub(crate) fn list(&mut self, args: &Args<'_>) -> Result<Reply, Error> {
         if args.len() != 2 {
             return Err(wrong_arity("keys"));
         }
-        let (pattern, mut steps) = (args.at(1), self.run.work_max(glob::STEPS_MAX));
-        let prefix = glob::literal_prefix(pattern);
-        let stored = self.run.records.keys_with_prefix(prefix).unwrap_or_else(|| {
-            self.guessed.push([&RESERVED_KEY_PREFIX[..], &[TAG], prefix].concat().into());
-            Vec::new()
-        });
-        let used = self.keys.range::<[u8], _>((Included(prefix), Unbounded)).map(|(name, _)| name);
-        let used = used.take_while(|name| name.starts_with(prefix)).cloned();
-        let names: BTreeSet<Bytes> = used.chain(stored).collect();
-        if names.len() > listed_keys_max(self.run.conditions.allowance) {
-            return Err(Error::exceeds(
-                Limit::SerialKeysListed,
-                format!(
-                    "in a script or transaction, at most {LISTED_KEYS_MAX} keys may begin as the pattern of KEYS \
-                     does (serial_keys_listed_max); nothing was written. Use SCAN outside of it"
-                ),
-            ));
+        let mut found = self.load_matching(args.at(1), "Use SCAN")?;
+        found.sort_unstable();
+        Ok(Reply::Array(found.into_iter().map(Reply::Bulk).collect()))
+    }
+
+    /// `FLUSHDB` as a deletion of each key, because the other writes of its program must stay.
+    pub(crate) fn flush(&mut self, args: &Args<'_>) -> Result<Reply, Error> {
+        check_flush(args)?;
+        if self.run.records.is_protected() {
+            return Err(unsupported("flushing a protected keyspace", "use `kvctl truncate --force`"));
         }
-        let mut found = Vec::new();
-        for name in names.into_iter().filter(|name| !name.starts_with(&RESERVED_KEY_PREFIX)) {
-            // Only the key itself tells whether it still exists.
+        for name in self.load_matching(b"*", "Send FLUSHDB on its own")? {
+            self.key(&name)?.write(None, ExpiryRequest::Never);
+            self.count_key(&name);
+        }
+        Ok(Reply::OK)
+    }
+
+    /// `DBSIZE`. Tokens are spread evenly, so a window that ends early gives an estimate.
+    pub(crate) fn count_keys(&mut self, args: &Args<'_>) -> Result<Reply, Error> {
+        if args.len() != 1 {
+            return Err(wrong_arity("dbsize"));
+        }
+        let window = self.window(Token(0), b"")?;
+        let count = self.existing(&window).count() as u128;
+        Ok(Reply::count(window.until.map_or(count, |until| (count << u64::BITS) / u128::from(until.0))))
+    }
+
+    /// `RANDOMKEY`. It draws from the first window that has keys, so that a script which draws many needs one scan.
+    pub(crate) fn random_key(&mut self, args: &Args<'_>) -> Result<Reply, Error> {
+        if args.len() != 1 {
+            return Err(wrong_arity("randomkey"));
+        }
+        let mut next = Some(Token(0));
+        while let Some(from) = next {
+            let window = self.window(from, b"")?;
+            let names: Vec<_> = self.existing(&window).collect();
+            if let Some(at) = self.keyless.random().checked_rem(names.len() as u64) {
+                return Ok(Reply::Bulk(names[at as usize].clone()));
+            }
+            next = window.until;
+        }
+        Ok(Reply::Null)
+    }
+
+    /// `SCAN`, with the cursors that it has outside programs.
+    pub(crate) fn scan(&mut self, args: &Args<'_>) -> Result<Reply, Error> {
+        if args.len() < 2 {
+            return Err(wrong_arity("scan"));
+        }
+        let ScanArguments { cursor, pattern, count, type_name: wanted_type } = ScanArguments::parse(args)?;
+        let pattern = pattern.unwrap_or("*".into());
+        let (from, prefix) =
+            (Cursor::START.place(cursor.unwrap_or(Cursor::START).from), glob::literal_prefix(&pattern));
+        // A scan need not return the keys that were created after its first call, so its further calls share a window.
+        let continues = |window: &Arc<Window>| {
+            cursor.is_some()
+                && window.prefix == prefix
+                && window.from <= from
+                && window.until.is_none_or(|end| from < end)
+        };
+        let window = self
+            .scanned
+            .take()
+            .filter(continues)
+            .map_or_else(|| self.window(from, prefix).map(Arc::new), Ok)?;
+        self.scanned = Some(Arc::clone(&window));
+        let rest = &window.keys[window.keys.partition_point(|(place, _)| *place < from)..];
+        // A script that returns its cursor to the client scans for each page, so pages are not small. They end between two places.
+        let last = rest.get(count.max(SCAN_COUNT_DEFAULT) - 1).map(|(place, _)| *place);
+        let (page, later) =
+            rest.split_at(rest.partition_point(|(place, _)| last.is_none_or(|last| *place <= last)));
+        let (mut found, mut steps) = (Vec::new(), self.run.work_max(glob::STEPS_MAX));
+        for (_, name) in page {
+            let is_found = glob::matches_within(&pattern, name, &mut steps).ok_or(PATTERN_TOO_SLOW)?
+                && match &wanted_type {
+                    Some(wanted) => {
+                        self.key(name)?.value.as_deref().is_some_and(|value| type_name(value) == wanted)
+                    }
+                    None => self.is_listed_key_live(name),
+                };
+            found.extend(is_found.then(|| Reply::Bulk(name.clone())));
+        }
+        let next = later.first().map(|(place, _)| *place).or(window.until);
+        let next = next.map_or(0, |from| Cursor { from, ..Cursor::START }.number());
+        Ok(Reply::Array(vec![Reply::Bulk(next.to_string().into()), Reply::Array(found)]))
+    }
+
+    /// Loads all keys that match `pattern`, and returns their names. `advice` is for the error if they are too many.
+    fn load_matching(&mut self, pattern: &[u8], advice: &str) -> Result<Vec<Bytes>, Error> {
+        let window = self.window(Token(0), glob::literal_prefix(pattern))?;
+        if window.until.is_some() {
+            return Err(too_many_keys(advice));
+        }
+        let (mut found, mut steps) = (Vec::new(), self.run.work_max(glob::STEPS_MAX));
+        for (_, name) in window.keys {
             if glob::matches_within(pattern, &name, &mut steps).ok_or(PATTERN_TOO_SLOW)?
                 && self.key(&name)?.value.is_some()
             {
-                found.push(Reply::Bulk(name));
+                found.push(name);
             }
         }
-        Ok(Reply::Array(found))
+        Ok(found)
     }
+
+    /// The window that begins at the place `from`. It is empty if the runner has yet to scan it.
+    fn window(&mut self, from: Token, prefix: &[u8]) -> Result<Window, Error> {
+        let records = &self.run.records;
+        let (scanned, known) = records.keys_with_prefix(from, prefix).unwrap_or_else(|| {
+            self.guessed
+                .push([&RESERVED_KEY_PREFIX[..], &[TAG], &from.0.to_be_bytes(), prefix].concat().into());
+            (&[], Vec::new())
+        });
+        let hash_seed = records.hash_seed();
+        let place = |name: &[u8]| Cursor::START.place(Token::of(name, hash_seed));
+        // A scan that has stopped early may lack keys of its last place.
+        let until = scanned.get(listed_keys_max(self.run.conditions.allowance)).map(|name| place(name));
+        if until.is_some_and(|until| until <= from) {
+            return Err(too_many_keys("Use a longer prefix"));
+        }
+        let used = self.keys.range::<[u8], _>((Included(prefix), Unbounded)).map(|(name, _)| name);
+        let names = used.take_while(|name| name.starts_with(prefix)).chain(scanned).chain(&known);
+        let mut keys: Vec<_> = names
+            .filter(|name| !name.starts_with(&RESERVED_KEY_PREFIX))
+            .map(|name| (place(name), name.clone()))
+            .filter(|(place, _)| from <= *place && until.is_none_or(|until| *place < until))
+            .collect();
+        keys.sort_unstable();
+        keys.dedup();
+        Ok(Window { prefix: Bytes::copy_from_slice(prefix), from, until, keys })
+    }
+
+    fn existing<'w>(&self, window: &'w Window) -> impl Iterator<Item = &'w Bytes> {
+        window.keys.iter().map(|(_, name)| name).filter(|name| self.is_listed_key_live(name))
+    }
+
+    /// Whether a key of a window exists. If the runner knows nothing of it, its record is current, and the scan has found a value.
+    fn is_listed_key_live(&self, name: &[u8]) -> bool {
+        match self.keys.get(name) {
+            Some(key) => key.value.is_some(),
+            None => self.run.records.get(name).is_none_or(|stored| self.live_value(stored).is_some()),
+        }
+    }
+}
+
+fn too_many_keys(advice: &str) -> Error {
+    Error::exceeds(
+        Limit::SerialKeysListed,
+        format!(
+            "a command of a script or transaction lists at most {LISTED_KEYS_MAX} keys, or as many as fit into the memory \
+             of a large run (serial_keys_listed_max); nothing was written. {advice}"
+        ),
+    )
 }

@@ -46,7 +46,7 @@ pub fn check_pages(records: &BTreeMap<Bytes, Stored>) -> Result<Option<u64>, Str
             Due::Key(name) if expiring.get(name).is_some_and(|at_ms| entry.score <= *at_ms as f64) => {
                 expiring.remove(name);
             }
-            Due::Key(_) => {}
+            Due::Key(_) | Due::Expiry(..) => {}
         }
     }
     match (unreached.0.keys().next(), expiring.keys().next()) {

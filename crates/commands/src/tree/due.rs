@@ -1,6 +1,7 @@
-//! The key and the members of `due`, the reserved sorted set that lists the pages and the expiring heads to be freed.
+//! The key and the members of `due`, the reserved sorted set that lists the pages to be freed and the keys that will expire.
 
 use bytes::Bytes;
+use quorate_types::Timestamp;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 
 use super::inner::{PageId, Subtree};
@@ -24,6 +25,8 @@ pub(crate) enum Due<'a> {
     Pages(Subtree),
     /// A key whose head may have expired.
     Key(&'a [u8]),
+    /// A key whose expiry must be announced, if notifications have been on since this commit.
+    Expiry(Timestamp, &'a [u8]),
 }
 
 impl Due<'_> {
@@ -33,6 +36,9 @@ impl Due<'_> {
                 Some(Due::Pages(Subtree { height: *height, id: PageId::from_bytes(id)? }))
             }
             [b'k', name @ ..] => Some(Due::Key(name)),
+            [b'x', rest @ ..] => rest
+                .split_first_chunk()
+                .map(|(since, name)| Due::Expiry(Timestamp(u64::from_be_bytes(*since)), name)),
             _ => None,
         }
     }
@@ -41,6 +47,7 @@ impl Due<'_> {
         match self {
             Due::Pages(Subtree { height, id }) => [&[b'p', height][..], &id.to_bytes()].concat(),
             Due::Key(name) => [b"k", name].concat(),
+            Due::Expiry(since, name) => [b"x", &since.0.to_be_bytes()[..], name].concat(),
         }
     }
 }

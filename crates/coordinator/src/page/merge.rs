@@ -77,7 +77,7 @@ fn cut(newest: BTreeMap<Place, Record>, end: Option<Bytes>, bounds: &Bounds) -> 
         let is_reserved = bounds.is_serial && key.starts_with(&RESERVED_KEY_PREFIX);
         let visible = record.value.is_some() && !record.is_expired(bounds.wall_ms) && !is_reserved;
         if bounds.content == ScanContent::Keys {
-            // Siblings arrive whole, and so do the records of serial keyspaces and of older replicas.
+            // Siblings arrive whole, and so do some records of serial keyspaces and all of older replicas.
             record.value = record.value.map(|_| Bytes::new());
         }
         let entry = (key.clone(), record);

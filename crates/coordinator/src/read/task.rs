@@ -238,7 +238,12 @@ impl ReadTask {
     }
 
     fn take_chained(&mut self, context: &Context, member: u8, held: ChainedRecord) {
-        self.changed = self.changed.max(held.chain.map(|chain| chain.ballot));
+        // The changes from before a keyspace became serial are finished, and no round may run on their records.
+        let keyspace = context.shared.topology.keyspace(self.head.keyspace);
+        let converted_at = keyspace.and_then(|keyspace| keyspace.spec().converted_at());
+        let ballot =
+            held.chain.map(|chain| chain.ballot).filter(|ballot| Some(ballot.timestamp) > converted_at);
+        self.changed = self.changed.max(ballot);
         self.tracker.on_answer(context, member, held.record.as_ref().map(Record::newest));
         self.merged.record(member, held.record);
     }

@@ -24,10 +24,14 @@ const CONSUMERS: Part = List(&[Text, Bytes(16), IDS]);
 const GROUPS: Part = List(&[Text, Numbers(3), PENDING, CONSUMERS]);
 pub(super) const PRODUCERS: Part = List(&[Text, List(&[Text, Numbers(2)])]);
 
+/// What modules have attached to a key: for each class its name, and its fields.
+pub(super) const CLASSES_OF_METADATA: Part = List(&[Bytes(4), FieldsOfModule]);
+
 /// Skips a value of the type `code`, and returns the name of that type.
 pub(super) fn skip_value(input: &mut Input<'_>, code: u8) -> io::Result<&'static str> {
     let (name, parts): (_, &[Part]) = match code {
-        7 => ("module", &[FieldsOfModule]),
+        // The number identifies the module.
+        7 => ("module", &[Numbers(1), FieldsOfModule]),
         15 => ("stream", &[NODES, Numbers(3), List(&[Text, Numbers(2), PENDING, CONSUMERS_BEFORE_7_2])]),
         19 => ("stream", &[NODES, Numbers(8), List(&[Text, Numbers(3), PENDING, CONSUMERS_BEFORE_7_2])]),
         21 => ("stream", &[NODES, Numbers(8), GROUPS]),
@@ -70,11 +74,8 @@ pub(super) fn skip(input: &mut Input<'_>, parts: &[Part]) -> io::Result<()> {
 }
 
 fn skip_module(input: &mut Input<'_>) -> io::Result<()> {
-    // The first number identifies the module.
-    let mut field = Numbers(1);
     loop {
-        skip(input, &[field])?;
-        field = match input.number()? {
+        let field = match input.number()? {
             0 => return Ok(()),
             1 | 2 => Numbers(1),
             3 => Bytes(4),
@@ -82,5 +83,6 @@ fn skip_module(input: &mut Input<'_>) -> io::Result<()> {
             5 => Text,
             _ => return Err(input.unexpected("an unknown field of a module")),
         };
+        skip(input, &[field])?;
     }
 }

@@ -8,7 +8,8 @@ use quorate_types::collection::{Collection, Invalid, Kind};
 use quorate_types::limits::VALUE_BYTES_MAX;
 
 use super::input::{CRC, Input};
-use super::{HASH, LIST, PartSink, SET, SORTED_SET, STRING, value};
+use super::layouts::{CLASSES_OF_METADATA, skip};
+use super::{HASH, LIST, METADATA_OR_MIGRATION, PartSink, SET, SORTED_SET, STRING, value};
 use crate::entry::{Value, invalid};
 
 /// The oldest version of payloads. Every Redis accepts it, and converts its plain encodings to its own.
@@ -43,9 +44,9 @@ pub fn from_payload(payload: &[u8], bytes_max: usize) -> Result<Bytes, PayloadEr
     let checked = payload
         .split_last_chunk()
         .filter(|(checked, stored)| CRC.checksum(checked).to_le_bytes() == **stored);
-    let Some(([code, body @ .., _, _], _)) = checked else { return Err(PayloadError::Checksum) };
+    let Some(([body @ .., _, _], _)) = checked else { return Err(PayloadError::Checksum) };
     let mut rest = body;
-    match value(&mut Input::new(&mut rest), *code, bytes_max, None) {
+    match typed_value(&mut Input::new(&mut rest), bytes_max, None) {
         Ok(value) if rest.is_empty() => value.map(|value| value.bytes).map_err(PayloadError::Rejected),
         _ => Err(PayloadError::Format),
     }
@@ -57,14 +58,27 @@ pub(crate) fn read_payload(
     parts: Option<PartSink<'_>>,
 ) -> io::Result<Result<Value, String>> {
     let input = &mut Input::new(source);
-    let code = input.byte()?;
-    let value = value(input, code, VALUE_BYTES_MAX, parts)?;
+    let value = typed_value(input, VALUE_BYTES_MAX, parts)?;
     input.skip(size_of_val(&VERSION) as u64)?;
     if input.checksum().to_le_bytes() == input.array()? {
         Ok(value)
     } else {
         Err(invalid("its checksum is wrong"))
     }
+}
+
+/// A type and its value. The metadata that may precede them is skipped.
+fn typed_value(
+    input: &mut Input<'_>,
+    bytes_max: usize,
+    parts: Option<PartSink<'_>>,
+) -> io::Result<Result<Value, String>> {
+    let mut code = input.byte()?;
+    if code == METADATA_OR_MIGRATION {
+        skip(input, &[CLASSES_OF_METADATA])?;
+        code = input.byte()?;
+    }
+    value(input, code, bytes_max, parts)
 }
 
 /// The reply to `DUMP` of a stored value.

@@ -58,6 +58,24 @@ fn strings_and_collections_are_read_and_every_other_key_is_rejected_with_the_rea
     }
 }
 
+#[test]
+fn the_byte_243_is_metadata_of_a_key_in_redis_and_a_migration_in_valkey() {
+    // Two classes: one with a number, and one with a string and a double.
+    let metadata = &b"\xf3\x02abcd\x02\x05\x00efgh\x05\x02xy\x0412345678\x00"[..];
+    let migration = &b"\xf3\x03job\x02\x00\x09\x40\x64\x7f\xff"[..];
+    for (magic, item, note) in [(b"REDIS0013", metadata, "metadata"), (b"VALKEY080", migration, "migrating")]
+    {
+        let expiry = b"\xfc\x07\0\0\0\0\0\0\0";
+        let file = [magic, &expiry[..], item, b"\0\x01a\x01x\0\x01b\x01y\xff", &[0; 8]].concat();
+        let found = read(RDB, file, &TextOptions::default()).unwrap();
+        assert_eq!(found.entries, [Entry::new("a", [Value::new("x", Some(7))]), entry("b", "y")]);
+        assert!(found.notes[0].contains(note), "{:?}", found.notes);
+    }
+    let mut payload = [metadata, b"\0\x01x\x0d\0"].concat();
+    payload.extend(crc::Crc::<u64>::new(&crc::CRC_64_REDIS).checksum(&payload).to_le_bytes());
+    assert_eq!(rdb::from_payload(&payload, 100).unwrap(), "x");
+}
+
 /// `bytes` cut at each place, with each byte changed, and with one more.
 fn damaged(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     let changed = |at: usize| [&bytes[..at], &[bytes[at] ^ 1 << (at % 8)], &bytes[at + 1..]].concat();

@@ -1,7 +1,8 @@
 //! Plans changes of keyspaces.
 
 use quorate_types::{Consistency, KeyspaceId};
-use quorate_wire::ChangeRefusedKind::{Conflict, Exists, Invalid, NotFound};
+use quorate_wire::ChangeRefusedKind::{Conflict, Exists, Invalid, NotFound, Unavailable};
+use quorate_wire::internal::Conversion;
 use quorate_wire::{ChangeRefused, Copies, KeyspaceEdit, KeyspaceSpec};
 
 use super::{Planner, check_name, listed};
@@ -63,8 +64,11 @@ impl Planner<'_> {
                 format!("keyspace {name} is no cache, and can't become one, because it would lose keys");
             return Err(Conflict.because(problem, "create another keyspace with --cache-bytes-max"));
         }
-        if spec.is_serial() != old.is_serial() {
-            let problem = format!("keyspace {name} has serial = {}, which can't be changed", old.is_serial());
+        if spec.is_serial() && !old.is_serial() {
+            return self.convert(at, &spec);
+        }
+        if old.is_serial() && !spec.is_serial() {
+            let problem = format!("keyspace {name} has serial = true, which can't be changed");
             return Err(Conflict.because(
                 problem,
                 "create another keyspace, and copy the data with `kvctl export` and `import`",
@@ -88,6 +92,24 @@ impl Planner<'_> {
         }
         self.goal.keyspaces[at] = spec;
         Ok(format!("alter keyspace {name} to {edit}"))
+    }
+
+    /// Begins to make the keyspace at `at` serial. `wanted` is that keyspace with all settings of the request.
+    fn convert(&mut self, at: usize, wanted: &KeyspaceSpec) -> Result<String, ChangeRefused> {
+        let spec = &mut self.goal.keyspaces[at];
+        // They would stay if the conversion is cancelled.
+        if KeyspaceEdit::between(spec, wanted).given().count() > 1 {
+            return Err(Invalid
+                .because("serial can't be changed together with other settings", "change them separately"));
+        }
+        if let Some((other, _)) = self.topology.conversion() {
+            let problem = format!("keyspace {} is becoming serial", other.spec().name);
+            return Err(Unavailable.because(problem, "try again in a few seconds"));
+        }
+        self.topology
+            .check_convertible(self.topology.keyspace(spec.id).expect("the goal has no new keyspace"))?;
+        spec.options.conversion = Some(Conversion::Draining { request: self.request });
+        Ok(format!("make keyspace {} serial", spec.name))
     }
 
     pub(super) fn drop_unprotected(&mut self, name: &str) -> Result<String, ChangeRefused> {

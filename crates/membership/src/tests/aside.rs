@@ -75,12 +75,19 @@ fn withdrawing_the_option_stops_the_purges_but_the_member_must_still_catch_up() 
 }
 
 #[test]
-fn the_state_is_saved_and_a_client_of_an_older_release_does_not_get_it() {
+fn the_state_is_saved_and_a_client_of_an_older_release_gets_a_valid_topology_without_it() {
     let away = set_aside(&cluster(3));
     let mut view: quorate_wire::TopologyView = postcard::from_bytes(away.encoded()).unwrap();
     assert_eq!(&view, away.view());
     view.remove_options_of_protocol_8();
-    assert!(!view.is_extended() && Topology::of_view(view, None).is_err());
+    assert!(!view.is_extended());
+    let shown = Topology::of_view(view.clone(), None).unwrap();
+    assert_eq!(
+        (shown.epoch(), shown.replicas(bucket(PartitionId(0)))),
+        (away.epoch(), away.replicas(bucket(PartitionId(0))))
+    );
+    view.invalidate();
+    assert!(Topology::of_view(view, None).is_err(), "an older node must not join with it");
 }
 
 #[test]

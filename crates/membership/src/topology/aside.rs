@@ -126,7 +126,7 @@ impl Topology {
         )
     }
 
-    fn name_of(&self, node: NodeId) -> &str {
+    pub(super) fn name_of(&self, node: NodeId) -> &str {
         self.member(node).map_or("", |member| &member.name)
     }
 

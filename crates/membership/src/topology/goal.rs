@@ -36,6 +36,7 @@ impl Topology {
             moves::reset_places_of(&mut next, &rings, node);
         }
         self.fence_aside(&mut next, &rings);
+        self.fence_conversion(&mut next);
         moves::remove_unused(&mut next, &rings);
         self.record(&mut next, change, &rings);
         Topology::validated(next, &rings.all())
@@ -152,7 +153,9 @@ impl Topology {
         }
         if let Some((_, goal)) = &mut next.undo {
             goal.keyspaces.retain(|spec| !next.dropped.contains(&spec.id));
-            goal.keyspaces.iter_mut().for_each(|spec| spec.options.aside = None);
+            goal.keyspaces
+                .iter_mut()
+                .for_each(|spec| (spec.options.aside, spec.options.conversion) = (None, None));
         }
         next.history.push(PastChange { id: change.id, epoch: next.epoch, description });
         next.history.drain(..next.history.len().saturating_sub(HISTORY_MAX));

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use quorate_coordinator::KeyId;
 use quorate_store::log::PartitionMark;
-use quorate_types::{KeyVote, KeyedRecord, Mono, PartitionId};
+use quorate_types::{KeyVote, KeyedRecord, Mono, PartitionId, mutant};
 
 use self::recoveries::Recoveries;
 use super::Job;
@@ -99,6 +99,8 @@ fn close_promise(cx: &mut Context, replica: &mut LocalReplica, watched: OpenProm
     let store = replica.store();
     let OpenPromise { keyspace, token, key, ballot, .. } = watched;
     let is_overwritten = store.held(keyspace, token, &key).is_some_and(|held| held.version() >= ballot);
+    let mut is_void = cx.topology.is_left_to_runner(keyspace, &key);
+    mutant!(conversion::PromiseOutlivesConversion => is_void = false);
     let closed = KeyedRecord { keyspace, token, key, record: KeyVote::closed(ballot, None) };
     replica.votes.watch_promise(OpenPromise::of(&closed, cx.now.mono));
     if replica.storage.check_log().is_err()
@@ -106,7 +108,7 @@ fn close_promise(cx: &mut Context, replica: &mut LocalReplica, watched: OpenProm
     {
         return;
     }
-    if is_overwritten {
+    if is_overwritten || is_void {
         return replica.acceptor().append_vote(closed, None, VoteWaiter::Nobody, cx.out);
     }
     cx.counters.promises_recovered += 1;

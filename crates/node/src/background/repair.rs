@@ -17,7 +17,7 @@ use std::time::Duration;
 use quorate_antientropy::{Answer, AntiEntropy, Applied, Effect, Replica, Request, Source};
 use quorate_coordinator::{IfBehind, WriteResult};
 use quorate_store::log::PartitionMark;
-use quorate_types::{BucketId, KeyedRecord, Mono, Now, PageStart, Refusal, Timestamp};
+use quorate_types::{BucketId, KeyedRecord, KeyspaceId, Mono, Now, PageStart, Refusal, Timestamp};
 use quorate_wire::{
     Compare, CompareSum, Difference, DifferenceKind, Inventory, OutlineRequest, Outlined, PeerMessage, Stage,
 };
@@ -50,6 +50,9 @@ const WAITING_MAX: usize = 16_384;
 /// Most entries of one answer: keys with digests, or records.
 const ENTRIES_MAX: u32 = 4_096;
 
+/// The time between two rounds while a keyspace is sealed. Usually its replicas are equal, and the seal ends before the first.
+const SEALED_INTERVAL: Duration = Duration::from_millis(200);
+
 /// From this many requests and replica writes a second on, moves yield to clients.
 const BUSY_PER_SECOND: u128 = 200;
 
@@ -67,6 +70,8 @@ pub(crate) struct Repair {
     /// When the load was last measured, and the requests until then.
     load: (Mono, u64),
     is_busy: bool,
+    /// The keyspace whose clients wait until its replicas are equal.
+    sealed: Option<KeyspaceId>,
 }
 
 impl Job for Repair {
@@ -80,6 +85,7 @@ impl Job for Repair {
             effects: Vec::new(),
             load: (Mono(0), 0),
             is_busy: false,
+            sealed: None,
         }
     }
 
@@ -106,12 +112,14 @@ impl Job for Repair {
     fn on_result(&mut self, cx: &mut Context, replica: &mut LocalReplica, result: &JobResult) {
         match result {
             JobResult::Started => self.transfers.plan(cx, replica, &mut self.machine),
-            JobResult::LimitsChanged => {
-                let config = cx.config.repair;
-                self.machine.set_pace(cx.now.mono, config.interval, config.bytes_per_second);
-            }
+            JobResult::LimitsChanged => self.set_pace(cx),
             JobResult::TopologyReplaced(old) => {
                 let new = cx.topology.active();
+                if std::mem::replace(&mut self.sealed, cx.topology.sealed()) != self.sealed {
+                    // A late answer to an earlier pull could bring a record that no sealed replica has.
+                    self.machine.set_settle(self.sealed.map_or(cx.config.repair.settle, |_| Duration::ZERO));
+                    self.set_pace(cx);
+                }
                 if new.topology.voids_proofs_of(&old.topology) {
                     self.with_machine(cx, replica, |machine, _, _, effects| machine.forget_proofs(effects));
                 }
@@ -139,6 +147,12 @@ impl Job for Repair {
 }
 
 impl Repair {
+    fn set_pace(&mut self, cx: &Context) {
+        let config = cx.config.repair;
+        let interval = self.sealed.map_or(config.interval, |_| SEALED_INTERVAL);
+        self.machine.set_pace(cx.now.mono, interval, config.bytes_per_second);
+    }
+
     /// When anti-entropy is due.
     fn next_repair(&self, replica: &LocalReplica) -> Option<Mono> {
         let may_repair = !replica.is_ending() && !replica.log().has_failed();

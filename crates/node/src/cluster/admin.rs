@@ -19,6 +19,7 @@ use quorate_wire::{
 };
 
 use self::capacity::Resource;
+use super::conversion::{check_not_cancelled, converts};
 use super::{AgreementDriver, Backoff, Cluster};
 use crate::checks::wrong_shard;
 use crate::context::Context;
@@ -102,7 +103,14 @@ impl AgreementDriver {
         };
         let id = request.planned.as_ref().map(|planned| planned.id).or(request.admin.id());
         if let Some(past) = topology.view().history.iter().find(|past| Some(past.id) == id) {
-            let (epoch, description) = (past.epoch, past.description.clone());
+            // A conversion takes further steps, and its client waits for the last.
+            if converts(&topology, change) {
+                return check_not_cancelled(&topology, past.id).map(|()| None);
+            }
+            let is_conversion =
+                matches!(change, ClusterChange::AlterKeyspace { edit, .. } if edit.serial.is_some());
+            let (epoch, description) =
+                (if is_conversion { topology.epoch() } else { past.epoch }, past.description.clone());
             return Ok(Some(AdminReply::Applied(ChangeReport {
                 epoch,
                 description,
@@ -239,7 +247,9 @@ pub(super) fn plan(
     if let ClusterChange::Basic(Change::DropKeyspace { name, .. }) = change
         && cx.topology.is_cache(KeyspaceId::of_name(name))
     {
-        check_all_up(cx, topology)?;
+        let advice = "start or remove that node; meanwhile, `kvctl truncate` frees the space of the cache";
+        // A member that would not hear of it could go on evicting, and its marks would later take keys from a new keyspace of that name.
+        check_all_up(cx, topology, "a cache can't be dropped", advice)?;
     }
     let newest = match change {
         ClusterChange::CreateKeyspace { name, .. } => replica.store().newest_of(KeyspaceId::of_name(name)),
@@ -247,8 +257,11 @@ pub(super) fn plan(
     };
     let time = newest.max(Timestamp::from_parts(cx.clock.fastest_ms(cx.now, cx.peers), 0));
     let (planned, next) = topology.plan(id, change, time)?;
-    if next.view().needs_protocol_8() && !topology.view().needs_protocol_8() {
-        check_all_upgraded(cx, topology, Feature::SetAside, "purges by a majority")?;
+    if converts(topology, change) {
+        check_all_up(cx, topology, "a keyspace can't become serial", "start or remove that node")?;
+        check_all_upgraded(cx, topology, Feature::SetAside, "keyspaces that become serial")?;
+    } else if next.view().needs_protocol_8() && !topology.view().needs_protocol_8() {
+        check_all_upgraded(cx, topology, Feature::SetAside, "notifications and purges by a majority")?;
     } else if next.view().needs_protocol_7() && !topology.view().needs_protocol_7() {
         check_all_upgraded(cx, topology, Feature::Caches, "caches and serial keyspaces")?;
     } else if next.view().is_extended() && !topology.view().is_extended() {
@@ -262,15 +275,11 @@ pub(super) fn plan(
     Ok((planned, next))
 }
 
-/// Refuses to drop a cache while a member would not hear of it. That member could go on evicting, and its marks would later take keys
-/// from a new keyspace of the same name.
-fn check_all_up(cx: &Context, topology: &Topology) -> Result<(), ChangeRefused> {
+/// Refuses a change that needs all members, while one is down.
+fn check_all_up(cx: &Context, topology: &Topology, problem: &str, advice: &str) -> Result<(), ChangeRefused> {
     let mut started = topology.members().iter().filter(|member| member.disk.is_some());
     match started.find(|member| member.node != cx.config.node && !cx.peers.is_alive(member.node)) {
-        Some(member) => Err(Unavailable.because(
-            format!("a cache can't be dropped while {} is down", member.name),
-            "start or remove that node; meanwhile, `kvctl truncate` frees the space of the cache",
-        )),
+        Some(member) => Err(Unavailable.because(format!("{problem} while {} is down", member.name), advice)),
         None => Ok(()),
     }
 }

@@ -1,5 +1,5 @@
 //! Changes that a node proposes without an operator: edited `[[keyspace]]` entries, `replace_after`, its own return, and the
-//! steps that let purges go on.
+//! steps that let purges go on or make a keyspace serial.
 
 use quorate_types::{Mono, NodeId, mutant};
 use quorate_wire::ChangeRefusedKind::Conflict;
@@ -10,6 +10,7 @@ use quorate_wire::{
 
 use super::AgreementDriver;
 use super::admin::plan;
+use super::conversion::{Reports, converts};
 use super::stand_ins::LastStandIn;
 use crate::context::Context;
 use crate::replica::LocalReplica;
@@ -20,11 +21,12 @@ pub(super) struct Automatic {
     /// What was planned since the change of this epoch; `None`: it was refused.
     planned: (u64, Vec<(ClusterChange, Option<GoalChange>)>),
     pub(super) last_stand_in: Option<LastStandIn>,
+    pub(super) conversion: Reports,
 }
 
 impl Automatic {
     pub(super) fn new(edits: Vec<KeyspaceSpec>) -> Automatic {
-        Automatic { edits, planned: (0, Vec::new()), last_stand_in: None }
+        Automatic { edits, planned: (0, Vec::new()), last_stand_in: None, conversion: Reports::default() }
     }
 
     pub(super) fn has_edits(&self) -> bool {
@@ -52,7 +54,15 @@ impl AgreementDriver {
             KeyspaceEdit::between(&before, &edited).except(&KeyspaceEdit::between(&before, actual));
         // Only an operator's command removes a data centre's copies. An entry may omit them by mistake (scylladb#20282).
         edit.copies.0.retain(|_, copies| *copies > 0);
-        Ok((edit != KeyspaceEdit::default()).then_some(ClusterChange::AlterKeyspace { name, edit }))
+        let change = (edit != KeyspaceEdit::default()).then_some(ClusterChange::AlterKeyspace { name, edit });
+        // It can't be undone, so only an operator's command does it.
+        if change.as_ref().is_some_and(|change| converts(&self.active, change)) {
+            let problem = format!("an edited [[keyspace]] entry does not make keyspace {} serial", spec.name);
+            return Err(
+                Conflict.because(problem, format!("run `kvctl keyspace alter {} --serial`", spec.name))
+            );
+        }
+        Ok(change)
     }
 
     /// Whether a majority of all members misses `node`, and a majority of its own data centre. Without the second, a data centre
@@ -92,6 +102,9 @@ impl AgreementDriver {
     pub(super) fn automatic_step(&mut self, cx: &mut Context, replica: &LocalReplica) -> Option<Step> {
         if !self.is_disk_verified || !self.active.is_founded() || self.active != *self.machine.topology() {
             return None;
+        }
+        if let Some(step) = self.conversion_step(cx) {
+            return Some(step);
         }
         while let Some(spec) = self.automatic.edits.last().cloned() {
             match self.change_for(&spec) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_membership::Topology;
 use quorate_types::{Mono, NodeId, Timestamp, crash_point};
+use quorate_wire::internal::ConversionReport;
 use quorate_wire::{Place, PlaceId, Step};
 
 use super::{AgreementDriver, Cluster};
@@ -30,6 +31,17 @@ impl OwnMoves {
     pub(super) fn have_all_caught_up(&self, epoch: u64, shards: usize) -> bool {
         let is_current = |progress: &&Progress| progress.epoch == epoch && progress.outdated.is_empty();
         self.shards.values().filter(is_current).count() == shards
+    }
+
+    /// The report of this node on the conversion in `epoch`, once each shard has one.
+    pub(super) fn conversion_report(&self, epoch: u64, shards: usize) -> Option<ConversionReport> {
+        let of_shard = |shard| {
+            let progress = self.shards.get(&shard)?;
+            let report = progress.conversion.filter(|report| report.epoch == epoch)?;
+            // A surplus copy may have a write that no replica has.
+            Some(ConversionReport { is_incomplete: report.is_incomplete || progress.has_surplus, ..report })
+        };
+        (0..shards).map(of_shard).reduce(|all, next| Some(all?.merged(next?)))?
     }
 
     /// No shard holds an older write as a stand-in.

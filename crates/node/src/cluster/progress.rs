@@ -8,19 +8,23 @@ use crate::context::Context;
 use crate::cross_shard::{CrossShardMessage, Progress, Recipient};
 use crate::replica::LocalReplica;
 use crate::replica::seals::oldest_for_stand_in;
+use crate::requests::Requests;
 
 impl Cluster {
     /// Reports if that is due and anything has changed.
     pub(crate) fn report_progress(
         &mut self,
         cx: &mut Context,
-        replica: &LocalReplica,
+        replica: &mut LocalReplica,
+        requests: &Requests,
         surplus: &SurplusBuckets,
     ) {
+        self.is_report_current &= !self.survey.poll(cx, replica, requests);
         if std::mem::replace(&mut self.is_report_current, true) || !cx.topology.current().is_founded() {
             return;
         }
-        let progress = measure_progress(cx, replica, surplus);
+        let progress =
+            Progress { conversion: self.survey.report(), ..measure_progress(cx, replica, surplus) };
         if self.reported.as_ref() == Some(&progress) {
             return;
         }
@@ -60,6 +64,7 @@ fn measure_progress(cx: &Context, replica: &LocalReplica, surplus: &SurplusBucke
             .collect(),
         has_surplus: surplus.len() > 0,
         is_writable: replica.storage.check_disk_below(quorate_store::disk::SpaceLevel::Full).is_ok(),
+        conversion: None,
         // Rounded down, for fewer reports.
         handed_over: if has_stand_ins {
             Timestamp::from_parts(handed_over.wall_ms() / 500 * 500, 0)

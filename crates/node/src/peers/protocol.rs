@@ -42,6 +42,8 @@ pub(crate) enum Feature {
     SetAside,
     /// They list keys without their values.
     KeyScans,
+    /// Their programs can have the Redis commands of release 0.5.0.
+    NewerCommands,
 }
 
 /// The protocol that both ends of a link speak.
@@ -71,7 +73,7 @@ impl Protocol {
             Feature::LocalReads => wire::PROTOCOL_LOCAL_READS,
             Feature::Caches => wire::PROTOCOL_CACHES,
             Feature::RunnerPauses => wire::PROTOCOL_RUNNER_PAUSES,
-            Feature::Backlogs => wire::PROTOCOL_BACKLOGS,
+            Feature::Backlogs | Feature::NewerCommands => wire::PROTOCOL_BACKLOGS,
             Feature::SetAside => wire::PROTOCOL_SET_ASIDE,
             Feature::KeyScans => wire::PROTOCOL_KEY_SCANS,
         };

@@ -4,6 +4,7 @@
 //! The scan later asks for that one as a first partition, which may wait for the disk, be cut into pages, or be refused.
 
 use quorate_coordinator::{IfBehind, PageAsk};
+use quorate_store::internal::{Bounds, ListedValues};
 use quorate_store::{Access, LostValue, Page, ScanBudget, Store};
 use quorate_types::{BucketId, PartitionId, mutant};
 use quorate_wire::{PageResult, ScanContent};
@@ -13,22 +14,23 @@ use crate::context::Context;
 /// The most keys of further partitions that one request compares with its prefix. It bounds how long other requests wait.
 const KEYS_EXAMINED_MAX: usize = 8_192;
 
-fn is_keys_only(ask: &PageAsk) -> bool {
-    mutant!(scans::KeysAreRecords => return false);
-    ask.scope.as_ref().is_some_and(|scope| scope.content == ScanContent::Keys)
+fn listed_values(cx: &Context, ask: &PageAsk) -> ListedValues {
+    mutant!(scans::KeysAreRecords => return ListedValues::All);
+    if ask.scope.as_ref().is_none_or(|scope| scope.content != ScanContent::Keys) {
+        ListedValues::All
+    } else if cx.topology.current().keyspace(ask.keyspace).is_some_and(|it| it.spec().is_serial()) {
+        ListedValues::PossibleHeads
+    } else {
+        ListedValues::None
+    }
 }
 
 /// The page of the first partition of `ask`. Only one with values may have to wait for the disk.
-pub(super) fn fill_page(store: &mut Store, ask: &PageAsk) -> Access<Result<Page, LostValue>> {
-    let (bucket, start) =
-        (BucketId { keyspace: ask.keyspace, partition: ask.partition }, ask.start.as_deref());
-    let (limit, bytes_max) = (ask.limit as usize, ask.bytes_max as usize);
-    let prefix = ask.scope.as_ref().map_or(&[][..], |scope| &scope.prefix);
-    if is_keys_only(ask) {
-        Access::Ready(Ok(store.page_of_keys(bucket, start, prefix, limit, bytes_max)))
-    } else {
-        store.get_page_of_scan(bucket, start, prefix, limit, bytes_max)
-    }
+pub(super) fn fill_page(cx: &Context, store: &mut Store, ask: &PageAsk) -> Access<Result<Page, LostValue>> {
+    let mut bounds = Bounds::new(ask.start.as_deref(), ask.limit as usize, ask.bytes_max as usize);
+    bounds.prefix = ask.scope.as_ref().map_or(&[][..], |scope| &scope.prefix);
+    bounds.values = listed_values(cx, ask);
+    store.get_page_of_scan(BucketId { keyspace: ask.keyspace, partition: ask.partition }, bounds)
 }
 
 /// The reply to `ask`, whose first partition has this page.
@@ -50,9 +52,14 @@ pub(super) fn with_further(cx: &Context, store: &Store, ask: &PageAsk, page: Pag
     };
     let mut budget =
         ScanBudget::after(&entries, ask.limit as usize, ask.bytes_max as usize, KEYS_EXAMINED_MAX);
-    let scan = if is_keys_only(ask) { Store::scan_keys } else { Store::scan_bucket };
+    let values = listed_values(cx, ask);
     let further = scope.further.iter().copied().take_while(is_readable).map_while(|partition| {
-        scan(store, BucketId { keyspace: ask.keyspace, partition }, &scope.prefix, &mut budget)
+        store.scan_bucket_with(
+            BucketId { keyspace: ask.keyspace, partition },
+            &scope.prefix,
+            &mut budget,
+            values,
+        )
     });
     PageResult::WithFurther { entries, further: further.collect() }
 }

@@ -192,7 +192,7 @@ impl LocalReplica {
         if matches!(purpose, Purpose::Write | Purpose::StandIn) {
             cx.clock.check_stamp(cx.now, cx.peers, cx.counters, peer, write.record.version)?;
         }
-        let promised = self.votes.check_promise(self.store(), write, *purpose);
+        let promised = self.check_promise(cx, write, *purpose);
         let admitted = promised.and_then(|()| self.should_log(cx, write, *purpose));
         check_order(cx, self.store(), write, *purpose, sender, admitted)
     }
@@ -357,6 +357,7 @@ impl LocalReplica {
         };
         let has_asked = cx.peers.links().has(link, Feature::Order);
         let checked = checked
+            .and_then(|()| cx.topology.check_not_sealed(keyspace))
             .and_then(|()| if has_asked { Ok(()) } else { check_mark(cx, self.store(), keyspace, mark) });
         let reply = self.marks.accept(cx, &mut self.storage, keyspace, mark, checked);
         cx.out.sends.extend(reply.map(|reply| (link, reply)));
@@ -375,6 +376,15 @@ impl LocalReplica {
             self.votes.pauses().begin(cx.now.mono, truncation, keyspace, ballot);
         }
         newest_of(self.store(), cx.clock, keyspace).max(ballot)
+    }
+
+    /// A timestamp that no record and no ballot of `keyspace` exceeds.
+    pub(crate) fn newest_timestamp(&mut self, cx: &Context, keyspace: KeyspaceId) -> Timestamp {
+        self.votes.newest_ballot(&mut self.storage, cx.clock, keyspace).max(newest_of(
+            self.store(),
+            cx.clock,
+            keyspace,
+        ))
     }
 
     /// Ends the pause for a truncation.

@@ -256,7 +256,7 @@ impl Reader<'_> {
         if let Err(why) = readable.and_then(|()| self.check_disk_reads(cx.counters)) {
             return self.reply_page(cx, &read, PageResult::Refused(why));
         }
-        let result = match fill_page(self.store, &read.ask) {
+        let result = match fill_page(cx, self.store, &read.ask) {
             Access::Ready(Ok(page)) => with_further(cx, self.store, &read.ask, page),
             Access::Ready(Err(_)) => PageResult::Refused(unreadable(cx.counters)),
             Access::Pending(ticket) => {
@@ -399,6 +399,6 @@ fn reply_read(cx: &mut Context, read: &LocalRead, result: ReadResult) -> Option<
 }
 
 /// Whether reads must wait until this node's disk is verified.
-fn must_hold_reads(cx: &Context) -> bool {
+pub(crate) fn must_hold_reads(cx: &Context) -> bool {
     !cx.topology.active().is_disk_verified && cx.peers.links().any_has(Feature::Topology)
 }

@@ -65,6 +65,10 @@ impl RecentPromises {
         !self.table.is_empty() && self.get(keyspace, token, key).is_some_and(|promise| promise.is_lagging)
     }
 
+    pub(super) fn has_any_in(&self, keyspace: KeyspaceId) -> bool {
+        self.table.iter().any(|promise| promise.keyspace == keyspace)
+    }
+
     pub(super) fn newest(&self) -> Timestamp {
         self.newest
     }

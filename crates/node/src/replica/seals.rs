@@ -154,13 +154,15 @@ impl Seals {
         storage.log.append_transferred(mark, &mut out.log);
     }
 
-    pub(super) fn apply_purge(&mut self, cx: &mut Context, store: &mut Store, mark: PartitionMark) {
-        let dropped = store.purge(mark.keyspace, mark.partition, mark.through);
+    /// Applies the next part of a purge. Returns whether it was the last.
+    pub(super) fn apply_purge(&mut self, cx: &mut Context, store: &mut Store, mark: PartitionMark) -> bool {
+        let (dropped, is_done) = store.purge_part(mark, store.step_records());
         if cx.topology.keyspace_of_votes(mark.keyspace).is_none() {
             cx.counters.purged += dropped as u64;
         }
-        self.purges = self.purges.checked_sub(1).expect("each purge in the log is counted");
+        self.purges = self.purges.checked_sub(is_done.into()).expect("each purge in the log is counted");
         cx.notify_jobs(JobResult::Purged(dropped));
+        is_done
     }
 
     /// Sends the latest seal on a new link.

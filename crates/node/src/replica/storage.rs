@@ -133,6 +133,12 @@ impl Storage {
         }
     }
 
+    /// Has the log synced under every policy, by repeating the clock's ceiling. Returns the number of that record.
+    pub(crate) fn sync_log(&mut self, cx: &mut Context) -> u64 {
+        self.log.append_ceiling(cx.clock.ceiling(), &mut cx.out.log);
+        self.log.next_sequence() - 1
+    }
+
     pub(crate) fn on_logged(&mut self, through: u64) {
         self.log.on_logged(through);
         crash_point!("log.durable");

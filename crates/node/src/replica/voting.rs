@@ -29,10 +29,11 @@ use bytes::Bytes;
 use quorate_coordinator::{ReadHandle, WriteResult};
 use quorate_membership::Placement;
 use quorate_store::{Access, Held, Store};
+use quorate_types::internal::Limit;
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{
-    BucketId, EncodedChain, KeyVote, KeyedRecord, KeyspaceId, Merge, Mono, NodeId, Now, PageStart, Record,
-    Refusal, Timestamp, Token, Version, crash_point, mutant,
+    BucketId, EncodedChain, KeyVote, KeyedRecord, KeyspaceId, Merge, Mono, NodeId, Now, Record, Refusal,
+    Timestamp, Token, Version, crash_point, mutant,
 };
 use quorate_wire::{CHAIN_BYTES_MAX, ChainedRecord, PeerMessage, Promise, Proposal, Purpose};
 
@@ -157,8 +158,9 @@ impl Acceptor<'_> {
     }
 
     /// Refuses a proposal for which the log or the disk has no room. A full disk takes a value that replaces a larger or
-    /// an equal one, because a merge then gives the space back.
+    /// an equal one, because a merge then gives the space back. Every proposal passes here.
     fn check_fits(&self, cx: &mut Context, token: Token, proposal: &Proposal) -> Result<(), Refusal> {
+        check_takes_rounds(cx.topology, proposal)?;
         if let Some(ChainedRecord { record, chain }) = &proposal.accept {
             check_vote_size(cx.config, &proposal.key, record.as_ref(), chain.as_ref())?;
         }
@@ -367,6 +369,13 @@ impl Votes {
         self.open_ballot(store, promise) == Some(promise.ballot)
     }
 
+    /// Whether a round in `keyspace` may be unfinished. O(promises that are open or recent).
+    pub(crate) fn has_open_promise(&self, store: &Store, keyspace: KeyspaceId) -> bool {
+        let mut watched = self.watched.iter().map(|(_, promise)| promise);
+        self.recent.has_any_in(keyspace)
+            || watched.any(|it| it.keyspace == keyspace && self.is_open(store, it))
+    }
+
     /// The ballot that is now open for the key of `promise`.
     pub(crate) fn open_ballot(&self, store: &Store, promise: &OpenPromise) -> Option<Version> {
         let OpenPromise { keyspace, token, ref key, .. } = *promise;
@@ -389,12 +398,13 @@ impl Votes {
             if store.is_loading() {
                 return;
             }
-            let page = |partition| {
-                store.page(keyspace.for_votes(), partition, PageStart::First, usize::MAX, usize::MAX).ready()
-            };
-            for (key, record) in topology.partitions().filter_map(page).flat_map(|page| page.entries) {
-                if KeyVote(record.view()).is_open() {
-                    let vote = KeyedRecord { keyspace, token: topology.ring().token(&key), key, record };
+            // Votes are purged within `purge_delay`, so their number follows the recent changes and not the data.
+            let votes =
+                topology.partitions().flat_map(|partition| store.records_of(keyspace.for_votes(), partition));
+            for (key, vote) in votes.filter_map(|(key, held)| Some((key, held.resident()?))) {
+                if KeyVote(vote).is_open() {
+                    let (token, key) = (topology.ring().token(key), Bytes::copy_from_slice(key));
+                    let vote = KeyedRecord { keyspace, token, key, record: vote.to_record() };
                     self.watched.push_back((Mono(0), OpenPromise::of(&vote, Mono(0))));
                 }
             }
@@ -447,6 +457,16 @@ pub(super) fn reply_vote(cx: &mut Context, to: ReplyTo<ReadHandle>, result: Resu
         ReplyTo::Link(..) => {}
         ReplyTo::Coordinator(handle) => cx.emit(Outcome::Voted(handle, result)),
     }
+}
+
+/// Refuses a round from the time when its keyspace was ordinary.
+fn check_takes_rounds(topology: &ShardTopology, proposal: &Proposal) -> Result<(), Refusal> {
+    topology.check_not_sealed(proposal.keyspace)?;
+    mutant!(conversion::PromiseOutlivesConversion => return Ok(()));
+    if topology.is_left_to_runner(proposal.keyspace, &proposal.key) {
+        return Err(Refusal::overloaded(Limit::Conversion));
+    }
+    Ok(())
 }
 
 fn check_complete(topology: &ShardTopology, bucket: BucketId) -> Result<(), Refusal> {

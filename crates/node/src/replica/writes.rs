@@ -27,7 +27,7 @@ impl LocalReplica {
             return Some(WriteResult::Refused(Refusal::CatchingUp.for_older()));
         }
         let Mutation { write, purpose, .. } = &mutation;
-        let mut promised = self.votes.check_promise(self.store(), write, *purpose);
+        let mut promised = self.check_promise(cx, write, *purpose);
         mutant!(OwnCopyIgnoresPromise => promised = Ok(()));
         let has_room = self
             .storage
@@ -87,7 +87,7 @@ impl LocalReplica {
         let is_incomplete =
             self.incoming.is_pending(write.bucket()) && cx.topology.is_catching_up(write.bucket());
         if !is_incomplete {
-            self.votes.check_promise(self.store(), &write, Purpose::Hint)?;
+            self.check_promise(cx, &write, Purpose::Hint)?;
         }
         if let Some(chain) = chain {
             let vote = KeyedRecord { record: KeyVote::closed(chain.ballot, Some(chain)), ..write };
@@ -116,13 +116,37 @@ impl LocalReplica {
         }
     }
 
-    /// Whether a write must be logged, judged by the free memory and the seals.
+    /// Refuses a write that a round may not have seen, unless no round can run on its key.
+    #[inline]
+    pub(super) fn check_promise(
+        &self,
+        cx: &Context,
+        write: &KeyedRecord,
+        purpose: Purpose,
+    ) -> Result<(), Refusal> {
+        let promised = self.votes.check_promise(self.store(), write, purpose);
+        if promised.is_err() && cx.topology.is_left_to_runner(write.keyspace, &write.key) {
+            Ok(())
+        } else {
+            promised
+        }
+    }
+
+    /// Whether a write must be logged, judged by the state of its keyspace, the free memory and the seals.
     pub(super) fn should_log(
         &mut self,
         cx: &mut Context,
         write: &KeyedRecord,
         purpose: Purpose,
     ) -> Result<bool, Refusal> {
+        cx.topology.check_not_sealed(write.keyspace)?;
+        // If any replica had its write, all got it in the comparison. Otherwise it was not acknowledged, and comes too late now.
+        let mut is_obsolete =
+            purpose == Purpose::Hint && cx.topology.is_left_to_runner(write.keyspace, &write.key);
+        mutant!(conversion::ConvertedWithoutSeal => is_obsolete = false);
+        if is_obsolete {
+            return Ok(false);
+        }
         let is_committed = cx.topology.is_serial(write.keyspace);
         self.storage.check_disk_for_value(write.record.value.as_deref())?;
         self.memory.check_fits_log(cx, write)?;

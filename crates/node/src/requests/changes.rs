@@ -210,7 +210,16 @@ pub(super) fn check_program(cx: &Context, program: &Program) -> Result<(), Refus
             "collections, scripts and WATCH",
         )?;
     }
-    Ok(())
+    check_newer_commands(cx, program)
+}
+
+/// Refuses a program with a command that an older member lacks, because it may be delegated or sent to that member.
+pub(crate) fn check_newer_commands(cx: &Context, program: &Program) -> Result<(), Refusal> {
+    let topology = cx.topology.current();
+    let older = cx.peers.links().member_without(Feature::NewerCommands, topology);
+    older.and_then(|_| quorate_serial::newer_command(program)).map_or(Ok(()), |name| {
+        cx.peers.check_members_have(Feature::NewerCommands, topology, &name.to_uppercase())
+    })
 }
 
 fn check_hints(cx: &mut Context, replica: &LocalReplica) -> Result<(), Refusal> {

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 use quorate_coordinator::{Head, Origin, Owner, ReadEnd, ReadReply, RecordPart, SlowRequest};
 use quorate_types::internal::Limit;
-use quorate_types::{Consistency, ReadOutcome, Record, Refusal, Trace, WriteOutcome, mutant};
+use quorate_types::{Consistency, KeyspaceId, ReadOutcome, Record, Refusal, Trace, WriteOutcome, mutant};
 use quorate_wire::internal::ResponseBody;
 use quorate_wire::{ExpiryRequest, ReadResult};
 
@@ -38,6 +38,10 @@ pub(super) struct ReadingFirst {
 }
 
 impl ReadingFirst {
+    pub(super) fn has_writes_in(&self, keyspace: KeyspaceId) -> bool {
+        self.writes.values().any(|pending| pending.write.head.keyspace == keyspace)
+    }
+
     /// The client that waits for the request of `owner`, by itself or through its write.
     fn client_of(&self, owner: Owner) -> Option<Origin> {
         match owner {

@@ -2,11 +2,13 @@
 
 use quorate_coordinator::machine::Effect;
 use quorate_coordinator::{
-    Origin, PageReply, ProposeReply, ReadHandle, ReadReply, RoundAsk, WriteReply, WriteResult,
+    Origin, Owner, PageReply, ProposeReply, ReadHandle, ReadReply, RoundAsk, WriteHandle, WriteReply,
+    WriteResult,
 };
-use quorate_types::{NodeId, Now, ReadOutcome, Refusal, Token};
+use quorate_types::internal::Limit;
+use quorate_types::{NodeId, Now, ReadOutcome, Refusal, Token, mutant};
 use quorate_wire::internal::{Response, ResponseBody};
-use quorate_wire::{PageOutcome, PageResult, PeerMessage, Promise, ReadResult};
+use quorate_wire::{PageOutcome, PageResult, PeerMessage, Promise, Purpose, ReadResult};
 
 use super::Requests;
 use super::delegated::send_decision;
@@ -41,15 +43,18 @@ impl Requests {
                 let waiter = Waiter::Coordinator(handle);
                 let trace = self.trace_of(cx.report, handle.raw());
                 let mutation = Mutation { write, purpose, waiter };
-                let result = if to == coordinator {
-                    let span = span(trace, purpose.into(), mutation.write.keyspace, mutation.write.token);
-                    cx.report.begin_span(cx.now, SpanKey::Write(waiter), span);
-                    let result = replica.write(cx, mutation);
-                    result.inspect(|result| cx.report.end_write_span(cx.now, waiter, result))
-                } else {
-                    let sent = cx.write_remote(to, mutation, time_left_ms, trace.as_ref());
-                    sent.err().map(WriteResult::Refused)
-                };
+                let result =
+                    if cx.topology.has_converted() && self.is_from_before_conversion(cx, handle, &mutation) {
+                        Some(WriteResult::Refused(Refusal::overloaded(Limit::Conversion)))
+                    } else if to == coordinator {
+                        let span = span(trace, purpose.into(), mutation.write.keyspace, mutation.write.token);
+                        cx.report.begin_span(cx.now, SpanKey::Write(waiter), span);
+                        let result = replica.write(cx, mutation);
+                        result.inspect(|result| cx.report.end_write_span(cx.now, waiter, result))
+                    } else {
+                        let sent = cx.write_remote(to, mutation, time_left_ms, trace.as_ref());
+                        sent.err().map(WriteResult::Refused)
+                    };
                 if let Some(result) = result {
                     self.on_write_result(cx.now, cx.peers, WriteReply { from: to, handle, result });
                 }
@@ -96,6 +101,15 @@ impl Requests {
             Effect::Slow(slow) => self.reading_first.record_slow(cx, *slow),
             Effect::Hint { target, hint } => hints.keep(cx, replica, target, hint),
         }
+    }
+
+    /// Whether a client's write began while its keyspace was ordinary, and that is serial now. Members end such writes in time, but
+    /// a node that is joining or was removed may learn of all steps at once.
+    fn is_from_before_conversion(&self, cx: &Context, handle: WriteHandle, mutation: &Mutation) -> bool {
+        mutant!(conversion::ConvertedWithoutSeal => return false);
+        mutation.purpose == Purpose::Write
+            && cx.topology.is_left_to_runner(mutation.write.keyspace, &mutation.write.key)
+            && !matches!(self.coordinator.owner_of(handle.raw()), Some(Owner::Runner(_)))
     }
 
     fn propose_locally(

@@ -1,20 +1,21 @@
 //! Turns the requests of clients into the work of a serial keyspace, and its results into their answers.
 
+use bytes::Bytes;
 use quorate_coordinator::Origin;
-use quorate_serial::{Route, may_block};
+use quorate_serial::{Route, is_journal_key, may_block, transaction_start};
 use quorate_types::internal::{CountedBy, Limit};
 use quorate_types::{KeyspaceId, ReadOutcome, Refusal, TruncationMark, WriteOutcome};
 use quorate_wire::internal::{Request, RequestBody, ResponseBody};
 use quorate_wire::{
-    Changed, Command, CommandResult, Condition, Executed, Output, PageOutcome, Reply, SENT_ONCE, Work,
-    WorkResult,
+    Changed, Command, CommandResult, Condition, Executed, Instruction, Output, PageOutcome, Program, Reply,
+    SENT_ONCE, Work, WorkResult,
 };
 
 use crate::checks::check_key;
 use crate::context::Context;
 use crate::cross_shard::{Form, Ticket};
 use crate::peers::protocol::Feature;
-use crate::requests::{check_new_value, target_of};
+use crate::requests::{check_new_value, check_newer_commands, target_of};
 
 /// The longest pause that a backup may ask for.
 const PAUSE_MS_MAX: u32 = 5_000;
@@ -50,7 +51,10 @@ pub(super) fn work_of(
             (Form::Write, Work::Change(key, vec![Command::Expire(expiry)]))
         }
         RequestBody::Change { key, commands, .. } => (Form::Change, Work::Change(key, commands)),
-        RequestBody::Program { program, .. } => (Form::Change, Work::Program(program)),
+        RequestBody::Program { key, mut program, .. } => {
+            adapt_to_any_keys(key, &mut program)?;
+            (Form::Change, Work::Program(program))
+        }
         RequestBody::Settle { pause_ms, .. } => (Form::Change, pause(cx, pause_ms.min(PAUSE_MS_MAX))),
         RequestBody::Truncate { force, .. } => {
             let is_protected = cx.topology.current().keyspace(keyspace).is_some_and(|it| it.policy().protect);
@@ -69,8 +73,32 @@ pub(super) fn work_of(
     Ok((Ticket { shard: cx.config.shard, keyspace, origin, form, target }, work, route))
 }
 
+/// Rewrites a program that a Redis connection has made for one `key`, because its keyspace was still ordinary.
+fn adapt_to_any_keys(key: Option<Bytes>, program: &mut Program) -> Result<(), Refusal> {
+    let key = match key {
+        Some(key) if !is_journal_key(&key) => key,
+        // It may be the run that only searches for the script's key, and whose result the connection discards.
+        None if program.has_script() => return Err(Refusal::overloaded(Limit::Conversion)),
+        _ => return Ok(()),
+    };
+    for instruction in &mut program.instructions {
+        if let Instruction::Script(script) = instruction {
+            script.arguments.splice(..0, std::iter::repeat_n(key.clone(), script.keys));
+        }
+    }
+    // No key has an empty token, so the transaction fails as if the key had changed, and its client repeats it.
+    if program.watch.take().is_some() {
+        program.instructions.insert(0, transaction_start([(&key, &Bytes::new())].into_iter()));
+    }
+    Ok(())
+}
+
 fn check_commands(cx: &Context, keyspace: KeyspaceId, work: &Work) -> Result<(), Refusal> {
-    let Work::Change(_, commands) = work else { return Ok(()) };
+    let commands = match work {
+        Work::Change(_, commands) => commands,
+        Work::Program(program) => return check_newer_commands(cx, program),
+        _ => return Ok(()),
+    };
     if commands.len() > Command::PER_CHANGE_MAX {
         let what =
             format!("a change of more than {} commands (change_commands_max)", Command::PER_CHANGE_MAX);

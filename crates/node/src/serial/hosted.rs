@@ -6,7 +6,8 @@ use quorate_coordinator::RunnerTicket;
 use quorate_serial::{Access, Caller, Runner, RunnerCounters, RunnerEffect, Sender, SenderEffect};
 use quorate_types::internal::Limit;
 use quorate_types::{BucketId, Mono, NodeId, PartitionId, Refusal, Timestamp, TruncationMark, mutant};
-use quorate_wire::{Batch, BatchReply, SerialMessage, Work, WorkResult};
+use quorate_wire::internal::KeyEvents;
+use quorate_wire::{Batch, BatchReply, Notifications, SerialMessage, Work, WorkResult};
 
 use super::SerialReport;
 use super::activity::Activity;
@@ -54,12 +55,13 @@ impl Hosted {
         partition: PartitionId,
         cleared: Option<TruncationMark>,
     ) -> Hosted {
+        let keyspace = cx.topology.current().keyspace(id.keyspace);
         Hosted {
             id,
             partition,
             cleared,
             sender: Sender::new(id.keyspace, cx.config.node, cx.config.generation),
-            runner: Runner::new(cx.now.mono),
+            runner: Runner::new(cx.now.mono).converted_at(keyspace.and_then(|it| it.spec().converted_at())),
             of_sender: Vec::new(),
             of_runner: Vec::new(),
             due: cx.now.mono,
@@ -144,7 +146,9 @@ impl Hosted {
         let shortage = self.shortage.refusal(cx, replica, keyspace);
         let is_first = runners.first() == Some(&cx.config.node);
         let (are_all_upgraded, clock_skew_max_ms) = (are_all_upgraded(cx), cx.clock.skew_max_ms());
+        let is_protected = cx.topology.current().keyspace(keyspace).is_some_and(|it| it.policy().protect);
         let share_max = if self.activity.is_busy(now.mono) { usize::MAX } else { IDLE_CACHE_BYTES_MAX };
+        let notifications = self.notifications(cx);
         let (environment, issue) = requests.environment_and_clock();
         self.awaits_log = false;
         let stamp = &mut |above: Timestamp| {
@@ -156,13 +160,16 @@ impl Hosted {
             &mut quorate_serial::Context {
                 has_large_values: replica.store().has_large_values(keyspace),
                 cache_bytes_max: limits.serial_cache_bytes_max.min(share_max),
+                hash_seed: replica.store().config().hash_seed,
                 are_all_upgraded,
+                is_protected,
                 clock_skew_max_ms,
                 keyspace,
                 now,
                 value_bytes_max,
                 page_bytes,
                 is_first,
+                notifications,
                 shortage,
                 environment,
                 stamp,
@@ -259,6 +266,10 @@ impl Hosted {
                     self.sender.on_filled(&keys);
                     has_news = true;
                 }
+                RunnerEffect::Notify(events) => {
+                    let flags = self.notifications(cx);
+                    cx.out.notifications.push(KeyEvents { keyspace, flags, events });
+                }
                 RunnerEffect::Truncate(flushed) => self.truncate(cx, replica, flushed),
                 RunnerEffect::Borrow => steps.push(LENDER_SHARD, SerialStep::Borrow(self.id)),
                 RunnerEffect::Release => steps.release(self.id),
@@ -268,6 +279,11 @@ impl Hosted {
             }
         }
         has_news
+    }
+
+    fn notifications(&self, cx: &Context) -> Notifications {
+        let keyspace = cx.topology.current().keyspace(self.id.keyspace);
+        keyspace.map(|it| it.spec().options.notify_keyspace_events).unwrap_or_default()
     }
 
     fn truncate(&self, cx: &mut Context, replica: &mut LocalReplica, flushed: Timestamp) {

@@ -98,12 +98,14 @@ impl Shard {
         let is_shown = |id| {
             !is_of_stand_in(id) && !is_dropped(id) && self.shared.topology.keyspace_of_votes(id).is_none()
         };
+        let is_serial = |id| topology.keyspace(id).is_some_and(|keyspace| keyspace.spec().is_serial());
         let of_stand_in = store.stats().filter(|(id, _)| is_of_stand_in(*id));
         let caches = topology.keyspaces().filter(|keyspace| keyspace.spec().is_cache());
         ShardStatus {
             keyspaces: store.stats().filter(|(id, _)| is_shown(*id)).collect(),
             expiring: store.expiring().filter(|(id, _)| is_shown(*id)).collect(),
             expired: store.expired(now.wall_ms).filter(|(id, _)| is_shown(*id)).collect(),
+            reserved: store.reserved().filter(|(id, _)| is_serial(*id)).collect(),
             caches: caches.map(|cache| (cache.id(), self.cache_figures(now, cache.id()))).collect(),
             serial: self.serial.keyspaces(now.mono).collect(),
             stand_in_records: of_stand_in.map(|(_, totals)| totals.keys + totals.tombstones).sum(),
@@ -206,6 +208,12 @@ impl Shard {
         } else {
             out.cross_shard.push((Recipient::FIRST, CrossShardMessage::Pulled(partition)));
         }
+    }
+
+    /// The keyspace that is becoming serial.
+    #[inline]
+    pub fn converting(&self) -> Option<KeyspaceId> {
+        self.shared.topology.converting()
     }
 
     /// The active topology, and which partitions of this node are incomplete.

@@ -295,7 +295,13 @@ impl Shard {
             self.replica.seals.raise_latest(through);
         } else if let Some(peer) = self.shared.peers.outbound(link).map(|outbound| outbound.peer) {
             // Members send topology messages unasked: these don't prove that our requests reach them.
-            if matches!(message, PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_)) {
+            if matches!(
+                message,
+                PeerMessage::Topology(_)
+                    | PeerMessage::Vote(_)
+                    | PeerMessage::Gossip(_)
+                    | PeerMessage::Conversion(_)
+            ) {
                 return self.cluster.on_message(&mut self.shared.context(now, out), link, message);
             }
             self.shared.peers.detector_mut().on_answer_received(now.mono, link);
@@ -467,7 +473,10 @@ impl Shard {
                 let arrival = replica.on_resume(cx, (peer, id), keyspace, mark);
                 cx.out.sends.push((link, PeerMessage::Resumed { id, arrival }));
             }
-            PeerMessage::Topology(_) | PeerMessage::Vote(_) | PeerMessage::Gossip(_) => {
+            PeerMessage::Topology(_)
+            | PeerMessage::Vote(_)
+            | PeerMessage::Gossip(_)
+            | PeerMessage::Conversion(_) => {
                 self.cluster.on_message(cx, link, message);
             }
             PeerMessage::Traced(traced) => {

@@ -65,6 +65,20 @@ fn offer(queue: &mut StartQueue, connection: u64, count: u64, now: Mono) -> Vec<
     started
 }
 
+#[test]
+fn the_requests_of_a_keyspace_that_becomes_serial_leave_the_budget_to_the_others() {
+    let mut queue = queue(8);
+    queue.set_converting(Some(KeyspaceId(1)));
+    let held = offer(&mut queue, redis(0), 100, at(0));
+    assert_eq!(held.len(), 100);
+    queue.set_converting(Some(KeyspaceId(2)));
+    assert_eq!(offer(&mut queue, redis(1), 20, at(0)).len(), 9, "the budget, and one more");
+    for origin in &held {
+        queue.finish(origin);
+    }
+    assert!(queue.held.is_empty() && !queue.is_due());
+}
+
 /// Starts and finishes all that wait, and returns the connection and number of each.
 fn serve(queue: &mut StartQueue, is_open: impl Fn(u64) -> bool) -> Vec<(u64, u64)> {
     let mut order = Vec::new();

@@ -138,16 +138,9 @@ fn unsupported_commands_are_refused_with_a_reason() {
             .starts_with("-UNSUPPORTED CONFIG SET maxmemory")
     );
     assert!(client.call("HOTKEYS GET").contains("kvctl hot-keys"));
-    assert!(client.call("FCALL x 0").contains("Use EVAL"));
-    for said in [
-        "CONFIG SET Notify-Keyspace-Events KEA",
-        "SUBSCRIBE a __keyevent@0__:expired",
-        "PSUBSCRIBE __key*__:*",
-    ] {
-        let reply = client.call(said);
-        assert!(reply.starts_with("-UNSUPPORTED ") && reply.contains("kvctl watch"), "{said}: {reply}");
-    }
-    assert_eq!((client.asked, client.counts.refused), (0, 13));
+    assert!(client.call("FCALL x 0").contains("call it with EVAL"));
+    assert!(client.call("CONFIG SET Notify-Keyspace-Events KEA").contains("--serial"));
+    assert_eq!((client.asked, client.counts.refused), (0, 11));
 }
 
 #[test]
@@ -167,7 +160,7 @@ fn what_redis_has_is_unsupported_and_what_it_lacks_is_an_error() {
         ("CONFIG RESETSTAT", "CONFIG RESETSTAT", "RESETSTAT"),
         ("MEMORY STATS", "MEMORY STATS", "MEMORY STAT"),
         ("ACL CAT string", "ACL CAT STRING", "ACL CAT strings"),
-        ("COMMAND GETKEYS PFCOUNT k", "PFCOUNT", "COMMAND GETKEYS NOSUCH k"),
+        ("COMMAND GETKEYS VCARD k", "VCARD", "COMMAND GETKEYS NOSUCH k"),
         ("COMMAND LIST FILTERBY MODULE m", "COMMAND LIST FILTERBY", "COMMAND LIST FILTERBY x m"),
         ("SET k v IFDEQ 0123456789abcdef", "IFDEQ", "SET k v IFDEQ"),
         ("DELEX k ifdne 0123456789abcdef", "IFDNE", "DELEX k IFD x"),
@@ -275,6 +268,21 @@ fn one_call_returns_all_keys_of_a_small_store_unless_that_takes_long() {
     client.passed += std::time::Duration::from_millis(500);
     client.answer_all();
     assert!(!client.output().starts_with("*2\r\n$1\r\n0\r\n"), "there is more to look at");
+}
+
+#[test]
+fn a_random_key_is_any_key_of_the_whole_ring() {
+    for (mut client, keys, calls, distinct_min) in
+        [(TestClient::of_cluster(), 3, 15, 3), (TestClient::new(), 300, 40, 32)]
+    {
+        assert_eq!(client.call("RANDOMKEY"), "$-1\r\n");
+        for key in 0..keys {
+            client.call(&format!("SET {key} v"));
+        }
+        let draw = |_| client.call("RANDOMKEY").lines().last().unwrap().parse().unwrap();
+        let drawn: std::collections::BTreeSet<u32> = (0..calls).map(draw).collect();
+        assert!(drawn.len() >= distinct_min && drawn.iter().all(|key| *key < keys), "{drawn:?}");
+    }
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `CLUSTER`, if it is enabled by `resp.cluster`.
+//! The node's place in the cluster: `ROLE`, and `CLUSTER` if it is enabled by `resp.cluster`.
 
 use quorate_commands::Args;
 
@@ -9,6 +9,15 @@ use crate::pending::ReplyFormat;
 
 pub(super) fn map<'a>(call: &'a Call<'_>) -> Result<&'a ClusterMap, &'static str> {
     call.context.settings.cluster.as_ref().ok_or("This instance has cluster support disabled")
+}
+
+pub(super) fn role(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
+    call.reply(|w| {
+        w.array(3);
+        w.bulk(b"master");
+        w.count(0);
+        w.array(0);
+    })
 }
 
 pub(super) fn my_id(call: &mut Call<'_>, _: &Args<'_>) -> Handled {

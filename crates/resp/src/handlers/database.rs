@@ -27,6 +27,12 @@ pub(super) fn select(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         }
         return program::queue(call, |_| Err(NotQueued::Unsupported("SELECT".into())));
     }
+    if call.context.follow_up.is_some() && !is_selected(call, args) {
+        return Err(unsupported(
+            "SELECT of another database in a script",
+            "a script uses one keyspace. Select it before",
+        ));
+    }
     call.context.has_database = is_selected(call, args);
     if call.context.has_database {
         return call.ok();

@@ -2,15 +2,15 @@
 
 use quorate_auth::Rights;
 use quorate_commands::{
-    Access, Args, Error, Flag, Keys, Movable, PATTERN_TOO_SLOW, SYNTAX_ERROR, check_reply_size, glob,
+    Access, Args, Error, Flag, Keys, Movable, PATTERN_TOO_SLOW, Reply, SYNTAX_ERROR, check_reply_size, glob,
     script_keys, unsupported,
 };
 
-use super::{pubsub, slowlog};
+use super::{notifications, slowlog};
 use crate::call::{Call, Command, Handled};
 use crate::encode::Writer;
 use crate::info::Sections;
-use crate::pending::{StatusReply, Work};
+use crate::pending::{ReplyFormat, StatusReply, Work};
 use crate::unsupported::{is_among, refusal};
 
 /// About the size of the description of one command or subcommand.
@@ -94,7 +94,7 @@ pub(super) fn time(call: &mut Call<'_>, _: &Args<'_>) -> Handled {
     call.reply(|w| w.bulks([ms / 1_000, ms % 1_000 * 1_000].iter().map(u64::to_string)))
 }
 
-/// Applies the settings of the slow log, and accepts those that only tune how Redis encodes collections in memory.
+/// Applies the settings of the slow log and of notifications, and accepts those that only tune how Redis encodes collections in memory.
 pub(super) fn config_set(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     const ENCODING_LIMITS: &str = "hash-max-listpack-entries hash-max-listpack-value hash-max-ziplist-entries \
         hash-max-ziplist-value list-compress-depth list-max-listpack-size list-max-ziplist-size set-max-intset-entries \
@@ -104,18 +104,20 @@ pub(super) fn config_set(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         return Err(SYNTAX_ERROR.into());
     }
     let is_known = |name| {
-        [ENCODING_LIMITS, slowlog::THRESHOLD, slowlog::LEN_MAX].iter().any(|names| is_among(names, name))
+        [ENCODING_LIMITS, notifications::SETTING, slowlog::THRESHOLD, slowlog::LEN_MAX]
+            .iter()
+            .any(|names| is_among(names, name))
     };
     let Some(other) = (2..args.len()).step_by(2).find(|at| !is_known(args.at(*at))) else {
+        let request = notifications::request(call, args)?;
         slowlog::configure(call, args)?;
-        return call.ok();
+        return match request {
+            Some(request) => call.request_in_order(request, ReplyFormat::Fixed(Reply::OK)),
+            None => call.ok(),
+        };
     };
     call.effects.counts.refused += 1;
-    let advice = if args.at(other).eq_ignore_ascii_case(b"notify-keyspace-events") {
-        pubsub::USE_A_WATCH
-    } else {
-        "a node takes its settings from its config file"
-    };
+    let advice = "a node takes its settings from its config file";
     Err(unsupported(&format!("CONFIG SET {:.64}", args.text(other)), advice))
 }
 
@@ -129,6 +131,7 @@ pub(super) fn config_get(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
         ("databases", about.databases.len().max(1).to_string()),
         ("maxmemory", maxmemory),
         ("maxmemory-policy", policy),
+        (notifications::SETTING, about.notifications.to_string()),
         ("port", about.port.to_string()),
         ("proto-max-bulk-len", limits.argument_bytes_max.to_string()),
         ("save", String::new()),

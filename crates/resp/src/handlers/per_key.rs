@@ -25,7 +25,7 @@ use crate::pending::Work;
 use crate::program::Step;
 use crate::rename::Rename;
 use crate::request_options::RequestOptions;
-use crate::script_cache::KeyUse;
+use crate::script_cache::{KeyUse, Traits};
 use crate::split::SplitTransaction;
 use crate::transaction::{Block, NotQueued, Watched};
 
@@ -119,7 +119,8 @@ fn begin_change(call: &mut Call<'_>, key: Bytes, statement: Atomic) -> Handled {
 fn rename(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     if call.context.settings.limits.split != Split::All {
         call.effects.counts.refused += 1;
-        let why = "it would not be atomic, as each key has its own replicas. With resp.split = \"all\", it copies and then deletes";
+        let why = "it would not be atomic, as each key has its own replicas. With resp.split = \"all\", it copies and then deletes. \
+                   In a serial keyspace (`kvctl keyspace alter NAME --serial`) it is atomic";
         return Err(unsupported("RENAME", why));
     }
     call.effects.counts.splits += 1;
@@ -142,7 +143,7 @@ pub(super) fn script(
     mut script: Script,
     args: &Args<'_>,
     keys: Range<usize>,
-    key_use: KeyUse,
+    Traits { key_use, .. }: Traits,
 ) -> Handled {
     script.arguments = (keys.end..args.len()).map(|at| args.bytes(at)).collect();
     let first_key =

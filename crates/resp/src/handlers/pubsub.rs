@@ -13,13 +13,6 @@ use crate::effects::DriverRequest;
 use crate::pending::ReplyFormat;
 use crate::subscriptions::{CHANNELS_LISTED_MAX, SubscriptionChange};
 
-/// How the channels of Redis' keyspace notifications begin, and the usual patterns for them.
-const NOTIFICATION_PREFIXES: [&str; 5] =
-    ["__keyspace@", "__keyevent@", "__keyspace*", "__keyevent*", "__key*"];
-/// The advice for a client that asks for keyspace notifications.
-pub(super) const USE_A_WATCH: &str =
-    "to follow keys, use a watch (kvctl watch, or GET /api/v1/watch; see docs/watch.md)";
-
 pub(super) const COMMANDS: &[Command] = commands! {
     "psubscribe" -2 None READ NONE PubSub [Subscribes, WhileSubscribed] "2.0.0" Handler(|call, args| subscribe(call, args, Pattern));
         "PSUBSCRIBE pattern [pattern ...]"
@@ -33,7 +26,7 @@ pub(super) const COMMANDS: &[Command] = commands! {
     "punsubscribe" -1 None LOGIN NONE PubSub [WhileSubscribed] "2.0.0" Handler(|call, args| unsubscribe(call, args, Pattern));
         "PUNSUBSCRIBE [pattern ...]"
         "Unsubscribes from these patterns, or from all.";
-    "spublish" 3 None WRITE NONE PubSub [Publishes] "7.0.0" Handler(|call, args| publish(call, args, Sharded));
+    "spublish" 3 None WRITE NONE PubSub [Publishes, InTransactions] "7.0.0" Handler(|call, args| publish(call, args, Sharded));
         "SPUBLISH channel message"
         "PUBLISH for the channels of SSUBSCRIBE.";
     "ssubscribe" -2 None READ NONE PubSub [Subscribes, WhileSubscribed] "7.0.0" Handler(|call, args| subscribe(call, args, Sharded));
@@ -107,12 +100,6 @@ pub(super) fn while_subscribed(
 
 fn subscribe(call: &mut Call<'_>, args: &Args<'_>, kind: ChannelKind) -> Handled {
     let names = names(call, args, 1)?;
-    // Such a subscriber would wait for ever, without an error.
-    if names.iter().any(|name| NOTIFICATION_PREFIXES.iter().any(|prefix| name.starts_with(prefix.as_bytes())))
-    {
-        call.effects.counts.refused += 1;
-        return Err(unsupported("subscribing to keyspace notifications", USE_A_WATCH));
-    }
     change(call, SubscriptionChange::Add(kind, names))
 }
 

@@ -72,14 +72,14 @@ fn run(call: &mut Call<'_>, args: &Args<'_>, access: Access, cached: Option<(Sha
     let parsed = script_keys(args).map_err(Error::from).and_then(|keys| {
         let (sha, cached) =
             cached.ok_or(Error::fixed(Code::NoScript, "No matching script. Please use EVAL."))?;
-        Ok((keys, parse_header(sha, cached.source)?, cached.key_use))
+        Ok((keys, parse_header(sha, cached.source)?, cached.traits))
     });
-    let (keys, mut script, key_use) = match parsed {
+    let (keys, mut script, traits) = match parsed {
         Ok(parsed) => parsed,
         Err(error) => return program::fail(call, error),
     };
     script.is_read_only |= access == Access::Read;
-    selected::script(call, script, args, keys, key_use)
+    selected::script(call, script, args, keys, traits)
 }
 
 fn load(call: &mut Call<'_>, args: &Args<'_>) -> Handled {

@@ -11,7 +11,7 @@ use super::{per_key, serial};
 use crate::call::{Call, Command, Handled};
 use crate::operation::Operation;
 use crate::request_options::RequestOptions;
-use crate::script_cache::KeyUse;
+use crate::script_cache::Traits;
 use crate::transaction::{Block, Watched};
 
 /// Whether a script or a transaction may use any keys, which is so in a serial keyspace.
@@ -31,7 +31,7 @@ macro_rules! in_both_modules {
 
 in_both_modules! {
     fn command(statement: Statement, args: &Args<'_>, row: &Command);
-    fn script(script: Script, args: &Args<'_>, keys: Range<usize>, key_use: KeyUse);
+    fn script(script: Script, args: &Args<'_>, keys: Range<usize>, traits: Traits);
     fn watch(args: &Args<'_>);
     fn exec(block: Block, watched: Option<&Watched>);
     fn request(operation: Operation, key: Bytes, options: RequestOptions, body: impl FnOnce(Bytes) -> RequestBody);

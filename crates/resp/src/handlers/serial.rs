@@ -2,12 +2,13 @@
 //!
 //! All programs of such a keyspace go to one queue of the node, which keeps their order. So none waits here for an earlier one.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
 use quorate_auth::Rights;
 use quorate_commands::{
-    Access, Args, Error, Reply, Script, Statement, is_absent_token, transaction_start, used_keys,
+    Access, Args, Error, OwnedArgs, Reply, Script, Statement, is_absent_token, transaction_start, used_keys,
 };
 use quorate_types::Token;
 use quorate_types::internal::Limit;
@@ -17,12 +18,13 @@ use quorate_wire::{Program, Writes};
 use super::program;
 use crate::call::{Call, Command, Handled};
 use crate::effects::AccessEvent;
+use crate::follow_up::{FollowUp, Form};
 use crate::key_request::KeyRequest;
 use crate::operation::Operation;
 use crate::pending::Work;
 use crate::program::Step;
 use crate::request_options::RequestOptions;
-use crate::script_cache::KeyUse;
+use crate::script_cache::Traits;
 use crate::transaction::{Block, Watched};
 
 /// A part of `transaction_size_max`: the keys that one connection watches, each with some overhead.
@@ -89,15 +91,41 @@ pub(super) fn script(
     mut script: Script,
     args: &Args<'_>,
     keys: Range<usize>,
-    _: KeyUse,
+    Traits { may_ask, .. }: Traits,
 ) -> Handled {
     (script.keys, script.arguments) =
         (keys.len(), (keys.start..args.len()).map(|at| args.bytes(at)).collect());
     let step = program::script_step(call, script, keys.map(|at| args.bytes(at)))?;
     if call.context.session.transaction.is_some() {
-        return program::queue(call, |open| open.add_step(None, step));
+        return program::queue(call, |open| {
+            if may_ask {
+                open.expect_questions();
+            }
+            open.add_step(None, step)
+        });
+    } else if may_ask {
+        return begin_with_follow_up(call, Form::Script, step.into(), BTreeMap::new());
     }
     begin(call, Operation::Program, step.into())
+}
+
+/// Starts a program that has commands on the node, or whose scripts may call some.
+fn begin_with_follow_up(
+    call: &mut Call<'_>,
+    form: Form,
+    program: Program,
+    after_commit: BTreeMap<usize, OwnedArgs>,
+) -> Handled {
+    let mut follow_up = Box::new(FollowUp::new(form, program.clone(), after_commit));
+    follow_up.muted = call.context.muted;
+    call.context.follow_up = Some(follow_up);
+    call.pipeline.hold_next_reply();
+    restart(call, form, program)
+}
+
+/// Starts the program of a follow-up, for the first time or with a further answer.
+pub(crate) fn restart(call: &mut Call<'_>, form: Form, program: Program) -> Handled {
+    begin(call, if form == Form::Script { Operation::Program } else { Operation::Transaction }, program)
 }
 
 fn begin(call: &mut Call<'_>, operation: Operation, program: Program) -> Handled {
@@ -174,5 +202,8 @@ pub(super) fn exec(call: &mut Call<'_>, mut block: Block, watched: Option<&Watch
         return call.reply(|w| w.reply(&Reply::NullArray));
     }
     program.instructions.insert(0, transaction_start(tokens));
+    if block.needs_follow_up {
+        return begin_with_follow_up(call, Form::Transaction, program, block.after_commit);
+    }
     begin(call, Operation::Transaction, program)
 }

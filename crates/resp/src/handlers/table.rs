@@ -98,7 +98,7 @@ const OWN: &[Command] = commands! {
     "config" -2 None LOGIN NONE Server "2.0.0" Subcommands, CONFIG;
         "CONFIG subcommand"
         "Returns the few settings that clients ask for.";
-    "dbsize" 1 Read READ NONE Server "1.0.0" Handler(keyspace::db_size);
+    "dbsize" 1 Read READ NONE Server [InTransactions, SerialPrograms] "1.0.0" Handler(keyspace::db_size);
         "DBSIZE"
         "Returns the number of keys in the keyspace, or with resp.cluster in this node's part of the ring. Above about 10,000 keys or 16 MiB, it is estimated from this node's share.";
     "discard" 1 None LOGIN NONE Transactions "2.0.0" Unqueued(transaction::discard);
@@ -107,10 +107,10 @@ const OWN: &[Command] = commands! {
     "exec" 1 None LOGIN NONE Transactions [ChecksArity] "1.2.0" Unqueued(transaction::exec);
         "EXEC"
         "Runs the commands since MULTI, atomically if they are on one key.";
-    "flushall" -1 Write WRITE NONE Server "1.0.0" Handler(keyspace::flush);
+    "flushall" -1 Write WRITE NONE Server [InTransactions, SerialPrograms] "1.0.0" Handler(keyspace::flush);
         "FLUSHALL [ASYNC | SYNC]"
         "Deletes all keys of the selected database only, as FLUSHDB does.";
-    "flushdb" -1 Write WRITE NONE Server "1.0.0" Handler(keyspace::flush);
+    "flushdb" -1 Write WRITE NONE Server [InTransactions, SerialPrograms] "1.0.0" Handler(keyspace::flush);
         "FLUSHDB [ASYNC | SYNC]"
         "Deletes all keys of the keyspace, on all nodes, unless it is protected; memory is freed soon after, either way.";
     "hello" -1 None NONE NONE Connection [Secret] "6.0.0" Handler(client::hello);
@@ -155,6 +155,9 @@ const OWN: &[Command] = commands! {
     "quit" -1 None NONE NONE Connection [WhileSubscribed] "1.0.0" Unqueued(client::quit);
         "QUIT"
         "Ends the connection.";
+    "randomkey" 1 Read READ NONE Generic [InTransactions, SerialPrograms] "1.0.0" Handler(keyspace::random_key);
+        "RANDOMKEY"
+        "Returns a random key of the whole keyspace, also with resp.cluster.";
     "readonly" 1 None LOGIN NONE Connection "3.0.0" Handler(|call, _| call.ok());
         "READONLY"
         "Accepted without effect: every node takes reads.";
@@ -164,7 +167,10 @@ const OWN: &[Command] = commands! {
     "reset" 1 None NONE NONE Connection [WhileSubscribed] "6.2.0" Unqueued(client::reset);
         "RESET"
         "Resets the connection to its initial state.";
-    "scan" -2 Read READ NONE Generic "2.8.0" Handler(keyspace::scan);
+    "role" 1 None LOGIN NONE Server "2.8.12" Handler(cluster::role);
+        "ROLE"
+        "Returns `master` without replicas, because every node takes writes.";
+    "scan" -2 Read READ NONE Generic [InTransactions, SerialPrograms] "2.8.0" Handler(keyspace::scan);
         "SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]"
         "Iterates over all keys, with resp.cluster over those of this node's part of the ring. Any node accepts a cursor.";
     "select" 2 None LOGIN NONE Connection "1.0.0" Unqueued(database::select);
@@ -182,6 +188,9 @@ const OWN: &[Command] = commands! {
     "wait" 3 None LOGIN NONE Generic "3.0.0" Handler(keys::wait);
         "WAIT numreplicas timeout"
         "Waits until this many replicas besides the first have the connection's writes since its last successful WAIT, and returns how many do. A timeout of 0 waits forever.";
+    "waitaof" 4 None LOGIN NONE Generic "7.2.0" Handler(keys::wait_aof);
+        "WAITAOF numlocal numreplicas timeout"
+        "WAIT for replicas that have synced the writes. Any one of them counts as the local one. Unless wal.sync is always, it returns 0 and 0 at once.";
     "watch" -2 Read READ ALL Transactions "2.2.0" Unqueued(transaction::watch);
         "WATCH key"
         "Makes the next EXEC return nil if the key has changed by then.";
@@ -233,7 +242,7 @@ const CLIENT: &[Command] = commands! {
     "no-touch" 3 None LOGIN NONE Connection "7.2.0" Handler(client::ignore_switch);
         "CLIENT NO-TOUCH ON|OFF"
         "Accepted without effect: reads are not recorded.";
-    "reply" 3 None LOGIN NONE Connection "3.2.0" Handler(client::reply_mode);
+    "reply" 3 None LOGIN NONE Connection [ChangesReplies] "3.2.0" Handler(client::reply_mode);
         "CLIENT REPLY ON|OFF|SKIP"
         "Turns replies to this connection on or off.";
     "setinfo" 4 None LOGIN NONE Connection "7.2.0" Handler(client::set_info);
@@ -298,14 +307,14 @@ const CONFIG: &[Command] = commands! {
         "Lists the subcommands.";
     "set" -4 None LOGIN NONE Server "2.0.0" Handler(introspection::config_set);
         "CONFIG SET name value [name value ...]"
-        "Sets slowlog-log-slower-than and slowlog-max-len on this node, which needs the `operate` permission. Accepts the limits of Redis' encodings, such as hash-max-listpack-entries, without effect. Other settings are refused.";
+        "Sets slowlog-log-slower-than and slowlog-max-len on this node, and notify-keyspace-events for the selected serial keyspace, which needs the `operate` permission. Accepts the limits of Redis' encodings, such as hash-max-listpack-entries, without effect. Other settings are refused.";
 };
 
 const MEMORY: &[Command] = commands! {
     "help" 2 None LOGIN NONE Server "5.0.0" Handler(help);
         "MEMORY HELP"
         "Lists the subcommands.";
-    "usage" -3 Read READ SECOND Server "4.0.0" Handler(keys::memory_usage);
+    "usage" -3 Read READ SECOND Server [InTransactions, SerialPrograms] "4.0.0" Handler(keys::memory_usage);
         "MEMORY USAGE key [SAMPLES count]"
         "Returns an estimate of the memory that a key takes on one replica.";
 };
@@ -398,6 +407,9 @@ mod tests {
             ("eval s 2 a b c", "a b"),
             ("evalsha s 0 a", ""),
             ("msetex 2 a 1 b 2 NX", "a b"),
+            ("georadius a 1 1 1 km STORE b STOREDIST store ASC", "a store"),
+            ("georadiusbymember a store 1 km", "a"),
+            ("georadiusbymember a m 1 km STORE b", "a b"),
             ("sort a STORE b GET store STORE c BY store ALPHA", "a c"),
         ] {
             let words: quorate_commands::OwnedArgs = line.split(' ').collect();

@@ -1,7 +1,7 @@
 //! Opens, fills and ends transactions, and watches their keys.
 
 use bytes::Bytes;
-use quorate_commands::{Args, Code, Error, Flag, Reply, Statement};
+use quorate_commands::{Access, Args, Code, Error, Flag, Group, Reply, Statement};
 
 use super::{program, selected};
 use crate::call::{Call, Command, Handled, Verb};
@@ -101,11 +101,28 @@ pub(super) fn queue(call: &mut Call<'_>, command: &Command, args: &Args<'_>) -> 
             // As in Redis, an invalid argument fails only its own command, in the reply to `EXEC`.
             Err(error) => open.add_reply(error.into()),
         },
-        _ if command.has(Flag::InTransactions)
-            && (open.takes_any_keys() || !command.has(Flag::SerialPrograms)) =>
-        {
-            open.add_step(None, Step::without_key(args))
-        }
-        _ => Err(NotQueued::Unsupported(args.text(0).to_uppercase())),
+        _ => queue_own(open, command, args),
     })
+}
+
+/// Adds a command that is no statement.
+fn queue_own(open: &mut Transaction, command: &Command, args: &Args<'_>) -> Result<(), NotQueued> {
+    let is_in_program = command.has(Flag::InTransactions);
+    // Logins and subscriptions change what the connection may send, or how it replies.
+    let changes_session = [Flag::Secret, Flag::Subscribes, Flag::WhileSubscribed, Flag::ChangesReplies];
+    let can_follow = command.access == Access::None
+        && command.group != Group::Quorate
+        && !changes_session.iter().any(|flag| command.has(*flag));
+    let name = || args.text(0).to_uppercase();
+    if !is_in_program && !can_follow {
+        Err(NotQueued::Unsupported(name()))
+    } else if !open.takes_any_keys() && (!is_in_program || command.has(Flag::SerialPrograms)) {
+        Err(NotQueued::NeedsSerial(name()))
+    } else if !is_in_program {
+        open.add_after_commit(args)
+    } else if command.access == Access::Write {
+        open.add_step(None, Step::flush(args))
+    } else {
+        open.add_step(None, Step::without_key(args))
+    }
 }

@@ -52,7 +52,7 @@ impl Pipeline {
     /// Sends the request of the command at `position`, which must be a [`Work::DeferredDriver`].
     pub(super) fn send_deferred(&mut self, position: u64, effects: &mut Effects) {
         let Some(entry) = self.pending.at(position) else { return };
-        let Work::DeferredDriver(request, format) = std::mem::replace(&mut entry.work, Work::Count(0)) else {
+        let Work::DeferredDriver(request, format) = std::mem::replace(&mut entry.work, Work::Receipt) else {
             return;
         };
         if let ReplyFormat::Deliveries { sent_bytes } = format {
@@ -111,6 +111,9 @@ fn error(reply: &DriverReply, format: &ReplyFormat, counts: &mut Counts) -> Opti
             format!(
                 "TRYAGAIN the keyspace of this database can't be created now, and the connection is closed: {why}"
             )
+        }
+        (DriverReply::Altered(Err(why)), _) => {
+            format!("TRYAGAIN the keyspace of this database can't be altered now: {why}")
         }
         (DriverReply::LinkFull, _) => {
             "TRYAGAIN the queue to another node is full (broadcast_backlog): nothing was sent".into()

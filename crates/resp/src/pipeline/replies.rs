@@ -2,7 +2,8 @@
 
 use bytes::BytesMut;
 use quorate_auth::{Principal, Rights};
-use quorate_commands::Error;
+use quorate_commands::{Error, channel_of};
+use quorate_types::KeyspaceId;
 use quorate_types::internal::Limit;
 use quorate_wire::internal::ResponseBody;
 use quorate_wire::{LabelledFigure, NodeStatus};
@@ -13,6 +14,7 @@ use crate::effects::{AccessEvent, Counts, Effects, Names};
 use crate::encode::Writer;
 use crate::key_request::KeyRequest;
 use crate::pending::{Flush, PendingCommand, StatusReply, Work};
+use crate::pipeline::holding::is_question;
 use crate::pipeline::{Pipeline, is_error};
 use crate::program::broadcast_of;
 use crate::sections::RingSections;
@@ -44,13 +46,18 @@ impl Pipeline {
     }
 
     fn write_replies(&mut self, context: &Context, effects: &mut Effects) {
-        let (Pipeline { last, pending, flow, output, timing, .. }, settings) = (self, &context.settings);
+        let (Pipeline { last, pending, flow, output, timing, hold, .. }, settings) =
+            (self, &context.settings);
         let mut replies = Replies { context, last };
         while output.len() < settings.limits.output_pause_bytes {
             let (Some((position, _)), Some(entry)) = (pending.oldest(), pending.oldest_done()) else {
                 return;
             };
-            effects.counts.add(&entry.work);
+            let hold = hold.as_mut().filter(|hold| hold.position == position);
+            let is_counted = hold.is_none() || !is_question(&entry.work);
+            if is_counted {
+                effects.counts.add(&entry.work);
+            }
             let publisher = replies.last.audited_scripts.pop_front_if(|(at, _)| *at <= position);
             for publication in entry.work.publications() {
                 let keyspace = settings.about.channels_keyspace();
@@ -60,15 +67,18 @@ impl Pipeline {
                     name: "publish".into(),
                     needs: Rights::WRITE,
                     keyspace: Some(keyspace),
-                    names: Names::Channels(vec![publication.channel.clone()]),
+                    names: Names::Channels(vec![channel_of(publication).1]),
                 }));
             }
             let start = output.len();
-            if !entry.muted || matches!(entry.work, Work::SlowLog(_)) {
+            if !entry.muted || hold.is_some() || matches!(entry.work, Work::SlowLog(_)) {
                 replies.write(entry, effects, output);
-                effects.commands.of(entry.started.number).failed += u64::from(is_error(&output[start..]));
+                effects.commands.of(entry.started.number).failed +=
+                    u64::from(is_counted && is_error(&output[start..]));
             }
-            if entry.muted {
+            if let Some(hold) = hold {
+                hold.keep(&entry.work, output.split_off(start));
+            } else if entry.muted {
                 output.truncate(start);
             }
             if entry.work.waits_on_purpose() {
@@ -103,7 +113,7 @@ impl Replies<'_> {
             }
             Work::MultiKey(command) => command.reply(settings.limits.output_bytes_max, w),
             Work::Scan(scan) => scan.reply(w),
-            Work::Count(count) => w.count(*count),
+            Work::Waited(wait) => wait.reply(w),
             Work::Flush(Flush::Answered(answer)) => match outcome::error(answer) {
                 Some(error) => w.error(&error),
                 None => w.status("OK"),
@@ -129,7 +139,8 @@ impl Replies<'_> {
 
     fn status(&mut self, reply: &StatusReply, taken_over: usize, status: &NodeStatus, w: &mut Writer<'_>) {
         let Context { settings, now, labels, command_totals, .. } = self.context;
-        let (keys, expires) = estimated_keys(settings, status, taken_over);
+        let estimate = |keyspace| estimated_keys(settings, keyspace, status, taken_over);
+        let (keys, _) = estimate(&settings.about.keyspace);
         match reply {
             StatusReply::DbSize => w.count(keys),
             StatusReply::Info(sections) => {
@@ -142,7 +153,11 @@ impl Replies<'_> {
                     wall_ms: now.wall_ms,
                     since,
                     keys,
-                    expires,
+                    databases: settings
+                        .about
+                        .numbered_keyspaces()
+                        .map(|(number, name)| (number, estimate(name)))
+                        .collect(),
                     commands: if sections.has("commandstats") {
                         command_totals.fields(labels)
                     } else {
@@ -155,17 +170,24 @@ impl Replies<'_> {
     }
 }
 
-/// Estimates, from the copies on this node, the number of live keys in its part of the ring, and how many of them have an
-/// expiry.
-pub(super) fn estimated_keys(settings: &Settings, status: &NodeStatus, taken_over: usize) -> (u64, u64) {
-    let Settings { about, cluster, keyspace, .. } = settings;
-    let sections = cluster.as_ref().map_or(RingSections::WHOLE, ClusterMap::sections);
-    let covered = sections.covered(taken_over) as u64;
-    let estimate = |copies: u64| (copies * covered).checked_div(about.partitions_held as u64).unwrap_or(0);
-    let held = status.keyspaces.iter().find(|held| held.id == *keyspace).map_or(0, |held| held.keys);
-    let expiring = LabelledFigure::KeysExpiring.of(status, &about.keyspace).unwrap_or(0);
-    let expired = LabelledFigure::KeysExpired.of(status, &about.keyspace).unwrap_or(0);
-    (estimate(held.saturating_sub(expired)), estimate(expiring.saturating_sub(expired)))
+/// Estimates, from the copies on this node, the number of live keys of `keyspace` in its part of the ring, and how many of them have
+/// an expiry.
+pub(super) fn estimated_keys(
+    settings: &Settings,
+    keyspace: &str,
+    status: &NodeStatus,
+    taken_over: usize,
+) -> (u64, u64) {
+    let sections = settings.cluster.as_ref().map_or(RingSections::WHOLE, ClusterMap::sections);
+    let (covered, partitions) =
+        (sections.covered(taken_over) as u64, settings.about.partitions_of(keyspace) as u64);
+    let estimate = |copies: u64| (copies * covered).checked_div(partitions).unwrap_or(0);
+    let id = KeyspaceId::of_name(keyspace);
+    let held = status.keyspaces.iter().find(|held| held.id == id).map_or(0, |held| held.keys);
+    let [expiring, expired, reserved] =
+        [LabelledFigure::KeysExpiring, LabelledFigure::KeysExpired, LabelledFigure::KeysReserved]
+            .map(|figure| figure.of(status, keyspace).unwrap_or(0));
+    (estimate(held.saturating_sub(expired + reserved)), estimate(expiring.saturating_sub(expired)))
 }
 
 impl Counts {

@@ -31,9 +31,9 @@ impl Pipeline {
         };
         let (settings, taken_over) = (&context.settings, *taken_over);
         if let (StatusReply::DbSize, ResponseBody::Status(status)) = (reply, &body)
-            // A node also counts the reserved keys of a serial keyspace, and lacks what is only in its journal.
-            && (settings.cluster.is_some() || settings.about.is_serial || settings.about.partitions_held < RingSections::WHOLE.covered(0))
-            && let (estimate @ ..=COUNTED_KEYS_MAX, _) = estimated_keys(settings, status, taken_over)
+            // A node lacks what is only in the journal of a serial keyspace.
+            && (settings.cluster.is_some() || settings.about.is_serial || settings.about.partitions_of(&settings.about.keyspace) < RingSections::WHOLE.covered(0))
+            && let (estimate @ ..=COUNTED_KEYS_MAX, _) = estimated_keys(settings, &settings.about.keyspace, status, taken_over)
             && status
                 .keyspaces
                 .iter()
@@ -54,7 +54,7 @@ impl Pipeline {
     pub(super) fn begin_deferred(&mut self, context: &Context, effects: &mut Effects) {
         let Some((position, Work::Deferred(_))) = self.pending.oldest() else { return };
         if let Some(entry) = self.pending.at(position)
-            && let Work::Deferred(work) = std::mem::replace(&mut entry.work, Work::Count(0))
+            && let Work::Deferred(work) = std::mem::replace(&mut entry.work, Work::Receipt)
         {
             entry.work = *work;
             self.find_sections(position, context, effects);

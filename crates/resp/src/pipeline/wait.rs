@@ -31,7 +31,7 @@ impl Pipeline {
         let wait = wait.with_acked(Some(have as u8));
         let Some(entry) = self.pending.at(position) else { return };
         let Some(keys) = keys.filter(|_| !wait.is_over(now)) else {
-            entry.work = Work::Count(wait.reply());
+            entry.work = Work::Waited(wait);
             self.flow.remove_barrier();
             self.forget_writes(wait);
             return self.advance(context, effects);

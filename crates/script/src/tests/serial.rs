@@ -110,7 +110,7 @@ fn a_large_run_ends_when_its_attempts_together_have_used_its_time() {
 
 #[test]
 fn a_large_run_pushes_and_publishes_more_than_a_small_one() {
-    for (command, reply) in [("rpush", ":1000"), ("publish", ":0")] {
+    for (command, reply) in [("rpush", ":1000"), ("publish", ":1")] {
         let source = format!(
             "local job, reply = string.rep('j', 10000) \
              for _ = 1, 1000 do reply = redis.call('{command}', 'new', job) end return reply"

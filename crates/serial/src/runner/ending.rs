@@ -69,8 +69,10 @@ impl Runner {
             }
             return;
         }
-        let has_news =
-            !run.batches.is_empty() || !self.view.uncommitted.is_empty() || run.part_change().is_some();
+        let has_news = !run.batches.is_empty()
+            || !self.view.uncommitted.is_empty()
+            || run.part_change().is_some()
+            || run.advances_expiries();
         if !has_news && self.journal.cleanup_at().is_none() {
             // It has only looked whether anything is due, and nobody depends on the answer.
             return self.succeed(cx.now, *run, out);
@@ -125,7 +127,8 @@ impl Runner {
             }
             (Ok(true), run) => {
                 self.on_conflict(now, run.map(|run| run.batches).unwrap_or_default());
-                self.upkeep.on_other_journal();
+                // The other runner may have listed anything.
+                self.upkeep.free_soon();
             }
             (Err(why), run) => {
                 self.inbox.restore(run.map(|run| run.batches).unwrap_or_default());
@@ -195,11 +198,19 @@ impl Runner {
     }
 
     /// `run` is known to be right, so its results may leave.
-    fn succeed(&mut self, now: Now, run: Run, out: &mut Vec<RunnerEffect>) {
+    fn succeed(&mut self, now: Now, mut run: Run, out: &mut Vec<RunnerEffect>) {
         self.upkeep.on_run(now.mono, &run);
         if let Some(sealed) = run.rewritten_through() {
             self.puts.on_rewritten(sealed);
         }
+        if let Some(listed) = run.listed() {
+            self.expiry_scan.on_listed(listed);
+        }
+        if run.has_loaded() {
+            self.expiry_scan.on_restored_records(now.mono);
+        }
+        let events = run.take_events();
+        out.extend((!events.is_empty()).then_some(RunnerEffect::Notify(events)));
         let announcements = self.announcements.on_run(now.mono, &run);
         for (batch, mut results) in run.into_results() {
             set_mark(&mut results, self.journal.mark());

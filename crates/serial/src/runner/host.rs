@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use quorate_commands::Environment;
 use quorate_types::{KeyspaceId, NodeId, Now, Refusal, Timestamp};
-use quorate_wire::{BatchId, BatchReply};
+use quorate_wire::internal::KeyEvent;
+use quorate_wire::{BatchId, BatchReply, Notifications};
 
 use super::step::Execution;
 use crate::access::Access;
@@ -26,6 +27,8 @@ pub enum RunnerEffect {
     Reply(Caller, BatchId, BatchReply),
     /// Tell the sender on this link, or the local one, that these keys were written.
     Filled(Option<u64>, Vec<Bytes>),
+    /// Publish these events of a commit.
+    Notify(Vec<KeyEvent>),
     /// Truncate the keyspace up to this timestamp, unless that was done before.
     Truncate(Timestamp),
     /// Call [`Runner::on_lent`](super::Runner::on_lent) when no other runner of the node has the allowance for a large run.
@@ -37,9 +40,14 @@ pub enum RunnerEffect {
 }
 
 /// What a runner needs of its node for one call.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub struct Context<'a> {
     /// The keyspace.
     pub keyspace: KeyspaceId,
+    /// Whether it must not be flushed.
+    pub is_protected: bool,
+    /// The seed of the token hash.
+    pub hash_seed: u64,
     /// The time.
     pub now: Now,
     /// How far the clocks of two nodes may differ.
@@ -56,6 +64,8 @@ pub struct Context<'a> {
     pub is_first: bool,
     /// Whether each member is known to read format 2 of the journal.
     pub are_all_upgraded: bool,
+    /// The events that the keyspace announces.
+    pub notifications: Notifications,
     /// Why requests that need more room are refused.
     pub shortage: Option<Refusal>,
     /// Runs the scripts.

@@ -38,6 +38,8 @@ pub(super) struct LastJournal {
     oldest_results: Option<Timestamp>,
     /// The same for the commit that was sent last.
     proposed_results: Option<Timestamp>,
+    /// If the keyspace was ordinary before: no record from that time has a later timestamp.
+    pub(super) converted_at: Option<Timestamp>,
 }
 
 impl LastJournal {
@@ -45,7 +47,11 @@ impl LastJournal {
     pub(super) fn on_read(&mut self, record: &Stored, view: &mut View) -> Result<bool, WorkResult> {
         // A keyspace that has the name of a dropped one begins above the truncation of that.
         let cleared = record.version.map_or(Timestamp(0), |version| version.timestamp);
-        let first = Times { top: cleared, written: cleared, flushed: cleared };
+        let first = match self.converted_at {
+            // Commits and flushes must cover the old records, which stay valid until then.
+            Some(top) => Times { top, written: top, flushed: Timestamp(0) },
+            None => Times { top: cleared, written: cleared, flushed: cleared },
+        };
         let header = match &record.value {
             Some(value) => Header::decode(value).ok_or_else(unknown_format)?.0,
             None => Header { times: first, ..Header::default() },

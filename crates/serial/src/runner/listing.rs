@@ -1,14 +1,14 @@
-//! Scans the records for the keys with some prefixes, when scripts call `KEYS`.
+//! Scans the records for the keys with some prefixes, when programs call `KEYS` or `SCAN`.
 //!
-//! A scan asks every partition, however few keys it finds. So one scan serves all prefixes that a run has guessed.
+//! A scan asks every partition, however few keys it finds. So one scan serves all prefixes that a run has guessed for one token.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use quorate_commands::{Allowance, listed_keys_max};
-use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PageStart, Refusal};
+use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PageStart, Refusal, Timestamp, Token};
 use quorate_wire::internal::ResponseBody;
-use quorate_wire::{ScanQuery, ScanTicket, Scanner, WorkResult};
+use quorate_wire::{ScanContent, ScanQuery, ScanTicket, Scanner, WorkResult};
 
 use super::RunnerEffect;
 use super::host::Tickets;
@@ -17,13 +17,15 @@ use crate::access::{Access, failure};
 /// As much as one request may read in a small run.
 const FOUND_BYTES_MAX: usize = 32 << 20;
 
-/// The keys that begin with each prefix.
+/// The keys that begin with each prefix, in the order of the ring.
 pub(super) type Listed = BTreeMap<Bytes, Vec<Bytes>>;
 
 #[derive(Debug)]
 pub(super) struct Listing {
     /// The keys that stand for the prefixes among the guesses.
     pub(super) guesses: Vec<Bytes>,
+    /// Where the scan begins.
+    pub(super) from: Token,
     scanner: Scanner<WorkResult>,
     sent: BTreeMap<u64, ScanTicket>,
     found: Listed,
@@ -35,6 +37,7 @@ impl Listing {
     /// The scan for `guesses`, each with its prefix, if there are any.
     pub(super) fn new(
         keyspace: KeyspaceId,
+        from: Token,
         guesses: Vec<(Bytes, Bytes)>,
         allowance: Option<Allowance>,
     ) -> Option<Listing> {
@@ -43,8 +46,9 @@ impl Listing {
         let (first, last) = (found.keys().next()?, found.keys().next_back()?);
         let mut query = ScanQuery::new(keyspace, Some(Consistency::Quorum), 1_000);
         query.prefix = first.slice(..first.iter().zip(last).take_while(|(a, b)| a == b).count());
-        let scanner = Scanner::new(query, 0..PARTITIONS, PageStart::First);
-        Some(Listing { guesses, scanner, sent: BTreeMap::new(), found, found_bytes: 0, allowance })
+        query.content = ScanContent::Keys;
+        let scanner = Scanner::new(query, from.partition().0.into()..PARTITIONS, PageStart::At(from));
+        Some(Listing { guesses, from, scanner, sent: BTreeMap::new(), found, found_bytes: 0, allowance })
     }
 
     pub(super) fn has(&self, ticket: u64) -> bool {
@@ -57,22 +61,28 @@ impl Listing {
         }
     }
 
-    /// Asks for further pages. Returns the keys at the end, or as soon as they are too many for each prefix.
+    /// Asks for further pages. Returns the keys at the end, or as soon as they are too many for each prefix. It leaves out the
+    /// records up to the time `flushed`, which replicas may still have.
     pub(super) fn poll(
         &mut self,
+        flushed: Timestamp,
         tickets: &mut Tickets,
         out: &mut Vec<RunnerEffect>,
     ) -> Option<Result<Listed, WorkResult>> {
         while let Some(page) = self.scanner.next_page() {
             match page {
-                Ok(page) => page.entries.iter().for_each(|(key, _)| self.add(key)),
+                Ok(page) => page
+                    .entries
+                    .iter()
+                    .filter(|(_, record)| record.version.timestamp > flushed)
+                    .for_each(|(key, _)| self.add(key)),
                 Err(why) => return Some(Err(why)),
             }
         }
         if let Some(allowance) = self.allowance.filter(|allowance| self.found_bytes > allowance.bytes) {
             return Some(Err(WorkResult::Refused(allowance.memory_error().into())));
         } else if self.allowance.is_none() && self.found_bytes > FOUND_BYTES_MAX {
-            let what = "KEYS in a script or transaction, if the keys are too large together (serial_read_bytes_max); use SCAN".into();
+            let what = "listing keys in a script or transaction, if they are too large together (serial_read_bytes_max); use SCAN on its own".into();
             return Some(Err(WorkResult::Refused(Refusal::Unsupported { what })));
         }
         let keys_max = listed_keys_max(self.allowance);

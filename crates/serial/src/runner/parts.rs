@@ -19,6 +19,7 @@ use bytes::Bytes;
 use quorate_commands::Stored;
 use quorate_types::{Timestamp, Version, mutant};
 use quorate_wire::WorkResult;
+use quorate_wire::internal::KeyEvent;
 
 use super::inbox::Arrived;
 use super::view::View;
@@ -29,6 +30,7 @@ use crate::journal::{Parts, decode_part, encode_part, part_key, write_bytes};
 pub(super) struct Staging {
     pub(super) batch: Arrived,
     pub(super) result: WorkResult,
+    pub(super) events: Vec<KeyEvent>,
     /// The writes that are in no committed part yet.
     pub(super) writes: VecDeque<(Bytes, Stored)>,
     /// The latest timestamp in the ids of its pages. Its commits must have later ones.

@@ -31,7 +31,7 @@ const AHEAD_BYTES_MAX: usize = 1 << 20;
 /// A read that an overloaded or starting shard has refused is tried again after this time, a limited number of times in a row.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 const RETRIES_MAX: u32 = 25;
-/// The prefixes that one scan looks for. The others are guessed again.
+/// The prefixes that one scan looks for. The others, and those for another token, are guessed again.
 const PREFIXES_MAX: usize = 256;
 
 /// The records that a run asks for.
@@ -73,16 +73,21 @@ impl Reads {
 
     /// Begins to read, in the order of the guesses, so that the first request is served first.
     pub(super) fn begin(&mut self, keyspace: KeyspaceId, wanted: Wanted) {
-        let mut prefixes = BTreeMap::new();
+        let (mut prefixes, mut start) = (BTreeMap::new(), None);
         for key in wanted.guessed {
             match listed_prefix(&key) {
-                Some(prefix) if prefixes.len() < PREFIXES_MAX => drop(prefixes.insert(key, prefix)),
+                Some((from, prefix))
+                    if prefixes.len() < PREFIXES_MAX && *start.get_or_insert(from) == from =>
+                {
+                    prefixes.insert(key, prefix);
+                }
                 Some(_) => {}
                 None => self.unsent.push_back(key),
             }
         }
         (self.ahead, self.ahead_bytes_left) = (wanted.ahead, None);
-        self.listing = Listing::new(keyspace, prefixes.into_iter().collect(), self.allowance);
+        self.listing = start
+            .and_then(|from| Listing::new(keyspace, from, prefixes.into_iter().collect(), self.allowance));
         self.run_bytes.1 = self.run_bytes.0;
     }
 
@@ -116,17 +121,19 @@ impl Reads {
     /// Continues the scan, and puts what it has found into `view` at its end. Returns the guesses for which it has failed.
     pub(super) fn poll_listing(
         &mut self,
+        flushed: Timestamp,
         tickets: &mut Tickets,
         view: &mut View,
         out: &mut Vec<RunnerEffect>,
     ) -> Vec<(Bytes, WorkResult)> {
-        let Some(result) = self.listing.as_mut().and_then(|listing| listing.poll(tickets, out)) else {
+        let Some(result) = self.listing.as_mut().and_then(|listing| listing.poll(flushed, tickets, out))
+        else {
             return Vec::new();
         };
-        let guesses = self.listing.take().into_iter().flat_map(|listing| listing.guesses);
+        let Listing { guesses, from, .. } = self.listing.take().expect("it has just ended");
         match result {
-            Ok(listed) => view.listings.extend(listed),
-            Err(why) => return guesses.map(|guess| (guess, why.clone())).collect(),
+            Ok(listed) => view.listings.entry(from).or_default().extend(listed),
+            Err(why) => return guesses.into_iter().map(|guess| (guess, why.clone())).collect(),
         }
         Vec::new()
     }

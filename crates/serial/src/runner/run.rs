@@ -9,18 +9,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Allowance, Conditions, Database, Finished, Records, Stored, is_due_key};
+use quorate_commands::{Allowance, Announcing, Conditions, Database, Finished, Records, Stored, is_due_key};
 use quorate_types::limits::RESERVED_KEY_PREFIX;
 use quorate_types::{NodeId, Timestamp, Version, mutant};
+use quorate_wire::internal::KeyEvent;
 use quorate_wire::{Work, WorkResult};
 
 use super::Context;
+use super::expiry_scan::Found;
 use super::inbox::Arrived;
 use super::parts::{PartChange, Staging};
 use super::reads::Wanted;
 use super::step::{ATTEMPTS_MAX, Attempt, Execution, aborted, executed, too_many_runs};
 use super::view::{States, View, exclusive};
-use crate::journal::{Header, Times};
+use crate::access::error_of_blocked;
+use crate::journal::{Expiries, Header, Times};
 
 /// A run takes no further request once its commit and its results have this many bytes, or once it has taken this long.
 const RUN_BYTES: usize = 256 << 10;
@@ -40,9 +43,10 @@ type Answered<'a> = (&'a Arrived, &'a Work, &'a WorkResult);
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     Requests,
-    /// Its first step frees pages, and finds out when more are due. Requests follow.
+    /// Its first step frees pages, announces and lists expiring keys, and finds out when more are due. Requests follow.
     Freeing {
         next_due_ms: Option<u64>,
+        found: Found,
     },
     /// Its only request has turned out to be a flush.
     Flush,
@@ -83,6 +87,7 @@ pub(super) struct Run {
     seed: Timestamp,
     /// Whether all members read format 2 of the journal.
     is_upgraded: bool,
+    announcing: Announcing,
     /// The committed states up to a timestamp, which get a new version because replicas refuse the old one.
     rewritten: Option<(Timestamp, Vec<(Bytes, Stored)>)>,
     /// Each with the number that its version and its first new page have.
@@ -107,7 +112,14 @@ impl Run {
         // that is far ahead from stopping the time for long.
         let wall_ms = before.time_ms.clamp(cx.now.wall_ms, cx.now.wall_ms + 2 * cx.clock_skew_max_ms);
         // A member that joins is unknown for a moment, which must not end a large run that has begun.
-        let is_upgraded = cx.are_all_upgraded || before.is_format_2() || matches!(purpose, Purpose::Parts(_));
+        let is_upgraded = cx.are_all_upgraded
+            || before.is_format_2()
+            || matches!(purpose, Purpose::Parts(_))
+            || cx.notifications.is_on();
+        // Parts may have writes that were made without listing their expiries, so the list begins only after them.
+        let begins = stamp.filter(|_| !matches!(purpose, Purpose::Parts(_)));
+        let listed_since =
+            before.expiries.map(|it| it.since).or(begins).filter(|_| cx.notifications.announces('x'));
         Run {
             purpose,
             batches,
@@ -116,6 +128,7 @@ impl Run {
             wall_ms,
             seed: Timestamp(cx.now.mono.0),
             is_upgraded,
+            announcing: Announcing { flags: cx.notifications, listed_since },
             rewritten: None,
             steps: Vec::new(),
             unreadable: BTreeMap::new(),
@@ -206,7 +219,13 @@ impl Run {
         };
         exclusive(view).uncommitted = States::default();
         let (conditions, cursors) = (self.conditions(cx), cx.environment.cursors.clone());
-        Execution { view: Arc::clone(view), program: program.clone(), conditions, cursors }
+        Execution {
+            view: Arc::clone(view),
+            program: program.clone(),
+            conditions,
+            announcing: self.announcing,
+            cursors,
+        }
     }
 
     /// Takes the `attempt` of a large run. Returns the keys that must be read to confirm its guesses.
@@ -243,12 +262,14 @@ impl Run {
         }
         let newest_page = self.header(view).times.top;
         let ((_, step), batch) = self.steps.pop().zip(self.batches.pop())?;
-        Some(Staging { batch, result: step.result, writes: step.finished.writes.into(), newest_page })
+        let Finished { writes, events, .. } = step.finished;
+        Some(Staging { batch, result: step.result, events, writes: writes.into(), newest_page })
     }
 
     /// Makes the commit of a last part the one that records the large run.
     pub(super) fn decide(&mut self, staging: Staging) {
         (self.batches, self.steps[0].1.result) = (vec![staging.batch], staging.result);
+        self.steps[0].1.finished.events = staging.events;
     }
 
     fn steps(&self) -> impl Iterator<Item = &Attempt> {
@@ -291,6 +312,7 @@ impl Run {
             );
         }
         let mut database = Database::new(Arc::clone(view) as Arc<dyn Records>, conditions);
+        database.announce(self.announcing);
         if self.may_become_large(work) {
             database.allow_large_run();
         }
@@ -306,11 +328,25 @@ impl Run {
             Some(Work::Flush) => Ok(WorkResult::Settled { written: self.stamp.unwrap_or(top), flushed: top }),
             Some(_) => Ok(WorkResult::Settled { written, flushed }),
             None => {
-                self.purpose = Purpose::Freeing { next_due_ms: database.free_due() };
+                if let Purpose::Freeing { next_due_ms, found } = &mut self.purpose {
+                    *next_due_ms = database.free_due();
+                    let listed = database.list_expiring(&found.keys);
+                    found.is_last &= listed == found.keys.len();
+                    found.keys.truncate(listed);
+                    if listed > 0 {
+                        *next_due_ms = Some(0);
+                    }
+                }
                 Ok(WorkResult::Settled { written, flushed })
             }
         };
-        Attempt::new(database, result.unwrap_or_else(|error| aborted(work, error)), conditions.version)
+        let mut attempt =
+            Attempt::new(database, result.unwrap_or_else(|error| aborted(work, error)), conditions.version);
+        // A sender of release 0.4.0 would let even a new pop wait for a key of another type.
+        if let (false, Some(error)) = (self.is_upgraded, error_of_blocked(&attempt.result)) {
+            attempt.result = error;
+        }
+        attempt
     }
 
     fn may_become_large(&self, work: Option<&Work>) -> bool {
@@ -404,6 +440,35 @@ impl Run {
             .any(|(key, _)| is_due_key(key))
     }
 
+    /// The keys of the scan that it has listed.
+    pub(super) fn listed(&self) -> Option<&Found> {
+        let Purpose::Freeing { found, .. } = &self.purpose else { return None };
+        (self.has_steps() && self.own_failure().is_none()).then_some(found)
+    }
+
+    pub(super) fn has_loaded(&self) -> bool {
+        self.steps().any(|step| step.finished.has_loaded)
+    }
+
+    /// Whether it begins the list of expiring keys or adds to it, which only a commit can confirm.
+    pub(super) fn advances_expiries(&self) -> bool {
+        self.expiries() != self.before.expiries || self.listed().is_some_and(|found| !found.keys.is_empty())
+    }
+
+    /// A commit that does not keep the list ends it, so that the next one begins a new list.
+    fn expiries(&self) -> Option<Expiries> {
+        let since = self.announcing.listed_since.filter(|_| !self.has_loaded())?;
+        let was_complete = self.before.expiries.is_some_and(|it| it.is_complete);
+        Some(Expiries {
+            since,
+            is_complete: was_complete || self.listed().is_some_and(|found| found.is_last),
+        })
+    }
+
+    pub(super) fn take_events(&mut self) -> Vec<KeyEvent> {
+        self.steps.iter_mut().flat_map(|(_, step)| std::mem::take(&mut step.finished.events)).collect()
+    }
+
     /// The latest time at which a key has expired that it may have seen.
     fn expired_ms(&self, view: &View) -> u64 {
         self.steps().map(|step| step.finished.expired_ms).fold(view.expired_ms, u64::max)
@@ -431,6 +496,7 @@ impl Run {
             },
             time_ms: if self.is_upgraded { self.wall_ms.max(self.expired_ms(view)).max(1) } else { 0 },
             parts: self.part_change().map_or(parts, |change| change.after(parts)),
+            expiries: self.expiries(),
         }
     }
 

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_commands::{Code, Conditions, Cursors, Database, Environment, Error, Finished, Records, Stored};
+use quorate_commands::{
+    Announcing, Code, Conditions, Cursors, Database, Environment, Error, Finished, Records, Stored,
+};
 use quorate_types::Version;
 use quorate_types::internal::Limit;
 use quorate_wire::{Executed, Output, Program, Work, WorkResult};
@@ -27,6 +29,7 @@ pub struct Execution {
     pub(super) view: Arc<View>,
     pub(super) program: Box<Program>,
     pub(super) conditions: Conditions,
+    pub(super) announcing: Announcing,
     /// Those of the shard, since a scan may go on in a small run.
     pub(super) cursors: Cursors,
 }
@@ -34,10 +37,11 @@ pub struct Execution {
 impl Execution {
     /// Makes the attempt, which may take as long as `serial_time_max`.
     pub fn run(self, environment: &mut Environment) -> Attempt {
-        let Execution { view, program, conditions, cursors } = self;
+        let Execution { view, program, conditions, announcing, cursors } = self;
         environment.cursors = cursors;
         let (mut database, began) =
             (Database::new(view as Arc<dyn Records>, conditions), environment.time_used());
+        database.announce(announcing);
         let result = executed(database.run_program(&program, environment));
         let time_used = environment.time_used().saturating_sub(began);
         Attempt { time_used, ..Attempt::new(database, result, conditions.version) }
@@ -97,6 +101,7 @@ impl Attempt {
         let shortage = || cx.shortage.clone().filter(|_| self.finished.grows).map(WorkResult::Refused);
         if let Some(refusal) = error.map(|error| aborted(work, error)).or_else(shortage) {
             (self.result, self.finished.writes, self.written_bytes) = (refusal, Vec::new(), 0);
+            self.finished.events.clear();
         }
     }
 

@@ -2,8 +2,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use quorate_commands::{Environment, Reply, Stored, instruction};
-use quorate_types::{Generation, KeyspaceId, NodeId, ReadOutcome, Record, Version, WriteOutcome};
-use quorate_wire::internal::ResponseBody;
+use quorate_types::{
+    Generation, KeyspaceId, NodeId, PartitionId, ReadOutcome, Record, Version, WriteOutcome,
+};
+use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{BatchId, BatchReply, Changed, CommandResult, Output, Program, Work};
 
 use super::*;
@@ -52,7 +54,18 @@ impl Records {
                     required: 1,
                 })
             }
-            Access::Scan(_) => unreachable!("no test lists keys"),
+            // All keys are in the first partition.
+            Access::Scan(scan) => {
+                let is_first = matches!(*scan, RequestBody::Scan { partition: PartitionId(0), .. });
+                let entry = |(key, state): (&Bytes, &Stored)| {
+                    Some((
+                        key.clone(),
+                        Record::put(state.version?, state.value.clone()?, state.expires_at_ms),
+                    ))
+                };
+                let entries = self.others.iter().take_while(|_| is_first).filter_map(entry).collect();
+                ResponseBody::Page(quorate_wire::PageOutcome::Page { entries, next: None })
+            }
         }
     }
 
@@ -72,6 +85,8 @@ struct Host {
     replies: Vec<BatchReply>,
     batches: u64,
     has_loan: bool,
+    notifications: quorate_wire::Notifications,
+    events: Vec<String>,
 }
 
 impl Host {
@@ -88,6 +103,8 @@ impl Host {
             replies,
             batches: 0,
             has_loan: false,
+            notifications: quorate_wire::Notifications::default(),
+            events: Vec::new(),
         }
     }
 
@@ -104,6 +121,8 @@ impl Host {
         let mut out = Vec::new();
         let mut cx = Context {
             keyspace: KeyspaceId(1),
+            is_protected: false,
+            hash_seed: 0,
             now: self.now,
             clock_skew_max_ms: 5_000,
             value_bytes_max: 4_096,
@@ -112,6 +131,7 @@ impl Host {
             has_large_values: false,
             is_first: self.is_first,
             are_all_upgraded: self.are_all_upgraded,
+            notifications: self.notifications,
             shortage: None,
             environment: &mut Environment::default(),
             stamp: &mut |above| Ok(Some(Timestamp(above.0 + u64::from(self.node.0)))),
@@ -136,6 +156,10 @@ impl Host {
                 Some(RunnerEffect::Borrow) => {
                     self.has_loan = true;
                     self.runner.on_lent(1 << 20, Duration::from_secs(10));
+                }
+                Some(RunnerEffect::Notify(events)) => {
+                    self.events
+                        .extend(events.iter().map(|it| format!("{} {}", it.name, it.key.escape_ascii())));
                 }
                 Some(RunnerEffect::Release) => self.has_loan = false,
                 Some(RunnerEffect::Reply(_, _, reply)) => self.replies.push(reply),
@@ -202,6 +226,36 @@ fn a_large_run_is_whole_or_absent_after_whichever_commit_its_runner_dies() {
     }
     // Each of the 15 parts has two writes.
     assert_eq!(outcomes, [vec![Reply::Integer(0); 14], vec![Reply::Integer(30); 16]].concat());
+}
+
+#[test]
+fn a_large_run_is_announced_once_when_it_is_decided() {
+    let (mut records, mut host) = (Records::default(), Host::new(1));
+    host.notifications = "E$".parse().unwrap();
+    host.submit(&large_write());
+    host.run_until(&mut records, |_, records| records.commits == 14);
+    assert!(host.events.is_empty());
+    host.run(&mut records);
+    assert_eq!(host.events, (0..30).map(|key| format!("set k{key}")).collect::<Vec<_>>());
+}
+
+#[test]
+fn the_next_runner_announces_keys_that_are_older_than_the_flags_and_expire_during_its_takeover() {
+    let (mut records, mut first, mut second) = (Records::default(), Host::new(1), Host::new(2));
+    for line in ["SET a 1 PX 9000", "SET b 1 PX 9001", "SET lasting 1", "SET replaced 1 PX 9000"] {
+        first.call(&mut records, line);
+    }
+    first.wait(1_000);
+    first.run(&mut records);
+    assert!(records.journal().writes.is_empty());
+    (first.notifications, second.notifications) = ("Ex".parse().unwrap(), "Ex".parse().unwrap());
+    first.call(&mut records, "SET replaced 2");
+    for ms in [10_000, 1_000, 1_000] {
+        second.wait(ms);
+        second.run(&mut records);
+    }
+    assert!(first.events.is_empty());
+    assert_eq!(second.events, ["expired a", "expired b"]);
 }
 
 #[test]

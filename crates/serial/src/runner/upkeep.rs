@@ -13,6 +13,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 const CACHE_KEPT_FOR: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub(super) struct Upkeep {
     next_check: Mono,
     last_request: Mono,
@@ -23,6 +24,8 @@ pub(super) struct Upkeep {
     has_lost: bool,
     /// When pages are due to be freed, in milliseconds since 1970.
     due_ms: Option<u64>,
+    /// Whether its last run has freed pages without serving a request.
+    has_only_freed: bool,
     /// Nothing is freed or committed without a request before these times: that of a pause at the senders, and that after a failure.
     paused_until: Mono,
     retry_at: Mono,
@@ -79,8 +82,8 @@ impl Upkeep {
         std::mem::take(&mut self.wants_journal)
     }
 
-    /// Another runner has committed, and may have listed anything to be freed.
-    pub(super) fn on_other_journal(&mut self) {
+    /// Makes the next run look whether anything is due.
+    pub(super) fn free_soon(&mut self) {
         self.due_ms = Some(0);
     }
 
@@ -88,8 +91,9 @@ impl Upkeep {
         if run.stamp.is_some() {
             self.last_commit = now;
         }
+        self.has_only_freed = matches!(run.purpose, Purpose::Freeing { .. }) && run.batches.is_empty();
         match run.purpose {
-            Purpose::Freeing { next_due_ms } if run.has_steps() && run.own_failure().is_none() => {
+            Purpose::Freeing { next_due_ms, .. } if run.has_steps() && run.own_failure().is_none() => {
                 self.due_ms = next_due_ms;
             }
             Purpose::Freeing { .. } => self.on_failure(now),
@@ -119,6 +123,11 @@ impl Upkeep {
 
     pub(super) fn pause(&mut self, until: Mono) {
         self.paused_until = until;
+    }
+
+    /// Whether waiting requests go first. A step that frees can fill its run, and many keys may expire at once.
+    pub(super) fn owes_requests_a_run(&self) -> bool {
+        self.has_only_freed
     }
 
     pub(super) fn is_freeing_due(&self, now: Now) -> bool {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_commands::{Records, Stored};
-use quorate_types::{Version, mutant};
+use quorate_types::{Token, Version, mutant};
 
 use super::cache::Cache;
 use super::listing::Listed;
@@ -57,8 +57,11 @@ pub(super) struct View {
     pub(super) cache: Cache,
     /// When a read last found a value expired, if no commit has followed. The cache does not show that.
     pub(super) expired_ms: u64,
-    /// The keys that the current run has found in the records, by the prefix that it has looked for.
-    pub(super) listings: Listed,
+    /// The keys that the current run has found in the records, by the token and the prefix that it has looked for.
+    pub(super) listings: BTreeMap<Token, Listed>,
+    /// These two come from the node at the start of each run.
+    pub(super) hash_seed: u64,
+    pub(super) is_protected: bool,
 }
 
 /// The view, which only a running request shares.
@@ -71,16 +74,24 @@ impl Records for View {
         self.uncommitted.get(key).or_else(|| self.committed(key))
     }
 
-    fn keys_with_prefix(&self, prefix: &[u8]) -> Option<Vec<Bytes>> {
+    fn hash_seed(&self) -> u64 {
+        self.hash_seed
+    }
+
+    fn is_protected(&self) -> bool {
+        self.is_protected
+    }
+
+    fn keys_with_prefix(&self, from: Token, prefix: &[u8]) -> Option<(&[Bytes], Vec<Bytes>)> {
         // A write that the scan has missed was in the journal when the run began, and is there or in the cache now.
-        let listed = self.listings.get(prefix)?;
+        let listed = self.listings.get(&from)?.get(prefix)?;
         let has_prefix = |(key, _): &(&Bytes, &Stored)| key.starts_with(prefix);
         let written = [&self.uncommitted, &self.unstored].into_iter().flat_map(|states| {
             states.by_key.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded)).take_while(has_prefix)
         });
         let known = written.chain(self.cache.following(prefix).take_while(has_prefix));
         let known = known.filter(|(_, state)| state.value.is_some());
-        Some(known.map(|(key, _)| key).chain(listed).cloned().collect())
+        Some((listed, known.map(|(key, _)| key.clone()).collect()))
     }
 }
 

@@ -298,7 +298,7 @@ fn waiters_get_jobs_in_their_order_also_if_an_announcement_is_lost() {
 }
 
 #[test]
-fn pops_of_another_type_or_an_invalid_key_get_their_errors() {
+fn pops_of_another_type_get_their_errors_only_if_they_have_not_waited() {
     let mut node = Node::new();
     node.elsewhere("SET text x");
     node.call(1, "BRPOP text 0");
@@ -309,8 +309,9 @@ fn pops_of_another_type_or_an_invalid_key_get_their_errors() {
     node.elsewhere("RPUSH jobs x");
     node.announce("jobs");
     let replies = node.replies();
-    assert!(replies[..2].iter().all(|(_, reply)| is_error(reply, "WRONGTYPE")), "{replies:?}");
-    assert_eq!(replies[2..], [(3, popped("jobs", "x"))]);
+    assert!(replies[0].0 == 1 && is_error(&replies[0].1, "WRONGTYPE"), "{replies:?}");
+    assert_eq!(replies[1..], [(3, popped("jobs", "x"))]);
+    assert_eq!(node.sender.blocked(), 1, "the pop of a sorted set still waits");
 }
 
 #[test]

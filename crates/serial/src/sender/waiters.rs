@@ -15,11 +15,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{Mono, mutant};
-use quorate_wire::{Blocked, Executed, Output, Reply, Work, WorkResult};
+use quorate_wire::{Blocked, Reply, Work, WorkResult};
 
 use super::SenderEffect;
 use super::peeks::Peeks;
 use super::request::{Request, Wait};
+use crate::access::{error_of_blocked, replied};
 
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 
@@ -101,7 +102,17 @@ impl<Ticket> Waiters<Ticket> {
         woken: &mut Vec<Request<Ticket>>,
         out: &mut Vec<SenderEffect<Ticket>>,
     ) {
+        let has_waited = request.wait.as_ref().is_some_and(|wait| wait.is_confirmed);
         let found_nothing = match result {
+            _ if let Some(error) = error_of_blocked(&result) => {
+                if let Some(wait) = &request.wait {
+                    self.wake_followers(wait, woken);
+                }
+                if !has_waited {
+                    return request.answer(error, out);
+                }
+                true
+            }
             WorkResult::Blocked(blocked) => {
                 self.on_blocked(now, &mut request, blocked);
                 true
@@ -165,6 +176,14 @@ impl<Ticket> Waiters<Ticket> {
     fn wake_next(&mut self, wait: &Wait, count: usize, woken: &mut Vec<Request<Ticket>>) {
         let lines = wait.blocked.keys.iter().filter_map(|key| self.lines.get(key)?.get(&wait.line()));
         let places: Vec<u64> = lines.flat_map(|line| line.iter().take(count).copied()).collect();
+        self.wake_to_run(places, woken);
+    }
+
+    /// Wakes the waiter behind `wait` in each of its lines, because a key has another type. That one may want this type, or may have
+    /// joined without an attempt and must get the error.
+    fn wake_followers(&mut self, wait: &Wait, woken: &mut Vec<Request<Ticket>>) {
+        let lines = wait.blocked.keys.iter().filter_map(|key| self.lines.get(key)?.get(&wait.line()));
+        let places: Vec<u64> = lines.filter_map(|line| line.range(wait.place..).next().copied()).collect();
         self.wake_to_run(places, woken);
     }
 
@@ -263,8 +282,6 @@ impl<Ticket> Waiters<Ticket> {
 fn time_out<Ticket>(mut request: Request<Ticket>, out: &mut Vec<SenderEffect<Ticket>>) {
     let is_confirmed = request.wait.as_ref().is_some_and(|wait| wait.is_confirmed);
     assert!(is_confirmed || request.is_abandoned(), "a command times out although it may find something");
-    let replies = vec![request.wait.take().map_or(Reply::NullArray, |wait| wait.blocked.reply)];
-    let output = Output::Finished { replies, publications: Vec::new() };
-    request
-        .answer(WorkResult::Executed(Box::new(Executed { output, is_written: false, version: None })), out);
+    let reply = request.wait.take().map_or(Reply::NullArray, |wait| wait.blocked.reply);
+    request.answer(replied(reply), out);
 }

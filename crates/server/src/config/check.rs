@@ -10,7 +10,7 @@ use quorate_wire::KeyspaceSpec;
 use super::address::{Address, Host};
 use super::error::{Origin, Problem, ProblemKind};
 use super::setting::{ByteSize, Setting};
-use super::{Config, KeyspaceConfig, NodeConfig, datacenters, log_filter};
+use super::{Config, KeyspaceConfig, NodeConfig, datacenters, log_filter, sentinel};
 
 /// The most bytes of a log record beside its key and value.
 const RECORD_OVERHEAD_BYTES: u64 = 256;
@@ -21,6 +21,7 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
     names(config, &mut found);
     datacenters::check_names(config, &mut found);
     addresses(config, &mut found);
+    sentinel::check(config, &mut found);
     distinct(config, &mut found);
     collisions(config, &mut found);
     if config.has_member_list() {
@@ -77,7 +78,7 @@ fn addresses(config: &Config, found: &mut Vec<Located>) {
             let wrong = ProblemKind::Missing { section, key: "addr", example };
             found.push((path("").trim_end_matches('.').to_owned(), wrong));
         }
-        for (key, addr) in node.addresses() {
+        for (key, addr) in config.addresses_of(node) {
             match Address::of(addr).map(|addr| addr.host) {
                 None if key == "addr" => {
                     found.push((path(key), ProblemKind::NotAnAddress { found: addr.into() }));
@@ -95,13 +96,14 @@ fn addresses(config: &Config, found: &mut Vec<Located>) {
     }
 }
 
-/// Whether others connect to the address of this key. For a Redis listener on all addresses, cluster clients get the host of
-/// `addr`.
+/// Whether others connect to the address of this key. For a Redis listener on all addresses, cluster and Sentinel clients get the
+/// host of `addr`.
 fn is_advertised(config: &Config, node: &NodeConfig, key: &str) -> bool {
     match key {
         "addr" => config.has_peers(),
         "resp_addr" => {
-            config.resp.cluster && Address::of(&node.addr).is_some_and(|addr| addr.host.is_unspecified())
+            (config.resp.cluster || config.sentinel_addr(&node.id).is_some())
+                && Address::of(&node.addr).is_some_and(|addr| addr.host.is_unspecified())
         }
         _ => false,
     }
@@ -151,7 +153,8 @@ fn listener<'a>(
 fn listeners(config: &Config, found: &mut Vec<Located>) {
     let mut by_port: BTreeMap<u16, Vec<Listener<'_>>> = BTreeMap::new();
     for node in &config.nodes {
-        for later in node.addresses().into_iter().filter_map(|(key, addr)| listener(config, node, key, addr))
+        for later in
+            config.addresses_of(node).into_iter().filter_map(|(key, addr)| listener(config, node, key, addr))
         {
             let before = by_port.entry(later.advertised.port).or_default();
             if let Some(first) = before.iter().find(|first| first.clashes(&later)) {

@@ -101,7 +101,7 @@ impl<'a> Reader<'a> {
         for (key, value) in table {
             let name = key.get_ref().as_ref();
             let (kind, text) = joined(value.get_ref())
-                .filter(|_| matches!(name, "seeds" | "databases"))
+                .filter(|_| matches!(name, "seeds" | "databases" | "sentinel_names"))
                 .or_else(|| pairs(value.get_ref()).filter(|_| name == "copies"))
                 .unwrap_or_else(|| scalar(value.get_ref()));
             let found = Found::File(kind, &text);

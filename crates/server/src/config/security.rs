@@ -39,7 +39,7 @@ impl Config {
     /// The hosts by which others reach node `id`: those of its addresses, and `http.hosts`. None if there is no such node.
     pub fn hosts_of(&self, id: &str) -> Vec<String> {
         let Some(node) = self.node(id) else { return Vec::new() };
-        let hosts = node.addresses().into_iter().filter_map(|(_, addr)| Some(Address::of(addr)?.host));
+        let hosts = self.addresses_of(node).into_iter().filter_map(|(_, addr)| Some(Address::of(addr)?.host));
         let hosts = hosts.filter(|host| !host.is_unspecified()).map(|host| host.to_string());
         // A node that listens on all addresses has at least this one.
         hosts.chain(self.http.hosts.0.iter().cloned()).chain(["localhost".to_owned()]).collect()
@@ -54,7 +54,7 @@ impl Config {
                 let addr = if key == "admin_addr" { addr.to_owned() } else { self.listen_addr(addr) };
                 (!is_loopback(&addr)).then(|| Exposed { node: node.id.clone(), key, addr })
             };
-            node.addresses().into_iter().find_map(exposed)
+            self.addresses_of(node).into_iter().find_map(exposed)
         };
         if self.exposure_problem("addr").is_none() {
             return Ok(());

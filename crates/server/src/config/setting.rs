@@ -98,6 +98,9 @@ settings! {
     ConflictPolicy: Text "\"lww\" or \"siblings\"",
         |text| text.to_ascii_lowercase().parse().ok(),
         |policy| format!("\"{policy}\"");
+    quorate_wire::Notifications: Text "flags of Redis' notify-keyspace-events, like \"Egx\"",
+        |text| text.parse().ok(),
+        |flags| format!("\"{flags}\"");
     bool: Boolean "true or false",
         |text| match text.to_ascii_lowercase().as_str() {
             "true" | "yes" | "on" | "1" => Some(true),

@@ -21,6 +21,7 @@ use super::hosts::HostNames;
 use super::listeners::RespListeners;
 use super::section::section;
 use super::seeds::Seeds;
+use super::sentinel::SentinelNames;
 use super::setting::{ByteSize, word_setting};
 
 /// The defaults of the Redis front end.
@@ -165,6 +166,9 @@ section! {
         data_dir: PathBuf = PathBuf::new();
         /// Its data centre. Each data centre has its own ring and its own zones. A member can't move to another one.
         datacenter: String = DEFAULT_DATACENTER.to_owned(); [private]
+        /// Address for clients that are set up for Redis Sentinel, host:port, usually with port 26379; empty: none. They are sent
+        /// to the first `resp_addr` of a ready node.
+        sentinel_addr: String = String::new(); [private]
     }
 }
 
@@ -205,11 +209,13 @@ section! {
         /// is larger than this. With "0B" it keeps every key. A keyspace is a cache from its creation on, or never.
         cache_bytes_max: ByteSize = ByteSize(0); [private]
         /// Runs all requests of the keyspace one after another, as Redis does. Commands, transactions and scripts may then use any
-        /// keys, and blocking commands, streams and large collections work. Fixed when the keyspace is created.
+        /// keys, and blocking commands, streams and large collections work. For an existing keyspace, run `kvctl keyspace alter`.
         serial: bool = false; [private]
         /// Lets a majority purge deleted and expired keys while one replica is down for long. Writes that only this replica has,
         /// such as those at ONE, may then be lost. Serial keyspaces and caches always do this.
         purge_by_majority: bool = false; [private]
+        /// The events that a serial keyspace announces to Redis subscribers. `CONFIG SET` changes it too.
+        notify_keyspace_events: quorate_wire::Notifications = quorate_wire::Notifications::default(); [private]
     }
     without_key {
         /// Default level of reads. A level that refers to data centres appears here as ONE or QUORUM.
@@ -272,6 +278,8 @@ section! {
         script_memory_max: ByteSize = mib(32), mib(4) => mib(256); [private, reloadable]
         /// Whether `..`, `table.concat` and `%s` in scripts write all digits of a number, instead of 14 as in Redis.
         script_all_digits: bool = false; [private, reloadable]
+        /// Whether `PUBLISH` in a script or transaction returns 0, as it did up to release 0.4.0, instead of 1.
+        script_publish_returns_0: bool = false; [private, reloadable]
         /// Size of the pages in which a serial keyspace keeps a large collection or a stream.
         serial_page_bytes: ByteSize = kib(1), ByteSize(64) => kib(64); [private]
         /// Memory of the one request of a serial keyspace that may exceed the usual limits at a time. It is taken from the cache of
@@ -333,6 +341,12 @@ section! {
         pipeline_bytes_max: ByteSize = ByteSize(redis().pipeline_bytes_max as u64), mib(1) => ByteSize(4 << 30); [reloadable]
         /// Maximum total size of the incomplete and waiting commands of all clients.
         commands_bytes_max: ByteSize = ByteSize(redis().commands_bytes_max as u64), mib(1) => ByteSize(4 << 30); [reloadable]
+        /// Names by which clients ask for the primary at `sentinel_addr`. All lead to the same node.
+        sentinel_names: SentinelNames = SentinelNames::default(); [private]
+        /// Whether `sentinel_addr` also answers without TLS and without a login. It reveals only the addresses of the nodes.
+        sentinel_open: bool = false; [private, reloadable]
+        /// Maximum number of connections to `sentinel_addr`.
+        sentinel_connections_max: usize = 10_000, 1 => 1_000_000; [private, reloadable]
     }
 }
 
@@ -512,7 +526,7 @@ section! {
         hints_bytes_per_target_max: ByteSize = mib(256), mib(1) => ByteSize(1 << 40); [reloadable]
         /// Maximum number of hints that wait to be written to disk. Beyond that, writes are refused before anything is sent.
         /// As many again may wait for other data centres. Further ones for those are dropped, and no write is refused.
-        hints_pending_max: usize = 16_384, 1 => 1_048_576; [reloadable]
+        hints_pending_max: usize = 131_072, 1 => 1_048_576; [reloadable]
         /// Size of a hint file. A hint above 1 MiB gets a larger file if it would take more than half of it.
         hint_segment_bytes: ByteSize = mib(4), kib(64) => mib(256);
         /// Bytes of hints in transit to one node, unless it grants fewer. A long link gets up to 12 times as many.
@@ -555,7 +569,7 @@ impl NodeConfig {
         NodeId::of_name(&self.id)
     }
 
-    /// The addresses at which it listens, each with its key.
+    /// The addresses among its public fields, each with its key. `Config::addresses_of` has all.
     pub(crate) fn addresses(&self) -> Vec<(&'static str, &str)> {
         let resp = self.resp_addr.0.iter().map(|listener| ("resp_addr", listener.addr.as_str()));
         let others = [("http_addr", self.http_addr.as_str()), ("admin_addr", self.admin_addr.as_str())];

@@ -13,7 +13,7 @@ use quorate_membership::Saved;
 use quorate_store::DiskError;
 use quorate_store::disk::snapshot::{self, SMALL_FILES, Snapshot};
 use quorate_store::disk::{self, Checkpoints, Identity};
-use quorate_types::is_name;
+use quorate_types::{NodeId, is_name};
 use quorate_wal::Io;
 use quorate_wal::io::OpenMode;
 use quorate_wire::StorageFailureKind::{Damaged, Exists, Invalid, NotFound, TopologyChanging, Unavailable};
@@ -299,8 +299,8 @@ impl Snapshots {
 }
 
 impl Files {
-    /// The payload of the file `topology`, and its epoch.
-    fn topology(&self, own: quorate_types::NodeId) -> Result<(Vec<u8>, u64), StorageFailure> {
+    /// The payload of the file `topology`, and its epoch. Refuses if the node `own` is set aside there.
+    fn topology(&self, own: NodeId) -> Result<(Vec<u8>, u64), StorageFailure> {
         let payload = disk::read_topology(&*self.io, &self.dir)
             .map_err(|failure| of_disk(&failure))?
             .unwrap_or_default();
@@ -310,7 +310,7 @@ impl Files {
         // A restore of all nodes merges their copies, and would bring back the keys that were purged without this one.
         if saved.topology.aside().is_some_and(|aside| aside.node() == own) {
             return Err(Unavailable.because(
-                "the node is set aside and may have deleted keys; leave it out, or wait until it has caught up",
+                "the node is set aside and may still have keys that were deleted; leave it out, or wait until it has caught up",
             ));
         }
         Ok((payload, saved.topology.epoch()))
@@ -363,4 +363,37 @@ fn invalid_name(name: &str) -> StorageFailure {
 fn of_disk(failure: &DiskError) -> StorageFailure {
     let kind = if snapshot::is_damage(failure) { Damaged } else { Unavailable };
     kind.because(snapshot::problem(failure))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use quorate_types::{DiskId, KeyspaceId};
+    use quorate_wal::StdIo;
+    use quorate_wire::Step;
+
+    use super::*;
+    use crate::config::Config;
+
+    #[test]
+    fn only_the_member_that_is_set_aside_refuses_snapshots_and_only_until_it_has_caught_up() {
+        let node = |k| format!("[[node]]\nid = \"n{k}\"\naddr = \"127.0.0.1:700{k}\"\n");
+        let listed = Config::parse(&[1, 2, 3].map(node).concat(), Path::new("")).unwrap().listed_topology();
+        let (mut goal, [n1, n3]) = (listed.goal(), ["n1", "n3"].map(NodeId::of_name));
+        goal.members.iter_mut().for_each(|member| member.disk = Some(DiskId(member.node.0.into())));
+        let founded = listed.after(&Step::Found(Box::new(goal))).unwrap();
+        let away = founded.after(&founded.step_setting_aside(n3, &[KeyspaceId::of_name("default")])).unwrap();
+        let returning = away.after(&away.step_after(away.aside().unwrap())).unwrap();
+        let back = returning.after(&returning.step_after(returning.aside().unwrap())).unwrap();
+
+        let dir = tempfile::tempdir().unwrap();
+        let files = Files { io: StdIo::shared(), dir: dir.path().into() };
+        let refusals = [away, returning, back].map(|topology| {
+            let payload = Saved::first(DiskId(1), Arc::new(topology)).encode().unwrap();
+            disk::publish_topology(&*files.io, &files.dir, &payload).unwrap();
+            [n1, n3].map(|own| files.topology(own).err().map(|failure| failure.kind))
+        });
+        assert_eq!(refusals, [[None, Some(Unavailable)], [None, Some(Unavailable)], [None, None]]);
+    }
 }

@@ -10,7 +10,7 @@ use quorate_store::Changes;
 use quorate_types::{NodeId, Timestamp, Trace};
 use quorate_wal::Lsn;
 use quorate_wire::internal::{Request, Response};
-use quorate_wire::{HotKeys, LostKey};
+use quorate_wire::{HotKeys, LostKey, Readiness};
 use tokio::sync::oneshot;
 use tracing::Span;
 
@@ -44,6 +44,10 @@ pub(crate) enum ShardMessage {
     RedisMessages(ConnectionId),
     /// Check the timeouts of Redis clients.
     RedisTimeouts,
+    /// Close the Redis clients that the node can't serve.
+    RedisOutage,
+    /// Send this to the peers.
+    ReportReadiness(Box<Readiness>),
     /// Another client asked to close this connection.
     RedisKill(ConnectionId),
     /// This client holds these bytes, and must be closed because all together hold too much.

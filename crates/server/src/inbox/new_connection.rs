@@ -27,6 +27,8 @@ pub(crate) struct NativeClient {
     pub(crate) caller: Arc<Caller>,
     pub(crate) user: Principal,
     pub(crate) protocol: u16,
+    /// Whether it is a node, which may be joining.
+    pub(crate) is_node: bool,
 }
 
 pub(crate) enum Socket {

@@ -187,7 +187,9 @@ impl NativeListener {
         let id = self.state.new_connection(shard);
         let welcome = self.check(&hello, SessionId(id.0)).map_err(Refused)?;
         let own_lineage = self.check_lineage(&hello, lineage.as_ref(), welcome.protocol).map_err(Refused)?;
-        let client = |caller| NativeClient { caller: Arc::new(caller), user, protocol: welcome.protocol };
+        // In all releases, only the `NodeClient` of a node names this as its oldest protocol.
+        let (protocol, is_node) = (welcome.protocol, hello.protocol_min == PROTOCOL_TOPOLOGY);
+        let client = |caller| NativeClient { caller: Arc::new(caller), user, protocol, is_node };
         let accepted = match hello.role {
             Role::Storage {} => {
                 let full = HandshakeRefusal::TooManyConnections { connections_max: STORAGE_JOBS_MAX as u32 };

@@ -146,7 +146,7 @@ pub(crate) async fn send_last(socket: Socket, reply: &[u8]) {
 }
 
 /// A handshake would cost what the limit is to save, so a client with TLS sees only the end of the connection.
-fn refuse_too_many(state: &NodeState, stream: &TcpStream) {
+pub(super) fn refuse_too_many(state: &NodeState, stream: &TcpStream) {
     if !state.security.policy().requires_tls() {
         // Fails only if the client has closed the connection.
         let _ = SockRef::from(stream).send(TOO_MANY);

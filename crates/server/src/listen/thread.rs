@@ -16,6 +16,7 @@ use crate::error::StartError;
 use crate::listen::bound::Bound;
 use crate::listen::native::NativeListener;
 use crate::listen::redis::{RedisListener, RedisListenerShared};
+use crate::listen::{referrals, sentinel};
 use crate::release_memory::report_pace;
 use crate::state::NodeState;
 use crate::state::thread::runtime;
@@ -35,6 +36,7 @@ impl ListenerThread {
         state: &Arc<NodeState>,
         native: Bound,
         redis: Vec<(Bound, Settings)>,
+        sentinel: Option<Bound>,
         also: impl Future<Output = ()> + Send + 'static,
     ) -> Result<ListenerThread, StartError> {
         let runtime = runtime()?;
@@ -46,6 +48,13 @@ impl ListenerThread {
             tokio::spawn(
                 RedisListener::open(bound, settings, shared.clone()).map_err(StartError::Thread)?.run(),
             );
+        }
+        if let Some(bound) = sentinel {
+            let listener = TcpListener::from_std(bound.listener).map_err(StartError::Thread)?;
+            tokio::spawn(sentinel::listen(Arc::clone(state), listener));
+        }
+        if state.referrals.is_on {
+            tokio::spawn(referrals::follow(Arc::clone(state)));
         }
         if let Some(release) = state.release_memory {
             tokio::spawn(report_pace(release));

@@ -2,9 +2,11 @@
 //!
 //! They come from the shared state, because health checks don't ask the shards.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use quorate_node::{Fullness, LogWait, Shortage};
+use quorate_types::KeyspaceId;
 use quorate_wire::{Figure, LabelledFigure};
 
 use crate::state::NodeState;
@@ -40,9 +42,24 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
             figures.push(LabelledFigure::AwaitedPeer.entry(&member.name, 1));
         }
     }
+    figures.extend(missing_keyspaces(state));
     let others = state.info.lineages.others();
     figures.extend(others.iter().map(|name| LabelledFigure::OtherLineage.entry(name, 1)));
     figures
+}
+
+/// The keyspaces that the clients of this node's listeners get if they name none, and that don't exist.
+fn missing_keyspaces(state: &NodeState) -> Vec<(String, u64)> {
+    let (config, topology) = (&state.info.config, state.info.topology());
+    let Some(own) = config.node_by_number(state.identity.node) else { return Vec::new() };
+    let listeners = [
+        (!own.resp_addr.0.is_empty(), &config.resp.keyspace),
+        (!own.http_addr.is_empty(), &config.http.keyspace),
+    ];
+    let names: BTreeSet<_> =
+        listeners.into_iter().filter_map(|(is_open, name)| is_open.then_some(name)).collect();
+    let missing = names.into_iter().filter(|name| topology.keyspace(KeyspaceId::of_name(name)).is_none());
+    missing.map(|name| LabelledFigure::ListenerKeyspaceMissing.entry(name, 1)).collect()
 }
 
 /// A node that lists only itself founds a new cluster after the loss of its disk, even if others had joined it.

@@ -351,6 +351,8 @@ metrics! {
         "Bytes of incomplete and waiting commands, limited by `resp.commands_bytes_max`.";
     RedisClients Gauge "quorate_resp_clients_memory_bytes" = Found(|s| bare(s.redis_memory_bytes)),
         "Bytes of commands, replies, subscriptions and messages that Redis clients hold, limited by `clients_bytes_max`.";
+    RedisClients Gauge "quorate_resp_sentinel_connections" = Found(|s| bare(s.sentinel_connections)),
+        "Open connections of Sentinel clients, limited by `resp.sentinel_connections_max`.";
     HttpClients Gauge "quorate_http_requests_under_way" = Found(|s| bare(s.http.requests)),
         "Requests of HTTP clients in progress, limited by `http.requests_max`.";
     HttpClients Gauge "quorate_http_bodies_bytes" = Found(|s| bare(s.http.bodies_bytes)),

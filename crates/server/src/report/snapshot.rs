@@ -90,6 +90,7 @@ pub(crate) struct Snapshot {
     /// The peers that have sent a heartbeat, with their names.
     pub(crate) gossip: Vec<(String, GossipRow)>,
     pub(crate) clients: [u64; 3],
+    pub(crate) sentinel_connections: u64,
     pub(crate) partial_commands_bytes: u64,
     pub(crate) redis_memory_bytes: u64,
     pub(crate) http: InFlight,
@@ -131,6 +132,7 @@ impl Snapshot {
             peers: peers(&status, &statuses, &links, name),
             hints: status.hints.iter().map(|hints| (name(hints.target), hints.clone())).collect(),
             clients: [connections, state.redis_clients.len() as u64, http.connections],
+            sentinel_connections: state.client_limits.sentinel.used() as u64,
             partial_commands_bytes: state.redis_clients.partial_commands.bytes() as u64,
             redis_memory_bytes: state.redis_clients.memory_bytes() as u64,
             http,

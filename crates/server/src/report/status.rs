@@ -119,12 +119,15 @@ fn counters(state: &NodeState, parts: &[ShardStatus]) -> Vec<(String, u64)> {
     let needs_restart = state.security.needs_restart.lock().clone();
     sums.extend(needs_restart.iter().map(|path| LabelledFigure::NeedsRestart.entry(path, 1)));
     sums.extend(process::resident_bytes().map(|bytes| Figure::ProcessResidentBytes.entry(bytes)));
+    sums.extend(process::peak_bytes().map(|bytes| Figure::ProcessPeakBytes.entry(bytes)));
     for keyspace in state.info.keyspaces() {
-        let expiring = parts.iter().flat_map(|part| &part.expiring).filter(|(id, _)| *id == keyspace.id);
-        let expired = parts.iter().flat_map(|part| &part.expired).filter(|(id, _)| *id == keyspace.id);
+        let sum = |counts: fn(&ShardStatus) -> &[(quorate_types::KeyspaceId, u64)]| {
+            parts.iter().flat_map(counts).filter(|(id, _)| *id == keyspace.id).map(|(_, count)| count).sum()
+        };
         sums.extend([
-            LabelledFigure::KeysExpiring.entry(&keyspace.name, expiring.map(|(_, count)| count).sum()),
-            LabelledFigure::KeysExpired.entry(&keyspace.name, expired.map(|(_, count)| count).sum()),
+            LabelledFigure::KeysExpiring.entry(&keyspace.name, sum(|part| &part.expiring)),
+            LabelledFigure::KeysExpired.entry(&keyspace.name, sum(|part| &part.expired)),
+            LabelledFigure::KeysReserved.entry(&keyspace.name, sum(|part| &part.reserved)),
         ]);
     }
     for cache in state.info.topology().keyspaces().filter(|keyspace| keyspace.spec().is_cache()) {

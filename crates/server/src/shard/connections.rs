@@ -282,7 +282,11 @@ impl ConnectionTable {
             && client.protocol < quorate_wire::PROTOCOL_SET_ASIDE
             && let AdminReply::Cluster(report) = &mut **reply
         {
+            let must_not_be_saved = client.is_node && report.topology.needs_protocol_8();
             report.topology.remove_options_of_protocol_8();
+            if must_not_be_saved {
+                report.topology.invalidate();
+            }
             if client.protocol < PROTOCOL_CACHES {
                 report.topology.remove_options_of_protocol_7();
             }

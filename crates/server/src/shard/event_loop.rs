@@ -50,6 +50,7 @@ mod hot_keys;
 mod input;
 mod limits;
 mod output;
+mod pauses;
 mod value_sizes;
 
 pub(crate) use input::shard_for;
@@ -163,10 +164,15 @@ impl ShardLoop {
     }
 
     fn update_clock(&mut self) -> Now {
-        self.now = self.state.clock.now();
+        let before = std::mem::replace(&mut self.now, self.state.clock.now());
         self.state.heartbeats.beat(self.index, self.now.mono);
         self.redis.set_time(self.now);
         self.start_queue.set_time(self.now.mono);
+        let pause = self.now.mono.since(before.mono);
+        if pause > pauses::PAUSE_MIN {
+            self.on_pause(pause);
+        }
+        self.start_queue.set_converting(self.shard.converting());
         self.now
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - nothing runs without a request, and no value is read from disk;
-//! - a search runs in slices between the other work of the shard, and ends at [`RECORDS_MAX`] or [`DURATION_MAX`];
+//! - a search runs in steps between the other work of the shard, and ends at [`RECORDS_MAX`] or [`DURATION_MAX`];
 //! - the next search continues where that one ended, and keeps the keys that it found while they exist. So repeated requests
 //!   cover a store of any size.
 
@@ -13,13 +13,13 @@ use std::time::Duration;
 use quorate_store::{Held, Store};
 use quorate_types::internal::Head;
 use quorate_types::limits::RESERVED_KEY_PREFIX;
-use quorate_types::{KeyspaceId, Mono, Now, PARTITIONS, PartitionId, Token};
+use quorate_types::{BucketId, KeyspaceId, Mono, Now, PARTITIONS, PartitionId, Token};
 use quorate_wire::{HotKeys, KeyName, LargeKey};
 
 const RECORDS_MAX: u32 = 1 << 20;
 const DURATION_MAX: Duration = Duration::from_millis(250);
-/// A slice ends with the partition that reaches this.
-const SLICE_RECORDS: u32 = 8_192;
+/// About so many records are examined in one step.
+const STEP_RECORDS: u32 = 8_192;
 /// The pause after a search for each record that it has examined, so that frequent requests can't occupy the shard.
 const PAUSE_PER_RECORD: Duration = Duration::from_micros(2);
 /// What an element counts for when a collection in pages is ranked.
@@ -35,6 +35,8 @@ pub(crate) struct LargestKeys {
     found: BTreeMap<KeyspaceId, BTreeSet<(Size, Vec<u8>)>>,
     /// The index of the next partition among those of the shard.
     cursor: usize,
+    /// Where the search continues within that partition, if it has begun it.
+    rest: Option<(KeyspaceId, Token)>,
     /// The progress of the current or last search.
     partitions: usize,
     records: u32,
@@ -58,27 +60,31 @@ impl LargestKeys {
         true
     }
 
-    /// Examines the next slice. If the search is over, returns its result and who waits for it.
+    /// Takes the next step. If the search is over, returns its result and who waits for it.
     pub(crate) fn advance(
         &mut self,
         now: Now,
         store: &Store,
     ) -> Option<(HotKeys, Vec<mpsc::Sender<HotKeys>>)> {
-        let (config, slice_end) = (store.config(), self.records + SLICE_RECORDS);
+        let (config, step_end) = (store.config(), self.records + STEP_RECORDS);
         let own = PARTITIONS.saturating_sub(config.shard).div_ceil(config.shards);
         let keyspaces: Vec<KeyspaceId> = store.stats().map(|(keyspace, _)| keyspace).collect();
         while self.partitions < own && self.records < RECORDS_MAX && now.mono < self.ends {
-            if self.records >= slice_end {
+            if self.records >= step_end {
                 return None;
             }
             let partition = PartitionId((config.shard + self.cursor * config.shards) as u16);
-            for keyspace in &keyspaces {
-                self.examine(*keyspace, store.records_of(*keyspace, partition), now);
+            let (first, from) = self.rest.unwrap_or((KeyspaceId(0), partition.first_token()));
+            self.rest = keyspaces.iter().filter(|keyspace| **keyspace >= first).find_map(|&keyspace| {
+                let from = if keyspace == first { from } else { partition.first_token() };
+                Some((keyspace, self.examine(store, (keyspace, from), step_end, now)?))
+            });
+            if self.rest.is_none() {
+                (self.cursor, self.partitions) = ((self.cursor + 1) % own, self.partitions + 1);
             }
-            (self.cursor, self.partitions) = ((self.cursor + 1) % own, self.partitions + 1);
         }
         if now.mono >= self.paused_until {
-            self.paused_until = now.mono + PAUSE_PER_RECORD * self.records.saturating_sub(8 * SLICE_RECORDS);
+            self.paused_until = now.mono + PAUSE_PER_RECORD * self.records.saturating_sub(8 * STEP_RECORDS);
         }
         self.refresh(now, store);
         let mut report = HotKeys::default();
@@ -92,26 +98,33 @@ impl LargestKeys {
         Some((report, std::mem::take(&mut self.requesters)))
     }
 
-    fn examine<'a>(
+    /// Examines a bucket from a token on, until `records` reaches `step_end`. Returns where its rest begins, if any is left.
+    fn examine(
         &mut self,
-        keyspace: KeyspaceId,
-        records: impl Iterator<Item = (&'a [u8], Held<'a>)>,
+        store: &Store,
+        (keyspace, from): (KeyspaceId, Token),
+        step_end: u32,
         now: Now,
-    ) {
-        let found = self.found.entry(keyspace).or_default();
+    ) -> Option<Token> {
         // An empty bucket takes time too.
         self.records += 1;
-        for (key, held) in records {
-            self.records += 1;
-            let smallest = found.first().filter(|_| found.len() == HotKeys::PER_KEYSPACE_MAX);
-            let Some(size) = size_of_live(held, now) else { continue };
-            if smallest.is_none_or(|(least, _)| size > *least) && !key.starts_with(&RESERVED_KEY_PREFIX) {
-                found.insert((size, key.to_vec()));
-                if found.len() > HotKeys::PER_KEYSPACE_MAX {
-                    found.pop_first();
+        let bucket = Some(BucketId { keyspace, partition: from.partition() })
+            .filter(|it| store.is_loaded(it.partition))?;
+        let (found, records_max) =
+            (self.found.entry(keyspace).or_default(), step_end.saturating_sub(self.records));
+        let (examined, rest) =
+            store.history(bucket)?.changes_from(from, 0, records_max as usize, |key, held| {
+                let smallest = found.first().filter(|_| found.len() == HotKeys::PER_KEYSPACE_MAX);
+                let Some(size) = size_of_live(held, now) else { return };
+                if smallest.is_none_or(|(least, _)| size > *least) && !key.starts_with(&RESERVED_KEY_PREFIX) {
+                    found.insert((size, key.to_vec()));
+                    if found.len() > HotKeys::PER_KEYSPACE_MAX {
+                        found.pop_first();
+                    }
                 }
-            }
-        }
+            });
+        self.records += examined as u32;
+        rest
     }
 
     /// Gives the found keys their current sizes, and forgets those that are gone.

@@ -42,8 +42,10 @@ pub(crate) fn admit(
         ));
     }
     keys.into_iter().try_for_each(|((key, verb), needs)| authorize(verb, needs, Subject::Key(key)))?;
-    if !state.info.topology().keyspace(keyspace).ok_or(Refusal::UnknownKeyspace)?.spec().is_serial() {
-        return Err(unsupported("this needs a serial keyspace"));
+    let topology = state.info.topology();
+    let spec = topology.keyspace(keyspace).ok_or(Refusal::UnknownKeyspace)?.spec();
+    if !spec.is_serial() {
+        return Err(spec.refusal_unless_serial("this"));
     }
     program.may_write = needs.contains(Rights::WRITE);
     program.writes = if program.may_write { Writes::Usually } else { Writes::Never };

@@ -99,7 +99,16 @@ fn of_keyspace(spec: KeyspaceSpec, topology: &Topology) -> Option<(String, Strin
         let command = format!("kvctl keyspace create {name} {}", flags(&KeyspaceEdit::creating(&spec)));
         return Some((format!("there is no keyspace {name}"), command));
     };
-    let spec = spec.located_in(keyspace.spec().copies().only_datacenter());
+    let mut spec = spec.located_in(keyspace.spec().copies().only_datacenter());
+    // The entry of a keyspace that has become serial may stay as it was.
+    spec.options.conversion = keyspace.spec().options.conversion;
+    spec.options.serial |= spec.converted_at().is_some();
+    if spec.is_serial() && !keyspace.spec().is_serial() {
+        return Some((
+            format!("keyspace {name} is not serial"),
+            format!("kvctl keyspace alter {name} --serial"),
+        ));
+    }
     let actual = KeyspaceEdit::between(&spec, keyspace.spec());
     if let Some(what) = fixed_difference(&spec, keyspace.spec()) {
         let command = format!("kvctl keyspace create NEW {}", flags(&KeyspaceEdit::creating(&spec)));
@@ -118,7 +127,7 @@ fn of_keyspace(spec: KeyspaceSpec, topology: &Topology) -> Option<(String, Strin
 /// How `actual` differs from `configured` in an option that only a new keyspace can get.
 fn fixed_difference(configured: &KeyspaceSpec, actual: &KeyspaceSpec) -> Option<&'static str> {
     if configured.is_serial() != actual.is_serial() {
-        Some(if actual.is_serial() { "is serial" } else { "is not serial" })
+        Some("is serial")
     } else if configured.is_cache() != actual.is_cache() {
         Some(if actual.is_cache() {
             "is a cache, which evicts keys"

@@ -18,6 +18,7 @@ pub(super) struct NodeSetup {
     pub(super) resp: Vec<RespListener>,
     /// Where each of `resp` binds.
     pub(super) resp_addrs: Vec<String>,
+    pub(super) sentinel: Option<String>,
     pub(super) http: String,
     pub(super) admin: String,
     pub(super) data_dir: PathBuf,
@@ -45,6 +46,7 @@ impl NodeSetup {
             addr: at(&options.listen, &found.addr),
             resp_addrs: resp.iter().map(|listener| at(&options.resp_listen, &listener.addr)).collect(),
             resp,
+            sentinel: config.sentinel_addr(node).map(|addr| at(&None, addr)),
             http: at(&options.http_listen, &found.http_addr),
             admin: options.admin_listen.clone().unwrap_or_else(|| found.admin_addr.clone()),
             data_dir: options.data_dir.clone().unwrap_or_else(|| found.data_dir.clone()),

@@ -13,6 +13,8 @@ pub(crate) struct ClientLimits {
     pub(crate) native: Arc<Quota>,
     /// The connections of Redis clients, over all listeners.
     pub(crate) redis: Arc<Quota>,
+    /// The connections of Sentinel clients.
+    pub(crate) sentinel: Arc<Quota>,
     subscriber_bytes_max: AtomicUsize,
 }
 
@@ -26,6 +28,7 @@ impl ClientLimits {
     pub(crate) fn set(&self, config: &Config) {
         self.native.set_max(config.limits.connections_max);
         self.redis.set_max(config.resp.connections_max);
+        self.sentinel.set_max(config.private.resp.sentinel_connections_max);
         self.subscriber_bytes_max.store(config.resp.subscriber_bytes_max.0 as usize, Ordering::Relaxed);
     }
 

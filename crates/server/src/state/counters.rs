@@ -29,6 +29,12 @@ quorate_types::counters! {
     resp_connections_accepted,
     /// Connections of Redis clients closed because the node is draining.
     resp_refused_draining,
+    /// Connections of Redis clients closed because the node could not serve them at their levels, so that they use another.
+    resp_closed_unserved,
+    /// Connections of Sentinel clients closed because the node knew no ready node.
+    resp_sentinel_refused,
+    /// Times that this node began to name another node to Sentinel clients.
+    resp_sentinel_switches,
     /// Commands such as `APPEND` that failed because the value would have grown beyond `value_bytes_max`.
     changes_too_large,
     /// Connections of Redis clients closed because of an invalid or too large command.

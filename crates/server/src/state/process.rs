@@ -42,6 +42,11 @@ pub(crate) fn resident_bytes() -> Option<u64> {
     resident(&fs::read_to_string("/proc/self/status").unwrap_or_default())
 }
 
+/// The most resident memory that the process has had.
+pub(crate) fn peak_bytes() -> Option<u64> {
+    field(&fs::read_to_string("/proc/self/status").ok()?, "VmHWM:").map(|kib| kib << 10)
+}
+
 fn resident(status: &str) -> Option<u64> {
     field(status, "VmRSS:").map(|kib| kib << 10)
 }

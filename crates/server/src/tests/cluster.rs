@@ -21,14 +21,16 @@ use tokio::runtime::Runtime;
 const DEADLINE: Duration = Duration::from_secs(20);
 
 const NODES_MAX: usize = 8;
-/// For peers, Redis clients, HTTP clients and operators.
-const LISTENERS: usize = 4;
+/// For peers, Redis clients, HTTP clients, operators and Sentinel clients.
+const LISTENERS: usize = 5;
 
 /// Nodes n1, n2, … on addresses of their own.
 pub(super) struct Cluster {
     pub(super) nodes: usize,
     /// The configuration behind the nodes.
     pub(super) extra: String,
+    /// Whether nodes that start from now on have a `sentinel_addr`.
+    pub(super) has_sentinels: bool,
     wal: String,
     dir: tempfile::TempDir,
     replicas: BTreeMap<String, Replica>,
@@ -47,6 +49,7 @@ impl Cluster {
         let mut cluster = Cluster {
             nodes,
             extra: extra.to_owned(),
+            has_sentinels: false,
             wal: wal.to_owned(),
             ports: ReservedPorts::new(NODES_MAX * LISTENERS).unwrap(),
             dir: tempfile::tempdir().unwrap(),
@@ -87,6 +90,11 @@ impl Cluster {
         self.listener(node, 3)
     }
 
+    /// Where `node` listens for Sentinel clients.
+    pub(super) fn sentinel_addr(&self, node: &str) -> SocketAddr {
+        self.listener(node, 4)
+    }
+
     /// The data directory of `node`.
     pub(super) fn data_dir(&self, node: &str) -> std::path::PathBuf {
         self.dir.path().join("data").join(node)
@@ -108,6 +116,9 @@ impl Cluster {
                  admin_addr = \"{admin}\""
             )
             .unwrap();
+            if self.has_sentinels {
+                writeln!(text, "sentinel_addr = \"{}\"", self.sentinel_addr(&node)).unwrap();
+            }
         }
         Config::parse(&(text + &self.extra), self.dir.path()).unwrap()
     }

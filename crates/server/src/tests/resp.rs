@@ -5,6 +5,7 @@ mod bounds;
 mod deletion;
 mod overload;
 mod pipelines;
+mod sentinel;
 mod serial;
 mod siblings;
 

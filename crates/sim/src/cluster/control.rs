@@ -271,6 +271,7 @@ impl Cluster {
 impl Cluster {
     /// Sets how all replicas use memory and disk from now on.
     pub fn set_storage(&mut self, storage: Storage) {
+        self.invariants.on_storage(&storage);
         let watched_space = self.storage.watches_space();
         let had_interval = std::mem::replace(&mut self.storage, storage).checkpoint_interval_ms.is_some();
         for k in 1..=self.spec.nodes {

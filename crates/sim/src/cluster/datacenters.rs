@@ -91,6 +91,9 @@ impl Datacenters {
             let mut spec = KeyspaceSpec::new(&space.name, space.policy(kind));
             spec.options.cache_bytes_max = kind.is_cache().then_some(super::CACHE_BYTES_MAX);
             spec.options.serial = kind.is_serial();
+            if kind.is_notifying() {
+                spec.options.notify_keyspace_events = "EA".parse().expect("the flags are valid");
+            }
             if !self.is_default() {
                 spec.set_copies(Copies(self.copies.clone()));
                 spec.options.home.clone_from(&self.home);

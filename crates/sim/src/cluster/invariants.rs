@@ -16,8 +16,10 @@
 //! | J2 | a committed write of a serial keyspace is in its journal or on a majority; no record has another state | [`journals`] |
 //! | P1 | a bucket is purged only after all its replicas that are not set aside were sealed for `purge_delay`; no pull outlasts that | [`copies`] |
 //! | P2 | no read returns a value whose deletion was purged without a member | [`purged`] |
+//! | V1, V2 | a keyspace becomes serial with equal replicas; afterwards only committed puts change its records | [`conversions`] |
 //! | X1 | no step examines more records than a bound that does not depend on its partition | here |
 
+mod conversions;
 mod copies;
 mod journals;
 mod levels;
@@ -47,6 +49,7 @@ use super::members::Topologies;
 use super::node_id;
 use super::replica::Replicas;
 use super::tasks::ShardId;
+use conversions::Converted;
 use journals::Journals;
 use logged::Logged;
 use promises::Promises;
@@ -66,6 +69,7 @@ const STEP_RECORDS_MAX: u64 = 32_768;
 /// Shows each message, log entry and answer to the checks that it concerns. It never changes a replica.
 pub(crate) struct Invariants {
     observed: Observed,
+    converted: Option<Converted>,
     copies: copies::Copies,
     journals: Journals,
     promises: Promises,
@@ -131,6 +135,7 @@ impl Invariants {
         let (journals, purged) = (Journals::new(serial), Purged::default());
         Invariants {
             observed,
+            converted: None,
             copies,
             journals,
             promises,
@@ -140,6 +145,10 @@ impl Invariants {
             votes,
             have_ended: false,
         }
+    }
+
+    pub fn on_storage(&mut self, storage: &super::Storage) {
+        self.requests.may_be_unsynced |= !storage.syncs_every_write;
     }
 
     pub fn topologies(&self) -> &Topologies {
@@ -217,7 +226,9 @@ impl Invariants {
         if !self.have_ended {
             self.check_topology(now, replicas, k, replicas[k].shards()[0].active_topology());
         }
-        self.journals.on_started(&self.observed.context(now, replicas));
+        for journals in self.converted.iter_mut().map(|it| &mut it.journals).chain([&mut self.journals]) {
+            journals.on_started(&self.observed.context(now, replicas));
+        }
         self.single_steps.on_started(k);
         self.observed.logged.on_started(k);
     }
@@ -248,6 +259,7 @@ impl Invariants {
         (shard, epoch): (ShardId, u64),
         out: &Effects,
     ) {
+        self.journals.on_notifications(&out.notifications);
         let may_refuse = !out.topologies_refused.is_empty()
             && self.observed.topologies.is_left_out(shard.0, replicas.topology_of(shard));
         let (k, mut cx) = (shard.0, self.observed.context(now, replicas));
@@ -319,6 +331,9 @@ impl Invariants {
                 let through = out.log.last_sequence().unwrap_or(0);
                 self.single_steps.check_entry(cx, (shard, epoch), through, entry);
                 self.journals.check_entry(cx, k, entry);
+                if let Some(converted) = &mut self.converted {
+                    converted.check_entry(cx, (k, epoch), entry);
+                }
                 self.observed.logged.on_entry(newest.ring(), shard, through, entry);
             }
         }
@@ -333,6 +348,10 @@ impl Invariants {
             self.copies.check_moves(cx, topology);
             self.copies.check_return(cx, topology);
             self.journals.on_topology(cx);
+            match &mut self.converted {
+                Some(converted) => converted.journals.on_topology(cx),
+                None => self.converted = Converted::of(cx, topology),
+            }
         } else if cx.topologies[&epoch] != *topology {
             cx.violated(format!("n{k} has another topology of epoch {epoch} than other nodes"));
         }

@@ -21,6 +21,12 @@ pub enum KeyspaceKind {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         page_bytes: Option<usize>,
     },
+    /// It is serial, and announces all events.
+    Notifying {
+        /// The size of its pages; `None`: that of a real node.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        page_bytes: Option<usize>,
+    },
 }
 
 impl KeyspaceKind {
@@ -38,7 +44,11 @@ impl KeyspaceKind {
     }
 
     pub(crate) fn is_serial(self) -> bool {
-        matches!(self, KeyspaceKind::Serial { .. })
+        matches!(self, KeyspaceKind::Serial { .. }) || self.is_notifying()
+    }
+
+    pub(crate) fn is_notifying(self) -> bool {
+        matches!(self, KeyspaceKind::Notifying { .. })
     }
 }
 

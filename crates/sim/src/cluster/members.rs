@@ -37,13 +37,14 @@ impl Membership {
     }
 
     pub(super) fn config(self, storage: &Storage) -> MembershipConfig {
-        let mut default = MembershipConfig::default();
-        default.set_aside.after = storage.set_aside_after_ms.map(Duration::from_millis);
-        if default.set_aside.after.is_some() {
-            (default.set_aside.dead_percent, default.gossip_every) = (0, QUICK_GOSSIP_EVERY);
+        let mut config = MembershipConfig::default();
+        config.set_aside.after = storage.set_aside_after_ms.map(Duration::from_millis);
+        if config.set_aside.after.is_some() {
+            (config.set_aside.dead_percent, config.gossip_every) = (0, QUICK_GOSSIP_EVERY);
         }
-        let replace_after = self.replace_after_ms.map(Duration::from_millis);
-        MembershipConfig { replace_after, moves_max: self.moves_max.unwrap_or(default.moves_max), ..default }
+        config.replace_after = self.replace_after_ms.map(Duration::from_millis);
+        config.moves_max = self.moves_max.unwrap_or(config.moves_max);
+        config
     }
 }
 

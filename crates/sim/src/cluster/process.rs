@@ -127,7 +127,11 @@ impl Process {
         let shard = |(shard, store)| {
             let mut config = spec.shard_config(node, opened.generation, shard, shards);
             let serial = kinds.serial_space(&spec.keyspaces).map(|space| kinds.of(&spec.keyspaces[space]));
-            if let Some(KeyspaceKind::Serial { page_bytes: Some(bytes) }) = serial {
+            if let Some(
+                KeyspaceKind::Serial { page_bytes: Some(bytes) }
+                | KeyspaceKind::Notifying { page_bytes: Some(bytes) },
+            ) = serial
+            {
                 config.limits.serial_page_bytes = bytes;
             }
             let config = setup.map(|setup| setup.shard_config(&config)).unwrap_or(config);

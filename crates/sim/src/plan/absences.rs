@@ -100,7 +100,11 @@ pub(super) fn absence(draw: &mut Stream, plan: &mut Plan) {
         plan.add_fault(away.start + 250, stop(draw, member, ms - 250));
     }
     if is_calm {
-        for wanted in [Condition::SetAside(vec![member]), Condition::Purged { dead_for_ms: ms - 1_000 }] {
+        // Rare branches refuse writes of peers all the time. Without hints, the copies of a busy partition are then never equal.
+        let become_equal =
+            !plan.cluster.tuning.rare_branches || plan.cluster.keyspaces.iter().all(|it| it.hinted_handoff);
+        let purged = become_equal.then_some(Condition::Purged { dead_for_ms: ms - 1_000 });
+        for wanted in [Condition::SetAside(vec![member])].into_iter().chain(purged) {
             plan.steps.push(Step { at_ms: away.end - 1, act: Action::Until { wanted, within_ms: 0 } });
         }
     }
@@ -159,9 +163,9 @@ fn second_failure(draw: &mut Stream, plan: &mut Plan, member: usize, returns_ms:
             Fault::CrashAt { node: member, point, nth: 1 + draw.below(10), moment: Moment::Turn, back }
         }
         1 => Fault::Cut { ways: Cut::Partial { a: member, b: other }, ms, flap_ms: 0 },
+        2 if !has_lost_disk => Fault::Wipe { node, back },
         // The member is linked again, but can't save the topology that has set it aside.
         3 => return plan.add_fault(returns_ms - 1, Fault::Stall { node: member, ms: ms.min(1_500) }),
-        2 if !has_lost_disk => Fault::Wipe { node, back },
         _ => stop(draw, node, ms),
     };
     let within_ms = pick(draw, &[20, 300, 1_500]);

@@ -50,6 +50,8 @@ pub enum Change {
         #[serde(default)]
         space: usize,
     },
+    /// Makes the ordinary keyspace with this index serial.
+    Serial { space: usize },
     /// Changes the copies of a keyspace in the named data centres, or its home, which may be `none`.
     Place {
         #[serde(default)]
@@ -81,6 +83,7 @@ impl Change {
             Change::Undo
             | Change::Alter { .. }
             | Change::PurgeByMajority { .. }
+            | Change::Serial { .. }
             | Change::Place { .. }
             | Change::AddDatacenter { .. }
             | Change::RenameDatacenter { .. }
@@ -115,9 +118,11 @@ impl Change {
                 let settings = KeyspaceSettings { n, sloppy, ..KeyspaceSettings::default() };
                 Basic::AlterKeyspace { name: plan.cluster.keyspaces[space].name.clone(), settings }.into()
             }
-            Change::PurgeByMajority { space } => {
+            Change::PurgeByMajority { space } | Change::Serial { space } => {
                 let mut edit = KeyspaceEdit::default();
-                edit.purge_by_majority = Some(true);
+                let is_serial = matches!(self, Change::Serial { .. });
+                (edit.serial, edit.purge_by_majority) =
+                    (is_serial.then_some(true), (!is_serial).then_some(true));
                 ClusterChange::AlterKeyspace { name: plan.cluster.keyspaces[space].name.clone(), edit }
             }
             Change::Place { space, ref copies, ref home } => {

@@ -7,8 +7,8 @@ use quorate_types::Consistency;
 use super::ranges::{FIRST_CACHE_SEED, FIRST_CAPACITY_SEED, SeedRange};
 use super::{
     Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart, Step, absences, backlogs,
-    bursts, changes, combinations, crash_points, datacenters, disks, inspections, mixed, relays, serial,
-    watches,
+    bursts, changes, combinations, conversions, crash_points, datacenters, disks, inspections, mixed, relays,
+    serial, watches,
 };
 use crate::clocks::ClockError;
 use crate::cluster::{ClusterSpec, KeyspaceSpec, ReadRepairPolicy, Tuning};
@@ -134,6 +134,7 @@ const SERIAL_STAGES: &[(&str, Stage)] = &[
     ("plan: serial moves", serial::moves),
     ("plan: serial clocks", serial::clocks),
     ("plan: serial faults", serial::faults),
+    ("plan: serial notifications", serial::notifications),
 ];
 
 /// The stages of a plan with a job queue, whose serial keyspace is its only one.
@@ -179,6 +180,15 @@ const ABSENCE_STAGES: &[(&str, Stage)] = &[
     ("plan: mixed steps", mixed::reconcile),
 ];
 
+/// The stages of a plan in which a keyspace becomes serial.
+const CONVERSION_STAGES: &[(&str, Stage)] = &[
+    ("plan: conversion keyspace", conversions::keyspace),
+    ("plan: serial data centres", serial::datacenters),
+    ("plan: conversion clients", conversions::clients),
+    ("plan: conversion attempts", conversions::attempts),
+    ("plan: mixed steps", mixed::reconcile),
+];
+
 /// The stage that follows [`STAGES`] in a plan with few partitions.
 const PARTITION_STAGES: &[(&str, Stage)] = &[("plan: few partitions", few_partitions)];
 
@@ -212,6 +222,7 @@ impl Plan {
             SeedRange::Mixed => Plan::draw_stages(seed, shape, MIXED_STAGES),
             SeedRange::Backlogs => Plan::draw_stages(seed, shape, BACKLOG_STAGES),
             SeedRange::Absences => Plan::draw_stages(seed, shape, ABSENCE_STAGES),
+            SeedRange::Conversions => Plan::draw_stages(seed, shape, CONVERSION_STAGES),
             SeedRange::FewPartitions => Plan::draw_stages(seed, shape, &[STAGES, PARTITION_STAGES].concat()),
         }
     }

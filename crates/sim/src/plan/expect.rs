@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Fault;
 use crate::cluster::counter_names;
-use crate::sometimes::{OF_BURSTS, OF_JOBS, OF_REDIS, OF_WATCHERS};
+use crate::sometimes::{OF_BURSTS, OF_CONVERSIONS, OF_JOBS, OF_REDIS, OF_WATCHERS};
 
 /// The expected answer to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,7 +104,7 @@ pub enum Condition {
     Suspected(Vec<usize>),
     /// Exactly these members are set aside, or have not finished their return.
     SetAside(Vec<usize>),
-    /// No running node has a record that has been dead for so long, in the keyspaces in which another member is set aside.
+    /// No running node that is not set aside has a record that has been dead for so long, in the keyspaces that a majority may purge.
     Purged {
         /// The time since its deletion or expiry.
         dead_for_ms: u64,
@@ -162,7 +162,8 @@ impl Condition {
             Condition::Happened { name, .. } => unknown(
                 "event",
                 name,
-                &[Fault::NAMES, CONSEQUENCES, OF_WATCHERS, OF_BURSTS, OF_REDIS, OF_JOBS].concat(),
+                &[Fault::NAMES, CONSEQUENCES, OF_WATCHERS, OF_BURSTS, OF_REDIS, OF_JOBS, OF_CONVERSIONS]
+                    .concat(),
             ),
             _ => None,
         }

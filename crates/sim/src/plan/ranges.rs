@@ -6,8 +6,11 @@ pub(super) const FIRST_CACHE_SEED: u64 = 500_000_000;
 /// The plans of this seed and all later ones, up to [`FIRST_SERIAL_SEED`], have a limited capacity and a burst.
 pub const FIRST_CAPACITY_SEED: u64 = 1_000_000_000;
 
-/// The plans of this seed and all later ones have a serial keyspace, except for those of [`SeedRange::Mixed`].
+/// The first seed of [`SeedRange::Serial`].
 pub const FIRST_SERIAL_SEED: u64 = 2_000_000_000;
+
+/// The serial plans of this seed and all later ones have keyspace notifications.
+pub(super) const FIRST_NOTIFYING_SEED: u64 = 9_000_000_000;
 
 /// The seeds whose plans are drawn in one way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,10 +30,12 @@ pub enum SeedRange {
     Absences,
     /// Ordinary keyspaces under all kinds of fault, with all keys in a few partitions.
     FewPartitions,
+    /// An ordinary keyspace becomes serial under load.
+    Conversions,
 }
 
 /// The first seed of each range. A seed keeps its plan, so new kinds of plan get a new range.
-const RANGES: [(u64, SeedRange); 8] = [
+const RANGES: [(u64, SeedRange); 10] = [
     (0, SeedRange::General),
     (FIRST_CAPACITY_SEED, SeedRange::Bursts),
     (FIRST_SERIAL_SEED, SeedRange::Serial),
@@ -39,6 +44,8 @@ const RANGES: [(u64, SeedRange); 8] = [
     (5_000_000_000, SeedRange::Backlogs),
     (6_000_000_000, SeedRange::Absences),
     (7_000_000_000, SeedRange::FewPartitions),
+    (8_000_000_000, SeedRange::Conversions),
+    (FIRST_NOTIFYING_SEED, SeedRange::Serial),
 ];
 
 impl SeedRange {

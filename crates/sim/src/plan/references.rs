@@ -117,6 +117,10 @@ impl EarlierRequests {
             } if *space >= cluster.keyspaces.len() => {
                 return Err(format!("there is no keyspace {space}"));
             }
+            Action::Change { by, what: Change::Serial { space } } => {
+                plan.check_conversion(*space).map(|()| vec![*by])?
+            }
+            Action::Conversion(clients) => plan.check_conversion(clients.space).map(|()| Vec::new())?,
             Action::Change { by, what } => [what.nodes(), vec![*by]].concat(),
             Action::Session(request) => request.ask.retry_by.into_iter().chain([request.ask.by]).collect(),
             Action::Watch { what, .. } => what.check(cluster)?.into_iter().collect(),

@@ -197,6 +197,31 @@ pub(super) fn datacenters(draw: &mut Stream, plan: &mut Plan) {
     (plan.datacenters.rtt_ms, plan.cluster.keyspaces[0].n) = (pick(draw, &[4, 30]), 3);
 }
 
+/// The late seeds have keyspace notifications, and further clients whose keys expire. A quarter of them have no faults, so that no
+/// event may be lost.
+pub(super) fn notifications(draw: &mut Stream, plan: &mut Plan) {
+    use crate::cluster::KeyspaceKind::{Notifying, Serial};
+    let space = &plan.cluster.keyspaces[0];
+    let (Serial { page_bytes }, super::ranges::FIRST_NOTIFYING_SEED..) = (plan.kinds.of(space), plan.seed)
+    else {
+        return;
+    };
+    plan.kinds = plan.kinds.clone().with(&space.name, Notifying { page_bytes });
+    plan.add_serial_clients(0, SerialClients::new(150, vec![SerialKind::Expiry]));
+    if draw.one_in(4) {
+        plan.steps.retain(|step| !matches!(step.act, Action::Fault(_) | Action::Change { .. }));
+        let Tuning { peer_requests_max, link_outstanding_batches_max, link_outstanding_bytes_max, .. } =
+            Tuning::default();
+        plan.cluster.tuning = Tuning {
+            peer_requests_max,
+            link_outstanding_batches_max,
+            link_outstanding_bytes_max,
+            rare_branches: false,
+            ..plan.cluster.tuning.clone()
+        };
+    }
+}
+
 /// An eighth of the plans have a watcher of all keys.
 pub(super) fn watcher(draw: &mut Stream, plan: &mut Plan) {
     if draw.one_in(8) {

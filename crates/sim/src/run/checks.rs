@@ -36,6 +36,7 @@ impl Run<'_> {
         datacenters::check(&mut self.cx);
         self.redis.check(&mut self.cx);
         self.caches.check(&mut self.cx);
+        self.conversions.check(&mut self.cx);
         // The requests of the checks follow each other quickly.
         self.cx.cluster.set_round_trip(Duration::ZERO);
         self.cx.cluster.set_capacity(Capacity::default());

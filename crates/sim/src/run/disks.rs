@@ -308,13 +308,11 @@ pub(super) fn check_contents(cx: &mut Context<'_>, k: usize, before: &Contents) 
 
 /// X2: the slices of each bucket of node `k`, which runs, hold what the store assumes of them.
 pub(super) fn check_slices(cx: &mut Context<'_>, k: usize) {
-    let (process, mut buckets) =
-        (cx.cluster.replica(k).running(), cx.cluster.invariants().logged().buckets(k));
-    let wrong = buckets.find_map(|(bucket, _)| {
+    let process = cx.cluster.replica(k).running();
+    let wrong = cx.cluster.invariants().logged().buckets(k).find_map(|(bucket, _)| {
         let why = process.store_of(bucket.partition).check_slices(*bucket).err()?;
         Some(format!("in {bucket:?} of n{k}, {why} (X2)"))
     });
-    drop(buckets);
     if let Some(what) = wrong {
         cx.fail(what);
     }

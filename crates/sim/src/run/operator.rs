@@ -99,6 +99,12 @@ impl Operator {
             let old = std::mem::replace(&mut self.topology, Arc::clone(&new));
             cx.add("copies moved", new.view().copies_moved.saturating_sub(old.view().copies_moved));
             cx.add("member set aside", (old.aside().is_none() && new.aside().is_some()).into());
+            if let Some((keyspace, _)) =
+                old.conversion().filter(|_| new.conversion().is_none() && !cx.is_quiescent)
+            {
+                let is_serial = new.keyspace(keyspace.id()).is_some_and(|it| it.spec().is_serial());
+                cx.count(if is_serial { "keyspace converted under load" } else { "conversion cancelled" });
+            }
             if new.last_change() != old.last_change() {
                 self.record_change(cx, &old, &new);
             }

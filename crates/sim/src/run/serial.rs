@@ -6,6 +6,7 @@ mod expectations;
 mod expiries;
 mod history;
 mod model;
+mod notifications;
 mod records;
 mod restore;
 mod workers;

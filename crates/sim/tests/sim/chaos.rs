@@ -5,7 +5,8 @@
 //! `CHAOS_DATACENTERS=1` runs only the seeds whose plans have data centres, and `CHAOS_WATCHES=1` those with watchers.
 //! `CHAOS_CAPACITY=1` runs the seeds whose plans have a limited capacity and a burst, `CHAOS_SERIAL=1` those with a serial
 //! keyspace alone, `CHAOS_MIXED=1` those that mix all features, `CHAOS_BACKLOGS=1` those whose workers fall behind,
-//! `CHAOS_ABSENCES=1` those in which a member is set aside, and `CHAOS_PARTITIONS=1` those with few partitions.
+//! `CHAOS_ABSENCES=1` those in which a member is set aside, `CHAOS_PARTITIONS=1` those with few partitions, and
+//! `CHAOS_CONVERSIONS=1` those in which a keyspace becomes serial.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -25,6 +26,8 @@ const SEEDS_FOR_ALL_EVENTS: u64 = 70;
 const SEEDS_FOR_ALL_PAIRS: u64 = 1_000;
 /// The least share of the runs with an absence in which a majority purges. Other faults prevent that in some.
 const PURGING_PERCENT_MIN: u64 = 60;
+/// The same for the runs in which a keyspace becomes serial while there are clients and faults. The others convert afterwards.
+const CONVERTING_PERCENT_MIN: u64 = 40;
 
 /// Runs those of `seeds` that no other thread has taken.
 fn sweep_from(next: &AtomicUsize, seeds: &[u64]) -> Sweep {
@@ -54,6 +57,7 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
         ("CHAOS_BACKLOGS", SeedRange::Backlogs),
         ("CHAOS_ABSENCES", SeedRange::Absences),
         ("CHAOS_PARTITIONS", SeedRange::FewPartitions),
+        ("CHAOS_CONVERSIONS", SeedRange::Conversions),
     ];
     let offset =
         ranges.iter().find(|(name, _)| number(name).is_some()).map_or(0, |(_, range)| range.first_seed());
@@ -87,6 +91,13 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
     if range == SeedRange::Absences && count >= SEEDS_FOR_ALL_EVENTS {
         let purging = sweep.count("run with a purge by a majority");
         assert!(100 * purging >= PURGING_PERCENT_MIN * count, "only {purging} runs purge without a member");
+    }
+    if range == SeedRange::Conversions && count >= SEEDS_FOR_ALL_EVENTS {
+        let converted = sweep.count("keyspace converted under load");
+        assert!(
+            100 * converted >= CONVERTING_PERCENT_MIN * count,
+            "only {converted} runs convert before the faults end"
+        );
     }
     let is_expected = |name: &str| match range {
         _ if sometimes::names().all(|event| event != name) => count >= SEEDS_FOR_ALL_PAIRS && !is_filtered,

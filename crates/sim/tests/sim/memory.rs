@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_sim::cluster::{Cluster, ClusterSpec, WriteResult};
+use quorate_sim::cluster::{Cluster, ClusterSpec, Remedy, Storage, WriteResult};
 use quorate_types::{KeyspaceId, Level, Refusal};
 use quorate_wire::internal::RequestBody;
 use quorate_wire::{Admin, AdminReply, Change, ClusterChange, ExpiryRequest, KeyspaceEdit};
@@ -89,26 +89,67 @@ fn the_copies_of_a_lost_member_move_although_deleted_keys_fill_the_memory_of_all
     assert!(keys[150..].iter().all(|key| cluster.put(1, key, "v", Level::All).is_written()));
 }
 
-#[test]
-fn expired_values_that_wait_for_a_dead_node_do_not_evict_live_ones_from_a_cache() {
-    let (mut cluster, keyspace) = (Cluster::start(1, ClusterSpec::default()), KeyspaceId::of_name("pages"));
-    let mut edit = KeyspaceEdit::default();
+/// Writes values of 1,000 bytes to the cache `pages`. Returns how many keys n1 has evicted so far.
+fn write_pages(cluster: &mut Cluster, numbers: std::ops::Range<u32>, ttl_ms: u64) -> u64 {
+    let keyspace = KeyspaceId::of_name("pages");
+    for number in numbers {
+        let (key, value) = (number.to_string().into(), vec![7; 1_000].into());
+        let (level, expiry) = (Some(Level::Quorum.into()), ExpiryRequest::TtlMs(ttl_ms));
+        cluster.execute(1, RequestBody::Put { keyspace, key, value, level, expiry, version: None });
+        cluster.run_for(Duration::from_millis(100));
+    }
+    cluster.running_shards(1).iter().map(|shard| shard.store().cache_usage(keyspace).evicted_keys).sum()
+}
+
+/// A cache with a few live values, and with twice its size in expired ones that wait for a dead node. None is evicted yet.
+fn cache_with_expired_values() -> Cluster {
+    let (mut cluster, mut edit) = (Cluster::start(1, ClusterSpec::default()), KeyspaceEdit::default());
     edit.cache_bytes_max = Some(64 << 10);
     let create = ClusterChange::CreateKeyspace { name: "pages".to_owned(), edit };
     assert!(matches!(cluster.admin(1, Admin::apply(1, create)), AdminReply::Applied(_)));
     cluster.run_for(Duration::from_secs(1));
     cluster.kill(4);
-    let mut write_and_count_evicted = |numbers: std::ops::Range<u32>, ttl_ms| {
-        for number in numbers {
-            let (key, value) = (number.to_string().into(), vec![7; 1_000].into());
-            let (level, expiry) = (Some(Level::Quorum.into()), ExpiryRequest::TtlMs(ttl_ms));
-            cluster.execute(1, RequestBody::Put { keyspace, key, value, level, expiry, version: None });
-            cluster.run_for(Duration::from_millis(100));
-        }
-        let shards = cluster.running_shards(1).iter();
-        shards.map(|shard| shard.store().cache_usage(keyspace).evicted_keys).sum::<u64>()
-    };
-    assert_eq!(write_and_count_evicted(0..10, 86_400_000), 0);
-    assert_eq!(write_and_count_evicted(10..130, 100), 0);
-    assert!(write_and_count_evicted(130..220, 86_400_000) > 0);
+    assert_eq!(write_pages(&mut cluster, 0..10, 86_400_000), 0);
+    assert_eq!(write_pages(&mut cluster, 10..130, 100), 0);
+    cluster
+}
+
+#[test]
+fn expired_values_that_wait_for_a_dead_node_do_not_evict_live_ones_from_a_cache() {
+    assert!(write_pages(&mut cache_with_expired_values(), 130..220, 86_400_000) > 0);
+}
+
+#[test]
+fn expired_values_count_for_a_cache_once_they_take_much_of_the_free_disk_space() {
+    let (mut cluster, mut storage) = (cache_with_expired_values(), Storage::default());
+    storage.full_disks = Some(Remedy::Delete);
+    cluster.set_storage(storage);
+    let evicted = [100 << 20, 0].map(|free_bytes| {
+        cluster.set_free_space(1, Some(free_bytes));
+        cluster.run_for(Duration::from_secs(2));
+        write_pages(&mut cluster, 0..0, 0) > 0
+    });
+    assert_eq!(evicted, [false, true]);
+}
+
+#[test]
+fn a_node_that_is_loading_refuses_the_writes_that_it_cannot_hold_and_gets_them_as_hints() {
+    let mut cluster = Cluster::start(1, ClusterSpec::default().with_nodes(3));
+    assert!(cluster.put(1, "k", "old", Level::All).is_written());
+    cluster.checkpoint(3);
+    cluster.kill(3);
+    cluster.set_index_bytes_max(3, Some(1 << 20));
+    cluster.restart(3);
+    cluster.stall_disk(3, Duration::from_secs(3));
+    cluster.run_for(Duration::from_secs(1));
+    let value = |number: u32| format!("{number:8000}");
+    for number in 0..200 {
+        assert!(cluster.put(1, "k", &value(number), Level::Quorum).is_written());
+    }
+    assert!(cluster.is_loading(3));
+    let refused = cluster.counters(3)["limit_loading"];
+    assert!((50..200).contains(&refused), "{refused}");
+    cluster.run_for(Duration::from_secs(5));
+    assert_eq!(cluster.copy(3, b"k").unwrap().value.unwrap(), value(199));
+    assert_eq!((cluster.hints_pending(1), cluster.violations()), (0, &[][..]));
 }

@@ -109,7 +109,25 @@ pub(super) const REASONS: &[Reason] = &[
         action: "Correct its clock.",
         check: Check::Node(clock_ahead),
     },
+    Reason {
+        name: "keyspace-missing",
+        severity: Severity::Warning,
+        fails_readiness: false,
+        alert: Alert::warning("QuorateKeyspaceMissing", "5m"),
+        meaning: "The keyspace in resp.keyspace or http.keyspace does not exist, so requests that name no other one fail.",
+        action: "Run `kvctl keyspace create`, or correct the setting and restart the node.",
+        check: Check::Node(keyspace_missing),
+    },
 ];
+
+fn keyspace_missing(node: &NodeStatus) -> Option<String> {
+    let (name, _) = LabelledFigure::ListenerKeyspaceMissing.all(node).next()?;
+    Some(format!(
+        "{} serves clients from keyspace {name}, which does not exist; run `kvctl keyspace create {name}`, or correct \
+         resp.keyspace or http.keyspace",
+        node.name
+    ))
+}
 
 fn too_few_replicas(cluster: &ClusterStatus) -> Vec<String> {
     let shortage =

@@ -7,6 +7,8 @@ use crate::memory::Store;
 
 /// A table of 512 slots holds 448 records. Slices are split at 400 to 433 on average, so the split takes the place of a rehash.
 const SLICE_RECORDS: usize = 400;
+/// A purge or a drop reads the records of so many slices in one step, which takes about a millisecond.
+const STEP_SLICES: usize = 8;
 
 /// All keyspaces of a store share one. Only the store's thread uses it; the atomics let passes count through `&Store`.
 #[derive(Debug)]
@@ -28,8 +30,12 @@ impl Slicing {
         self.records.load(Relaxed)
     }
 
+    pub fn examined(&self) -> u64 {
+        self.examined.load(Relaxed)
+    }
+
     pub fn count_examined(&self, records: usize) {
-        self.examined.store(self.examined.load(Relaxed) + records as u64, Relaxed);
+        self.examined.store(self.examined() + records as u64, Relaxed);
     }
 }
 
@@ -37,7 +43,13 @@ impl Store {
     /// How many records have been read by outlines, listings, pages, scans, watches, purges, sweeps, drops and resizes of tables.
     #[doc(hidden)]
     pub fn records_examined(&self) -> u64 {
-        self.keyspaces.slicing.examined.load(Relaxed)
+        self.keyspaces.slicing.examined()
+    }
+
+    /// How many records one step of a purge or a drop should read.
+    #[doc(hidden)]
+    pub fn step_records(&self) -> usize {
+        STEP_SLICES * self.keyspaces.slicing.records()
     }
 
     /// Sets the size of slices, so that a test gets many of them from few keys. Each bucket adapts as it gets new keys.

@@ -66,6 +66,11 @@ impl BucketReader {
         }
     }
 
+    /// Leaves the open bucket's sections out, except in the newest `runs`.
+    pub fn keep_newest(&mut self, runs: usize) {
+        self.cursors.iter_mut().skip(runs).for_each(Cursor::close);
+    }
+
     /// Whether the bucket has no further piece.
     pub fn is_done(&self) -> bool {
         self.cursors.iter().all(Cursor::is_done)

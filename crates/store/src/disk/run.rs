@@ -15,7 +15,7 @@ mod table;
 mod tests;
 mod writer;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -103,6 +103,8 @@ pub(crate) struct Run {
     pub has_floors: bool,
     /// Each with whether [`Run::take_damage`] has returned it.
     damage: Mutex<BTreeMap<Option<BucketId>, (DiskError, bool)>>,
+    /// The damaged buckets of which newer runs have all records. A restart forgets them, as it forgets the damage.
+    replaced: Mutex<BTreeSet<BucketId>>,
 }
 
 fn header(id: u64, version: u32) -> Vec<u8> {
@@ -139,6 +141,7 @@ impl Run {
             last_found: AtomicUsize::new(0),
             has_floors: false,
             damage: Mutex::default(),
+            replaced: Mutex::default(),
         }
     }
 
@@ -251,6 +254,10 @@ impl Run {
     /// The places with damage: buckets, and `None` for header and directory.
     pub fn damaged(&self) -> Vec<Option<BucketId>> {
         self.damage().keys().copied().collect()
+    }
+
+    pub fn replaced(&self) -> MutexGuard<'_, BTreeSet<BucketId>> {
+        self.replaced.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The damage that was found since the last call.

@@ -82,7 +82,23 @@ impl Runs {
 
     /// The same of one run.
     pub(super) fn damaged_in(&self, at: usize) -> impl Iterator<Item = BucketId> {
-        self.all[at].damaged().into_iter().flatten().filter(move |bucket| !self.has_floor(*bucket, at + 1..))
+        let counts = move |bucket: &BucketId| {
+            !self.has_floor(*bucket, at + 1..) && self.last_replaced(*bucket, at).is_none()
+        };
+        self.all[at].damaged().into_iter().flatten().filter(counts)
+    }
+
+    /// Notes that all records and the marks of `bucket` were published again after `checkpoint`.
+    pub(crate) fn note_replaced(&self, bucket: BucketId, checkpoint: u64) {
+        let older = self.all.iter().filter(|run| run.file.last <= checkpoint);
+        for run in older.filter(|run| run.damaged().contains(&Some(bucket))) {
+            run.replaced().insert(bucket);
+        }
+    }
+
+    /// The newest run from the `first`-th on whose section of `bucket` is replaced. Older sections are then obsolete too.
+    pub(super) fn last_replaced(&self, bucket: BucketId, first: usize) -> Option<usize> {
+        (first..self.all.len()).rfind(|at| self.all[*at].replaced().contains(&bucket))
     }
 
     /// The size of each partition's indexes in the files; 0 only for a partition without a section.

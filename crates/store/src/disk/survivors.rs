@@ -88,9 +88,16 @@ impl Survivors {
     /// Moves to the first entry of a bucket.
     pub fn open(&mut self, id: BucketId) -> OpenBucket {
         let Judge { runs, inputs, newer, .. } = &mut self.judge;
-        let (is_hidden, is_floor) = (runs.has_floor(id, inputs.end..), runs.has_floor(id, inputs.clone()));
+        let (is_hidden, mut is_floor) =
+            (runs.has_floor(id, inputs.end..), runs.has_floor(id, inputs.clone()));
         self.own.open(id);
         newer.open(id);
+        // A replaced section may have removals that can't be read, so a floor must take their place. For merges of newer runs it
+        // still counts, because it would be loaded after a restart.
+        if let Some(replaced) = runs.last_replaced(id, inputs.start) {
+            self.own.keep_newest(inputs.end.saturating_sub(replaced + 1));
+            is_floor = true;
+        }
         OpenBucket {
             id,
             keeps_floor: is_floor && !is_hidden && runs.sections(id, ..inputs.start).next().is_some(),
@@ -147,7 +154,13 @@ impl Judge {
         match bucket.negatives.get_or_insert_with(|| self.open_older(id)) {
             Negatives::None => Ok(false),
             Negatives::All => Ok(true),
-            Negatives::Needed => self.older.has(entry.hashed, |older| !is_negative(older, mark)),
+            Negatives::Needed => {
+                // Damage in an older run must not stop the merges of newer ones, which would keep pausing its rewrite.
+                Ok(self.older.has(entry.hashed, |older| !is_negative(older, mark)).unwrap_or_else(|_| {
+                    bucket.negatives = Some(Negatives::All);
+                    true
+                }))
+            }
         }
     }
 

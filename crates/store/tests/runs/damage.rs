@@ -134,6 +134,8 @@ fn a_run_whose_end_is_zeroed_while_it_is_open_is_replaced() {
     let bytes = base.contents(&path).unwrap();
     for from in offsets(&base, &path).step_by(5).filter(|from| *from + 40 < bytes.len() as u64) {
         let node = loaded(&base.fork(from)).unwrap();
+        // With the smallest slices, each bucket is rewritten in two parts.
+        node.stores.iter().filter(|_| from % 2 == 0).for_each(|store| store.set_slice_records(1));
         let file = quorate_wal::Io::open(&node.sim, &path, quorate_wal::io::OpenMode::ReadWrite).unwrap();
         file.write_all_at(&vec![0; bytes.len() - from as usize], from).unwrap();
         recover(node, &mut oracle, &path);

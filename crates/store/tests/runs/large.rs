@@ -1,11 +1,13 @@
-//! Large partitions are merged, scrubbed and loaded in parts, and a start reads only a few partitions at a time.
+//! Large partitions are merged, scrubbed, loaded and rewritten in parts, and a start reads only a few partitions at a time.
 
 use std::time::Duration;
 
 use quorate_store::MemoryLimits;
 use quorate_store::disk::{MergeStep, Merger, Scrub};
+use quorate_store::internal::{Bounds, ListedValues};
 use quorate_store::log::PartitionMark;
-use quorate_types::{PartitionId, Record};
+use quorate_types::limits::RESERVED_KEY_PREFIX;
+use quorate_types::{PageStart, PartitionId, Record};
 
 use crate::node::*;
 
@@ -86,6 +88,72 @@ fn a_load_that_meets_a_damaged_block_takes_the_remaining_keys_from_the_index() {
     load_with_values(&mut node);
     assert_eq!(node.stores[0].records_in(bucket(&keys()[0])), 64);
     assert_eq!(keys().iter().filter(|key| node.get(KEYSPACE, key).is_err()).count(), 1);
+}
+
+/// An old run with all keys, and a newer one that has purged the first ten. Both copies of its keys are damaged.
+fn unreadable_removals() -> (Node, Oracle) {
+    let ((mut node, mut oracle), keys) = (one_run(), keys());
+    for key in &keys[..10] {
+        node.write(&mut oracle, &Write::Record(KEYSPACE, key.clone(), Record::tombstone(version(11))));
+    }
+    let mark =
+        PartitionMark { keyspace: KEYSPACE, partition: PartitionId(0), through: version(11).timestamp };
+    node.write(&mut oracle, &Write::Purge(mark));
+    node.checkpoint();
+    let run = node.catalog().runs[1];
+    for offset in [40, run.directory_at - 2] {
+        node.sim.flip_bit(run.path(dir()), offset, 0);
+    }
+    assert_eq!(crate::damage::scrub(&mut node).len(), 1);
+    node.stores[0].set_slice_records(4);
+    node.stores[0].set_limits(MemoryLimits { changes_bytes_max: 300_000, ..NO_CACHE });
+    (node, oracle)
+}
+
+#[test]
+fn a_damaged_partition_is_rewritten_within_the_limit_of_changes_and_no_purged_key_returns() {
+    let ((mut node, mut oracle), keys) = (unreadable_removals(), keys());
+    let mut checkpoints = 0;
+    node.merger = Merger::eager();
+    while node.checkpoints.lock().unwrap().runs().has_damage() {
+        node.stores[0].check_damage();
+        node.finish_fetches().unwrap();
+        assert!(node.stores[0].changes().bytes() < 300_000 && checkpoints < 10);
+        // Writes and purges go on, before and after the position of the rewrite.
+        let ms = 20 + checkpoints as u64;
+        node.put(&mut oracle, &keys[20 + checkpoints..][..1], ms, 100);
+        node.write(
+            &mut oracle,
+            &Write::Record(KEYSPACE, keys[40 + checkpoints].clone(), Record::tombstone(version(ms))),
+        );
+        let mark =
+            PartitionMark { keyspace: KEYSPACE, partition: PartitionId(0), through: version(ms).timestamp };
+        node.write(&mut oracle, &Write::Purge(mark));
+        node.checkpoint();
+        node.merge().unwrap();
+        checkpoints += 1;
+    }
+    assert_eq!(checkpoints, 4);
+    node.check(&mut oracle);
+    node.restart(1);
+    node.check(&mut oracle);
+}
+
+#[test]
+fn a_listing_for_a_serial_keyspace_reads_only_the_values_that_may_be_heads() {
+    let (mut node, mut oracle) = Node::new(1);
+    let page = [&RESERVED_KEY_PREFIX[..], b"page"].concat();
+    let cases = [(page, None, true), (b"session".to_vec(), Some(99), true), (b"list".to_vec(), None, false)];
+    for (key, expires_ms, is_ready) in cases {
+        let record = Record::put(version(10), noise(1, 100), expires_ms);
+        node.write(&mut oracle, &Write::Record(KEYSPACE, key.clone(), record));
+        node.checkpoint();
+        let mut bounds = Bounds::new(PageStart::First, 10, usize::MAX);
+        bounds.values = ListedValues::PossibleHeads;
+        let listed = node.stores[0].get_page_of_scan(bucket(&key), bounds).ready();
+        let expected = vec![(key.into(), Record::put(version(10), "", expires_ms))];
+        assert_eq!(listed.map(|page| page.unwrap().entries), is_ready.then_some(expected));
+    }
 }
 
 /// The partitions that are read at once after a start, if `requested` of 100 are waited for.

@@ -7,7 +7,7 @@ use quorate_types::internal::{SIZE_EXPECTED, size_from_text, size_to_text};
 use quorate_types::{Compression, Consistency, KeyspacePolicy, KeyspaceSettings};
 use serde::{Deserialize, Serialize};
 
-use super::{Copies, KeyspaceSpec};
+use super::{Copies, KeyspaceSpec, Notifications};
 
 /// The value of `home` for a keyspace without one. No data centre can have this name.
 pub const NO_HOME: &str = "none";
@@ -31,10 +31,12 @@ pub struct KeyspaceEdit {
     pub memory_compression: Option<Compression>,
     /// The size of a cache. Only a new keyspace can become one.
     pub cache_bytes_max: Option<u64>,
-    /// Whether the keyspace is serial. This is fixed when it is created.
+    /// Whether the keyspace is serial. An ordinary keyspace can become serial, but a serial one stays so.
     pub serial: Option<bool>,
     /// Whether a majority may purge deleted keys while one replica is down.
     pub purge_by_majority: Option<bool>,
+    /// The events that a serial keyspace announces to Redis subscribers.
+    pub notify_keyspace_events: Option<Notifications>,
 }
 
 impl KeyspaceEdit {
@@ -47,6 +49,7 @@ impl KeyspaceEdit {
             "cache_bytes_max",
             "serial",
             "purge_by_majority",
+            "notify_keyspace_events",
         ])
     }
 
@@ -64,6 +67,7 @@ impl KeyspaceEdit {
             }
             "serial" => self.serial = Some(parse(text)?),
             "purge_by_majority" => self.purge_by_majority = Some(parse(text)?),
+            "notify_keyspace_events" => self.notify_keyspace_events = Some(parse(text)?),
             _ => self.settings.set(key, text)?,
         }
         Ok(())
@@ -82,6 +86,8 @@ impl KeyspaceEdit {
                 "cache_bytes_max" => size_to_text(self.cache_bytes_max?),
                 "serial" => self.serial?.to_string(),
                 "purge_by_majority" => self.purge_by_majority?.to_string(),
+                "notify_keyspace_events" if self.notify_keyspace_events?.is_empty() => "none".to_owned(),
+                "notify_keyspace_events" => self.notify_keyspace_events?.to_string(),
                 _ => self.settings.given().find(|(given, _)| *given == key)?.1,
             };
             Some((key, value))
@@ -110,6 +116,7 @@ impl KeyspaceEdit {
             cache_bytes_max: options.cache_bytes_max,
             serial: changed(&false, options.serial),
             purge_by_majority: changed(&false, options.purge_by_majority),
+            notify_keyspace_events: changed(&Notifications::default(), options.notify_keyspace_events),
         }
     }
 
@@ -137,6 +144,10 @@ impl KeyspaceEdit {
             cache_bytes_max: changed(&old.options.cache_bytes_max, new.options.cache_bytes_max).flatten(),
             serial: changed(&old.options.serial, new.options.serial),
             purge_by_majority: changed(&old.options.purge_by_majority, new.options.purge_by_majority),
+            notify_keyspace_events: changed(
+                &old.options.notify_keyspace_events,
+                new.options.notify_keyspace_events,
+            ),
         }
     }
 
@@ -155,6 +166,9 @@ impl KeyspaceEdit {
             cache_bytes_max: self.cache_bytes_max.filter(|_| others.cache_bytes_max.is_none()),
             serial: self.serial.filter(|_| others.serial.is_none()),
             purge_by_majority: self.purge_by_majority.filter(|_| others.purge_by_majority.is_none()),
+            notify_keyspace_events: self
+                .notify_keyspace_events
+                .filter(|_| others.notify_keyspace_events.is_none()),
         }
     }
 
@@ -176,6 +190,8 @@ impl KeyspaceEdit {
         spec.options.cache_bytes_max = self.cache_bytes_max.or(old.options.cache_bytes_max);
         spec.options.serial = self.serial.unwrap_or(old.options.serial);
         spec.options.purge_by_majority = self.purge_by_majority.unwrap_or(old.options.purge_by_majority);
+        spec.options.notify_keyspace_events =
+            self.notify_keyspace_events.unwrap_or(old.options.notify_keyspace_events);
         spec
     }
 

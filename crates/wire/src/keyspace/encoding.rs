@@ -6,7 +6,7 @@
 use quorate_types::{Compression, Consistency, KeyspaceSettings};
 use serde::{Deserialize, Serialize};
 
-use super::{Aside, Copies, KeyspaceEdit, KeyspaceOptions};
+use super::{Aside, Conversion, Copies, KeyspaceEdit, KeyspaceOptions, Notifications};
 
 /// The first two variants are those of [`Compression`].
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -16,6 +16,8 @@ enum Last {
     Cache { memory_compression: Option<Compression>, cache_bytes_max: u64 },
     Serial { memory_compression: Option<Compression>, cache_bytes_max: Option<u64>, serial: bool },
     All(LastSettings),
+    Notifying(LastSettings, Notifications),
+    Converted(LastSettings, Option<Notifications>, Conversion),
 }
 
 /// The settings that [`Last`] holds.
@@ -27,11 +29,21 @@ struct LastSettings {
     purge_by_majority: Option<bool>,
     aside: Option<Aside>,
     is_handed_over: bool,
+    #[serde(skip)]
+    notify_keyspace_events: Option<Notifications>,
+    #[serde(skip)]
+    conversion: Option<Conversion>,
 }
 
 impl Last {
     fn new(settings: LastSettings) -> Option<Last> {
         let LastSettings { memory_compression, cache_bytes_max, serial, .. } = settings;
+        if let Some(conversion) = settings.conversion {
+            return Some(Last::Converted(settings, settings.notify_keyspace_events, conversion));
+        }
+        if let Some(flags) = settings.notify_keyspace_events {
+            return Some(Last::Notifying(settings, flags));
+        }
         if settings.purge_by_majority.is_some() || settings.aside.is_some() || settings.is_handed_over {
             return Some(Last::All(settings));
         }
@@ -55,6 +67,12 @@ impl Last {
                 (memory_compression, cache_bytes_max, Some(serial))
             }
             Last::All(settings) => return settings,
+            Last::Converted(settings, notify_keyspace_events, conversion) => {
+                return LastSettings { notify_keyspace_events, conversion: Some(conversion), ..settings };
+            }
+            Last::Notifying(settings, flags) => {
+                return LastSettings { notify_keyspace_events: Some(flags), ..settings };
+            }
         };
         LastSettings { memory_compression, cache_bytes_max, serial, ..LastSettings::default() }
     }
@@ -78,6 +96,8 @@ impl From<KeyspaceOptions> for EncodedOptions {
             purge_by_majority: options.purge_by_majority.then_some(true),
             aside: options.aside,
             is_handed_over: options.is_handed_over,
+            conversion: options.conversion,
+            notify_keyspace_events: Some(options.notify_keyspace_events).filter(|flags| !flags.is_empty()),
         });
         let KeyspaceOptions { copies, home, read_level, write_level, .. } = options;
         EncodedOptions {
@@ -103,8 +123,10 @@ impl From<EncodedOptions> for KeyspaceOptions {
             cache_bytes_max: last.cache_bytes_max,
             serial: last.serial.unwrap_or_default(),
             purge_by_majority: last.purge_by_majority.unwrap_or_default(),
+            notify_keyspace_events: last.notify_keyspace_events.unwrap_or_default(),
             aside: last.aside,
             is_handed_over: last.is_handed_over,
+            conversion: last.conversion,
         }
     }
 }
@@ -126,6 +148,7 @@ impl From<KeyspaceEdit> for EncodedEdit {
             cache_bytes_max: edit.cache_bytes_max,
             serial: edit.serial,
             purge_by_majority: edit.purge_by_majority,
+            notify_keyspace_events: edit.notify_keyspace_events,
             ..LastSettings::default()
         });
         let KeyspaceEdit { settings, copies, home, read_level, write_level, .. } = edit;
@@ -137,8 +160,14 @@ impl From<EncodedEdit> for KeyspaceEdit {
     fn from(encoded: EncodedEdit) -> KeyspaceEdit {
         let EncodedEdit { settings, copies, home, read_level, write_level, memory_compression: last } =
             encoded;
-        let LastSettings { memory_compression, cache_bytes_max, serial, purge_by_majority, .. } =
-            last.map(Last::into_settings).unwrap_or_default();
+        let LastSettings {
+            memory_compression,
+            cache_bytes_max,
+            serial,
+            purge_by_majority,
+            notify_keyspace_events,
+            ..
+        } = last.map(Last::into_settings).unwrap_or_default();
         KeyspaceEdit {
             settings,
             copies,
@@ -149,6 +178,7 @@ impl From<EncodedEdit> for KeyspaceEdit {
             cache_bytes_max,
             serial,
             purge_by_majority,
+            notify_keyspace_events,
         }
     }
 }

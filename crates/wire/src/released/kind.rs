@@ -34,8 +34,8 @@ released_kinds! {
 
     Resume => Truncate, Resumed => Truncated,
     Delegate => Propose, Decided => ProposeReply,
-    ValueSizes => Room, Health => Room,
-    Serial => Propose,
+    ValueSizes => Room, Health => Room, Readiness => Reasons,
+    Serial => Propose, Conversion => Topology,
     Commands => Request, Replies => Response,
 }
 

@@ -112,6 +112,10 @@ The rules are those of crates/server/src/config/check.rs, and tests/helm/values.
   (list "tls.client_ca" `|(/etc/quorate/)?ca\.crt` "ca.crt, or a file of tls.existingSecret")
   (list "resp.password_file" `|(/etc/quorate/)?admin\.secret` "a file of tls.existingSecret; or add a user called `default`")) }}
 {{- end }}
+{{- if ($values.sentinel).enabled }}
+{{- if include "quorate.hasOldImage" (dict "Values" $values) }}{{ fail "sentinel.enabled needs an image of release 0.5 or later" }}{{ end }}
+{{- if regexMatch "(?i)^(true|yes|on|1)$" (get $all "resp.cluster" | toString) }}{{ fail "sentinel.enabled excludes config.resp.cluster" }}{{ end }}
+{{- end }}
 {{- if not $values.podAnnotations }}
 {{- $rules = append $rules (list "audit.file" `|/dev/(stdout|stderr|null)|/var/lib/quorate/[^/]+` "a file in /var/lib/quorate, where a pod can write") }}
 {{- end }}

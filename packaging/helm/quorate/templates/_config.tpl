@@ -64,6 +64,9 @@ seeds = "{{ include "quorate.seeds" $root }}"
 id = "{{ $name }}-{{ . }}"
 addr = "{{ $host }}:7381"
 resp_addr = "{{ $host }}:7379"
+{{- if ($root.Values.sentinel).enabled }}
+sentinel_addr = "{{ $host }}:26379"
+{{- end }}
 http_addr = "{{ $host }}:7380"
 zone = "unknown"
 {{- end }}

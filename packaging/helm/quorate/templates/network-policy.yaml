@@ -16,6 +16,6 @@ spec:
         - {{ toJson . }}
         {{- end }}
     # An empty list would admit everyone.
-    - ports: [{port: 7379}, {port: 7380}]
+    - ports: [{port: 7379}, {port: 7380}{{ if (.Values.sentinel).enabled }}, {port: 26379}{{ end }}]
       from: {{ .Values.networkPolicy.clients | default (list (dict "podSelector" dict)) | toJson }}
 {{- end }}

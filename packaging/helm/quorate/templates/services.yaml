@@ -23,3 +23,6 @@ spec:
   ports:
     - {name: redis, port: 7379{{ $protocol }}}
     - {name: http, port: 7380{{ $protocol }}}
+    {{- if (.Values.sentinel).enabled }}
+    - {name: sentinel, port: 26379{{ $protocol }}}
+    {{- end }}

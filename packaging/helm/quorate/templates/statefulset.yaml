@@ -49,6 +49,10 @@ spec:
             - {name: redis, containerPort: 7379}
             - {name: http, containerPort: 7380}
             - {name: native, containerPort: 7381}
+            {{- /* The checksum does not cover sentinel_addr, so it is this port that restarts the pods. */}}
+            {{- if (.Values.sentinel).enabled }}
+            - {name: sentinel, containerPort: 26379}
+            {{- end }}
           {{- $oldPath := and (include "quorate.hasOldImage" .) "/health/ready" }}
           # /health needs neither TLS nor a user.
           readinessProbe:

@@ -91,6 +91,17 @@ const cases = {
     expect(await other.get("c"), undefined);
   },
 
+  async bull() {
+    const Queue = await load("bull");
+    const [mine, other] = await atBothNodes((url) => new Queue("sums", url));
+    for (const jobId of ["draft:1", "draft:2"]) await mine.add({}, { jobId });
+    const jobs = [await mine.add([1, 2]), await mine.add([3, 4], { delay: 500 })];
+    await other.removeJobs("draft:*");
+    expect(await mine.getWaitingCount(), 1);
+    other.process(async ({ data }) => data[0] + data[1]);
+    expect(await Promise.all(jobs.map((job) => job.finished())), [3, 7]);
+  },
+
   async bullmq() {
     const { FlowProducer, Queue, QueueEvents, Worker } = await import("bullmq");
     const [mine, other] = await atBothNodes(async (url) => ({ connection: await ioredis(url, { maxRetriesPerRequest: null }) }));

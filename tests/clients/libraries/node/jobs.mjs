@@ -1,14 +1,25 @@
 // A producer and a worker of BullMQ, for benches/queues.py, which describes the arguments and the output.
 import { randomBytes } from "node:crypto";
-import { writeSync } from "node:fs";
+import { readFileSync, writeSync } from "node:fs";
 import { createRequire } from "node:module";
 import { createInterface } from "node:readline";
 import { setTimeout } from "node:timers/promises";
 
 // Unlike `import`, it searches NODE_PATH.
 const { Queue, Worker } = createRequire(import.meta.url)("bullmq");
-const { hostname: host, port } = new URL(process.env.URL);
-const connection = { host, port };
+const { hostname: host, port, pathname, username, password } = new URL(process.env.URL);
+
+// What benches/applications.py needs.
+function sentinelOptions({ SENTINELS, CA }) {
+  const sentinels = SENTINELS.split(",").map((address) => address.split(":")).map(([host, port]) => ({ host, port: Number(port) }));
+  const options = { name: host, sentinels, db: Number(pathname.slice(1)), failoverDetector: true, sentinelCommandTimeout: 500 };
+  if (!CA) return options;
+  const tls = { ca: readFileSync(CA) };
+  const login = { username, password, sentinelUsername: username, sentinelPassword: password };
+  return { ...options, ...login, tls, sentinelTLS: tls, enableTLSForSentinelMode: true };
+}
+
+const connection = process.env.SENTINELS ? sentinelOptions(process.env) : { host, port };
 const log = (error) => console.error(error.message);
 const queue = new Queue("jobs", { connection, defaultJobOptions: { removeOnComplete: true } }).on("error", log);
 

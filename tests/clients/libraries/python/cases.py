@@ -105,6 +105,33 @@ def django_redis():
     expect(database_0.keys(), [b"session"])
 
 
+def django_cacheops():
+    from django import setup
+    from django.conf import settings
+    from django.core.management import call_command
+    from django.db import connection
+
+    apps = ["django.contrib.contenttypes", "django.contrib.auth", "cacheops"]
+    databases = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
+    cached = {"auth.user": {"ops": "all", "timeout": 600}}
+    settings.configure(INSTALLED_APPS=apps, DATABASES=databases, CACHEOPS_REDIS=URL, CACHEOPS=cached, DEBUG=True)
+    setup()
+    call_command("migrate", verbosity=0)
+    from django.contrib.auth.models import User
+
+    def names(count):
+        return {User.objects.exclude(username=str(query))[:1].get().first_name[:3] for query in range(count)}
+
+    user = User.objects.create(username="ada", first_name="old" * 70_000)
+    expect(names(200), {"old"})
+    queries = len(connection.queries)
+    expect([names(10), len(connection.queries)], [{"old"}, queries])
+    # One script deletes all these results, which have 40 MB.
+    user.first_name = "new"
+    user.save()
+    expect(names(10), {"new"})
+
+
 def flask_caching():
     from flask import Flask
     from flask_caching import Cache

@@ -10,6 +10,7 @@ import sys
 import time
 import uuid
 from datetime import UTC, datetime
+from urllib.parse import urlsplit
 
 import redis
 
@@ -24,12 +25,26 @@ def run(number, _padding=None):
     os.write(1, f"{number}\n".encode())
 
 
+def use_sentinels(conf):
+    """What benches/applications.py needs."""
+    url, tls = urlsplit(URL), {"ssl_ca_certs": os.environ["CA"]} if os.environ["CA"] else {}
+    login = f"{url.username}:{url.password}@" if url.username else ""
+    conf.broker_url = ";".join(f"sentinel://{login}{address}{url.path}" for address in os.environ["SENTINELS"].split(","))
+    conf.broker_use_ssl = tls
+    sentinel = {"socket_timeout": 0.5, "retry": None, "username": url.username, "password": url.password, "ssl": bool(tls), **tls}
+    conf.broker_transport_options.update(master_name=url.hostname, sentinel_kwargs=sentinel, socket_timeout=3, health_check_interval=2)
+    # The default looks for abandoned jobs only every 100 s, and they would count as lost.
+    conf.broker_transport_options.update(unacked_restore_throttle=1)
+
+
 def celery():
     from celery import Celery
 
     app = Celery(broker=URL)
     recovery = {"visibility_timeout": ABANDONED_SECONDS, "unacked_mutex_expire": ABANDONED_SECONDS}
     app.conf.update(worker_prefetch_multiplier=1, broker_transport_options=recovery)
+    if "SENTINELS" in os.environ:
+        use_sentinels(app.conf)
     work = ["--quiet", "worker", f"--concurrency={CONCURRENCY}", f"--hostname={uuid.uuid4()}", "--without-mingle"]
     return app.task(run, name="run").delay, lambda: app.worker_main(work)
 

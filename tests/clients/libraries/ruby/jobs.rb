@@ -1,13 +1,23 @@
 # A producer and a worker of Sidekiq, for benches/queues.py, which describes the arguments and the output.
 _, ROLE, *NUMBERS = ARGV
 require "sidekiq/cli" if %w[work cycle].include?(ROLE)
+require "openssl"
 require "sidekiq"
 
 $stdout.sync = true
 Redis.silence_deprecations = true
 Sidekiq.logger = Logger.new($stderr, level: :warn)
 Sidekiq.options[:concurrency] = Integer(ENV.fetch("CONCURRENCY"))
-Sidekiq.redis = { url: ENV.fetch("URL") }
+
+# What benches/applications.py needs.
+def sentinel_options
+  url = URI(ENV.fetch("URL"))
+  addresses = ENV.fetch("SENTINELS").split(",").map { |address| address.split(":") }
+  sentinels = addresses.map { |host, port| { host: host, port: port, username: url.user, password: url.password } }
+  { sentinels: sentinels, timeout: 3, ssl_params: { ca_file: ENV.fetch("CA") } }
+end
+
+Sidekiq.redis = { url: ENV.fetch("URL"), **(ENV.key?("SENTINELS") ? sentinel_options : {}) }
 
 class Job
   include Sidekiq::Worker
@@ -23,7 +33,7 @@ when "produce"
   $stdin.each_line do |line|
     Job.perform_async(Integer(line))
     puts "ok"
-  rescue Redis::BaseError => error
+  rescue Redis::BaseError, OpenSSL::SSL::SSLError, SystemCallError => error
     warn error.message
     sleep 0.2
     puts "failed"

@@ -67,6 +67,39 @@ fn a_scan_needs_few_runs_if_members_differ_only_at_their_ends() {
 }
 
 #[test]
+fn a_search_of_positions_reads_the_pages_around_its_result_and_finds_what_a_flat_set_does() {
+    // 10,000 members, about 500 metres apart.
+    let places = (0..10_000).map(|at| {
+        format!(" {} {} m{at}", 13.0 + f64::from(at % 100) / 150.0, 50.0 + f64::from(at / 100) / 200.0)
+    });
+    let add = format!("GEOADD k{}", places.collect::<String>());
+    let (mut keyspace, mut flat) =
+        (Keyspace::new(2_048), crate::KeyState { value_bytes_max: 1 << 20, ..Default::default() });
+    let mut on_flat = |line: &str| crate::call(&line.split(' ').collect::<OwnedArgs>().args(), &mut flat);
+    assert_eq!(keyspace.call(&add), on_flat(&add));
+    for search in [
+        "FROMMEMBER m5050 BYRADIUS 2 km WITHDIST",
+        "FROMLONLAT 13.2 50.3 BYBOX 1 4 km DESC COUNT 7",
+        "FROMLONLAT 13.2 50.3 BYRADIUS 20000 km COUNT 10",
+        "FROMLONLAT 13.2 50.3 BYBOX 5000 0.3 km COUNT 5",
+    ] {
+        keyspace.forget();
+        let line = format!("GEOSEARCH k {search}");
+        let found = keyspace.call(&line);
+        assert!(
+            matches!(&found, Reply::Array(members) if members.len() >= 5) && found == on_flat(&line),
+            "{line}"
+        );
+        let (read, pages) = (keyspace.cache.0.len(), keyspace.pages().len());
+        assert!(
+            read < pages / 4 && keyspace.runs <= 12,
+            "{line}: {read} of {pages} pages in {} runs",
+            keyspace.runs
+        );
+    }
+}
+
+#[test]
 fn a_series_of_pops_finds_its_pages_in_few_runs() {
     for pop in ["LPOP k", "RPOP k"] {
         let mut keyspace = Keyspace::new(2_048);

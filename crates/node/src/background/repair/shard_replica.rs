@@ -113,6 +113,10 @@ impl Replica for ShardReplica<'_> {
         self.store.digest(bucket.keyspace, bucket.partition).0
     }
 
+    fn digest_cost(&self, bucket: BucketId) -> usize {
+        self.store.outline_cost(bucket, AsOf::stamped(Timestamp(u64::MAX), Timestamp(0)))
+    }
+
     fn outline(&self, bucket: BucketId, as_of: AsOf, cut: RangeCount) -> Vec<u128> {
         self.store.outline(bucket, as_of, cut).into_iter().map(|digest| digest.0).collect()
     }

@@ -82,7 +82,7 @@ impl TestClient {
             about: ServerInfo {
                 node: "n1".into(),
                 keyspace: "default".into(),
-                partitions_held: 4096,
+                partitions_held: [("default".into(), 4096)].into(),
                 replicas: 3,
                 ..ServerInfo::default()
             },
@@ -276,6 +276,7 @@ impl TestClient {
                 DriverRequest::LoginFailed { .. } => DriverReply::LoginFailed,
                 // Databases and channels are tested on real nodes.
                 DriverRequest::Select { .. } | DriverRequest::Reset => DriverReply::Selected,
+                DriverRequest::SetNotifications { .. } => DriverReply::Altered(Ok(())),
                 DriverRequest::Subscriptions(change) => {
                     DriverReply::Subscriptions(crate::Subscriptions::default().change(0, change))
                 }

@@ -14,7 +14,8 @@ const READ: &str = "bitcount bitfield_ro bitpos dbsize dump eval eval_ro evalsha
     pubsub|numsub pubsub|shardchannels pubsub|shardnumsub scan scard script|exists script|load sdiff sinter sintercard \
     sismember smembers smismember sort_ro srandmember sscan ssubscribe strlen subscribe substr sunion touch ttl type watch \
     xinfo xlen xpending xrange xread xrevrange zcard zcount zdiff zinter zintercard zlexcount zmscore zrandmember zrange \
-    zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion";
+    zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion geodist \
+    geohash geopos georadius_ro georadiusbymember_ro geosearch pfcount randomkey";
 const WRITE: &str = "del expire expireat flushall flushdb kv.del kv.put mset persist pexpire pexpireat psetex publish \
     script|flush set setex spublish unlink xack xackdel xadd xdel xdelex xgroup xsetid xtrim";
 const BOTH: &str = "append bitfield bitop blmove blmpop blpop brpop brpoplpush bzmpop bzpopmax bzpopmin copy decr decrby \
@@ -22,7 +23,7 @@ const BOTH: &str = "append bitfield bitop blmove blmpop blpop brpop brpoplpush b
     lpush lpushx lrem lset ltrim msetex msetnx rename renamenx restore restore-asking rpop rpoplpush rpush rpushx sadd \
     sdiffstore setbit setnx setrange sinterstore smove sort spop srem sunionstore xautoclaim xclaim xreadgroup zadd \
     zdiffstore zincrby zinterstore zmpop zpopmax zpopmin zrangestore zrem zremrangebylex zremrangebyrank zremrangebyscore \
-    zunionstore";
+    zunionstore geoadd georadius georadiusbymember geosearchstore hgetdel pfadd pfmerge";
 const OBSERVE: &str = "client|list slowlog|get slowlog|len";
 const OPERATE: &str = "acl|getuser acl|list acl|users client|kill slowlog|reset";
 

@@ -5,16 +5,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_types::{Compression, Consistency};
-use quorate_wire::Copies;
+use quorate_wire::{Copies, Notifications};
 
 use crate::config::databases::Databases;
+use crate::config::sentinel::SentinelNames;
 use crate::config::{ByteSize, HostNames, KeyInfo, Setting, reference};
 
 /// The sections that only the chart writes.
 const RESERVED: [&str; 2] = ["cluster", "node"];
 
 /// A regular expression for the values of each type. A type without a row is a choice of words.
-const PATTERNS: [(&str, &str); 11] = [
+const PATTERNS: &[(&str, &str)] = &[
     (bool::EXPECTED, "(?i)true|yes|on|1|false|no|off|0"),
     (u64::EXPECTED, r"\d+"),
     (ByteSize::EXPECTED, r"\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB"),
@@ -25,9 +26,11 @@ const PATTERNS: [(&str, &str); 11] = [
     ),
     (Compression::EXPECTED, "(?i)none|off|lz4"),
     (Copies::EXPECTED, "[ -~]*"),
+    (Notifications::EXPECTED, "none|[Ag$lshzxetdaKE]*"),
     (Databases::EXPECTED, r"([\w.-]{1,64} *(, *|$))*"),
     (HostNames::EXPECTED, r"([\w.-]+( *, *[\w.-]+)*)?"),
     (PathBuf::EXPECTED, r"([\w./{][ -~]*)?"),
+    (SentinelNames::EXPECTED, r"[\w.-]{1,64}( *, *[\w.-]{1,64})*"),
     (String::EXPECTED, "[ -~]*"),
 ];
 

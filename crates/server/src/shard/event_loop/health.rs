@@ -1,8 +1,8 @@
-//! What a shard does for the health of its node: it exchanges reasons with peers, and answers for its lost values.
+//! What a shard does for the health of its node: it exchanges reasons and readiness with peers, and answers for its lost values.
 
 use quorate_status::Reason;
 use quorate_types::Now;
-use quorate_wire::{LostKey, PeerMessage};
+use quorate_wire::{LostKey, PeerMessage, Readiness};
 
 use crate::connection_id::ConnectionId;
 use crate::disk::lost_values;
@@ -28,6 +28,27 @@ impl ShardLoop {
         if let Some(ConnectionKind::Link(peer, ..)) = self.connections.kind(link) {
             self.state.peer_health.set_reasons(now.mono, *peer, names);
         }
+    }
+
+    pub(super) fn report_readiness(&mut self, report: Box<Readiness>) {
+        self.shard.send_to_peers(&PeerMessage::Readiness(report), &mut self.effects);
+    }
+
+    pub(super) fn on_peer_readiness(&self, now: Now, link: ConnectionId, report: Readiness) {
+        if let Some(ConnectionKind::Link(peer, ..)) = self.connections.kind(link) {
+            self.state.referrals.on_report(now.mono, *peer, report);
+        }
+    }
+
+    /// Passes on which peers went up or down in this tick.
+    pub(super) fn report_peer_changes(&mut self) {
+        if self.effects.peers.is_empty() {
+            return;
+        }
+        for change in self.effects.peers.drain(..) {
+            self.state.peer_changed(self.index, change);
+        }
+        self.redis.close_unserved();
     }
 
     pub(super) fn on_lost_values(&mut self, request: LostValuesRequest) -> Vec<LostKey> {

@@ -110,6 +110,8 @@ impl ShardLoop {
             }
             ShardMessage::PolicyChanged => self.follow_policy(now),
             ShardMessage::LimitsChanged => self.follow_limits(now),
+            ShardMessage::RedisOutage => self.redis.close_unserved(),
+            ShardMessage::ReportReadiness(report) => self.report_readiness(report),
             ShardMessage::RedisKill(connection) => self.redis.kill(connection),
             ShardMessage::RedisTooLarge(connection, bytes) => self.redis.close_for_memory(connection, bytes),
             ShardMessage::Closed { connection, .. } if connection.is_redis() => self.redis.close(connection),
@@ -249,6 +251,7 @@ impl ShardLoop {
                     self.broadcasts.on_request(link, id, &request, &mut self.connections);
                 }
                 PeerMessage::BroadcastReply { id, reply } => self.broadcasts.on_reply(link, id, *reply),
+                PeerMessage::Readiness(report) => self.on_peer_readiness(now, link, *report),
                 PeerMessage::Reasons(names) => self.on_peer_reasons(now, link, &names),
                 PeerMessage::ValueSizes { bytes_max, large_bytes } => {
                     self.on_value_sizes(link, bytes_max, large_bytes);

@@ -46,11 +46,16 @@ impl ShardLoop {
             self.finish_duplicate(origin);
         }
         self.flush_cross_shard();
+        // Before the replies are sent: libraries reconnect after a closed connection, but return errors to the application.
+        self.report_peer_changes();
         // After the requests for other shards, so that no shard hears of a client's end before its last command.
         for ConnectionId(connection) in self.redis.take_left() {
             for inbox in &self.state.inboxes[..] {
                 inbox.push(ShardMessage::Event(Box::new(Event::ConnectionClosed { connection })));
             }
+        }
+        for events in self.effects.notifications.drain(..) {
+            self.redis.notify(&events);
         }
         self.broadcasts.advance(self.now.mono, &mut self.redis, &mut self.connections);
         self.connections.flush();
@@ -65,9 +70,6 @@ impl ShardLoop {
         }
         for link in self.effects.close.drain(..) {
             self.connections.close(ConnectionId(link.0));
-        }
-        for change in self.effects.peers.drain(..) {
-            self.state.peer_changed(self.index, change);
         }
     }
 

@@ -50,8 +50,8 @@ pub(super) struct RedisClient {
     pub(super) is_read_stopped: bool,
     /// Whether messages wait for room in its output.
     pub(super) has_messages: bool,
-    /// The keyspace that its `SELECT` is creating. No other request is in progress meanwhile.
-    pub(super) creating: Option<String>,
+    /// The change of a keyspace that its `SELECT` or `CONFIG SET` waits for. No other request is in progress meanwhile.
+    pub(super) changing: Option<Box<quorate_wire::ClusterChange>>,
     pub(super) closing: Option<Closing>,
     /// Its permit within `resp.connections_max`, and its place among the open connections.
     pub(super) _permit: (Permit, Counted),

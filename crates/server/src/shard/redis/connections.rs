@@ -33,6 +33,7 @@ use super::settings::CurrentSettings;
 use crate::connection_id::ConnectionId;
 use crate::inbox::message::ShardMessage;
 use crate::inbox::new_connection::NewRedisClient;
+use crate::metrics::request_labels::Outcome;
 use crate::state::NodeState;
 use crate::state::client_memory::Holding;
 use crate::state::partial_commands::PartialCommand;
@@ -47,6 +48,7 @@ mod databases;
 mod drain;
 mod key_reports;
 mod memory;
+mod outage;
 mod subscribers;
 mod timeouts;
 
@@ -206,6 +208,9 @@ impl RedisConnections {
         let socket = match socket.attach() {
             // It may have been reloaded since the handshake.
             Ok(_) if policy.admits(&caller).is_err() => return,
+            Ok(socket) if self.refuses_unserved(&settings) => {
+                return drop(tokio::spawn(async move { socket.linger().await }));
+            }
             Ok(socket) => Arc::new(socket),
             Err(failure) => return debug!(%failure, "connection closed before its shard had it"),
         };
@@ -234,7 +239,7 @@ impl RedisConnections {
             last_progress: self.now.mono,
             is_read_stopped: false,
             has_messages: false,
-            creating: None,
+            changing: None,
             closing: None,
             _permit: (permit, self.state.security.clients.add(caller.tls.as_ref())),
             caller: Arc::new(caller),
@@ -269,9 +274,12 @@ impl RedisConnections {
         if !self.key_reports.is_empty() {
             self.key_reports.on_response(id, &mut response, &self.state);
         }
+        if self.state.referrals.is_on && Outcome::of(&response.body).is_error() {
+            self.close_if_unserved(id);
+        }
         let Some(client) = self.open.get_mut(&id.0) else { return self.publish_for_closed(id, &response) };
-        if let Some(name) = client.creating.take() {
-            return self.on_created(id, &name, &response);
+        if let Some(change) = client.changing.take() {
+            return self.on_changed(id, &change, &response);
         }
         client.pipeline.on_response();
         // One commit answers many clients at once. Each would start all that it has buffered, before any of that is counted.
@@ -367,6 +375,9 @@ impl RedisConnections {
             DriverRequest::Select { keyspace, creator } => {
                 return self.select((id, number), keyspace, creator.as_ref());
             }
+            DriverRequest::SetNotifications { flags, user } => {
+                return self.set_notifications((id, number), flags, &user);
+            }
             DriverRequest::Reset => {
                 self.state.redis_clients.subscriptions.lock().remove(id.0);
                 self.switch(id, &self.state.info.config.resp.keyspace.clone());
@@ -386,8 +397,8 @@ impl RedisConnections {
             }
             DriverRequest::Clients(filter) => DriverReply::Clients(self.state.redis_clients.list(&filter)),
             DriverRequest::Down => {
-                let own = self.state.is_draining().then_some(self.state.identity.node);
-                DriverReply::Down(self.state.peer_health.down().into_iter().chain(own).collect())
+                let machine = &self.open.get(&id.0)?.machine;
+                DriverReply::Down(self.state.nodes_to_avoid(machine.keyspace(), machine.levels()))
             }
             DriverRequest::Kill(filter) => {
                 let matching = self.state.redis_clients.matching(&filter);

@@ -67,6 +67,7 @@ fn derived(
         settings.about.has_siblings = keyspace.policy().has_siblings();
         settings.about.cache_bytes_max = keyspace.spec().options.cache_bytes_max;
         settings.about.is_serial = keyspace.spec().is_serial();
+        settings.about.notifications = keyspace.spec().options.notify_keyspace_events;
         settings.about.replicas = keyspace.goal(PartitionId(0)).len();
         settings.about.datacenters = active.topology.has_datacenters().then(|| {
             let spec = keyspace.spec();
@@ -77,9 +78,22 @@ fn derived(
                 home_replicas: spec.counted_copies(),
             }
         });
-        settings.about.partitions_held =
-            PartitionId::all().filter(|at| keyspace.is_held_by(*at, state.identity.node)).count();
     }
+    let partitions_held = |name: &str| {
+        let keyspace = active.topology.keyspace(KeyspaceId::of_name(name))?;
+        Some((
+            name.to_owned(),
+            PartitionId::all().filter(|at| keyspace.is_held_by(*at, state.identity.node)).count(),
+        ))
+    };
+    settings.about.partitions_held = listener
+        .about
+        .databases
+        .iter()
+        .map(String::as_str)
+        .chain([name])
+        .filter_map(partitions_held)
+        .collect();
     settings.cluster = listener.cluster.as_ref().map(|alone| {
         let endpoint = |member: &TopologyMember| -> Option<ClusterEndpoint> {
             let endpoints = state.endpoints(active, member)?;

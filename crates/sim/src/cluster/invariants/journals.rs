@@ -15,6 +15,7 @@ use quorate_store::log::LogEntry;
 use quorate_types::{
     BucketId, Consistency, KeyspaceId, Mono, NodeId, RecordRef, Timestamp, Version, value_hash,
 };
+use quorate_wire::internal::{KeyEvent, KeyEvents};
 use quorate_wire::{Aside, WorkResult};
 
 use super::{Context, counted_groups};
@@ -40,6 +41,8 @@ pub(crate) struct Journals {
     has_time_since: Option<Mono>,
     /// What has happened to the parts of large runs, by the names of [`crate::sometimes`].
     events: BTreeMap<&'static str, u64>,
+    /// The keyspace notifications of all runners, in their order.
+    notifications: Vec<KeyEvent>,
 }
 
 struct Proposed {
@@ -64,6 +67,14 @@ impl Journals {
 
     pub fn has_time_since(&self) -> Option<Mono> {
         self.has_time_since
+    }
+
+    pub fn on_notifications(&mut self, commits: &[KeyEvents]) {
+        self.notifications.extend(commits.iter().flat_map(|commit| &commit.events).cloned());
+    }
+
+    pub fn notifications(&self) -> &[KeyEvent] {
+        &self.notifications
     }
 
     pub fn events(&self) -> &BTreeMap<&'static str, u64> {

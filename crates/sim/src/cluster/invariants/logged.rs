@@ -67,6 +67,11 @@ impl Logged {
         self.on_appended(shard, through, (keyspace, Bytes::copy_from_slice(key)), record.newest());
     }
 
+    /// The keys of which any node has logged a record.
+    pub fn keys_of(&self, keyspace: KeyspaceId) -> impl Iterator<Item = &Bytes> {
+        self.newest.keys().filter(move |(of, _)| *of == keyspace).map(|(_, key)| key)
+    }
+
     pub fn value(&self, hash: u64) -> Option<&Bytes> {
         self.values.get(&hash)
     }

@@ -16,6 +16,7 @@ use quorate_types::{
 use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
 use quorate_wire::{LOCAL_READ_MARK, PageResult, PeerMessage, Purpose, ReadResult};
 
+use super::logged::Logged;
 use super::{Context, ReadId, counted_groups};
 use crate::cluster::node_id;
 use crate::cluster::tasks::ShardId;
@@ -47,6 +48,8 @@ pub(super) struct Requests {
     pub far_receivers: BTreeMap<(Bytes, Version), Vec<usize>>,
     /// The keys that were read from another data centre.
     pub far_reads: BTreeSet<Bytes>,
+    /// Whether `wal.sync` lets a replica acknowledge a write before the sync.
+    pub may_be_unsynced: bool,
 }
 
 impl Requests {
@@ -95,14 +98,19 @@ impl Requests {
             check_ceiling(cx, by, version);
         }
         let partition = cx.partition_of(&key);
-        let Requests { truncated, sent_in, .. } = self;
+        let Requests { truncated, sent_in, may_be_unsynced, .. } = self;
+        let logged = if *may_be_unsynced { Logged::newest_appended } else { Logged::newest_durable };
         let newest = |node: NodeId| {
-            let record = cx.logged.newest_durable(node, &(keyspace, key.clone()));
+            let record = logged(cx.logged, node, &(keyspace, key.clone()));
             record.max(truncated.get(&(keyspace, node)).copied())
         };
         let bucket = BucketId { keyspace, partition };
         let is_met = |topology: &Topology| {
             let Some(keyspace) = topology.keyspace(keyspace) else { return false };
+            // A request that has waited for its keyspace to become serial is in the journal, which J2 judges.
+            if keyspace.spec().converted_at().is_some() {
+                return true;
+            }
             // An acknowledgement from before the partition changed may be that of a lost disk. Keyspaces that come to
             // share their places also share the epochs of changes, so a later epoch alone does not prove a change.
             let is_unchanged_since = |sent: &u64| {

@@ -17,7 +17,7 @@ use quorate_wire::{Output, PROTOCOL_BACKLOGS};
 use super::history::{self, NEVER, Operation, Outcome, WAKE_WITHIN};
 use super::records::Records;
 use super::workload::{LAST_LIST, Program};
-use super::{Serial, expiries, restore};
+use super::{Serial, expiries, notifications, restore};
 use crate::pairs::Feature;
 use crate::plan::{Action, Fault, SerialKind};
 use crate::rules::{Excuse, Rule};
@@ -55,6 +55,7 @@ impl Run<'_> {
             Err(what) => self.cx.fail(what),
         }
         expiries::check(&mut self.cx, &requests.operations);
+        notifications::check(&mut self.cx, &requests.operations);
         count(&mut self.cx, &requests.operations);
     }
 

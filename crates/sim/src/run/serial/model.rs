@@ -67,7 +67,7 @@ impl Model {
             [SORTED_KEYS, "s*"] => return Ok(array(self.0.keys().filter(|key| key.starts_with('s')))),
             // No client writes its keys.
             [REQUIRE, ..] => return Err("-ERR"),
-            ["PUBLISH", ..] => return Ok("0".to_owned()),
+            ["PUBLISH", ..] => return Ok("1".to_owned()),
             ["GET", key] => return Ok(self.text(key)?.unwrap_or(NIL).to_owned()),
             ["MGET", ref keys @ ..] => {
                 return Ok(array(keys.iter().map(|key| self.text(key).ok().flatten().unwrap_or(NIL))));

@@ -59,8 +59,7 @@ impl Walk {
 
     /// Appends records of the current partition and advances.
     fn take(&mut self, store: &Store, out: &mut Vec<u8>, bytes_max: usize) {
-        let bounds =
-            Bounds { start: self.after.as_deref().into(), prefix: &[], limit: usize::MAX, bytes_max };
+        let bounds = Bounds::new(self.after.as_deref().into(), usize::MAX, bytes_max);
         let keyspace = &store.keyspaces[&self.keyspace];
         if self.slot >= keyspace.buckets.len() {
             return self.next_keyspace();

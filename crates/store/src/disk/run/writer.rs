@@ -101,7 +101,6 @@ impl RunWriter {
     }
 
     /// Adds the section of a bucket after the last one; `entries` are in order and have their values.
-    #[allow(clippy::fn_params_excessive_bools)] // a field of the section, never a literal
     #[expect(clippy::fn_params_excessive_bools, reason = "the flag of a section")]
     pub fn add(&mut self, bucket: BucketId, is_floor: bool, entries: &[Entry<'_>]) -> Result<(), DiskError> {
         entries.iter().try_for_each(|entry| self.add_entry(bucket, *entry))?;

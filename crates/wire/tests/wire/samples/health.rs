@@ -1,13 +1,16 @@
 //! Lost values, backups, and what nodes report to each other about themselves.
 
-use quorate_types::{NodeId, Token};
-use quorate_wire::internal::Message;
-use quorate_wire::{Health, LostKey, PeerMessage, StorageReply, StorageRequest};
+use quorate_types::{NodeId, Timestamp, Token};
+use quorate_wire::internal::{ConversionReport, Message};
+use quorate_wire::{Health, LostKey, PeerMessage, Readiness, StorageReply, StorageRequest};
 
 pub fn all() -> Vec<Message> {
     let lost = LostKey { keyspace: super::KS, token: Token(7), key: "k".into(), is_only_copy: true };
     let mut health = Health::new(vec![NodeId(2), NodeId(300)]);
     health.is_disk_full = true;
+    let mut readiness = Readiness::default();
+    (readiness.since_ms, readiness.longest_ready) = (Some(300), Some((7, NodeId(2))));
+    readiness.sentinel_addr.push_str("h:1");
     vec![
         Message::StorageRequest(StorageRequest::LostKeys { after: Some(lost.clone()) }),
         Message::StorageRequest(StorageRequest::GiveUp(vec![lost.clone()])),
@@ -18,5 +21,14 @@ pub fn all() -> Vec<Message> {
         Message::StorageRequest(StorageRequest::Erase { number: Some(3) }),
         Message::StorageReply(StorageReply::Erasing { number: 3 }),
         Message::Peer(PeerMessage::Health(health)),
+        Message::Peer(PeerMessage::Readiness(Box::new(readiness))),
+        Message::Peer(PeerMessage::Conversion(Box::new(ConversionReport {
+            epoch: 5,
+            newest: Timestamp(9),
+            marks: (Timestamp(0), Timestamp(2)),
+            balance: 300,
+            is_incomplete: false,
+            has_reserved_keys: true,
+        }))),
     ]
 }

@@ -1,4 +1,4 @@
-//! Switches a Redis client to the keyspace of its `SELECT`, and creates that keyspace if it is missing.
+//! Switches a Redis client to the keyspace of its `SELECT`, creates that keyspace if it is missing, and alters it for `CONFIG SET`.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -6,7 +6,7 @@ use quorate_auth::{Action, Principal};
 use quorate_resp::DriverReply;
 use quorate_types::KeyspaceId;
 use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
-use quorate_wire::{Admin, AdminReply, ClusterChange, KeyspaceEdit};
+use quorate_wire::{Admin, AdminReply, ClusterChange, KeyspaceEdit, Notifications};
 
 use super::{RedisConnections, Requester};
 use crate::connection_id::ConnectionId;
@@ -22,7 +22,7 @@ impl RedisConnections {
         if self.switch(id, &name) {
             return Some(DriverReply::Selected);
         }
-        let client = self.open.get_mut(&id.0)?;
+        let client = self.open.get(&id.0)?;
         let topology = self.state.info.topology();
         let (Some(creator), Some(model)) =
             (creator, topology.keyspace(KeyspaceId::of_name(&client.listener.about.keyspace)))
@@ -35,25 +35,54 @@ impl RedisConnections {
         // The operator accepts its price for each keyspace.
         edit.purge_by_majority = None;
         let change = ClusterChange::CreateKeyspace { name: name.clone(), edit };
-        let body = RequestBody::Admin(Box::new(Admin::apply(RandomState::new().hash_one(id.0), change)));
-        if self.state.authorize(&client.caller, creator, &Action::of_body(&body)).is_err() {
-            return Some(DriverReply::NoKeyspace(name));
-        }
-        client.creating = Some(name);
-        self.effects.asks.push(Request { number, want_receipt: false, time_left_ms: 0, body });
-        None
+        (!self.begin_change((id, number), change, creator)).then_some(DriverReply::NoKeyspace(name))
     }
 
-    /// Finishes a `SELECT` that has tried to create the keyspace `name`. It also succeeds if another client was faster.
+    /// Gives the selected keyspace these `flags`. Returns `None` while the members agree on that.
+    pub(super) fn set_notifications(
+        &mut self,
+        requester: Requester,
+        flags: Notifications,
+        user: &Principal,
+    ) -> Option<DriverReply> {
+        let name = self.open.get(&requester.0.0)?.machine.keyspace().to_owned();
+        let mut edit = KeyspaceEdit::default();
+        edit.notify_keyspace_events = Some(flags);
+        let has_begun = self.begin_change(requester, ClusterChange::AlterKeyspace { name, edit }, user);
+        (!has_begun).then(|| DriverReply::Altered(Err("the user needs operate in all keyspaces".to_owned())))
+    }
+
+    /// Returns false if `user` may not make the `change`.
+    fn begin_change(&mut self, (id, number): Requester, change: ClusterChange, user: &Principal) -> bool {
+        let Some(client) = self.open.get_mut(&id.0) else { return false };
+        let body =
+            RequestBody::Admin(Box::new(Admin::apply(RandomState::new().hash_one(id.0), change.clone())));
+        if self.state.authorize(&client.caller, user, &Action::of_body(&body)).is_err() {
+            return false;
+        }
+        client.changing = Some(Box::new(change));
+        self.effects.asks.push(Request { number, want_receipt: false, time_left_ms: 0, body });
+        true
+    }
+
+    /// Finishes the command that has tried to make `change`. It also succeeds if another client was faster.
     #[cold]
-    pub(super) fn on_created(&mut self, id: ConnectionId, name: &str, response: &Response) {
-        let reply = match &response.body {
-            _ if self.switch(id, name) => DriverReply::Selected,
-            ResponseBody::Refused(why) => DriverReply::NotCreated(why.to_string()),
-            ResponseBody::Admin(reply) if let AdminReply::Refused(why) = &**reply => {
-                DriverReply::NotCreated(why.to_string())
+    pub(super) fn on_changed(&mut self, id: ConnectionId, change: &ClusterChange, response: &Response) {
+        let failure = match &response.body {
+            ResponseBody::Refused(why) => why.to_string(),
+            ResponseBody::Admin(reply) if let AdminReply::Refused(why) = &**reply => why.to_string(),
+            _ => "the members did not agree in time".to_owned(),
+        };
+        let reply = match change {
+            ClusterChange::CreateKeyspace { name, .. } if self.switch(id, name) => DriverReply::Selected,
+            ClusterChange::AlterKeyspace { name, edit } => {
+                let topology = self.state.info.topology();
+                let flags = topology
+                    .keyspace(KeyspaceId::of_name(name))
+                    .map(|it| it.spec().options.notify_keyspace_events);
+                DriverReply::Altered(if flags == edit.notify_keyspace_events { Ok(()) } else { Err(failure) })
             }
-            _ => DriverReply::NotCreated("the members did not agree in time".to_owned()),
+            _ => DriverReply::NotCreated(failure),
         };
         self.on_driver_reply((id, response.number), &reply);
     }

@@ -1,11 +1,11 @@
 //! Takes messages from their publishers, and moves them from the node's queues to the connections of their subscribers, as fast
 //! as these read them.
 
-use quorate_resp::broadcast_of;
+use quorate_resp::{broadcast_of, publications_of};
 use quorate_types::KeyspaceId;
 use quorate_types::internal::Limit;
 use quorate_wire::Broadcast;
-use quorate_wire::internal::{Response, ResponseBody};
+use quorate_wire::internal::{KeyEvents, Response, ResponseBody};
 use tracing::warn;
 
 use super::{NewBroadcast, RedisConnections};
@@ -30,6 +30,17 @@ impl RedisConnections {
         let keyspace = KeyspaceId::of_name(&self.state.info.config.resp.keyspace);
         for publication in executed.publications() {
             self.broadcast(id, None, broadcast_of(publication, keyspace));
+        }
+    }
+
+    /// Publishes the notifications of a commit that this shard has run.
+    pub(crate) fn notify(&mut self, events: &KeyEvents) {
+        let (resp, name) = (&self.state.info.config.resp, self.state.info.keyspace_name(events.keyspace));
+        let channels = KeyspaceId::of_name(&resp.keyspace);
+        for publication in publications_of(events, &name, &resp.databases.all(&resp.keyspace)) {
+            // No write has to arrive first, because a serial keyspace is read through its runner in every data centre.
+            let request = broadcast_of(&publication, channels);
+            self.broadcasts.push(NewBroadcast { request, requester: None, last_write: None });
         }
     }
 

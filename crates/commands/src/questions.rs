@@ -1,0 +1,125 @@
+//! The commands of a script that only the node of its client can answer, such as `INFO` and `PUBSUB`.
+//!
+//! The script may run on another node, and it can't wait. So such a *question* aborts it, and nothing is written. The connection
+//! runs the command itself, adds the answer to the end of the program, and starts that again. An answer is an instruction with a
+//! known reply, which a runner of any release accepts.
+
+use bytes::Bytes;
+use quorate_wire::{Instruction, Output, Program, Reply};
+
+use crate::args::{Args, unsupported};
+use crate::builtins::{Action, Builtin};
+use crate::error::{Error, Reason};
+
+/// A question travels in the text of an error, and is recorded in the journal.
+const QUESTION_BYTES_MAX: usize = 64 << 10;
+
+/// The words of a command that a script needs the reply to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Question(pub Box<[Bytes]>);
+
+impl Question {
+    /// The question at which a program has stopped. A script can imitate that error, so the command is checked again.
+    pub fn of(output: &Output) -> Option<Question> {
+        let Output::Aborted(text) = output else { return None };
+        let Reason::NeedsReply(words) = Error::from_text(text)?.reason else { return None };
+        is_question(words.first()?).then_some(Question(words))
+    }
+
+    /// The instruction that gives a program the `reply` to it.
+    pub fn answer(self, reply: Reply) -> Instruction {
+        Instruction::Reply(Reply::Map(vec![(
+            Reply::Array(self.0.into_iter().map(Reply::Bulk).collect()),
+            reply,
+        )]))
+    }
+}
+
+fn is_question(name: &[u8]) -> bool {
+    Builtin::find(name).is_some_and(|builtin| builtin.action == Action::Ask)
+}
+
+/// Whether a script may ask questions, because a call begins with such a name, or takes the name from `ARGV`. The later commands of
+/// its connection must wait for such a script, since they would otherwise overtake its second run.
+pub fn may_ask(source: &[u8]) -> bool {
+    let begins_question = |arguments: &[u8]| match arguments.trim_ascii_start() {
+        [b'\'' | b'"', rest @ ..] => {
+            let name_bytes = rest.iter().take_while(|byte| byte.is_ascii_alphabetic()).count();
+            is_question(&rest[..name_bytes]) && matches!(rest.get(name_bytes), Some(b'\'' | b'"'))
+        }
+        _ => false,
+    };
+    (0..source.len()).map(|at| source.split_at(at)).any(|(before, after)| {
+        let is_call = before.ends_with(b"call(") || before.ends_with(b"call,");
+        let takes_arguments =
+            || [&b"ARGV["[..], b"unpack(ARGV"].iter().any(|it| after.trim_ascii_start().starts_with(it));
+        (is_call || before.ends_with(b"(")) && begins_question(after) || is_call && takes_arguments()
+    })
+}
+
+/// The answer that `program` has to the command `args`, or else the error that asks for it.
+pub(crate) fn ask(program: &Program, args: &Args<'_>) -> Result<Reply, Error> {
+    if args.iter().map(|word| word.len() + 1).sum::<usize>() > QUESTION_BYTES_MAX {
+        let what =
+            format!("{} with more than {QUESTION_BYTES_MAX} bytes in a script", args.text(0).to_uppercase());
+        return Err(unsupported(&what, "send it on its own"));
+    }
+    let words = || (0..args.len()).map(|at| args.bytes(at));
+    let question = Reply::Array(words().map(Reply::Bulk).collect());
+    let answer = program.instructions.iter().rev().find_map(|instruction| match instruction {
+        Instruction::Reply(Reply::Map(pairs)) => pairs.first().filter(|(asked, _)| *asked == question),
+        _ => None,
+    });
+    match answer {
+        Some((_, Reply::Error(text))) if let Some(error) = Error::from_text(text) => Err(error),
+        Some((_, reply)) => Ok(reply.clone()),
+        None => Err(Error::of_key(Reason::NeedsReply(words().collect()))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::OwnedArgs;
+
+    #[test]
+    fn a_question_of_any_bytes_survives_its_error_and_finds_only_its_own_answer() {
+        let all_bytes: Vec<u8> = (0..=u8::MAX).collect();
+        let words: OwnedArgs = [&b"PUBSUB"[..], b"", &all_bytes].into_iter().collect();
+        let mut program = Program::default();
+        let error = ask(&program, &words.args()).unwrap_err();
+        program
+            .instructions
+            .push(Question::of(&Output::Aborted(error.to_string())).unwrap().answer(Reply::Integer(7)));
+        assert_eq!(ask(&program, &words.args()), Ok(Reply::Integer(7)));
+        assert!(ask(&program, &words.args().upto(2)).unwrap_err().aborts);
+    }
+
+    #[test]
+    fn a_script_cannot_have_its_connection_run_another_command() {
+        let error = Error::of_key(Reason::NeedsReply(["AUTH".into(), "secret".into()].into()));
+        assert_eq!(Question::of(&Output::Aborted(error.to_string())), None);
+    }
+
+    #[test]
+    fn only_calls_make_a_script_wait_for_questions() {
+        for source in [
+            "redis.call('info')",
+            "r(\n \"PubSub\", 'numsub')",
+            "pcall(redis.call, 'wait', 0, 0)",
+            "redis.pcall(unpack(ARGV))",
+        ] {
+            assert!(may_ask(source.as_bytes()), "{source}");
+        }
+        for source in [
+            "rcall('XADD', k, '*', 'prev', 'wait')",
+            "f('waiting')",
+            "f('wait:')",
+            "tonumber(ARGV[1])",
+            "('",
+            "",
+        ] {
+            assert!(!may_ask(source.as_bytes()), "{source}");
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Holds the requests of a keyspace while it becomes serial, so that its clients see a pause instead of errors.
+//!
+//! Reads wait too: another node may already have committed a write that is only in the journal.
+//!
+//! A node with an empty disk holds all requests while it learns the topology from its peers. Its configuration may list a keyspace as
+//! ordinary that has become serial, and repair would spread a write that only its own replica has taken.
+//!
+//! Invariant: the requests start in the order of their arrival, and before any later one.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use quorate_coordinator::Origin;
+use quorate_types::internal::Limit;
+use quorate_types::{Mono, Refusal};
+use quorate_wire::internal::{Request, RequestBody};
+
+use super::{Requests, ordered_in};
+use crate::budget::Budget;
+use crate::context::Context;
+use crate::replica::LocalReplica;
+use crate::replica::reads::must_hold_reads;
+use crate::timers::{earliest, time_left_ms};
+
+/// Requests whose deadlines have passed are looked for no more often.
+const EXPIRE_EVERY: Duration = Duration::from_millis(10);
+
+#[derive(Debug, Default)]
+pub(super) struct HeldRequests {
+    /// Each with its deadline.
+    requests: VecDeque<(Origin, Request, Mono)>,
+    bytes: usize,
+    /// When one may have to be refused; `None` if there is none.
+    due: Option<Mono>,
+}
+
+impl HeldRequests {
+    pub(super) fn next_timer(&self) -> Option<Mono> {
+        self.due
+    }
+
+    #[inline]
+    pub(super) fn must_hold(&self, cx: &Context, body: &RequestBody) -> bool {
+        if cx.topology.current().is_founded() {
+            return cx.topology.converting().is_some_and(|keyspace| ordered_in(body) == Some(keyspace));
+        }
+        // Its copies count as incomplete once a peer has reported that the cluster was founded with another disk.
+        let is_learning = must_hold_reads(cx) || !cx.topology.active().behind.is_empty();
+        ordered_in(body).is_some() && (is_learning || !self.requests.is_empty())
+    }
+
+    /// Keeps a request, within the limits of those that the coordinator works on.
+    #[cold]
+    pub(super) fn hold(&mut self, cx: &mut Context, origin: Origin, request: Request) -> Result<(), Refusal> {
+        let (limits, bytes) = (&cx.config.coordinator, self.bytes + Budget::bytes_of(&request.body));
+        if request.time_left_ms == 0
+            || self.requests.len() >= limits.requests_max
+            || bytes as u64 > limits.request_bytes_max
+        {
+            let limit = if cx.topology.converting().is_some() { Limit::Conversion } else { Limit::Loading };
+            cx.counters.hits.add(limit);
+            return Err(Refusal::overloaded(limit));
+        }
+        let deadline = cx.now.mono + Duration::from_millis(request.time_left_ms.into());
+        (self.bytes, self.due) =
+            (bytes, earliest(&[self.due, Some(deadline.max(cx.now.mono + EXPIRE_EVERY))]));
+        self.requests.push_back((origin, request, deadline));
+        Ok(())
+    }
+}
+
+impl Requests {
+    /// Treats all held requests as new ones. So each starts, is refused at its deadline, or is held again.
+    pub(crate) fn retry_held(&mut self, cx: &mut Context, replica: &mut LocalReplica) {
+        for (origin, mut request, deadline) in std::mem::take(&mut self.held).requests {
+            request.time_left_ms = time_left_ms(cx.now.mono, deadline);
+            self.admit(cx, replica, origin, request);
+        }
+        // The end of a tick may have passed the step that starts them.
+        self.start_arrived_changes(cx, replica);
+    }
+}

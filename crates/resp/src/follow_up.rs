@@ -1,0 +1,151 @@
+//! A program of a serial keyspace that also has commands on the node or the connection, such as `INFO` or `CLIENT SETNAME`.
+//!
+//! Its runner may be another node, so the connection runs those commands itself, as if the client had sent them:
+//! - one in a script is a [`Question`]. The program starts again with the answer;
+//! - one in a transaction runs after the commit, so that it has no effect if the transaction fails. Its reply takes its place in
+//!   the reply to `EXEC`.
+//!
+//! Invariant: until the last of these replies is written, no other command starts and no message is delivered.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use quorate_commands::{Error, OwnedArgs, Question, Reply};
+use quorate_types::internal::Limit;
+use quorate_wire::{Output, Program};
+
+/// A program starts again for each question, so they count against `serial_runs_max`.
+const QUESTIONS_MAX: usize = 64;
+
+/// A reply that the pipeline has kept from the client.
+#[derive(Debug)]
+pub(crate) struct HeldReply {
+    pub(crate) encoded: Bytes,
+    /// If it is that of a program which was decided: its result.
+    pub(crate) output: Option<Output>,
+}
+
+/// Whether a program is one script or a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Form {
+    Script,
+    Transaction,
+}
+
+/// What the connection does next.
+#[derive(Debug)]
+pub(crate) enum Next {
+    /// Run this command, and hold its reply.
+    Ask(OwnedArgs),
+    /// Start the program again, and hold its reply.
+    Restart(Form, Program),
+    /// Run this command for the client.
+    Run(OwnedArgs),
+    /// Begin an array with this many elements.
+    Array(usize),
+    Reply(Reply),
+    Encoded(Bytes),
+    Refuse(Error),
+}
+
+#[derive(Debug)]
+pub(crate) struct FollowUp {
+    form: Form,
+    /// The program with the answers so far.
+    program: Program,
+    /// The number of its instructions without those answers.
+    commands: usize,
+    /// The commands that run after the commit, by their positions in the transaction.
+    after_commit: BTreeMap<usize, OwnedArgs>,
+    /// The question whose answer it waits for.
+    asked: Option<Question>,
+    questions: usize,
+    /// The elements of the reply to `EXEC` that are not written yet.
+    elements: std::vec::IntoIter<Next>,
+    /// Whether the client gets no reply.
+    pub(crate) muted: bool,
+    /// An estimate of its memory.
+    pub(crate) bytes: usize,
+}
+
+impl FollowUp {
+    /// It follows `program`, which starts now. That of a transaction begins with an instruction that has no reply.
+    pub(crate) fn new(form: Form, program: Program, after_commit: BTreeMap<usize, OwnedArgs>) -> FollowUp {
+        let commands = program.instructions.len() - usize::from(form == Form::Transaction);
+        let (bytes, elements) = (program.bytes(), Vec::new().into_iter());
+        FollowUp {
+            form,
+            program,
+            commands,
+            after_commit,
+            asked: None,
+            questions: 0,
+            elements,
+            muted: false,
+            bytes,
+        }
+    }
+
+    /// Takes the reply of the program or of a question.
+    pub(crate) fn on_held(&mut self, HeldReply { encoded, output }: HeldReply) -> Next {
+        if let Some(question) = self.asked.take() {
+            let reply = decode(&mut &encoded[..]).expect("the connection has encoded this reply");
+            self.program.instructions.push(question.answer(reply));
+            self.bytes = self.program.bytes();
+            return Next::Restart(self.form, self.program.clone());
+        }
+        if let Some(question) = output.as_ref().and_then(Question::of) {
+            return self.ask(question);
+        }
+        let Some(Output::Finished { mut replies, .. }) = output else { return Next::Encoded(encoded) };
+        replies.truncate(self.commands);
+        if self.form == Form::Script {
+            return replies.pop().map_or(Next::Encoded(encoded), Next::Reply);
+        }
+        self.bytes += encoded.len();
+        let element = |(at, reply)| self.after_commit.remove(&at).map_or(Next::Reply(reply), Next::Run);
+        self.elements = replies.into_iter().enumerate().map(element).collect::<Vec<_>>().into_iter();
+        Next::Array(self.elements.len())
+    }
+
+    /// The next element of the reply to `EXEC`.
+    pub(crate) fn next_element(&mut self) -> Option<Next> {
+        self.elements.next()
+    }
+
+    fn ask(&mut self, question: Question) -> Next {
+        self.questions += 1;
+        if self.questions > QUESTIONS_MAX {
+            return Next::Refuse(Error::exceeds(
+                Limit::SerialRuns,
+                format!(
+                    "a script makes at most {QUESTIONS_MAX} different calls of commands on the node, such as INFO and PUBSUB \
+                 (serial_runs_max); nothing was written. Send them on their own"
+                ),
+            ));
+        }
+        Next::Ask(self.asked.insert(question).0.iter().collect())
+    }
+}
+
+/// Reads the first reply that a [`Writer`](crate::Writer) has put into `rest`, as a client of RESP2 would get it.
+fn decode(rest: &mut &[u8]) -> Option<Reply> {
+    let line = rest.split_off(..=rest.iter().position(|byte| *byte == b'\n')?)?;
+    let (kind, text) = line.strip_suffix(b"\r\n")?.split_first()?;
+    let text = String::from_utf8_lossy(text).into_owned();
+    Some(match (kind, text.parse::<usize>()) {
+        (b'+', _) => Reply::Status(text.into()),
+        (b'-', _) => Reply::Error(text),
+        (b':', _) => Reply::Integer(text.parse().ok()?),
+        (b',', _) => Reply::Bulk(text.into()),
+        (b'$' | b'=', Ok(len)) => {
+            let format_bytes = if *kind == b'=' { "txt:".len() } else { 0 };
+            Reply::Bulk(Bytes::copy_from_slice(rest.split_off(..len + 2)?.get(format_bytes..len)?))
+        }
+        (b'*' | b'~' | b'%', Ok(len)) => {
+            let elements = if *kind == b'%' { 2 * len } else { len };
+            Reply::Array((0..elements).map(|_| decode(rest)).collect::<Option<_>>()?)
+        }
+        _ => Reply::Null,
+    })
+}

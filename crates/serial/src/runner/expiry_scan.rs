@@ -1,0 +1,130 @@
+//! Finds the keys that already had an expiry when notifications of expired keys were switched on.
+//!
+//! From the commit that the journal names, every run lists the expiries that it sets. Each older one is in a later journal or on a
+//! majority of its replicas, so those writes and one scan at `QUORUM` have them all. The runs that free pages then read each key
+//! again and list it. Another runner begins a scan of its own, which does no harm.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_types::{Consistency, Mono, PARTITIONS, PageStart, Timestamp};
+use quorate_wire::internal::ResponseBody;
+use quorate_wire::{ScanContent, ScanQuery, ScanTicket, Scanner};
+
+use super::host::Tickets;
+use super::last_journal::LastJournal;
+use super::view::View;
+use super::{Context, RunnerEffect};
+use crate::access::Access;
+
+/// The keys that one run is offered, and those of one page.
+const KEYS_MAX: usize = 256;
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// A restore replaces `due` at its end. So nothing is listed until it has been silent for this long.
+const RESTORE_ENDS_AFTER: Duration = Duration::from_secs(5);
+
+/// Keys that the scan has found, for one run.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Found {
+    pub(super) keys: Vec<Bytes>,
+    /// Whether no further ones follow.
+    pub(super) is_last: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ExpiryScan {
+    scan: Option<Scan>,
+    not_before: Mono,
+}
+
+#[derive(Debug)]
+struct Scan {
+    since: Timestamp,
+    scanner: Scanner<()>,
+    sent: BTreeMap<u64, ScanTicket>,
+    found: VecDeque<Bytes>,
+}
+
+impl ExpiryScan {
+    /// Begins, continues or ends the scan. Returns whether it needs a commit.
+    pub(super) fn poll(
+        &mut self,
+        cx: &Context,
+        (journal, view): (&LastJournal, &View),
+        tickets: &mut Tickets,
+        out: &mut Vec<RunnerEffect>,
+    ) -> bool {
+        let listed = journal.header.expiries;
+        let is_needed = cx.notifications.announces('x') && !listed.is_some_and(|it| it.is_complete);
+        self.scan.take_if(|scan| !is_needed || listed.is_none_or(|listed| listed.since != scan.since));
+        if !is_needed || !journal.is_own || cx.now.mono < self.not_before {
+            return false;
+        }
+        let Some(listed) = listed else { return true };
+        let scan = self.scan.get_or_insert_with(|| Scan::new(cx, listed.since, view));
+        while scan.found.len() < KEYS_MAX {
+            match scan.scanner.next_page() {
+                Some(Ok(page)) => {
+                    let expiring = page.entries.iter().filter(|(_, record)| record.expiry.at_ms.is_some());
+                    scan.found.extend(expiring.map(|(key, _)| Bytes::copy_from_slice(key)));
+                }
+                Some(Err(())) => {
+                    self.not_before = cx.now.mono + RETRY_AFTER;
+                    return false;
+                }
+                None => break,
+            }
+        }
+        while let Some((ticket, request)) = scan.scanner.next_request() {
+            scan.sent.insert(tickets.ask(Access::Scan(Box::new(request)), out), ticket);
+        }
+        scan.found.len() >= KEYS_MAX || scan.scanner.position().is_none()
+    }
+
+    pub(super) fn has(&self, ticket: u64) -> bool {
+        self.scan.as_ref().is_some_and(|scan| scan.sent.contains_key(&ticket))
+    }
+
+    pub(super) fn on_page(&mut self, ticket: u64, body: ResponseBody) {
+        if let Some(scan) = &mut self.scan
+            && let Some(ticket) = scan.sent.remove(&ticket)
+        {
+            scan.scanner.on_response(ticket, body, drop);
+        }
+    }
+
+    /// The keys for the next run. They stay here until it has succeeded.
+    pub(super) fn found(&self) -> Found {
+        let Some(Scan { scanner, found, .. }) = &self.scan else { return Found::default() };
+        let is_last = found.len() <= KEYS_MAX && scanner.position().is_none();
+        Found { keys: found.iter().take(KEYS_MAX).cloned().collect(), is_last }
+    }
+
+    pub(super) fn on_listed(&mut self, listed: &Found) {
+        // The scan may have begun anew since the run took its keys.
+        if let Some(scan) = &mut self.scan
+            && scan.found.iter().take(listed.keys.len()).eq(&listed.keys)
+        {
+            scan.found.drain(..listed.keys.len());
+        }
+    }
+
+    pub(super) fn on_restored_records(&mut self, now: Mono) {
+        self.not_before = now + RESTORE_ENDS_AFTER;
+    }
+}
+
+impl Scan {
+    fn new(cx: &Context, since: Timestamp, view: &View) -> Scan {
+        let mut query = ScanQuery::new(cx.keyspace, Some(Consistency::Quorum), KEYS_MAX as u32);
+        query.content = ScanContent::Keys;
+        let unstored = view.unstored.iter().filter(|(_, state)| state.expires_at_ms.is_some());
+        Scan {
+            since,
+            scanner: Scanner::new(query, 0..PARTITIONS, PageStart::First),
+            sent: BTreeMap::new(),
+            found: unstored.map(|(key, _)| key.clone()).collect(),
+        }
+    }
+}
