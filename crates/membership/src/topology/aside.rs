@@ -12,7 +12,7 @@
 //! - no copy that has missed a proof is read together with one that has purged by it;
 //! - at most one member is set aside, and it has the same state in all keyspaces that name it.
 
-use quorate_types::{BucketId, KeyspaceId, NodeId, PartitionId, Timestamp, mutant};
+use quorate_types::{BucketId, KeyspaceId, NodeId, PartitionId, mutant};
 use quorate_wire::{Aside, GoalChange, KeyspaceOptions, KeyspaceSpec, MemberState, Step, Tags, TopologyView};
 
 use super::{Topology, moves};
@@ -145,15 +145,7 @@ impl Topology {
             [name] => format!("{what} in keyspace {name}"),
             _ => format!("{what} in {} keyspaces", names.len()),
         };
-        let (id, follows) = (self.hash, self.last_change());
-        Step::Change(Box::new(GoalChange {
-            id,
-            follows,
-            description,
-            goal,
-            is_undo: false,
-            time: Timestamp(0),
-        }))
+        self.step_to(goal, self.hash, description)
     }
 
     /// Whether `change` comes from one of the steps above, and not from an operator.

@@ -12,10 +12,10 @@
 //! - at most one keyspace is draining or sealed;
 //! - no request that was planned before the last step is served after it.
 
-use quorate_types::{KeyspaceId, Timestamp};
+use quorate_types::KeyspaceId;
 use quorate_wire::ChangeRefusedKind::Conflict;
 use quorate_wire::internal::Conversion;
-use quorate_wire::{ChangeRefused, GoalChange, KeyspaceSpec, Step, Tags, TopologyView};
+use quorate_wire::{ChangeRefused, KeyspaceSpec, Step, Tags, TopologyView};
 
 use super::Topology;
 use crate::Placement;
@@ -89,15 +89,7 @@ impl Topology {
             spec.options.conversion = next;
             spec.options.serial = spec.converted_at().is_some();
         }
-        let follows = self.last_change();
-        Step::Change(Box::new(GoalChange {
-            id,
-            follows,
-            description,
-            goal,
-            is_undo: false,
-            time: Timestamp(0),
-        }))
+        self.step_to(goal, id, description)
     }
 
     /// Ends the requests of earlier epochs, if `next` makes a keyspace serial. A write that was delayed on a link, or comes from a

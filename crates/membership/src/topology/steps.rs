@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_types::{DiskId, NodeId};
+use quorate_types::{DiskId, NodeId, Timestamp};
 use quorate_wire::{Goal, GoalChange, MemberState, Step, Tags, TopologyView};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -51,6 +51,19 @@ impl Topology {
     /// Whether `node` is leaving and is the replica of no partition any more.
     pub fn may_leave(&self, node: NodeId) -> bool {
         self.member(node).is_some_and(|one| one.state == MemberState::Leaving) && !self.voters.contains(&node)
+    }
+
+    /// A change of the goal that the members propose themselves, without an operator.
+    pub(super) fn step_to(&self, goal: Goal, id: u64, description: String) -> Step {
+        let follows = self.last_change();
+        Step::Change(Box::new(GoalChange {
+            id,
+            follows,
+            description,
+            goal,
+            is_undo: false,
+            time: Timestamp(0),
+        }))
     }
 
     pub(super) fn inapplicable(&self) -> TopologyInvalid {
