@@ -5,6 +5,10 @@
 //! durable ceiling is 12:00:05 crashes and restarts with its wall clock at 11:59:00. Its next timestamp is still above
 //! 12:00:05.
 //!
+//! A node that has lost its disk has no ceiling. Timestamps that it reads from a clock differ from its earlier ones anyway.
+//! But if it follows a timestamp that is ahead of all clocks, it counts up from there, as it may have done before. So a clock
+//! that jumps ahead goes a little further, by a distance that depends on the time of the jump.
+//!
 //! Invariants:
 //! - no timestamp at or above a ceiling is issued before the ceiling is durable; a restart begins at the highest stored one;
 //! - at most one ceiling is in flight to the log;
@@ -24,6 +28,11 @@ use crate::config::ClockConfig;
 
 /// A thousand of these fit below the counter's highest bit, which marks [`FutureStamps`].
 const COUNTER_PER_US: u16 = 32;
+/// A clock jumps if it follows a timestamp that is further ahead than this. It is far above [`SKIP_MS`], so that the skip of
+/// one node does not make the next one jump.
+const JUMP_MS: u64 = 32;
+/// After a jump, the clock continues within so many milliseconds.
+const SKIP_MS: u64 = 4;
 
 /// The clock of one shard.
 #[derive(Debug)]
@@ -96,7 +105,12 @@ impl Clock {
     /// Counts as use of the clock: the next ceiling lies above it, so that a restart does not issue timestamps below
     /// a stored record.
     pub(crate) fn observe(&mut self, now: Now, stamp: Timestamp) -> Result<Ahead, ClockSkew> {
+        let is_jump = stamp.wall_ms() > self.latest().wall_ms().max(now.wall_ms).saturating_add(JUMP_MS);
         self.hlc.observe(stamp, now.wall_ms)?;
+        if is_jump {
+            // An error means that the clock is at the bound, and must not go further.
+            let _ = self.hlc.observe(after_jump(stamp, now), now.wall_ms);
+        }
         self.used = Some(now.mono);
         let warn = u64::try_from(self.config.skew_warn.as_millis()).unwrap_or(u64::MAX);
         let far = stamp.wall_ms() > now.wall_ms.saturating_add(warn);
@@ -145,6 +159,14 @@ impl Clock {
     pub(crate) fn ceiling(&self) -> Timestamp {
         self.pending.map_or(self.durable, |(_, ceiling)| ceiling.max(self.durable))
     }
+}
+
+/// Where a clock continues that jumps to `stamp` at the time `now`.
+#[cold]
+fn after_jump(stamp: Timestamp, now: Now) -> Timestamp {
+    // Fibonacci hashing: times that are close to each other give results that are far apart.
+    let hash = now.wall_ms.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    Timestamp::from_parts(stamp.wall_ms() + 1 + (hash >> 32) % SKIP_MS, (hash >> 49) as u16)
 }
 
 /// How far a timestamp was ahead of our wall clock.
@@ -232,6 +254,21 @@ mod tests {
         second.ceiling_to_log(now(60_000), 1);
         second.on_logged(1);
         assert!(second.issue(now(60_000)).unwrap() > followed);
+    }
+
+    #[test]
+    fn clocks_that_jump_to_one_timestamp_at_different_times_do_not_repeat_each_other() {
+        let ahead = Timestamp::from_parts(100_900, 8);
+        let issued = (0..20).flat_map(|ms| {
+            let mut clock = Clock::new(0, Generation(1), Timestamp(0), ClockConfig::default());
+            clock.observe(now(ms), ahead).unwrap();
+            clock.ceiling_to_log(now(ms), 1).unwrap();
+            clock.on_logged(1);
+            (0..50).map(move |_| clock.issue(now(ms)).unwrap())
+        });
+        let issued: std::collections::BTreeSet<_> = issued.collect();
+        assert_eq!(issued.len(), 20 * 50);
+        assert!(issued.iter().all(|stamp| *stamp > ahead && stamp.wall_ms() <= 100_901 + SKIP_MS));
     }
 
     #[test]
