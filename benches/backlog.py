@@ -15,12 +15,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from itertools import cycle, islice, pairwise
-from pathlib import Path
 from statistics import median
 
 from bursts import Options, print_table, run
 from queues import NODES, SERIAL, Clients, stop
-from servers import HOST, Connection, Failure, Quorate, encode, free_port
+from relay import Relayed
+from servers import Connection, Failure, encode
 
 SHORT_JOBS = 5000
 PROGRESS_SECONDS = 10
@@ -43,21 +43,12 @@ WORKERS = {
 }
 
 
-class Cluster(Quorate):
-    """The nodes listen behind a relay. Database 0 is serial."""
+class Cluster(Relayed):
+    """Database 0 is serial."""
 
     def __init__(self, options: Options, stack: ExitStack, keyspaces: str = "") -> None:
-        self.inner_ports = [free_port() for _ in range(NODES)]
         settings = f'{SERIAL}\n{keyspaces}\n[limits]\nmemory_bytes_max = "{options.memory}"'
-        self.delay = options.round_trip_ms / 2000
-        super().__init__(stack, "Quorate", options.binaries, NODES, settings)
-        self.wait_until("the health", self.is_healthy, every=0.5)
-
-    def start_node(self, node: int, *flags: str) -> None:
-        if not self.processes:
-            routes = (f"{outer}:{inner}" for outer, inner in zip(self.node_ports, self.inner_ports))
-            self.start(sys.executable, Path(__file__).with_name("relay.py"), self.delay, *routes, log="relay.log")
-        super().start_node(node, f"--listen={HOST}:{self.inner_ports[node]}", *flags)
+        super().__init__(stack, options.binaries, options.round_trip_ms, settings)
 
     def runner(self) -> int:
         before = {node: self.metric("serial_commits_total", [node]) for node in self.nodes}
@@ -236,7 +227,7 @@ def idle(options: Options, stack: ExitStack) -> None:
 
 
 def script(options: Options, stack: ExitStack) -> None:
-    """the longest wait of other keyspaces while a script runs for five seconds"""
+    """the longest wait of other keyspaces while a script runs for five seconds, --scripts times"""
     names = {"1": "ordinary", "2": "serial"}
     keyspaces = f'[[keyspace]]\nname = "db1"\nn = {NODES}\n[[keyspace]]\nname = "db2"\nn = {NODES}\n{SERIAL}'
     cluster = Cluster(options, stack, keyspaces)
@@ -273,7 +264,7 @@ def script(options: Options, stack: ExitStack) -> None:
 
     rows = []
     with ThreadPoolExecutor(1 + len(names) * NODES) as pool:
-        for name, load in {"none": rest, "running": spin_for_five_seconds}.items():
+        for name, load in [("none", rest), *[("running", spin_for_five_seconds)] * options.scripts]:
             task = pool.submit(load)
             waits = [[pool.submit(longest_wait, database, port) for port in cluster.ports] for database in names]
             rows.append([name, f"{task.result():.1f}", *(f"{max(it.result() for it in row) * 1000:.0f}" for row in waits)])
@@ -283,4 +274,4 @@ def script(options: Options, stack: ExitStack) -> None:
 if __name__ == "__main__":
     jobs = {"jobs": 200_000, "due": 30_000, "argument_bytes": 300, "rounds": 3, "seconds": 0, "stuck_seconds": 40}
     choices = {"libraries": list(WORKERS), "faults": ["dead", "full"], "workers": ["500", "1000"], "installed": None}
-    run(__doc__, [recovery, idle, script], None, memory="768MiB", round_trip_ms=1.0, **choices, **jobs)
+    run(__doc__, [recovery, idle, script], None, memory="768MiB", round_trip_ms=1.0, scripts=1, **choices, **jobs)

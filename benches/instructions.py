@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from bursts import VALUE, Options, print_table, run
-from servers import Connection, Quorate, Server, encode, output_of
+from servers import Connection, Failure, Quorate, Server, encode, output_of
 
 KEYS = 4096
 # The nodes run about fifty times slower than usual, so their timers are slowed down too. Checkpoints and repair are
@@ -65,7 +65,11 @@ def profile(options: Options, stack: ExitStack) -> Iterator[tuple[str, int, Coun
     folder = options.keep or Server(stack, "profiles").folder
     folder.mkdir(exist_ok=True)
     valgrind = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--compress-strings=no"]
-    settings, output = f"{SETTINGS}[server]\nshards = {options.shards}", f"--callgrind-out-file={folder}/callgrind.%p"
+    if options.keyspace not in ("ordinary", "serial"):
+        raise Failure("--keyspace must be ordinary or serial")
+    keyspace = "serial = true" if options.keyspace == "serial" else ""
+    settings = f"{keyspace}\n{SETTINGS}[server]\nshards = {options.shards}"
+    output = f"--callgrind-out-file={folder}/callgrind.%p"
     server = Quorate(stack, "Quorate", options.binaries, options.nodes, settings, [*valgrind, output])
 
     def control(*words: str) -> None:
@@ -92,17 +96,18 @@ def count(options: Options, stack: ExitStack) -> None:
 
 
 def table(options: Options, _: ExitStack) -> None:
-    """each of --commands on one node, a GET that comes alone, and SET on three nodes"""
+    """each of --commands on one node in both kinds of keyspace, a GET that comes alone, and SET on three nodes"""
     alone = {"commands": ["GET"], "connections": 1, "pipeline": 1, "requests": options.requests // 8}
     rows = []
-    for changes in ({"nodes": 1}, {"nodes": 1, **alone}, {"nodes": 3, "commands": ["SET"]}):
+    for changes in ({"nodes": 1}, {"nodes": 1, "keyspace": "serial"}, {"nodes": 1, **alone}, {"nodes": 3, "commands": ["SET"]}):
         case = Options(**vars(options) | changes)
         with ExitStack() as stack:
             for command, sent, counts in profile(case, stack):
-                rows.append([command, case.nodes, case.connections, case.pipeline, f"{counts.total() // sent:,}"])
-    print_table("Instructions of all nodes for one request", ["command", "nodes", "connections", "pipeline", "instructions"], rows)
+                rows.append([command, case.keyspace, case.nodes, case.connections, case.pipeline, f"{counts.total() // sent:,}"])
+    head = ["command", "keyspace", "nodes", "connections", "pipeline", "instructions"]
+    print_table("Instructions of all nodes for one request", head, rows)
 
 
 if __name__ == "__main__":
     load = {"commands": ["GET", "SET", "INCR"], "connections": 50, "pipeline": 16, "requests": 24_000}
-    run(__doc__, [count, table], 1, **load, nodes=1, shards=1, functions=0, keep=None)
+    run(__doc__, [count, table], 1, **load, keyspace="ordinary", nodes=1, shards=1, functions=0, keep=None)

@@ -78,8 +78,8 @@ def redis(options: Options, stack: ExitStack) -> None:
     print_move(nodes[0], lambda: output_of(*move.split(), timeout=None), lambda at: int(nodes[at].call("DBSIZE")), 4 * options.keys)
 
 
-def conversion(options: Options, stack: ExitStack) -> None:
-    """--keys become serial while clients write through each of three nodes"""
+def convert(options: Options, stack: ExitStack) -> tuple[list[object], int]:
+    """Returns a row of the table, and the number of lost writes."""
     cluster = Quorate(stack, "Quorate", options.binaries, 3)
     cluster.fill("key", repeat(VALUE, options.keys))
     cluster.wait_until("the health", cluster.is_healthy, every=0.5)
@@ -116,12 +116,20 @@ def conversion(options: Options, stack: ExitStack) -> None:
         for first in range(0, options.keys, 1000):
             keys = [f"key:{number:012}" for number in range(first, min(first + 1000, options.keys))]
             lost += len(keys) - int(connection.call("EXISTS", *keys))
+    return [f"{options.keys:,}", f"{took:.2f}", f"{max(waits):.2f}", f"{acknowledged:,}", failed, lost], lost
+
+
+def conversion(options: Options, _: ExitStack) -> None:
+    """--keys become serial while clients write through each of three nodes, in --conversions clusters one after the other"""
+    results = []
+    for _number in range(options.conversions):
+        with ExitStack() as stack:
+            results.append(convert(options, stack))
     head = ["keys", "the command, s", "longest pause, s", "writes acknowledged", "failed", "acknowledged and lost"]
-    row = [f"{options.keys:,}", f"{took:.2f}", f"{max(waits):.2f}", f"{acknowledged:,}", failed, lost]
-    print_table(f"An ordinary keyspace becomes serial under {WRITERS} clients", head, [row])
-    if lost:
+    print_table(f"An ordinary keyspace becomes serial under {WRITERS} clients", head, (row for row, _ in results))
+    if lost := sum(lost for _, lost in results):
         raise Failure(f"{lost:,} acknowledged writes are lost")
 
 
 if __name__ == "__main__":
-    run(__doc__, [quorate, redis, conversion], 2, keys=250_000)
+    run(__doc__, [quorate, redis, conversion], 2, keys=250_000, conversions=1)

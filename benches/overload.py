@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from statistics import median
 
 from bursts import CONNECTIONS, VALUE, Options, print_table, run
 from servers import TIMEOUT_SECONDS, Failure, Peer, Quorate, Server, encode
@@ -117,33 +118,47 @@ def offer(server: Server, command: Command, rate: float | None, seconds: float) 
         return result
 
 
-def row(server: Server, name: str, seconds: float) -> list[str]:
-    command = COMMANDS[name]
+@dataclass
+class Sweep:
+    """One command at one server: a result for each of `MULTIPLES`, and for the light client alone before and after them."""
+
+    best_rate: float
+    loads: list[Result]
+    before: Result
+    after: Result
+
+
+def sweep(server: Server, command: Command, seconds: float) -> Sweep:
     capacity = offer(server, command, None, seconds).rate
     before = offer(server, command, 0, 1)
     results = []
     for multiple in MULTIPLES:
         results.append(offer(server, command, multiple * capacity, seconds))
         time.sleep(RECOVERY_SECONDS if multiple == MULTIPLES[-1] else 1)
-    after = offer(server, command, 0, 1)
-    best = max(capacity, *(result.rate for result in results))
+    return Sweep(max(capacity, *(result.rate for result in results)), results, before, offer(server, command, 0, 1))
+
+
+def row(options: Options, server: Server, name: str) -> list[str]:
+    sweeps = [sweep(server, COMMANDS[name], options.seconds) for _ in range(options.rounds)]
     cells = [name, server.name]
-    cells += [f"{result.rate / best:.2f} ({result.p99_ms():.0f})" for result in results]
-    cells += [str(sum(result.errors for result in results)), f"{before.p99_ms():.1f}, {after.p99_ms():.1f}"]
-    return cells
+    for load in range(len(MULTIPLES)):
+        share = median(it.loads[load].rate / it.best_rate for it in sweeps)
+        cells.append(f"{share:.2f} ({median(it.loads[load].p99_ms() for it in sweeps):.0f})")
+    before, after = median(it.before.p99_ms() for it in sweeps), median(it.after.p99_ms() for it in sweeps)
+    return [*cells, str(sum(result.errors for it in sweeps for result in it.loads)), f"{before:.1f}, {after:.1f}"]
 
 
 def overload(options: Options, stack: ExitStack) -> None:
-    """each of --commands, for --seconds at each load"""
+    """each of --commands, for --seconds at each load; the median of --rounds"""
     if unknown := set(options.commands) - set(COMMANDS):
         raise Failure(f"{', '.join(unknown)} is none of {', '.join(COMMANDS)}")
     servers = [Quorate(stack, "Quorate, 3 nodes", options.binaries, nodes=3), Peer(stack, "Redis")]
     for server in servers:
         server.fill("key", [VALUE] * (KEYS + 1))
     head = ["", "", *(f"{multiple}×" for multiple in MULTIPLES), "errors", "p99 before and after, ms"]
-    rows = (row(server, name, options.seconds) for name in options.commands for server in servers)
+    rows = (row(options, server, name) for name in options.commands for server in servers)
     print_table("Share of the best rate (p99 of a light client in ms)", head, rows)
 
 
 if __name__ == "__main__":
-    run(__doc__, [overload], commands=list(COMMANDS), seconds=4.0)
+    run(__doc__, [overload], commands=list(COMMANDS), rounds=1, seconds=4.0)

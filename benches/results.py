@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Measures the tables of RESULTS.md again. CONTRIBUTING.md lists what must be installed.
+"""Measures the tables of RESULTS.md and of the log's README again. CONTRIBUTING.md lists what must be installed.
 
-Each section of that page ends with a block of commands and their output. This runs the commands, and replaces the output.
-The page is saved after each section. A section that fails stays as it was, the others are still measured, and the status is 1.
+A measured section ends with a block of scripts from this folder and their output. This runs the scripts, and replaces the output.
+A page is saved after each section. A section that fails stays as it was, the others are still measured, and the status is 1.
 """
 
 import argparse
@@ -16,8 +16,8 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-PAGE = ROOT / "benches/RESULTS.md"
-SECTION = re.compile(r"^## (?P<title>[^\n]+)\n(?:(?!^## ).)*?^```sh\n(?P<commands>.*?)^```\n(?P<output>.*?)(?=^\n## |\Z)", re.M | re.S)
+PAGES = [ROOT / "benches/RESULTS.md", ROOT / "crates/wal/README.md"]
+SECTION = re.compile(r"^## (?P<title>[^\n]+)\n(?:(?!^## ).)*?^```sh\n(?P<commands>benches/.*?)^```\n(?P<output>.*?)(?=^\n## |\Z)", re.M | re.S)
 
 
 def sections(page: str) -> dict[str, re.Match[str]]:
@@ -40,17 +40,19 @@ def tables_of(command: str, folders: dict[str, Path]) -> str:
     return re.sub(r"\n## \w+\n", "", output)
 
 
-def measure(name: str, folders: dict[str, Path]) -> None:
-    tables = "".join(tables_of(command, folders) for command in sections(PAGE.read_text())[name]["commands"].splitlines())
-    page = PAGE.read_text()
+def measure(path: Path, name: str, folders: dict[str, Path]) -> None:
+    tables = "".join(tables_of(command, folders) for command in sections(path.read_text())[name]["commands"].splitlines())
+    page = path.read_text()
     start, end = sections(page)[name].span("output")
-    PAGE.write_text(f"{page[:start]}\n{tables.strip()}\n{page[end:]}")
+    path.write_text(f"{page[:start]}\n{tables.strip()}\n{page[end:]}")
     print(tables)
 
 
 def main() -> None:
-    if not (known := sections(PAGE.read_text())):
-        sys.exit(f"{PAGE} has no section with commands")
+    found = [(path, name, section) for path in PAGES for name, section in sections(path.read_text()).items()]
+    paths, known = {name: path for path, name, _ in found}, {name: section for _, name, section in found}
+    if not known or len(known) < len(found):
+        sys.exit("the pages need sections with commands, and no two of these may have the same heading")
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binaries", type=Path, help="the folder with replica and kvctl, such as target/release")
     parser.add_argument("--redis", type=Path, help="the folder with redis-server and redis-benchmark; default: look in PATH")
@@ -74,7 +76,7 @@ def main() -> None:
         print(f"=== {name}", flush=True)
         began = time.monotonic()
         try:
-            measure(name, folders)
+            measure(paths[name], name, folders)
         except subprocess.CalledProcessError as error:
             print(f"{error.output}\n=== {name} FAILED: {error}", file=sys.stderr)
             failed.append(name)

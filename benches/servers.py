@@ -180,10 +180,12 @@ class Server:
     def wait_until_ready(self) -> None:
         self.wait_until("the start", self.is_ready)
 
-    def fill(self, prefix: str, values: Iterable[str]) -> None:
+    def fill(self, prefix: str, values: Iterable[str], database: int = 0) -> None:
         """Stores the values under keys that are numbered as redis-benchmark does it."""
         words = (word for number, value in enumerate(values) for word in (f"{prefix}:{number:012}", value))
         with self.connect() as connection:
+            if database:
+                connection.call("SELECT", str(database))
             while batch := list(itertools.islice(words, 1000)):
                 connection.call("MSET", *batch)
 

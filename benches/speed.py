@@ -51,10 +51,10 @@ def start_peers(options: Options, stack: ExitStack) -> list[Server]:
     return peers
 
 
-def start_builds(options: Options, stack: ExitStack, nodes: int) -> list[Quorate]:
+def start_builds(options: Options, stack: ExitStack, nodes: int, settings: str = "") -> list[Quorate]:
     builds = {"Quorate": options.binaries, "earlier build": options.earlier}
     suffix = f", {nodes} nodes" if nodes > 1 else ""
-    return [Quorate(stack, name + suffix, binaries, nodes) for name, binaries in builds.items() if binaries]
+    return [Quorate(stack, name + suffix, binaries, nodes, settings) for name, binaries in builds.items() if binaries]
 
 
 def compare(options: Options, servers: Sequence[Server]) -> None:
@@ -94,6 +94,12 @@ def table(options: Options, stack: ExitStack) -> None:
         rows += [[command, f"{PIPELINED_WRITES:,}", *of_many], [command, "1", *of_one]]
     title = f"Time in ms for {PIPELINED_WRITES:,} pipelined commands on one connection (ratio to many keys)"
     print_table(title, ["command", "keys", *(server.name for server in servers)], rows)
+
+
+def serial(options: Options, stack: ExitStack) -> None:
+    """GET, SET and INCR in a serial keyspace, on one and on three nodes"""
+    peers = start_peers(options, stack)
+    compare(options, [*peers, *(build for nodes in (1, 3) for build in start_builds(options, stack, nodes, "serial = true"))])
 
 
 def send_while_paused(server: Server, clients: Sequence[Connection], batches: Sequence[bytes], pipeline: int) -> None:
@@ -258,5 +264,5 @@ def compression(options: Options, _: ExitStack) -> None:
 
 
 if __name__ == "__main__":
-    parts = [table, scan, compression, memory, shards]
+    parts = [table, serial, scan, compression, memory, shards]
     run(__doc__, parts, 1, earlier=None, peers=list(PEERS), loads=LOADS, keys=300_000, rounds=7, seconds=0.55)

@@ -63,9 +63,9 @@ def ask(options: Options, server: Server, endpoints: list[str], flags: str, seco
     return [rate, p50_ms, p99_ms, rate * seconds, failed]
 
 
-def start_clusters(options: Options, stack: ExitStack, warm_up: str, fill: str = "") -> dict[Server, list[str]]:
+def start_clusters(options: Options, stack: ExitStack, warm_up: str, fill: str = "", settings: str = "") -> dict[Server, list[str]]:
     """Three nodes with three copies of each store. Returns their endpoints. `warm_up` and `fill` are flags of the client."""
-    quorate, etcd = Quorate(stack, "Quorate", options.binaries, 3), Etcd(stack, 3)
+    quorate, etcd = Quorate(stack, "Quorate", options.binaries, 3, settings), Etcd(stack, 3)
     clusters: dict[Server, list[str]] = {it: [f"{HOST}:{port}" for port in it.ports] for it in (quorate, etcd)}
     if options.cassandra:
         cassandra = Cassandra(stack, options.cassandra)
@@ -92,6 +92,13 @@ def ycsb(options: Options, stack: ExitStack) -> None:
     print_cases(options, [(load, it, partial(ask, options, it, at, f"{flags} {load}")) for load in "AC" for it, at in clusters])
 
 
+def ycsb_scans(options: Options, stack: ExitStack) -> None:
+    """YCSB's workload E on --records with three copies, in an ordered keyspace; not with Cassandra"""
+    flags = f"-keys {options.records} -ycsb"
+    clusters = start_clusters(options, stack, f"{flags} E", f"{flags} insert", "ordered = true").items()
+    print_cases(options, [("E", it, partial(ask, options, it, at, f"{flags} E")) for it, at in clusters])
+
+
 def counters(options: Options, stack: ExitStack) -> None:
     """INCR beside transactions of etcd and lightweight transactions of Cassandra (Paxos v2)"""
     clusters, cases = start_clusters(options, stack, f"-size 8 -load incr -keys {MANY_KEYS}"), list[Case]()
@@ -105,4 +112,4 @@ def counters(options: Options, stack: ExitStack) -> None:
 
 
 if __name__ == "__main__":
-    run(__doc__, [http, plain, ycsb, counters], cassandra=None, clients=64, records=20_000, rounds=5, seconds=2, warm_up_seconds=60)
+    run(__doc__, [http, plain, ycsb, counters, ycsb_scans], 4, cassandra=None, clients=64, records=20_000, rounds=5, seconds=2, warm_up_seconds=60)

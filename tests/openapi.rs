@@ -167,7 +167,8 @@ struct Run<'a> {
 }
 
 fn clients(tools: &Path) -> Result<(), Failed> {
-    let node = OneNode::start(SHIPPED);
+    // Scans with bounds need an ordered keyspace.
+    let node = OneNode::start(&format!("{SHIPPED}ordered = true\n"));
     let long = examples();
     let run = Run {
         url: format!("http://{}", node.addresses.at(7380)),

@@ -240,7 +240,7 @@ pub enum Request {
     Del(Del),
     /// Deletes all keys of a keyspace, on all nodes
     Truncate(Truncate),
-    /// Lists keys and values in ring order
+    /// Lists keys and values, sorted if the keyspace is ordered
     #[command(visible_aliases = ["ls", "list"])]
     Scan(Scan),
     /// Lists a key or prefix, and then prints its changes until Ctrl-C

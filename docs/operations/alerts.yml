@@ -106,6 +106,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: The node refuses writes and answers reads: its disk is full, or the log could not be written or synced."
           action: "Free disk space, or delete keys, keyspaces or snapshots: writes are then accepted again. After a disk error, repair the disk and restart the node."
+      - alert: QuorateIndexing
+        expr: "quorate_health_reason{reason=\"indexing\"} == 1"
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }}: The node has started, and answers no ranges until it has indexed the keys of its ordered keyspaces."
+          action: "Wait before you restart another node. `kvctl info` shows how many partitions are left to load."
       - alert: QuorateDiskFills
         expr: "quorate_health_reason{reason=\"disk-fills\"} == 1"
         for: 10m

@@ -260,18 +260,18 @@ fn names(about: &Reply) -> Vec<String> {
     }
 }
 
-/// The rows of the table in docs/redis.md and the listed differences that the tests allow are the same.
+/// The rows of the manual's table and the listed differences that the tests allow are the same.
 pub fn every_difference_is_a_row_and_every_row_a_difference() -> Result<(), Failed> {
     let listed = DIFFERENCES.iter().filter(|difference| difference.is_listed);
     let allowed: BTreeSet<(Vec<String>, String)> =
         listed.map(|difference| (named(difference.commands), difference.reason.to_owned())).collect();
-    let page = include_str!("../../docs/redis.md");
+    let page = include_str!("../../docs/internals/redis-details.md");
     let (_, table) = page.split_once("| commands | what differs, or why |\n|---|---|\n").ok_or("no table")?;
     let rows = table.lines().take_while(|line| line.starts_with('|'));
     let rows: BTreeSet<(Vec<String>, String)> = rows.flat_map(row).collect();
     match allowed.symmetric_difference(&rows).next() {
         None => Ok(()),
-        Some(one) => Err(format!("in docs/redis.md or in the tests, not in both: {one:?}").into()),
+        Some(one) => Err(format!("in redis-details.md or in the tests, not in both: {one:?}").into()),
     }
 }
 

@@ -72,11 +72,13 @@ fn client_alone(programs: &Programs, cluster: &mut Cluster) {
 }
 
 fn python_recipes(programs: &Programs, cluster: &mut Cluster) {
+    let ran = cluster.kvctl(&["keyspace", "alter", "default", "--ordered", "--wait", "--timeout", "1m"]);
+    assert_eq!(ran.code, 0, "{ran:?}");
     let mut drivers = outlive_each_fault(programs, cluster, PYTHON_RECIPES);
     let sessions = &mut drivers[1];
     assert_eq!(sessions.call("open_sessions", "all"), "[]", "the paused node has brought a session back");
     let newest: Vec<String> = (5..25).rev().map(|number| number.to_string()).collect();
-    assert_eq!(sessions.call("many_orders", "ann"), format!("('{}', 20)", newest.join(" ")));
+    assert_eq!(sessions.call("many_orders", "ann"), newest.join(" "));
 }
 
 /// Each recipe has a driver of its own, because only the first command of a client meets a fault.

@@ -23,6 +23,7 @@ mod kvctl;
 mod logs;
 mod members;
 mod one_killed;
+mod ordered;
 mod process;
 mod redis;
 mod released;

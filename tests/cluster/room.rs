@@ -116,6 +116,20 @@ fn the_command_that_status_names_lets_two_nodes_purge_and_no_deleted_key_returns
 }
 
 #[test]
+fn an_ordered_index_that_does_not_fit_is_refused_with_its_size_unless_it_is_forced() {
+    let cluster = start_with_small_n1(1, 1);
+    assert!((0..2_000).any(|number| cluster.put(1, &long_key(number), "v", Level::One).is_err()));
+    let refused = cluster.kvctl(&["keyspace", "alter", "default", "--ordered"]);
+    let problem =
+        "the ordered index of default does not fit: n1 needs about 1 MiB more memory and can spare 0 MiB";
+    assert!(refused.code == 2 && refused.stderr.contains(problem), "{refused:?}");
+    cluster.change("keyspace alter default --ordered --force");
+    await_output(&cluster, "keyspace", "ORDERED");
+    cluster.change("keyspace alter default --ordered false");
+    assert!(!cluster.kvctl(&["keyspace"]).stdout.contains("ORDERED"));
+}
+
+#[test]
 #[cfg_attr(not(all_tests), ignore = "long: needs QUORATE_TESTS=all")]
 fn a_change_that_would_fill_the_memory_is_refused_and_if_forced_pauses_until_there_is_more() {
     let mut cluster = start_with_small_n1(2, 1);

@@ -33,9 +33,10 @@ fn lines_are_run_without_a_prompt_to_the_end_of_input_and_the_temporary_folder_g
 #[test]
 fn only_a_demo_that_opens_a_browser_and_keeps_no_data_has_sample_keys_and_a_load() {
     let dir = tempfile::tempdir().unwrap();
-    let script = "load off\nget -k sample flag:search\nscan\n";
+    let script =
+        "load off\nget -k sample flag:search\nscan -k sample --to g --reverse --limit 1 --keys-only\nscan\n";
     let ran = kvctl(dir.path(), &["demo", "--nodes", "1", "--open"], script);
-    assert_eq!(answers(&ran.out), ["the sample load is off", "on"], "{}", ran.err);
+    assert_eq!(answers(&ran.out), ["the sample load is off", "on", "flag:search"], "{}", ran.err);
     for flags in [&[][..], &["--open", "--dir", "kept"]] {
         let ran = kvctl(dir.path(), &[&["demo", "--nodes", "1"], flags].concat(), script);
         assert!(!ran.out.contains("sample"), "{}", ran.out);

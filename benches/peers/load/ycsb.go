@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/magiconair/properties"
 	_ "github.com/pingcap/go-ycsb/db/cassandra"
@@ -14,7 +15,7 @@ import (
 	"github.com/pingcap/go-ycsb/pkg/ycsb"
 )
 
-var workloadName = flag.String("ycsb", "", "a workload of YCSB in place of -load: A, C, or insert, which writes each of -keys once")
+var workloadName = flag.String("ycsb", "", "a workload of YCSB in place of -load: A, C, E, or insert, which writes each of -keys once")
 
 var (
 	workload ycsb.Workload
@@ -36,15 +37,28 @@ func (driver retrying) Insert(ctx context.Context, table, key string, values map
 
 // A record has one field, because an update through the driver for etcd drops the other fields.
 func ycsbProperties(address string) (*properties.Properties, error) {
-	shares, known := map[string][2]string{"A": {"0.5", "0.5"}, "C": {"1", "0"}, "insert": {"0", "0"}}[*workloadName]
+	shares, known := map[string][4]string{
+		"A":      {"0.5", "0.5", "0", "0"},
+		"C":      {"1", "0", "0", "0"},
+		"E":      {"0", "0", "0.95", "0.05"},
+		"insert": {"0", "0", "0", "0"},
+	}[*workloadName]
 	if !known {
-		return nil, fmt.Errorf("-ycsb is A, C or insert, not %q", *workloadName)
+		return nil, fmt.Errorf("-ycsb is A, C, E or insert, not %q", *workloadName)
+	}
+	// The inserts of E are numbered from here on. They must be new keys, also after an earlier run.
+	firstNew := *keys
+	if *workloadName == "E" {
+		firstNew = int(time.Now().UnixMicro())
 	}
 	return properties.LoadMap(map[string]string{
 		"readproportion":      shares[0],
 		"updateproportion":    shares[1],
+		"scanproportion":      shares[2],
+		"insertproportion":    shares[3],
+		"maxscanlength":       "100",
 		"requestdistribution": "zipfian",
-		"recordcount":         strconv.Itoa(*keys),
+		"recordcount":         strconv.Itoa(firstNew),
 		"insertcount":         strconv.Itoa(*keys - 1), // Its zipfian distribution also draws the number after the last.
 		"fieldcount":          "1",
 		"fieldlength":         strconv.Itoa(*size),
@@ -79,6 +93,11 @@ func ycsbClient(address string) (client, error) {
 	if drivers[address] == nil {
 		if drivers[address], err = ycsb.GetDBCreator(*store).Create(settings); err != nil {
 			return nil, err
+		}
+		if *workloadName == "E" {
+			if drivers[address], err = withScans(drivers[address], address); err != nil {
+				return nil, err
+			}
 		}
 	}
 	driver, state := drivers[address], workload.InitThread(context.Background(), 0, *clients)

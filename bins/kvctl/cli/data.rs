@@ -204,6 +204,15 @@ pub struct Scan {
     /// Only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     pub prefix: Key,
+    /// The lowest key; it needs an ordered keyspace, as do the next two flags
+    #[arg(long, value_name = "KEY")]
+    pub from: Option<Key>,
+    /// The highest key
+    #[arg(long, value_name = "KEY")]
+    pub to: Option<Key>,
+    /// Begin with the highest key
+    #[arg(long)]
+    pub reverse: bool,
     /// Most keys to list
     #[arg(long, default_value_t = 1000, value_name = "N")]
     pub limit: u64,

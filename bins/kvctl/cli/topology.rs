@@ -243,6 +243,9 @@ pub struct KeyspaceChange {
     /// Run all requests one after another, for job queues, streams and commands on any keys; `alter` can turn this on, but not off
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
     pub serial: Option<bool>,
+    /// Keep the keys in order, for ranges and fast scans by prefix; takes about 21 bytes of memory for each key
+    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
+    pub ordered: Option<bool>,
     /// Go on purging deleted keys while one replica is down; writes that only it has, such as those at ONE, may be lost
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "BOOL")]
     pub purge_by_majority: Option<bool>,
@@ -274,7 +277,7 @@ impl KeyspaceChange {
         (edit.copies, edit.home) = (self.copies.clone().unwrap_or_default(), self.home.clone());
         (edit.memory_compression, edit.cache_bytes_max) = (self.memory_compression, self.cache_bytes_max);
         (edit.serial, edit.purge_by_majority) = (self.serial, self.purge_by_majority);
-        edit.notify_keyspace_events = self.notify_keyspace_events;
+        (edit.ordered, edit.notify_keyspace_events) = (self.ordered, self.notify_keyspace_events);
         edit
     }
 }

@@ -7,6 +7,7 @@ use futures_util::stream::{self, FuturesUnordered, LocalBoxStream, StreamExt as 
 use quorate_backup::bulk::Patience;
 use quorate_client::{ClientError, Options};
 use quorate_types::KeyspaceId;
+use quorate_types::internal::Cause;
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{DeletionCounts, DeletionQuery, PrefixDeletion};
 use serde_json::json;
@@ -96,7 +97,7 @@ impl Job<'_> {
             while let Some((ticket, body)) = deletion.next_request(began.elapsed()) {
                 pending.push(async move { (ticket, self.send(body, is_ending).await) });
             }
-            progress.show(deletion.counts().keys, Some(deletion.part_done()));
+            progress.show(deletion.counts().keys, deletion.part_done());
             let due = deletion.next_timer();
             if pending.is_empty() && due.is_none() {
                 break;
@@ -108,7 +109,14 @@ impl Job<'_> {
                         assert!(failed.is_none(), "the client returns failures as errors: {failed:?}");
                     }
                     Err(failed) => {
-                        if failed.is_unknown { deletion.on_unknown(ticket) } else { deletion.on_refused(ticket) }
+                        match failed.error.refusal() {
+                            _ if failed.is_unknown => deletion.on_unknown(ticket),
+                            // The deletion goes on if only the order of its scan was refused.
+                            Some(reason) => if deletion.on_response(ticket, ResponseBody::Refused(reason.clone())).is_none() {
+                                continue;
+                            },
+                            None => deletion.on_refused(ticket),
+                        }
                         is_ending.set(true);
                         failure.get_or_insert(failed);
                     }
@@ -139,13 +147,17 @@ impl Job<'_> {
     async fn send(&self, body: RequestBody, is_ending: &Cell<bool>) -> Result<ResponseBody, Failure> {
         let (mut patience, mut is_unknown) = (Patience::default(), false);
         let verb = if body.is_write() { "del" } else { "scan" };
+        let is_first_range = matches!(&body, RequestBody::Range(page) if page.range.start() == self.prefix);
         loop {
             let error = match self.session.client.forward(body.clone(), &self.options).await {
                 Ok(reply) => return Ok(reply.value),
                 Err(error) => error,
             };
             is_unknown |= matches!(failure::exit(&error), Exit::Unknown | Exit::Bug);
-            let repeats = !is_ending.get() && !self.args.request.no_retry;
+            // Before its first page, a deletion can do without the index.
+            let falls_back =
+                is_first_range && error.refusal().is_some_and(|why| why.cause() == Cause::Indexing);
+            let repeats = !falls_back && !is_ending.get() && !self.args.request.no_retry;
             let waited = if repeats { patience.wait(error).await } else { Err(error) };
             waited.map_err(|error| Failure { error, is_unknown, verb })?;
         }

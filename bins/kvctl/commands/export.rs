@@ -13,6 +13,7 @@ use quorate_client::{CausalContext, Client, ClientError, Options, Read, ScanOpti
 use quorate_interchange::{Entry, csv, json};
 use quorate_types::PARTITIONS;
 use quorate_types::internal::Head;
+use quorate_wire::internal::ALL_PARTITIONS;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
@@ -167,8 +168,8 @@ impl Exporter<'_> {
                     }
                 }
             }
-            progress
-                .show(exported.keys, page.next.map(|next| f64::from(next.partition.0) / PARTITIONS as f64));
+            let on_ring = page.next.filter(|next| next.partition != ALL_PARTITIONS);
+            progress.show(exported.keys, on_ring.map(|next| f64::from(next.partition.0) / PARTITIONS as f64));
         }
         out.flush()?;
         Ok(exported)

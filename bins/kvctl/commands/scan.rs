@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::io;
 
 use quorate_client::{CausalContext, Client, ClientError, Cursor, Options, ScanOptions, ScanPage, Values};
-use quorate_types::internal::escape_controls;
+use quorate_types::internal::{Direction, escape_controls};
 use quorate_types::{PARTITIONS, PartitionId, Record};
+use quorate_wire::ScanContent;
+use quorate_wire::internal::{ALL_PARTITIONS, ScanOrder, keys_between};
 use serde_json::{Value, json};
 
 use crate::cli::key;
 use crate::cli::{Format, Scan};
-use crate::cluster::session::Session;
+use crate::cluster::session::{Session, rejected};
 use crate::commands::siblings;
 use crate::output::answer::{Answer, Ended, SCHEMA, Screen};
 use crate::output::exit::Exit;
@@ -20,18 +22,21 @@ use crate::output::text::{Names, bytes, json_bytes, json_value, plain_value, raw
 
 /// `-o json` is one object. It is written entry by entry, so that `--all` needs no more memory than a page.
 const JSON_START: &str = "{\n  \"entries\": [";
+/// What a cursor has in place of a partition if its scan is in the order of keys.
+const IN_ORDER: &str = "key";
 
 /// Lists what `args` asks for.
 pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> Ended {
     let options = session.options(&args.request, args.request.read_level())?;
     let from = args.cursor.as_deref().map(read_cursor).transpose()?;
+    let order = order(args, from.as_ref())?;
     let request = RequestInfo { verb: "scan", key: None, level: args.request.read_level() };
     let has_siblings = !args.keys_only && session.call(request, session.has_siblings(&args.request)).await?;
     let page_limit = if args.all { 1000 } else { args.limit.clamp(1, 1000) as u32 };
-    let scan = ScanOptions { from: from.clone(), page_limit, ..ScanOptions::default() };
-    let begin = if args.keys_only { Client::scan_keys } else { Client::scan_prefix };
-    let mut walk = begin(&session.client, args.prefix.0.clone(), scan, &options);
-    let mut listing = Listing::new(args, &session.names, from);
+    let scan = ScanOptions { from, page_limit, ..ScanOptions::default() };
+    let content = if args.keys_only { ScanContent::Keys } else { ScanContent::Records };
+    let mut walk = session.client.scan_in(order, args.prefix.0.clone().into(), content, scan, &options);
+    let mut listing = Listing::new(args, &session.names, walk.cursor());
     while !listing.is_full() {
         let Some(mut page) = walk.next().await else { break };
         if has_siblings && let Ok(found) = page {
@@ -48,11 +53,31 @@ pub async fn scan(session: &Session, args: &Scan, screen: &mut Screen<'_>) -> En
         }
     }
     listing.end(screen)?;
+    if walk.has_missed_index() {
+        writeln!(screen.err, "kvctl: these keys are in no order, because the nodes are still indexing them")?;
+    }
     write!(screen.err, "{}", listing.go_on_text())?;
     if listing.is_full() && listing.next.is_some() {
         writeln!(screen.err, "kvctl: --all lists every key; `kvctl export FILE` saves them in a file")?;
     }
     Ok(Exit::Ok)
+}
+
+/// The order that `args` ask for, if it can continue at `cursor`.
+fn order(args: &Scan, cursor: Option<&Cursor>) -> Result<ScanOrder, Answer> {
+    if args.from.is_none() && args.to.is_none() && !args.reverse {
+        return Ok(ScanOrder::KeysIfOrdered);
+    }
+    let [from, to] = [&args.from, &args.to].map(|bound| bound.as_ref().map_or(&[][..], |key| &key.0));
+    let direction = if args.reverse { Direction::Descending } else { Direction::Ascending };
+    let order =
+        ScanOrder::Keys(keys_between(from, to, direction).map_err(|swapped| rejected(&swapped.to_string()))?);
+    if cursor.is_some_and(|cursor| !order.can_continue_in(cursor.partition)) {
+        return Err(rejected(
+            "the cursor is of a scan without order; leave out --from, --to and --reverse, or --cursor",
+        ));
+    }
+    Ok(order)
 }
 
 /// What has been listed, and where to go on.
@@ -68,8 +93,7 @@ struct Listing<'a> {
 }
 
 impl<'a> Listing<'a> {
-    fn new(args: &'a Scan, names: &'a Names, from: Option<Cursor>) -> Listing<'a> {
-        let next = from.or(Some(Cursor { partition: PartitionId(0), after: None }));
+    fn new(args: &'a Scan, names: &'a Names, next: Option<Cursor>) -> Listing<'a> {
         Listing { args, names, listed: 0, siblings: BTreeMap::new(), next, is_cut: false }
     }
 
@@ -169,10 +193,10 @@ impl<'a> Listing<'a> {
         let cut =
             if self.is_cut { "kvctl: long values are cut; `kvctl get KEY` prints all of one\n" } else { "" };
         match &self.next {
-            Some(next) => {
+            Some(next) if next.partition != ALL_PARTITIONS || next.after.is_some() => {
                 format!("{cut}kvctl: {} listed; continue with --cursor {}\n", self.listed, write_cursor(next))
             }
-            None => cut.to_owned(),
+            _ => cut.to_owned(),
         }
     }
 }
@@ -190,20 +214,27 @@ fn entry_line(key: &[u8], value: &[u8], terminal: Terminal) -> (String, bool) {
     (format!("{key}  {}{size}", begin(&text, room.saturating_sub(size.len()))), true)
 }
 
-/// `PARTITION` or `PARTITION:KEY IN HEX`.
+/// `PARTITION` or `PARTITION:KEY IN HEX`, where the partition can be [`IN_ORDER`].
 fn write_cursor(cursor: &Cursor) -> String {
     let key = cursor.after.as_ref().map_or_else(String::new, |key| {
         let digits = key.iter().flat_map(|byte| [byte >> 4, byte & 15]);
         let hex: String = digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect();
         format!(":{hex}")
     });
-    format!("{}{key}", cursor.partition)
+    if cursor.partition == ALL_PARTITIONS {
+        format!("{IN_ORDER}{key}")
+    } else {
+        format!("{}{key}", cursor.partition)
+    }
 }
 
 fn read_cursor(text: &str) -> Result<Cursor, Answer> {
     let (partition, key) =
         text.split_once(':').map_or((text, None), |(partition, key)| (partition, Some(key)));
-    let partition = partition.parse::<u16>().ok().filter(|partition| usize::from(*partition) < PARTITIONS);
+    let partition = match partition {
+        IN_ORDER => Some(ALL_PARTITIONS.0),
+        number => number.parse::<u16>().ok().filter(|number| usize::from(*number) < PARTITIONS),
+    };
     let key = key.map(|hex| key::from_hex(hex).ok_or(())).transpose();
     if let (Some(partition), Ok(key)) = (partition, key) {
         return Ok(Cursor { partition: PartitionId(partition), after: key.map(bytes::Bytes::from) });
@@ -222,7 +253,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_cursor_is_read_back_as_it_was_written(partition in 0u16..4096, key in proptest::option::of(proptest::collection::vec(any::<u8>(), 1..9))) {
+        fn a_cursor_is_read_back_as_it_was_written(partition in prop_oneof![0u16..4096, Just(ALL_PARTITIONS.0)], key in proptest::option::of(proptest::collection::vec(any::<u8>(), 1..9))) {
             let cursor = Cursor { partition: PartitionId(partition), after: key.map(bytes::Bytes::from) };
             prop_assert_eq!(read_cursor(&write_cursor(&cursor)).unwrap(), cursor);
         }
@@ -255,6 +286,9 @@ mod tests {
     fn a_listing_keeps_to_its_limit_and_knows_where_it_stopped() {
         let args = Scan {
             prefix: key::Key(b"a".into()),
+            from: None,
+            to: None,
+            reverse: false,
             limit: 2,
             all: false,
             cursor: None,

@@ -88,7 +88,7 @@ pub(crate) fn verb_and_needs(body: &RequestBody) -> (&'static str, Rights) {
         RequestBody::Program { .. } => ("change", Rights::READ_WRITE),
         RequestBody::Settle { .. } => ("kv.settle", Rights::OPERATE),
         RequestBody::Explain { .. } => ("explain", Rights::READ),
-        RequestBody::Page { .. } | RequestBody::Scan { .. } => ("scan", Rights::READ),
+        RequestBody::Page { .. } | RequestBody::Scan { .. } | RequestBody::Range(_) => ("scan", Rights::READ),
         RequestBody::Watch(_) | RequestBody::Unwatch { .. } => ("watch", Rights::READ),
         RequestBody::Outline { .. } => ("diff", Rights::READ),
         RequestBody::Truncate { force: false, .. } => ("truncate", Rights::WRITE),

@@ -31,7 +31,7 @@ pub use event::{
     PlacementEvent, QueueDepth, Request, RequestCounts, StateTime,
 };
 pub use memory::{Answer, History, KeyName, KeyNumber, Observed, Op, OpKind, ReplicaCopy};
-pub use outcome::{Entry, Outcome, StoredRecord};
+pub use outcome::{Absent, Entry, Outcome, StoredRecord};
 pub use promise::{Promise, Sessions, Sync};
 pub use quorate_types::ReadRepairPolicy;
 pub use reader::{Limits, Reader, read};

@@ -3,6 +3,8 @@
 //! Deletions and expired values are purged after some time. So a read or replica that has nothing counts as if it had
 //! the newest deletion, or value with an expiry, that may have been purged by then ([`Register::purged_by`]).
 //!
+//! A range does not say why a key is absent, so it counts as if it had any such write that has begun.
+//!
 //! The truncation of a keyspace counts as a deletion of each of its keys.
 
 use std::collections::BTreeSet;
@@ -81,6 +83,11 @@ impl Write<'_> {
     /// The first acknowledgement.
     pub(super) fn first_ack(&self) -> Option<Ack> {
         self.acks.iter().copied().min_by_key(|ack| ack.at)
+    }
+
+    /// Whether it may leave the key without a value, at once or when it expires.
+    fn may_remove(&self) -> bool {
+        (self.value.is_none() || self.expires) && self.may_exist
     }
 
     /// The versions in all its answers.
@@ -231,7 +238,7 @@ impl<'a> Register<'a> {
         let clocks_moved = events.iter().any(|event| event.what == NodeEventKind::ClockMoved);
         let delays = if self.quorums.n_min == 1 { 1 } else { 2 };
         let after = if clocks_moved { Duration::ZERO } else { delays * PURGE_DELAY_MIN };
-        let purged = |write: &&Write<'_>| (write.value.is_none() || write.expires) && write.may_exist;
+        let purged = |write: &&Write<'_>| write.may_remove();
         let purge = |write: &Write<'_>| (write.begun + after, self.last_version(write));
         self.purges = self.writes.iter().filter(purged).map(purge).chain(self.removals_by_rounds()).collect();
         self.purges.sort_unstable();
@@ -242,10 +249,21 @@ impl<'a> Register<'a> {
         }
         for at in 0..self.reads.len() {
             // Where nothing newer is, the version of a truncation is returned.
-            if self.reads[at].version.is_none_or(is_truncation) {
-                self.reads[at].purged = self.purged_by(self.reads[at].ended);
+            let Read { kind, version, ended, .. } = self.reads[at];
+            if kind == ReadKind::Scan && version.is_none() {
+                self.reads[at].purged = self.removed_by(ended);
+            } else if version.is_none_or(is_truncation) {
+                self.reads[at].purged = self.purged_by(ended);
             }
         }
+    }
+
+    /// The newest version with which the key may have had no value by `at`. Any round may have left a tombstone.
+    fn removed_by(&self, at: Mono) -> Option<Version> {
+        let Some(ballots) = self.history.ballots(self.key) else { return Some(UNKNOWN_VERSION) };
+        let removals = self.writes.iter().filter(|write| write.may_remove() && write.begun <= at);
+        let of_round = ballots.last().map(|last| Version::new(*last, UNKNOWN_VERSION.node));
+        removals.flat_map(|write| write.versions().chain([self.last_version(write)])).chain(of_round).max()
     }
 
     /// The version of `write`. If it is not acknowledged, a round may have made it under any later ballot.
@@ -334,9 +352,9 @@ impl<'a> Register<'a> {
     }
 
     fn add_entry(&mut self, at: usize, answer: &'a Answer, entry: usize) {
-        let Outcome::Scanned { entries } = &answer.outcome else { return };
-        let record = &entries[entry].record;
-        self.add_read(at, answer, Some(record.version), Some(record), ReadKind::Scan);
+        let Outcome::Scanned { entries, .. } = &answer.outcome else { return };
+        let record = entries.get(entry).map(|entry| &entry.record);
+        self.add_read(at, answer, record.map(|record| record.version), record, ReadKind::Scan);
     }
 
     fn add_read(

@@ -65,7 +65,7 @@ fn fits(op: &Op, outcome: &Outcome) -> bool {
         Outcome::Written { .. } | Outcome::Indeterminate { .. } => op.is_write(),
         Outcome::Found(record) => matches!(op.kind, OpKind::Get(_)) && record.value.is_some(),
         Outcome::Deleted { .. } | Outcome::NotFound { .. } => matches!(op.kind, OpKind::Get(_)),
-        Outcome::Scanned { entries } => {
+        Outcome::Scanned { entries, .. } => {
             matches!(op.kind, OpKind::Scan) && entries.iter().all(|entry| entry.record.value.is_some())
         }
         Outcome::TimedOut { .. } => !op.is_write(),

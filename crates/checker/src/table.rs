@@ -102,9 +102,9 @@ fn answer_text(answer: &Answer, key: KeyNumber) -> String {
         Outcome::Deleted { version } => format!("deleted {version}"),
         Outcome::NotFound { expired: None } => "not found".to_owned(),
         Outcome::NotFound { expired: Some(version) } => format!("expired {version}"),
-        Outcome::Scanned { entries } => {
+        Outcome::Scanned { entries, .. } => {
             let entry = answer.scanned.iter().position(|scanned| *scanned == key);
-            record_text(entry.map(|at| &entries[at].record))
+            record_text(entry.and_then(|at| Some(&entries.get(at)?.record)))
         }
         Outcome::TimedOut { answered, required } => format!("timed out, {answered} of {required} answered"),
         Outcome::Unavailable { required, alive } => format!("unavailable, {alive} of {required} alive"),

@@ -8,7 +8,7 @@ use quorate_transport::Transport;
 use quorate_types::{
     Key, KeyspaceId, NodeId, PartitionId, ReadOutcome, Receipt, Record, Version, WriteOutcome,
 };
-use quorate_wire::internal::{RequestBody, ResponseBody};
+use quorate_wire::internal::{RequestBody, ResponseBody, ScanOrder};
 use quorate_wire::{Datacenters, Explanation, NodeStatus, PageOutcome, RingView, ScanContent};
 use tokio::task::AbortHandle;
 
@@ -263,14 +263,19 @@ impl Client {
     }
 
     /// A [scan](Client::scan) of the keys that begin with `prefix`. The replicas compare every key, but send only these.
+    ///
+    /// In an ordered keyspace, a prefix that is not empty is looked up in the index instead, and its keys come in ascending order.
+    /// Use [`Client::range`] if you rely on that order.
     pub fn scan_prefix(&self, prefix: impl Into<Bytes>, scan: ScanOptions, options: &Options) -> Scan {
-        Scan::new(self.clone(), prefix.into(), ScanContent::Records, scan, options.clone())
+        let prefix = prefix.into();
+        self.scan_in(order_for(&prefix), prefix, ScanContent::Records, scan, options)
     }
 
     /// The same without the values, so that the replicas need not read their disks. Each record has its version and its expiry. Its
     /// value is empty, unless a node of release 0.4.0 or older answers.
     pub fn scan_keys(&self, prefix: impl Into<Bytes>, scan: ScanOptions, options: &Options) -> Scan {
-        Scan::new(self.clone(), prefix.into(), ScanContent::Keys, scan, options.clone())
+        let prefix = prefix.into();
+        self.scan_in(order_for(&prefix), prefix, ScanContent::Keys, scan, options)
     }
 
     /// The replicas of `key`, and the version that each has.
@@ -360,6 +365,11 @@ impl Client {
         };
         Ok(Reply { value, receipt, coordinator, attempts })
     }
+}
+
+/// All keys are read faster by the ring, whose pages are requested concurrently and lie together on disk.
+fn order_for(prefix: &[u8]) -> ScanOrder {
+    if prefix.is_empty() { ScanOrder::Ring } else { ScanOrder::KeysIfOrdered }
 }
 
 pub(crate) fn keyspace(options: &Options) -> KeyspaceId {

@@ -244,6 +244,15 @@ fn attempts_text(trail: &Trail) -> String {
 }
 
 impl ClientError {
+    /// Why a node has refused the request, if that is the error.
+    #[doc(hidden)]
+    pub fn refusal(&self) -> Option<&Refusal> {
+        match self {
+            ClientError::Rejected { reason, .. } | ClientError::Overloaded { reason, .. } => Some(reason),
+            _ => None,
+        }
+    }
+
     /// The state of the data.
     pub fn data_state(&self) -> DataState {
         match self {

@@ -30,6 +30,7 @@
 //! | for | use |
 //! |---|---|
 //! | locks, counters, compare-and-set | [`Client::create`], [`Client::update`], [`Client::delete_if`], [`Client::increment`] |
+//! | keys in order | [`Client::range`] |
 //! | reading your own writes at any level | [`Session`] |
 //! | concurrent values | [`Client::get_all`], [`Client::replace`], [`Client::resolve`] |
 //! | following changes, or a local copy that stays current | [`Client::watch`], [`Client::mirror`] |
@@ -71,7 +72,7 @@
 //! |---|---|---|
 //! | connecting, a read, a report, a dry run | yes | none |
 //! | [`Scan::next`] | yes | the next call returns the same page |
-//! | [`Watch::next`], [`Mirror::changed`] | yes | the next call returns the same event or change |
+//! | [`Range::next`], [`Watch::next`], [`Mirror::changed`] | yes | the next call returns the same record, event or change |
 //! | [`Client::mirror`] | yes | its watch ends |
 //! | [`Client::close`] | yes | connections may stay open until it is called again |
 //! | a write of any kind, a truncation, [`Client::change`], the start of a repair | no | it may still be applied, and a [`Session`] does not learn of it. Give it a deadline in its [`Options`] instead: the error then says what became of it |
@@ -108,6 +109,7 @@ mod mirror;
 mod node;
 mod options;
 mod pipeline;
+mod range;
 mod repair;
 mod retry;
 mod routing;
@@ -139,6 +141,7 @@ pub use quorate_wire::{
     ExpiryRequest, Explanation, KeyspaceEdit, KeyspaceSettings, MemberState, NodeSettings, NodeStatus,
     Overflow, ResetReason, RingView, WireError,
 };
+pub use range::{Range, RangeOptions};
 pub use repair::{CopyOutline, Round};
 pub use routing::ring_of;
 pub use scan::{Cursor, Scan, ScanOptions, ScanPage};

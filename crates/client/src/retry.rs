@@ -117,6 +117,8 @@ fn after_refusal(refusal: &Refusal) -> Decision {
         | Cause::TooLate
         | Cause::TooManySiblings
         | Cause::NeedsRanges
+        | Cause::NotOrdered
+        | Cause::Indexing
         | Cause::UnknownKeyspace
         | Cause::KeyLength
         | Cause::ValueTooLarge { .. }

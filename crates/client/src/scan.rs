@@ -1,18 +1,19 @@
 //! Iterates over all live records of a keyspace.
 //!
 //! Invariants:
-//! - the order is that of (token, key), whatever order the pages arrive in;
+//! - the order is that of (token, key) or of a range, whatever order the pages arrive in;
 //! - a scan that continues from a cursor, in another process or after an error, returns each record once that exists all
 //!   the time;
 //! - at most `ahead` requests are in flight.
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use quorate_types::{PARTITIONS, PartitionId, Record};
-use quorate_wire::internal::ResponseBody;
+use quorate_types::internal::Cause;
+use quorate_types::{PartitionId, Record};
+use quorate_wire::internal::{ResponseBody, ScanOrder};
 use quorate_wire::{ScanContent, ScanQuery, ScanTicket, Scanner};
 use tokio::task::JoinHandle;
 
@@ -39,16 +40,16 @@ impl Default for ScanOptions {
 /// A position between two records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor {
-    /// The partition.
+    /// The partition. If the scan is in the order of keys, it is a number that no partition has.
     pub partition: PartitionId,
     /// After this key; `None`: at the start of the partition.
     pub after: Option<Bytes>,
 }
 
-/// Records of one partition, and the position after them.
+/// Records of one partition or range, and the position after them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScanPage {
-    /// In the order of (token, key).
+    /// In the order of the scan.
     pub entries: Vec<(Bytes, Record)>,
     /// Where to continue; `None` at the end.
     pub next: Option<Cursor>,
@@ -63,43 +64,65 @@ pub struct Scan {
     options: Options,
     scanner: Scanner<ClientError>,
     pending: Vec<PendingRequest>,
+    has_missed_index: bool,
 }
 
-impl Scan {
-    pub(crate) fn new(
-        client: Client,
+impl Client {
+    /// A scan in `order`, which must be able to continue at the cursor of `scan`.
+    #[doc(hidden)]
+    pub fn scan_in(
+        &self,
+        order: ScanOrder,
         prefix: Bytes,
         content: ScanContent,
         scan: ScanOptions,
-        options: Options,
+        options: &Options,
     ) -> Scan {
-        let mut query = ScanQuery::new(keyspace(&options), options.level, scan.page_limit.max(1));
+        let mut query = ScanQuery::new(keyspace(options), options.level, scan.page_limit.max(1));
         (query.prefix, query.content, query.pages_ahead) = (prefix, content, scan.ahead.max(1));
-        let (first, after) = scan.from.map_or((0, None), |from| (usize::from(from.partition.0), from.after));
-        // A cursor beyond the ring is sent too, so that the scan fails instead of being empty.
-        let scanner = Scanner::new(query, first..PARTITIONS.max(first + 1), after.into());
-        let mut this = Scan { client, options, scanner, pending: Vec::new() };
-        this.send_requests();
-        this
+        let scanner = Scanner::resume(query, order, scan.from.map(|from| (from.partition, from.after)));
+        let mut scan = Scan {
+            client: self.clone(),
+            options: options.clone(),
+            scanner,
+            pending: Vec::new(),
+            has_missed_index: false,
+        };
+        scan.send_requests();
+        scan
     }
+}
 
+impl Scan {
     /// The next page, which may be empty; `None` at the end.
     ///
     /// After an error the same page is requested again. It is safe to cancel: the next call returns the same page.
     pub async fn next(&mut self) -> Option<Result<ScanPage, ClientError>> {
+        poll_fn(|cx| self.poll_page(cx)).await
+    }
+
+    pub(crate) fn poll_page(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<ScanPage, ClientError>>> {
         while self.cursor().is_some() {
             self.send_requests();
             if let Some(page) = self.scanner.next_page() {
-                return Some(page.map(|page| ScanPage { entries: page.entries, next: self.cursor() }));
+                return Poll::Ready(Some(
+                    page.map(|page| ScanPage { entries: page.entries, next: self.cursor() }),
+                ));
             }
-            poll_fn(|cx| self.poll_response(cx)).await;
+            ready!(self.poll_response(cx));
         }
-        None
+        Poll::Ready(None)
     }
 
     /// The position of the next page.
     pub fn cursor(&self) -> Option<Cursor> {
         self.scanner.position().map(|(partition, after)| Cursor { partition, after })
+    }
+
+    /// Whether its keys come in no order only because the replicas were still indexing them.
+    #[doc(hidden)]
+    pub fn has_missed_index(&self) -> bool {
+        self.has_missed_index
     }
 
     fn send_requests(&mut self) {
@@ -123,7 +146,15 @@ impl Scan {
                     self.scanner
                         .on_response(ticket, reply.value, |_| unreachable!("a failed page is an error"));
                 }
-                Ok(Err(error)) => self.scanner.on_error(ticket, error),
+                Ok(Err(error)) => match error.refusal().cloned() {
+                    Some(reason) => {
+                        let (cause, refusal) = (reason.cause(), ResponseBody::Refused(reason));
+                        self.has_missed_index |=
+                            cause == Cause::Indexing && self.scanner.falls_back_after(&refusal);
+                        self.scanner.on_response(ticket, refusal, |_| error);
+                    }
+                    None => self.scanner.on_error(ticket, error),
+                },
                 Err(task) if task.is_panic() => std::panic::resume_unwind(task.into_panic()),
                 // The runtime on which the page was requested has shut down.
                 Err(_) => self.scanner.on_error(ticket, ClientError::NotConnected { trail: Box::default() }),

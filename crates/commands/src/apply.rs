@@ -10,7 +10,7 @@ use quorate_wire::{Command, CommandError, CommandResult, Condition, ExpiryCondit
 use crate::state::KeyState;
 
 impl KeyState {
-    fn run(&mut self, command: &Command) -> CommandResult {
+    pub(crate) fn run(&mut self, command: &Command) -> CommandResult {
         self.try_run(command).unwrap_or_else(CommandResult::Failed)
     }
 

@@ -9,6 +9,7 @@ mod due;
 mod events;
 mod expiries;
 mod finish;
+mod keys;
 mod listing;
 mod memory;
 mod values;
@@ -30,6 +31,7 @@ use self::due::Cleanup;
 pub use self::events::Announcing;
 pub(crate) use self::events::Called;
 use self::events::Events;
+use self::keys::Keys;
 use self::listing::Window;
 pub use self::listing::{check_flush, listed_keys_max, listed_prefix};
 pub use self::watches::{is_absent_token, transaction_start};
@@ -38,7 +40,7 @@ use crate::chunks::Chunks;
 use crate::error::{Code, Error};
 use crate::records::{Conditions, NoRecords, Records, Stored};
 use crate::state::KeyState;
-use crate::tree::{Large, Run, Tree};
+use crate::tree::{Blank, Large, Run, Tree};
 use crate::usage::{ACCESS_STEPS, RECORD_BYTES};
 
 /// Ends the program of a run that has failed. The cause then replaces its result.
@@ -63,7 +65,7 @@ pub struct Finished {
     /// If it has exceeded a limit or missed a page: the error that replaces its result. It has no writes then.
     pub refusal: Option<Error>,
     /// What it waits for, if it is a blocking command that has found nothing.
-    pub blocked: Option<Blocked>,
+    pub blocked: Option<Box<Blocked>>,
     /// Whether a limit of small runs has ended it, so that a large run may finish its request.
     pub is_too_large: bool,
     /// The latest expiry of a key that it has seen expired, in milliseconds since 1970, or 0.
@@ -78,7 +80,7 @@ pub struct Finished {
 #[derive(Debug)]
 pub struct Database {
     pub(crate) run: Arc<Run>,
-    keys: BTreeMap<Bytes, Box<KeyState>>,
+    keys: Keys,
     /// The keys that a large run has used without finding or writing them, and whose states it has dropped.
     absent: BTreeSet<Bytes>,
     /// Stands for the key of commands that have none, and provides the random numbers of scripts.
@@ -86,7 +88,7 @@ pub struct Database {
     guessed: Vec<Bytes>,
     /// The window of the last `SCAN`.
     scanned: Option<Arc<Window>>,
-    blocked: Option<Blocked>,
+    blocked: Option<Box<Blocked>>,
     cleanup: Cleanup,
     events: Events,
     /// The records that `KV.LOAD` has written.
@@ -100,13 +102,14 @@ pub struct Database {
 
 impl Database {
     /// A run that has used no key yet.
+    #[inline]
     pub fn new(records: Arc<dyn Records>, conditions: Conditions) -> Database {
         let Conditions { wall_ms, value_bytes_max, version, .. } = conditions;
         let seed = version.timestamp.0 ^ u64::from(version.node.0).rotate_left(40);
         let keyless = KeyState { wall_ms, value_bytes_max, seed, ..KeyState::default() };
         Database {
             run: Arc::new(Run::new(records, conditions)),
-            keys: BTreeMap::new(),
+            keys: Keys::default(),
             absent: BTreeSet::new(),
             keyless,
             guessed: Vec::new(),
@@ -127,13 +130,13 @@ impl Database {
         conditions: Conditions,
         run: impl FnOnce(&mut Database) -> Result<Reply, Error>,
     ) -> Result<Reply, Error> {
-        let mut database =
-            Database { keys: std::mem::take(keys), ..Database::new(Arc::new(NoRecords), conditions) };
+        let mut database = Database::new(Arc::new(NoRecords), conditions);
+        database.keys.others = std::mem::take(keys);
         let result = run(&mut database);
         for name in &database.guessed {
             database.keys.remove(name);
         }
-        *keys = database.keys;
+        *keys = database.keys.others;
         if database.guessed.is_empty() { result } else { Err("it uses keys that it does not name".into()) }
     }
 
@@ -181,8 +184,9 @@ impl Database {
 
     /// Has the pages read ahead that follow those which its queues have missed.
     pub(crate) fn suggest_backlogs(&self) {
-        if !self.run.progress().guessed.is_empty() {
-            self.keys.values().filter_map(|key| key.large()).for_each(Large::suggest_backlog);
+        let mut trees = self.keys.iter().filter_map(|(_, key)| key.large()).peekable();
+        if trees.peek().is_some() && !self.run.progress().guessed.is_empty() {
+            trees.for_each(Large::suggest_backlog);
         }
     }
 
@@ -192,7 +196,7 @@ impl Database {
     }
 
     pub(crate) fn discard_writes(&mut self) {
-        self.keys.clear();
+        self.keys = Keys::default();
         self.loaded.clear();
         self.events.recorded.clear();
         self.blocked = None;
@@ -200,23 +204,23 @@ impl Database {
 
     /// The key `name`, which is loaded if this is its first use.
     pub(crate) fn key(&mut self, name: &[u8]) -> Result<&mut KeyState, Error> {
-        if !self.keys.contains_key(name) {
-            check_name(name)?;
-            let is_within_limits = self.run.count(|usage| {
-                usage.other += STATE_BYTES;
-                usage.steps += ACCESS_STEPS;
-            });
-            if !is_within_limits {
-                return Err(STOPPED);
-            }
-            let (name, key) = if let Some(name) = self.absent.take(name) {
-                (name.clone(), self.state_of(&name, self.run.records.get(&name)))
-            } else {
-                self.load(Bytes::copy_from_slice(name))
-            };
-            self.keys.insert(name, Box::new(key));
+        if self.keys.get(name).is_some() {
+            return Ok(self.keys.get_mut(name).expect("it was just found"));
         }
-        Ok(self.keys.get_mut(name).expect("it was just loaded"))
+        check_name(name)?;
+        let is_within_limits = self.run.count(|usage| {
+            usage.other += STATE_BYTES;
+            usage.steps += ACCESS_STEPS;
+        });
+        if !is_within_limits {
+            return Err(STOPPED);
+        }
+        let (name, key) = if let Some(name) = self.absent.take(name) {
+            (name.clone(), self.state_of(&name, self.run.records.get(&name)))
+        } else {
+            self.load(Bytes::copy_from_slice(name))
+        };
+        Ok(self.keys.insert(name, key))
     }
 
     /// Several keys at once, for reading.
@@ -225,7 +229,7 @@ impl Database {
         names: impl Iterator<Item = &'n [u8]> + Clone,
     ) -> Result<Vec<&KeyState>, Error> {
         names.clone().try_for_each(|name| self.key(name).map(drop))?;
-        Ok(names.map(|name| &*self.keys[name]).collect())
+        Ok(names.map(|name| self.keys.get(name).expect("it was just loaded")).collect())
     }
 
     /// Each key that was used so far, and whether it was written.
@@ -236,7 +240,7 @@ impl Database {
 
     /// Notes that a blocking command has found nothing.
     pub(crate) fn block(&mut self, blocked: Blocked) {
-        self.blocked = Some(blocked);
+        self.blocked = Some(Box::new(blocked));
     }
 
     /// Forgets that, because no command waits in a transaction or a script.
@@ -261,14 +265,16 @@ impl Database {
         &self.keyless
     }
 
-    /// The key `name` without a value.
-    fn blank_key(&self, name: &Bytes) -> KeyState {
+    /// A key without a value.
+    #[inline]
+    fn blank_key(&self) -> KeyState {
         let Conditions { wall_ms, value_bytes_max, .. } = self.run.conditions;
-        let blank = Some(Box::new(Tree::new(self.run.clone(), name.clone())));
+        let blank = Some(Blank::new(self.run.clone()));
         KeyState { wall_ms, value_bytes_max, seed: self.keyless.random(), blank, ..KeyState::default() }
     }
 
     /// The key `name` with its committed state. Its record counts as read, or as guessed if the runner has not read it.
+    #[inline]
     fn load(&mut self, name: Bytes) -> (Bytes, KeyState) {
         let stored = self.run.records.get(&name);
         self.guessed.extend(stored.is_none().then(|| name.clone()));
@@ -280,13 +286,16 @@ impl Database {
         (name, key)
     }
 
+    #[inline]
     fn state_of(&self, name: &Bytes, stored: Option<&Stored>) -> KeyState {
-        let mut key = self.blank_key(name);
+        let mut key = self.blank_key();
         let Some(stored) = stored else { return key };
         key.versions = stored.version.zip(stored.version);
         if let Some((value, expires_at_ms)) = self.live_value(stored) {
             (key.value, key.expires_at_ms) = (Some(value.clone()), expires_at_ms);
-            if let Some(large) = key.blank.as_ref().and_then(|blank| Large::open(blank, value)) {
+            if Head::parse(value).is_some()
+                && let Some(large) = Large::open(&Tree::new(self.run.clone(), name.clone()), value)
+            {
                 key.chunks = Box::new(Chunks::Large(Box::new(large))).into();
             }
         }

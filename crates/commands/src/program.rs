@@ -202,7 +202,9 @@ impl Database {
         self.run.progress().cursors = Some(environment.cursors.clone());
         let mut host = Host::of_database(program, self);
         let replies = run_instructions(instructions, &mut host, environment);
-        environment.charge(host.time_used);
+        if !host.time_used.is_zero() {
+            environment.charge(host.time_used);
+        }
         let publications = host.into_publications();
         self.suggest_backlogs();
         if let Err(error) = &replies {

@@ -12,7 +12,7 @@ use crate::args::needs_serial;
 use crate::chunks::{Chunks, Flat};
 use crate::error::{Code, Error};
 use crate::spec::Access;
-use crate::tree::{Large, SortedMap};
+use crate::tree::{Blank, Large, SortedMap};
 
 /// The error of a command on a key of another type.
 pub const WRONG_TYPE: Error =
@@ -27,8 +27,8 @@ pub struct KeyState {
     pub value: Option<Bytes>,
     /// The collection in the value, once a command has used it. A large collection or a stream is always here.
     pub chunks: OnceCell<Box<Chunks>>,
-    /// In a serial keyspace, an empty tree for this key, through which new trees reach the records.
-    pub blank: Option<Box<SortedMap>>,
+    /// In a serial keyspace, how new trees reach the run and its records.
+    pub blank: Option<Blank>,
     /// When the value expires, in milliseconds since 1970.
     pub expires_at_ms: Option<u64>,
     /// The first and the last version with this value; `None` if it was written in this round.
@@ -176,7 +176,7 @@ impl KeyState {
         match self.large() {
             Some(Large { kind: None, elements, .. }) => Ok(elements),
             _ if self.value.is_some() => Err(WRONG_TYPE),
-            _ => self.blank.as_deref().ok_or_else(|| needs_serial("A stream")),
+            _ => self.blank.as_ref().map(Blank::tree).ok_or_else(|| needs_serial("A stream")),
         }
     }
 

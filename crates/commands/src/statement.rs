@@ -141,34 +141,38 @@ impl Statement {
 
     /// Runs it on `key`. All keys that it names must be the same.
     pub(crate) fn run(self, key: &mut KeyState) -> Result<Reply, Error> {
-        let (commands, reply): (_, Format) = match self {
-            Statement::Reply(reply) => return Ok(reply),
-            Statement::Read(read) => return read.reply(key),
-            Statement::Across(across) => return Err(across.refusal()),
-            Statement::Write(write) => return (write.apply)(key),
-            Statement::Atomic(atomic) => (atomic.commands, atomic.reply),
-            Statement::Get => (vec![Command::Get], first),
-            Statement::GetEx(expiry) => (vec![Command::Get, Command::Expire(expiry)], first),
+        match self {
+            Statement::Reply(reply) => Ok(reply),
+            Statement::Read(read) => read.reply(key),
+            Statement::Across(across) => Err(across.refusal()),
+            Statement::Write(write) => (write.apply)(key),
+            Statement::Atomic(atomic) => reply_to(key, &atomic.commands, atomic.reply),
+            Statement::Get => reply_to(key, &[Command::Get], first),
+            Statement::GetEx(expiry) => reply_to(key, &[Command::Get, Command::Expire(expiry)], first),
             Statement::Put(value, expiry) => {
-                (vec![Command::Set { value, expiry, condition: Condition::Always }], first)
+                reply_to(key, &[Command::Set { value, expiry, condition: Condition::Always }], first)
             }
-            Statement::Expire(expiry) => (vec![Command::Expire(expiry)], count),
+            Statement::Expire(expiry) => reply_to(key, &[Command::Expire(expiry)], count),
             Statement::Persist => {
-                (vec![Command::ExpireIf(ExpiryRequest::Never, ExpiryCondition::Exists)], count)
+                reply_to(key, &[Command::ExpireIf(ExpiryRequest::Never, ExpiryCondition::Exists)], count)
             }
             Statement::GetEach(keys) => {
                 let value = key.value.clone().filter(|value| !has_mark(value));
-                return Ok(Reply::Array(vec![value.into(); keys]));
+                Ok(Reply::Array(vec![value.into(); keys]))
             }
-            Statement::PutEach(value) => return Statement::Put(value, ExpiryRequest::Never).run(key),
-            Statement::CountExisting(keys) => {
-                return Ok(Reply::count(if key.value.is_some() { keys } else { 0 }));
+            Statement::PutEach(value) => Statement::Put(value, ExpiryRequest::Never).run(key),
+            Statement::CountExisting(keys) => Ok(Reply::count(if key.value.is_some() { keys } else { 0 })),
+            Statement::Delete | Statement::Unlink => {
+                reply_to(key, &[Command::Delete(Condition::Exists)], count)
             }
-            Statement::Delete | Statement::Unlink => (vec![Command::Delete(Condition::Exists)], count),
-        };
-        let results = key.run_all(&commands);
-        failure(&results).map_or_else(|| Ok(reply(&results)), Err)
+        }
     }
+}
+
+/// Runs `commands` on `key`. The result of a single one needs no allocation.
+fn reply_to(key: &mut KeyState, commands: &[Command], format: Format) -> Result<Reply, Error> {
+    let reply = |results: &[CommandResult]| failure(results).map_or_else(|| Ok(format(results)), Err);
+    if let [command] = commands { reply(&[key.run(command)]) } else { reply(&key.run_all(commands)) }
 }
 
 /// What a [`Read`] needs to know of a key, besides whether it exists.

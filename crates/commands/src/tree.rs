@@ -23,7 +23,7 @@ mod large;
 mod run;
 mod writes;
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -72,6 +72,24 @@ pub struct Tree {
     /// Whether it has needed a page that it could not use.
     has_missed: Cell<bool>,
     backlog: Cell<Option<Backlog>>,
+}
+
+/// How a key of a serial keyspace reaches its run. Most keys never need a tree, so that is made at its first use.
+#[derive(Clone, Debug)]
+pub struct Blank {
+    pub(crate) run: Arc<Run>,
+    tree: OnceCell<Box<SortedMap>>,
+}
+
+impl Blank {
+    pub(crate) fn new(run: Arc<Run>) -> Blank {
+        Blank { run, tree: OnceCell::new() }
+    }
+
+    /// An empty map from which new trees are made. It lacks the name of its key, which only errors about stored pages need.
+    pub(crate) fn tree(&self) -> &SortedMap {
+        self.tree.get_or_init(|| Box::new(Tree::new(self.run.clone(), Bytes::new())))
+    }
 }
 
 /// A page that has been checked against what its parent says about it.

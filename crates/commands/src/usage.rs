@@ -66,6 +66,7 @@ impl Usage {
     }
 
     /// The error for a limit that is exceeded, if there is one.
+    #[inline]
     pub(crate) fn excess(&self, conditions: &Conditions) -> Option<Error> {
         let write_bytes_max = conditions.value_bytes_max as usize;
         if let Some(allowance) = conditions.allowance {
@@ -81,6 +82,7 @@ impl Usage {
     }
 }
 
+#[cold]
 fn reads_too_much() -> Error {
     Error::exceeds(
         Limit::SerialReadBytes,
@@ -92,6 +94,7 @@ fn reads_too_much() -> Error {
 }
 
 /// The error of a small run that stops early, because its writes can't fit into a commit.
+#[cold]
 pub(crate) fn writes_too_much(conditions: &Conditions) -> Error {
     Error::exceeds(
         Limit::SerialWriteBytes,

@@ -20,14 +20,17 @@
 //! (*confirming*). A replica may have promised first and then acknowledged a higher put; a round that built on a later put
 //! with a lower version would let the earlier one win.
 //!
-//! Two forms are shorter. If this node and any other replica are a quorum, one message carries both phases
-//! (`round/combined.rs`). If this node has the only copy, there is no first phase ([`direct`]).
+//! A change with a condition begins by reading, unless the local copy meets the condition.
+//!
+//! Three forms are shorter. If this node and any other replica are a quorum, one message carries both phases
+//! (`round/combined.rs`). If this node has the only copy, there is no first phase ([`direct`]). A commit of a serial keyspace
+//! may find its first phase done by the commit before it (`round/prepared.rs`).
 //!
 //! A request may have a *program* in place of commands. It runs anew in each attempt, and is answered with the output of the
 //! attempt that the chain names, so it need not be deterministic.
 //!
 //! Invariants:
-//! - a key has one round at a time here, for up to 16 requests in the order of their arrival. It begins again when the
+//! - a key has one round at a time here, for up to 256 requests in the order of their arrival. It begins again when the
 //!   replicas of the key change, so that promises need not move with a partition;
 //! - every answer rests on a record that a majority holds, even the answer that a condition is false (CASSANDRA-12126);
 //! - a phase does not time out while its messages may still be queued: another attempt would only join the same queues;
@@ -47,7 +50,7 @@ use quorate_types::{BucketId, KeyspaceId, NodeId, Now, Refusal, Token, Version};
 use quorate_wire::Promise;
 
 use self::direct::{DirectChanges, has_only_copy};
-use self::round::{Phases, Rounds, Step};
+use self::round::{Deferral, Phases, Rounds, Step};
 use self::waiter::Waiter;
 use crate::answer::NotServed;
 use crate::client_change::{ChangeKind, ClientChange};
@@ -70,7 +73,12 @@ pub(crate) struct Changes {
 
 impl Changes {
     pub(crate) fn new() -> Changes {
-        let phases = Phases { handles: Slab::new(Kind::ChangePhase), round_time: Duration::ZERO };
+        let phases = Phases {
+            handles: Slab::new(Kind::ChangePhase),
+            round_time: Duration::ZERO,
+            prepared: Vec::new(),
+            deferral: Deferral::default(),
+        };
         Changes {
             rounds: Slab::new(Kind::Change),
             slots: HashTable::new(),
@@ -159,6 +167,7 @@ impl Changes {
     }
 
     pub(crate) fn on_timer(&mut self, context: &mut Context, live: &dyn Liveness, slot: Slot) {
+        self.phases.prepared.retain(|prepared| prepared.is_usable(context.now.mono));
         self.step(context, live, slot, Rounds::on_timer);
     }
 
@@ -175,6 +184,8 @@ impl Changes {
         live: &dyn Liveness,
         has_changed: impl Fn(BucketId) -> bool,
     ) {
+        // A majority of other replicas need not include any that has promised the ballot.
+        self.phases.prepared.clear();
         for slot in self.rounds.slots_where(|rounds| has_changed(rounds.plan.bucket)) {
             self.step(context, live, slot, Rounds::begin);
         }

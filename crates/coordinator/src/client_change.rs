@@ -1,5 +1,6 @@
 //! A request that needs a round, and all the ways in which one comes about.
 
+use quorate_commands::is_unconditional;
 use quorate_types::{Consistency, Mono, Record, Timestamp, TruncationMark, Version};
 use quorate_wire::{Command, Condition, ExpiryRequest, Program, SENT_ONCE};
 
@@ -17,6 +18,10 @@ pub struct ClientChange {
     pub(crate) far_write: Option<Box<Record>>,
     /// Its ballot must have a later timestamp.
     after: Timestamp,
+    /// Whether its round also prepares the ballot of the next change of its key.
+    pub(crate) prepares_next: bool,
+    /// Whether the copy on this node met its condition when it arrived.
+    pub(crate) is_met_locally: bool,
 }
 
 /// What a round does with the newest record of its key.
@@ -72,6 +77,13 @@ impl ClientChange {
     #[must_use]
     pub fn after(self, after: Timestamp) -> ClientChange {
         ClientChange { after, ..self }
+    }
+
+    /// The same change, whose round also prepares the next one. Only for a key that never gets a put, since a put with a later
+    /// version passes a promise.
+    #[must_use]
+    pub fn preparing_next(self) -> ClientChange {
+        ClientChange { prepares_next: true, ..self }
     }
 
     /// The version that its ballot must exceed, because of [`ClientChange::after`].
@@ -147,7 +159,15 @@ impl ClientChange {
 
     #[inline]
     fn new(head: Head, work: Work, kind: ChangeKind) -> ClientChange {
-        ClientChange { head, work, kind, far_write: None, after: Timestamp(0) }
+        ClientChange {
+            head,
+            work,
+            kind,
+            far_write: None,
+            after: Timestamp(0),
+            prepares_next: false,
+            is_met_locally: false,
+        }
     }
 
     /// Its head.
@@ -169,6 +189,14 @@ impl ClientChange {
     #[inline]
     pub(crate) fn program(&self) -> Option<&Program> {
         if let Work::Program(program) = &self.work { Some(program) } else { None }
+    }
+
+    /// Whether it has commands that may well write nothing, so that a read could save its round.
+    #[inline]
+    pub fn is_conditional(&self) -> bool {
+        // A commit nearly always finds its condition true.
+        matches!(&self.work, Work::Commands(commands) if !commands.iter().any(is_unconditional))
+            && !matches!(self.head.owner, Owner::Runner(_))
     }
 
     /// Whether it is a client's change or program that no replica has seen.

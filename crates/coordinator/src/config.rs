@@ -95,7 +95,9 @@ impl CoordinatorConfig {
     }
 
     /// Whether a request with this `tag` is slow if it is answered `now`.
+    #[inline]
     pub fn is_slow(&self, now: Mono, tag: Tag) -> bool {
-        self.slow_after.is_some_and(|after| tag.elapsed(now) >= after)
+        // Making a `Duration` would take a division.
+        self.slow_after.is_some_and(|after| u128::from(tag.elapsed_ns(now)) >= after.as_nanos())
     }
 }

@@ -50,7 +50,11 @@ pub(crate) struct Shared {
     pub(crate) handovers: VecDeque<Handover>,
     pub(crate) programs: Environment,
     pub(crate) disk_takes: DiskTakes,
+    pub(crate) encode_chain: EncodeChain,
 }
+
+/// One of the methods that encode a chain with its ballot.
+pub(crate) type EncodeChain = fn(&quorate_wire::Chain, quorate_types::Version) -> quorate_types::EncodedChain;
 
 impl Shared {
     /// Whether `node` is in another data centre. It then gets hints in every keyspace, because the lag is computed from them.

@@ -14,7 +14,7 @@ use quorate_types::{
     TruncationMark, Version, WriteOutcome, mutant,
 };
 use quorate_wire::internal::ResponseBody;
-use quorate_wire::{CacheFigures, ChainedRecord, PageOutcome, Promise, ReadResult};
+use quorate_wire::{CacheFigures, ChainedRecord, Promise, ReadResult};
 
 use crate::answer::{NotServed, PlanError, ReadEnd};
 use crate::caches::Caches;
@@ -31,9 +31,10 @@ use crate::keyless::KeylessPrograms;
 use crate::latency::Latencies;
 use crate::limits::{DiskTakes, HedgeBudget};
 use crate::load::Load;
-use crate::page::Pages;
+use crate::page::{Pages, plan_page};
 use crate::plan::{Operation, PlanRequest, choose_replicas, plan};
 use crate::query::Queries;
+use crate::range::{ClientRange, Ranges};
 use crate::read::Reads;
 use crate::read::direct::{DirectReader, KnownRoute};
 use crate::read::watched::WatchRead;
@@ -86,6 +87,7 @@ pub struct Coordinator {
     reads: Reads,
     routes: Vec<KnownRoute>,
     pages: Pages,
+    ranges: Ranges,
     explains: Explains,
     due: Vec<Slot>,
 }
@@ -114,6 +116,7 @@ impl Coordinator {
             handovers: VecDeque::new(),
             programs: Environment::default(),
             disk_takes: DiskTakes::AllValues,
+            encode_chain: quorate_wire::Chain::encode,
         };
         Coordinator {
             shared,
@@ -125,6 +128,7 @@ impl Coordinator {
             reads: Reads::new(Kind::Read),
             routes: Vec::new(),
             pages: Pages::new(Kind::Page),
+            ranges: Ranges::new(),
             explains: Explains::new(Kind::Explain),
             due: Vec::new(),
         }
@@ -146,6 +150,7 @@ impl Coordinator {
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.replan(&mut context, live, has_changed);
         self.changes.replan(&mut context, live, has_changed);
+        self.ranges.on_topology(&mut context, live);
         let reads = self.reads.withdraw(&mut context, has_changed);
         let pages = self.pages.withdraw(&mut context, has_changed);
         let queries = self.queries.withdraw(&mut context, has_changed);
@@ -347,26 +352,14 @@ impl Coordinator {
         };
         let mut context = Context { now, shared: &mut self.shared, out };
         self.writes.evict_stragglers(&mut context, request.bytes);
-        let planned = match page.level {
-            Some(Consistency::Linearizable) => {
-                Err(PlanError::unsupported("a page at LINEARIZABLE; read it at QUORUM"))
-            }
-            _ => plan(&context, live, &request),
-        };
-        match planned {
-            Ok(plan) => self.pages.start(&mut context, live, page, &plan),
-            Err(why) => {
-                let owner = page.owner;
-                let Some((declined, receipt)) = context.decline(owner, why) else { return };
-                let outcome = match declined {
-                    NotServed::Rejected(reason) => PageOutcome::Rejected { reason },
-                    NotServed::Unavailable { required, alive } => {
-                        PageOutcome::Unavailable { required, alive }
-                    }
-                };
-                context.answer(owner, ResponseBody::Page(outcome), receipt);
-            }
+        if let Some(plan) = plan_page(&mut context, live, page.owner, &request) {
+            self.pages.start(&mut context, live, page, &plan);
         }
+    }
+
+    /// Starts the read of a page of a range. It is answered as by [`Self::start_page`], and `Rejected` unless its keyspace is ordered.
+    pub fn start_range(&mut self, now: Now, live: &impl Liveness, range: ClientRange, out: &mut Vec<Effect>) {
+        self.ranges.start(&mut Context { now, shared: &mut self.shared, out }, live, range);
     }
 
     /// Starts an explain: asks every replica separately. Answered at the latest after `explain_timeout`.
@@ -388,6 +381,7 @@ impl Coordinator {
             Kind::Read => self.reads.get(slot).map(|task| task.head.owner),
             Kind::Explain => self.explains.get(slot).map(|task| task.head.owner),
             Kind::Page => self.pages.get(slot).map(|task| task.owner),
+            Kind::Range => self.ranges.owner_of(slot),
             Kind::Change | Kind::DirectChange | Kind::ChangePhase | Kind::Delegation | Kind::Program => None,
             Kind::Query => self.queries.get(slot).map(|task| task.write.head.owner),
         }
@@ -455,7 +449,11 @@ impl Coordinator {
 
     /// A replica answered with its part of a page.
     pub fn on_page_reply(&mut self, now: Now, live: &impl Liveness, reply: PageReply, out: &mut Vec<Effect>) {
-        self.pages.on_reply(&mut Context { now, shared: &mut self.shared, out }, live, reply);
+        let mut context = Context { now, shared: &mut self.shared, out };
+        match reply.handle.slot().kind() {
+            Some(Kind::Range) => self.ranges.on_reply(&mut context, live, reply),
+            _ => self.pages.on_reply(&mut context, live, reply),
+        }
     }
 
     /// A replica has deleted everything of `keyspace` up to `mark`. Must be called before that replica's next page is
@@ -485,6 +483,7 @@ impl Coordinator {
         self.queries.on_peer_down(&mut context, node);
         self.reads.on_peer_down(&mut context, live, node);
         self.pages.on_peer_down(&mut context, live, node);
+        self.ranges.on_peer_down(&mut context, live, node);
         self.explains.on_peer_down(&mut context, node);
         self.hand_over(now, live, out);
     }
@@ -501,6 +500,7 @@ impl Coordinator {
                 Some(Kind::Read) => self.reads.on_timer(&mut context, live, slot),
                 Some(Kind::Explain) => self.explains.on_timer(&mut context, slot),
                 Some(Kind::Page) => self.pages.on_timer(&mut context, live, slot),
+                Some(Kind::Range) => self.ranges.on_timer(&mut context, live, slot),
                 Some(Kind::Query) => self.queries.on_timer(&mut context, slot),
                 Some(Kind::Change) => self.changes.on_timer(&mut context, live, slot),
                 Some(Kind::DirectChange) => self.changes.direct.on_timer(&mut context, slot),
@@ -526,7 +526,7 @@ impl Coordinator {
             stragglers: self.writes.straggling,
             queries: self.queries.len(),
             reads: self.reads.len(),
-            pages: self.pages.len(),
+            pages: self.pages.len() + self.ranges.len(),
             explains: self.explains.len(),
         }
     }

@@ -25,10 +25,12 @@ quorate_types::counters! {
     changes_failed,
     /// Changes that were sent again too late to know whether they were made.
     changes_forgotten,
-    /// Paxos rounds begun for changes, each for up to 16 of one key.
+    /// Paxos rounds begun for changes, each for up to 256 of one key.
     change_rounds,
     /// Rounds that sent both phases in one message.
     change_rounds_combined,
+    /// Commits of serial keyspaces that waited for one sync, because the commit before had prepared their ballot.
+    change_rounds_prepared,
     /// Changes that needed no round, because this node has the only copy of their key.
     changes_direct,
     /// Changes that were sent to a replica in the home data centre, which coordinated them.
@@ -87,6 +89,10 @@ quorate_types::counters! {
     repair_acks,
     /// Pages of scans that were answered.
     pages_answered,
+    /// Those of them that were read from a range of an ordered keyspace.
+    ranges_answered,
+    /// Times that a page of a range needed another round trip, because it was empty, or a value was stale here or large.
+    range_rereads,
     /// `explain` requests that were answered.
     explains_answered,
     /// Answers to requests that had ended, or from replicas that were not asked.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PageStart, PartitionId, Token, Version};
-use quorate_wire::internal::{Response, ResponseBody};
+use quorate_wire::internal::{RangeAsk, Response, ResponseBody};
 use quorate_wire::{CombinedProposal, Decision, Delegation, FullIf, Proposal, Purpose, ScanScope};
 
 use crate::answer::{ReadEnd, WatchReadResult};
@@ -76,6 +76,8 @@ pub enum Effect {
         /// The page.
         ask: PageAsk,
     },
+    /// Read a range from every shard of a replica, then call `on_page_reply` for each.
+    ReadRange(RangeRead),
     /// Ask a replica to take part in a change, then call `on_propose_reply`.
     Propose {
         /// The replica.
@@ -173,10 +175,24 @@ pub enum RoundAsk {
     Vote(Box<Proposal>),
     /// To promise and accept in one step. The replica is on another node.
     Combined(Box<CombinedProposal>),
-    /// To accept a combined proposal that another node has accepted. The replica is the local one.
-    AcceptLast(Box<Proposal>),
+    /// To accept a combined proposal that another node has accepted. The replica is the local one. Its sync may wait for
+    /// the given time, in which a third replica is expected to decide the round.
+    AcceptLast(Box<Proposal>, std::time::Duration),
     /// To coordinate the change, because the replica is in the home. Call `on_decision` with the answer.
     Delegate(Box<Delegation>),
+}
+
+/// The range that a replica is asked for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RangeRead {
+    /// The replica.
+    pub to: NodeId,
+    /// The handle for the answers.
+    pub handle: PageHandle,
+    /// What each of its shards gets.
+    pub ask: Box<RangeAsk>,
+    /// Answers after this are ignored.
+    pub deadline: Mono,
 }
 
 /// The page that a replica is asked for.

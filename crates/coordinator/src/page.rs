@@ -16,12 +16,13 @@ use quorate_wire::{Entries, PageOutcome, PageResult, ScanContent};
 
 use self::further::Further;
 use self::merge::{Bounds, ReplicaPage, entry_bytes, merge};
+use crate::answer::{NotServed, PlanError};
 use crate::context::Context;
 use crate::effect::{Effect, IfBehind, PageAsk};
 use crate::head::Owner;
 use crate::latency::SILENT_AFTER_MIN;
 use crate::load::Charge;
-use crate::plan::Plan;
+use crate::plan::{Plan, PlanRequest, plan};
 use crate::replicas::{PerReplica, ReplicaMask};
 use crate::request::{ClientPage, Liveness, PageHandle, PageReply};
 use crate::slab::{Slab, Slot};
@@ -29,7 +30,7 @@ use crate::slow::RequestTarget;
 use crate::tracker::Tracker;
 
 mod further;
-mod merge;
+pub(crate) mod merge;
 
 #[derive(Debug)]
 pub(crate) struct PageTask {
@@ -148,20 +149,49 @@ impl Pages {
         let Some(mut task) = self.remove(slot) else { return };
         context.load().on_answer(&mut task.charge);
         context.load().end(&mut task.charge);
-        match outcome {
-            PageOutcome::Page { .. } | PageOutcome::WithFurther { .. } => {
-                context.counters().pages_answered += 1;
-            }
-            PageOutcome::Rejected { .. } => context.counters().reads_rejected += 1,
-            PageOutcome::Unavailable { .. } => context.counters().unavailable += 1,
-            PageOutcome::TimedOut { .. } => context.counters().reads_timed_out += 1,
-        }
+        count_outcome(context, &outcome);
         if !task.tracker.is_met() {
             task.tracker.on_failure(context);
         }
         let receipt =
             task.tracker.finish_with(|tracker| report_if_slow(context, tracker, task.owner, &task.ask));
         context.answer(task.owner, ResponseBody::Page(outcome), receipt);
+    }
+}
+
+/// The plan for a page. If there is none, `owner` has got its answer.
+pub(crate) fn plan_page(
+    context: &mut Context,
+    live: &dyn Liveness,
+    owner: Owner,
+    request: &PlanRequest,
+) -> Option<Plan> {
+    let planned = match request.level {
+        Some(Consistency::Linearizable) => {
+            Err(PlanError::unsupported("a page at LINEARIZABLE; read it at QUORUM"))
+        }
+        _ => plan(context, live, request),
+    };
+    planned.map_err(|why| decline_page(context, owner, why)).ok()
+}
+
+pub(crate) fn decline_page(context: &mut Context, owner: Owner, why: PlanError) {
+    let Some((declined, receipt)) = context.decline(owner, why) else { return };
+    let outcome = match declined {
+        NotServed::Rejected(reason) => PageOutcome::Rejected { reason },
+        NotServed::Unavailable { required, alive } => PageOutcome::Unavailable { required, alive },
+    };
+    context.answer(owner, ResponseBody::Page(outcome), receipt);
+}
+
+pub(crate) fn count_outcome(context: &mut Context, outcome: &PageOutcome) {
+    match outcome {
+        PageOutcome::Page { .. } | PageOutcome::WithFurther { .. } => {
+            context.counters().pages_answered += 1;
+        }
+        PageOutcome::Rejected { .. } => context.counters().reads_rejected += 1,
+        PageOutcome::Unavailable { .. } => context.counters().unavailable += 1,
+        PageOutcome::TimedOut { .. } => context.counters().reads_timed_out += 1,
     }
 }
 
@@ -173,12 +203,12 @@ fn report_if_slow(context: &mut Context, tracker: &Tracker, owner: Owner, ask: &
 }
 
 /// Orders replicas: this node, then the others by the magnitude of their round trips.
-fn distance(context: &Context, node: NodeId) -> u32 {
+pub(crate) fn distance(context: &Context, node: NodeId) -> u32 {
     let round_trip = context.shared.latencies.long_round_trip_to(node).unwrap_or_default();
     u32::from(node != context.shared.config.node) + round_trip.as_millis().max(1).ilog2()
 }
 
-fn is_serial(context: &Context, keyspace: KeyspaceId) -> bool {
+pub(crate) fn is_serial(context: &Context, keyspace: KeyspaceId) -> bool {
     context.shared.topology.keyspace(keyspace).is_some_and(|it| it.spec().is_serial())
 }
 
@@ -295,6 +325,7 @@ impl PageTask {
                 (entries, done, Box::default())
             }
             PageResult::WithFurther { entries, further } => (entries, true, further),
+            PageResult::Range(_) => return,
             PageResult::Refused(reason) => return self.tracker.on_refusal(member, reason),
         };
         // It reports more entries but returns none to continue from: treated as no answer.
@@ -329,7 +360,10 @@ impl PageTask {
             PageResult::Refused(Refusal::CatchingUp) => {
                 return context.shared.ask_last(context.now.mono, from);
             }
-            PageResult::Page { .. } | PageResult::WithChanges { .. } | PageResult::Refused(_) => return,
+            PageResult::Page { .. }
+            | PageResult::WithChanges { .. }
+            | PageResult::Range(_)
+            | PageResult::Refused(_) => return,
         };
         let bytes = entries.iter().chain(further.iter().flatten()).map(entry_bytes).sum();
         context.load().add_bytes(&mut self.charge, bytes);

@@ -1,5 +1,6 @@
 //! Plans a request before anything is sent: its replicas, how many must answer, and whether enough are alive.
 
+use quorate_membership::Placement;
 use quorate_types::limits::REPLICAS_MAX;
 use quorate_types::{BucketId, Consistency, KeyspacePolicy, Mono, NodeId, Refusal, mutant};
 use quorate_wire::KeyspaceSpec;
@@ -59,9 +60,11 @@ pub(crate) struct Plan {
 
 #[inline]
 pub(crate) fn plan(context: &Context, live: &dyn Liveness, request: &PlanRequest) -> Result<Plan, PlanError> {
-    let plan = choose_replicas(context, live, request.bucket, request.level, request.operation)
-        .map_err(PlanError::rejected)?;
-    admit(context, request.deadline, request.bytes).map_err(PlanError::Refused)?;
+    let PlanRequest { bucket, level, operation, deadline, bytes } = *request;
+    let checked = check_request(context, bucket, level, operation).map_err(PlanError::rejected)?;
+    admit(context, deadline, bytes).map_err(PlanError::Refused)?;
+    // A plan is large, so it is made after all that can fail, and not copied from one result into the next.
+    let plan = checked.plan(context, live);
     if plan.quorum.is_met_by(plan.alive) {
         return Ok(plan);
     }
@@ -71,7 +74,6 @@ pub(crate) fn plan(context: &Context, live: &dyn Liveness, request: &PlanRequest
 }
 
 /// The plan by the active topology, whether enough replicas are alive or not.
-#[inline]
 pub(crate) fn choose_replicas(
     context: &Context,
     live: &dyn Liveness,
@@ -79,6 +81,24 @@ pub(crate) fn choose_replicas(
     level: Option<Consistency>,
     operation: Operation,
 ) -> Result<Plan, Refusal> {
+    Ok(check_request(context, bucket, level, operation)?.plan(context, live))
+}
+
+/// A request whose keyspace exists and offers its level.
+struct Checked<'a> {
+    keyspace: Placement<'a>,
+    bucket: BucketId,
+    level: Consistency,
+    operation: Operation,
+}
+
+#[inline]
+fn check_request<'a>(
+    context: &'a Context,
+    bucket: BucketId,
+    level: Option<Consistency>,
+    operation: Operation,
+) -> Result<Checked<'a>, Refusal> {
     let Some(keyspace) = context.shared.topology.keyspace(bucket.keyspace) else {
         return Err(Refusal::UnknownKeyspace);
     };
@@ -95,20 +115,38 @@ pub(crate) fn choose_replicas(
             "LINEARIZABLE and compare-and-set in a keyspace with siblings; use one with conflict = lww";
         return Err(Refusal::Unsupported { what: what.to_owned() });
     }
-    let quorum_at = |level| {
-        Quorum::of(&context.shared.topology, keyspace, bucket.partition, level, context.shared.config.node)
-    };
-    let mut quorum = quorum_at(level);
-    if is_round {
-        quorum.require_majority();
-        mutant!(datacenters::RoundAtLocalLevel => quorum = quorum_at(Consistency::LocalQuorum));
+    Ok(Checked { keyspace, bucket, level, operation })
+}
+
+impl Checked<'_> {
+    fn plan(&self, context: &Context, live: &dyn Liveness) -> Plan {
+        let Checked { keyspace, bucket, level, operation } = *self;
+        let quorum_at = |level| {
+            Quorum::of(
+                &context.shared.topology,
+                keyspace,
+                bucket.partition,
+                level,
+                context.shared.config.node,
+            )
+        };
+        let mut plan = Plan {
+            bucket,
+            policy: keyspace.policy(),
+            level,
+            quorum: quorum_at(level),
+            alive: ReplicaMask::NONE,
+        };
+        if matches!(operation, Operation::Round) {
+            plan.quorum.require_majority();
+            mutant!(datacenters::RoundAtLocalLevel => plan.quorum = quorum_at(Consistency::LocalQuorum));
+        }
+        plan.alive = context.shared.alive(live, &plan.quorum.replicas).and(plan.quorum.counted());
+        if plan.policy.is_sloppy_at(level.level()) {
+            add_stand_ins(context, live, &mut plan, operation);
+        }
+        plan
     }
-    let alive = context.shared.alive(live, &quorum.replicas).and(quorum.counted());
-    let mut plan = Plan { bucket, policy, level, quorum, alive };
-    if policy.is_sloppy_at(level.level()) {
-        add_stand_ins(context, live, &mut plan, operation);
-    }
-    Ok(plan)
 }
 
 /// Refuses a level that needs more replicas than the keyspace has, or than it has in its home.

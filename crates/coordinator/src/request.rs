@@ -81,6 +81,11 @@ pub trait Liveness {
         false
     }
 
+    /// Whether all nodes understand an accept that names the [next ballot](quorate_wire::Proposal::next).
+    fn takes_next_ballots(&self) -> bool {
+        false
+    }
+
     /// Whether `node` can be sent a [delegation](quorate_wire::Delegation) for `partition` now.
     fn takes_delegations(&self, _node: NodeId, _partition: PartitionId) -> bool {
         false

@@ -22,6 +22,7 @@ pub(crate) enum Kind {
     ChangePhase = 7,
     Program = 8,
     Delegation = 9,
+    Range = 10,
     DirectChange = 12,
 }
 
@@ -49,6 +50,7 @@ impl Slot {
             7 => Some(Kind::ChangePhase),
             8 => Some(Kind::Program),
             9 => Some(Kind::Delegation),
+            10 => Some(Kind::Range),
             12 => Some(Kind::DirectChange),
             _ => None,
         }

@@ -20,7 +20,7 @@ use crate::slab::Slot;
 use crate::slow::{Replies, RequestTarget, SlowRequest};
 
 /// The time in which a new topology reaches nodes that are close to each other.
-const TOPOLOGY_SPREADS_WITHIN: Duration = Duration::from_millis(20);
+pub(crate) const TOPOLOGY_SPREADS_WITHIN: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Tracker {

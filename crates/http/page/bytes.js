@@ -35,6 +35,12 @@ export function unescapeBytes(text) {
   return Uint8Array.from(parts.flatMap((part, index) => (index % 2 ? Number.parseInt(part, 16) : [...utf8(part)])));
 }
 
+/** Compares in the order of an ordered keyspace. @param {Bytes} a @param {Bytes} b */
+export function compareBytes(a, b) {
+  const at = a.findIndex((byte, index) => byte !== b[index]);
+  return at < 0 || at === b.length ? a.length - b.length : a[at] - b[at];
+}
+
 /** @param {Bytes} bytes */
 export const toBase64Url = (bytes) => btoa(latin1(bytes)).replaceAll("+", "-").replaceAll("/", "_");
 

@@ -34,10 +34,10 @@ const downloadUrls = [];
 let seen = { place: "", context: "" };
 
 /** @param {LiveView} view */
-export function updateKeyForm({ may, keyspaces, at_ms, demo }) {
+export function updateKeyForm({ may, keyspaces, details, at_ms, demo }) {
   const preferred = demo?.keyspace ?? "default";
   updateEditor(at_ms);
-  updateListing(at_ms);
+  updateListing(at_ms, details);
   byId("keys").hidden = !may.keys;
   byId("keyspace-field").hidden = keyspaces.length === 1;
   render(

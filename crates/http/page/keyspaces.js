@@ -39,14 +39,12 @@ function copiesText(copies) {
 }
 
 /** @param {KeyspaceSettings} settings */
-function describe({ conflict, read_repair, hinted_handoff, sloppy, protect, serial }) {
-  if (serial) return protect ? "serial, protected" : "serial";
+function describe({ conflict, read_repair, hinted_handoff, sloppy, protect, serial, ordered }) {
   const phrases = [
     conflict === "siblings" ? "siblings" : "last write wins",
     `${read_repair === "off" ? "no" : read_repair} read repair`,
     hinted_handoff ? "hints" : "no hints",
     sloppy && "sloppy quorum",
-    protect && "protected",
   ];
-  return phrases.filter(Boolean).join(", ");
+  return [...(serial ? ["serial"] : phrases), ordered && "ordered", protect && "protected"].filter(Boolean).join(", ");
 }

@@ -2,10 +2,10 @@
 // The pages are scanned after a watch is in place, and its events are applied on top of them, so no change is missed.
 
 import { request } from "./api.js";
-import { escapeBytes } from "./bytes.js";
+import { compareBytes, escapeBytes } from "./bytes.js";
 import { follow } from "./changes.js";
 import { badge, byId, element, onButton, render } from "./dom.js";
-import { messageOf, plural, shorten } from "./format.js";
+import { byName, messageOf, plural, shorten } from "./format.js";
 import { prefixButtons } from "./prefixes.js";
 import { decodeRow, drawRows, rowOf } from "./rows.js";
 
@@ -34,6 +34,8 @@ let shown;
 /** The server's time. */
 let nowMs = 0;
 let isDrawScheduled = false;
+/** @type {string[]} */
+let orderedKeyspaces = [];
 
 /**
  * Returns the function that starts a listing.
@@ -122,10 +124,23 @@ function applyChange(listing, row) {
   const { rows, pages, changesDuringScan } = listing;
   changesDuringScan?.set(row.name, row);
   if (!row.values) rows.delete(row.name);
-  else if (rows.has(row.name) || rows.size < pages * PAGE_KEYS) rows.set(row.name, row);
+  else if (rows.has(row.name)) rows.set(row.name, row);
+  else if (orderedKeyspaces.includes(listing.scan.keyspace)) addInOrder(listing, row);
+  else if (rows.size < pages * PAGE_KEYS) rows.set(row.name, row);
   else listing.hasOmitted = true;
   if (!isDrawScheduled) setTimeout(draw, DRAW_DELAY_MS);
   isDrawScheduled = true;
+}
+
+/** Adds a new key so that the list remains the beginning of the range, without gaps. @param {Listing} listing @param {Row} row */
+function addInOrder(listing, row) {
+  const { rows, pages, cursor, hasOmitted } = listing;
+  const last = [...rows.values()].reduce((a, b) => (compareBytes(a.key, b.key) > 0 ? a : b), row);
+  rows.set(row.name, row);
+  if (rows.size <= pages * PAGE_KEYS && !(last === row && (cursor || hasOmitted))) return;
+  rows.delete(last.name);
+  // The cursor may be beyond that key, so the next page needs a new scan.
+  [listing.cursor, listing.hasOmitted] = [undefined, true];
 }
 
 function draw() {
@@ -144,12 +159,15 @@ function draw() {
   );
   const keys = Array.from(rows.values(), ({ key }) => key);
   render("prefixes", prefixButtons(scan.prefix, keys));
-  drawRows(rows.values(), nowMs);
+  const isOrdered = orderedKeyspaces.includes(scan.keyspace);
+  const sorted = [...rows.values()].sort((a, b) => (isOrdered ? compareBytes(a.key, b.key) : byName(a.name, b.name)));
+  drawRows(sorted, nowMs);
 }
 
-/** Counts the times to live down. @param {number} serverMs */
-export function updateListing(serverMs) {
+/** Counts the times to live down, and notes which keyspaces are ordered. @param {number} serverMs @param {View["details"]} details */
+export function updateListing(serverMs, details) {
   nowMs = serverMs;
+  if (details) orderedKeyspaces = details.keyspaces.filter(({ settings }) => settings?.ordered).map(({ name }) => name);
   if (shown && [...shown.rows.values()].some((row) => row.expiresAtMs)) draw();
 }
 

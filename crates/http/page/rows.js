@@ -2,7 +2,7 @@
 
 import { escapeBytes, fromBase64, utf8 } from "./bytes.js";
 import { badge, dataTable, element, render } from "./dom.js";
-import { byName, duration, plural, shorten, size } from "./format.js";
+import { duration, plural, shorten, size } from "./format.js";
 import { decodeValue, preview } from "./values.js";
 
 /** @typedef {ReturnType<typeof rowOf>} Row */
@@ -35,9 +35,8 @@ function summaryOf({ bytes, collection }) {
   return { type, beginning, extent: plural(elements.length, "element") };
 }
 
-/** @param {Iterable<Row>} unsorted @param {number} nowMs the server's time */
-export function drawRows(unsorted, nowMs) {
-  const rows = [...unsorted].sort((a, b) => byName(a.name, b.name));
+/** @param {Row[]} rows @param {number} nowMs the server's time */
+export function drawRows(rows, nowMs) {
   const table = dataTable(
     rows,
     [

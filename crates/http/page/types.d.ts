@@ -152,6 +152,7 @@ interface KeyspaceSettings {
   sloppy: boolean;
   protect: boolean;
   serial?: boolean;
+  ordered?: boolean;
 }
 
 /** A value in a JSON answer. */

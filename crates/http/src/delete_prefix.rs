@@ -20,7 +20,7 @@ use crate::condition::refuse_conditions;
 use crate::frontend::{Frontend, RequestOptions, Shared};
 use crate::params::{self, Params};
 use crate::problem::Problem;
-use crate::scan::{Cursor, TIME_MAX};
+use crate::scan::{Cursor, TIME_MAX, default_order};
 use crate::{body, outcome, reply};
 
 pub(crate) async fn delete_prefix(State(frontend): Shared, request: Request) -> Result<Response, Problem> {
@@ -42,7 +42,7 @@ pub(crate) async fn delete_prefix(State(frontend): Shared, request: Request) -> 
         (None, true) => "counted",
         (None, false) => "deleted",
     };
-    let percent = (100.0 * deletion.part_done()) as u8;
+    let percent = (100.0 * deletion.part_done().unwrap_or(0.0)) as u8;
     let body = json!({ "message": message, "matched": counts.keys, "deleted": deleted, "percent": percent, "next": next });
     Ok(reply::json(StatusCode::OK, &body))
 }
@@ -51,8 +51,10 @@ fn query(frontend: &Frontend, params: &Params) -> Result<DeletionQuery, Problem>
     let prefix = params.bytes("prefix").unwrap_or_default();
     let empty =
         "it is missing or empty; nothing was deleted. /api/v1/truncate deletes all keys of a keyspace";
-    let mut query = DeletionQuery::new(params.keyspace(frontend)?, Bytes::copy_from_slice(prefix))
+    let keyspace = params.keyspace(frontend)?;
+    let mut query = DeletionQuery::new(keyspace, Bytes::copy_from_slice(prefix))
         .ok_or_else(|| params::bad("prefix", empty))?;
+    query.order = default_order(frontend, keyspace);
     (query.read, query.write) = (params.level()?, params.level()?);
     (query.rate, query.is_dry_run) = (params.parsed("rate")?, params.flag("dry-run")?);
     let from = params.bytes("cursor").map(Cursor::from_text).transpose()?;

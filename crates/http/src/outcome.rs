@@ -219,6 +219,8 @@ pub(crate) fn refused(refusal: &Refusal) -> Problem {
         Cause::Unsupported | Cause::TooLate | Cause::NotUpgraded | Cause::NeedsRanges => {
             rejected(StatusCode::NOT_IMPLEMENTED, "unsupported")
         }
+        Cause::NotOrdered => rejected(StatusCode::BAD_REQUEST, "not-ordered"),
+        Cause::Indexing => failed("indexing"),
         Cause::Denied => rejected(StatusCode::FORBIDDEN, "forbidden"),
         Cause::CursorDamaged => Problem::bad("bad-cursor", refusal.to_string()),
         Cause::CursorForeign => Problem::bad("foreign-cursor", refusal.to_string()),

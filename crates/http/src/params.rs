@@ -37,7 +37,8 @@ pub(crate) const SET_EXPIRY: &[&str] =
 pub(crate) const REMOVE_EXPIRY: &[&str] = &["key", "key64", "level", "deadline", "keyspace", "version"];
 pub(crate) const RANGE: &[&str] =
     &["key", "key64", "offset", "limit", "from", "to", "reverse", "deadline", "keyspace"];
-pub(crate) const SCAN: &[&str] = &["prefix", "limit", "cursor", "keys-only", "level", "deadline", "keyspace"];
+pub(crate) const SCAN: &[&str] =
+    &["prefix", "from", "to", "reverse", "limit", "cursor", "keys-only", "level", "deadline", "keyspace"];
 pub(crate) const WATCH: &[&str] =
     &["key", "key64", "prefix", "keyspace", "from", "cursor", "keys-only", "expiry"];
 pub(crate) const BATCH: &[&str] = &["level", "deadline", "keyspace"];

@@ -1,5 +1,5 @@
-//! `GET /api/v1/scan`: the live records of a keyspace as JSON lines, ordered by token and key. `scan.json` returns the same
-//! as one document, which generated clients can parse.
+//! `GET /api/v1/scan`: the live records of a keyspace as JSON lines, by key if it is ordered, and otherwise by token.
+//! `scan.json` returns the same as one document, which generated clients can parse.
 //!
 //! Invariants:
 //! - an answer ends after `limit` records, after the page that exceeds [`ANSWER_BYTES_MAX`], or after [`TIME_MAX`]. Its last line
@@ -15,9 +15,10 @@ use base64::Engine as _;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use quorate_types::{Consistency, PARTITIONS, PartitionId, Record};
-use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{ScanContent, ScanQuery, ScanTicket, ScannedPage, Scanner};
+use quorate_types::internal::Direction;
+use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PartitionId, Record};
+use quorate_wire::internal::{ALL_PARTITIONS, RequestBody, ResponseBody, ScanOrder, keys_between};
+use quorate_wire::{KeyspaceSpec, ScanContent, ScanQuery, ScanTicket, ScannedPage, Scanner};
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::Instant;
@@ -116,21 +117,44 @@ fn level(params: &Params) -> Result<Option<Consistency>, Problem> {
     }
 }
 
+/// The order of a scan that asks for none. It spares other keyspaces a request that they would refuse.
+pub(crate) fn default_order(frontend: &Frontend, keyspace: KeyspaceId) -> ScanOrder {
+    let is_ordered = frontend.node.names().specs.get(&keyspace).is_some_and(KeyspaceSpec::is_ordered);
+    if is_ordered { ScanOrder::KeysIfOrdered } else { ScanOrder::Ring }
+}
+
+/// The range that `params` ask for, if they do.
+fn requested_order(params: &Params) -> Result<Option<ScanOrder>, Problem> {
+    let direction = if params.flag("reverse")? { Direction::Descending } else { Direction::Ascending };
+    match (params.bytes("from"), params.bytes("to"), direction) {
+        (None, None, Direction::Ascending) => Ok(None),
+        (from, to, _) => keys_between(from.unwrap_or_default(), to.unwrap_or_default(), direction)
+            .map(|keys| Some(ScanOrder::Keys(keys)))
+            .map_err(|swapped| params::bad("to", &swapped.to_string())),
+    }
+}
+
 impl<'a> Scan<'a> {
     fn new(frontend: &'a Frontend, params: &Params) -> Result<Scan<'a>, Problem> {
         let limit = params.number("limit")?.unwrap_or(LIMIT_DEFAULT);
         if !(1..=LIMIT_MAX).contains(&limit) {
             return Err(params::bad("limit", &format!("{limit} must be from 1 to {LIMIT_MAX}")));
         }
-        let first = params.bytes("cursor").map_or(Ok(Cursor::FIRST), Cursor::from_text)?;
+        let cursor = params.bytes("cursor").map(Cursor::from_text).transpose()?;
         let mut query =
             ScanQuery::new(params.keyspace(frontend)?, level(params)?, limit.min(PAGE_LIMIT) as u32);
         query.prefix = Bytes::copy_from_slice(params.bytes("prefix").unwrap_or_default());
         query.content = if params.flag("keys-only")? { ScanContent::Keys } else { ScanContent::Records };
         query.pages_ahead = limit.div_ceil(PAGE_LIMIT) as usize;
+        let order = requested_order(params)?.unwrap_or_else(|| default_order(frontend, query.keyspace));
+        if cursor.as_ref().is_some_and(|cursor| !order.can_continue_in(cursor.partition)) {
+            let detail =
+                "the cursor is of a scan without order: leave out from, to and reverse, or start without it";
+            return Err(Problem::bad("bad-cursor", detail));
+        }
         Ok(Scan {
             frontend,
-            scanner: Scanner::new(query, first.partition.0.into()..PARTITIONS, first.after.into()),
+            scanner: Scanner::resume(query, order, cursor.map(|cursor| (cursor.partition, cursor.after))),
             deadline_ms: params.deadline_ms()?,
             left: limit,
             lines: Vec::new(),
@@ -232,8 +256,6 @@ pub(crate) fn ndjson(lines: Vec<u8>) -> Response {
 }
 
 impl Cursor {
-    const FIRST: Cursor = Cursor { partition: PartitionId(0), after: None };
-
     /// Opaque text: 2 bytes partition, then byte 1 and the key if there is one.
     pub(crate) fn to_text(&self) -> String {
         let mut bytes = self.partition.0.to_be_bytes().to_vec();
@@ -254,7 +276,8 @@ impl Cursor {
             Some((1, after)) => Some(key::key(after.to_vec()).map_err(|_| invalid())?),
             Some(_) => return Err(invalid()),
         };
-        (usize::from(partition.0) < PARTITIONS).then_some(Cursor { partition, after }).ok_or_else(invalid)
+        let is_known = usize::from(partition.0) < PARTITIONS || partition == ALL_PARTITIONS;
+        is_known.then_some(Cursor { partition, after }).ok_or_else(invalid)
     }
 }
 

@@ -18,6 +18,7 @@ use crate::effects::Effects;
 use crate::outcome::{JobResult, Outcome};
 use crate::peers::Peers;
 use crate::peers::outbound::write_bytes;
+use crate::peers::protocol::Feature;
 use crate::report::Report;
 use crate::slow::WaitedFor;
 use crate::topology::ShardTopology;
@@ -45,6 +46,14 @@ impl Context<'_> {
     /// Reports a result to the background jobs.
     pub(crate) fn notify_jobs(&mut self, result: JobResult) {
         self.emit(Outcome::Job(result));
+    }
+
+    /// Whether every member that is not lost has been seen to have `feature`. One that is down may return with its old release.
+    pub(crate) fn all_members_have(&self, feature: Feature) -> bool {
+        let members = self.topology.current().members().iter();
+        members
+            .filter(|member| member.node != self.config.node && !member.state.is_lost())
+            .all(|member| self.peers.links().had(member.node, feature) == Some(true))
     }
 
     /// If the request of `origin` is slow, records what it has waited for `since` a time, or else since it arrived.

@@ -42,6 +42,8 @@ counters! {
     peer_batches_too_old,
     /// Peers' reads and pages.
     peer_reads,
+    /// Keys that this replica examined for pages of ranges, including deleted and expired ones.
+    range_keys_examined,
     /// Messages received on a link that is not up, or in the wrong direction.
     messages_unexpected,
     /// Records logged and applied.

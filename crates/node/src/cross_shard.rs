@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_coordinator::{Origin, RequestTarget, RunnerTicket, WatchRead, WatchReadResult, WriteResult};
+use quorate_coordinator::{
+    Origin, PageHandle, RequestTarget, RunnerTicket, WatchRead, WatchReadResult, WriteResult,
+};
 use quorate_membership::{Contacts, PartitionSet, Topology};
 use quorate_serial::{Access, Accessed, Route};
 use quorate_types::{KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, Timestamp, Token, TruncationMark};
-use quorate_wire::internal::{ConversionReport, Request};
-use quorate_wire::{ChangesAsk, ChangesReply, PeerMessage, PlaceId, Work, WorkResult};
+use quorate_wire::internal::{ConversionReport, RangeAsk, Request};
+use quorate_wire::{ChangesAsk, ChangesReply, PageResult, PeerMessage, PlaceId, Work, WorkResult};
 
 /// The active topology, as shard 0 sends it to the other shards and to the driver.
 #[derive(Clone, Debug, PartialEq)]
@@ -87,6 +89,10 @@ pub enum CrossShardMessage {
     Serial(Vec<SerialStep>),
     /// What the sender has of a cache, if that has changed.
     Cache(KeyspaceId, CachePart),
+    /// From the coordinator of a range, which asks the other shards like those of other nodes.
+    ReadRange(PageHandle, Box<RangeAsk>),
+    /// The answer to that.
+    RangePage(PageHandle, Box<PageResult>),
 }
 
 /// What a shard has of a cache.
@@ -125,9 +131,9 @@ pub enum WatchMessage {
 #[derive(Clone, Debug, PartialEq)]
 pub enum SerialStep {
     /// To the host: a request.
-    Submit(Ticket, Work, Route),
+    Submit(Box<Ticket>, Work, Route),
     /// From the host: its result.
-    Answer(Ticket, WorkResult),
+    Answer(Box<Ticket>, WorkResult),
     /// From the host, to the shard of the record.
     Access(RunnerTicket, Access),
     /// To the host.

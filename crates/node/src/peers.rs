@@ -86,6 +86,10 @@ impl Liveness for Peers {
         self.links.peers_without(Feature::CombinedProposals).all(|older| !self.is_alive(older))
     }
 
+    fn takes_next_ballots(&self) -> bool {
+        self.links.peers_without(Feature::NextBallots).all(|older| !self.is_alive(older))
+    }
+
     fn takes_delegations(&self, node: NodeId, partition: PartitionId) -> bool {
         self.links.link_with(Feature::Delegations, node, partition).is_some()
     }

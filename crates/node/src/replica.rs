@@ -10,6 +10,7 @@
 mod backlog;
 mod compression;
 pub(crate) mod damage;
+mod deferred_sync;
 mod dots;
 mod further;
 pub(crate) mod headroom;
@@ -38,6 +39,7 @@ use quorate_types::{
 
 use self::backlog::Backlog;
 use self::damage::Damage;
+use self::deferred_sync::DeferredSync;
 use self::dots::Dots;
 use self::incoming::Incoming;
 use self::log_queue::{Entry, LogQueue, PendingVote};
@@ -53,6 +55,7 @@ use crate::config::ShardConfig;
 use crate::context::Context;
 use crate::event::Drain;
 use crate::outcome::JobResult;
+use crate::peers::protocol::Feature;
 use crate::peers::rooms::NodeRoom;
 use crate::timers::earliest;
 use crate::waiter::Waiter;
@@ -117,7 +120,12 @@ impl LocalReplica {
             incoming: Incoming::default(),
             streams: Streams::new(config, &store),
             draining: None,
-            storage: Storage { store, log: LogQueue::new(), waits: LogWaits::default() },
+            storage: Storage {
+                store,
+                log: LogQueue::new(),
+                waits: LogWaits::default(),
+                deferred: DeferredSync::default(),
+            },
         }
     }
 
@@ -242,7 +250,12 @@ impl LocalReplica {
             self.stall = Some(Stall::Checkpoint);
             return Applied::Nothing;
         }
-        let merged = entry.record().map(|(of, record)| store.apply(of.keyspace, of.token, &of.key, record));
+        let merged = entry.record().map(|(of, record)| match entry {
+            Entry::Vote(_) => {
+                store.apply_accepted(of.keyspace, of.token, &of.key, of.record.view(), record.view())
+            }
+            _ => store.apply(of.keyspace, of.token, &of.key, record),
+        });
         if let Some(Access::Pending(ticket)) = merged {
             self.stall = Some(Stall::Value(ticket));
             return Applied::Nothing;
@@ -313,8 +326,27 @@ impl LocalReplica {
         self.streams.poll(cx, &mut self.storage.store);
     }
 
+    /// Ends a tick, after which the driver appends its records.
+    #[inline]
+    pub(crate) fn end_tick(&mut self, now: Mono) {
+        self.storage.measure_log_wait(now);
+        self.storage.deferred.update(now, &self.storage.log);
+        if self.reads.waits_for_sync() {
+            self.storage.deferred.end();
+        }
+    }
+
+    pub(crate) fn is_sync_deferred(&self) -> bool {
+        self.storage.deferred.until().is_some()
+    }
+
     /// Does the work that is due about every half ping interval.
     pub(crate) fn run_periodic(&mut self, cx: &mut Context) {
+        // The new format closes the way back to an older release, so only a node that gains from it gets it.
+        if self.votes.are_used() && !self.store().embeds_votes() && cx.all_members_have(Feature::CompactVotes)
+        {
+            self.storage.store.raise_format();
+        }
         self.memory.run_periodic(cx, &mut self.storage.store);
         self.marks.clear_recreated(cx, &mut self.storage);
     }
@@ -323,7 +355,7 @@ impl LocalReplica {
         if self.memory.has_work() || self.stall == Some(Stall::NextPart) {
             Some(Mono(0))
         } else {
-            earliest(&[self.marks.next_timer(), self.streams.next_timer()])
+            earliest(&[self.marks.next_timer(), self.streams.next_timer(), self.storage.deferred.until()])
         }
     }
 

@@ -27,10 +27,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_coordinator::machine::{ClientWrite, Coordinator, Effect};
 use quorate_coordinator::{
-    ClientChange, ClientPage, Head, Interpreter, Origin, Owner, RecordPart, RequestTarget, WatchRead,
+    ClientChange, ClientPage, ClientRange, Head, Interpreter, Origin, Owner, RecordPart, RequestTarget,
+    WatchRead,
 };
 use quorate_membership::Topology;
-use quorate_serial::journal_key;
+use quorate_serial::is_journal_key;
 use quorate_store::Store;
 use quorate_types::internal::Limit;
 use quorate_types::{
@@ -75,7 +76,8 @@ impl Arrival {
     }
 
     /// The head of the request, if its key is valid and belongs to this shard.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call would copy the key and the head")]
+    #[inline(always)]
     fn head(
         self,
         cx: &Context,
@@ -227,6 +229,8 @@ impl Requests {
         self.stamps.parked()
     }
 
+    #[expect(clippy::inline_always, reason = "a call would copy the request")]
+    #[inline(always)]
     pub(crate) fn on_request(
         &mut self,
         cx: &mut Context,
@@ -334,6 +338,7 @@ impl Requests {
                 let page = ClientPage { owner, keyspace, partition, start, scope, limit, level, deadline };
                 self.begin_page(cx, page)?;
             }
+            RequestBody::Range(page) => self.begin_range(cx, ClientRange::new(owner, page, deadline)),
             RequestBody::Explain { keyspace, key } => {
                 let explain = arrival.head(cx, keyspace, key, None)?;
                 self.coordinator.start_explain(cx.now, cx.peers, explain, &mut self.effects);
@@ -454,8 +459,8 @@ fn not_serial(cx: &Context, keyspace: KeyspaceId) -> Refusal {
 pub(crate) fn target_of(body: &RequestBody) -> Option<RequestTarget> {
     Some(match (body.target(), body) {
         // The programs of a serial keyspace have the key of its journal.
-        (Target::Key(keyspace, key), RequestBody::Program { .. } | RequestBody::Settle { .. })
-            if *key == journal_key(keyspace) =>
+        (Target::Key(_, key), RequestBody::Program { .. } | RequestBody::Settle { .. })
+            if is_journal_key(key) =>
         {
             RequestTarget::Keyspace
         }
@@ -464,6 +469,7 @@ pub(crate) fn target_of(body: &RequestBody) -> Option<RequestTarget> {
             Target::Partition(_, partition),
             RequestBody::Page { start, .. } | RequestBody::Scan { start, .. },
         ) => RequestTarget::Page { partition, start: start.clone() },
+        (_, RequestBody::Range(_)) => RequestTarget::Keyspace,
         (_, RequestBody::Truncate { .. }) => RequestTarget::Truncation,
         _ => return None,
     })

@@ -108,15 +108,15 @@ impl Serial {
         cx: &mut Context,
         replica: &mut LocalReplica,
         requests: &mut Requests,
-        steps: Vec<SerialStep>,
+        mut steps: Vec<SerialStep>,
     ) {
         self.follow_topology(cx);
         let limits = &cx.config.limits;
         let (work_bytes_max, time_max) = (limits.serial_work_bytes_max, limits.serial_time_max);
-        for step in steps {
+        for step in steps.drain(..) {
             match step {
                 SerialStep::Submit(ticket, work, route) => self.submit(cx, ticket, work, route),
-                SerialStep::Answer(ticket, result) => self.answer(cx, replica, requests, ticket, result),
+                SerialStep::Answer(ticket, result) => self.answer(cx, replica, requests, *ticket, result),
                 SerialStep::Access(ticket, access) => {
                     if let Err(why) = requests.start_access(cx, replica, ticket, access) {
                         self.on_accessed(replica, ticket, ResponseBody::Refused(why));
@@ -143,6 +143,7 @@ impl Serial {
                 }
             }
         }
+        self.steps.reuse(steps);
     }
 
     fn lend(&mut self, runner: Option<RunnerId>) {
@@ -157,7 +158,7 @@ impl Serial {
         }
     }
 
-    fn submit(&mut self, cx: &Context, ticket: Ticket, work: Work, route: Route) {
+    fn submit(&mut self, cx: &Context, ticket: Box<Ticket>, work: Work, route: Route) {
         match self.touch(ticket.keyspace) {
             Some(hosted) => hosted.sender.submit(cx.now.mono, ticket, work, route, &mut hosted.of_sender),
             // The shards don't get a new topology at the same moment.
@@ -183,8 +184,12 @@ impl Serial {
                 if flushed > Timestamp(0) {
                     requests.hide_flushed(keyspace, TruncationMark(flushed));
                 }
-                if let RequestBody::Page { level, .. } | RequestBody::Scan { level, .. } = &mut request.body {
-                    *level = Some(Consistency::Quorum);
+                match &mut request.body {
+                    RequestBody::Page { level, .. } | RequestBody::Scan { level, .. } => {
+                        *level = Some(Consistency::Quorum);
+                    }
+                    RequestBody::Range(page) => page.level = Some(Consistency::Quorum),
+                    _ => {}
                 }
                 request.time_left_ms = time_left_ms(cx.now.mono, deadline);
                 requests.on_settled(cx, replica, origin, *request);

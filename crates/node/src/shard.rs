@@ -15,12 +15,15 @@ mod dispatch;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use quorate_coordinator::Origin;
+use quorate_coordinator::PageReply;
 use quorate_coordinator::machine::Effect;
 use quorate_membership::Topology;
 use quorate_ring::Ring;
 use quorate_store::Store;
 use quorate_store::disk::SpaceLevel;
 use quorate_types::{Mono, Now, Timestamp, mutant};
+use quorate_wire::internal::Request;
 
 use crate::background::{Jobs, Schedule};
 use crate::clock::Clock;
@@ -38,6 +41,7 @@ use crate::outcome::{JobResult, Outcome};
 use crate::peers::Peers;
 use crate::peers::outbound::Settled;
 use crate::replica::LocalReplica;
+use crate::replica::reads::range::RangeAsker;
 use crate::report::Report;
 use crate::requests::Requests;
 use crate::serial::Serial;
@@ -161,6 +165,17 @@ impl Shard {
         } else {
             self.handle(now, event, out);
         }
+    }
+
+    /// The same as [`Shard::on_event`] with [`Event::Request`], without copying the request into an event and out of it.
+    #[inline]
+    pub fn on_request(&mut self, now: Now, origin: Origin, request: Request, out: &mut Effects) {
+        let now = self.shared.observe_time(now);
+        if self.replica.store().is_loading() {
+            return self.handle_if_loaded(now, Event::Request { origin, request }, out);
+        }
+        self.requests.on_request(&mut self.shared.context(now, out), &mut self.replica, origin, request);
+        self.dispatch_effects(now, out);
     }
 
     #[cold]
@@ -312,7 +327,7 @@ impl Shard {
         cx.peers.flush(now, self.replica.backlog.credit_bytes(cx.config), cx.out);
         // After the reads, because it starts the reads from disk that they have asked for.
         self.replica.memory.maintain_store(cx, &mut self.replica.storage);
-        self.replica.storage.measure_log_wait(now.mono);
+        self.replica.end_tick(now.mono);
         cx.report.flush_spans(cx.out);
     }
 
@@ -398,7 +413,9 @@ impl Shard {
         self.jobs.repair.measure_load(cx.counters, now.mono);
         self.replica.dots.expire_dots(&self.replica.storage, now);
         self.poll_jobs(now, Schedule::Periodic, out);
-        self.replica.run_periodic(&mut self.shared.context(now, out));
+        let cx = &mut self.shared.context(now, out);
+        self.replica.run_periodic(cx);
+        self.requests.choose_chain_encoding(cx, &self.replica);
         self.cluster.request_report();
     }
 
@@ -433,6 +450,12 @@ impl Shard {
             CrossShardMessage::Watches(messages) => self.watches.on_messages(cx, replica, from, messages),
             CrossShardMessage::Serial(steps) => self.serial.on_steps(cx, replica, &mut self.requests, steps),
             CrossShardMessage::Cache(cache, part) => self.jobs.evictions.on_part(from, cache, part),
+            CrossShardMessage::ReadRange(handle, ask) => {
+                replica.reader().read_range(cx, RangeAsker::Shard(from, handle), ask);
+            }
+            CrossShardMessage::RangePage(handle, result) => {
+                self.requests.on_page_reply(cx, PageReply { from: cx.config.node, handle, result: *result });
+            }
             CrossShardMessage::Truncation(message) => {
                 self.requests.truncator().on_other_shard(cx, replica, from, message);
             }

@@ -458,7 +458,8 @@ impl Connection {
     }
 
     /// Executes received commands, as far as flow control allows. Every event that causes requests ends here.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "after most responses there is nothing to execute")]
+    #[inline(always)]
     fn execute(&mut self, effects: &mut Effects) {
         if !self.input.is_empty() || self.context.eof || self.context.follow_up.is_some() {
             self.start_commands(effects);
@@ -467,6 +468,7 @@ impl Connection {
         self.pipeline.add_causal_contexts(&self.context, effects);
     }
 
+    #[inline(never)]
     fn start_commands(&mut self, effects: &mut Effects) {
         while self.closing == Closing::No && self.pipeline.can_start_command(self.limits()) {
             if self.context.follow_up.is_some() {

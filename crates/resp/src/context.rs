@@ -85,6 +85,9 @@ impl Context {
 
     pub(crate) fn new_scan(&self, mut wanted: ScanOptions) -> Work {
         let sections = self.settings.cluster.as_ref().map_or(RingSections::WHOLE, ClusterMap::sections);
+        if self.settings.about.is_ordered && wanted.range.is_none() {
+            wanted.range = wanted.range_of_pattern();
+        }
         // Without redirects, a client may not know of new nodes, and would miss their sections.
         if self.has_outdated_slots && !matches!(wanted.reply, ScanReply::Count { .. }) {
             wanted.cursor.get_or_insert(Cursor { from: Token(0), rest: sections.count - 1, is_long: false });

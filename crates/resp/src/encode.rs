@@ -5,6 +5,9 @@
 use bytes::BytesMut;
 use quorate_commands::{Reply, is_map_of_streams};
 
+/// The line of a smaller length has at most eight bytes.
+const SHORT_LENGTH_END: usize = 100_000;
+
 /// The protocol version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Proto {
@@ -187,8 +190,21 @@ impl<'a> Writer<'a> {
         self.out.extend_from_slice(b"\r\n");
     }
 
-    fn length(&mut self, kind: u8, len: usize) {
-        self.number(&[kind], len as u64);
+    #[inline]
+    fn length(&mut self, kind: u8, mut len: usize) {
+        if len >= SHORT_LENGTH_END {
+            return self.number(&[kind], len as u64);
+        }
+        // The line is built in one word, from its end. Appending a fixed number of bytes needs no call.
+        let (mut line, mut end) = (u64::from(u16::from_le_bytes(*b"\r\n")), self.out.len() + 3);
+        loop {
+            (line, len, end) = (line << 8 | u64::from(b'0' + (len % 10) as u8), len / 10, end + 1);
+            if len == 0 {
+                break;
+            }
+        }
+        self.out.extend_from_slice(&(line << 8 | u64::from(kind)).to_le_bytes());
+        self.out.truncate(end);
     }
 
     #[inline]
@@ -213,6 +229,15 @@ impl<'a> Writer<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn lengths_of_all_widths_follow_each_other() {
+        let (mut out, lengths) = (BytesMut::new(), [0, 9, 10, 4_096, 99_999, 100_000, 7, usize::MAX]);
+        for len in lengths {
+            Writer::new(&mut out, Proto::Resp2).array(len);
+        }
+        assert_eq!(out, lengths.map(|len| format!("*{len}\r\n")).concat());
+    }
 
     fn written(proto: Proto, write: impl Fn(&mut Writer<'_>)) -> String {
         let mut out = BytesMut::new();

@@ -87,7 +87,8 @@ impl FlowControl {
         self.barriers == 0 && self.admits_read() && self.admits_write()
     }
 
-    #[inline]
+    #[expect(clippy::inline_always, reason = "the callers know the operation")]
+    #[inline(always)]
     pub(crate) fn start(&mut self, request: &KeyRequest) {
         self.barriers += usize::from(request.is_barrier());
         self.reads += usize::from(request.reads());
@@ -97,15 +98,21 @@ impl FlowControl {
 
     /// The operation has finished; its value is buffered.
     pub(crate) fn finish(&mut self, request: &KeyRequest, limits: &Limits) {
+        let bytes = if request.reads() { request.value_bytes() } else { 0 };
+        self.buffered += bytes;
+        self.finish_with_reply(request, bytes, limits);
+    }
+
+    /// The operation has finished, and its reply of `bytes` is in the output.
+    #[inline]
+    pub(crate) fn finish_with_reply(&mut self, request: &KeyRequest, bytes: usize, limits: &Limits) {
         self.barriers -= usize::from(request.is_barrier());
         self.writing -= request.sent_bytes as usize;
-        if !request.reads() {
+        if request.reads() {
+            self.finish_read(bytes, limits);
+        } else {
             self.writes -= 1;
-            return;
         }
-        let bytes = request.value_bytes();
-        self.buffered += bytes;
-        self.finish_read(bytes, limits);
     }
 
     /// A read has returned a value of this size.

@@ -118,6 +118,8 @@ impl Input {
     }
 
     /// The next complete command.
+    #[expect(clippy::inline_always, reason = "it has one caller, which runs for each command")]
+    #[inline(always)]
     pub(crate) fn next(&mut self, limits: &Limits, auth: AuthState) -> Result<Option<Parsed>, ProtocolError> {
         loop {
             while self.at < self.chunk.len() {

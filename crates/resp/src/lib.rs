@@ -80,6 +80,7 @@ mod pipeline;
 mod program;
 mod purges;
 mod push;
+mod range;
 mod released;
 mod rename;
 mod request_options;

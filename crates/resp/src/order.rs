@@ -79,13 +79,19 @@ pub(crate) struct KeyOrder {
 
 impl KeyOrder {
     /// Appends `request` to `unsent` if it can be sent now. Otherwise it shares one of those, or waits for [`KeyOrder::release`].
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call would copy the request")]
+    #[inline(always)]
     pub(crate) fn admit(&mut self, token: u64, mode: Mode, request: Request, unsent: &mut Vec<Request>) {
-        let Some(busy) = self.busy.find_mut(token, |busy| busy.token == token) else {
-            self.busy
-                .insert_unique(token, Busy { token, mode, operations: 1, queue: None }, |other| other.token);
-            return unsent.push(request);
-        };
+        if self.busy.find(token, |busy| busy.token == token).is_some() {
+            return self.share_or_queue(token, mode, request, unsent);
+        }
+        self.busy.insert_unique(token, Busy { token, mode, operations: 1, queue: None }, |other| other.token);
+        unsent.push(request);
+    }
+
+    #[inline(never)]
+    fn share_or_queue(&mut self, token: u64, mode: Mode, request: Request, unsent: &mut Vec<Request>) {
+        let busy = self.busy.find_mut(token, |busy| busy.token == token).expect("the token is busy");
         let is_next = busy.queue.as_ref().is_none_or(|queue| queue.requests.is_empty());
         if is_next && (busy.mode, mode) == (Mode::Read, Mode::Read) {
             // An equal request has the same token, so it is the one in progress.

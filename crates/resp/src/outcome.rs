@@ -54,6 +54,11 @@ pub(crate) fn error(body: &ResponseBody) -> Option<String> {
     })
 }
 
+/// The error for the response to a scan that has no page.
+pub(crate) fn of_failed_page(body: &ResponseBody) -> String {
+    error(body).unwrap_or_else(|| "ERR unexpected response type".to_owned())
+}
+
 fn unavailable(what: &str, required: u8, alive: u8) -> String {
     format!("NOREPLICAS replicas needed for the {what}: {required}, alive: {alive}; nothing was sent")
 }
@@ -86,6 +91,7 @@ fn refused(refusal: &Refusal) -> String {
         | Cause::Unsupported
         | Cause::TooLate
         | Cause::NeedsRanges
+        | Cause::NotOrdered
         | Cause::Protected => format!("UNSUPPORTED {refusal}: nothing was changed"),
         // Their texts end with the state of the data.
         Cause::NewestUnknown | Cause::CoordinatorClock => format!("TRYAGAIN {refusal}"),
@@ -94,6 +100,7 @@ fn refused(refusal: &Refusal) -> String {
         | Cause::WrongReplica
         | Cause::ReplicaState
         | Cause::TimestampAhead
+        | Cause::Indexing
         | Cause::CursorDamaged
         | Cause::CursorForeign
         | Cause::ListingTooSlow => format!("TRYAGAIN {refusal}: nothing was changed"),

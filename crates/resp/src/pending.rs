@@ -199,6 +199,8 @@ impl Pending {
         self.first + self.entries.len() as u64
     }
 
+    #[expect(clippy::inline_always, reason = "a call would copy the entry")]
+    #[inline(always)]
     pub(crate) fn push(&mut self, entry: PendingCommand) {
         self.entries.push_back(entry);
     }
@@ -234,7 +236,11 @@ impl Pending {
 
     /// Removes the oldest command.
     pub(crate) fn pop(&mut self) {
-        self.first += u64::from(self.entries.pop_front().is_some());
+        let Some(oldest) = self.entries.front_mut() else { return };
+        // The work is dropped in its place, so that the large entry need not be copied out of the queue.
+        oldest.work = Work::Receipt;
+        std::mem::forget(self.entries.pop_front());
+        self.first += 1;
         if self.entries.is_empty() && self.entries.capacity() > 4 * IDLE_CAPACITY {
             self.entries.shrink_to(IDLE_CAPACITY);
         }

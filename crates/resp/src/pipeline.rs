@@ -291,7 +291,7 @@ impl Pipeline {
         }
     }
 
-    /// Finishes the oldest command if it is a `GET`, a `SET` or a write that returns a number, so that the response need not be kept.
+    /// Finishes the oldest command if it is a `GET`, a `SET`, an increment or a program with one reply, so that the response need not be kept.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "it has two callers, of which only one is hot")]
     fn reply_at_once(&mut self, response: &Response, context: &Context, effects: &mut Effects) -> Option<()> {
@@ -326,8 +326,8 @@ impl Pipeline {
             }
             (Operation::Set, ResponseBody::Write(WriteOutcome::Written { acked, .. })) => {
                 self.output.extend_from_slice(b"+OK\r\n");
-                self.flow.finish(one, limits);
-                self.last.writes.record_acked(one, *acked, context.settings.about.replicas);
+                self.flow.finish_with_reply(one, 0, limits);
+                self.last.writes.record_acked(one, *acked, &context.settings.about);
             }
             (Operation::Change(change), ResponseBody::Changed(changed))
                 if change.is_increment
@@ -335,19 +335,21 @@ impl Pipeline {
                     && matches!(changed.results[..], [CommandResult::Integer(_)]) =>
             {
                 change.reply(&changed.results, &mut Writer::new(&mut self.output, *proto));
-                self.flow.finish(one, limits);
+                self.flow.finish_with_reply(one, 0, limits);
                 self.last.writes.record_decided(one, &context.settings.about);
             }
-            // Scripts and serial keyspaces need more than the reply.
-            (Operation::Program, ResponseBody::Executed(executed))
-                if executed.is_written
-                    && self.key_searches.is_empty()
+            // A script may need more than its reply.
+            (Operation::Program | Operation::SmallReply, ResponseBody::Executed(executed))
+                if self.key_searches.is_empty()
                     && self.last.audited_scripts.is_empty()
-                    && !context.settings.about.is_serial =>
+                    && self.hold.is_none() =>
             {
-                Writer::new(&mut self.output, *proto).integer(only_number(&executed.output)?);
-                self.flow.finish(one, limits);
-                self.last.writes.record_decided(one, &context.settings.about);
+                let reply = only_reply(&executed.output)?;
+                Writer::new(&mut self.output, *proto).reply(reply);
+                self.flow.finish_with_reply(one, reply.bytes(), limits);
+                if executed.is_written {
+                    self.last.writes.record_decided(one, &context.settings.about);
+                }
             }
             _ => return None,
         }
@@ -449,10 +451,11 @@ impl Pipeline {
     }
 }
 
-/// The number that a program has returned, if it has no other reply and publishes nothing.
-fn only_number(output: &Output) -> Option<i64> {
+/// The reply of a program, if it has one that is no error, and publishes nothing.
+fn only_reply(output: &Output) -> Option<&Reply> {
     let Output::Finished { replies, publications } = output else { return None };
-    if let ([Reply::Integer(number)], []) = (&replies[..], &publications[..]) { Some(*number) } else { None }
+    let ([reply], []) = (&replies[..], &publications[..]) else { return None };
+    (!matches!(reply, Reply::Error(_))).then_some(reply)
 }
 
 fn is_error(reply: &[u8]) -> bool {

@@ -63,7 +63,7 @@ impl Step {
 
 impl From<Step> for Program {
     fn from(step: Step) -> Program {
-        let mut program = Program::default();
+        let mut program = Program { instructions: Vec::with_capacity(1), ..Program::default() };
         step.append_to(&mut program);
         program
     }

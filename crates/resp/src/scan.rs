@@ -11,6 +11,10 @@
 //!
 //! `KEYS` and `DBSIZE` are one call without a time limit, which must reach the end of the ring. `RANDOMKEY` is one that begins
 //! at a random token, continues past the end of the ring, and chooses among the first keys that it finds.
+//!
+//! In an ordered keyspace, the first call for a pattern with a prefix reads that prefix as a range. If all its keys fit into the
+//! reply, the scan ends there. Otherwise the call drops them and scans the ring, because no number can stand for a key.
+//! `KV.SCAN` reads only a range, and returns a key as its cursor.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,7 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_commands::{Cursor, PATTERN_TOO_SLOW, glob};
 use quorate_types::collection::type_name;
-use quorate_types::internal::Limit;
+use quorate_types::internal::{KeyRange, Limit};
 use quorate_types::{Consistency, KeyspaceId, Mono, PageStart, PartitionId, Record, Token};
 use quorate_wire::internal::{RequestBody, ResponseBody};
 use quorate_wire::{Entries, ScanContent, ScanQuery, ScanTicket, ScannedPage, Scanner};
@@ -26,14 +30,13 @@ use quorate_wire::{Entries, ScanContent, ScanQuery, ScanTicket, ScannedPage, Sca
 use crate::effects::Counts;
 use crate::encode::Writer;
 use crate::outcome;
+use crate::range::{PAGE_ENTRIES_MAX, RangeArguments, RangeScan};
 use crate::sections::RingSections;
 
 /// Time after which a call ends.
 const TIME_MAX: Duration = Duration::from_millis(500);
 /// The most full pages that are read in advance.
 const PAGES_AHEAD_MAX: usize = 16;
-/// Entries of one page; `COUNT` may ask for fewer.
-const PAGE_ENTRIES_MAX: u32 = 1_000;
 /// The most keys that `KEYS` examines, and the bytes of found keys after which a call ends.
 pub(crate) const KEYS_LISTED_MAX: usize = 100_000;
 const FOUND_BYTES_MAX: usize = 64 << 20;
@@ -47,6 +50,8 @@ const MATCH_STEPS_PER_BYTE: usize = 8;
 pub(crate) struct Scan {
     /// Reads the current section.
     scanner: Scanner<String>,
+    /// While it is there, it is read instead of the ring.
+    range: Option<RangeScan>,
     hash_seed: u64,
     wanted: ScanOptions,
     sections: RingSections,
@@ -80,6 +85,8 @@ pub(crate) struct ScanOptions {
     pub(crate) count: usize,
     /// The argument of `TYPE`, in lower case.
     pub(crate) type_name: Option<String>,
+    /// What is read first, in the order of keys.
+    pub(crate) range: Option<RangeArguments>,
     pub(crate) reply: ScanReply,
 }
 
@@ -88,6 +95,8 @@ pub(crate) struct ScanOptions {
 pub(crate) enum ScanReply {
     /// `SCAN`.
     Page,
+    /// `KV.SCAN`.
+    Range,
     /// `KEYS`.
     Keys,
     /// `DBSIZE`, with its reply if the scan fails.
@@ -99,13 +108,37 @@ pub(crate) enum ScanReply {
 impl ScanOptions {
     /// All keys of a small store.
     pub(crate) fn all(reply: ScanReply) -> ScanOptions {
-        ScanOptions { cursor: None, pattern: None, count: KEYS_LISTED_MAX + 1, type_name: None, reply }
+        ScanOptions {
+            cursor: None,
+            pattern: None,
+            count: KEYS_LISTED_MAX + 1,
+            type_name: None,
+            range: None,
+            reply,
+        }
     }
 
     /// A few keys that follow a `random` token, in the whole ring.
     pub(crate) fn around(random: Token) -> ScanOptions {
         let cursor = Some(Cursor { from: random, rest: 0, is_long: true });
         ScanOptions { cursor, count: RANDOM_CHOICES, ..ScanOptions::all(ScanReply::Random(random.0 as u32)) }
+    }
+
+    /// The range that has all matches, if this is the first call and the pattern has a prefix.
+    pub(crate) fn range_of_pattern(&self) -> Option<RangeArguments> {
+        let prefix = glob::literal_prefix(self.pattern.as_ref()?);
+        // `COUNT` is only a hint, and one whole page costs far less than a scan of the ring.
+        let limit = self.count.clamp(PAGE_ENTRIES_MAX as usize, KEYS_LISTED_MAX);
+        let range = || RangeArguments {
+            keys: KeyRange::default().with_prefix(prefix),
+            limit,
+            content: self.content(),
+        };
+        (self.cursor.is_none() && !prefix.is_empty()).then(range)
+    }
+
+    fn content(&self) -> ScanContent {
+        if self.type_name.is_some() { ScanContent::Records } else { ScanContent::Keys }
     }
 }
 
@@ -115,7 +148,7 @@ impl Scan {
         keyspace: KeyspaceId,
         hash_seed: u64,
         level: Option<Consistency>,
-        wanted: ScanOptions,
+        mut wanted: ScanOptions,
         sections: RingSections,
     ) -> Scan {
         // One more than requested: the last one may be dropped, see `take`.
@@ -123,11 +156,12 @@ impl Scan {
         let mut query = ScanQuery::new(keyspace, level, page_entries);
         query.prefix =
             wanted.pattern.as_ref().map(|it| it.slice_ref(glob::literal_prefix(it))).unwrap_or_default();
-        query.content = if wanted.type_name.is_some() { ScanContent::Records } else { ScanContent::Keys };
+        query.content = wanted.content();
         query.pages_ahead = (wanted.count / page_entries as usize).clamp(1, PAGES_AHEAD_MAX);
         // Nodes that return long cursors cover the whole ring.
         let is_long = wanted.cursor.is_some_and(|cursor| cursor.is_long);
         Scan {
+            range: wanted.range.take().map(|range| RangeScan::new(query.clone(), range)),
             scanner: Scanner::new(query, 0..0, PageStart::First),
             hash_seed,
             at: wanted.cursor.unwrap_or(Cursor { from: Token(0), rest: 0, is_long: false }),
@@ -177,6 +211,9 @@ impl Scan {
         if self.end.is_some() {
             return Vec::new();
         }
+        if let Some(range) = &mut self.range {
+            return range.next_request().into_iter().collect();
+        }
         self.scanner.want(self.wanted.count.saturating_sub(self.seen));
         let requests = std::iter::from_fn(|| self.scanner.next_request());
         let (tickets, bodies) = requests.map(|(ticket, body)| (Some(ticket), body)).unzip();
@@ -186,16 +223,47 @@ impl Scan {
 
     /// Adds the response to request `part`; returns whether all requests are answered.
     pub(crate) fn on_page(&mut self, now: Mono, part: usize, body: ResponseBody) -> bool {
+        if let Some(range) = self.range.take() {
+            self.continue_range(now, range, body);
+            return true;
+        }
         if let Some(ticket) = self.tickets.get_mut(part).and_then(Option::take) {
-            let error =
-                |body| outcome::error(&body).unwrap_or_else(|| "ERR unexpected response type".to_owned());
-            self.scanner.on_response(ticket, body, error);
+            self.scanner.on_response(ticket, body, |other| outcome::of_failed_page(&other));
         }
         let complete = self.tickets.iter().all(Option::is_none);
         if complete {
             self.process_pages(now);
         }
         complete
+    }
+
+    /// Adds a page to `range`, and ends the call or keeps reading it. If the range of a pattern fails or is too long, the call drops
+    /// it and goes on with the ring, which is still unread.
+    fn continue_range(&mut self, now: Mono, mut range: RangeScan, body: ResponseBody) {
+        let result = range.on_page(body);
+        let is_late = now >= self.until && self.wanted.reply != ScanReply::Keys;
+        if result.is_ok() && !range.is_complete() && !range.is_full() && !is_late {
+            self.range = Some(range);
+        } else if self.wanted.reply == ScanReply::Range {
+            (self.range, self.end) = (Some(range), Some(result.map(|()| 0)));
+        } else if range.is_complete() {
+            self.take_all(range.into_entries());
+        }
+    }
+
+    /// Ends the scan with the keys of a range. Cluster clients add up the nodes, so it keeps those of this node's sections.
+    fn take_all(&mut self, entries: Entries) {
+        let first = (self.sections.of(self.at.from.partition().0.into()), self.at.rest);
+        let sections = self.sections.scanned(first, self.taken_over);
+        for (key, record) in entries {
+            let partition = usize::from(Token::of(&key, self.hash_seed).partition().0);
+            if sections.iter().any(|section| section.contains(&partition))
+                && self.add(&key, &record).is_none()
+            {
+                return;
+            }
+        }
+        self.end = Some(Ok(0));
     }
 
     /// Processes the pages in the order of the ring, until there are enough keys.
@@ -224,8 +292,6 @@ impl Scan {
             if last_place.is_some_and(|last| self.place(&key) >= last) {
                 self.unfinished.push((key, record));
             } else if self.add(&key, &record).is_none() {
-                (self.end, self.exceeded) =
-                    (Some(Err(PATTERN_TOO_SLOW.to_string())), Some(Limit::MatchSteps));
                 return;
             }
         }
@@ -257,16 +323,21 @@ impl Scan {
         self.at.place(Token::of(key, self.hash_seed))
     }
 
-    /// Returns `None` if the pattern has used up its steps.
+    /// Returns `None` and ends the scan if the pattern has used up its steps.
     fn add(&mut self, key: &[u8], record: &Record) -> Option<()> {
         self.seen += 1;
         self.match_steps += MATCH_STEPS_PER_BYTE * key.len();
         let pattern = self.wanted.pattern.as_ref();
         let value = record.value.as_deref().unwrap_or_default();
         let has_type = self.wanted.type_name.as_ref().is_none_or(|wanted| wanted == type_name(value));
-        if has_type
-            && pattern.map_or(Some(true), |it| glob::matches_within(it, key, &mut self.match_steps))?
-        {
+        let matches = match pattern {
+            Some(pattern) if has_type => glob::matches_within(pattern, key, &mut self.match_steps),
+            _ => Some(has_type),
+        };
+        if matches.is_none() {
+            (self.end, self.exceeded) = (Some(Err(PATTERN_TOO_SLOW.to_string())), Some(Limit::MatchSteps));
+        }
+        if matches? {
             self.found_bytes += key.len();
             // A copy, as the key may share its buffer with the values of its page.
             self.found.push(Bytes::copy_from_slice(key));
@@ -292,6 +363,7 @@ impl Scan {
                 w.bulk(cursor.to_string().as_bytes());
                 w.bulks(self.found.iter());
             }
+            (Some(Ok(_)), ScanReply::Range) => self.range.as_ref().expect("KV.SCAN keeps its range").reply(w),
             (Some(Ok(_)), ScanReply::Random(number)) => {
                 // In a small store, the scan has come to some keys twice.
                 let keys: BTreeSet<_> = self.found.iter().collect();
@@ -307,14 +379,14 @@ impl Scan {
 
     /// Bytes of the keys found.
     pub(crate) fn found_bytes(&self) -> usize {
-        self.found_bytes
+        self.found_bytes + self.range.as_ref().map_or(0, RangeScan::bytes)
     }
 
     pub(crate) fn count(&self, counts: &mut Counts) {
         let too_many = matches!((&self.end, self.wanted.reply), (Some(Ok(1..)), ScanReply::Keys));
         let failed = matches!(
             (&self.end, self.wanted.reply),
-            (Some(Err(_)), ScanReply::Page | ScanReply::Keys | ScanReply::Random(_))
+            (Some(Err(_)), ScanReply::Page | ScanReply::Range | ScanReply::Keys | ScanReply::Random(_))
         );
         counts.add_limit(self.exceeded);
         if too_many {

@@ -47,6 +47,12 @@ impl RingSections {
         (self.count > 1 && (rest > 0 || is_taken_over)).then(|| (next, rest.saturating_sub(1)))
     }
 
+    /// The partitions of all sections of a scan that begins at `first`, which is as for [`RingSections::next`].
+    pub(crate) fn scanned(self, first: (usize, usize), taken_over: usize) -> Vec<Range<usize>> {
+        let sections = std::iter::successors(Some(first), |at| self.next(*at, taken_over));
+        sections.map(|(section, _)| self.partitions(section)).collect()
+    }
+
     /// The number of partitions that the node covers with `taken_over` sections of others.
     pub(crate) fn covered(self, taken_over: usize) -> usize {
         let sections = (0..=taken_over).map(|back| (self.own + self.count - back) % self.count);

@@ -62,6 +62,8 @@ pub struct ServerInfo {
     pub cache_bytes_max: Option<u64>,
     /// Whether the keyspace is serial.
     pub is_serial: bool,
+    /// Whether the keyspace is ordered.
+    pub is_ordered: bool,
     /// The events that the keyspace announces.
     pub notifications: Notifications,
     /// For the selected keyspace and for that of each database, the number of partitions of which the node holds a copy.

@@ -38,11 +38,7 @@ impl UnreplicatedWrites {
         if request.is_decided() {
             self.record_decided(request, about);
         } else {
-            self.record_acked(request, request.acked().unwrap_or(0), about.replicas);
-        }
-        // A program does not tell which records it has written.
-        if about.is_serial {
-            self.forget_keys();
+            self.record_acked(request, request.acked().unwrap_or(0), about);
         }
     }
 
@@ -50,21 +46,25 @@ impl UnreplicatedWrites {
     #[inline]
     pub(crate) fn record_decided(&mut self, request: &KeyRequest, about: &ServerInfo) {
         let voters = about.datacenters.as_ref().map_or(about.replicas, |it| it.home_replicas);
-        self.record_acked(request, voters as u8 / 2 + 1, about.replicas);
+        self.record_acked(request, voters as u8 / 2 + 1, about);
     }
 
     /// The same for a write that `acked` replicas have.
     #[inline]
-    pub(crate) fn record_acked(&mut self, request: &KeyRequest, acked: u8, replicas: usize) {
+    pub(crate) fn record_acked(&mut self, request: &KeyRequest, acked: u8, about: &ServerInfo) {
         if self.settled {
             *self = UnreplicatedWrites::default();
         }
         self.has_written = true;
-        if usize::from(acked) >= replicas {
+        if usize::from(acked) >= about.replicas {
             return;
         }
         self.acked = Some(self.acked.map_or(acked, |least| least.min(acked)));
-        if self.are_keys_forgotten || self.keys.len() + request.key().len() > KEYS_BYTES_MAX {
+        // In a serial keyspace, a program does not tell which records it has written.
+        if about.is_serial
+            || self.are_keys_forgotten
+            || self.keys.len() + request.key().len() > KEYS_BYTES_MAX
+        {
             return self.forget_keys();
         }
         self.keys.extend_from_slice(request.key());

@@ -11,11 +11,18 @@ use quorate_wire::{Executed, Output, PageOutcome, Reply, WorkResult};
 pub enum Access {
     /// Read the journal at `LINEARIZABLE`.
     ReadJournal,
-    /// Replace the journal with this value, if it still has this version, or is still absent.
-    ///
-    /// The new version must be later than the given timestamp, which is that of the last flush. That may be ahead of all clocks, and
-    /// the records can be truncated only while the journal is above it.
-    Commit(Bytes, Option<Version>, Timestamp),
+    /// Replace the journal, unless it has changed.
+    Commit {
+        /// The new journal.
+        value: Bytes,
+        /// The version that the journal must still have; `None`: it must still be absent.
+        replaces: Option<Version>,
+        /// The timestamp of the last flush, which the new version must exceed. It may be ahead of all clocks, and the records can
+        /// be truncated only while the journal is above it.
+        flushed: Timestamp,
+        /// Whether another commit will follow soon, so that the replicas should promise its ballot now.
+        prepares_next: bool,
+    },
     /// Read a key at `QUORUM`.
     Read(Bytes),
     /// Read this page of a scan.

@@ -15,10 +15,17 @@ const FORMATS: [u8; 3] = [1, 2, 3];
 const PART_TAG: u8 = b's';
 /// The most that a write takes in the journal besides its key and value.
 const WRITE_OVERHEAD_BYTES: usize = 40;
+/// What the result of a write usually takes there.
+const RESULT_BYTES: usize = 32;
 
 /// The key of the journal. It includes the keyspace, so that different keyspaces have different runners.
 pub fn journal_key(keyspace: KeyspaceId) -> Bytes {
-    [&RESERVED_KEY_PREFIX[..], b"j", &keyspace.0.to_be_bytes()].concat().into()
+    const TAG_AT: usize = RESERVED_KEY_PREFIX.len();
+    // Each command of a serial keyspace needs it, and `concat` takes twice as long.
+    let mut key = [b'j'; TAG_AT + 1 + size_of::<KeyspaceId>()];
+    key[..TAG_AT].copy_from_slice(&RESERVED_KEY_PREFIX);
+    key[TAG_AT + 1..].copy_from_slice(&keyspace.0.to_be_bytes());
+    Bytes::copy_from_slice(&key)
 }
 
 /// Whether `key` is that of a journal.
@@ -155,13 +162,16 @@ impl Journal {
 pub(crate) fn encode<'a>(
     header: Header,
     batches: &Batches,
-    writes: impl Iterator<Item = (&'a Bytes, &'a Stored)> + Clone,
+    writes: impl Iterator<Item = (&'a Bytes, &'a Stored)>,
 ) -> Bytes {
     assert!(header.is_format_2() || !header.has_parts(), "format 1 can't hold {:?}", header.parts);
-    let value =
-        Vec::with_capacity(writes.clone().map(|(key, state)| write_bytes(key, state)).sum::<usize>() + 1024);
-    let writes: Vec<EncodedWrite<&Bytes>> =
-        writes.map(|(key, state)| (key, state.value.as_ref(), state.expires_at_ms, state.version)).collect();
+    let mut bytes = batches.values().map(|batch| batch.results.len() * RESULT_BYTES).sum::<usize>() + 1024;
+    let mut encoded: Vec<EncodedWrite<&Bytes>> = Vec::with_capacity(writes.size_hint().1.unwrap_or(0));
+    for (key, state) in writes {
+        bytes += write_bytes(key, state);
+        encoded.push((key, state.value.as_ref(), state.expires_at_ms, state.version));
+    }
+    let (value, writes) = (Vec::with_capacity(bytes), encoded);
     let value = if let Some(expiries) = header.expiries {
         postcard::to_extend(&(FORMATS[2], header, expiries, batches, writes), value)
     } else if header.is_format_2() {
@@ -219,6 +229,11 @@ mod tests {
             assert_eq!(Journal::decode(&bytes), Some(journal));
             assert!((0..bytes.len()).all(|end| Journal::decode(&bytes[..end]).is_none()));
         }
+    }
+
+    #[test]
+    fn the_key_of_a_journal_keeps_its_bytes() {
+        assert_eq!(journal_key(KeyspaceId(258)), [&RESERVED_KEY_PREFIX[..], b"j\0\0\x01\x02"].concat());
     }
 
     #[test]

@@ -24,6 +24,7 @@ mod ending;
 mod expiry_scan;
 mod host;
 mod inbox;
+mod key_map;
 mod last_journal;
 mod listing;
 mod loan;

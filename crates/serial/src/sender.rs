@@ -193,12 +193,15 @@ impl<Ticket> Sender<Ticket> {
         };
         self.runners.on_results(now, from, &mut flight);
         (self.last_progress, self.fence_until) = (now, Mono(0));
-        let is_large = results.iter().map(WorkResult::bytes).sum::<usize>() >= CONFIRMED_BYTES_MIN;
-        let is_recorded = flight.may_write();
+        let mut sums = results.iter().scan(0, |sum, result| {
+            *sum += result.bytes();
+            Some(*sum)
+        });
+        let needs_confirmation = flight.may_write() && sums.any(|sum| sum >= CONFIRMED_BYTES_MIN);
         self.finish(now, flight, results, out);
         // The next batch that is recorded replaces these results. A blocking command may be sent as a peek, which is not.
         let is_replaced = self.queue.front().is_some_and(|next| next.work.may_write() && !next.may_block());
-        if is_large && is_recorded && !is_replaced {
+        if needs_confirmation && !is_replaced {
             self.last_id.number += 1;
             out.push(SenderEffect::Send(from, Batch::new(self.keyspace, self.last_id, 0, Vec::new())));
         }
@@ -221,6 +224,7 @@ impl<Ticket> Sender<Ticket> {
                 .push_front(request);
         }
         let mut woken = Vec::new();
+        out.reserve(ended.len());
         for (request, result) in ended {
             if let (Work::Settle(Some(pause_ms)), WorkResult::Settled { .. }) = (&request.work, &result) {
                 self.pauses.queue_held_until = now + Duration::from_millis((*pause_ms).into());
@@ -333,7 +337,8 @@ impl<Ticket> Sender<Ticket> {
         let is_turn_of_queue = may_move && self.has_settled;
         let settles = !self.settling.is_empty() && !is_turn_of_queue;
         let queue = if settles { &mut self.settling } else { Some(&mut self.queue).filter(|_| may_move)? };
-        let (mut requests, mut bytes, mut sources) = (Vec::new(), 0, BTreeSet::new());
+        let mut requests = Vec::with_capacity(queue.len().min(BATCH_REQUESTS));
+        let (mut bytes, mut sources) = (0, BTreeSet::new());
         while bytes < BATCH_BYTES
             && requests.len() < BATCH_REQUESTS
             && let Some(mut request) = queue.pop_front()

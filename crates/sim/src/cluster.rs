@@ -367,7 +367,7 @@ impl Cluster {
         if self.replicas[k].machine.crash_after(Moment::Frames) {
             return;
         }
-        self.in_process(k, |process, host| process.log.append(host, shard, out));
+        self.in_process(k, |process, host| process.append_to_log(host, shard, out));
         if !self.is_up(k) {
             return;
         }

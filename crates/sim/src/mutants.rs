@@ -8,7 +8,7 @@ use std::fmt;
 
 use quorate_types::mutants as cluster;
 use quorate_types::mutants::{
-    aside, backlog, cache, conversion, datacenters, load, programs, redis, serial, watches,
+    aside, backlog, cache, conversion, datacenters, load, programs, ranges, redis, serial, watches,
 };
 use quorate_wal::mutants as log;
 
@@ -47,6 +47,8 @@ pub enum Mutant {
     Aside(aside::Mutant),
     /// Of the steps by which a keyspace becomes serial.
     Conversion(conversion::Mutant),
+    /// Of ranges in ordered keyspaces.
+    Ranges(ranges::Mutant),
     /// Of the log.
     Log(log::Mutant),
 }
@@ -84,12 +86,13 @@ impl Mutant {
             .chain(backlog::Mutant::ALL.iter().copied().map(Mutant::Backlog))
             .chain(aside::Mutant::ALL.iter().copied().map(Mutant::Aside))
             .chain(conversion::Mutant::ALL.iter().copied().map(Mutant::Conversion))
+            .chain(ranges::Mutant::ALL.iter().copied().map(Mutant::Ranges))
             .chain(OF_THE_LOG.iter().copied().map(Mutant::Log))
             .collect()
     }
 
-    /// Whether it needs data centres, watchers, load, Redis clients, a cache, a serial keyspace, a conversion or an absent member.
-    /// Few random plans have those, so a scenario must find it.
+    /// Whether it needs data centres, watchers, load, Redis clients, a cache, a serial keyspace, a conversion, an absent member
+    /// or ranges. Few random plans have those, so a scenario must find it.
     pub fn needs_scenario(self) -> bool {
         matches!(
             self,
@@ -102,6 +105,7 @@ impl Mutant {
                 | Mutant::Backlog(_)
                 | Mutant::Aside(_)
                 | Mutant::Conversion(_)
+                | Mutant::Ranges(_)
         )
     }
 
@@ -119,6 +123,7 @@ impl Mutant {
             Mutant::Backlog(mutant) => backlog::with(Some(mutant), || run(plan)),
             Mutant::Aside(mutant) => aside::with(Some(mutant), || run(plan)),
             Mutant::Conversion(mutant) => conversion::with(Some(mutant), || run(plan)),
+            Mutant::Ranges(mutant) => ranges::with(Some(mutant), || run(plan)),
             Mutant::Log(mutant) => log::with(Some(mutant), || run(plan)),
         }
     }
@@ -138,6 +143,7 @@ impl fmt::Display for Mutant {
             Mutant::Backlog(mutant) => write!(f, "{mutant:?}"),
             Mutant::Aside(mutant) => write!(f, "{mutant:?}"),
             Mutant::Conversion(mutant) => write!(f, "{mutant:?}"),
+            Mutant::Ranges(mutant) => write!(f, "{mutant:?}"),
             Mutant::Log(mutant) => write!(f, "wal::{mutant:?}"),
         }
     }
@@ -174,6 +180,7 @@ pub fn search(mutant: Mutant, range: u64, seeds_max: u64) -> Search {
         Mutant::Backlog(_) => SeedRange::Backlogs.first_seed(),
         Mutant::Aside(_) => SeedRange::Absences.first_seed(),
         Mutant::Conversion(_) => SeedRange::Conversions.first_seed(),
+        Mutant::Ranges(_) => SeedRange::Ordered.first_seed(),
         _ => 0,
     };
     let seeds = (offset + (range + 1) * RANGE..).filter(|seed| match mutant {

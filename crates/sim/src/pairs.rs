@@ -7,8 +7,8 @@
 use std::sync::LazyLock;
 
 use Feature::{
-    Bursts, Datacenters, Eviction, Expiry, FullDisks, Messages, Moves, Programs, Purges, Restores, Rounds,
-    Serial, Sessions, Siblings, Sloppy, Truncation, Watches,
+    Bursts, Datacenters, Eviction, Expiry, FullDisks, Messages, Moves, Programs, Purges, Ranges, Restores,
+    Rounds, Serial, Sessions, Siblings, Sloppy, Truncation, Watches,
 };
 
 use crate::plan::SeedRange;
@@ -33,9 +33,10 @@ pub(crate) enum Feature {
     Serial,
     Bursts,
     FullDisks,
+    Ranges,
 }
 
-const FEATURES: [Feature; 17] = [
+const FEATURES: [Feature; 18] = [
     Rounds,
     Programs,
     Expiry,
@@ -53,6 +54,7 @@ const FEATURES: [Feature; 17] = [
     Serial,
     Bursts,
     FullDisks,
+    Ranges,
 ];
 
 /// Pairs that no run judges: a feature, those that it is paired with, and a page of the manual with its words about them.
@@ -68,7 +70,7 @@ const EXCEPTIONS: &[(Feature, &[Feature], &str, &str)] = &[
     (Sessions, &[Rounds, Programs], "concurrency", "so they can miss the session's own write at `ONE`"),
     (
         Messages,
-        &[Expiry, Siblings, Sessions, Restores, Eviction],
+        &[Expiry, Siblings, Sessions, Restores, Eviction, Ranges],
         "redis",
         "is delivered at most once and is not stored",
     ),
@@ -104,6 +106,7 @@ pub(crate) fn all() -> impl Iterator<Item = ([Feature; 2], &'static str)> {
 /// The range whose seeds must judge `pair`.
 pub(crate) fn range_of(pair: [Feature; 2]) -> SeedRange {
     match pair {
+        [_, Ranges] => SeedRange::Ordered,
         [_, Bursts | FullDisks] => SeedRange::Mixed,
         [_, Serial] => SeedRange::Serial,
         _ => SeedRange::General,
@@ -122,6 +125,6 @@ mod tests {
             assert!(text.contains(words), "docs/{page}.md does not say: {words}");
         }
         let excepted: usize = EXCEPTIONS.iter().map(|(_, others, ..)| others.len()).sum();
-        assert_eq!((all().count(), excepted), (116, 20));
+        assert_eq!((all().count(), excepted), (132, 21));
     }
 }

@@ -24,6 +24,7 @@ mod kinds;
 mod limits;
 mod load;
 mod mixed;
+mod ordered;
 mod programs;
 mod ranges;
 mod redis;
@@ -56,6 +57,7 @@ pub use expect::{Condition, Expect};
 pub use fault::{Fault, LinkConditions, Restart};
 pub use limits::{RUN_MS_MAX, STEPS_MAX, VALUE_BYTES_MAX};
 pub use load::{Grid, Load};
+pub use ordered::RangeClients;
 pub use programs::ListProgram;
 pub use ranges::{FIRST_CAPACITY_SEED, FIRST_SERIAL_SEED, SeedRange};
 pub use redis::RedisClients;
@@ -95,7 +97,7 @@ pub struct Plan {
     /// The cluster.
     #[serde(default)]
     pub cluster: ClusterSpec,
-    /// Which of its keyspaces are caches or serial.
+    /// Which of its keyspaces are caches, serial or ordered.
     #[serde(default, skip_serializing_if = "Kinds::is_empty")]
     pub kinds: Kinds,
     /// Its first members.
@@ -178,6 +180,8 @@ pub enum Action {
     Jobs(Jobs),
     /// Clients begin to use a keyspace that will become serial.
     Conversion(ConversionClients),
+    /// Clients begin to read ranges.
+    Ranges(RangeClients),
     /// The request with this id is sent a second time.
     Again(u64),
     /// Waits until a condition holds. All later steps are delayed by that time.
@@ -472,7 +476,12 @@ mod tests {
     fn a_plan_is_the_same_after_it_was_written_to_a_file_and_read() {
         let late = [SeedRange::Bursts, SeedRange::Serial, SeedRange::Mixed, SeedRange::Backlogs]
             .into_iter()
-            .chain([SeedRange::Absences, SeedRange::FewPartitions, SeedRange::Conversions])
+            .chain([
+                SeedRange::Absences,
+                SeedRange::FewPartitions,
+                SeedRange::Conversions,
+                SeedRange::Ordered,
+            ])
             .map(SeedRange::first_seed)
             .flat_map(|first| first..first + 5);
         for seed in (0..15).chain((100..200).step_by(5)).chain(late) {

@@ -41,6 +41,7 @@ rules! {
     J9 [0, 0, 0, 0],
     J10 [0, 0, 0, 0],
     J11 [0, 0, 0, 0],
+    K1 [0, 0, 0, 0],
     L1 [70, 0, 0, 85],
     R1 [30, 0, 0, 25],
     R2 [60, 0, 0, 60],
@@ -50,6 +51,9 @@ rules! {
     W3 [0, 0, 0, 0],
     W4 [0, 0, 0, 0],
 }
+
+/// The floor of K1 in [`SeedRange::Ordered`], which is the share of the pages of ranges that are answered.
+const ANSWERED_PAGES_FLOOR: u8 = 50;
 
 /// Why a rule promises nothing in a case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -150,8 +154,11 @@ impl Share {
     /// The recorded floor, if the share is further below it than chance explains. The cases of one run are often all judged or all
     /// excused, so the standard error is up to 50 points divided by the root of the runs. Four of these are allowed.
     pub fn missed_floor(&self, range: SeedRange) -> Option<u8> {
-        // No floors are recorded for the later ranges.
-        let floor = *self.floors.get(range as usize)?;
+        let floor = match range {
+            SeedRange::Ordered if self.rule == RULES[Rule::K1 as usize].1 => ANSWERED_PAGES_FLOOR,
+            // No other floors are recorded for the later ranges.
+            _ => *self.floors.get(range as usize)?,
+        };
         (self.percent() + 200.0 / (self.runs as f64).sqrt() < f64::from(floor)).then_some(floor)
     }
 }

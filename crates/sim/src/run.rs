@@ -29,6 +29,7 @@ mod pairs;
 mod processes;
 mod programs;
 mod quiesce;
+mod ranges;
 mod recorder;
 mod redis;
 mod relays;
@@ -49,6 +50,7 @@ use quorate_types::Mono;
 use quorate_wire::internal::{Response, ResponseBody};
 use quorate_wire::{Entries, PageOutcome};
 
+use crate::cluster::responses::ClientResponse;
 use crate::observe::{Observer, RunEvent};
 use crate::plan::{Action, ClientRequest, Condition, FIRST_RELAY_CLIENT, Plan, RequestKind};
 use atomic::AtomicKeys;
@@ -63,6 +65,7 @@ use faults::Faults;
 use operator::Operator;
 use processes::Processes;
 use programs::Programs;
+use ranges::Ranges;
 pub use recorder::{Key, history_header};
 use redis::Redis;
 use relays::Relays;
@@ -94,6 +97,7 @@ struct Run<'a> {
     caches: Caches,
     serial: Serial,
     conversions: Conversions,
+    ranges: Ranges,
 }
 
 /// Runs a plan.
@@ -168,6 +172,7 @@ impl<'a> Run<'a> {
             caches: Caches::default(),
             serial: Serial::default(),
             conversions: Conversions::default(),
+            ranges: Ranges::default(),
         }
     }
 
@@ -197,6 +202,7 @@ impl<'a> Run<'a> {
                 Action::Serial(clients) => self.serial.begin(&self.cx, clients),
                 Action::Jobs(jobs) => self.serial.begin_jobs(&self.cx, *jobs),
                 Action::Conversion(clients) => self.conversions.begin(&self.cx, *clients),
+                Action::Ranges(clients) => self.ranges.begin(&self.cx, clients),
                 Action::Again(id) => self.requests.duplicate(&mut self.cx, *id),
                 Action::Until { wanted, within_ms } => later += self.wait_until(wanted, *within_ms),
                 Action::Throughout { wanted, for_ms } => later += self.check_throughout(wanted, *for_ms),
@@ -224,7 +230,7 @@ impl<'a> Run<'a> {
                 .into_iter()
                 .chain(clients)
                 .chain([self.bursts.next_timer(), self.redis.next_timer(), self.caches.next_timer()])
-                .chain([self.serial.next_timer(), self.conversions.next_timer()])
+                .chain([self.serial.next_timer(), self.conversions.next_timer(), self.ranges.next_timer()])
                 .flatten()
                 .min();
             self.cx.cluster.run_until_event(next.map_or(until, |at| at.min(until)));
@@ -244,6 +250,7 @@ impl<'a> Run<'a> {
             self.caches.advance(&mut self.cx);
             self.serial.advance(&mut self.cx);
             self.conversions.advance(&mut self.cx);
+            self.ranges.advance(&mut self.cx);
             self.cx.report_events();
         }
     }
@@ -281,6 +288,7 @@ impl<'a> Run<'a> {
                 || self.caches.on_answer(&self.cx, &answer)
                 || self.serial.on_answer(&mut self.cx, &answer)
                 || self.conversions.on_answer(&self.cx, &answer)
+                || self.on_range(&answer)
             {
                 continue;
             }
@@ -319,6 +327,22 @@ impl<'a> Run<'a> {
                 self.lags.on_answer(&mut self.cx, op);
             }
         }
+    }
+
+    /// Takes an answer if it is for a range, and shows its page to the clients that know its keys. Returns whether it is.
+    fn on_range(&mut self, answer: &ClientResponse) -> bool {
+        if !self.ranges.expects(answer) {
+            return false;
+        }
+        if let Some(page) = self.ranges.on_answer(&mut self.cx, answer) {
+            self.serial.on_page(&mut self.cx, &page);
+            if page.is_of_majority() {
+                self.sessions.on_page(&mut self.cx, &page);
+                self.caches.on_page(&mut self.cx, &page);
+                self.conversions.on_page(&mut self.cx, &page);
+            }
+        }
+        true
     }
 
     /// Runs in steps of `step_ms` while something is `pending`, which is a violation after `limit`. Returns whether it ended.

@@ -5,10 +5,10 @@
 //! Random streams have names, so removing a step does not change the others.
 
 use crate::cluster::{ClusterSpec, KeyspaceSpec, Membership, Storage, Tuning};
-use crate::plan::Change::{Alter, Place, PurgeByMajority, Serial};
+use crate::plan::Change::{Alter, Order, Place, PurgeByMajority, Serial};
 use crate::plan::{
-    Action, Burst, CacheClients, ClientRequest, ConversionClients, Plan, SessionRequest, WatchAction,
-    WatchSpec,
+    Action, Burst, CacheClients, ClientRequest, ConversionClients, Plan, RangeClients, SessionRequest,
+    WatchAction, WatchSpec,
 };
 
 /// The outcome of shrinking.
@@ -144,6 +144,7 @@ fn without_space(plan: &Plan, gone: usize) -> Plan {
     let mut plan = plan.clone();
     let keyspace = plan.cluster.keyspaces.remove(gone);
     plan.kinds.by_name.remove(&keyspace.name);
+    plan.kinds.ordered.remove(&keyspace.name);
     plan.steps.retain_mut(|step| match &mut step.act {
         Action::Ask(ClientRequest { space, .. })
         | Action::Session(SessionRequest { ask: ClientRequest { space, .. }, .. })
@@ -151,8 +152,14 @@ fn without_space(plan: &Plan, gone: usize) -> Plan {
         | Action::Burst(Burst { space, .. })
         | Action::Cache(CacheClients { space, .. })
         | Action::Conversion(ConversionClients { space, .. })
+        | Action::Ranges(RangeClients { space, .. })
         | Action::Change {
-            what: Alter { space, .. } | Place { space, .. } | PurgeByMajority { space } | Serial { space },
+            what:
+                Alter { space, .. }
+                | Order { space, .. }
+                | Place { space, .. }
+                | PurgeByMajority { space }
+                | Serial { space },
             ..
         } => std::mem::replace(space, *space - usize::from(*space > gone)) != gone,
         _ => true,

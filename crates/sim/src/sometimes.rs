@@ -11,7 +11,7 @@ use crate::plan::{Fault, SeedRange};
 pub fn names() -> impl Iterator<Item = &'static str> {
     [Fault::NAMES, COUNTERS, OF_DATACENTERS, OF_WATCHERS, OF_BURSTS, OF_REDIS, OF_CACHES, OF_SERIAL]
         .into_iter()
-        .chain([OF_JOBS, OF_LARGE_RUNS, OF_ABSENCES, OF_CONVERSIONS])
+        .chain([OF_JOBS, OF_LARGE_RUNS, OF_ABSENCES, OF_CONVERSIONS, OF_RANGES, OF_PREPARED_COMMITS])
         .flatten()
         .copied()
         .chain(Point::all().map(Point::name))
@@ -26,9 +26,11 @@ pub fn names_in(range: SeedRange) -> impl Iterator<Item = &'static str> {
         let of_absences = OF_ABSENCES.contains(name);
         match range {
             _ if OF_CONVERSIONS.contains(name) => range == SeedRange::Conversions,
+            _ if OF_RANGES.contains(name) || name.starts_with("range.") => range == SeedRange::Ordered,
+            _ if OF_PREPARED_COMMITS.contains(name) => range == SeedRange::Backlogs,
             SeedRange::General => !of_bursts && !of_serial && !of_backlogs && !of_absences && !is_slow_disk,
             SeedRange::Absences => of_absences,
-            SeedRange::FewPartitions | SeedRange::Conversions => false,
+            SeedRange::FewPartitions | SeedRange::Conversions | SeedRange::Ordered => false,
             SeedRange::Backlogs => of_backlogs,
             SeedRange::Bursts => of_bursts || is_slow_disk,
             SeedRange::Serial => of_serial,
@@ -51,6 +53,22 @@ pub const OF_REDIS: &[&str] =
 pub const OF_CONVERSIONS: &[&str] =
     &["keyspace converted under load", "conversion cancelled", "read around a conversion checked"];
 
+/// Counters of plans with ordered keyspaces.
+pub const OF_RANGES: &[&str] = &[
+    "key in a range checked",
+    "key absent from a range checked",
+    "key of a session in a range checked",
+    "cached key in a range checked",
+    "serial key in a range checked",
+    "range around a conversion checked",
+    "range continued",
+    "range in reverse",
+    "range with a member down",
+    "range at a local level",
+    "range after the order was switched on",
+    "whole range compared with a scan",
+];
+
 /// Counters of plans with a cache.
 pub const OF_CACHES: &[&str] = &["eviction_marks", "read of an evicted key checked"];
 
@@ -66,6 +84,7 @@ pub const OF_SERIAL: &[&str] = &[
     "backup overtaken by a write",
     "blocked client woken",
     "blocked client disconnected",
+    "prepared commit after a flush",
 ];
 
 /// Counters of plans with a job queue.
@@ -82,6 +101,15 @@ pub const OF_JOBS: &[&str] = &[
 pub const OF_LARGE_RUNS: &[&str] =
     &["serial_large_runs", "parts decided", "parts discarded", "parts continued by another runner"];
 
+/// What commits that skip their first phase meet in plans with a backlog.
+pub const OF_PREPARED_COMMITS: &[&str] = &[
+    "prepared commit of a part",
+    "prepared commit with delayed puts",
+    "prepared commit during a move",
+    "prepared commit after a takeover",
+    "prepared commit after a purge of votes",
+];
+
 /// Counters of plans in which a member is set aside.
 pub const OF_ABSENCES: &[&str] = &[
     "member set aside",
@@ -91,6 +119,7 @@ pub const OF_ABSENCES: &[&str] = &[
     "failure during a return",
     "serial backup without a member checked",
     "backup without a member restored",
+    "prepared commit without a member",
 ];
 
 /// Counters of plans with watchers.

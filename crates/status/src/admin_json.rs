@@ -89,6 +89,7 @@ pub fn keyspaces(topology: &TopologyView) -> Vec<Value> {
         fields["memory_compression"] = json!(spec.options.memory_compression.to_string());
         fields["cache_bytes_max"] = json!(spec.options.cache_bytes_max);
         fields["serial"] = json!(spec.is_serial());
+        fields["ordered"] = json!(spec.is_ordered());
         fields["purge_by_majority"] = json!(spec.options.purge_by_majority);
         fields["notify_keyspace_events"] = json!(spec.options.notify_keyspace_events.to_string());
         fields

@@ -4,6 +4,7 @@
 //! - no key is in the bucket twice: keys are compared whole, the hash only narrows the search;
 //! - the seal never goes back while the bucket has records, because the notes of their slots refer to it.
 
+mod displaced;
 mod slice;
 mod slices;
 mod slicing;
@@ -12,6 +13,7 @@ use quorate_types::{
     KeyspaceId, Merge, PartitionId, Record, RecordRef, Timestamp, Token, TruncationMark, mutant,
 };
 
+pub(crate) use self::displaced::Displaced;
 pub(crate) use self::slice::{Slice, Summary};
 use self::slice::{summand, table_hash};
 use self::slices::Slices;
@@ -57,6 +59,7 @@ pub(crate) struct Shared<'a> {
     pub records: &'a mut Slab,
     pub counts: &'a mut Counts,
     pub compressor: &'a mut Compressor,
+    pub displaced: &'a mut Displaced,
     pub slicing: &'a Slicing,
     pub seed: u64,
     /// False for votes, whose digests no replica compares.
@@ -74,6 +77,8 @@ impl Bucket {
     }
 
     /// Merges `incoming` into the record of a key, and adds the result to `changes`. Also returns the freed slot, if any.
+    ///
+    /// If `incoming` has a chain, its version must be above that of the key's record.
     pub fn apply(
         &mut self,
         hashed: HashedKey<'_>,
@@ -86,14 +91,14 @@ impl Bucket {
         if slice.summary.newest <= self.sealed && slice.summary.has_many_recent() {
             slice.settle(self.sealed, shared);
         }
-        let Shared { keyspace, records, counts, compressor, keeps_digests, .. } = shared;
-        let mut stored: &[u8] = &[];
+        let Shared { keyspace, records, counts, compressor, displaced, keeps_digests, .. } = shared;
+        let (mut stored, mut chain): (&[u8], _) = (&[], incoming.chain);
         let is_key = |&slot: &Slot| {
             stored = records.get(slot);
             held::key_of(stored) == hashed.key
         };
         let Some(slot) = slice.table.find_mut(table_hash(hashed.token), is_key) else {
-            let new = Held::new(incoming.record, incoming.residency, incoming.checkpoint);
+            let new = Held { chain, ..Held::new(incoming.record, incoming.residency, incoming.checkpoint) };
             changes.put(*keyspace, hashed, new);
             self.insert(hashed, new, shared);
             return Ok((Merge::Changed, None));
@@ -102,12 +107,17 @@ impl Bucket {
         let mut merged = merged(held, incoming.record, compressor, &mut owned)?;
         mutant!(OverwrittenUncompared => merged = Some(incoming.record));
         let Some(merged) = merged else { return Ok((Merge::Unchanged, None)) };
-        let mut new = Held::new(merged, incoming.residency, incoming.checkpoint);
-        let stub;
+        let (kept, stub);
+        // An incoming chain has a higher ballot, so its vote includes the old one.
+        if !held.chain.is_empty() && chain.is_empty() {
+            kept = displaced.on_replaced(hashed.key, held, merged);
+            chain = &kept;
+        }
+        let mut new = Held { chain, ..Held::new(merged, incoming.residency, incoming.checkpoint) };
         if held.is_cold() && new.residency == Residency::Cached && held.checkpoint != new.checkpoint {
             changes.put_cold(*keyspace, hashed, new);
             stub = new.stub();
-            new = new.with(&stub, Residency::Cold);
+            new = Held { chain, ..new.with(&stub, Residency::Cold) };
         } else {
             changes.replace(*keyspace, hashed, new, held.checkpoint);
         }
@@ -173,6 +183,7 @@ impl Bucket {
             total.subtract(digest);
         }
         shared.counts.subtract(key, held);
+        shared.displaced.add(key, held);
         Some(slot)
     }
 
@@ -251,6 +262,12 @@ impl Bucket {
     pub fn find<'a>(&self, hashed: HashedKey<'_>, records: &'a Slab) -> Option<(Slot, &'a [u8])> {
         let similar = self.slices.of(hashed.token).table.iter_hash(table_hash(hashed.token));
         similar.map(|&slot| (slot, records.get(slot))).find(|(_, stored)| held::key_of(stored) == hashed.key)
+    }
+
+    /// The slots of all keys with this token, and of a few others.
+    #[inline]
+    pub fn similar(&self, token: Token) -> impl Iterator<Item = Slot> {
+        self.slices.of(token).table.iter_hash(table_hash(token)).copied()
     }
 
     /// The slot at which the table begins its search for `token`.

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_types::{
-    BucketId, KeyspaceId, PartitionId, Timestamp, Token, crash_point, mutant, prefetch, prefetch_after,
+    BucketId, KeyspaceId, PartitionId, Timestamp, Token, TruncationMark, crash_point, mutant, prefetch,
+    prefetch_after,
 };
 
 use crate::bucket::HashedKey;
@@ -44,6 +45,12 @@ pub struct Changes {
     pub(crate) keyspaces: Vec<KeyspaceSummary>,
     /// The partitions whose log the store had not replayed by then, in order.
     pub(crate) unloaded: Vec<PartitionId>,
+    /// The keyspaces that had [hidden votes](Store::has_hidden_votes) then, each with [`Store::votes_separated_through`].
+    pub(crate) hidden_votes: BTreeMap<KeyspaceId, Option<TruncationMark>>,
+    /// Whether [`Store::raise_format`] was called.
+    pub(crate) raises_format: bool,
+    /// Whether their checkpoint is needed even if no record changes.
+    pub(crate) is_needed: bool,
 }
 
 impl Changes {
@@ -55,9 +62,9 @@ impl Changes {
         self.bytes.len() + self.taken.len() + size_of_val(&self.places[..]) + self.cold.bytes()
     }
 
-    /// Whether no record has changed.
+    /// Whether no record has changed, and nothing else needs a checkpoint.
     pub fn is_empty(&self) -> bool {
-        self.places.is_empty() && self.floors.is_empty()
+        self.places.is_empty() && self.floors.is_empty() && !self.is_needed
     }
 
     /// False in a store that keeps everything in memory.
@@ -214,6 +221,10 @@ impl Store {
         spare.cold = self.changes.cold.successor();
         spare.places.clear();
         spare.floors.clear();
+        let hiding = self.keyspaces.keys().filter(|id| self.has_hidden_votes(**id));
+        let hidden_votes: BTreeMap<_, _> = hiding.map(|&id| (id, self.votes_separated_through(id))).collect();
+        // Merges can drop the rest of these truncations only after a further checkpoint.
+        (spare.raises_format, spare.is_needed) = (self.changes.raises_format, !hidden_votes.is_empty());
         let mut changes = std::mem::replace(&mut self.changes, spare);
         changes.taken = Arc::new(std::mem::take(&mut changes.bytes));
         self.unpublished.add(changes.checkpoint, &changes.taken, std::mem::take(&mut changes.cold));
@@ -223,7 +234,12 @@ impl Store {
             mutant!(TruncationNotInCheckpoint => mark = None);
             KeyspaceSummary { id, mark, newest: keyspace.newest, sealed: keyspace.sealed, totals }
         });
-        Changes { keyspaces: summaries.collect(), unloaded: self.loading.partitions(), ..changes }
+        Changes {
+            keyspaces: summaries.collect(),
+            unloaded: self.loading.partitions(),
+            hidden_votes,
+            ..changes
+        }
     }
 
     /// What has changed since [`Store::take_changes`].

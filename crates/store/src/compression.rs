@@ -6,6 +6,7 @@
 //!
 //! Invariant: the dictionary grows only at its front. LZ4 addresses it from its end, so earlier blocks stay valid.
 
+use bytes::Bytes;
 use lz4_flex::block;
 use quorate_types::{KeyspaceId, Record, RecordRef};
 
@@ -43,7 +44,7 @@ impl Compressor {
     #[inline]
     pub fn stored<'a>(&mut self, held: Held<'a>, buffer: &'a mut Vec<u8>) -> Held<'a> {
         if self.is_on && self.compress(held, buffer) {
-            held.with(buffer, Residency::Compressed)
+            Held { chain: held.chain, ..held.with(buffer, Residency::Compressed) }
         } else {
             held
         }
@@ -67,15 +68,14 @@ impl Compressor {
     }
 
     /// A copy of a record with its plain value; `None` if that is on disk.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call would copy the record twice")]
+    #[inline(always)]
     pub fn record(&self, held: Held<'_>) -> Option<Record> {
-        held.resident().map(RecordRef::to_record).or_else(|| {
-            Some(Record {
-                version: held.version(),
-                value: Some(self.decompress(held)?.into()),
-                expiry: held.expiry(),
-            })
-        })
+        let value = match held.resident() {
+            Some(record) => record.value.map(Bytes::copy_from_slice),
+            None => Some(self.decompress(held)?.into()),
+        };
+        Some(Record { version: held.version(), value, expiry: held.expiry() })
     }
 
     /// The plain value of a record, if it is compressed.

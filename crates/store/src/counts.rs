@@ -81,7 +81,8 @@ impl Counts {
             held.resident().filter(|record| record.kind().merges_by_version())?.value.map(<[u8]>::len)
         };
         let (before, after) = (old.expiry(), new.expiry());
-        let has_same_size = plain_bytes(old).is_some_and(|bytes| plain_bytes(new) == Some(bytes));
+        let has_same_size = plain_bytes(old).is_some_and(|bytes| plain_bytes(new) == Some(bytes))
+            && old.chain.len() == new.chain.len();
         if !has_same_size || before.at_ms.is_some() != after.at_ms.is_some() {
             self.subtract(key, old);
             self.add(key, new);

@@ -131,7 +131,10 @@ impl Store {
 
     /// Sets or removes a key's record without merging.
     pub(crate) fn replace(&mut self, id: KeyspaceId, hashed: HashedKey<'_>, new: Option<Held<'_>>) {
-        let new = new.map(|new| Held::new(new.record, new.residency, self.changes.checkpoint));
+        let old = self.unchecked(id, hashed).filter(|old| Some(old.version()) == new.map(Held::version));
+        let (chain, checkpoint) =
+            (&old.map(|old| old.chain.to_vec()).unwrap_or_default(), self.changes.checkpoint);
+        let new = new.map(|new| Held { chain, ..Held::new(new.record, new.residency, checkpoint) });
         let keyspace = self.keyspaces.or_new(id, self.config);
         keyspace.remove(hashed);
         match new {
@@ -142,6 +145,7 @@ impl Store {
             }
             None => self.changes.remove(id, hashed),
         }
+        self.separate_displaced(id);
         if let Some(journal) = &mut self.journal {
             journal.push(id, hashed);
         }
@@ -203,6 +207,10 @@ impl Store {
     /// The cold values of the next part are in memory. If one is missing, a later attempt fetches them again.
     pub(crate) fn rewrite_part(&mut self, bucket @ BucketId { keyspace, partition }: BucketId) {
         self.damage.is_fetching = false;
+        // Truncated records are not written again, so their votes must be separate first.
+        if self.has_hidden_votes(keyspace) {
+            return;
+        }
         let Some(bounds) = self.next_part(bucket) else { return };
         let mut available = self.available_values(keyspace);
         let copy = |(hashed, held): (HashedKey<'_>, Held<'_>)| {

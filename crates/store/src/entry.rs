@@ -59,9 +59,9 @@ impl<'a> Entry<'a> {
             Kind::Marks if body.len() == 16 => &[],
             Kind::Removed if !body.is_empty() => body,
             Kind::Marks | Kind::Removed => return Err(Damage::Fields),
-            _ => match (kind, packed::parse(body).map_err(Damage::Entry)?) {
-                (Kind::Pinned, (key, _)) | (Kind::Value, (key, RecordRef { value: Some(_), .. })) => key,
-                (_, (key, RecordRef { value: Some(stub), .. })) if stub.len() == STUB_BYTES => key,
+            _ => match (kind, packed::parse_with_chain(body).map_err(Damage::Entry)?) {
+                (Kind::Pinned, (key, ..)) | (Kind::Value, (key, RecordRef { value: Some(_), .. }, _)) => key,
+                (_, (key, RecordRef { value: Some(stub), .. }, _)) if stub.len() == STUB_BYTES => key,
                 _ => return Err(Damage::Fields),
             },
         };
@@ -92,7 +92,8 @@ impl<'a> Entry<'a> {
             Kind::Cold | Kind::Lost => Residency::Cold,
             Kind::Removed | Kind::Marks => return None,
         };
-        Some(Held::new(packed::unpack(&self.bytes[HEAD_BYTES..]).1, residency, self.checkpoint))
+        let (_, record, chain) = packed::unpack(&self.bytes[HEAD_BYTES..]);
+        Some(Held { chain, ..Held::new(record, residency, self.checkpoint) })
     }
 
     /// The seal and the purge mark of a [`Kind::Marks`].
@@ -106,7 +107,7 @@ impl<'a> Entry<'a> {
         if self.kind != Kind::Value {
             return out.extend_from_slice(self.bytes);
         }
-        let (_, value) = packed::key_and_value(&self.bytes[HEAD_BYTES..]);
+        let value = packed::value_of(&self.bytes[HEAD_BYTES..]);
         let head = &self.bytes[HEAD_BYTES..self.bytes.len() - value.len()];
         write_head(out, Kind::Cold, head.len() + STUB_BYTES);
         out.extend_from_slice(head);
@@ -123,8 +124,8 @@ pub(crate) fn write_record(out: &mut Vec<u8>, key: &[u8], held: Held<'_>) {
         Residency::Cold => Kind::Lost,
         Residency::Compressed => unreachable!("a change is recorded before its value is compressed"),
     };
-    write_head(out, kind, packed::len(key, held.record));
-    packed::write(out, key, held.record);
+    write_head(out, kind, packed::len(key, held.record) + packed::chain_len(held.chain));
+    packed::write_with_chain(out, key, held.record, held.chain);
 }
 
 pub(crate) fn write_removal(out: &mut Vec<u8>, key: &[u8]) {

@@ -4,7 +4,6 @@ use quorate_types::{KeyspaceId, Merge, Timestamp, TruncationMark};
 
 use crate::held::Held;
 use crate::memory::Store;
-use crate::usage::index_bytes;
 
 /// A sample without expired values looks at no more records than this for each one that it wants.
 const VISITS_MAX: usize = 16;
@@ -51,7 +50,7 @@ impl Store {
         self.keyspaces.get(&keyspace).map_or_else(CacheUsage::default, |it| CacheUsage {
             bytes: it.counts.totals.bytes - it.counts.expiries.passed().bytes,
             expired_bytes: it.counts.expiries.passed().bytes,
-            index_bytes: index_bytes(&it.counts),
+            index_bytes: it.index_bytes_needed(),
             evicted_keys: it.evicted.keys,
             evicted_bytes: it.evicted.bytes,
             is_sweeping: it.is_sweeping(),

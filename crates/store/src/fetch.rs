@@ -69,7 +69,7 @@ impl Wanted {
     }
 }
 
-fn joined<'a>(keys: impl Iterator<Item = &'a [u8]>) -> Bytes {
+pub(crate) fn joined<'a>(keys: impl Iterator<Item = &'a [u8]>) -> Bytes {
     let mut all = Vec::new();
     keys.for_each(|key| all.extend_from_slice(key));
     all.into()
@@ -88,7 +88,7 @@ pub(crate) enum Purpose {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Job {
-    /// Reads values of one bucket, in (token, key) order.
+    /// Reads values in (token, key) order. Those of a range may go on in later buckets of the keyspace.
     Values { bucket: BucketId, wanted: Vec<Wanted>, purpose: Purpose },
     /// Reads the next part of a partition.
     Partition(Box<PartitionReader>),
@@ -132,12 +132,14 @@ impl Fetch {
         let Fetch { ticket, bytes, runs, job } = self;
         let result = match job {
             Job::Values { bucket, wanted, purpose } => {
-                let mut reader = ValueReader::new(&runs, bucket, wanted.len());
-                let values = wanted.into_iter().map(|wanted| {
-                    let value = reader.read(wanted.hashed(), wanted.checkpoint, wanted.hash);
-                    (wanted, value)
-                });
-                Outcome::Values(FetchedValues { bucket, values: values.collect(), purpose })
+                let mut values = Vec::with_capacity(wanted.len());
+                for same in wanted.chunk_by(|a, b| a.token.partition() == b.token.partition()) {
+                    let bucket = BucketId { partition: same[0].token.partition(), ..bucket };
+                    let mut reader = ValueReader::new(&runs, bucket, same.len());
+                    values.extend(same.iter().map(|it| reader.read(it.hashed(), it.checkpoint, it.hash)));
+                }
+                let values = wanted.into_iter().zip(values).collect();
+                Outcome::Values(FetchedValues { bucket, values, purpose })
             }
             Job::Partition(reader) => Outcome::Partition(reader.read()),
         };
@@ -214,7 +216,7 @@ impl<'a> AvailableValues<'a> {
 
     /// The record with its value.
     #[inline]
-    fn record(&mut self, hashed: HashedKey<'_>, held: Held<'_>) -> Option<Result<Record, Unreadable>> {
+    pub fn record(&mut self, hashed: HashedKey<'_>, held: Held<'_>) -> Option<Result<Record, Unreadable>> {
         if let Some(record) = self.store.record_of(self.keyspace, held) {
             return Some(Ok(record));
         }
@@ -256,6 +258,7 @@ impl Store {
     }
 
     /// The result of [`Store::get`], or `None` if the value is not in memory. Nothing is fetched.
+    #[inline]
     pub fn get_cached(&mut self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Option<Option<Record>> {
         let (bucket, hashed) = (self.slot(token.partition()), HashedKey { token, key });
         let Some(records) = self.keyspaces.get_mut(&keyspace) else { return Some(None) };
@@ -292,6 +295,11 @@ impl Store {
         Access::Pending(self.fetch_values(keyspace, hashed.token.partition(), wanted, Purpose::Read))
     }
 
+    /// Whether a call is being repeated after its fetch.
+    pub(crate) fn has_fetched_values(&self) -> bool {
+        self.fetches.available.is_some()
+    }
+
     pub(crate) fn available_values(&self, keyspace: KeyspaceId) -> AvailableValues<'_> {
         let fetched = self.fetches.available.as_ref().filter(|it| it.bucket.keyspace == keyspace);
         AvailableValues { store: self, keyspace, fetched: fetched.map_or(&[], |it| &it.values) }
@@ -325,7 +333,7 @@ impl Store {
                 Some(Ok(record)) => entries.push((key, record)),
                 Some(Err(_)) => return Access::Ready(Err(LostValue { keyspace, token: hashed.token, key })),
                 // Evicted during the fetch. A shorter page is as good.
-                None if self.fetches.available.is_some() && !entries.is_empty() => {
+                None if self.has_fetched_values() && !entries.is_empty() => {
                     return Access::Ready(Ok(Page { entries, done: false }));
                 }
                 None => {

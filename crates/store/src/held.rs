@@ -45,6 +45,8 @@ pub struct Held<'a> {
     pub(crate) residency: Residency,
     pub(crate) heat: Heat,
     pub(crate) checkpoint: u64,
+    /// The chain of its [embedded vote](crate::memory::votes); empty if it has none.
+    pub(crate) chain: &'a [u8],
 }
 
 /// A merge needs the value of a cold record.
@@ -90,14 +92,12 @@ impl<'a> Held<'a> {
         }
     }
 
-    /// The bytes of its value, or of the value's stub, that stay in memory after an eviction.
+    /// The bytes of its chain and of its value, or of the value's stub, that stay in memory after an eviction.
     pub(crate) fn unevictable_bytes(self) -> usize {
         let bytes = self.record.value.map_or(0, <[u8]>::len);
-        if bytes <= PINNED_BYTES_MAX || !RecordKind::of(self.version(), self.expiry()).merges_by_version() {
-            bytes
-        } else {
-            STUB_BYTES
-        }
+        let is_pinned =
+            bytes <= PINNED_BYTES_MAX || !RecordKind::of(self.version(), self.expiry()).merges_by_version();
+        packed::chain_len(self.chain) + if is_pinned { bytes } else { STUB_BYTES }
     }
 
     /// The [`value_hash`] of its value; `None` for a tombstone.
@@ -136,7 +136,13 @@ impl<'a> Held<'a> {
         let must_pin = residency == Residency::Cached
             && (is_small || !RecordKind::of(record.version, record.expiry).merges_by_version());
         let residency = if must_pin { Residency::Pinned } else { residency };
-        Held { record, residency, heat: Heat::default(), checkpoint }
+        Held { record, residency, heat: Heat::default(), checkpoint, chain: &[] }
+    }
+
+    /// The vote that is embedded in it, which may be purged.
+    #[inline]
+    pub(crate) fn vote(self) -> Option<RecordRef<'a>> {
+        (!self.chain.is_empty()).then(|| closed_vote(self.version(), self.chain))
     }
 
     pub(crate) fn is_cold(self) -> bool {
@@ -163,11 +169,11 @@ impl<'a> Held<'a> {
         stub_of(self.value_hash().unwrap_or_default(), self.value_bytes())
     }
 
-    /// The same record with its value or its stub.
+    /// The same record with its value or its stub, and without its chain.
     pub(crate) fn with(self, value: &[u8], residency: Residency) -> Held<'_> {
         let RecordRef { version, expiry, .. } = self.record;
         let record = RecordRef { version, value: Some(value), expiry };
-        Held { record, residency, heat: self.heat, checkpoint: self.checkpoint }
+        Held { record, residency, heat: self.heat, checkpoint: self.checkpoint, chain: &[] }
     }
 
     /// What `mark` leaves of it.
@@ -176,7 +182,8 @@ impl<'a> Held<'a> {
         let Some(mark) = mark else { return Some(self) };
         let record = mark.over(self.record)?;
         let residency = if record.value.is_none() { Residency::Pinned } else { self.residency };
-        Some(Held { record, residency, ..self })
+        let chain = if self.version().timestamp > mark.0 { self.chain } else { &[] };
+        Some(Held { record, residency, chain, ..self })
     }
 
     /// The merge of this cold or compressed record with `incoming`; `None` if that changes nothing.
@@ -206,25 +213,25 @@ impl<'a> Held<'a> {
     #[expect(clippy::inline_always, reason = "a call would return the record through memory")]
     #[inline(always)]
     pub(crate) fn unpack(bytes: &'a [u8]) -> (&'a [u8], Held<'a>) {
-        let (key, record) = packed::unpack(&bytes[HEAD_BYTES..]);
+        let (key, record, chain) = packed::unpack(&bytes[HEAD_BYTES..]);
         let residency = match bytes[0] & 3 {
             0 => Residency::Pinned,
             1 => Residency::Cached,
             2 => Residency::Cold,
             _ => Residency::Compressed,
         };
-        (key, Held { record, residency, heat: heat_of(bytes), checkpoint: checkpoint_of(bytes) })
+        (key, Held { record, residency, heat: heat_of(bytes), checkpoint: checkpoint_of(bytes), chain })
     }
 
     /// The bytes that [`Held::write`] will write.
     pub(crate) fn len(self, key: &[u8]) -> usize {
-        HEAD_BYTES + packed::len(key, self.record)
+        HEAD_BYTES + packed::len(key, self.record) + packed::chain_len(self.chain)
     }
 
     pub(crate) fn write(self, mut out: &mut [u8], key: &[u8]) {
         out.put_u8(self.residency as u8 | self.heat.0 << 2);
         out.put_slice(&self.checkpoint.to_le_bytes()[..HEAD_BYTES - 1]);
-        packed::write(&mut out, key, self.record);
+        packed::write_with_chain(&mut out, key, self.record, self.chain);
     }
 
     pub(crate) fn pool(self) -> Pool {
@@ -237,6 +244,12 @@ impl<'a> Held<'a> {
         slot.set_note(due::note_of(self.record));
         slot
     }
+}
+
+/// The [`KeyVote`](quorate_types::KeyVote) of a replica that has accepted `chain` with `ballot`, and has promised nothing higher.
+#[inline]
+pub(crate) fn closed_vote(ballot: Version, chain: &[u8]) -> RecordRef<'_> {
+    RecordRef { version: ballot, value: Some(chain), expiry: Expiry { version: ballot, at_ms: Some(0) } }
 }
 
 /// The stub of a value with this hash and length.

@@ -16,14 +16,16 @@ use quorate_types::{
     KeyspaceId, Merge, PARTITIONS, PartitionId, Record, RecordRef, Timestamp, Token, TruncationMark, mutant,
 };
 
-use self::buckets::{Buckets, filter_bit};
-use crate::bucket::{Bucket, Counted, HashedKey, Shared, Slicing};
+pub(crate) use self::buckets::Buckets;
+use self::buckets::filter_bit;
+use crate::bucket::{Bucket, Counted, Displaced, HashedKey, Shared, Slicing};
 use crate::changes::Changes;
 use crate::compression::Compressor;
 use crate::counts::{Counts, Totals};
 use crate::held::{self, Held, Residency, ValueNeeded};
 use crate::history::Horizons;
 use crate::memory::StoreConfig;
+use crate::ordered_index::OrderedIndex;
 use crate::prefetch;
 use crate::slab::{Slab, Slot};
 
@@ -47,6 +49,8 @@ pub(crate) struct Keyspace {
     swept: usize,
     pub slicing: Arc<Slicing>,
     pub compressor: Compressor,
+    pub displaced: Displaced,
+    pub ordered_index: Option<Box<OrderedIndex>>,
     /// False from its first vote on. Its digests are then computed on demand.
     pub keeps_digests: bool,
     /// Whether it is missing from the store's sums over all keyspaces.
@@ -70,6 +74,8 @@ impl Keyspace {
             swept: 0,
             slicing,
             compressor: Compressor::default(),
+            displaced: Displaced::default(),
+            ordered_index: None,
             keeps_digests: true,
             has_changed: true,
         }
@@ -95,9 +101,12 @@ impl Keyspace {
         }
         *self.buckets.filter_mut(bucket) |= filter_bit(hashed.token);
         let (bucket, mut shared) = self.split(bucket);
+        let len = bucket.len();
         let (merge, unused) = bucket.apply(hashed, incoming, &mut shared, changes)?;
         if let Some(slot) = unused {
             self.free(slot);
+        } else if bucket.len() > len && self.is_ordered() {
+            self.index_new_keys(&[hashed]);
         }
         Ok(merge)
     }
@@ -111,16 +120,24 @@ impl Keyspace {
         let (at, mark) = (self.bucket_of(partition), self.mark);
         self.sweep_slices(at, usize::MAX);
         let (mut filter, mut latest) = (0, self.buckets.latest(at));
+        let mut inserted = self.is_ordered().then(Vec::new);
         let (bucket, mut shared) = self.split(at);
         bucket.reserve(records.size_hint().1.filter(|_| mark.is_none()).unwrap_or(0), &shared);
         for (hashed, held) in records {
+            if mark.is_some_and(|mark| held.version().timestamp <= mark.0) {
+                shared.displaced.add(hashed.key, held);
+            }
             let Some(left) = held.over(mark) else { continue };
             let siblings = mark.and_then(|mark| mark.over_siblings(left.record));
             let record = siblings.as_ref().map_or(left.record, Record::view);
             bucket.insert(hashed, Held { record, ..left }, &mut shared);
             filter |= filter_bit(hashed.token);
             latest.raise_to(Held { record, ..left });
+            if let Some(inserted) = &mut inserted {
+                inserted.push(hashed);
+            }
         }
+        self.index_new_keys(&inserted.unwrap_or_default());
         *self.buckets.filter_mut(at) |= filter;
         self.newest = self.newest.max(latest.stamp);
         *self.buckets.latest_mut(at) = latest;
@@ -143,11 +160,12 @@ impl Keyspace {
         self.count_slice(at, hashed.token);
         let (bucket, mut shared) = self.split(at);
         if let Some(slot) = bucket.remove(hashed, &mut shared) {
+            self.unindex_removed_keys(&[slot]);
             self.free(slot);
         }
     }
 
-    /// Stores a key's record as `change` returns it: with the same versions, but with or without its value.
+    /// Stores a key's record as `change` returns it: with the same versions and chain, but with or without its value.
     pub fn convert<'a>(
         &mut self,
         hashed: HashedKey<'_>,
@@ -156,7 +174,9 @@ impl Keyspace {
         let bucket = self.bucket_of(hashed.token.partition());
         let (from, stored) = self.buckets[bucket].find(hashed, &self.records)?;
         let (old, mut compressed) = (Held::unpack(stored).1, Vec::new());
-        let new = self.compressor.stored(change(old)?, &mut compressed);
+        // The chain is copied because the slab changes below. Without a chain, that allocates nothing.
+        let (changed, chain) = (change(old)?, old.chain.to_vec());
+        let new = self.compressor.stored(Held { chain: &chain, ..changed }, &mut compressed);
         if self.is_counted(bucket, hashed.token) {
             self.counts.convert(hashed.key, old, new);
         }
@@ -178,6 +198,12 @@ impl Keyspace {
             || (self.sealed > Timestamp(0) && self.buckets[bucket].sealed > Timestamp(0))
     }
 
+    /// Whether something in the `bucket`-th bucket may be dead through `through`. An embedded vote is dead from its ballot on.
+    pub fn is_due(&self, bucket: usize, through: Timestamp) -> bool {
+        self.buckets[bucket].is_due(through)
+            || self.buckets.embedded(bucket).is_some_and(|ballots| *ballots.start() <= through)
+    }
+
     /// Whether no bucket has records or a seal.
     pub fn is_unused(&self) -> bool {
         self.buckets.allocated().iter().all(|bucket| bucket.len() == 0 && bucket.sealed == Timestamp(0))
@@ -190,7 +216,8 @@ impl Keyspace {
     }
 
     /// The visible record of a key for which these bytes are stored, or none.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call would return the record through memory")]
+    #[inline(always)]
     pub fn visible<'a>(&self, stored: Option<&'a [u8]>) -> Option<Held<'a>> {
         let held = stored.and_then(|stored| Held::unpack(stored).1.over(self.mark));
         held.or_else(|| Some(Held::new(RecordRef::tombstone(self.mark?.version()), Residency::Pinned, 0)))
@@ -225,6 +252,7 @@ impl Keyspace {
         if !self.buckets.is_allocated(bucket) {
             return (0, true);
         }
+        self.buckets.drop_embedded(bucket);
         if self.sweep_slices(bucket, records_max) >= records_max {
             return (0, false);
         }
@@ -314,12 +342,16 @@ impl Keyspace {
 
     pub fn split(&mut self, bucket: usize) -> (&mut Bucket, Shared<'_>) {
         let (keyspace, seed, keeps_digests) = (self.id, self.config.hash_seed, self.keeps_digests);
-        let Keyspace { buckets, records, counts, compressor, slicing, .. } = self;
-        (&mut buckets[bucket], Shared { keyspace, records, counts, compressor, slicing, seed, keeps_digests })
+        let Keyspace { buckets, records, counts, compressor, displaced, slicing, .. } = self;
+        (
+            &mut buckets[bucket],
+            Shared { keyspace, records, counts, compressor, displaced, slicing, seed, keeps_digests },
+        )
     }
 
     /// Frees slots that no bucket refers to; returns their number.
     fn free_all(&mut self, mut unused: Vec<Slot>) -> usize {
+        self.unindex_removed_keys(&unused);
         // Removal moves the last record of a size class. In descending order, no slot in `unused` is moved.
         unused.sort_unstable_by_key(|slot| Reverse(slot.index()));
         for &slot in &unused {

@@ -72,7 +72,7 @@
 //! - A second copy of a value: a [`LostValue`] must come from another replica. A run that is missing or cut short stops the start.
 //! - Eviction of keys, tombstones, siblings, votes, and values of up to 16 bytes.
 //! - Exactly-once delivery of hints: after a crash some are delivered again.
-//! - Order by key: a page is ordered by token, then key.
+//! - Order by key: a [`Page`] is ordered by token, then key. The index of ordered keyspaces is among the hidden items.
 //!
 //! Memory for records of 16 + 100 bytes (`examples/memory.rs`): 39 bytes over key and value if the value is cached; 62 bytes, key
 //! included, if it is on disk, and some 13 MB for the process, its buffers and the directories of the runs.
@@ -108,10 +108,12 @@ mod loading;
 pub mod log;
 mod memory;
 mod order;
+mod ordered_index;
 mod outline;
 mod packed;
 mod prefetch;
 mod purge;
+mod range_page;
 mod scan;
 mod slab;
 #[cfg(test)]
@@ -143,4 +145,5 @@ pub mod internal {
     pub use crate::eviction::{CacheUsage, SampledRecord};
     pub use crate::keys::ListedValues;
     pub use crate::order::Bounds;
+    pub use crate::range_page::{RangeBounds, RangeRecords};
 }

@@ -14,12 +14,13 @@ mod waiting_log;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use quorate_types::{KeyspaceId, PARTITIONS, PartitionId, RecordRef, Token, crash_point, mutant};
+use quorate_types::{KeyspaceId, PARTITIONS, PartitionId, Record, RecordRef, Token, crash_point, mutant};
 
 use crate::counts::Totals;
 use crate::disk::{Contents, KeyspaceSummary, Runs};
 use crate::entry::Kind;
 use crate::fetch::{Job, Unreadable};
+use crate::held::Held;
 use crate::log::LogEntry;
 use crate::memory::{Access, Store, StoreConfig, Ticket};
 pub(crate) use reader::{Loaded, PartitionReader};
@@ -50,6 +51,8 @@ pub(crate) struct Loading {
     /// This shard's share of the counts at the last checkpoint.
     estimates: BTreeMap<KeyspaceId, Totals>,
     log: WaitingLog,
+    /// The embedded votes that were displaced in partitions which are not loaded, each with its keyspace and key.
+    pub displaced: BTreeMap<PartitionId, Vec<(KeyspaceId, Vec<u8>, Record)>>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -144,6 +147,8 @@ impl Store {
             store.newest = store.newest.max(newest);
         }
         store.changes.checkpoint = runs.checkpoint() + 1;
+        // After a start, merges keep all truncated records with embedded votes until a checkpoint has released them.
+        store.changes.is_needed = runs.embeds_votes() && store.truncations().next().is_some();
         store.runs = runs;
         store
     }
@@ -211,7 +216,14 @@ impl Store {
             let entries = loaded
                 .entries()
                 .inspect(|entry| lost.extend((entry.kind == Kind::Lost).then_some(entry.hashed)));
-            keyspace.insert(partition, entries.filter_map(|entry| Some((entry.hashed, entry.held()?))));
+            let (at, mut ballots) = (keyspace.bucket_of(partition), Vec::new());
+            let records = entries.filter_map(|entry| Some((entry.hashed, entry.held()?)));
+            let ballot = |held: &Held<'_>| held.vote().map(|vote| vote.version.timestamp);
+            keyspace.insert(partition, records.inspect(|(_, held)| ballots.extend(ballot(held))));
+            for ballot in [ballots.iter().max(), ballots.iter().min()].into_iter().flatten() {
+                self.keyspace(loaded.keyspace.for_votes()).buckets.add_embedded(at, *ballot);
+            }
+            self.separate_displaced(loaded.keyspace);
             for hashed in lost {
                 self.damage.add_lost(loaded.keyspace, hashed, Unreadable::Corrupt);
             }
@@ -235,6 +247,7 @@ impl Store {
         else {
             return;
         };
+        self.separate_displaced_in(partition);
         let log = std::mem::take(&mut self.loading.log);
         for (replayed, entry) in log.entries(last).enumerate().skip(replayed) {
             if let Access::Pending(ticket) = self.apply_entry(entry) {
@@ -296,12 +309,16 @@ impl Store {
                     return Access::Pending(ticket);
                 }
             }
-            LogEntry::Vote { keyspace, key, vote, record } => {
-                mutant!(PromiseNotReplayed if record.is_none() => return Access::Ready(()));
-                self.apply_vote(keyspace, Token::of(key, seed), key, vote);
-                if let Some(record) = record {
-                    return self.apply_entry(LogEntry::Mutation { keyspace, key, record });
+            LogEntry::Vote { keyspace, key, vote, record: Some(record) } => {
+                if let Access::Pending(ticket) =
+                    self.apply_accepted(keyspace, Token::of(key, seed), key, vote, record)
+                {
+                    return Access::Pending(ticket);
                 }
+            }
+            LogEntry::Vote { keyspace, key, vote, record: None } => {
+                mutant!(PromiseNotReplayed => return Access::Ready(()));
+                self.apply_vote(keyspace, Token::of(key, seed), key, vote);
             }
             LogEntry::Seal(mark) => self.seal(mark.keyspace, mark.partition, mark.through),
             LogEntry::Purge(mark) => drop(self.purge(mark.keyspace, mark.partition, mark.through)),

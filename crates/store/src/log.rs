@@ -9,6 +9,7 @@ use quorate_types::{
 };
 use thiserror::Error;
 
+use crate::held::closed_vote;
 use crate::packed;
 
 /// Kind of a record that holds a mutation: keyspace, key, record.
@@ -25,6 +26,9 @@ pub const KIND_DROP: u8 = 5;
 pub const KIND_VOTE: u8 = 6;
 /// Kind of a record that holds the truncation of a keyspace.
 pub const KIND_TRUNCATION: u8 = 7;
+/// Kind of a record that holds an accepted record with its vote embedded.
+#[doc(hidden)]
+pub const KIND_EMBEDDED_VOTE: u8 = 8;
 /// Kind of a record of a hint log that holds a hint.
 pub const KIND_HINT: u8 = 16;
 /// Kind of a record of a hint log that holds the delivery progress.
@@ -164,6 +168,19 @@ pub fn encode_vote(
     }
 }
 
+/// Appends the payload of an accepted record, with the chain from [`Store::chain_to_embed`](crate::Store::chain_to_embed).
+#[doc(hidden)]
+pub fn encode_embedded_vote(
+    out: &mut Vec<u8>,
+    keyspace: KeyspaceId,
+    key: &[u8],
+    record: &Record,
+    chain: &[u8],
+) {
+    out.put_u32_le(keyspace.0);
+    packed::write_with_chain(out, key, record.view(), chain);
+}
+
 /// Appends the payload of a clock ceiling.
 pub fn encode_ceiling(out: &mut Vec<u8>, ceiling: Timestamp) {
     out.put_u64_le(ceiling.0);
@@ -204,6 +221,7 @@ pub fn decode(kind: u8, payload: &[u8]) -> Result<LogEntry<'_>, EntryInvalid> {
             mark: TruncationMark(Timestamp(packed::read_u64(&payload[4..]))),
         }),
         KIND_VOTE => decode_vote(payload),
+        KIND_EMBEDDED_VOTE => decode_embedded_vote(payload),
         KIND_SEAL => decode_partition_mark(payload).map(LogEntry::Seal),
         KIND_PURGE => decode_partition_mark(payload).map(LogEntry::Purge),
         KIND_DROP => decode_bucket(sized::<6>(payload)?).map(|(bucket, _)| LogEntry::Drop(bucket)),
@@ -224,6 +242,16 @@ fn decode_vote(payload: &[u8]) -> Result<LogEntry<'_>, EntryInvalid> {
     let (keyspace, key, vote) = decode_mutation(vote)?;
     let record = if rest.is_empty() { None } else { Some(packed::parse(rest)?.1) };
     Ok(LogEntry::Vote { keyspace, key, vote, record })
+}
+
+fn decode_embedded_vote(payload: &[u8]) -> Result<LogEntry<'_>, EntryInvalid> {
+    let (keyspace, packed) = payload.split_at_checked(4).ok_or(EntryInvalid::TooShort)?;
+    let (key, record, chain) = packed::parse_with_chain(packed)?;
+    if chain.is_empty() {
+        return Err(EntryInvalid::TooShort);
+    }
+    let (keyspace, vote) = (KeyspaceId(packed::read_u32(keyspace)), closed_vote(record.version, chain));
+    Ok(LogEntry::Vote { keyspace, key, vote, record: Some(record) })
 }
 
 /// A payload that has `BYTES` bytes.
@@ -327,6 +355,19 @@ mod tests {
             assert_eq!(decode(6, &bytes), Ok(LogEntry::Vote { keyspace, key, vote, record }));
             assert_eq!(decode(6, &bytes[..30]), Err(EntryInvalid::TooShort));
         }
+    }
+
+    #[test]
+    fn an_embedded_vote_is_its_record_with_the_chain_and_decodes_as_a_separate_one() {
+        let (keyspace, key, ballot) = (KeyspaceId(7), &b"k"[..], at(0, 5, 9));
+        let (record, mut bytes) = (Record::put(ballot, "v", None), Vec::new());
+        encode_embedded_vote(&mut bytes, keyspace, key, &record, b"c");
+        assert_eq!(bytes, b"\x07\0\0\0\x08\x05\0\0\0\0\0\0\0\x09\0\0\0\x01k\x01cv");
+        let vote = KeyVote::closed(ballot, Some(EncodedChain { ballot, bytes: "c".into() }));
+        let entry = LogEntry::Vote { keyspace, key, vote: vote.view(), record: Some(record.view()) };
+        assert_eq!(decode(8, &bytes), Ok(entry));
+        assert_eq!(decode(8, &bytes[..20]), Err(EntryInvalid::TooShort));
+        assert_eq!(decode(KIND_MUTATION, &bytes), Err(EntryInvalid::UnknownFlags { flags: 8 }));
     }
 
     #[test]

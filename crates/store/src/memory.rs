@@ -9,13 +9,14 @@
 //! Source: DeCandia et al., Dynamo (SOSP 2007) §6.2, strategy 3: fixed equal partitions.
 
 mod keyspaces;
+pub(crate) mod votes;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_types::{
-    BucketId, KeyVote, KeyspaceId, Merge, PARTITIONS, PageStart, PartitionId, Record, RecordRef, Timestamp,
-    Token, TruncationMark,
+    BucketId, KeyspaceId, Merge, PARTITIONS, PageStart, PartitionId, Record, RecordRef, Timestamp, Token,
+    TruncationMark,
 };
 
 use self::keyspaces::Keyspaces;
@@ -24,7 +25,7 @@ use crate::cache::{Cache, Heat};
 use crate::changes::Changes;
 use crate::counts::Totals;
 use crate::damage::DamageState;
-use crate::digest::BucketDigest;
+use crate::digest::{BucketDigest, record_digest};
 use crate::disk::{Runs, Starts};
 use crate::fetch::{Fetches, Purpose, Unreadable, Wanted};
 use crate::held::{Held, Residency};
@@ -154,19 +155,13 @@ impl Store {
         incoming: RecordRef<'_>,
     ) -> Access<Merge> {
         let hashed = HashedKey { token, key };
-        match self.merge(keyspace, hashed, incoming, Residency::Cached) {
+        match self.merge(keyspace, hashed, incoming, Residency::Cached, &[]) {
             Some(merge) => Access::Ready(merge),
             None => self.merge_with_value(keyspace, hashed, incoming),
         }
     }
 
-    /// Merges a [`KeyVote`] for a key of `keyspace`. Votes stay in memory.
-    pub fn apply_vote(&mut self, keyspace: KeyspaceId, token: Token, key: &[u8], vote: RecordRef<'_>) {
-        let merge = self.merge(keyspace.for_votes(), HashedKey { token, key }, vote, Residency::Pinned);
-        debug_assert!(merge.is_some(), "a vote is never cold");
-    }
-
-    /// `None`: it needs the value of a cold record. Only votes arrive pinned.
+    /// `None`: it needs the value of a cold record. Only votes arrive pinned. `chain` is that of a vote to embed, or empty.
     #[inline]
     fn merge(
         &mut self,
@@ -174,6 +169,7 @@ impl Store {
         hashed: HashedKey<'_>,
         record: RecordRef<'_>,
         residency: Residency,
+        chain: &[u8],
     ) -> Option<Merge> {
         let slot = self.slot(hashed.token.partition());
         debug_assert_eq!(
@@ -182,10 +178,15 @@ impl Store {
             "the token of another key"
         );
         self.newest = self.newest.max(record.newest().timestamp);
-        let incoming = Held { record, residency, heat: Heat::default(), checkpoint: self.changes.checkpoint };
+        let incoming =
+            Held { record, residency, heat: Heat::default(), checkpoint: self.changes.checkpoint, chain };
         let keyspace = self.keyspaces.or_new(id, self.config);
         keyspace.keeps_digests &= residency != Residency::Pinned;
-        let merge = keyspace.apply(slot, hashed, incoming, &mut self.changes).ok()?;
+        let merge = keyspace.apply(slot, hashed, incoming, &mut self.changes);
+        if !keyspace.displaced.0.is_empty() {
+            self.separate_displaced(id);
+        }
+        let merge = merge.ok()?;
         if merge == Merge::Changed {
             self.damage.on_changed(id, hashed);
             if let Some(journal) = &mut self.journal {
@@ -259,7 +260,9 @@ impl Store {
             (dropped, is_done)
         };
         let (_, are_votes_gone) = clear(keyspace.for_votes());
-        if are_votes_gone { clear(keyspace) } else { (0, false) }
+        let result = if are_votes_gone { clear(keyspace) } else { (0, false) };
+        self.separate_displaced(keyspace);
+        result
     }
 
     /// Frees what is left of a dropped keyspace, of its votes and of its copies for stand-ins, if all their buckets are dropped.
@@ -292,9 +295,12 @@ impl Store {
     /// truncation, and includes their hidden records after an eviction.
     pub fn sweep(&mut self, records_max: usize) -> bool {
         // Each keyspace gets a part, so that a cache does not wait for the sweep of a large truncation.
-        let sweeping = self.keyspaces.values().filter(|keyspace| keyspace.is_sweeping()).count();
-        for keyspace in self.keyspaces.those_mut(|_, keyspace| keyspace.is_sweeping()) {
-            keyspace.sweep(records_max.div_ceil(sweeping.max(1)));
+        let sweeping =
+            self.keyspaces.iter().filter(|(id, it)| it.is_sweeping() && !self.is_sweep_paused(**id));
+        let sweeping: Vec<KeyspaceId> = sweeping.map(|(id, _)| *id).collect();
+        for &id in &sweeping {
+            self.keyspace(id).sweep(records_max.div_ceil(sweeping.len()));
+            self.separate_displaced(id);
         }
         self.is_sweeping()
     }
@@ -376,22 +382,6 @@ impl Store {
         keyspace.read(keyspace.bucket_of(hashed.token.partition()), hashed)
     }
 
-    /// `key`'s promise and chain, if it was changed recently.
-    pub fn vote(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Option<KeyVote<'_>> {
-        let (votes, slot) = (self.keyspaces.get(&keyspace.for_votes())?, self.slot(token.partition()));
-        votes
-            .may_contain(slot, token)
-            .then(|| votes.read(slot, HashedKey { token, key }))??
-            .resident()
-            .map(KeyVote)
-    }
-
-    /// No promise of a keyspace is later, and no purge of its votes.
-    #[inline]
-    pub fn newest_promise(&self, keyspace: KeyspaceId) -> Option<Timestamp> {
-        self.keyspaces.get(&keyspace.for_votes()).map(|votes| votes.newest.max(votes.sealed))
-    }
-
     /// At most `limit` records from `start` on, in (token, key) order, until keys and values pass
     /// `bytes_max`; one at least unless the partition is done.
     ///
@@ -424,7 +414,9 @@ impl Store {
 
     /// The digest of one bucket, kept up to date by every apply. O(1), except for votes, and until the bucket is swept after a truncation or an eviction.
     pub fn digest(&self, keyspace: KeyspaceId, partition: PartitionId) -> BucketDigest {
-        if self.keyspaces.get(&keyspace).is_some_and(|keyspace| !keyspace.keeps_digests) {
+        let is_of_votes =
+            |it: &Keyspace| !it.keeps_digests || it.buckets.embedded(self.slot(partition)).is_some();
+        if self.keyspaces.get(&keyspace).is_some_and(is_of_votes) {
             return self.recomputed_digest(keyspace, partition);
         }
         let (bucket, mark) = (self.bucket(keyspace, partition), self.truncation(keyspace));
@@ -434,7 +426,12 @@ impl Store {
     /// The same digest, recomputed from the records, for scrubbing.
     pub fn recomputed_digest(&self, keyspace: KeyspaceId, partition: PartitionId) -> BucketDigest {
         let (bucket, mark) = (self.bucket(keyspace, partition), self.truncation(keyspace));
-        bucket.map(|(bucket, records)| bucket.recomputed_digest(records, mark)).unwrap_or_default()
+        let mut digest =
+            bucket.map(|(bucket, records)| bucket.recomputed_digest(records, mark)).unwrap_or_default();
+        for (hashed, vote) in self.embedded_votes(keyspace, HashedKey::before(partition.first_token())) {
+            digest.add(record_digest(hashed.key, vote));
+        }
+        digest
     }
 
     /// The keyspaces that hold anything, in order of their numbers, with their counts. O(keyspaces).

@@ -12,7 +12,7 @@ use quorate_types::{AsOf, BucketId, ListedKey, RangeCount, RecordRef, Siblings, 
 use crate::bucket::{Bucket, HashedKey, Slice};
 use crate::digest::{BucketDigest, record_digest};
 use crate::due::Notes;
-use crate::held::Held;
+use crate::held::{Held, Residency};
 use crate::keyspace::Keyspace;
 use crate::memory::Store;
 
@@ -46,6 +46,19 @@ fn digest_as_of(key: &[u8], held: Held<'_>, as_of: AsOf) -> Option<u128> {
     let earlier = siblings.filter(|sibling| as_of.includes(sibling.view()));
     let digest = earlier.map(|sibling| record_digest(key, sibling.view())).reduce(u128::wrapping_add);
     digest.or(as_of.includes(held.record).then_some(0))
+}
+
+/// The records of two sorted sequences that have no key in common.
+fn in_order<'a>(
+    first: impl Iterator<Item = (HashedKey<'a>, Held<'a>)>,
+    second: impl Iterator<Item = (HashedKey<'a>, Held<'a>)>,
+) -> impl Iterator<Item = (HashedKey<'a>, Held<'a>)> {
+    let (mut first, mut second) = (first.peekable(), second.peekable());
+    std::iter::from_fn(move || {
+        second
+            .next_if(|(hashed, _)| first.peek().is_none_or(|(other, _)| hashed < other))
+            .or_else(|| first.next())
+    })
 }
 
 impl Keyspace {
@@ -148,7 +161,7 @@ impl Store {
 
     /// The next keys of a bucket's `range`, following `after`, at most `limit` and one at least; over the same records.
     ///
-    /// Reads the slices that have these keys.
+    /// Reads the slices that have these keys. A bucket of votes also lists those that are embedded in records.
     pub fn listing(
         &self,
         id: BucketId,
@@ -168,7 +181,9 @@ impl Store {
         let slices = bucket.slices.starting_at(after.token);
         let slices = slices.take_while(|(tokens, _)| is_within(after.token.max(*tokens.start())));
         let records = slices.flat_map(|(_, slice)| keyspace.sorted(slice, after, &[]));
-        let mut listed = records
+        let embedded = self.embedded_votes(id.keyspace, after);
+        let embedded = embedded.map(|(hashed, vote)| (hashed, Held::new(vote, Residency::Pinned, 0)));
+        let mut listed = in_order(records, embedded)
             .take_while(|(hashed, _)| is_within(hashed.token))
             .filter_map(|(hashed, held)| {
                 let digest = digest_as_of(hashed.key, held, as_of)? as u64;

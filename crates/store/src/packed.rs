@@ -1,12 +1,14 @@
 //! The packed encoding of a key and record, used in buckets, the log, runs and hints.
 //!
 //! ```text
-//! flags u8 | version 12 | [expiry version 12] | [expires at u64] | key length varint | key | value to the end
+//! flags u8 | version 12 | [expiry version 12] | [expires at u64] | key length varint | key | [length u8 | chain] | value
 //! ```
 //!
 //! Invariants:
 //! - integers are little-endian, a version is its timestamp (u64) and node (u32);
 //! - the expiry's version is written only when it differs from the value's, its time only when there is one;
+//! - the value extends to the end;
+//! - a chain stands for an [embedded vote](crate::memory::votes). It is never empty, and mutations and hints have none;
 //! - parsing any bytes never panics; [`parse`] is the inverse of [`write`].
 
 use bytes::BufMut;
@@ -18,7 +20,8 @@ use crate::log::EntryInvalid;
 const TOMBSTONE: u8 = 1;
 const EXPIRY_VERSION: u8 = 2;
 const EXPIRES: u8 = 4;
-const FLAGS_KNOWN: u8 = TOMBSTONE | EXPIRY_VERSION | EXPIRES;
+const CHAIN: u8 = 8;
+const FLAGS_WITHOUT_CHAIN: u8 = TOMBSTONE | EXPIRY_VERSION | EXPIRES;
 const VERSION_BYTES: usize = 12;
 
 /// The bytes that [`write`] will write for `key` and `record`.
@@ -27,10 +30,22 @@ pub(crate) fn len(key: &[u8], record: RecordRef<'_>) -> usize {
     head_len(flags(record)) + varint_len(key.len()) + key.len() + value
 }
 
+/// The bytes that a chain adds to a record.
+#[inline]
+pub(crate) fn chain_len(chain: &[u8]) -> usize {
+    if chain.is_empty() { 0 } else { 1 + chain.len() }
+}
+
 /// Appends `record` under `key`; [`len`] bytes.
 #[inline]
 pub(crate) fn write(out: &mut impl BufMut, key: &[u8], record: RecordRef<'_>) {
-    let flags = flags(record);
+    write_with_chain(out, key, record, &[]);
+}
+
+/// [`write`] with a chain of at most 255 bytes, or an empty one for none.
+#[inline]
+pub(crate) fn write_with_chain(out: &mut impl BufMut, key: &[u8], record: RecordRef<'_>, chain: &[u8]) {
+    let flags = flags(record) | if chain.is_empty() { 0 } else { CHAIN };
     // The head of most records has a fixed size, so it takes one check for room and no call to copy it.
     let mut head = [flags; 1 + VERSION_BYTES + 1];
     head[1..=VERSION_BYTES].copy_from_slice(&version_bytes(record.version));
@@ -42,6 +57,10 @@ pub(crate) fn write(out: &mut impl BufMut, key: &[u8], record: RecordRef<'_>) {
         write_rest_of_head(out, flags, record.expiry, key.len());
     }
     out.put_slice(key);
+    if !chain.is_empty() {
+        out.put_u8(u8::try_from(chain.len()).expect("only short chains are embedded"));
+        out.put_slice(chain);
+    }
     out.put_slice(record.value.unwrap_or_default());
 }
 
@@ -56,16 +75,26 @@ fn write_rest_of_head(out: &mut impl BufMut, flags: u8, expiry: Expiry, key_byte
     write_varint(out, key_bytes);
 }
 
-/// The key and record in `bytes`, from first to last byte.
+/// The key and record in `bytes`, from first to last byte. A chain is refused.
+#[inline]
+pub(crate) fn parse(bytes: &[u8]) -> Result<(&[u8], RecordRef<'_>), EntryInvalid> {
+    match bytes.first() {
+        Some(&flags) if flags & CHAIN != 0 => Err(EntryInvalid::UnknownFlags { flags }),
+        _ => parse_with_chain(bytes).map(|(key, record, _)| (key, record)),
+    }
+}
+
+/// The key, record and chain in `bytes`, from first to last byte. The chain is empty if there is none.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "most callers need only a part of the result")]
-pub(crate) fn parse(bytes: &[u8]) -> Result<(&[u8], RecordRef<'_>), EntryInvalid> {
+pub(crate) fn parse_with_chain(bytes: &[u8]) -> Result<(&[u8], RecordRef<'_>, &[u8]), EntryInvalid> {
     let (&flags, _) = bytes.split_first().ok_or(EntryInvalid::TooShort)?;
-    if flags & !FLAGS_KNOWN != 0 {
+    if flags & !(FLAGS_WITHOUT_CHAIN | CHAIN) != 0 {
         return Err(EntryInvalid::UnknownFlags { flags });
     }
     let (head, rest) = bytes.split_at_checked(head_len(flags)).ok_or(EntryInvalid::TooShort)?;
-    let (key, value) = split_key(rest)?;
+    let (key, rest) = split_key(rest)?;
+    let (chain, value) = if flags & CHAIN == 0 { (&[][..], rest) } else { split_chain(rest)? };
     let version = read_version(&head[1..]);
     let mut expiry = Expiry { version, at_ms: None };
     let mut at = 1 + VERSION_BYTES;
@@ -82,27 +111,30 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<(&[u8], RecordRef<'_>), EntryInvalid
         (false, 0..=VALUE_BYTES_MAX) => Some(value),
         (false, bytes) => return Err(EntryInvalid::ValueLength { bytes }),
     };
-    Ok((key, RecordRef { version, value, expiry }))
+    Ok((key, RecordRef { version, value, expiry }, chain))
 }
 
 /// The key in `bytes` that [`write`] wrote.
-#[inline]
-pub(crate) fn key_of(bytes: &[u8]) -> &[u8] {
-    key_and_value(bytes).0
-}
-
-/// The key and the value in `bytes` that [`write`] wrote. A tombstone has an empty value.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "each lookup compares a key")]
-pub(crate) fn key_and_value(bytes: &[u8]) -> (&[u8], &[u8]) {
-    split_key(&bytes[head_len(bytes[0])..]).expect("a bucket holds only what this module packed")
+pub(crate) fn key_of(bytes: &[u8]) -> &[u8] {
+    split_key(&bytes[head_len(bytes[0])..]).expect("a bucket holds only what this module packed").0
 }
 
-/// The key and record in `bytes` that [`write`] wrote.
+/// The value in `bytes` that [`write_with_chain`] wrote; empty for a tombstone.
+#[inline]
+pub(crate) fn value_of(bytes: &[u8]) -> &[u8] {
+    let after_key = split_key(&bytes[head_len(bytes[0])..]);
+    let split = after_key
+        .and_then(|(key, rest)| if bytes[0] & CHAIN == 0 { Ok((key, rest)) } else { split_chain(rest) });
+    split.expect("an entry was parsed before").1
+}
+
+/// The key, record and chain in `bytes` that [`write_with_chain`] wrote.
 #[inline(always)]
-#[expect(clippy::inline_always, reason = "it only adds a check to `parse`")]
-pub(crate) fn unpack(bytes: &[u8]) -> (&[u8], RecordRef<'_>) {
-    parse(bytes).expect("a bucket holds only what this module packed")
+#[expect(clippy::inline_always, reason = "it only adds a check to `parse_with_chain`")]
+pub(crate) fn unpack(bytes: &[u8]) -> (&[u8], RecordRef<'_>, &[u8]) {
+    parse_with_chain(bytes).expect("a bucket holds only what this module packed")
 }
 
 fn flags(record: RecordRef<'_>) -> u8 {
@@ -125,6 +157,12 @@ fn split_key(bytes: &[u8]) -> Result<(&[u8], &[u8]), EntryInvalid> {
         return Err(EntryInvalid::KeyLength { bytes: key_bytes });
     }
     rest.split_at_checked(key_bytes).ok_or(EntryInvalid::TooShort)
+}
+
+#[inline]
+fn split_chain(bytes: &[u8]) -> Result<(&[u8], &[u8]), EntryInvalid> {
+    let (&len, rest) = bytes.split_first().filter(|(len, _)| **len > 0).ok_or(EntryInvalid::TooShort)?;
+    rest.split_at_checked(len.into()).ok_or(EntryInvalid::TooShort)
 }
 
 fn version_bytes(version: Version) -> [u8; VERSION_BYTES] {
@@ -208,9 +246,21 @@ mod tests {
         }
 
         #[test]
+        fn a_chain_is_parsed_only_where_one_is_expected(
+            chain in prop::collection::vec(any::<u8>(), 1..=255),
+            record in records(),
+        ) {
+            let mut bytes = Vec::new();
+            write_with_chain(&mut bytes, b"k", record.view(), &chain);
+            prop_assert_eq!(bytes.len(), len(b"k", record.view()) + chain_len(&chain));
+            prop_assert_eq!(unpack(&bytes), (&b"k"[..], record.view(), &chain[..]));
+            prop_assert_eq!(parse(&bytes), Err(EntryInvalid::UnknownFlags { flags: bytes[0] }));
+        }
+
+        #[test]
         fn any_bytes_are_parsed_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..80)) {
-            if let Ok((key, record)) = parse(&bytes) {
-                prop_assert!(len(key, record) <= bytes.len());
+            if let Ok((key, record, chain)) = parse_with_chain(&bytes) {
+                prop_assert!(len(key, record) + chain_len(chain) <= bytes.len());
             }
         }
     }

@@ -27,10 +27,13 @@ pub(crate) fn tables<'a>(lookups: impl Iterator<Item = Lookup<'a>>) -> [Option<L
     let lookups = || all.iter().map_while(Option::as_ref);
     lookups().for_each(|(bucket, ..)| prefetch(*bucket));
     lookups().filter_map(|(bucket, token, _)| bucket.slices.part(*token)).for_each(prefetch);
-    let slots = || lookups().map(|(bucket, token, _)| bucket.first_slot(*token));
+    let (mut slots, mut count) = ([None; LOOKUPS_MAX], 0);
     // This loads the tags without branching on them.
-    black_box(slots().map(|slot| usize::from(slot.is_some())).sum::<usize>());
-    slots().flatten().for_each(prefetch);
+    for (place, (bucket, token, _)) in slots.iter_mut().zip(lookups()) {
+        *place = bucket.first_slot(*token);
+        count += 1;
+    }
+    black_box(&slots[..count]).iter().copied().flatten().for_each(prefetch);
     all
 }
 

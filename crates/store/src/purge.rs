@@ -34,6 +34,7 @@ impl Store {
         let slot = self.slot(partition);
         let records = self.keyspaces.or_new(keyspace, self.config);
         let (dropped, is_done) = records.purge(slot, through, records_max, &mut self.changes);
+        self.separate_displaced(keyspace);
         if is_repeated && dropped > 0 {
             self.write_marks(bucket);
         }
@@ -122,7 +123,8 @@ impl Store {
 
     /// Whether something in a bucket may be dead through `through`. O(1); no record is read.
     pub fn is_due(&self, BucketId { keyspace, partition }: BucketId, through: Timestamp) -> bool {
-        self.bucket(keyspace, partition).is_some_and(|(bucket, _)| bucket.is_due(through))
+        let slot = self.slot(partition);
+        self.keyspaces.get(&keyspace).is_some_and(|keyspace| keyspace.is_due(slot, through))
     }
 
     /// The first partition from `from` on that may have dead records at `through`. O(partitions skipped). No record is
@@ -135,8 +137,8 @@ impl Store {
     ) -> Option<PartitionId> {
         let StoreConfig { shard, shards, .. } = self.config();
         let first = usize::from(from.0).saturating_sub(shard).div_ceil(shards);
-        let buckets = &self.keyspaces.get(&keyspace)?.buckets;
-        let due = (first..buckets.len()).find(|&slot| buckets[slot].is_due(through))?;
+        let keyspace = self.keyspaces.get(&keyspace)?;
+        let due = (first..keyspace.buckets.len()).find(|&slot| keyspace.is_due(slot, through))?;
         Some(PartitionId((due * shards + shard) as u16))
     }
 

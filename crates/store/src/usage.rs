@@ -19,9 +19,11 @@ const FIXED_OVERHEAD_BYTES: u64 = 2 << 20;
 /// The sizes of one keyspace, or their sums over several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Usage {
-    /// The records that can't be evicted, and the entries of all records in the tables.
+    /// The records that can't be evicted, and the entries of all records in the tables and in the ordered index.
     pub index_bytes: u64,
-    /// What `index_bytes` is once all values are evicted.
+    /// The part of `index_bytes` for the ordered index.
+    pub ordered_index_bytes: u64,
+    /// What `index_bytes` is once all values are evicted, and the ordered index is built or freed.
     index_bytes_needed: u64,
     /// What buckets and size classes take however few records they have.
     overhead_bytes: u64,
@@ -53,6 +55,7 @@ impl Usage {
     fn combined(self, other: Usage, combine: impl Fn(u64, u64) -> u64) -> Usage {
         Usage {
             index_bytes: combine(self.index_bytes, other.index_bytes),
+            ordered_index_bytes: combine(self.ordered_index_bytes, other.ordered_index_bytes),
             index_bytes_needed: combine(self.index_bytes_needed, other.index_bytes_needed),
             overhead_bytes: combine(self.overhead_bytes, other.overhead_bytes),
             cache_bytes: combine(self.cache_bytes, other.cache_bytes),
@@ -68,9 +71,11 @@ impl Keyspace {
     pub fn usage(&self) -> Usage {
         let Keyspace { buckets, records, counts, .. } = self;
         let table_bytes = (counts.totals.keys + counts.totals.tombstones) * TABLE_BYTES;
+        let ordered_index_bytes = self.ordered_index.as_ref().map_or(0, |index| index.bytes() as u64);
         Usage {
-            index_bytes: records.bytes(Pool::Index) as u64 + table_bytes,
-            index_bytes_needed: index_bytes(counts),
+            index_bytes: records.bytes(Pool::Index) as u64 + table_bytes + ordered_index_bytes,
+            ordered_index_bytes,
+            index_bytes_needed: self.index_bytes_needed(),
             overhead_bytes: (size_of::<Keyspace>() + buckets.bytes() + records.overhead_bytes()) as u64,
             cache_bytes: records.bytes(Pool::Cache) as u64,
             expired_cached_bytes: counts.expiries.passed().cached_bytes,
@@ -79,16 +84,27 @@ impl Keyspace {
             above_small: counts.above_small,
         }
     }
+
+    /// Its part of [`Store::index_bytes_needed`]. An ordered index counts in full while it is built, so that no keys take its room.
+    pub fn index_bytes_needed(&self) -> u64 {
+        index_bytes(&self.counts)
+            + if self.is_ordered() { ordered_index_bytes(self.counts.totals) } else { 0 }
+    }
+
+    /// About the part of that which is neither deleted nor expired at `wall_ms`.
+    fn live_index_bytes(&self, wall_ms: u64) -> u64 {
+        let Counts { totals, expiries, .. } = &self.counts;
+        let live = totals.keys.saturating_sub(expiries.expired(wall_ms));
+        let share = live as f64 / (totals.keys + totals.tombstones).max(1) as f64;
+        (self.index_bytes_needed() as f64 * share) as u64
+    }
 }
 
-/// About the part of [`index_bytes`] that is neither deleted nor expired at `wall_ms`.
-fn live_index_bytes(counts: &Counts, wall_ms: u64) -> u64 {
-    let live = counts.totals.keys.saturating_sub(counts.expiries.expired(wall_ms));
-    let share = live as f64 / (counts.totals.keys + counts.totals.tombstones).max(1) as f64;
-    (index_bytes(counts) as f64 * share) as u64
+fn ordered_index_bytes(totals: Totals) -> u64 {
+    (totals.keys + totals.tombstones) * Store::ORDERED_KEY_BYTES
 }
 
-pub(crate) fn index_bytes(Counts { totals, unevictable_bytes, expiring, .. }: &Counts) -> u64 {
+fn index_bytes(Counts { totals, unevictable_bytes, expiring, .. }: &Counts) -> u64 {
     unevictable_bytes + (totals.keys + totals.tombstones) * RECORD_BYTES + expiring * EXPIRY_BYTES
 }
 
@@ -148,15 +164,21 @@ impl Store {
     /// For each keyspace, about the part of [`Store::index_bytes_needed`] for keys that are neither deleted nor expired at `wall_ms`.
     /// It has the order and the cost of [`Store::expired`].
     pub fn live_index_bytes(&self, wall_ms: u64) -> impl Iterator<Item = (KeyspaceId, u64)> {
-        self.keyspaces.iter().map(move |(id, keyspace)| (*id, live_index_bytes(&keyspace.counts, wall_ms)))
+        self.keyspaces.iter().map(move |(id, keyspace)| (*id, keyspace.live_index_bytes(wall_ms)))
     }
 
     /// The same for the deleted and expired keys, which wait for their purge.
     #[doc(hidden)]
     pub fn dead_index_bytes(&self, wall_ms: u64) -> impl Iterator<Item = (KeyspaceId, u64)> {
-        self.keyspaces.iter().map(move |(id, Keyspace { counts, .. })| {
-            (*id, index_bytes(counts).saturating_sub(live_index_bytes(counts, wall_ms)))
+        self.keyspaces.iter().map(move |(id, keyspace)| {
+            (*id, keyspace.index_bytes_needed().saturating_sub(keyspace.live_index_bytes(wall_ms)))
         })
+    }
+
+    /// About the memory that an ordered index of each keyspace takes, or would take.
+    #[doc(hidden)]
+    pub fn ordered_index_bytes_needed(&self) -> impl Iterator<Item = (KeyspaceId, u64)> {
+        self.stats().map(|(id, totals)| (id, ordered_index_bytes(totals)))
     }
 
     /// The number of tombstones and expired values of one keyspace.

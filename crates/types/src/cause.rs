@@ -58,6 +58,10 @@ pub enum Cause {
     TooManySiblings,
     /// The value is a stream or a large collection, which can be read only in ranges.
     NeedsRanges,
+    /// A range was asked of a keyspace that is not ordered.
+    NotOrdered,
+    /// The keyspace is ordered, but too many replicas are still loading or indexing their keys.
+    Indexing,
     /// The cluster has no such keyspace.
     UnknownKeyspace,
     /// The key is empty or too long.

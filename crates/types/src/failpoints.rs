@@ -108,6 +108,7 @@ const TABLE: &[(&str, Kind, &str)] = &[
     ("store.pending", R, "a value is evicted just before it is read"),
     ("store.compression", R, "a shard switches the compression of its values in memory on or off"),
     ("store.small_piece", R, "a merge or a start reads only the next few entries of a bucket"),
+    ("range.small_page", R, "a shard returns only a few keys and bytes of a range"),
 ];
 
 impl Point {

@@ -38,6 +38,7 @@ mod controls;
 pub mod failpoints;
 mod ident;
 mod key;
+mod key_range;
 mod key_text;
 mod keyspace_policy;
 mod level;
@@ -101,6 +102,7 @@ pub mod internal {
     pub use crate::cause::Cause;
     pub use crate::collection::head::Head;
     pub use crate::controls::{escape_controls, is_unicode_control};
+    pub use crate::key_range::{Direction, KeyRange};
     pub use crate::limit::{CountedBy, Hits, Limit};
     pub use crate::units::{SIZE_EXPECTED, size_from_text, size_to_text};
 }

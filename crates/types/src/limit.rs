@@ -119,6 +119,8 @@ limits! {
     DiskStall = fixed "disk_stall", Shard "limit_disk_stall";
     /// Requests refused after a start, because their partition was not loaded by their deadline.
     Loading = fixed "loading", Shard "limit_loading";
+    /// Pages of ranges refused because too many replicas were still loading or indexing their keys.
+    Indexing = fixed "indexing", Shard "limit_indexing";
     /// Requests refused because their keyspace was becoming serial, and they could not wait for the end of that.
     Conversion = fixed "conversion", Shard "limit_conversion";
     /// Peers' writes refused because `peer_requests_max` was reached.

@@ -243,6 +243,17 @@ pub mod scans {
         MergesOneReplica: "the further partitions of a scan are taken from one replica only",
         FurtherMissesLevel: "a further partition of a scan is returned when one of its replicas has answered",
         KeysAreRecords: "a replica reads the values for a scan that wants only keys",
+        CountsIncomplete: "a replica that is catching up counts for a range like any other",
+    }
+}
+
+/// Bugs in ranges of ordered keyspaces.
+pub mod ranges {
+    mutants! {
+        #[non_exhaustive]
+        MergesBeyondPage: "a key is returned although it lies beyond the page of another replica, which may have its tombstone",
+        MissesLevel: "a page of a range is returned when one replica of each partition has answered",
+        LostInMove: "a range counts only the new replicas of a moving partition, which may not have its keys yet",
     }
 }
 
@@ -295,6 +306,10 @@ pub mod serial {
         WriteUnnoticed: "a backup is not told of writes since it began",
         WakeLost: "a waiter that was woken and has succeeded wakes no other, and nobody tries again",
         PauseOnlyLocal: "a pausing runner holds back only the writes of its own node",
+        NextPromisedOnlyHere: "only the runner's own replica promises the ballot of the next commit",
+        NextNotLogged: "the promise for the next commit is answered without being logged",
+        NextUsedTwice: "a commit keeps its own ballot for the next one",
+        ReadFromPrepared: "a runner that has prepared its next commit answers reads without reading the journal",
     }
 }
 
@@ -355,6 +370,7 @@ pub mod changes {
         UnappliedIgnored: "a change overlooks the records of its key that wait for the log",
         RecentPromiseIgnored: "puts are not checked against the promises that are not in the store yet",
         PromisesNotInCheckpoint: "a checkpoint leaves out the promises that are not in the store yet",
+        OrdinaryKeyPrepared: "a change of a key that also gets puts prepares the ballot of the next one",
         DirectWhileMoving: "the only replica of a partition decides changes alone while the partition moves",
     }
 }

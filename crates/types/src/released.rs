@@ -30,6 +30,8 @@ pub const DISK_SPACE: &str = "disk_space";
 const DISK_STALL: &str = Limit::DiskStall.name();
 /// The `limit` of [`Refusal::memory_full`].
 const MEMORY: &str = Limit::MemoryBytes.name();
+/// The `limit` with which a replica refuses a range until its keys are in order.
+const INDEXING: &str = Limit::Indexing.name();
 /// The `limit` of [`Refusal::value_unreadable`].
 const UNREADABLE: &str = "unreadable_value";
 
@@ -66,6 +68,8 @@ const RESOLVE: &str =
 
 /// In the `what` of [`Refusal::not_upgraded`].
 const UNTIL_UPGRADED: &str = "until all nodes have run this release";
+/// How the `what` of [`Refusal::not_ordered`] begins.
+const NOT_ORDERED: &str = "a range in a keyspace that is not ordered";
 /// In the error of a command that reads a stream or a large collection as one value.
 const NOT_ONE_VALUE: &str = "be read as one value";
 
@@ -78,6 +82,7 @@ impl Refusal {
                 (DISK_SPACE, _) => Cause::DiskFull,
                 (DISK_STALL, _) => Cause::DiskStalled,
                 (MEMORY, _) => Cause::MemoryFull,
+                (INDEXING, _) => Cause::Indexing,
                 (UNREADABLE, _) => Cause::ValueUnreadable,
                 (BEHIND_SESSION, _) => Cause::BehindSession,
                 (SUPERSEDED, _) => Cause::RepeatSuperseded,
@@ -93,6 +98,7 @@ impl Refusal {
             },
             Refusal::Unsupported { ref what } => match what.as_str() {
                 TOO_LATE => Cause::TooLate,
+                what if what.starts_with(NOT_ORDERED) => Cause::NotOrdered,
                 what if what.ends_with(RESOLVE) => Cause::TooManySiblings,
                 what if what.contains(UNTIL_UPGRADED) => Cause::NotUpgraded,
                 what if what.contains(NOT_ONE_VALUE) => Cause::NeedsRanges,
@@ -155,6 +161,12 @@ impl Refusal {
     #[doc(hidden)]
     pub fn not_upgraded(what: &str, member: &str) -> Refusal {
         Refusal::Unsupported { what: format!("{what} {UNTIL_UPGRADED} together; start or upgrade {member}") }
+    }
+
+    /// A range was asked of the keyspace with this `name`, which is not ordered.
+    #[doc(hidden)]
+    pub fn not_ordered(name: &str) -> Refusal {
+        Refusal::Unsupported { what: format!("{NOT_ORDERED}; run `kvctl keyspace alter {name} --ordered`") }
     }
 
     /// The node's disk is full: it takes no writes until there is room.
@@ -267,6 +279,7 @@ impl Refusal {
             DISK_STALL => "the node's disk is slow or does not answer (disk_stall); use another node".to_owned(),
             MEMORY => "the keys of a replica fill its memory_bytes_max, so it takes no new ones; overwrites and deletions work. Raise the limit, delete keys, or add nodes".to_owned(),
             UNREADABLE => "a replica can't read a value from its disk; `kvctl lost list` shows the keys. Try again; if no other replica has the value, write the key again or run `kvctl lost give-up`".to_owned(),
+            INDEXING => "the replicas are still indexing the keys of this keyspace, after a start or after it became ordered; try again later".to_owned(),
             CATCHING_UP => "the replicas of the key that answer are catching up after the loss of their disks; ask again later".to_owned(),
             CONTENDED => "other changes of the key came first; try again, and send changes of one key to one node".to_owned(),
             TRUNCATING => "the keyspace is being truncated; try again".to_owned(),

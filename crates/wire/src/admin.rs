@@ -107,9 +107,7 @@ impl Admin {
             Admin::Extended {
                 change: ClusterChange::CreateKeyspace { edit, .. } | ClusterChange::AlterKeyspace { edit, .. },
                 ..
-            } if edit.purge_by_majority.is_some() || edit.notify_keyspace_events.is_some() => {
-                crate::PROTOCOL_SET_ASIDE
-            }
+            } if edit.needs_protocol_8() => crate::PROTOCOL_SET_ASIDE,
             Admin::Extended {
                 change: ClusterChange::CreateKeyspace { edit, .. } | ClusterChange::AlterKeyspace { edit, .. },
                 ..

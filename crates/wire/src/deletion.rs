@@ -13,18 +13,15 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PartitionId, WriteOutcome};
+use quorate_types::{Consistency, KeyspaceId, PARTITIONS, WriteOutcome};
 
-use crate::internal::{RequestBody, ResponseBody};
+use crate::internal::{ALL_PARTITIONS, RequestBody, ResponseBody, ScanOrder, ScanPosition};
 use crate::{PageOutcome, ScanContent, ScanQuery, ScanTicket, Scanner};
 
 /// The records of one page.
 const PAGE_LIMIT: u32 = 1_000;
 /// The unused rate of this much time is saved up, so that timers which fire late do not lower the rate.
 const BURST: Duration = Duration::from_millis(20);
-
-/// A partition, and the key after which it continues.
-type Position = (PartitionId, Option<Bytes>);
 
 /// Which keys are deleted, and how.
 #[derive(Clone, Debug)]
@@ -43,15 +40,18 @@ pub struct DeletionQuery {
     /// Whether the keys are only counted.
     pub is_dry_run: bool,
     /// Where to continue an earlier deletion; `None`: at the first key.
-    pub from: Option<Position>,
+    pub from: Option<ScanPosition>,
+    /// The order in which the keys are listed.
+    pub order: ScanOrder,
 }
 
 impl DeletionQuery {
     /// A query without a limit on the rate. `None` if `prefix` is empty, which is most often a variable that was not set.
     pub fn new(keyspace: KeyspaceId, prefix: Bytes) -> Option<DeletionQuery> {
         let (read, write, rate, is_dry_run, from) = Default::default();
+        let (in_flight_max, order) = (128, ScanOrder::KeysIfOrdered);
         let query =
-            DeletionQuery { keyspace, prefix, read, write, rate, in_flight_max: 128, is_dry_run, from };
+            DeletionQuery { keyspace, prefix, read, write, rate, in_flight_max, is_dry_run, from, order };
         (!query.prefix.is_empty()).then_some(query)
     }
 }
@@ -78,7 +78,7 @@ pub struct PrefixDeletion {
     scanner: Scanner<()>,
     /// The keys of the current page whose deletes were not sent yet.
     listed: VecDeque<Bytes>,
-    position: Option<Position>,
+    position: Option<ScanPosition>,
     counts: DeletionCounts,
     in_flight: usize,
     /// The time that one delete takes of the rate.
@@ -97,8 +97,7 @@ impl PrefixDeletion {
         });
         let mut scan = ScanQuery::new(query.keyspace, level, PAGE_LIMIT);
         (scan.prefix, scan.content) = (query.prefix.clone(), ScanContent::Keys);
-        let (first, after) = query.from.clone().unwrap_or((PartitionId(0), None));
-        let scanner = Scanner::new(scan, first.0.into()..PARTITIONS, after.into());
+        let scanner = Scanner::resume(scan, query.order.clone(), query.from.clone());
         let pause = query.rate.map_or(0, |rate| 1_000_000_000_u64.div_ceil(rate.get().into()));
         let pause = Duration::from_nanos(pause);
         PrefixDeletion {
@@ -182,7 +181,9 @@ impl PrefixDeletion {
             ResponseBody::Page(PageOutcome::Page { .. } | PageOutcome::WithFurther { .. })
         );
         match ticket.0 {
-            Some(scan) if is_page => self.scanner.on_response(scan, response, drop),
+            Some(scan) if is_page || self.scanner.falls_back_after(&response) => {
+                self.scanner.on_response(scan, response, drop);
+            }
             None if is_written => {
                 self.counts.keys += 1;
                 self.counts.unknown -= 1;
@@ -223,13 +224,14 @@ impl PrefixDeletion {
     }
 
     /// The position before which all keys were counted, or their deletes sent; `None` at the end.
-    pub fn position(&self) -> Option<&Position> {
+    pub fn position(&self) -> Option<&ScanPosition> {
         self.position.as_ref()
     }
 
-    /// The share of the keyspace that lies before [`PrefixDeletion::position`], from 0 to 1.
-    pub fn part_done(&self) -> f64 {
-        self.position().map_or(1.0, |(partition, _)| f64::from(partition.0) / PARTITIONS as f64)
+    /// The share of the keyspace that lies before [`PrefixDeletion::position`], from 0 to 1. It is unknown within a range.
+    pub fn part_done(&self) -> Option<f64> {
+        let Some((partition, _)) = self.position() else { return Some(1.0) };
+        (*partition != ALL_PARTITIONS).then(|| f64::from(partition.0) / PARTITIONS as f64)
     }
 }
 
@@ -237,7 +239,7 @@ impl PrefixDeletion {
 mod tests {
     use std::collections::BTreeSet;
 
-    use quorate_types::{NodeId, Record, Refusal, Timestamp, Version};
+    use quorate_types::{NodeId, PartitionId, Record, Refusal, Timestamp, Version};
 
     use super::*;
 

@@ -149,6 +149,7 @@ impl sealed::Body for PeerMessage {
                 out.put(&(id, ring_hash, keyspace, partition, start, limit, bytes_max, time_left_ms))?;
                 scope.as_ref().map_or(Ok(()), |scope| out.put(scope))
             }
+            Self::ReadRange { id, ask } => out.put(&(id, ask)),
             Self::PageReply { id, result } => out.put(&(id, result)),
             Self::Traced(traced) => traced_body(traced, out),
             Self::Truncate { keyspace, mark, time_left_ms } => out.put(&(keyspace, mark, time_left_ms)),
@@ -176,7 +177,10 @@ impl sealed::Body for PeerMessage {
             Self::Compared { id, result } => out.put(&(id, result)),
             Self::Outline(request) => out.put(request),
             Self::Outlined { id, result } => out.put(&(id, result)),
-            Self::Propose { id, tag, proposal, time_left_ms } => out.put(&(id, tag, proposal, time_left_ms)),
+            Self::Propose { id, tag, proposal, time_left_ms } => {
+                out.put(&(id, tag, proposal, time_left_ms))?;
+                proposal.next.map_or(Ok(()), |next| out.put(&next))
+            }
             Self::ProposeReply { id, result } => out.put(&(id, result)),
             Self::ProposeCombined { tag, proposals } => out.put(&(tag, proposals)),
             Self::Accepted(ids) => out.put(ids),

@@ -46,6 +46,7 @@ quorate_types::labels! {
     ProcessResidentBytes = "process_resident_bytes",
     ProcessPeakBytes = "process_peak_bytes",
     IndexBytes = "index_bytes",
+    Indexing = "indexing",
     KeysMemoryPercent = "keys_memory_percent",
     KeysMemoryFreeBytes = "keys_memory_free_bytes",
     DeadKeysMemoryPercent = "dead_keys_memory_percent",

@@ -65,6 +65,8 @@ pub const PROTOCOL_BACKLOGS: u16 = 8;
 pub const PROTOCOL_SET_ASIDE: u16 = 8;
 /// The first protocol in which a scan can ask for [keys without their values](crate::ScanContent::Keys).
 pub const PROTOCOL_KEY_SCANS: u16 = 8;
+/// The first protocol with ordered keyspaces and their ranges.
+pub const PROTOCOL_RANGES: u16 = 8;
 /// The bit of its topology tag that such a read inverts.
 pub const LOCAL_READ_MARK: u64 = 1 << 63;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.

@@ -38,6 +38,7 @@ pub struct KeyspaceSpec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(from = "encoding::EncodedOptions", into = "encoding::EncodedOptions")]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent settings")]
 pub struct KeyspaceOptions {
     /// Empty if all copies are in the data centre `default`. Use [`KeyspaceSpec::copies`] and [`KeyspaceSpec::set_copies`].
     pub copies: Copies,
@@ -58,6 +59,8 @@ pub struct KeyspaceOptions {
     pub purge_by_majority: bool,
     /// The events that a serial keyspace announces to Redis subscribers. Needs protocol 8.
     pub notify_keyspace_events: Notifications,
+    /// Whether each replica keeps an index of its keys in order, which ranges need. Needs protocol 8.
+    pub ordered: bool,
     /// The member that is set aside. It is no setting: the members change it themselves. Needs protocol 8.
     #[doc(hidden)]
     pub aside: Option<Aside>,
@@ -94,6 +97,12 @@ impl KeyspaceSpec {
         self.options.serial
     }
 
+    /// Whether its keys can be listed in order.
+    #[inline]
+    pub fn is_ordered(&self) -> bool {
+        self.options.ordered
+    }
+
     /// Whether it has any setting that needs protocol 7.
     pub fn needs_protocol_7(&self) -> bool {
         self.is_cache() || self.is_serial()
@@ -103,6 +112,7 @@ impl KeyspaceSpec {
     #[doc(hidden)]
     pub fn needs_protocol_8(&self) -> bool {
         self.options.purge_by_majority
+            || self.is_ordered()
             || !self.options.notify_keyspace_events.is_empty()
             || self.options.aside.is_some()
             || self.options.conversion.is_some()

@@ -80,6 +80,7 @@ mod message;
 mod peer;
 mod program;
 mod proposal;
+mod range;
 mod readiness;
 mod reading;
 mod released;
@@ -133,9 +134,9 @@ pub use handshake::{
     HANDSHAKE_BYTES_MAX, HandshakeRefusal, Hello, HelloReply, Host, IS_FOUNDED, LOCAL_READ_MARK, MAGIC,
     PROTOCOL_BACKLOGS, PROTOCOL_CACHES, PROTOCOL_CHANGES, PROTOCOL_COMBINED, PROTOCOL_CONFIRM,
     PROTOCOL_DATACENTERS, PROTOCOL_DELEGATE, PROTOCOL_HOT_KEYS, PROTOCOL_KEY_SCANS, PROTOCOL_LOCAL_READS,
-    PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_PAUSE, PROTOCOL_PROGRAMS, PROTOCOL_REPAIR,
-    PROTOCOL_RUNNER_PAUSES, PROTOCOL_SET_ASIDE, PROTOCOL_STARTS, PROTOCOL_TOPOLOGY, PROTOCOL_TRACED,
-    PROTOCOL_VALUE_SIZES, PROTOCOL_WATCH, Role, Welcome,
+    PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_ORDER, PROTOCOL_PAUSE, PROTOCOL_PROGRAMS, PROTOCOL_RANGES,
+    PROTOCOL_REPAIR, PROTOCOL_RUNNER_PAUSES, PROTOCOL_SET_ASIDE, PROTOCOL_STARTS, PROTOCOL_TOPOLOGY,
+    PROTOCOL_TRACED, PROTOCOL_VALUE_SIZES, PROTOCOL_WATCH, Role, Welcome,
 };
 pub use hot_keys::{BusyKey, HotKeys, KeyName, LargeKey};
 pub use keyspace::{
@@ -189,7 +190,9 @@ pub mod internal {
     pub use crate::decode::{Messages, decode};
     pub use crate::keyspace::{Conversion, ConversionReport, KeyEvent, KeyEvents};
     pub use crate::message::{Kind, Message};
+    pub use crate::range::{Completeness, RangeAsk, RangePage, RangeRequest, RangeValues};
     pub use crate::request::settle::settle_bytes;
     pub use crate::request::{Request, RequestBody};
     pub use crate::response::{Response, ResponseBody};
+    pub use crate::scanner::order::{ALL_PARTITIONS, ScanOrder, ScanPosition, SwappedBounds, keys_between};
 }

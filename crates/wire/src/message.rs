@@ -81,6 +81,7 @@ kinds! {
     Health = 86,
     Conversion = 87,
     Readiness = 90,
+    ReadRange = 92,
 }
 
 impl Request {
@@ -116,6 +117,7 @@ impl PeerMessage {
             }
             M::Truncate { .. } | M::Truncated { .. } => handshake::PROTOCOL_REPAIR,
             M::Gossip(_) | M::Topology(_) | M::Vote(_) => handshake::PROTOCOL_TOPOLOGY,
+            M::Propose { proposal, .. } if proposal.next.is_some() => handshake::PROTOCOL_BACKLOGS,
             M::Propose { .. } | M::ProposeReply { .. } => handshake::PROTOCOL_CHANGES,
             M::IssueDot { .. } | M::DotIssued { .. } => handshake::PROTOCOL_CHANGES,
             M::AskNewest { .. } | M::Newest { .. } | M::LatestSeal { .. } => handshake::PROTOCOL_ORDER,
@@ -127,6 +129,7 @@ impl PeerMessage {
             M::Changes { .. } | M::Changed(_) => handshake::PROTOCOL_WATCH,
             M::Resume { .. } | M::Resumed { .. } => handshake::PROTOCOL_PAUSE,
             M::Delegate { .. } | M::Decided { .. } => handshake::PROTOCOL_DELEGATE,
+            M::ReadRange { .. } => handshake::PROTOCOL_RANGES,
             M::Serial { message, .. } => message.protocol_min(),
             M::ValueSizes { .. } => handshake::PROTOCOL_VALUE_SIZES,
             M::Health(_) | M::Conversion(_) | M::Readiness(_) => handshake::PROTOCOL_BACKLOGS,

@@ -92,9 +92,16 @@ pub enum PeerMessage {
         /// What a scan adds. `None` takes no byte; a scope needs [`PROTOCOL_ORDER`](crate::PROTOCOL_ORDER).
         scope: Option<Box<ScanScope>>,
     },
-    /// The reply to a `ReadPage`.
+    /// Reads a shard's part of a page of a range. Needs [`PROTOCOL_RANGES`](crate::PROTOCOL_RANGES).
+    ReadRange {
+        /// The request's id.
+        id: u64,
+        /// The range.
+        ask: Box<crate::range::RangeAsk>,
+    },
+    /// The reply to a `ReadPage` or a `ReadRange`.
     PageReply {
-        /// The `id` of the `ReadPage`.
+        /// The `id` of the request.
         id: u64,
         /// The page, or a refusal.
         result: PageResult,

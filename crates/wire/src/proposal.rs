@@ -9,6 +9,8 @@ pub const CHAIN_BYTES_MAX: usize = 32 << 10;
 
 /// A chain up to this size is encoded on the stack.
 const SHORT_CHAIN_BYTES: usize = 256;
+/// Begins a compact chain. Older releases take it for a number of changes that such a short chain can't have.
+const COMPACT: u8 = 127;
 
 /// A proposer's request to a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +23,9 @@ pub struct Proposal {
     pub ballot: Version,
     /// What to accept; `None` asks for a promise.
     pub accept: Option<ChainedRecord>,
+    /// A later ballot that the replica promises once it has accepted. It needs protocol 8, and is encoded at the end of the message.
+    #[serde(skip)]
+    pub next: Option<Version>,
 }
 
 /// Both phases of a round in one request. The proposer's own replica has promised the ballot, and forms a quorum with the receiver.
@@ -59,7 +64,7 @@ impl CombinedProposal {
             Record { version: ballot, value, expiry: Expiry { version: ballot, at_ms: expires_at_ms } };
         let accept =
             ChainedRecord { record: Some(record), chain: Some(EncodedChain { ballot, bytes: chain }) };
-        Proposal { keyspace, key, ballot, accept: Some(accept) }
+        Proposal { keyspace, key, ballot, accept: Some(accept), next: None }
     }
 }
 
@@ -161,9 +166,51 @@ impl Chain {
         EncodedChain { ballot, bytes }
     }
 
+    /// As [`Chain::encode`], but if the round of `ballot` has written the value, a short chain does not repeat that ballot.
+    ///
+    /// For releases up to 0.4.0 such a chain is invalid. That is safe, but they can't recognise a repeated change in it.
+    #[doc(hidden)]
+    pub fn encode_compact(&self, ballot: Version) -> EncodedChain {
+        let compact = || {
+            let (_, earlier_rounds) = self.rounds.split_last().filter(|(last, _)| **last == ballot)?;
+            self.written.filter(|written| *written == ballot)?;
+            let fields = (COMPACT, &self.changes, self.horizon, earlier_rounds, self.last_put, self.purged);
+            let buffer = &mut [0; SHORT_CHAIN_BYTES];
+            let bytes = if self.bases == Bases::unlisted(self.last_put) {
+                postcard::to_slice(&fields, buffer)
+            } else {
+                postcard::to_slice(&(fields, &self.bases), buffer)
+            };
+            Some(EncodedChain { ballot, bytes: Bytes::copy_from_slice(bytes.ok()?) })
+        };
+        compact().unwrap_or_else(|| self.encode(ballot))
+    }
+
+    /// The fields of a compact chain that follow its first byte, and the bytes after them.
+    fn take_compact(ballot: Version, bytes: &[u8]) -> postcard::Result<(Chain, &[u8])> {
+        let ((changes, horizon, rounds, last_put, purged), rest) = postcard::take_from_bytes(bytes)?;
+        let mut chain = Chain {
+            changes,
+            horizon,
+            rounds,
+            last_put,
+            purged,
+            written: Some(ballot),
+            bases: Bases::default(),
+        };
+        chain.rounds.push(ballot);
+        Ok((chain, rest))
+    }
+
     /// Invalid bytes give a chain that knows nothing up to its ballot.
     pub fn decode(encoded: &EncodedChain) -> Chain {
-        let Ok((chain, rest)) = postcard::take_from_bytes::<Chain>(&encoded.bytes) else {
+        let taken = match &encoded.bytes[..] {
+            [COMPACT, fields @ ..] if fields.len() < SHORT_CHAIN_BYTES => {
+                Chain::take_compact(encoded.ballot, fields)
+            }
+            bytes => postcard::take_from_bytes::<Chain>(bytes),
+        };
+        let Ok((chain, rest)) = taken else {
             return Chain { purged: encoded.ballot.timestamp, ..Chain::default() };
         };
         let bases = postcard::from_bytes(rest).unwrap_or_else(|_| Bases::unlisted(chain.last_put));
@@ -185,6 +232,34 @@ mod tests {
     use quorate_types::NodeId;
 
     use super::*;
+
+    #[test]
+    fn a_compact_chain_leaves_out_its_ballot_and_is_invalid_for_older_releases() {
+        let [other, ballot] = [5, 9].map(|at| Version::new(Timestamp(at), NodeId(at as u32)));
+        let first = Chain { rounds: vec![ballot], written: Some(ballot), ..Chain::default() };
+        let later = Chain {
+            changes: vec![MadeChange { id: other, version: None, number: Some(1) }],
+            horizon: Timestamp(2),
+            rounds: vec![other, ballot],
+            last_put: Some(other),
+            purged: Timestamp(3),
+            bases: Bases { listed: vec![other], horizon: None },
+            ..first.clone()
+        };
+        let frozen: [&[u8]; 2] =
+            [&[127, 0, 0, 0, 0, 0], &[127, 1, 5, 5, 0, 1, 2, 2, 1, 5, 5, 1, 5, 5, 3, 1, 5, 5, 0]];
+        for (chain, frozen) in [&first, &later].into_iter().zip(frozen) {
+            let encoded = chain.encode_compact(ballot);
+            assert_eq!((&encoded.bytes[..], &Chain::decode(&encoded)), (frozen, chain));
+            assert!(postcard::take_from_bytes::<Chain>(frozen).is_err());
+        }
+        let unwritten = Chain { written: Some(other), ..first };
+        let long = Chain { changes: later.changes.repeat(127), ..later };
+        for chain in [unwritten, long] {
+            assert_eq!(chain.encode_compact(ballot), chain.encode(ballot));
+            assert_eq!(Chain::decode(&chain.encode(ballot)), chain);
+        }
+    }
 
     #[test]
     fn bases_follow_the_fields_of_protocol_5_and_a_chain_without_them_lists_no_put() {

@@ -137,6 +137,8 @@ pub enum PageResult {
         /// The records of each further partition, unordered.
         further: Box<[Entries]>,
     },
+    /// A shard's part of a page of a range.
+    Range(Box<crate::range::RangePage>),
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use quorate_types::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::range::RangeRequest;
 use crate::{Admin, Command, Outline, Program, ScanScope, WatchRequest};
 
 /// The requested expiry of a value.
@@ -218,6 +219,8 @@ pub enum RequestBody<B = Bytes> {
         /// The id of the watch.
         id: u64,
     },
+    /// A page of a range of keys in an ordered keyspace. Needs [`PROTOCOL_RANGES`](crate::PROTOCOL_RANGES).
+    Range(Box<RangeRequest>),
     /// Runs a program atomically, at most once. This and `Settle` have a message type of their own. They must stay the last
     /// variants, so that they take no number.
     #[serde(skip)]

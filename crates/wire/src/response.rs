@@ -75,10 +75,10 @@ pub enum ResponseBody {
 pub enum PageOutcome {
     /// The merged records of the replicas.
     Page {
-        /// Live records in the order of (token, key); tombstones and expired ones are left out. May be empty
-        /// although there is a next page.
+        /// Live records in the order of (token, key), or in that of a range; tombstones and expired ones are left out. May be
+        /// empty although there is a next page.
         entries: Vec<(Bytes, Record)>,
-        /// Continue after this key; `None`: the partition ends here.
+        /// Continue after this key; `None`: the partition or the range ends here.
         next: Option<Bytes>,
     },
     /// Fewer replicas than the level needs are alive and have all of their data.

@@ -4,20 +4,30 @@
 //! the first, and the others are offered again. So a scan needs to know nothing about shards or replicas, and a node of an
 //! older release simply reads no further partition.
 //!
+//! In an ordered keyspace, a scan can instead read [`ALL_PARTITIONS`] as one, whose pages are those of a range. Callers name
+//! a [`ScanOrder`], and only the scanner turns it into requests.
+//!
 //! Invariants:
+//! - a scan changes its order only before it has returned a key;
 //! - each partition that was not returned yet is either unread, or in one request, or read;
 //! - an error is returned in the place of its page, and that page is then requested again;
 //! - the next page can always be requested. Later ones are requested only while few records are waiting, and the caller
 //!   is likely to want theirs.
 
+pub(crate) mod order;
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
+use quorate_types::internal::{Cause, KeyRange};
 use quorate_types::limits::KEY_BYTES_MAX;
 use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PageStart, PartitionId};
 
-use crate::internal::{RequestBody, ResponseBody};
+use self::order::{ALL_PARTITIONS, ScanOrder, ScanPosition};
+use crate::internal::{RangeRequest, RequestBody, ResponseBody};
 use crate::{Entries, FURTHER_PARTITIONS_MAX, PageOutcome, ScanContent, ScanScope};
 
 /// The most requests of one scan in flight, apart from that for its next page.
@@ -63,7 +73,7 @@ impl ScanQuery {
 pub struct ScannedPage {
     /// The partition.
     pub partition: PartitionId,
-    /// The records in the order of (token, key).
+    /// The records in the order of (token, key), or in that of the range for [`ALL_PARTITIONS`].
     pub entries: Entries,
     /// The key after which the partition continues; `None` if it ends here.
     pub next: Option<Bytes>,
@@ -83,6 +93,7 @@ pub struct ScanTicket {
 pub struct Scanner<E> {
     /// The query. A change applies to later requests.
     pub query: ScanQuery,
+    order: ScanOrder,
     /// The partitions that were not returned completely.
     left: Range<usize>,
     /// Where the first of them continues.
@@ -107,6 +118,7 @@ impl<E> Scanner<E> {
     pub fn new(query: ScanQuery, partitions: Range<usize>, start: PageStart) -> Scanner<E> {
         Scanner {
             query,
+            order: ScanOrder::Ring,
             unread: partitions.clone().take(PARTITIONS).map(|number| PartitionId(number as u16)).collect(),
             left: partitions,
             start,
@@ -120,13 +132,26 @@ impl<E> Scanner<E> {
         }
     }
 
+    /// A scan of the whole keyspace in `order`, from its beginning or from the [position](Scanner::position) of an earlier one.
+    ///
+    /// # Panics
+    /// If `order` [can't continue](ScanOrder::can_continue_in) there.
+    pub fn resume(query: ScanQuery, order: ScanOrder, from: Option<ScanPosition>) -> Scanner<E> {
+        let from = from.unwrap_or((ALL_PARTITIONS, None));
+        let (order, (partition, after)) = (order.at(&from), from);
+        let first =
+            if (&order, partition) == (&ScanOrder::Ring, ALL_PARTITIONS) { 0 } else { partition.0.into() };
+        // A position beyond the ring is sent too, so that the scan fails instead of being empty.
+        Scanner { order, ..Scanner::new(query, first..PARTITIONS.max(first + 1), after.into()) }
+    }
+
     /// The caller will stop after about so many more `records`. Later requests read little beyond them.
     pub fn want(&mut self, records: usize) {
         self.wanted = Some(records);
     }
 
     /// The partition of the next page, and the key after which it begins; `None` at the end.
-    pub fn position(&self) -> Option<(PartitionId, Option<Bytes>)> {
+    pub fn position(&self) -> Option<ScanPosition> {
         let after = if let PageStart::After(key) = &self.start { Some(key.clone()) } else { None };
         (!self.left.is_empty()).then_some((PartitionId(self.left.start as u16), after))
     }
@@ -143,11 +168,36 @@ impl<E> Scanner<E> {
         let ScanQuery { keyspace, level, limit, ref prefix, content, .. } = self.query;
         let limit =
             self.wanted.map_or(limit, |wanted| wanted.saturating_add(self.spare).min(limit as usize) as u32);
+        if let Some(range) = self.rest_of_range() {
+            let request = RangeRequest { keyspace, range, limit, level, content };
+            return Some((ScanTicket { first, further }, RequestBody::Range(Box::new(request))));
+        }
         let prefix = prefix.slice(..prefix.len().min(KEY_BYTES_MAX));
         let scope = Box::new(ScanScope { prefix, further: further.clone(), content });
         let start = if is_next { self.start.clone() } else { PageStart::First };
         let body = RequestBody::Scan { keyspace, partition: first, start, limit, level, scope };
         Some((ScanTicket { first, further }, body))
+    }
+
+    /// The keys that were not returned yet; `None` in the order of the ring.
+    fn rest_of_range(&self) -> Option<KeyRange> {
+        let keys = match &self.order {
+            ScanOrder::Ring => return None,
+            ScanOrder::KeysIfOrdered => KeyRange::default(),
+            ScanOrder::Keys(keys) => keys.clone(),
+        };
+        let keys = keys.with_prefix(&self.query.prefix);
+        Some(if let PageStart::After(key) = &self.start { keys.after(key) } else { keys })
+    }
+
+    /// Whether `response` refuses an order that the scan can do without, and so is no failure.
+    pub fn falls_back_after(&self, response: &ResponseBody) -> bool {
+        let (ResponseBody::Refused(reason) | ResponseBody::Page(PageOutcome::Rejected { reason })) = response
+        else {
+            return false;
+        };
+        self.order == ScanOrder::KeysIfOrdered
+            && matches!(reason.cause(), Cause::NotOrdered | Cause::Indexing | Cause::PeerTooOld)
     }
 
     fn may_read_ahead(&self) -> bool {
@@ -172,8 +222,16 @@ impl<E> Scanner<E> {
             ResponseBody::Page(PageOutcome::WithFurther { entries, further, is_cut }) => {
                 (entries, None, further, is_cut)
             }
+            // An empty page ends the attempt. After it, the position is the beginning of the ring.
+            refusal if self.falls_back_after(&refusal) => {
+                self.order = ScanOrder::Ring;
+                (Vec::new(), None, Box::default(), false)
+            }
             other => return self.on_error(ticket, error(other)),
         };
+        if self.order == ScanOrder::KeysIfOrdered {
+            self.order = ScanOrder::Keys(KeyRange::default());
+        }
         let (pages_before, weight_before) = (self.read.len(), self.read_weight);
         self.keep(ticket.first, entries, next);
         let (mut unread, mut further) = (ticket.further, further.into_iter().peekable());
@@ -235,6 +293,12 @@ impl<E> Scanner<E> {
             self.start = page.next.clone().into();
         }
         match result {
+            Ok(_) if partition == ALL_PARTITIONS && self.order == ScanOrder::Ring => {
+                *self = Scanner {
+                    wanted: self.wanted,
+                    ..Scanner::resume(self.query.clone(), ScanOrder::Ring, None)
+                };
+            }
             Ok(ScannedPage { next: None, .. }) => self.left.start += 1,
             _ => self.unread.push_front(partition),
         }

@@ -11,7 +11,7 @@ pub const FURTHER_PARTITIONS_MAX: usize = 255;
 const KEYS_MARK: PartitionId = PartitionId(u16::MAX);
 
 /// What a scan returns of each record.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ScanContent {
     /// The whole record.

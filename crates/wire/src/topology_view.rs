@@ -53,8 +53,8 @@ impl TopologyView {
         self.specs().any(KeyspaceSpec::needs_protocol_7)
     }
 
-    /// Whether a majority may purge one of its keyspaces by the operator's choice, one has notifications, or a member is set aside.
-    /// Peers before protocol 8 can't decode that.
+    /// Whether a majority may purge one of its keyspaces by the operator's choice, one is ordered or has notifications, or a member is
+    /// set aside. Peers before protocol 8 can't decode that.
     #[doc(hidden)]
     pub fn needs_protocol_8(&self) -> bool {
         self.specs().any(KeyspaceSpec::needs_protocol_8)
@@ -67,7 +67,7 @@ impl TopologyView {
             self.undo = None;
             for entry in &mut self.keyspaces {
                 (entry.spec.options.purge_by_majority, entry.spec.options.aside) = (false, None);
-                entry.spec.options.conversion = None;
+                (entry.spec.options.conversion, entry.spec.options.ordered) = (None, false);
                 entry.spec.options.notify_keyspace_events = crate::Notifications::default();
             }
         }

@@ -14,6 +14,7 @@ keyspace:
   "memory_compression": {default: "none", expected: "\"none\" or \"lz4\"", pattern: '(?i)none|off|lz4'}
   "cache_bytes_max": {default: "0B", expected: "a size like \"64MiB\" (units B, KiB, MiB, GiB, TiB)", pattern: '\d{1,18} *B|\d{1,12} *[KM]iB|\d{1,6} *[GT]iB'}
   "serial": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
+  "ordered": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
   "purge_by_majority": {default: false, expected: "true or false", pattern: '(?i)true|yes|on|1|false|no|off|0'}
   "notify_keyspace_events": {default: "", expected: "flags of Redis' notify-keyspace-events, like \"Egx\"", pattern: 'none|[Ag$lshzxetdaKE]*'}
 server:

@@ -1,4 +1,4 @@
-//! The known differences to the replies of Redis. The listed ones match the rows in docs/redis.md.
+//! The known differences to the replies of Redis. The listed ones match the rows in docs/internals/redis-details.md.
 //! Each reproducible one has commands that show that it still exists.
 
 use crate::reply::Reply;
@@ -18,12 +18,12 @@ type Explains = fn(&Command, &Reply, &Reply) -> bool;
 pub struct Difference {
     /// The commands, in capitals, with subcommands after a space; empty: all.
     pub commands: &'static [&'static str],
-    /// As docs/redis.md has it.
+    /// As the manual has it.
     pub reason: &'static str,
     /// Commands whose last reply always differs; empty: the difference depends on time, chance or the version of Redis.
     pub shown_by: &'static [&'static str],
     pub explains: Explains,
-    /// Whether docs/redis.md has a row for it.
+    /// Whether the manual has a row for it.
     pub is_listed: bool,
 }
 
@@ -36,7 +36,7 @@ const fn difference(
     Difference { commands, reason, shown_by, explains, is_listed: true }
 }
 
-/// A difference that any two servers can have, so that docs/redis.md needs no row for it.
+/// A difference that any two servers can have, so that the manual needs no row for it.
 const fn unlisted(
     commands: &'static [&'static str],
     reason: &'static str,

@@ -59,7 +59,7 @@ def orders(name: str) -> object:
 def many_orders(name: str) -> object:
     for number in range(25):
         add_order(name, str(number), number, str(number))
-    return " ".join(last_orders(name)), kv.zcard(f"orders:{name}")
+    return " ".join(last_orders(name))
 
 
 def open_sessions(_: str) -> object:

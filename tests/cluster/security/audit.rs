@@ -46,6 +46,25 @@ fn a_deletion_by_prefix_is_audited_for_each_key_and_denied_once() {
 }
 
 #[test]
+fn a_range_needs_the_permission_to_read_its_keyspace() {
+    let mut cluster = secured(1, USERS);
+    cluster.add_user("clerk --read default");
+    cluster.add_user("writer --write default");
+    cluster.start_all();
+    cluster.run("--user admin --secret-file @admin.secret keyspace alter default --ordered --wait");
+    for (user, expected) in [("clerk", (0, 200, "*2")), ("writer", (2, 403, "-NOPERM"))] {
+        let secret = cluster.secret(user);
+        let kvctl = cluster.attempt(&format!("--user {user} --secret-file @{user}.secret scan --reverse"));
+        let (mut http, mut redis) =
+            (Connection::to(&cluster.at(HTTP), None), Connection::to(&cluster.at(REDIS), None));
+        let (status, _) = http.http("GET /api/v1/scan?reverse=true", &basic(user, &secret), "").unwrap();
+        assert_eq!(redis.redis(&format!("AUTH {user} {secret}")).unwrap(), "+OK");
+        let reply = redis.redis("KV.SCAN a").unwrap();
+        assert_eq!((kvctl.code, status, reply.split(' ').next().unwrap()), expected, "{user}");
+    }
+}
+
+#[test]
 fn logins_refusals_orders_reloads_and_chosen_data_access_are_audited() {
     let mut cluster = secured(1, USERS);
     cluster.add_user("shop --read default --write default --audit changes");

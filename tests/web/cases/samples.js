@@ -29,6 +29,9 @@ export async function the_demo_opens_with_keys_to_browse_a_load_to_stop_and_char
     ),
   );
   await page.click('[data-prefix=""]');
+  await page.click('[data-prefix="product:"]');
+  await shows(page, "#list-rows [data-name]", /^product:1\|product:10\|product:11\|product:12\|product:2\|/);
+  await page.click('[data-prefix=""]');
   await shows(page, "#list-status", "146 keys live");
   await shows(page, "[data-figure=requests]", /^[1-9]/);
   await page.click("#hot-keys summary");

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { eventually, open, screenshot, shows } from "../browser.js";
-import { kill, kvctl, replica } from "../processes.js";
+import { command, kill, kvctl, replica } from "../processes.js";
 
 /** @typedef {import("../browser.js").Page} Page */
 
@@ -28,6 +28,20 @@ const setHidden = (page, value) =>
 /** Waits until the page has closed its watch. @param {Page} page @param {() => Promise<unknown>} cause */
 const closesWatch = (page, cause) =>
   Promise.all([page.waitForEvent("requestfailed", (request) => request.url().includes("/watch")), cause()]);
+
+export async function the_list_of_an_ordered_keyspace_has_its_first_keys_without_gaps() {
+  const { url, config } = await replica();
+  command(`--config ${config} keyspace alter default --ordered --wait`);
+  const pairs = numbered("k", 250);
+  await write(url, ...pairs);
+  const [page, keys] = [await open(url), pairs.map(([key]) => key).sort()];
+  await page.click("#list");
+  await shows(page, "#list-rows tbody th", keys.slice(0, 200).join("|"));
+  await write(url, ["k0"], ["z", "last"], ["A", "new"], ["B", "new"]);
+  await shows(page, "#list-rows tbody th", ["A", "B", ...keys.slice(1, 199)].join("|"));
+  await page.click("#list-status button");
+  await shows(page, "#list-rows tbody th", ["A", "B", ...keys.slice(1), "z"].join("|"));
+}
 
 export async function the_list_follows_changes_within_its_limits_and_keeps_focus_and_scroll_position() {
   const { url, config } = await replica();

@@ -72,6 +72,7 @@ impl Cluster {
         }
         if args.has_samples() {
             text += &keyspace_table(samples::KEYSPACE, args.node_count(), &args.datacenters());
+            text += "ordered = true\n";
         }
         let founders = Group::start(&file, &text, addresses)?;
         let config = founders.nodes.config().clone();

@@ -40,6 +40,10 @@ impl AdminSession<'_> {
             confirm(self.request.verb, &format!("{warning} Type {names} to confirm: "), &names, screen)?;
             options = options.coordinator(planned.coordinator);
         }
+        let ordered = match &change {
+            ClusterChange::AlterKeyspace { name, edit } if edit.ordered == Some(true) => Some(name.clone()),
+            _ => None,
+        };
         let report = session.call(self.request, client.change_cluster(change, &options)).await?.value;
         let mut text = format!("ok  epoch {}  {}{caveat}", report.epoch, summary(&report));
         if !how.wait && report.moves.partitions > 0 {
@@ -54,7 +58,13 @@ impl AdminSession<'_> {
         }
         // The change may remove the coordinator.
         self.coordinator = None;
-        let waited = self.wait(report.epoch, &[], screen).await?;
+        let mut waited = self.wait(report.epoch, &[], screen).await?;
+        if let Some(name) = ordered.filter(|_| waited.exit == Exit::Ok)
+            && !self.wait_for_index(&name).await
+        {
+            let note = format!("error: the nodes are still indexing {name}; that goes on without kvctl\n");
+            waited = Answer::new(Exit::Unknown, "", waited.json).with_note(note);
+        }
         let mut fields = applied.json;
         fields["settled"] = json!(waited.exit == Exit::Ok);
         Ok(screen.show(&Answer { json: fields, ..waited })?)

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_client::{Client, Options};
+use quorate_client::{Client, Options, RangeOptions};
 use quorate_status::{admin_json, moves};
 use quorate_types::NodeId;
+use quorate_types::internal::Cause;
 use quorate_wire::ClusterReport;
 use serde_json::json;
 
@@ -78,6 +79,24 @@ impl<'a> AdminSession<'a> {
                 .extend(statuses.iter().flatten().flat_map(|node| moves::obstacles_of(node, &report.moves)));
         }
         obstacles
+    }
+
+    /// Waits until enough nodes have indexed `keyspace` to answer a range. Returns `false` if the time is over before that.
+    pub(super) async fn wait_for_index(&self, keyspace: &str) -> bool {
+        let (started, options) = (Instant::now(), self.options(self.session.timeout).keyspace(keyspace));
+        loop {
+            // A range of one key needs the whole index, but finds its end at once.
+            let probe = RangeOptions::default().from("0").to("0").keys_only();
+            let first = self.session.client.range(probe, &options).next().await;
+            let cause = first.and_then(|first| Some(first.err()?.refusal()?.cause()));
+            if cause != Some(Cause::Indexing) {
+                return true;
+            }
+            if self.session.wait_max.is_some_and(|max| started.elapsed() >= max) {
+                return false;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Waits until a topology from `epoch` on is settled, with the `joining` nodes as members. Nodes may restart meanwhile.

@@ -84,6 +84,9 @@ pub(super) fn keyspaces(topology: &TopologyView) -> Answer {
     if topology.keyspaces.iter().any(|entry| entry.spec.is_serial()) {
         keys.push("serial");
     }
+    if topology.keyspaces.iter().any(|entry| entry.spec.is_ordered()) {
+        keys.push("ordered");
+    }
     if topology.keyspaces.iter().any(|entry| entry.spec.options.purge_by_majority) {
         keys.push("purge_by_majority");
     }

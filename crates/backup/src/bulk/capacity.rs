@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use quorate_interchange::Value;
 use quorate_status::ClusterStatus;
 use quorate_status::text::{bytes, count, counted};
+use quorate_store::Store;
 use quorate_types::KeyspaceId;
 use quorate_types::limits::{SIBLINGS_MAX, VALUE_BYTES_MAX};
 use quorate_wire::{Figure, KeyspaceSpec, NodeStatus};
@@ -99,7 +100,8 @@ impl Capacity {
             (need.replaceable.entry(spec.id).or_insert_with(|| stored.sum()), self.copies(spec));
         // A cache evicts other keys.
         if *replaceable == 0 && !spec.is_cache() {
-            need.memory_bytes += copies * (key.len() as u64 + KEY_OVERHEAD_BYTES);
+            let ordered_bytes = if spec.is_ordered() { Store::ORDERED_KEY_BYTES } else { 0 };
+            need.memory_bytes += copies * (key.len() as u64 + KEY_OVERHEAD_BYTES + ordered_bytes);
             need.disk_bytes += copies * bytes as u64;
         }
         *replaceable = replaceable.saturating_sub(copies);

@@ -58,7 +58,7 @@ pub struct Answer {
     pub coordinator: Option<NodeId>,
     /// The answer.
     pub outcome: Outcome,
-    /// The keys of a scan's entries, in their order.
+    /// The keys of a scan's entries, in their order, followed by its absent keys.
     pub scanned: Box<[KeyNumber]>,
 }
 
@@ -284,8 +284,10 @@ impl History {
         };
         let keyspace = self.ops[at].keyspace;
         let scanned = match &complete.outcome {
-            Outcome::Scanned { entries } => {
-                entries.iter().map(|entry| self.number(keyspace, entry.key.clone())).collect()
+            Outcome::Scanned { entries, absent } => {
+                let keys =
+                    entries.iter().map(|entry| &entry.key).chain(absent.iter().map(|absent| &absent.0));
+                keys.map(|key| self.number(keyspace, key.clone())).collect()
             }
             _ => Box::default(),
         };

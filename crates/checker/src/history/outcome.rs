@@ -54,6 +54,10 @@ pub struct Entry {
     pub record: StoredRecord,
 }
 
+/// A key that lies within a page of a range, and that the page does not have.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Absent(#[serde(with = "blob::key")] pub Key);
+
 /// The answer to an operation. The variants mean the same as those of [`WriteOutcome`] and [`ReadOutcome`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -99,6 +103,9 @@ pub enum Outcome {
     Scanned {
         /// The records.
         entries: Vec<Entry>,
+        /// The keys that it has read without finding a value, as far as they are known.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        absent: Vec<Absent>,
     },
     /// Too few replicas answered in time.
     TimedOut {
@@ -192,10 +199,12 @@ impl From<&PageOutcome> for Outcome {
             entries.collect()
         };
         match *outcome {
-            PageOutcome::Page { ref entries, .. } => Outcome::Scanned { entries: listed(entries) },
+            PageOutcome::Page { ref entries, .. } => {
+                Outcome::Scanned { entries: listed(entries), absent: Vec::new() }
+            }
             PageOutcome::WithFurther { ref entries, ref further, .. } => {
                 let pages = std::iter::once(entries).chain(further.iter().map(|(_, entries)| entries));
-                Outcome::Scanned { entries: pages.flat_map(listed).collect() }
+                Outcome::Scanned { entries: pages.flat_map(listed).collect(), absent: Vec::new() }
             }
             PageOutcome::Unavailable { required, alive } => Outcome::Unavailable { required, alive },
             PageOutcome::TimedOut { answered, required } => Outcome::TimedOut { answered, required },

@@ -123,7 +123,11 @@ fn answered() -> Vec<Event> {
         complete(10, 3, Outcome::Found(held())),
         complete(11, 4, Outcome::Indeterminate { acked: 1, required: 2, version: Some(version(3)) }),
         complete(12, 6, Outcome::Indeterminate { acked: 0, required: 3, version: None }),
-        complete(13, 5, Outcome::Scanned { entries: vec![Entry { key: key("a"), record: held() }] }),
+        complete(
+            13,
+            5,
+            Outcome::Scanned { entries: vec![Entry { key: key("a"), record: held() }], absent: Vec::new() },
+        ),
         complete(14, 3, Outcome::Deleted { version: version(3) }),
         complete(15, 3, Outcome::NotFound { expired: Some(version(1)) }),
         complete(16, 3, Outcome::NotFound { expired: None }),

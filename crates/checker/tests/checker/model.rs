@@ -388,7 +388,7 @@ impl Model {
             Request::Scan {} => {
                 let live = newest.into_iter().filter(|(_, held)| held.value.is_some() && !self.expired(held));
                 let entries = live.map(|(key, record)| Entry { key, record }).collect();
-                self.answer(op, &Outcome::Scanned { entries });
+                self.answer(op, &Outcome::Scanned { entries, absent: Vec::new() });
             }
             Request::Get { key } => match newest.remove(&key) {
                 Some(winner) if task.replies.values().any(|held| held.get(&key) != Some(&winner)) => {

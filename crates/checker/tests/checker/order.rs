@@ -1,7 +1,7 @@
 //! Written histories of one key with three replicas, in which versions say nothing about the order of writes.
 
 use quorate_checker::history::{
-    Complete, Event, Invoke, KeyName, NodeEvent, NodeEventKind, Outcome, PlacementEvent, Request,
+    Absent, Complete, Event, Invoke, KeyName, NodeEvent, NodeEventKind, Outcome, PlacementEvent, Request,
     StoredRecord, Value,
 };
 use quorate_checker::{Invariant, Ruling, check};
@@ -111,6 +111,20 @@ fn a_tombstone_of_an_unknown_version_needs_a_deletion_that_is_not_replaced() {
     assert!(is_violated(&after(delete((1, 2), 7))));
     assert!(!is_violated(&after(delete((1, 3), 7))));
     assert!(!is_violated(&after(indeterminate((1, 2), Request::Delete { key: key() }))));
+}
+
+#[test]
+fn a_range_may_leave_a_key_out_only_if_a_deletion_explains_it_or_the_levels_do_not_overlap() {
+    let range = |level| {
+        let page = Outcome::Scanned { entries: Vec::new(), absent: vec![Absent(key())] };
+        operation((5, 8), level, Request::Scan {}, page)
+    };
+    let written = put((3, 4), Quorum, "a", 8);
+    assert!(is_violated(&[written.clone(), range(Quorum)]));
+    assert!(!is_violated(&[written.clone(), range(One)]));
+    assert!(is_violated(&[delete((1, 2), 7), written.clone(), range(Quorum)]));
+    assert!(!is_violated(&[written.clone(), range(Quorum), delete((7, 9), 9)]));
+    assert!(is_violated(&[written, range(Quorum), delete((9, 10), 9)]));
 }
 
 #[test]

@@ -64,11 +64,15 @@ fn a_blocking_command_that_finds_nothing_waits_for_its_sources() {
         let (found, finished) = Keyspace::after(&["RPUSH list x"]).run(line);
         let blocked =
             Blocked::pop(keys.iter().copied().map(Bytes::from).collect(), timeout_ms, Reply::NullArray);
-        assert_eq!((found, finished.blocked, finished.writes), (reply, Some(blocked), Vec::new()), "{line}");
+        assert_eq!(
+            (found, finished.blocked, finished.writes),
+            (reply, Some(Box::new(blocked)), Vec::new()),
+            "{line}"
+        );
     }
     let (reply, finished) = Keyspace::after(&["RPUSH b x y"]).run("BRPOP a b 0");
     assert_eq!(
-        (reply, finished.blocked),
+        (reply, finished.blocked.map(|blocked| *blocked)),
         (Reply::Array(["b", "y"].map(|it| Reply::Bulk(it.into())).into()), None)
     );
 }

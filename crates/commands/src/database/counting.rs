@@ -39,7 +39,7 @@ impl Database {
             self.run.count(|usage| usage.written_values = usage.written_values + bytes - before);
         } else if is_large && key.value.is_none() {
             // A script that removes jobs deletes several keys for each, and most of those never existed.
-            self.absent.extend(self.keys.remove_entry(name).map(|(name, _)| name));
+            self.absent.extend(self.keys.remove(name));
             self.run.count(|usage| usage.other -= STATE_BYTES);
         }
     }

@@ -46,6 +46,16 @@ pub(super) struct Cleanup {
 }
 
 impl Cleanup {
+    pub(super) fn is_empty(&self) -> bool {
+        let Cleanup { pages, entries, absent, expired, is_due_damaged } = self;
+        pages.written.is_empty()
+            && pages.dropped.is_empty()
+            && entries.is_empty()
+            && absent.is_empty()
+            && expired.is_empty()
+            && !is_due_damaged
+    }
+
     /// Has the pages below `head` freed.
     pub(super) fn drop_pages(&mut self, head: Head<'_>) {
         self.pages.dropped.extend(head.roots.into_iter().flat_map(Inner::subtrees));
@@ -163,7 +173,7 @@ impl Database {
             due = empty_due();
             self.change_entries(&mut due);
         }
-        let mut key = self.blank_key(&due_key());
+        let mut key = self.blank_key();
         match due {
             Chunks::Flat(flat) => key.value = flat.encode(),
             Chunks::Large(_) => key.chunks = Box::new(due).into(),

@@ -1,6 +1,6 @@
 //! Turns the keys of a run into the records that it writes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use quorate_types::collection::Collection;
@@ -39,7 +39,7 @@ impl KeyState {
             usage.written_values -= counted;
             usage.add_copy(flat.len(), 2 * value.len());
         });
-        Some(Large::build(blank, Some(flat.kind()), flat))
+        Some(Large::build(blank.tree(), Some(flat.kind()), flat))
     }
 }
 
@@ -47,7 +47,7 @@ impl Database {
     /// Ends the run.
     pub fn finish(mut self) -> Finished {
         let mut finished = Finished::default();
-        if self.run.progress().failure().is_none() {
+        if self.has_changes() && self.run.progress().failure().is_none() {
             self.run.count(Usage::end_command);
             self.collect_writes(&mut finished);
         }
@@ -55,51 +55,60 @@ impl Database {
         if let Some(error) = progress.failure() {
             (finished, self.blocked) = (Finished { refusal: Some(error), ..Finished::default() }, None);
         }
-        self.guessed.extend(progress.guessed.iter().map(|id| Bytes::copy_from_slice(&id.key())));
+        if !progress.guessed.is_empty() {
+            self.guessed.extend(progress.guessed.iter().map(|id| Bytes::copy_from_slice(&id.key())));
+        }
         let mut ahead = std::mem::take(&mut progress.ahead);
         if !ahead.is_empty() {
             let mut seen: BTreeSet<_> = self.guessed.iter().cloned().collect();
             ahead.retain(|key| seen.insert(key.clone()));
         }
-        Finished {
-            guessed: self.guessed,
-            ahead,
-            new_pages: progress.new_pages,
-            blocked: self.blocked,
-            is_too_large: progress.is_too_large,
-            expired_ms: self.expired_ms.get(),
-            ..finished
-        }
+        (finished.guessed, finished.ahead) = (self.guessed, ahead);
+        (finished.new_pages, finished.is_too_large) = (progress.new_pages, progress.is_too_large);
+        (finished.blocked, finished.expired_ms) = (self.blocked, self.expired_ms.get());
+        finished
+    }
+
+    /// Whether it has anything to write or to announce.
+    fn has_changes(&self) -> bool {
+        self.keys.iter().any(|(_, key)| key.is_written)
+            || !self.cleanup.is_empty()
+            || !self.loaded.is_empty()
+            || !self.events.recorded.is_empty()
     }
 
     fn collect_writes(&mut self, finished: &mut Finished) {
-        let (keys, mut writes) = (std::mem::take(&mut self.keys), BTreeMap::new());
-        let kept: BTreeSet<_> = keys.values().filter_map(|key| key.large()?.origin.clone()).collect();
-        for (name, mut key) in keys.into_iter().filter(|(_, key)| key.is_written) {
-            let stored = self.finish_key(&mut key);
-            self.list_due(&name, &stored, &kept);
-            self.follow_expiry(&name, &stored);
-            writes.insert(name, stored);
+        let (mut keys, mut writes) = (std::mem::take(&mut self.keys), Vec::with_capacity(1));
+        let kept: BTreeSet<_> = keys.iter().filter_map(|(_, key)| key.large()?.origin.clone()).collect();
+        for (name, key) in keys.iter_mut().filter(|(_, key)| key.is_written) {
+            let stored = self.finish_key(key);
+            self.list_due(name, &stored, &kept);
+            self.follow_expiry(name, &stored);
+            writes.push((name.clone(), stored));
         }
         if let Some(mut due) = self.update_due() {
-            writes.insert(due_key(), self.finish_key(&mut due));
+            writes.push((due_key(), self.finish_key(&mut due)));
         }
         let version = Some(self.run.conditions.version);
         for (id, value) in std::mem::take(&mut self.cleanup.pages.written) {
             if value.is_some() || !self.run.is_new(id) {
-                writes.insert(
+                writes.push((
                     Bytes::copy_from_slice(&id.key()),
                     Stored { value, expires_at_ms: None, version },
-                );
+                ));
             }
         }
-        let loaded_pages = self.loaded.keys().filter_map(|name| PageId::from_key(name));
-        finished.newest_page = loaded_pages.map(|id| id.timestamp).max().unwrap_or_default();
-        finished.has_loaded = !self.loaded.is_empty();
+        if !self.loaded.is_empty() {
+            let loaded_pages = self.loaded.keys().filter_map(|name| PageId::from_key(name));
+            finished.newest_page = loaded_pages.map(|id| id.timestamp).max().unwrap_or_default();
+            finished.has_loaded = true;
+            writes.retain(|(name, _)| !self.loaded.contains_key(name));
+            writes.extend(std::mem::take(&mut self.loaded));
+        }
         finished.events = std::mem::take(&mut self.cleanup.expired);
         finished.events.append(&mut self.events.recorded);
-        writes.append(&mut self.loaded);
-        finished.writes = writes.into_iter().collect();
+        writes.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+        finished.writes = writes;
         finished.grows = self.may_grow && self.needs_room(&finished.writes);
     }
 

@@ -4,7 +4,6 @@
 //! the run is repeated when the scan has ended. A scan stops after [`listed_keys_max`] keys, so it gives a *window* of the ring.
 //! `KEYS` and `FLUSHDB` need a window that reaches the end of the ring. The other commands work with any number of keys.
 
-use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -180,8 +179,7 @@ impl Database {
         if until.is_some_and(|until| until <= from) {
             return Err(too_many_keys("Use a longer prefix"));
         }
-        let used = self.keys.range::<[u8], _>((Included(prefix), Unbounded)).map(|(name, _)| name);
-        let names = used.take_while(|name| name.starts_with(prefix)).chain(scanned).chain(&known);
+        let names = self.keys.names_with_prefix(prefix).chain(scanned).chain(&known);
         let mut keys: Vec<_> = names
             .filter(|name| !name.starts_with(&RESERVED_KEY_PREFIX))
             .map(|name| (place(name), name.clone()))

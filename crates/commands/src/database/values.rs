@@ -44,9 +44,9 @@ impl Database {
         let flat = flat.unwrap_or_default();
         let (elements, target) = (Collection::parse_header(&flat).ok().flatten(), self.key(to)?);
         let (elements, blank) =
-            elements.zip(target.blank.as_deref()).ok_or_else(|| writes_too_much(&run.conditions))?;
+            elements.zip(target.blank.as_ref()).ok_or_else(|| writes_too_much(&run.conditions))?;
         run.count(|usage| usage.add_copy(elements.len(), 2 * flat.len()));
-        target.write_large(Large::build(blank, kind, elements), expiry);
+        target.write_large(Large::build(blank.tree(), kind, elements), expiry);
         Ok(())
     }
 

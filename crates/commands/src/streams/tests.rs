@@ -27,7 +27,7 @@ struct Keyspace {
     requests: u64,
     /// How many records the last command has written.
     writes: usize,
-    blocked: Option<Blocked>,
+    blocked: Option<Box<Blocked>>,
 }
 
 fn words(line: &str) -> OwnedArgs {

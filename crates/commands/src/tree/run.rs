@@ -66,6 +66,7 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// The error that replaces the result of the run, if there is one.
+    #[inline]
     pub(crate) fn failure(&self) -> Option<Error> {
         self.damage.as_ref().or(self.excess.as_ref()).cloned()
     }
@@ -82,6 +83,7 @@ impl Run {
         Run { records, conditions, progress: Mutex::new(Progress { excess, ..Progress::default() }) }
     }
 
+    #[inline]
     pub(crate) fn progress(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().expect("a panic ends the run")
     }
@@ -94,9 +96,11 @@ impl Run {
     pub(crate) fn count(&self, change: impl FnOnce(&mut Usage)) -> bool {
         let mut progress = self.progress();
         change(&mut progress.usage);
-        if progress.excess.is_none() {
-            progress.excess = progress.usage.excess(&self.conditions);
-            progress.is_too_large |= progress.excess.is_some() && !self.is_large();
+        if progress.excess.is_none()
+            && let Some(excess) = progress.usage.excess(&self.conditions)
+        {
+            progress.excess = Some(excess);
+            progress.is_too_large |= !self.is_large();
         }
         progress.excess.is_none()
     }

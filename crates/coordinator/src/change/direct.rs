@@ -97,10 +97,8 @@ impl DirectChanges {
         let value = accept.record.as_ref().and_then(|record| record.value.as_ref());
         context.load().add_bytes(&mut waiter.charge, value.map_or(0, Bytes::len) as u64);
         context.wake(deadline, slot);
-        Some((
-            slot.into(),
-            Proposal { keyspace, key: waiter.change.head.key.clone(), ballot, accept: Some(accept) },
-        ))
+        let key = waiter.change.head.key.clone();
+        Some((slot.into(), Proposal { keyspace, key, ballot, accept: Some(accept), next: None }))
     }
 
     /// The proposal is durable, or was refused before anything was logged.

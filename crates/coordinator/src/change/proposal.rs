@@ -10,14 +10,20 @@ use quorate_wire::{
 };
 
 use super::waiter::{DiskFull, Run, Waiter};
-use crate::client_change::{ChangeKind, SentPut};
-use crate::context::Context;
+use crate::client_change::{ChangeKind, ClientChange, SentPut};
+use crate::context::{Context, EncodeChain};
 use crate::limits::DiskTakes;
 
 /// The changes that a chain lists.
 const CHANGES_MAX: usize = 32;
+/// The changes that one round adds to a chain. Those of the round before stay listed, for the retries of their clients.
+pub(super) const LISTED_MAX: usize = CHANGES_MAX / 2;
 /// The puts that a chain lists.
 const BASES_MAX: usize = 8;
+/// Each request may copy the value, and its result may keep that copy. A round with [`REQUESTS_MIN`] requests therefore takes
+/// no more once the values that they have left add up to this size.
+const COPIED_BYTES_MAX: usize = 16 << 20;
+const REQUESTS_MIN: usize = 16;
 
 /// Adds the answer of a replica to those of the others.
 pub(super) fn merge(newest: &mut Promise, Promise { held, purged }: Promise) {
@@ -40,12 +46,14 @@ pub(super) struct Draft {
     base: Option<Version>,
     /// Whether that record has the expiry of another write than its value.
     has_other_expiry: bool,
-    /// Bit masks of the waiting requests: those that earlier rounds applied, and those that write in this one.
-    already_applied: u32,
+    /// Whether an earlier round has applied one of the requests.
+    has_already_applied: bool,
+    /// How many requests write in this round.
     writers: u32,
     /// How many requests of the batch it includes.
     pub(super) requests: usize,
     disk_takes: DiskTakes,
+    encode_chain: EncodeChain,
 }
 
 /// What a chain tells of a request.
@@ -68,21 +76,12 @@ impl Draft {
     ) -> Draft {
         let (record, wall_ms, config) =
             (newest.held.record.as_ref(), context.now.wall_ms, &context.shared.config);
-        assert!(batch.len() <= u32::BITS as usize, "a round has more requests than its masks have bits");
         let chain = current_chain(newest);
         let repeatable =
             Timestamp::from_parts(wall_ms.saturating_sub(config.repeat_within.as_millis() as u64), 0);
-        let live = record.filter(|record| value.is_some() && !record.is_expired(wall_ms));
         let base = record.map(|record| record.version);
-        let state = KeyState {
-            value: live.and(value),
-            expires_at_ms: live.and_then(|record| record.expiry.at_ms),
-            versions: chain.written.or(base).zip(base),
-            wall_ms,
-            value_bytes_max: config.value_bytes_max,
-            seed,
-            ..KeyState::default()
-        };
+        let mut state = key_state(record, value, &chain, wall_ms);
+        (state.value_bytes_max, state.seed) = (config.value_bytes_max, seed);
         let has_other_expiry = record.is_some_and(|record| record.expiry.version > record.version);
         let disk_takes = context.shared.disk_takes;
         let mut draft = Draft {
@@ -90,36 +89,41 @@ impl Draft {
             chain,
             base,
             has_other_expiry,
-            already_applied: 0,
+            has_already_applied: false,
             writers: 0,
             requests: 0,
             disk_takes,
+            encode_chain: context.shared.encode_chain,
         };
         let environment = &mut context.shared.programs;
         // A request that was proposed can't skip a round, because the chain keeps only the last ballot of each node.
         let last_proposed = batch.iter().rposition(Waiter::was_proposed);
+        let mut copied_bytes = 0;
         for (index, waiter) in batch.iter_mut().enumerate() {
-            if waiter.delay(context.now.mono, environment).is_some() && Some(index) > last_proposed {
+            let is_full = index >= REQUESTS_MIN && copied_bytes >= COPIED_BYTES_MAX;
+            if (is_full || waiter.delay(context.now.mono, environment).is_some())
+                && Some(index) > last_proposed
+            {
                 break;
             }
             draft.requests += 1;
             waiter.keep_attempt();
-            waiter.result = match draft.earlier(waiter, repeatable) {
-                Earlier::Made(changed) => {
-                    draft.already_applied |= 1 << index;
-                    Some(changed)
-                }
+            let earlier = draft.earlier(waiter, repeatable);
+            waiter.is_applied = matches!(earlier, Earlier::Made(_) | Earlier::Superseded(_));
+            draft.has_already_applied |= waiter.is_applied;
+            waiter.result = match earlier {
+                Earlier::Made(changed) => Some(changed),
                 Earlier::Superseded(changed) => {
-                    draft.already_applied |= 1 << index;
                     waiter.is_superseded = true;
                     Some(changed)
                 }
                 Earlier::NotMade => {
                     waiter.is_superseded = false;
-                    Some(draft.run(index, waiter, environment))
+                    Some(draft.run(waiter, environment))
                 }
                 Earlier::Unknown => None,
             };
+            copied_bytes += draft.state.value.as_ref().map_or(0, Bytes::len);
         }
         draft
     }
@@ -129,7 +133,7 @@ impl Draft {
     }
 
     pub(super) fn has_already_applied(&self) -> bool {
-        self.already_applied != 0
+        self.has_already_applied
     }
 
     /// Looks for the request in the chain. If it was made, its program gets the output of that attempt.
@@ -215,7 +219,7 @@ impl Draft {
             && before.value.as_ref().is_some_and(|old| new.len() < old.len() || new == old)
     }
 
-    fn run(&mut self, index: usize, waiter: &mut Waiter, environment: &mut Environment) -> Changed {
+    fn run(&mut self, waiter: &mut Waiter, environment: &mut Environment) -> Changed {
         if let Some(program) = waiter.change.program() {
             let run = || Arc::new(self.run_program(program, &waiter.change.head.key, environment));
             waiter.output = Some(waiter.aborted.take().unwrap_or_else(run));
@@ -227,7 +231,7 @@ impl Draft {
         let state = &mut self.state;
         let results = state.run_all(waiter.change.commands());
         let is_written = std::mem::take(&mut state.is_written);
-        self.writers |= u32::from(is_written) << index;
+        self.writers += u32::from(is_written);
         // Corrected by `propose` if the round writes.
         let version =
             state.value.as_ref().map(|_| self.base.unwrap_or(Version::new(Timestamp(0), NodeId(0))));
@@ -251,16 +255,17 @@ impl Draft {
         batch: &mut [Waiter],
     ) -> ChainedRecord {
         assert!(batch.len() == self.requests, "a round proposes for other requests than it has run");
-        let mut current = self.base;
-        for (index, waiter) in batch.iter_mut().enumerate() {
+        let (mut current, mut later) = (self.base, self.writers);
+        for waiter in batch {
+            let is_listed = waiter.is_listed();
             let Some(changed) = &mut waiter.result else { continue };
-            if self.already_applied >> index & 1 == 0 {
+            if !waiter.is_applied {
                 changed.based_on = current;
                 if changed.is_written {
-                    let later = (self.writers >> index).count_ones() - 1;
+                    later -= 1;
                     let version = Version::new(ballot.timestamp, NodeId(ballot.node.0.wrapping_sub(later)));
                     let id = *waiter.id.get_or_insert(version);
-                    if !matches!(waiter.change.kind, ChangeKind::SentOnce) {
+                    if is_listed {
                         self.remember(id, version, changed);
                     }
                     (current, self.chain.written) = (Some(version), Some(version));
@@ -284,7 +289,7 @@ impl Draft {
         chain.rounds.retain(|round| round.node != ballot.node && round.timestamp > chain.purged);
         chain.rounds.push(ballot);
         let record = Record { version: ballot, value, expiry: Expiry { version: ballot, at_ms } };
-        ChainedRecord { record: Some(record), chain: Some(chain.encode(ballot)) }
+        ChainedRecord { record: Some(record), chain: Some((self.encode_chain)(chain, ballot)) }
     }
 
     fn remember(&mut self, id: Version, version: Version, changed: &Changed) {
@@ -301,6 +306,32 @@ impl Draft {
             version: Some(version).filter(|version| *version != id),
             number,
         });
+    }
+}
+
+/// What commands see of `record`, whose value is `value`.
+#[inline]
+fn key_state(record: Option<&Record>, value: Option<Bytes>, chain: &Chain, wall_ms: u64) -> KeyState {
+    let live = record.filter(|record| value.is_some() && !record.is_expired(wall_ms));
+    let base = record.map(|record| record.version);
+    KeyState {
+        value: live.and(value),
+        expires_at_ms: live.and_then(|record| record.expiry.at_ms),
+        versions: chain.written.or(base).zip(base),
+        wall_ms,
+        ..KeyState::default()
+    }
+}
+
+impl ClientChange {
+    /// Lets a [conditional](ClientChange::is_conditional) change skip its read if it would write on this node's `copy`.
+    pub fn judge_locally(&mut self, copy: &Promise, wall_ms: u64) {
+        let record = copy.held.record.as_ref();
+        let value = record.and_then(|record| record.value.clone());
+        let mut state = key_state(record, value, &current_chain(copy), wall_ms);
+        state.value_bytes_max = u32::MAX;
+        state.run_all(self.commands());
+        self.is_met_locally = state.is_written && self.is_new();
     }
 }
 

@@ -1,6 +1,9 @@
 //! The rounds of one key, one at a time, while requests wait for it.
 
+mod batch;
 mod combined;
+mod deferral;
+mod prepared;
 mod retry;
 mod timing;
 
@@ -8,11 +11,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_types::{
-    Consistency, KeyedRecord, Mono, NodeId, Record, Refusal, Token, Version, crash_point, mutant,
-};
+use quorate_types::{KeyedRecord, Mono, NodeId, Record, Refusal, Token, Version, crash_point, mutant};
 use quorate_wire::{ChainedRecord, FullIf, Promise, Proposal};
 
+pub(super) use self::deferral::Deferral;
+use self::prepared::Prepared;
 use super::direct::{BUSY_VALUE_BYTES_MAX, has_only_copy};
 use super::proposal::{Draft, merge};
 use super::waiter::Waiter;
@@ -28,8 +31,6 @@ use crate::request::{Liveness, ReadHandle, StampHandle};
 use crate::slab::{Slab, Slot};
 use crate::tracker::Tracker;
 
-/// The requests in one round.
-const BATCH_MAX: usize = 16;
 /// A change of a larger value leaves no hint, because each would hold the whole value. Anti-entropy repairs the replica.
 const HINT_BYTES_MAX: usize = 16 << 10;
 
@@ -46,6 +47,8 @@ enum Phase {
     Preparing(Version),
     /// The proposal of this ballot is ready, and waits for the versions of a majority.
     Confirming(Version),
+    /// The proposal of this ballot is ready, and waits for the ballot that it will prepare.
+    StampingNext(Version),
     Accepting,
 }
 
@@ -56,6 +59,9 @@ pub(super) struct Phases {
     pub(super) handles: Slab<Slot>,
     /// The average time of a round.
     pub(super) round_time: Duration,
+    /// At most one for the journal of each serial keyspace.
+    pub(super) prepared: Vec<Prepared>,
+    pub(super) deferral: Deferral,
 }
 
 /// What a step of a round works with.
@@ -81,6 +87,8 @@ pub(super) struct Rounds {
     /// When the phase last asked other replicas, and when it stops waiting.
     asked: Mono,
     until: Mono,
+    /// If the local sync is deferred: when it would have ended.
+    decision_due: Option<Mono>,
     pub(super) tracker: Tracker,
     /// The merged answers; while confirming and accepting, the proposal.
     newest: Promise,
@@ -92,6 +100,8 @@ pub(super) struct Rounds {
     above: Option<Version>,
     /// The last ballot with which a record was proposed.
     proposed: Option<Version>,
+    /// While accepting, the ballot that the replicas promise in addition.
+    next: Option<Version>,
     /// Rounds that failed in a row, and the last refusal.
     failures: (u32, Option<Refusal>),
     /// Whether any round has failed, which suggests that other nodes change the key too.
@@ -115,11 +125,13 @@ impl Rounds {
             handle: None,
             asked: context.now.mono,
             until: context.now.mono,
+            decision_due: None,
             newest: Promise::default(),
             waiting_draft: None,
             holders: ReplicaMask::NONE,
             above: None,
             proposed: None,
+            next: None,
             failures: (0, None),
             is_contended: false,
             charge: Charge::default(),
@@ -128,6 +140,7 @@ impl Rounds {
 
     pub(super) fn push(&mut self, waiter: Waiter) {
         self.queue.push_back(waiter);
+        self.checked = Mono(0);
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -161,10 +174,21 @@ impl Rounds {
 
     /// Begins the first round, by the plan that the rounds were created with.
     pub(super) fn begin_first(&mut self, step: &mut Step) {
-        if self.plan.quorum.is_met_by(self.plan.alive) { self.begin_planned(step) } else { self.begin(step) }
+        if !self.plan.quorum.is_met_by(self.plan.alive) {
+            self.begin(step);
+        } else if self.batch[0].change.is_met_locally {
+            // A read would most likely show that a round is needed, and the round judges the condition anyway. A request that
+            // has waited for another round does read, because that round has outdated the local copy.
+            self.stamp(step);
+        } else {
+            self.begin_planned(step);
+        }
     }
 
     fn begin_planned(&mut self, step: &mut Step) {
+        if !step.phases.prepared.is_empty() && self.begin_prepared(step) {
+            return;
+        }
         if self.batch.iter().all(Waiter::may_only_read) {
             self.read(step, Phase::Reading, FullIf::Always);
         } else {
@@ -188,27 +212,9 @@ impl Rounds {
         Err(NotServed::Unavailable { required, alive })
     }
 
-    fn fill_batch(&mut self) {
-        let fits = |batch: &[Waiter], next: &Waiter| {
-            let needs = |waiter: &Waiter| {
-                Some(waiter.change.level()).filter(|level| {
-                    !matches!(level, Consistency::One | Consistency::Quorum | Consistency::Linearizable)
-                })
-            };
-            // Of two requests with one id, the second finds the first in the chain.
-            batch.len() < BATCH_MAX
-                && batch
-                    .iter()
-                    .all(|one| needs(one) == needs(next) && (one.id.is_none() || one.id != next.id))
-        };
-        while let Some(next) = self.queue.pop_front_if(|next| fits(&self.batch, next)) {
-            self.batch.push(next);
-        }
-    }
-
     fn end_phase(&mut self, step: &mut Step) {
         self.handle.take().into_iter().for_each(|handle| step.phases.handles.end(handle));
-        (self.phase, self.waiting_draft) = (Phase::Waiting, None);
+        (self.phase, self.waiting_draft, self.next) = (Phase::Waiting, None, None);
     }
 
     fn begin_phase(&mut self, step: &mut Step, phase: Phase) -> Slot {
@@ -256,6 +262,9 @@ impl Rounds {
     }
 
     pub(super) fn on_stamp(&mut self, step: &mut Step, stamp: Result<Version, Refusal>) {
+        if let Phase::StampingNext(ballot) = self.phase {
+            return self.propose_with_next(step, ballot, stamp.ok());
+        }
         assert!(self.phase == Phase::Stamping, "a ballot arrives in the phase {:?}", self.phase);
         match stamp {
             Ok(ballot) => {
@@ -318,6 +327,7 @@ impl Rounds {
             key: self.key.clone(),
             ballot,
             accept: accept.cloned(),
+            next: self.next,
         })
     }
 
@@ -367,26 +377,8 @@ impl Rounds {
     /// Fails the requests whose deadline has passed, and ends a wait that is over.
     pub(super) fn on_timer(&mut self, step: &mut Step) {
         let now = step.context.now.mono;
-        let is_late = |waiter: &mut Waiter| waiter.change.head.deadline <= now;
-        let mut late: Vec<Waiter> =
-            self.batch.extract_if(.., |waiter| waiter.is_overdue(step.context, step.slot)).collect();
-        if std::mem::replace(&mut self.checked, now) != now && self.queue.iter_mut().any(is_late) {
-            let mut queue = Vec::from(std::mem::take(&mut self.queue));
-            late.extend(queue.extract_if(.., is_late));
-            self.queue = queue.into();
-        }
-        for mut waiter in late {
-            let why = match (&self.failures.1, waiter.round_trips) {
-                // A ballot waits only for a clock ceiling to reach the disk.
-                _ if self.phase == Phase::Stamping => Refusal::disk_stalled(),
-                (Some(why), _) => why.clone(),
-                (None, 0) => Refusal::contended(),
-                (None, _) => Refusal::NewestUnknown {
-                    answered: self.tracker.count(),
-                    required: self.plan.quorum.required,
-                },
-            };
-            waiter.fail(step.context, &self.tracker, &NotServed::Rejected(why));
+        if std::mem::replace(&mut self.checked, now) != now {
+            self.fail_overdue(step);
         }
         if self.batch.is_empty() || (self.phase == Phase::Waiting && self.until <= now) {
             self.begin(step);
@@ -399,7 +391,7 @@ impl Rounds {
     pub(super) fn proceed(&mut self, step: &mut Step) {
         mutant!(ConditionOnOneCopy if self.phase == Phase::Reading && self.tracker.count() > 0 => return self.judge(step));
         match self.phase {
-            Phase::Waiting | Phase::Stamping => {}
+            Phase::Waiting | Phase::Stamping | Phase::StampingNext(_) => {}
             Phase::PreparingLocally(ballot) => self.proceed_locally(step, ballot),
             Phase::Combined(ballot) => self.proceed_combined(step, ballot),
             Phase::Reading if self.plan.quorum.is_met_by(self.holders) => self.judge(step),
@@ -426,8 +418,8 @@ impl Rounds {
         self.wait(step, 2 * self.round_time(step));
     }
 
-    /// Runs the batch on the newest record. Requests for which no time is left return to the queue. If there is none to begin
-    /// with, the phase is prolonged instead.
+    /// Runs the batch on the newest record. Requests that the draft leaves out return to the queue. If programs have no
+    /// time to begin with, the phase is prolonged instead.
     fn draft(&mut self, step: &mut Step, seed: u64) -> Option<Draft> {
         step.context.shared.programs.advance(step.context.now.mono);
         // A request that has reached its deadline has left the batch.
@@ -478,6 +470,9 @@ impl Rounds {
         let is_put = self.newest.held.record.is_some() && !self.newest.held.is_of_change();
         let mut is_confirmed = !is_put || self.plan.quorum.is_met_by(self.holders);
         mutant!(order::BaseUnconfirmed => is_confirmed = true);
+        if draft.writes() && is_confirmed && self.prepares_next(step) {
+            return self.stamp_next(step, ballot, draft);
+        }
         let proposed = if draft.writes() || self.tracker.answered.or(self.tracker.waiting) != all {
             draft.propose(ballot, self.newest.held.record.take(), &mut self.batch)
         } else if self.tracker.waiting.is_empty() {
@@ -498,6 +493,7 @@ impl Rounds {
 
     fn decide(&mut self, step: &mut Step) {
         crash_point!("change.decided");
+        self.judge_deferral(step);
         let took = (2 * step.context.now.mono.since(self.tracker.started)).min(self.round_max(step));
         step.phases.round_time = (7 * step.phases.round_time + took) / 8;
         let down = self.plan.quorum.counted().without(self.plan.alive);
@@ -518,6 +514,7 @@ impl Rounds {
             }
             self.tracker.forward_unanswered(step.context, decided);
         }
+        self.keep_prepared(step);
         self.succeed(step);
     }
 

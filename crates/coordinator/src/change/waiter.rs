@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_commands::{Environment, is_unconditional};
+use quorate_commands::Environment;
 use quorate_types::{Mono, ReadOutcome, Receipt, Record, Refusal, Version, WriteOutcome, mutant, prefetch};
 use quorate_wire::internal::ResponseBody;
 use quorate_wire::{Changed, Command, CommandResult, Executed, Output, Writes};
@@ -12,7 +12,6 @@ use crate::answer::{NotServed, ReadEnd};
 use crate::client_change::{ChangeKind, ClientChange, Work};
 use crate::context::Context;
 use crate::handover::{Handover, RoundEnd};
-use crate::head::Owner;
 use crate::load::Charge;
 use crate::request::WriteHandle;
 use crate::slab::Slot;
@@ -53,6 +52,8 @@ pub(super) struct Waiter {
     pub(super) aborted: Option<Arc<Run>>,
     /// Whether it is a repeated put whose result only says that it is superseded.
     pub(super) is_superseded: bool,
+    /// Whether `result` is that of an earlier round, which has applied the request.
+    pub(super) is_applied: bool,
     pub(super) round_trips: u32,
 }
 
@@ -77,12 +78,18 @@ impl Waiter {
             output: None,
             aborted: None,
             is_superseded: false,
+            is_applied: false,
             round_trips: 0,
         }
     }
 
     pub(super) fn was_proposed(&self) -> bool {
         self.proposed.is_some() || !self.attempts.is_empty()
+    }
+
+    /// Whether the chain lists it if it writes, so that a retry can find it.
+    pub(super) fn is_listed(&self) -> bool {
+        !matches!(self.change.kind, ChangeKind::SentOnce | ChangeKind::Read)
     }
 
     /// The write that it has brought along, which only a full round takes into account.
@@ -137,9 +144,7 @@ impl Waiter {
     pub(super) fn may_only_read(&self) -> bool {
         let may_write_nothing = match &self.change.work {
             Work::Program(program) => program.writes < Writes::Usually,
-            // A commit nearly always finds its condition true.
-            Work::Commands(_) if matches!(self.change.head.owner, Owner::Runner(_)) => false,
-            Work::Commands(commands) => !commands.iter().any(is_unconditional),
+            Work::Commands(_) => self.change.is_conditional(),
             Work::Nothing | Work::Confirm(_) => self.change.kind == ChangeKind::Read,
         };
         self.id.is_none() && !self.was_proposed() && may_write_nothing && self.far_write().is_none()

@@ -22,23 +22,23 @@ pub(super) struct ReplicaPage {
 }
 
 /// The limits of a page, and the time by which expiry is judged.
-pub(super) struct Bounds {
-    pub(super) entries_max: usize,
-    pub(super) bytes_max: u64,
-    pub(super) wall_ms: u64,
+pub(crate) struct Bounds {
+    pub(crate) entries_max: usize,
+    pub(crate) bytes_max: u64,
+    pub(crate) wall_ms: u64,
     /// The truncation mark of the keyspace: replicas omit the records that it hides.
-    pub(super) mark: Option<TruncationMark>,
+    pub(crate) mark: Option<TruncationMark>,
     /// Whether the keyspace is serial, so that its reserved keys are not those of clients.
-    pub(super) is_serial: bool,
-    pub(super) content: ScanContent,
+    pub(crate) is_serial: bool,
+    pub(crate) content: ScanContent,
 }
 
-/// Live records ordered by (token, key), and the key after which to continue.
-pub(super) type Merged = (Vec<(Bytes, Record)>, Option<Bytes>);
+/// Live records in the order of the page, and the key after which to continue.
+pub(crate) type Merged = (Vec<(Bytes, Record)>, Option<Bytes>);
 
 type Place = (Token, Bytes);
 
-pub(super) fn entry_bytes((key, record): &(Bytes, Record)) -> u64 {
+pub(crate) fn entry_bytes((key, record): &(Bytes, Record)) -> u64 {
     (key.len() + record.value.as_ref().map_or(0, Bytes::len)) as u64
 }
 
@@ -53,16 +53,21 @@ pub(super) fn merge(ring: &Ring, pages: Vec<ReplicaPage>, bounds: &Bounds) -> Me
             newest.entry(place).and_modify(|have| absorb(have, &record)).or_insert(record);
         }
     }
-    cut(newest, horizon.map(|(_, key)| key), bounds)
+    cut(newest.into_iter().map(|((_, key), record)| (key, record)), horizon.map(|(_, key)| key), bounds)
 }
 
 fn absorb(have: &mut Record, more: &Record) {
     have.merge(more);
 }
 
-fn cut(newest: BTreeMap<Place, Record>, end: Option<Bytes>, bounds: &Bounds) -> Merged {
+/// The live records among `newest` that fit into a page. The replicas have returned all keys up to `end`, or all if it is `None`.
+pub(crate) fn cut(
+    newest: impl Iterator<Item = (Bytes, Record)>,
+    end: Option<Bytes>,
+    bounds: &Bounds,
+) -> Merged {
     let (mut live, mut bytes, mut last) = (Vec::new(), 0, None);
-    for ((_, key), mut record) in newest {
+    for (key, mut record) in newest {
         if record.kind() != RecordKind::Plain {
             record = record.into_plain(bounds.wall_ms, bounds.mark);
         } else if let Some(mark) = bounds.mark {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_ring::Member;
 use quorate_types::{DatacenterId, NodeId, PartitionId, Timestamp};
-use quorate_wire::{HandshakeRefusal, KeyspaceOptions};
+use quorate_wire::{HandshakeRefusal, KeyspaceEdit, KeyspaceOptions};
 
 use super::{change, cluster, disk, founding, keyspace_edit, node};
 use crate::{Founder, LineageGuard, Placement, Saved, Step, Topology};
@@ -142,6 +142,18 @@ fn an_older_client_can_show_a_topology_with_a_cache_or_a_serial_keyspace_but_not
         shown.remove_options_of_protocol_7();
         assert!(!shown.needs_protocol_7() && shown.is_extended() && Topology::of_view(shown, None).is_err());
     }
+}
+
+#[test]
+fn an_older_client_can_use_a_topology_with_an_ordered_keyspace() {
+    let ordered = cluster(3).then("alter default ordered=true");
+    let mut shown = ordered.view().clone();
+    assert_eq!(KeyspaceEdit::creating(&shown.keyspaces[0].spec).ordered, Some(true), "a restore keeps it");
+    assert!(shown.needs_protocol_8());
+    shown.remove_options_of_protocol_7();
+    shown.remove_extensions();
+    assert!(!shown.needs_protocol_8() && Topology::of_view(shown, None).is_ok());
+    assert!(!ordered.then("alter default ordered=false").keyspaces().any(|it| it.spec().is_ordered()));
 }
 
 #[test]

@@ -15,7 +15,7 @@ use quorate_wire::ChangeRefusedKind::{Conflict, Unavailable};
 use quorate_wire::internal::{Response, ResponseBody};
 use quorate_wire::{
     Admin, AdminReply, Change, ChangeRefused, ChangeReport, ClusterChange, ClusterReport, GoalChange,
-    MemberState, Moves, Step,
+    MemberState, Moves, Room, Step,
 };
 
 use self::capacity::Resource;
@@ -130,6 +130,7 @@ impl AgreementDriver {
         let (mut planned, next) = plan(cx, replica, &topology, id.unwrap_or(0), change)?;
         if capacity::applies_to(change) && !request.admin.is_forced() {
             check_capacity(cx, replica, &topology, &next)?;
+            check_ordered_index_fits(cx, replica, &topology, &next)?;
         }
         if id.is_none() {
             let report = ChangeReport {
@@ -261,7 +262,12 @@ pub(super) fn plan(
         check_all_up(cx, topology, "a keyspace can't become serial", "start or remove that node")?;
         check_all_upgraded(cx, topology, Feature::SetAside, "keyspaces that become serial")?;
     } else if next.view().needs_protocol_8() && !topology.view().needs_protocol_8() {
-        check_all_upgraded(cx, topology, Feature::SetAside, "notifications and purges by a majority")?;
+        check_all_upgraded(
+            cx,
+            topology,
+            Feature::SetAside,
+            "ordered keyspaces, notifications and purges by a majority",
+        )?;
     } else if next.view().needs_protocol_7() && !topology.view().needs_protocol_7() {
         check_all_upgraded(cx, topology, Feature::Caches, "caches and serial keyspaces")?;
     } else if next.view().is_extended() && !topology.view().is_extended() {
@@ -331,24 +337,37 @@ fn check_capacity(
     next: &Topology,
 ) -> Result<(), ChangeRefused> {
     let store = replica.store();
-    let room = |node| {
-        if node == cx.config.node {
-            Some(replica.memory.headroom().room())
-        } else {
-            cx.peers.rooms().of(node)
-        }
-    };
     let disk = Resource {
         name: "disk space",
         bytes_per_copy: &per_copy(cx, store.disk_bytes()),
-        free_bytes: &|node| room(node)?.disk_bytes,
+        free_bytes: &|node| room(cx, replica, node)?.disk_bytes,
     };
     let memory = Resource {
         name: "memory",
         bytes_per_copy: &per_copy(cx, store.live_index_bytes(cx.now.wall_ms)),
-        free_bytes: &|node| room(node)?.memory_bytes,
+        free_bytes: &|node| room(cx, replica, node)?.memory_bytes,
     };
     capacity::check(current, next, &[disk, memory])
+}
+
+/// Refuses a change that orders a keyspace whose index does not fit on a member.
+pub(super) fn check_ordered_index_fits(
+    cx: &Context,
+    replica: &LocalReplica,
+    current: &Topology,
+    next: &Topology,
+) -> Result<(), ChangeRefused> {
+    let index = Resource {
+        name: "memory",
+        bytes_per_copy: &per_copy(cx, replica.store().ordered_index_bytes_needed()),
+        free_bytes: &|node| room(cx, replica, node)?.memory_bytes,
+    };
+    capacity::check_ordered(current, next, &index)
+}
+
+/// The free room of a member, if it is known.
+fn room(cx: &Context, replica: &LocalReplica, node: NodeId) -> Option<Room> {
+    if node == cx.config.node { Some(replica.memory.headroom().room()) } else { cx.peers.rooms().of(node) }
 }
 
 /// What must move in `topology`.

@@ -9,7 +9,7 @@ use quorate_wire::{
 };
 
 use super::AgreementDriver;
-use super::admin::plan;
+use super::admin::{check_ordered_index_fits, plan};
 use super::conversion::{Reports, converts};
 use super::stand_ins::LastStandIn;
 use crate::context::Context;
@@ -133,11 +133,10 @@ impl AgreementDriver {
         }
         let at = planned.iter().position(|(known, _)| *known == change).unwrap_or(planned.len());
         if at == planned.len() {
-            let goal = plan(cx, replica, topology, topology.hash(), &change);
-            planned.push((
-                change,
-                goal.map(|(goal, _)| goal).map_err(|why| cx.out.changes_refused.push(why)).ok(),
-            ));
+            let goal = plan(cx, replica, topology, topology.hash(), &change).and_then(|(goal, next)| {
+                check_ordered_index_fits(cx, replica, topology, &next).map(|()| goal)
+            });
+            planned.push((change, goal.map_err(|why| cx.out.changes_refused.push(why)).ok()));
         }
         planned[at].1.clone().map(|goal| Step::Change(Box::new(goal)))
     }

@@ -75,8 +75,8 @@ pub(crate) struct Clocks {
     most_at_start_ms: Option<i64>,
     /// Lower bounds of the peers' wall clocks at that time, microseconds, slowest first.
     least_at_start_us: Vec<i64>,
-    /// Our own wall clock at the start of this tick.
-    own_wall_ms: u64,
+    /// Our own clocks at the start of this tick.
+    own: Now,
     /// Our own wall clock at running time 0, microseconds. Events show only its milliseconds, so this is the value that
     /// agrees with all of them, and it is exact once an event has come just after a millisecond began.
     own_at_start_us: i64,
@@ -84,12 +84,20 @@ pub(crate) struct Clocks {
 
 impl Clocks {
     /// The time by most nodes' clocks if ours is behind them, or ahead by more than `skew_max_ms`; otherwise by ours.
+    #[inline]
     pub(crate) fn judge_clock(&mut self, now: Now, skew_max_ms: u64) -> Now {
-        self.own_wall_ms = now.wall_ms;
+        if now != self.own {
+            self.on_own_clock(now);
+        }
+        self.corrected(now, skew_max_ms)
+    }
+
+    #[inline(never)]
+    fn on_own_clock(&mut self, now: Now) {
+        self.own = now;
         let least = 1_000 * now.wall_ms.cast_signed() - micros(now.mono);
         let is_set_back = self.own_at_start_us >= least + 1_000;
         self.own_at_start_us = if is_set_back { least } else { self.own_at_start_us.max(least) };
-        self.corrected(now, skew_max_ms)
     }
 
     /// What [`Clocks::judge_clock`] returns, without taking note of our clock.
@@ -115,7 +123,7 @@ impl Clocks {
 
     /// `now` with this node's own wall clock, even if that is wrong.
     pub(crate) fn by_own_clock(&self, now: Now) -> Now {
-        Now { wall_ms: self.own_wall_ms, ..now }
+        Now { wall_ms: self.own.wall_ms, ..now }
     }
 
     /// How far `wall_ms` is ahead of the clocks of most live nodes, this one included, milliseconds. Measured by our

@@ -169,10 +169,15 @@ impl FailureDetector {
     }
 
     /// Must be called first with the `now` of each event: time in which this process did not run is not a peer's silence.
+    #[inline]
     pub(crate) fn on_time(&mut self, now: Mono) {
-        if self.last_tick == Some(now) {
-            return;
+        if self.last_tick != Some(now) {
+            self.on_new_time(now);
         }
+    }
+
+    #[inline(never)]
+    fn on_new_time(&mut self, now: Mono) {
         let gap = self.last_tick.map_or(Duration::ZERO, |last| now.since(last));
         if gap > self.config.ping_every * 2 {
             for state in self.links.values_mut() {

@@ -44,6 +44,10 @@ pub(crate) enum Feature {
     KeyScans,
     /// Their programs can have the Redis commands of release 0.5.0.
     NewerCommands,
+    /// They promise the next ballot that an accept names.
+    NextBallots,
+    /// They read embedded votes from their disks, and decode compact chains.
+    CompactVotes,
 }
 
 /// The protocol that both ends of a link speak.
@@ -73,7 +77,9 @@ impl Protocol {
             Feature::LocalReads => wire::PROTOCOL_LOCAL_READS,
             Feature::Caches => wire::PROTOCOL_CACHES,
             Feature::RunnerPauses => wire::PROTOCOL_RUNNER_PAUSES,
-            Feature::Backlogs | Feature::NewerCommands => wire::PROTOCOL_BACKLOGS,
+            Feature::Backlogs | Feature::NewerCommands | Feature::NextBallots | Feature::CompactVotes => {
+                wire::PROTOCOL_BACKLOGS
+            }
             Feature::SetAside => wire::PROTOCOL_SET_ASIDE,
             Feature::KeyScans => wire::PROTOCOL_KEY_SCANS,
         };

@@ -6,7 +6,7 @@
 use quorate_coordinator::{IfBehind, PageAsk};
 use quorate_store::internal::{Bounds, ListedValues};
 use quorate_store::{Access, LostValue, Page, ScanBudget, Store};
-use quorate_types::{BucketId, PartitionId, mutant};
+use quorate_types::{BucketId, KeyspaceId, PartitionId, mutant};
 use quorate_wire::{PageResult, ScanContent};
 
 use crate::context::Context;
@@ -18,11 +18,14 @@ fn listed_values(cx: &Context, ask: &PageAsk) -> ListedValues {
     mutant!(scans::KeysAreRecords => return ListedValues::All);
     if ask.scope.as_ref().is_none_or(|scope| scope.content != ScanContent::Keys) {
         ListedValues::All
-    } else if cx.topology.current().keyspace(ask.keyspace).is_some_and(|it| it.spec().is_serial()) {
-        ListedValues::PossibleHeads
     } else {
-        ListedValues::None
+        values_of_listed_keys(cx, ask.keyspace)
     }
+}
+
+/// The values that a page needs although only its keys are wanted.
+pub(super) fn values_of_listed_keys(cx: &Context, keyspace: KeyspaceId) -> ListedValues {
+    if cx.topology.is_serial(keyspace) { ListedValues::PossibleHeads } else { ListedValues::None }
 }
 
 /// The page of the first partition of `ask`. Only one with values may have to wait for the disk.

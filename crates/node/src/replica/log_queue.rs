@@ -9,9 +9,10 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use quorate_coordinator::ReadHandle;
+use quorate_store::Store;
 use quorate_store::log::{
-    self, KIND_CLOCK_CEILING, KIND_DROP, KIND_MUTATION, KIND_PURGE, KIND_SEAL, KIND_TRUNCATION, KIND_VOTE,
-    PartitionMark,
+    self, KIND_CLOCK_CEILING, KIND_DROP, KIND_EMBEDDED_VOTE, KIND_MUTATION, KIND_PURGE, KIND_SEAL,
+    KIND_TRUNCATION, KIND_VOTE, PartitionMark,
 };
 use quorate_types::{
     BucketId, KeyedRecord, KeyspaceId, Record, Refusal, Timestamp, Token, TruncationMark, prefetch,
@@ -113,12 +114,20 @@ impl LogQueue {
         prefetch_after(self.entries.push_back_mut(Entry::Mutation(mutation)));
     }
 
-    /// Appends a vote, durable under every policy.
-    pub(crate) fn append_vote(&mut self, pending: Box<PendingVote>, log: &mut LogBuffer) {
+    /// Appends a vote in the format of `store`, durable under every policy.
+    pub(crate) fn append_vote(&mut self, pending: Box<PendingVote>, store: &Store, log: &mut LogBuffer) {
         let KeyedRecord { keyspace, key, record: vote, .. } = &pending.vote;
-        log.push_durable(self.new_sequence(), KIND_VOTE, |out| {
-            log::encode_vote(out, *keyspace, key, vote, pending.record.as_ref());
-        });
+        if let Some(record) = &pending.record
+            && let Some(chain) = store.chain_to_embed(vote.view(), record.view())
+        {
+            log.push_durable(self.new_sequence(), KIND_EMBEDDED_VOTE, |out| {
+                log::encode_embedded_vote(out, *keyspace, key, record, chain);
+            });
+        } else {
+            log.push_durable(self.new_sequence(), KIND_VOTE, |out| {
+                log::encode_vote(out, *keyspace, key, vote, pending.record.as_ref());
+            });
+        }
         self.bytes += pending.bytes();
         self.entries.push_back(Entry::Vote(pending));
     }
@@ -310,13 +319,18 @@ pub(crate) enum VoteWaiter {
     Direct(ReadHandle),
     /// The combined proposal with this id on this link.
     Combined(LinkId, u64),
+    /// The proposer of an accept that names the next ballot. It gets its answer from the promise that follows in the log.
+    BeforeNextBallot(ReplyTo<ReadHandle>),
+    /// The same proposer, for that promise. Its request is counted with the accept.
+    NextBallot(ReplyTo<ReadHandle>),
     Pull(u64),
     Nobody,
 }
 
 impl VoteWaiter {
     pub(super) fn is_peer(self) -> bool {
-        matches!(self, VoteWaiter::Proposer(ReplyTo::Link(..)) | VoteWaiter::Combined(..))
+        use VoteWaiter::{BeforeNextBallot, Combined, Proposer};
+        matches!(self, Proposer(ReplyTo::Link(..)) | BeforeNextBallot(ReplyTo::Link(..)) | Combined(..))
     }
 }
 

@@ -1,5 +1,6 @@
 //! The shard's memory: eviction, and the refusal of records that there is no room for.
 
+use quorate_membership::Placement;
 use quorate_store::disk::SpaceLevel;
 use quorate_store::{Changes, Store};
 use quorate_types::internal::Limit;
@@ -30,6 +31,8 @@ pub(crate) struct Memory {
     is_disk_full: bool,
     headroom: Headroom,
     compression: MemoryCompression,
+    /// Whether the store has the ordered indexes that the topology asks for, and no others.
+    are_indexes_current: bool,
     /// Whether memory or disk ever had a limit. Until then peers need no reports.
     is_limited: bool,
     /// The records applied so far, and since when.
@@ -44,6 +47,7 @@ impl Memory {
             is_disk_full: false,
             headroom: Headroom::new(config),
             compression: MemoryCompression::default(),
+            are_indexes_current: false,
             is_limited: false,
             applied: (0, Mono(0)),
         }
@@ -67,13 +71,19 @@ impl Memory {
 
     pub(super) fn on_new_epoch(&mut self) {
         self.compression.on_new_epoch();
+        self.are_indexes_current = false;
     }
 
-    /// Converts and evicts values, and starts the reads from disk of this tick.
+    /// Converts and evicts values, builds or frees ordered indexes, and starts the reads from disk of this tick.
     pub(crate) fn maintain_store(&mut self, cx: &mut Context, storage: &mut Storage) {
         let store = &mut storage.store;
         self.has_work = self.compression.convert(cx.topology.current(), store);
-        self.has_work |= store.evict(EVICTION_RECORDS);
+        if !self.are_indexes_current {
+            let ordered = cx.topology.current().keyspaces().filter(|keyspace| keyspace.spec().is_ordered());
+            store.set_ordered(&ordered.map(Placement::id).collect::<Vec<_>>());
+            self.are_indexes_current = !store.continue_indexing();
+        }
+        self.has_work |= !self.are_indexes_current | store.evict(EVICTION_RECORDS);
         let index_bytes = store.memory().index_bytes;
         self.is_index_full = index_bytes >= store.limits().index_bytes_max;
         if self.headroom.measure_keys(store, index_bytes)

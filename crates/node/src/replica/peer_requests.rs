@@ -13,6 +13,7 @@ use quorate_types::{
     BucketId, KeyedRecord, KeyspaceId, Mono, NodeId, PartitionId, RecordKind, Refusal, Timestamp, Token,
     TruncationMark, Version, crash_point, mutant,
 };
+use quorate_wire::internal::RangeAsk;
 use quorate_wire::{
     CombinedProposal, ConfirmReads, FullIf, MarkArrival, PageResult, PeerMessage, Purpose, ReadResult,
     WriteBatch,
@@ -20,6 +21,7 @@ use quorate_wire::{
 
 use super::log_queue::value_bytes;
 use super::order::{Sender, check_order};
+use super::reads::range::RangeAsker;
 use super::reads::{LocalPage, LocalRead};
 use super::truncation::{check_mark, newest_of};
 use super::voting::pauses::TruncationId;
@@ -94,6 +96,16 @@ impl LocalReplica {
             PageAsk { keyspace, partition, start, scope, limit, bytes_max, if_behind, deadline: Mono(0) };
         cx.report.begin_span(cx.now, SpanKey::Page(reply), span);
         self.reader().read_page(cx, LocalPage { ask, reply });
+    }
+
+    /// A peer's [`PeerMessage::ReadRange`].
+    pub(crate) fn on_read_range(&mut self, cx: &mut Context, link: LinkId, id: u64, ask: Box<RangeAsk>) {
+        cx.counters.peer_reads += 1;
+        if self.is_ending() {
+            let result = PageResult::Refused(Refusal::ShuttingDown);
+            return cx.out.sends.push((link, PeerMessage::PageReply { id, result }));
+        }
+        self.reader().read_range(cx, RangeAsker::Link(link, id), ask);
     }
 
     /// Executes a batch of writes, unless it arrived before. Returns whether it did.
@@ -291,12 +303,13 @@ impl LocalReplica {
         let PeerMessage::Propose { id, tag, proposal, time_left_ms } = message else { return };
         let (token, reply) = (cx.topology.ring().token(&proposal.key), ReplyTo::Link(link, id));
         let bytes = value_bytes(proposal.accept.as_ref().and_then(|accept| accept.record.as_ref()));
+        let highest = proposal.next.unwrap_or(proposal.ballot);
         let checked = check_key(proposal.key.len())
             .and_then(|()| {
                 self.check_peer_request(cx.topology, tag, proposal.keyspace, token.partition(), time_left_ms)
             })
             .and_then(|()| self.backlog.check_peer_limits(cx, bytes))
-            .and_then(|()| cx.clock.check_stamp(cx.now, cx.peers, cx.counters, peer, proposal.ballot));
+            .and_then(|()| cx.clock.check_stamp(cx.now, cx.peers, cx.counters, peer, highest));
         match checked {
             Ok(()) => self.acceptor().vote(cx, token, *proposal, reply),
             Err(why) => reply_vote(cx, reply, Err(why)),

@@ -3,6 +3,8 @@
 //! The reads of a tick are answered together at its end, so that their memory can be prefetched. A read of a value on disk
 //! waits under a ticket while the shard goes on, and begins again when the value has arrived.
 
+pub(crate) mod range;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -10,8 +12,10 @@ use quorate_coordinator::{IfBehind, PageAsk, PageHandle, PageReply, ReadHandle, 
 use quorate_store::{Access, Store, Ticket};
 use quorate_types::internal::Limit;
 use quorate_types::{BucketId, KeyVote, KeyspaceId, Record, Refusal, Token, crash_point, mutant};
+use quorate_wire::internal::RangeAsk;
 use quorate_wire::{ChainedRecord, FullIf, PageResult, PeerMessage, ReadDigest, ReadResult};
 
+use self::range::RangeAsker;
 use super::READ_AHEAD;
 use super::further::{fill_page, with_further};
 use super::incoming::Incoming;
@@ -55,6 +59,7 @@ pub(crate) struct LocalPage {
 pub(super) enum DelayedRead {
     Key(LocalRead),
     Page(LocalPage),
+    Range(RangeAsker, Box<RangeAsk>),
 }
 
 /// An operation that waits for a value from disk.
@@ -72,7 +77,7 @@ pub(crate) struct Reads {
     waiting: BTreeMap<Ticket, Waiting>,
     /// Reads that wait for a missed truncation, or until this node's disk is verified.
     held_back: Vec<DelayedRead>,
-    /// Reads of the local coordinator that wait until the log has its latest change of their key.
+    /// Reads that wait until the log has the local coordinator's latest change of their key.
     after_sync: Vec<LocalRead>,
 }
 
@@ -92,6 +97,10 @@ impl Reads {
 
     pub(super) fn take_waiting(&mut self, ticket: Ticket) -> Option<Waiting> {
         self.waiting.remove(&ticket)
+    }
+
+    pub(super) fn waits_for_sync(&self) -> bool {
+        !self.after_sync.is_empty()
     }
 
     pub(super) fn waits_for_disk(&self) -> bool {
@@ -118,9 +127,8 @@ impl Reader<'_> {
             self.reads.held_back.push(DelayedRead::Key(read.clone()));
             return None;
         }
-        if matches!(read.reply, ReplyTo::Coordinator(_))
-            && self.promises.is_lagging(read.keyspace, read.token, &read.key)
-        {
+        // The old record would differ from that of the other replicas, and cost the reader a round.
+        if self.promises.is_lagging(read.keyspace, read.token, &read.key) {
             self.reads.after_sync.push(read.clone());
             return None;
         }
@@ -231,7 +239,8 @@ impl Reader<'_> {
 
     /// The record of a key, or `None` if its read would wait or be refused.
     #[expect(clippy::option_option, reason = "the inner one is the record, as everywhere")]
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call would copy the record")]
+    #[inline(always)]
     pub(crate) fn read_cached(
         &mut self,
         cx: &Context,
@@ -321,6 +330,7 @@ impl Reader<'_> {
                 self.reply_page(cx, &read, PageResult::Refused(moved()));
             }
             DelayedRead::Page(read) => self.read_page(cx, read),
+            DelayedRead::Range(asker, ask) => self.read_range(cx, asker, ask),
         }
     }
 
@@ -399,6 +409,7 @@ fn reply_read(cx: &mut Context, read: &LocalRead, result: ReadResult) -> Option<
 }
 
 /// Whether reads must wait until this node's disk is verified.
+#[inline]
 pub(crate) fn must_hold_reads(cx: &Context) -> bool {
     !cx.topology.active().is_disk_verified && cx.peers.links().any_has(Feature::Topology)
 }

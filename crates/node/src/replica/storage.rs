@@ -15,6 +15,7 @@ use quorate_types::internal::Limit;
 use quorate_types::limits::VALUE_BYTES_DEFAULT;
 use quorate_types::{BucketId, KeyspaceId, Mono, PageStart, PartitionId, Refusal, crash_point, mutant};
 
+use super::deferred_sync::DeferredSync;
 use super::log_queue::LogQueue;
 use super::log_waits::{LogWait, LogWaits};
 use crate::context::Context;
@@ -27,6 +28,7 @@ pub(crate) struct Storage {
     pub(super) store: Store,
     pub(super) log: LogQueue,
     pub(super) waits: LogWaits,
+    pub(super) deferred: DeferredSync,
 }
 
 impl Storage {

@@ -67,6 +67,15 @@ impl Requester {
 
 type StreamId = (Requester, u64);
 
+/// How a pass over the store finds the keys with its prefix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Search {
+    /// In the ordered index, unless there is none or they are too many.
+    Index,
+    /// In all buckets. The later pages of such a pass don't try the index again.
+    Buckets,
+}
+
 #[derive(Debug)]
 struct Stream {
     /// The last request.
@@ -82,6 +91,7 @@ struct Stream {
     next: Option<NextPage>,
     /// Whether the current pass may take its keys from the set.
     may_use_set: bool,
+    search: Search,
     /// Until its position has reached this checkpoint, each new checkpoint ends the wait of its request.
     wanted_checkpoint: u64,
 }
@@ -96,6 +106,7 @@ impl Stream {
             position: None,
             next: None,
             may_use_set: false,
+            search: Search::Index,
             wanted_checkpoint: 0,
         }
     }
@@ -320,7 +331,12 @@ impl Streams {
         let (page, work) = if stream.may_use_set {
             (pass.page_of_set(&mut self.sets, id), 0)
         } else {
-            pass.page_of_store(TICK_WORK.div_ceil(1 + self.passes.len() / TURN_TICKS))
+            let may_use_index = request.page.is_none() || stream.search == Search::Index;
+            let (indexed, examined) = if may_use_index { pass.page_of_index(TICK_WORK) } else { (None, 0) };
+            stream.search = if indexed.is_some() { Search::Index } else { Search::Buckets };
+            let work_max = TICK_WORK.div_ceil(1 + self.passes.len() / TURN_TICKS);
+            let (page, work) = indexed.map_or_else(|| pass.page_of_store(work_max), |page| (page, 0));
+            (page, examined + work)
         };
         if request.page.is_none() {
             (stream.position, stream.is_outdated) = (Some(position), false);

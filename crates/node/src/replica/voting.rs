@@ -9,6 +9,7 @@
 //! |---|---|
 //! | prepare | its ballot is above the promise and the record, and no truncation [pauses] promises |
 //! | accept | its ballot is not below the promise |
+//! | accept that names the [next ballot](next_ballot) | the same, and no truncation pauses promises |
 //! | put, write-back | its version is not below the promise, or it is the record |
 //! | hint, pulled record | it or the record is not below an open promise; a pulled record also if this replica is incomplete |
 //!
@@ -18,6 +19,7 @@
 //! - purged votes count as a promise of their partition;
 //! - an incomplete replica does not vote: it may have lost a promise.
 
+mod next_ballot;
 pub(super) mod pauses;
 mod single_step;
 mod unapplied;
@@ -110,10 +112,16 @@ impl Acceptor<'_> {
         token: Token,
         proposal: Proposal,
         handle: ReadHandle,
+        sync_delay: Duration,
     ) {
         let (ballot, reply) = (proposal.ballot, ReplyTo::Coordinator(handle));
         match self.try_vote(cx, token, proposal, reply) {
-            Ok(()) => self.votes.recent.set_lagging(token, ballot),
+            Ok(()) => {
+                self.votes.recent.set_lagging(token, ballot);
+                if !sync_delay.is_zero() {
+                    self.storage.deferred.add_last(&self.storage.log, cx.now.mono + sync_delay);
+                }
+            }
             Err(why) => reply_vote(cx, reply, Err(why)),
         }
     }
@@ -126,11 +134,11 @@ impl Acceptor<'_> {
         reply: ReplyTo<ReadHandle>,
     ) -> Result<(), Refusal> {
         self.check_fits(cx, token, &proposal)?;
-        if proposal.accept.is_none() {
+        if proposal.accept.is_none() || proposal.next.is_some() {
             self.votes.pauses.check(cx.now.mono, proposal.keyspace)?;
             self.check_memory(cx, token, &proposal)?;
         }
-        let Proposal { keyspace, key, ballot, accept } = proposal;
+        let Proposal { keyspace, key, ballot, accept, next } = proposal;
         let (vote, record) = match accept {
             Some(ChainedRecord { record, chain }) => (KeyVote::closed(ballot, chain), record),
             None => (KeyVote::open(ballot), None),
@@ -140,7 +148,10 @@ impl Acceptor<'_> {
         if self.check_vote(cx, &vote)? == Merge::Changed || record.is_some() {
             self.votes.recent.insert(&vote, cx.now.mono);
         }
-        self.append_vote(vote, record, VoteWaiter::Proposer(reply), cx.out);
+        match next {
+            Some(next) => self.accept_and_promise(cx, vote, record, next, reply),
+            None => self.append_vote(vote, record, VoteWaiter::Proposer(reply), cx.out),
+        }
         Ok(())
     }
 
@@ -208,17 +219,22 @@ impl Acceptor<'_> {
             self.backlog.add_peer_write(pending.bytes());
         }
         self.votes.are_used = true;
-        self.storage.log.append_vote(pending, &mut out.log);
+        self.storage.log.append_vote(pending, &self.storage.store, &mut out.log);
     }
 
-    /// A vote is durable, and the record that it accepts is applied.
+    /// A vote is durable. If it accepts a record, the store has both already.
     pub(super) fn apply_vote(&mut self, cx: &mut Context, pending: Box<PendingVote>) {
         let KeyedRecord { keyspace, token, ref key, record: ref vote } = pending.vote;
         if KeyVote(vote.view()).is_open() {
             crash_point!("change.promised");
-            return self.answer_promise(cx, pending);
+            return match pending.waiter {
+                VoteWaiter::NextBallot(_) => self.answer_next_ballot(cx, &pending),
+                _ => self.answer_promise(cx, pending),
+            };
         }
-        self.storage.store.apply_vote(keyspace, token, key, vote.view());
+        if pending.record.is_none() {
+            self.storage.store.apply_vote(keyspace, token, key, vote.view());
+        }
         self.votes.recent.close(&pending.vote);
         crash_point!("change.accepted");
         self.end_vote(cx, &pending, Ok(Promise::default()));
@@ -271,13 +287,13 @@ impl Acceptor<'_> {
             self.backlog.remove_peer_write(pending.bytes());
         }
         match pending.waiter {
-            VoteWaiter::Proposer(reply) => reply_vote(cx, reply, result),
+            VoteWaiter::Proposer(reply) | VoteWaiter::NextBallot(reply) => reply_vote(cx, reply, result),
             VoteWaiter::Direct(handle) => reply_vote(cx, ReplyTo::Coordinator(handle), result),
             VoteWaiter::Combined(link, id) => cx.peers.send_accepted(link, id, cx.out),
             VoteWaiter::Pull(pull) => {
                 cx.notify_jobs(JobResult::Written(Waiter::Pull(pull), WriteResult::Acked));
             }
-            VoteWaiter::Nobody => {}
+            VoteWaiter::BeforeNextBallot(_) | VoteWaiter::Nobody => {}
         }
     }
 }
@@ -359,9 +375,7 @@ impl Votes {
 
     /// Whether a bucket has or had votes.
     pub(crate) fn has_votes(&self, store: &Store, bucket: BucketId) -> bool {
-        self.are_used
-            && (votes_purged(store, bucket) > Timestamp(0)
-                || store.records_in(BucketId { keyspace: bucket.keyspace.for_votes(), ..bucket }) > 0)
+        self.are_used && (votes_purged(store, bucket) > Timestamp(0) || store.has_votes(bucket))
     }
 
     /// Whether a promise of the store is still open, and no higher one has followed it.

@@ -6,7 +6,7 @@ use quorate_coordinator::{
 use quorate_store::disk::SpaceLevel;
 use quorate_types::internal::Limit;
 use quorate_types::{Refusal, Version};
-use quorate_wire::{Command, Program, SENT_ONCE, Writes};
+use quorate_wire::{Chain, Command, Program, SENT_ONCE, Writes};
 
 use super::writes::{check_new_value, write_level};
 use super::{Arrival, PendingWrite, Requests};
@@ -16,6 +16,12 @@ use crate::replica::log_queue::value_bytes;
 use crate::replica::{LocalReplica, READ_AHEAD};
 
 impl Requests {
+    /// Makes chains compact where that lets the store embed them, unless an older member could not decode them.
+    pub(crate) fn choose_chain_encoding(&mut self, cx: &Context, replica: &LocalReplica) {
+        let is_compact = replica.store().embeds_votes() && cx.all_members_have(Feature::CompactVotes);
+        self.coordinator.set_chain_encoding(if is_compact { Chain::encode_compact } else { Chain::encode });
+    }
+
     /// Checks the commands of a client or a peer. `None`: they are a duplicate, which its session has dealt with.
     #[expect(clippy::inline_always, reason = "a call would copy the head twice")]
     #[inline(always)]
@@ -141,9 +147,15 @@ impl Requests {
         &mut self,
         cx: &mut Context,
         replica: &mut LocalReplica,
-        change: ClientChange,
+        mut change: ClientChange,
     ) {
         let Some(copy) = self.only_copy(cx, replica, &change) else {
+            if change.is_conditional()
+                && may_skip_read(cx, replica, change.head())
+                && let Some(latest) = replica.acceptor().latest(cx, change.head())
+            {
+                change.judge_locally(&latest.newest, cx.now.wall_ms);
+            }
             return self.coordinator.start_change(cx.now, cx.peers, change, &mut self.effects);
         };
         let token = change.head().token;
@@ -190,6 +202,14 @@ impl Requests {
     pub(crate) fn start_empty_round(&mut self, cx: &Context, key: KeyId) {
         self.coordinator.start_empty_round(cx.now, cx.peers, key, &mut self.effects);
     }
+}
+
+/// Whether this node has a copy of the key, and all nodes have room. Otherwise a conditional change must read first, because a
+/// false condition then needs no promise, which a full node may refuse.
+fn may_skip_read(cx: &Context, replica: &LocalReplica, head: &Head) -> bool {
+    cx.topology.current().is_held_by(head.bucket(), cx.config.node)
+        && !replica.room().is_full()
+        && cx.peers.rooms().have_all_room()
 }
 
 /// Whether the cluster has several data centres, and this node's is not the only one with voters for the key.

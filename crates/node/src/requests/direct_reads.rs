@@ -102,7 +102,8 @@ impl OpenBatch {
 
 impl Requests {
     /// Queues a read until the end of the tick, unless only a task can report on it.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call would copy the head")]
+    #[inline(always)]
     pub(super) fn begin_read(&mut self, cx: &Context, read: Head) {
         if read.want_receipt || cx.report.trace(|| Some(read.origin())).is_some() || rarely!("read.as_task") {
             self.coordinator.start_read(cx.now, cx.peers, read, &mut self.effects);

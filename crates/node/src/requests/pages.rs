@@ -1,15 +1,19 @@
-//! Starts the read of a page, with those further partitions of a scan that are in the same shard on each of their replicas.
+//! Starts the read of a page, and brings its requests to the right shards, which the coordinator does not know.
+//!
+//! A scan keeps those further partitions that are in the same shard on each of their replicas. A range goes to all shards of a node.
 
-use quorate_coordinator::{ClientPage, PageAsk, PageHandle};
+use quorate_coordinator::{ClientPage, ClientRange, PageAsk, PageHandle, RangeRead};
 use quorate_types::{NodeId, PartitionId, Refusal};
 use quorate_wire::PeerMessage;
 
 use super::Requests;
 use crate::checks::wrong_shard;
 use crate::context::Context;
+use crate::cross_shard::{CrossShardMessage, Recipient};
 use crate::peers::RemoteRead;
 use crate::replica::LocalReplica;
 use crate::replica::reads::LocalPage;
+use crate::replica::reads::range::RangeAsker;
 use crate::report::traces::SpanKey;
 use crate::span::{Span, SpanKind};
 use crate::timers::time_left_ms;
@@ -74,5 +78,28 @@ impl Requests {
             scope,
         };
         self.ask_replica(cx, RemoteRead { to, partition, if_behind, sent, trace }, message);
+    }
+
+    pub(super) fn begin_range(&mut self, cx: &Context, range: ClientRange) {
+        self.coordinator.start_range(cx.now, cx.peers, range, &mut self.effects);
+    }
+
+    /// Asks each shard of a replica for its part of a range.
+    pub(super) fn ask_for_range(&mut self, cx: &mut Context, replica: &mut LocalReplica, read: RangeRead) {
+        let RangeRead { to, handle, ask, deadline } = read;
+        if to == cx.config.node {
+            if cx.config.shards > 1 {
+                cx.out
+                    .cross_shard
+                    .push((Recipient::Others, CrossShardMessage::ReadRange(handle, ask.clone())));
+            }
+            return replica.reader().read_range(cx, RangeAsker::Shard(cx.config.shard, handle), ask);
+        }
+        let sent = PendingRead { deadline, kind: ReadKind::Page(handle) };
+        // Each shard owns the partition that has its number.
+        for partition in (0..cx.peers.links().shards_of(to)).map(PartitionId) {
+            let message = |id, _| PeerMessage::ReadRange { id, ask: ask.clone() };
+            self.ask_replica(cx, RemoteRead::new(to, partition, sent), message);
+        }
     }
 }

@@ -83,6 +83,7 @@ impl Requests {
                 replica.reads.queue(LocalRead { keyspace, token, key, full, if_behind, reply });
             }
             Effect::ReadPage { to, handle, ask } => self.ask_for_page(cx, replica, to, handle, ask),
+            Effect::ReadRange(read) => self.ask_for_range(cx, replica, read),
             Effect::Propose { to, handle, token, ask, .. } if to == coordinator => {
                 Requests::propose_locally(cx, replica, handle, token, ask);
             }
@@ -123,7 +124,9 @@ impl Requests {
             RoundAsk::Vote(proposal) => {
                 replica.acceptor().vote(cx, token, *proposal, ReplyTo::Coordinator(handle));
             }
-            RoundAsk::AcceptLast(proposal) => replica.acceptor().accept_last(cx, token, *proposal, handle),
+            RoundAsk::AcceptLast(proposal, sync_delay) => {
+                replica.acceptor().accept_last(cx, token, *proposal, handle, sync_delay);
+            }
             RoundAsk::Combined(_) | RoundAsk::Delegate(_) => unreachable!("these go to other nodes"),
         }
     }
@@ -154,7 +157,7 @@ impl Requests {
                 read.sent.kind = ReadKind::Delegation(handle);
                 self.ask_replica(cx, read, |id, _| PeerMessage::Delegate { id, delegation });
             }
-            RoundAsk::AcceptLast(_) => unreachable!("that goes to the local replica"),
+            RoundAsk::AcceptLast(..) => unreachable!("that goes to the local replica"),
         }
     }
 

@@ -35,7 +35,9 @@ impl Requests {
     ) -> Result<(), Refusal> {
         let (key, mut level, timeout) = match &access {
             Access::ReadJournal => (journal_key(ticket.keyspace), Consistency::Linearizable, TIMEOUT),
-            Access::Commit(..) => (journal_key(ticket.keyspace), Consistency::Linearizable, COMMIT_TIMEOUT),
+            Access::Commit { .. } => {
+                (journal_key(ticket.keyspace), Consistency::Linearizable, COMMIT_TIMEOUT)
+            }
             Access::Scan(scan) => return self.start_scan(cx, replica, ticket, (**scan).clone()),
             Access::Read(key) | Access::Put(key, _) => (key.clone(), Consistency::Quorum, TIMEOUT),
         };
@@ -57,13 +59,13 @@ impl Requests {
                 }
             }
             Access::Scan(_) => unreachable!("it has no key"),
-            Access::Commit(value, version, flushed) => {
+            Access::Commit { value, replaces, flushed, prepares_next } => {
                 cx.peers.check_members_have(Feature::Changes, cx.topology.current(), "serial keyspaces")?;
-                let mut condition = version.map_or(Condition::Absent, Condition::Version);
+                let mut condition = replaces.map_or(Condition::Absent, Condition::Version);
                 mutant!(serial::CommitUnconditional => condition = Condition::Always);
                 let commands = vec![Command::Set { value, expiry: ExpiryRequest::Never, condition }];
-                let change = ClientChange::of_commands(head, commands, Some(SENT_ONCE));
-                self.start_commit(cx, replica, change.after(flushed));
+                let change = ClientChange::of_commands(head, commands, Some(SENT_ONCE)).after(flushed);
+                self.start_commit(cx, replica, if prepares_next { change.preparing_next() } else { change });
             }
             Access::Put(_, state) => {
                 let mut version = state.version.expect("a committed state has a version");

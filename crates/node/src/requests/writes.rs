@@ -105,28 +105,30 @@ impl Requests {
             check_has_value(replica.store(), cx.counters, head.keyspace, head.token, &head.key)?;
         }
         mutant!(RetryRestamped => pending.version = None);
-        match pending.version {
+        let version = match pending.version {
             Some(version) => {
                 check_retry(cx, replica, &pending.write.head, version)?;
-                self.start_write(cx, pending, WriteVersion::Repeated(version));
+                WriteVersion::Repeated(version)
             }
             None if self.coordinator.stamps_later(pending.write.head.keyspace, pending.write.head.level) => {
                 let (write, effects) = (pending.started(cx.now), &mut self.effects);
                 self.coordinator.start_unstamped_write(cx.now, cx.peers, write, effects);
+                return Ok(());
             }
             None => {
-                match self
-                    .stamps
-                    .issue(cx, pending.above.max(stored_future_version(cx, replica, &pending.write.head)))?
-                {
-                    Some(version) => self.start_write(cx, pending, WriteVersion::New(version)),
-                    None => self.stamps.park(cx, ParkedWrite::Write(Box::new(pending)))?,
-                }
+                let above = pending.above.max(stored_future_version(cx, replica, &pending.write.head));
+                let Some(version) = self.stamps.issue(cx, above)? else {
+                    return self.stamps.park(cx, ParkedWrite::Write(Box::new(pending)));
+                };
+                WriteVersion::New(version)
             }
-        }
+        };
+        self.start_write(cx, pending, version);
         Ok(())
     }
 
+    #[expect(clippy::inline_always, reason = "a call would copy the write")]
+    #[inline(always)]
     pub(super) fn start_write(&mut self, cx: &Context, mut pending: PendingWrite, version: WriteVersion) {
         let causal = pending.causal.take();
         let mut write = pending.started(cx.now);

@@ -25,7 +25,7 @@ pub(super) fn work_of(
     cx: &Context,
     origin: Origin,
     request: Request,
-) -> Result<(Ticket, Work, Route), Refusal> {
+) -> Result<(Box<Ticket>, Work, Route), Refusal> {
     let keyspace = request.body.keyspace().ok_or(Refusal::UnknownKeyspace)?;
     if request.body.first_attempt().is_some_and(|(version, _)| version != SENT_ONCE) {
         let what = "repeating a write with its version in a serial keyspace, which assigns all versions; read the key to find \
@@ -70,7 +70,8 @@ pub(super) fn work_of(
     };
     check_commands(cx, keyspace, &work)?;
     let target = target.filter(|_| !may_block(&work));
-    Ok((Ticket { shard: cx.config.shard, keyspace, origin, form, target }, work, route))
+    // The ticket is boxed because it moves through several queues.
+    Ok((Box::new(Ticket { shard: cx.config.shard, keyspace, origin, form, target }), work, route))
 }
 
 /// Rewrites a program that a Redis connection has made for one `key`, because its keyspace was still ordinary.

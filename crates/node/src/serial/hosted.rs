@@ -35,9 +35,9 @@ pub(super) struct Hosted {
     partition: PartitionId,
     /// What tells the keyspace from an earlier one of its name.
     pub(super) cleared: Option<TruncationMark>,
-    pub(super) sender: Sender<Ticket>,
+    pub(super) sender: Sender<Box<Ticket>>,
     pub(super) runner: Runner,
-    pub(super) of_sender: Vec<SenderEffect<Ticket>>,
+    pub(super) of_sender: Vec<SenderEffect<Box<Ticket>>>,
     pub(super) of_runner: Vec<RunnerEffect>,
     /// When it must be polled.
     pub(super) due: Mono,
@@ -145,7 +145,8 @@ impl Hosted {
         let (now, limits, keyspace) = (cx.now, cx.config.limits, self.id.keyspace);
         let shortage = self.shortage.refusal(cx, replica, keyspace);
         let is_first = runners.first() == Some(&cx.config.node);
-        let (are_all_upgraded, clock_skew_max_ms) = (are_all_upgraded(cx), cx.clock.skew_max_ms());
+        let (are_all_upgraded, clock_skew_max_ms) =
+            (cx.all_members_have(Feature::Backlogs), cx.clock.skew_max_ms());
         let is_protected = cx.topology.current().keyspace(keyspace).is_some_and(|it| it.policy().protect);
         let share_max = if self.activity.is_busy(now.mono) { usize::MAX } else { IDLE_CACHE_BYTES_MAX };
         let notifications = self.notifications(cx);
@@ -245,7 +246,7 @@ impl Hosted {
                         Access::Scan(scan) => {
                             cx.topology.partition_for(scan).map_or(0, |it| it.shard(cx.config.shards))
                         }
-                        Access::ReadJournal | Access::Commit(..) => cx.config.shard,
+                        Access::ReadJournal | Access::Commit { .. } => cx.config.shard,
                     };
                     steps.push(
                         shard,
@@ -291,14 +292,6 @@ impl Hosted {
             replica.marks.announce(cx, &mut replica.storage, self.id.keyspace, TruncationMark(flushed));
         }
     }
-}
-
-/// Whether every member that is not lost has been seen to know large runs. One that is down may return with its old release.
-fn are_all_upgraded(cx: &Context) -> bool {
-    let members = cx.topology.current().members().iter();
-    members
-        .filter(|member| member.node != cx.config.node && !member.state.is_lost())
-        .all(|member| cx.peers.links().had(member.node, Feature::Backlogs) == Some(true))
 }
 
 /// What a runner must know to decode `batch`.

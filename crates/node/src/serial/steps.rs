@@ -13,19 +13,31 @@ use crate::peers::protocol::Feature;
 
 /// The shard that lends the node's allowance.
 pub(super) const LENDER_SHARD: usize = 0;
+/// Room for the answers to one batch and the puts of one pass.
+const SPARE_STEPS_MAX: usize = 2_048;
 
 #[derive(Default)]
 pub(super) struct Steps {
     /// The steps that wait for the end of the tick, by the shard that takes them. That may be this one.
     by_shard: BTreeMap<usize, Vec<SerialStep>>,
+    /// An empty vector that is kept for its memory.
+    spare: Vec<SerialStep>,
     /// That of the last message that was sent on any link.
     number: u64,
     pub(super) transfers: Transfers,
 }
 
 impl Steps {
+    #[inline]
     pub(super) fn push(&mut self, shard: usize, step: SerialStep) {
-        self.by_shard.entry(shard).or_default().push(step);
+        self.by_shard.entry(shard).or_insert_with(|| std::mem::take(&mut self.spare)).push(step);
+    }
+
+    /// Keeps the memory of `steps`, which were all taken.
+    pub(super) fn reuse(&mut self, steps: Vec<SerialStep>) {
+        if (self.spare.capacity()..=SPARE_STEPS_MAX).contains(&steps.capacity()) {
+            self.spare = steps;
+        }
     }
 
     pub(super) fn take(&mut self) -> BTreeMap<usize, Vec<SerialStep>> {

@@ -40,6 +40,13 @@ impl Shard {
         self.replica.log().len() == 0 && self.replica.votes.store_due().is_none()
     }
 
+    /// Whether the driver need not start a sync after this tick, because nobody waits for the records that are not durable. It
+    /// must still append them, and report them if another sync makes them durable.
+    #[inline]
+    pub fn is_sync_deferred(&self) -> bool {
+        self.replica.is_sync_deferred()
+    }
+
     /// The highest clock ceiling handed to the log: a checkpoint must contain at least this.
     pub fn clock_ceiling(&self) -> Timestamp {
         self.shared.clock.ceiling()

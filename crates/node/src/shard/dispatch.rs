@@ -441,6 +441,7 @@ impl Shard {
                 replica.streams.on_ask(cx, Requester::Link(link), stream, ask);
             }
             PeerMessage::ReadPage { .. } => replica.on_read_page(cx, link, peer, message),
+            PeerMessage::ReadRange { id, ask } => replica.on_read_range(cx, link, id, ask),
             PeerMessage::Propose { .. } => replica.on_propose(cx, link, peer, message),
             PeerMessage::ProposeCombined { tag, proposals } => replica.on_combined(cx, link, tag, proposals),
             PeerMessage::Delegate { id, delegation } => {

@@ -9,6 +9,7 @@ mod largest;
 mod memory;
 mod node;
 mod ordering;
+mod ranges;
 mod rights;
 mod scripts;
 mod sessions;

@@ -1,16 +1,23 @@
-//! Commands that concern all keys: `SCAN`, `KEYS`, `DBSIZE` and `FLUSHDB`.
+//! Commands that concern all keys: `SCAN`, `KV.SCAN`, `KEYS`, `DBSIZE` and `FLUSHDB`.
 
 use quorate_commands::{Args, ScanArguments, check_flush};
 use quorate_types::Token;
 
 use crate::call::{Call, Handled};
 use crate::pending::{Flush, StatusReply, Work};
+use crate::range::RangeArguments;
 use crate::scan::{ScanOptions, ScanReply};
 
 pub(super) fn scan(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
     let ScanArguments { cursor, pattern, count, type_name } = ScanArguments::parse(args)?;
-    let wanted = ScanOptions { cursor, pattern, count, type_name, reply: ScanReply::Page };
+    let wanted = ScanOptions { cursor, pattern, count, type_name, range: None, reply: ScanReply::Page };
     call.start(call.context.new_scan(wanted))
+}
+
+pub(super) fn scan_in_order(call: &mut Call<'_>, args: &Args<'_>) -> Handled {
+    let wanted =
+        ScanOptions { range: Some(RangeArguments::parse(args)?), ..ScanOptions::all(ScanReply::Range) };
+    call.start(Work::Deferred(Box::new(call.context.new_scan(wanted))))
 }
 
 pub(super) fn keys(call: &mut Call<'_>, args: &Args<'_>) -> Handled {

@@ -22,7 +22,8 @@ pub(super) fn takes_any_keys(call: &Call<'_>) -> bool {
 /// Declares the functions that both modules have. Unlike a trait object, this lets the compiler inline `GET` and `SET`.
 macro_rules! in_both_modules {
     ($(fn $name:ident($($parameter:ident: $type:ty),*);)*) => {$(
-        #[inline]
+        // A call would copy the statement.
+        #[inline(always)]
         pub(super) fn $name(call: &mut Call<'_>, $($parameter: $type),*) -> Handled {
             if takes_any_keys(call) { serial::$name(call, $($parameter),*) } else { per_key::$name(call, $($parameter),*) }
         }

@@ -140,6 +140,10 @@ const OWN: &[Command] = commands! {
     "kv.receipt" -1 None LOGIN NONE Quorate "0.1.0" Handler(kv::receipt);
         "KV.RECEIPT [ON | OFF]"
         "Turns receipts on or off, or shows that of the last read or write: which replicas answered when, and for which a hint was kept.";
+    // Cluster clients send no command without a key, so the prefix counts as one. Any node returns the whole range.
+    "kv.scan" -2 Read READ ONE Quorate "0.5.0" Handler(keyspace::scan_in_order);
+        "KV.SCAN prefix [FROM key] [TO key] [REV] [AFTER key] [LIMIT count] [WITHVALUES]"
+        "Returns the key to pass as AFTER next, or null at the end, and a page of the keys of an ordered keyspace.";
     "kv.session" -1 None LOGIN NONE Quorate "0.2.0" Handler(kv::session);
         "KV.SESSION [ON | OFF]"
         "Lets this connection read its own writes, and never an older value than before, at any level; without arguments, shows it.";

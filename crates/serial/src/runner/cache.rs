@@ -2,20 +2,30 @@
 //!
 //! Eviction is by the clock algorithm: a hand goes round the keys, and removes each that was not used since it last came by.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::hint::black_box;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use quorate_commands::Stored;
+use quorate_commands::{Args, Stored};
+use quorate_types::prefetch;
+use quorate_wire::{Instruction, Work};
 
+use super::key_map::{Entry, Hashed, KeyMap};
 use crate::journal::write_bytes;
 
 /// About what an entry takes besides its size in a journal.
 const OVERHEAD_BYTES: usize = 128;
+/// The keys are spread over so many tables, so that the growth of one does not hold the shard up.
+const TABLES: usize = 64;
+/// The keys that one call prefetches.
+pub(super) const PREFETCHED_KEYS: usize = 16;
+/// The processor prefetches the rest of a larger value by itself when it is read.
+const PREFETCHED_BYTES_MAX: usize = 128;
+/// A smaller cache stays in that of the processor anyway.
+const PREFETCH_BYTES_MIN: usize = 2 << 20;
 
 #[derive(Debug)]
-struct Entry {
+struct Cached {
     state: Stored,
     /// It is atomic because a request has only a shared reference, and may run on another thread.
     is_used: AtomicBool,
@@ -23,9 +33,11 @@ struct Entry {
 
 #[derive(Debug, Default)]
 pub(super) struct Cache {
-    by_key: BTreeMap<Bytes, Entry>,
+    /// Empty until the first key is cached.
+    tables: Vec<KeyMap<Cached>>,
     bytes: usize,
-    hand: Bytes,
+    /// A table, and a position in it.
+    hand: (usize, usize),
 }
 
 /// The memory that `state` takes in a cache.
@@ -33,36 +45,89 @@ pub(super) fn cached_bytes(key: &[u8], state: &Stored) -> usize {
     OVERHEAD_BYTES + write_bytes(key, state)
 }
 
+/// The table of a key. The tables themselves use the lowest and the highest bits of the hash.
+fn table_of(hash: u64) -> usize {
+    (hash >> 32) as usize % TABLES
+}
+
+/// A key that `work` probably uses.
+fn probable_key(work: &Work) -> Option<&[u8]> {
+    match work {
+        Work::Read(key) | Work::Change(key, _) => Some(key),
+        Work::Program(program) => match program.instructions.last()? {
+            Instruction::Command(buffer, spans) => {
+                (spans.len() > 1).then(|| Args::new(buffer, 0, spans).at(1))
+            }
+            Instruction::Script(script) => script.arguments.first().map(|key| &key[..]),
+            Instruction::Reply(_) => None,
+        },
+        _ => None,
+    }
+}
+
 impl Cache {
-    pub(super) fn get(&self, key: &[u8]) -> Option<&Stored> {
-        let entry = self.by_key.get(key)?;
-        entry.is_used.store(true, Ordering::Relaxed);
-        Some(&entry.state)
+    #[inline]
+    pub(super) fn get(&self, key: Hashed) -> Option<&Stored> {
+        let cached = self.tables.get(table_of(key.hash))?.get(key)?;
+        cached.is_used.store(true, Ordering::Relaxed);
+        Some(&cached.state)
     }
 
-    /// The states of `first` and all later keys.
-    pub(super) fn following(&self, first: &[u8]) -> impl Iterator<Item = (&Bytes, &Stored)> {
-        let entries = self.by_key.range::<[u8], _>((Bound::Included(first), Bound::Unbounded));
-        entries.map(|(key, entry)| (key, &entry.state))
+    /// Loads a state for each of the first [`PREFETCHED_KEYS`] of `works` into the processor's cache.
+    pub(super) fn prefetch(&self, works: &[Work]) {
+        self.prefetch_hashes(works.iter().map(|work| Some(Hashed::of(probable_key(work)?).hash)));
     }
 
-    pub(super) fn insert(&mut self, key: Bytes, state: Stored) {
+    /// A lookup is five dependent cache misses. Those of different keys overlap only if each step has a short loop of its own.
+    fn prefetch_hashes(&self, wanted: impl ExactSizeIterator<Item = Option<u64>>) {
+        if self.bytes < PREFETCH_BYTES_MIN || wanted.len() < 2 {
+            return;
+        }
+        let mut hashes = [None; PREFETCHED_KEYS];
+        hashes.iter_mut().zip(wanted).for_each(|(place, hash)| *place = hash);
+        let entries = hashes.map(|hash| self.tables[table_of(hash?)].probable_entry(hash?));
+        let entries = || entries.iter().copied().flatten();
+        entries().for_each(prefetch);
+        let values = || entries().filter_map(|entry| entry.value.state.value.as_ref());
+        entries().filter_map(|entry| entry.key.first()).for_each(prefetch);
+        values().for_each(|value| prefetch(&value[..value.len().min(PREFETCHED_BYTES_MAX)]));
+        // This loads the reference counts, whose addresses are private.
+        black_box(values().map(Bytes::is_unique).map(usize::from).sum::<usize>());
+    }
+
+    pub(super) fn insert(&mut self, Entry { hash, key, value: state }: Entry<Stored>) {
+        if self.tables.is_empty() {
+            self.tables.resize_with(TABLES, KeyMap::default);
+        }
         let key_bytes = key.len();
         self.bytes += cached_bytes(&key, &state);
-        if let Some(old) = self.by_key.insert(key, Entry { state, is_used: AtomicBool::new(true) }) {
+        let value = Cached { state, is_used: AtomicBool::new(true) };
+        if let Some(old) = self.tables[table_of(hash)].insert(Entry { hash, key, value }) {
             self.bytes -= key_bytes + cached_bytes(&[], &old.state);
+        }
+    }
+
+    pub(super) fn insert_all(&mut self, entries: Vec<Entry<Stored>>) {
+        let mut entries = entries.into_iter();
+        while entries.len() > 0 {
+            self.prefetch_hashes(entries.as_slice().iter().map(|entry| Some(entry.hash)));
+            entries.by_ref().take(PREFETCHED_KEYS).for_each(|entry| self.insert(entry));
         }
     }
 
     pub(super) fn shrink_to(&mut self, bytes_max: usize) {
         while self.bytes > bytes_max {
-            let is_unused = |_: &Bytes, entry: &mut Entry| !std::mem::take(entry.is_used.get_mut());
-            for (key, entry) in self.by_key.extract_if(std::mem::take(&mut self.hand).., is_unused) {
-                self.bytes -= cached_bytes(&key, &entry.state);
-                if self.bytes <= bytes_max {
-                    self.hand = key;
-                    break;
-                }
+            let (table, at) = (&mut self.tables[self.hand.0], self.hand.1);
+            let Some(entry) = table.entries().get(at) else {
+                table.shrink();
+                self.hand = ((self.hand.0 + 1) % TABLES, 0);
+                continue;
+            };
+            if entry.value.is_used.swap(false, Ordering::Relaxed) {
+                self.hand.1 += 1;
+            } else {
+                let removed = table.remove(at);
+                self.bytes -= cached_bytes(&removed.key, &removed.value.state);
             }
         }
     }
@@ -76,14 +141,17 @@ mod tests {
     fn a_key_that_is_used_outlasts_any_number_of_others() {
         let (mut cache, state) = (Cache::default(), Stored::default());
         let entry_bytes = cached_bytes(b"0000", &state);
-        cache.insert("busy".into(), state.clone());
+        cache.insert(Entry::new("busy".into(), state.clone()));
         for number in 0..1_000 {
-            cache.insert(format!("{number:04}").into(), state.clone());
-            assert_eq!(cache.get(b"busy"), Some(&state), "after {number} others");
+            cache.insert(Entry::new(format!("{number:04}").into(), state.clone()));
+            assert_eq!(cache.get(Hashed::of(b"busy")), Some(&state), "after {number} others");
             cache.shrink_to(10 * entry_bytes);
         }
-        assert_eq!((cache.by_key.len(), cache.bytes), (10, 10 * entry_bytes));
+        assert_eq!(
+            (cache.tables.iter().map(|table| table.entries().len()).sum(), cache.bytes),
+            (10, 10 * entry_bytes)
+        );
         cache.shrink_to(0);
-        assert_eq!(cache.get(b"busy"), None);
+        assert_eq!(cache.get(Hashed::of(b"busy")), None);
     }
 }

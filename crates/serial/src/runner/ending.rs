@@ -64,6 +64,7 @@ impl Runner {
         if run.stamp.is_none() {
             // Another runner may have acknowledged a write that this run has not seen. Only an unchanged journal rules that out.
             mutant!(serial::ReadsUnconfirmed => return self.succeed(cx.now, *run, out));
+            mutant!(serial::ReadFromPrepared if self.journal.prepares_next => return self.succeed(cx.now, *run, out));
             if !run.batches.is_empty() {
                 self.phase = Phase::ReadingJournal(self.tickets.ask(Access::ReadJournal, out), Some(run));
             }
@@ -83,7 +84,7 @@ impl Runner {
         mutant!(serial::PutBeforeCommit => for (key, state) in self.view.uncommitted.iter() {
             self.tickets.ask(Access::Put(key.clone(), state.clone()), out);
         });
-        let commit = self.journal.propose(&run, &self.view, cx.value_bytes_max as usize);
+        let commit = self.journal.propose(cx.now.mono, &run, &self.view, cx.value_bytes_max as usize);
         self.phase = Phase::Committing(self.tickets.ask(commit, out), run);
         self.puts.begin_with_commit();
     }
@@ -177,6 +178,7 @@ impl Runner {
         self.counters.commits += 1;
         self.counters.parts_lost += u64::from(run.skips_part());
         self.journal.on_committed(version);
+        self.journal.plan_next(now.mono, &run);
         self.inbox.progress = now.mono;
         if let Some(&PartChange::Stage { writes, .. }) = run.part_change() {
             self.counters.parts_committed += 1;

@@ -17,7 +17,8 @@ const RESULTS_KEPT_FOR_MS: u64 = 30_000;
 const READ_RESULT_BYTES_MAX: usize = 1 << 10;
 /// The size of a result in memory exceeds that in a journal. One of this many times the journal's size is not even tried.
 const LARGE_RESULT_FACTOR: usize = 2;
-/// A runner without requests waits this long before it commits only to shorten the journal.
+/// A runner without requests waits this long before it commits only to shorten the journal, or to close the promises for its next
+/// commit. That is well before the replicas would close them.
 const CLEANUP_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
@@ -38,6 +39,10 @@ pub(super) struct LastJournal {
     oldest_results: Option<Timestamp>,
     /// The same for the commit that was sent last.
     proposed_results: Option<Timestamp>,
+    /// A commit for requests that begins before this time follows another one so closely that it prepares a third.
+    busy_until: Mono,
+    /// Whether the commit that was sent last prepares the next one.
+    pub(super) prepares_next: bool,
     /// If the keyspace was ordinary before: no record from that time has a later timestamp.
     pub(super) converted_at: Option<Timestamp>,
 }
@@ -73,8 +78,15 @@ impl LastJournal {
     }
 
     /// The commit of `run`, which must be sent.
-    pub(super) fn propose(&mut self, run: &Run, view: &View, value_bytes_max: usize) -> Access {
-        let (header @ Header { times, .. }, mut batches) = (run.header(view), self.batches.clone());
+    pub(super) fn propose(&mut self, now: Mono, run: &Run, view: &View, value_bytes_max: usize) -> Access {
+        let header @ Header { times, .. } = run.header(view);
+        let is_replaced =
+            |node: &NodeId| run.results().any(|(batch, _)| batch.may_write && batch.caller.node == *node);
+        let copy = |(node, old): (&NodeId, &Recorded)| {
+            let results = if is_replaced(node) { Vec::new() } else { old.results.clone() };
+            (*node, Recorded { results, ..*old })
+        };
+        let mut batches: Batches = self.batches.iter().map(copy).collect();
         for old in batches
             .values_mut()
             .filter(|old| old.committed.wall_ms() + RESULTS_KEPT_FOR_MS < times.top.wall_ms())
@@ -98,17 +110,33 @@ impl LastJournal {
             let bytes =
                 |recorded: &&mut Recorded| recorded.results.iter().map(WorkResult::bytes).sum::<usize>();
             // Results may be dropped, since a sender without them reports an unknown outcome. Writes and ids may not.
-            match batches.values_mut().max_by_key(bytes) {
-                Some(largest) if value.len() > value_bytes_max && !largest.results.is_empty() => {
-                    largest.results.clear();
-                }
+            match batches.values_mut().filter(|_| value.len() > value_bytes_max).max_by_key(bytes) {
+                Some(largest) if !largest.results.is_empty() => largest.results.clear(),
                 _ => break value,
             }
         };
         // The commit lacks the writes that were stored so far, so nothing is left to clean up.
         (self.proposed_results, self.cleanup_at) = (oldest_results(&batches), None);
         self.proposed = (header, batches);
-        Access::Commit(value, self.version, times.flushed)
+        // A single commit gains nothing by it, and would need a second round trip.
+        self.prepares_next = is_for_writers(run) && now < self.busy_until;
+        Access::Commit {
+            value,
+            replaces: self.version,
+            flushed: times.flushed,
+            prepares_next: self.prepares_next,
+        }
+    }
+
+    /// The commit of `run` has succeeded. Decides about the commit after it.
+    pub(super) fn plan_next(&mut self, now: Mono, run: &Run) {
+        if is_for_writers(run) {
+            self.busy_until = now + CLEANUP_DELAY;
+        }
+        // An open promise keeps repairs of the journal out, and the replicas would end it with rounds of their own.
+        if self.prepares_next {
+            self.clean_up_soon(now);
+        }
     }
 
     /// The commit that was proposed last has succeeded.
@@ -127,7 +155,7 @@ impl LastJournal {
         }
     }
 
-    /// The record of the journal has, or may have, a write that is stored.
+    /// The record of the journal has, or may have, a write that is stored or an open promise.
     pub(super) fn clean_up_soon(&mut self, now: Mono) {
         self.cleanup_at.get_or_insert(now + CLEANUP_DELAY);
     }
@@ -148,6 +176,11 @@ impl LastJournal {
         let flushed = self.header.times.flushed;
         if self.version.is_some_and(|version| version.timestamp > flushed) { flushed } else { Timestamp(0) }
     }
+}
+
+/// Whether clients that write wait for the commit of `run`.
+fn is_for_writers(run: &Run) -> bool {
+    run.part_change().is_some() || run.batches.iter().any(|batch| batch.may_write)
 }
 
 fn oldest_results(batches: &Batches) -> Option<Timestamp> {

@@ -4,10 +4,11 @@
 //! and the end of a pass shows that all earlier writes are stored. A pass that nobody waits for leaves out the keys which the
 //! commit under way writes again, such as the last page of a busy queue.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hashbrown::HashTable;
 use quorate_types::{Mono, Timestamp, Version, WriteOutcome, mutant};
 use quorate_wire::internal::ResponseBody;
 use quorate_wire::{BatchReply, WorkResult};
@@ -35,10 +36,23 @@ pub(super) enum End {
     Failed,
 }
 
-#[derive(Debug, Default)]
+/// A put that is under way.
+#[derive(Debug)]
+struct Sent {
+    ticket: u64,
+    key: Bytes,
+    version: Option<Version>,
+}
+
+/// Fibonacci hashing: tickets follow each other, and the table needs their highest bits to differ too.
+fn hash_of(ticket: u64) -> u64 {
+    ticket.wrapping_mul(0x9e37_79b9_7f4a_7c15)
+}
+
+#[derive(Debug)]
 struct Pass {
     unsent: VecDeque<Bytes>,
-    sent: BTreeMap<u64, (Bytes, Option<Version>)>,
+    sent: HashTable<Sent>,
     failure: Option<WorkResult>,
     held: Vec<Held>,
 }
@@ -118,10 +132,11 @@ impl Puts {
             );
             let skipped = committing.filter(|_| self.skips_left > 0);
             self.skips_left = if skipped.is_some() { self.skips_left - 1 } else { SKIPS_MAX };
-            let keys = view.unstored.iter().map(|(key, _)| key);
-            let unsent = keys.filter(|key| skipped.is_none_or(|it| it.get(key).is_none())).cloned().collect();
-            (self.pass, self.due) =
-                (Some(Pass { unsent, held: std::mem::take(&mut self.held), ..Pass::default() }), None);
+            let unsent: VecDeque<_> = view.unstored.except(skipped).map(|(key, _)| key.clone()).collect();
+            let concurrent = unsent.len().min(CONCURRENT_MAX);
+            out.reserve(concurrent);
+            let (sent, held) = (HashTable::with_capacity(concurrent), std::mem::take(&mut self.held));
+            (self.pass, self.due) = (Some(Pass { unsent, sent, failure: None, held }), None);
         }
         let pass = self.pass.as_mut()?;
         while pass.sent.len() < CONCURRENT_MAX
@@ -129,8 +144,9 @@ impl Puts {
         {
             // A key that has left the journal meanwhile is stored or flushed.
             if let Some(state) = view.unstored.get(&key) {
-                pass.sent
-                    .insert(tickets.ask(Access::Put(key.clone(), state.clone()), out), (key, state.version));
+                let ticket = tickets.ask(Access::Put(key.clone(), state.clone()), out);
+                let sent = Sent { ticket, key, version: state.version };
+                pass.sent.insert_unique(hash_of(ticket), sent, |other| hash_of(other.ticket));
             }
         }
         let Pass { unsent, failure, held, .. } = self.pass.take_if(|pass| pass.sent.is_empty())?;
@@ -150,7 +166,10 @@ impl Puts {
     /// Returns whether a write has left the journal.
     pub(super) fn on_put(&mut self, ticket: u64, accessed: Accessed, view: &mut View) -> bool {
         let Some(pass) = &mut self.pass else { return false };
-        let Some((key, version)) = pass.sent.remove(&ticket) else { return false };
+        let Ok(sent) = pass.sent.find_entry(hash_of(ticket), |sent| sent.ticket == ticket) else {
+            return false;
+        };
+        let (Sent { key, version, .. }, _) = sent.remove();
         pass.failure = Some(match accessed.body {
             ResponseBody::Write(WriteOutcome::Written { .. }) => return view.on_stored(&key, version),
             ResponseBody::Write(WriteOutcome::Indeterminate { acked, required, .. }) => {

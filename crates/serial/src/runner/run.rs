@@ -16,12 +16,13 @@ use quorate_wire::internal::KeyEvent;
 use quorate_wire::{Work, WorkResult};
 
 use super::Context;
+use super::cache::PREFETCHED_KEYS;
 use super::expiry_scan::Found;
 use super::inbox::Arrived;
 use super::parts::{PartChange, Staging};
 use super::reads::Wanted;
 use super::step::{ATTEMPTS_MAX, Attempt, Execution, aborted, executed, too_many_runs};
-use super::view::{States, View, exclusive};
+use super::view::{View, exclusive};
 use crate::access::error_of_blocked;
 use crate::journal::{Expiries, Header, Times};
 
@@ -54,6 +55,13 @@ pub(super) enum Purpose {
     Large(Allowance),
     /// It has one step, which is no request unless it decides a large run.
     Parts(PartChange),
+}
+
+/// Whether an attempt is the result of its request.
+#[derive(Debug, PartialEq, Eq)]
+enum Verdict {
+    Stands,
+    NeedsLargeRun,
 }
 
 /// The pages that the requests of one execution have guessed.
@@ -156,10 +164,12 @@ impl Run {
 
     /// Runs the steps that have no result yet. Returns the keys that must be read to confirm the guesses.
     pub(super) fn execute(&mut self, cx: &mut Context, view: &mut Arc<View>) -> Wanted {
-        exclusive(view).uncommitted = States::default();
+        let works = || self.batches.iter().flat_map(|batch| &batch.works).take(self.end);
+        exclusive(view).begin_writes(works().filter(|work| work.may_write()).count());
+        self.steps.reserve(works().count().saturating_sub(self.steps.len()));
         exclusive(view).write(self.rewritten.iter().flat_map(|(_, writes)| writes));
         exclusive(view).write(self.steps().flat_map(|step| &step.finished.writes));
-        let mut result_bytes: usize = self.steps().map(|step| step.result.bytes()).sum();
+        let mut result_bytes: usize = self.steps().map(|step| step.result_bytes).sum();
         let mut written_bytes: usize = self.steps().map(|step| step.written_bytes).sum();
         let (began, mut batches) = (cx.environment.time_used(), std::mem::take(&mut self.batches));
         let (mut lacking, mut too_large) = (LackingPages::default(), None);
@@ -179,19 +189,24 @@ impl Run {
             {
                 break;
             }
+            if let Some((at, place, _)) = request.filter(|(_, place, _)| place % PREFETCHED_KEYS == 0) {
+                view.cache.prefetch(&batches[at].works[place..]);
+            }
             let conditions = self.conditions(cx);
-            let attempt = self.attempt(cx, view, work, conditions);
-            let Some(step) = self.judge(cx, work, attempt, &conditions) else {
+            let mut step = self.attempt(cx, view, work, conditions);
+            if self.judge(cx, work, &mut step, &conditions) == Verdict::NeedsLargeRun {
                 // A later request of its batch returns to the sender, and comes again as the first.
                 (too_large, self.end) =
                     (request.filter(|(_, place, _)| *place == 0).map(|(at, ..)| at), self.steps.len());
                 break;
-            };
+            }
             if !view.has_room_for(step.written_bytes, self.journal_bytes_max(cx)) {
                 break;
             }
-            exclusive(view).write(&step.finished.writes);
-            result_bytes += step.result.bytes();
+            if step.written_bytes > 0 {
+                exclusive(view).write(&step.finished.writes);
+            }
+            result_bytes += step.result_bytes;
             written_bytes += step.written_bytes;
             if is_flush {
                 self.purpose = Purpose::Flush;
@@ -217,7 +232,7 @@ impl Run {
         let Work::Program(program) = &self.batches[0].works[0] else {
             unreachable!("only a program becomes a large run")
         };
-        exclusive(view).uncommitted = States::default();
+        exclusive(view).begin_writes(0);
         let (conditions, cursors) = (self.conditions(cx), cx.environment.cursors.clone());
         Execution {
             view: Arc::clone(view),
@@ -239,8 +254,9 @@ impl Run {
         if allowance.time_used >= allowance.time_max && !attempt.finished.guessed.is_empty() {
             attempt = Attempt::failed(aborted(work, allowance.time_error()));
         }
-        let step = self.judge(cx, work, attempt, &conditions).expect("a large run is the last resort");
-        self.steps.push((conditions.version.node.0, step));
+        let verdict = self.judge(cx, work, &mut attempt, &conditions);
+        assert_eq!(verdict, Verdict::Stands, "a large run is the last resort");
+        self.steps.push((conditions.version.node.0, attempt));
         self.batches = batches;
         self.wanted()
     }
@@ -343,7 +359,9 @@ impl Run {
         let mut attempt =
             Attempt::new(database, result.unwrap_or_else(|error| aborted(work, error)), conditions.version);
         // A sender of release 0.4.0 would let even a new pop wait for a key of another type.
-        if let (false, Some(error)) = (self.is_upgraded, error_of_blocked(&attempt.result)) {
+        if !self.is_upgraded
+            && let Some(error) = error_of_blocked(&attempt.result)
+        {
             attempt.result = error;
         }
         attempt
@@ -353,30 +371,31 @@ impl Run {
         self.is_upgraded && matches!(work, Some(Work::Program(_)))
     }
 
-    /// What the limits make of an `attempt`. `None`: its request needs a large run.
+    /// Replaces an `attempt` by a failure if it has exceeded a limit, unless a large run can follow.
     fn judge(
         &self,
         cx: &Context,
         work: Option<&Work>,
-        mut attempt: Attempt,
+        attempt: &mut Attempt,
         conditions: &Conditions,
-    ) -> Option<Attempt> {
+    ) -> Verdict {
         let guessed = &attempt.finished.guessed;
         let mut failure = guessed.iter().find_map(|key| self.unreadable.get(key));
         mutant!(backlog::ReadAheadFailsRequest => failure = self.unreadable.values().next());
         if let Some(why) = failure {
-            return Some(Attempt::failed(why.clone()));
+            *attempt = Attempt::failed(why.clone());
+            return Verdict::Stands;
         }
         let is_small = conditions.allowance.is_none();
         let is_last = is_small && self.attempts == (self.steps.len(), ATTEMPTS_MAX) && !guessed.is_empty();
         if is_small && self.may_become_large(work) && (is_last || attempt.is_too_large(cx)) {
-            return None;
+            return Verdict::NeedsLargeRun;
         } else if is_last {
-            return Some(Attempt::failed(too_many_runs(work)));
+            *attempt = Attempt::failed(too_many_runs(work));
         } else if !matches!(self.purpose, Purpose::Parts(_)) {
             attempt.check_limits(cx, work, conditions);
         }
-        Some(attempt)
+        Verdict::Stands
     }
 
     /// The guessed keys were read, as far as the limits allow. Returns whether all guesses were right; otherwise it must be

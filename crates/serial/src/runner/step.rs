@@ -55,16 +55,19 @@ pub struct Attempt {
     pub(super) finished: Finished,
     /// The size of its writes in a journal.
     pub(super) written_bytes: usize,
+    /// The size of its result.
+    pub(super) result_bytes: usize,
     /// The processor time, which only a large run measures.
     pub(super) time_used: Duration,
 }
 
 impl Attempt {
     /// Ends the request that has run on `database`, whose writes have `version`.
+    #[inline]
     pub(super) fn new(database: Database, mut result: WorkResult, version: Version) -> Attempt {
         let mut finished = database.finish();
         if let Some(blocked) = finished.blocked.take() {
-            result = WorkResult::Blocked(Box::new(blocked));
+            result = WorkResult::Blocked(blocked);
         } else if let WorkResult::Executed(executed) = &mut result {
             executed.is_written = !finished.writes.is_empty();
             executed.version = executed.is_written.then_some(version);
@@ -72,9 +75,10 @@ impl Attempt {
         Attempt::of(result, finished)
     }
 
+    #[inline]
     pub(super) fn of(result: WorkResult, finished: Finished) -> Attempt {
         let written_bytes = finished.writes.iter().map(|(key, state)| write_bytes(key, state)).sum();
-        Attempt { result, finished, written_bytes, time_used: Duration::ZERO }
+        Attempt { result_bytes: result.bytes(), result, finished, written_bytes, time_used: Duration::ZERO }
     }
 
     /// An attempt that has written nothing, and whose `result` does not depend on any guess.
@@ -100,7 +104,8 @@ impl Attempt {
         };
         let shortage = || cx.shortage.clone().filter(|_| self.finished.grows).map(WorkResult::Refused);
         if let Some(refusal) = error.map(|error| aborted(work, error)).or_else(shortage) {
-            (self.result, self.finished.writes, self.written_bytes) = (refusal, Vec::new(), 0);
+            (self.result_bytes, self.result) = (refusal.bytes(), refusal);
+            (self.finished.writes, self.written_bytes) = (Vec::new(), 0);
             self.finished.events.clear();
         }
     }
@@ -109,7 +114,7 @@ impl Attempt {
         if self.written_bytes > cx.write_bytes_max() {
             return Some(writes_too_much(cx, self.written_bytes, "", "Split it"));
         }
-        (self.result.bytes() > RESULT_BYTES_MAX).then(|| {
+        (self.result_bytes > RESULT_BYTES_MAX).then(|| {
             Error::fixed(
                 Code::Unsupported,
                 "the replies and messages are too large together (change_result_bytes_max); nothing was written",

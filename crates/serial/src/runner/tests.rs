@@ -32,13 +32,13 @@ impl Records {
         match access {
             Access::ReadJournal => ResponseBody::Read(read(Some(&self.journal))),
             Access::Read(key) => ResponseBody::Read(read(self.others.get(&key))),
-            Access::Commit(value, version, _) if version == self.journal.version => {
+            Access::Commit { value, replaces, .. } if replaces == self.journal.version => {
                 self.commits += 1;
                 let version = Some(Version::new(Timestamp(self.commits), NodeId(0)));
                 self.journal = Stored { value: Some(value), expires_at_ms: None, version };
                 ResponseBody::Changed(Box::new(Changed { is_written: true, version, ..Changed::default() }))
             }
-            Access::Commit(..) => ResponseBody::Changed(Box::new(Changed {
+            Access::Commit { .. } => ResponseBody::Changed(Box::new(Changed {
                 results: vec![CommandResult::Unmet],
                 ..Changed::default()
             })),

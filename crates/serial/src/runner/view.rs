@@ -1,10 +1,9 @@
 //! What a runner knows of the records of its keyspace.
 //!
-//! A key is looked up in the writes of the current run, then in those of the journal, then in the cache. The cache is right
+//! A key is looked up in the writes of the current run, then in those of the journal, then among the stored ones. The cache is right
 //! for as long as no other runner commits, and each run ends with a proof that none has.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,35 +11,46 @@ use quorate_commands::{Records, Stored};
 use quorate_types::{Token, Version, mutant};
 
 use super::cache::Cache;
+use super::key_map::{Entry, Hashed, KeyMap};
 use super::listing::Listed;
 use crate::journal::write_bytes;
 
 /// States of keys, and their size in a journal.
 #[derive(Debug, Default)]
 pub(super) struct States {
-    by_key: BTreeMap<Bytes, Stored>,
+    by_key: KeyMap<Stored>,
     bytes: usize,
 }
 
 impl States {
-    fn insert(&mut self, key: Bytes, state: Stored) {
-        let key_bytes = key.len();
-        self.bytes += write_bytes(&key, &state);
-        if let Some(old) = self.by_key.insert(key, state) {
+    fn insert(&mut self, entry: Entry<Stored>) {
+        let key_bytes = entry.key.len();
+        self.bytes += write_bytes(&entry.key, &entry.value);
+        if let Some(old) = self.by_key.insert(entry) {
             self.bytes -= key_bytes + write_bytes(&[], &old);
         }
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&Stored> {
-        self.by_key.get(key)
+        self.by_key.get(Hashed::of(key))
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Bytes, &Stored)> + Clone {
-        self.by_key.iter()
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Bytes, &Stored)> {
+        self.by_key.entries().iter().map(|entry| (&entry.key, &entry.value))
+    }
+
+    /// Those of keys that are not among `others`.
+    pub(super) fn except<'a>(
+        &'a self,
+        others: Option<&'a States>,
+    ) -> impl Iterator<Item = (&'a Bytes, &'a Stored)> {
+        let is_left =
+            move |entry: &&Entry<Stored>| others.is_none_or(|it| it.by_key.get(entry.hashed()).is_none());
+        self.by_key.entries().iter().filter(is_left).map(|entry| (&entry.key, &entry.value))
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.by_key.is_empty()
+        self.by_key.entries().is_empty()
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -54,6 +64,8 @@ pub(super) struct View {
     pub(super) uncommitted: States,
     /// The writes of the journal that no majority has acknowledged to this runner.
     pub(super) unstored: States,
+    /// Those that were acknowledged since the last run began. They enter the cache together before the next one.
+    newly_stored: States,
     pub(super) cache: Cache,
     /// When a read last found a value expired, if no commit has followed. The cache does not show that.
     pub(super) expired_ms: u64,
@@ -71,7 +83,8 @@ pub(super) fn exclusive(view: &mut Arc<View>) -> &mut View {
 
 impl Records for View {
     fn get(&self, key: &[u8]) -> Option<&Stored> {
-        self.uncommitted.get(key).or_else(|| self.committed(key))
+        let key = Hashed::of(key);
+        self.uncommitted.by_key.get(key).or_else(|| self.committed_state(key))
     }
 
     fn hash_seed(&self) -> u64 {
@@ -83,14 +96,11 @@ impl Records for View {
     }
 
     fn keys_with_prefix(&self, from: Token, prefix: &[u8]) -> Option<(&[Bytes], Vec<Bytes>)> {
-        // A write that the scan has missed was in the journal when the run began, and is there or in the cache now.
+        // A write that the scan has missed was in the journal when the run began, and is there or newly stored now.
         let listed = self.listings.get(&from)?.get(prefix)?;
-        let has_prefix = |(key, _): &(&Bytes, &Stored)| key.starts_with(prefix);
-        let written = [&self.uncommitted, &self.unstored].into_iter().flat_map(|states| {
-            states.by_key.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded)).take_while(has_prefix)
-        });
-        let known = written.chain(self.cache.following(prefix).take_while(has_prefix));
-        let known = known.filter(|(_, state)| state.value.is_some());
+        let written =
+            [&self.uncommitted, &self.unstored, &self.newly_stored].into_iter().flat_map(States::iter);
+        let known = written.filter(|(key, state)| key.starts_with(prefix) && state.value.is_some());
         Some((listed, known.map(|(key, _)| key.clone()).collect()))
     }
 }
@@ -98,8 +108,14 @@ impl Records for View {
 impl View {
     /// The state of `key` before the current run, if it is known.
     pub(super) fn committed(&self, key: &[u8]) -> Option<&Stored> {
-        mutant!(serial::JournalIgnored => return self.cache.get(key));
-        self.unstored.get(key).or_else(|| self.cache.get(key))
+        self.committed_state(Hashed::of(key))
+    }
+
+    #[inline]
+    fn committed_state(&self, key: Hashed) -> Option<&Stored> {
+        let stored = || self.newly_stored.by_key.get(key).or_else(|| self.cache.get(key));
+        mutant!(serial::JournalIgnored => return stored());
+        self.unstored.by_key.get(key).or_else(stored)
     }
 
     /// Whether the commit of the current run can take further writes of this size. An empty journal takes any, so that a part
@@ -109,10 +125,15 @@ impl View {
         bytes == 0 || taken == 0 || taken + bytes <= bytes_max
     }
 
+    /// Forgets the writes of the last execution, and makes room for those of about so many `keys`.
+    pub(super) fn begin_writes(&mut self, keys: usize) {
+        self.uncommitted = States { by_key: KeyMap::with_capacity(keys), bytes: 0 };
+    }
+
     /// Adds writes to the commit of the current run.
     pub(super) fn write<'a>(&mut self, writes: impl IntoIterator<Item = &'a (Bytes, Stored)>) {
         for (key, state) in writes {
-            self.uncommitted.insert(key.clone(), state.clone());
+            self.uncommitted.insert(Entry::new(key.clone(), state.clone()));
         }
     }
 
@@ -121,41 +142,75 @@ impl View {
         let mut view = View::default();
         mutant!(serial::CacheSurvivesConflict => view.cache = std::mem::take(&mut self.cache));
         for (key, state) in writes {
-            mutant!(serial::TakeoverDropsWrites => { view.cache.insert(key, state); continue });
-            view.unstored.insert(key, state);
+            mutant!(serial::TakeoverDropsWrites => { view.cache.insert(Entry::new(key, state)); continue });
+            view.unstored.insert(Entry::new(key, state));
         }
         *self = view;
     }
 
     /// The writes that the next journal must have.
-    pub(super) fn journal_writes(&self) -> impl Iterator<Item = (&Bytes, &Stored)> + Clone {
-        let kept = self.unstored.iter().filter(|(key, _)| self.uncommitted.get(key).is_none());
-        kept.chain(self.uncommitted.iter())
+    pub(super) fn journal_writes(&self) -> impl Iterator<Item = (&Bytes, &Stored)> {
+        self.unstored.except(Some(&self.uncommitted)).chain(self.uncommitted.iter())
     }
 
     pub(super) fn commit(&mut self) {
-        for (key, state) in std::mem::take(&mut self.uncommitted).by_key {
-            self.unstored.insert(key, state);
+        let committed = std::mem::take(&mut self.uncommitted);
+        if self.unstored.is_empty() {
+            self.unstored = committed;
+        } else {
+            committed.by_key.into_entries().into_iter().for_each(|entry| self.unstored.insert(entry));
         }
         self.expired_ms = 0;
     }
 
     /// A majority has acknowledged `version` of `key`. Returns whether that is its newest state, which may now leave the journal.
     pub(super) fn on_stored(&mut self, key: &[u8], version: Option<Version>) -> bool {
+        let Some(at) = self.unstored.by_key.position(Hashed::of(key)) else { return false };
         // The acknowledgement of an older state says nothing about a write that was committed while the put was under way.
-        let mut is_newest = self.unstored.get(key).is_some_and(|state| state.version == version);
+        let mut is_newest = self.unstored.by_key.entries()[at].value.version == version;
         mutant!(serial::OlderAckCounts => is_newest = true);
-        let Some((key, state)) = is_newest.then(|| self.unstored.by_key.remove_entry(key)).flatten() else {
-            return false;
-        };
-        self.unstored.bytes -= write_bytes(&key, &state);
-        self.cache.insert(key, state);
-        true
+        if is_newest {
+            let entry = self.unstored.by_key.remove(at);
+            self.unstored.bytes -= write_bytes(key, &entry.value);
+            self.newly_stored.insert(entry);
+        }
+        is_newest
     }
 
     /// Bounds the cache. It is called only between runs, so that a run never loses what it has read.
     pub(super) fn evict(&mut self, cache_bytes_max: usize) {
         self.listings.clear();
+        self.cache.insert_all(std::mem::take(&mut self.newly_stored).by_key.into_entries());
+        self.unstored.by_key.shrink();
         self.cache.shrink_to(cache_bytes_max);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listing_has_a_write_that_was_stored_after_its_scan() {
+        let (mut view, state) = (View::default(), Stored { value: Some("v".into()), ..Stored::default() });
+        view.write(&["a1", "a2", "b"].map(|key| (key.into(), state.clone())));
+        view.commit();
+        view.listings.insert(Token(0), [("a".into(), Vec::new())].into());
+        assert!(view.on_stored(b"a1", None) && view.on_stored(b"b", None));
+        assert_eq!(view.keys_with_prefix(Token(0), b"a").unwrap().1, ["a2", "a1"]);
+    }
+
+    #[test]
+    fn a_stored_write_hides_the_cached_state_before_and_after_it_replaces_that() {
+        let [old, new] =
+            ["old", "new"].map(|value| Stored { value: Some(value.into()), ..Stored::default() });
+        let mut view = View::default();
+        view.cache.insert(Entry::new("k".into(), old));
+        view.write(&[("k".into(), new.clone())]);
+        view.commit();
+        assert!(view.on_stored(b"k", None));
+        assert_eq!(view.committed(b"k"), Some(&new));
+        view.evict(usize::MAX);
+        assert_eq!(view.cache.get(Hashed::of(b"k")), Some(&new));
     }
 }

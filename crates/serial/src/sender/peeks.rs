@@ -164,5 +164,5 @@ pub(super) fn pop_of(work: &Work) -> Option<Box<Blocked>> {
     };
     let mut database = Database::new(Arc::new(Empty::default()), conditions);
     database.run_program(program, &mut Environment::default());
-    database.finish().blocked.map(Box::new)
+    database.finish().blocked
 }

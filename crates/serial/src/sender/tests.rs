@@ -130,7 +130,7 @@ impl Node {
         let executed = Executed { output, is_written: !finished.writes.is_empty(), version: None };
         self.keys.records.extend(finished.writes);
         match finished.blocked {
-            Some(blocked) => WorkResult::Blocked(Box::new(blocked)),
+            Some(blocked) => WorkResult::Blocked(blocked),
             None => WorkResult::Executed(Box::new(executed)),
         }
     }

@@ -211,6 +211,9 @@ section! {
         /// Runs all requests of the keyspace one after another, as Redis does. Commands, transactions and scripts may then use any
         /// keys, and blocking commands, streams and large collections work. For an existing keyspace, run `kvctl keyspace alter`.
         serial: bool = false; [private]
+        /// Keeps the keys in order, so that they can be listed by range, and a scan by prefix reads no others. This takes about 21 bytes
+        /// of memory for each key. It can be turned on and off while the keyspace has data.
+        ordered: bool = false; [private]
         /// Lets a majority purge deleted and expired keys while one replica is down for long. Writes that only this replica has,
         /// such as those at ONE, may then be lost. Serial keyspaces and caches always do this.
         purge_by_majority: bool = false; [private]

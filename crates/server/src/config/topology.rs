@@ -154,6 +154,7 @@ impl KeyspaceConfig {
         spec.options.memory_compression = private.memory_compression;
         spec.options.cache_bytes_max = Some(private.cache_bytes_max.0).filter(|bytes| *bytes > 0);
         spec.options.serial = private.serial;
+        spec.options.ordered = private.ordered;
         spec.options.purge_by_majority = private.purge_by_majority;
         spec.options.notify_keyspace_events = private.notify_keyspace_events;
         spec

@@ -65,6 +65,10 @@ impl Outcome {
             | ResponseBody::Page(PageOutcome::Unavailable { .. }) => Outcome::Unavailable,
             ResponseBody::Read(ReadOutcome::TimedOut { .. })
             | ResponseBody::Page(PageOutcome::TimedOut { .. }) => Outcome::TimedOut,
+            // This is how each scan of a prefix learns that its keyspace has no order, so it is no error.
+            ResponseBody::Page(PageOutcome::Rejected { reason }) if reason.cause() == Cause::NotOrdered => {
+                Outcome::Answered
+            }
             ResponseBody::Write(WriteOutcome::Rejected { reason })
             | ResponseBody::Read(ReadOutcome::Rejected { reason })
             | ResponseBody::Page(PageOutcome::Rejected { reason }) => {

@@ -24,6 +24,7 @@ pub(super) fn figures(state: &NodeState) -> Vec<(String, u64)> {
         Figure::StartedEmpty.entry(state.info.started_empty.into()),
         Figure::WasBehind.entry(state.peer_health.was_behind().into()),
         Figure::ErasureFailing.entry(state.storage.erasures.lock().failure.is_some().into()),
+        Figure::Indexing.entry(state.storage.is_indexing_since_start().into()),
         Figure::LostValues.entry(storage.lost_values),
         Figure::DiskDataBytes.entry(storage.run_bytes + storage.log_bytes),
     ];

@@ -267,6 +267,8 @@ metrics! {
         "The memory that the process may use: `memory_bytes_max`, or its default for this machine or container.";
     Store Gauge "quorate_store_index_bytes" = Found(|s| bare(s.storage.index_bytes)),
         "Memory that can't be evicted: keys and versions of values on disk, tombstones, small values, siblings.";
+    Store Gauge "quorate_store_ordered_index_bytes" = Found(|s| bare(s.storage.ordered_index_bytes)),
+        "The part of `quorate_store_index_bytes` that keeps the keys of ordered keyspaces in order.";
     Store Gauge "quorate_store_cache_bytes" = Found(|s| bare(s.storage.cache_bytes)),
         "Memory of the records whose values can be evicted.";
     Store Gauge "quorate_store_changed_bytes" = Found(|s| bare(s.storage.changed_bytes)),

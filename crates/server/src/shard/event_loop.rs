@@ -153,7 +153,12 @@ impl ShardLoop {
             self.shard.end_tick(now, &mut self.effects);
             self.append(now);
             self.carry_out();
-            if !self.log.commit(self.messages.len()).await {
+            let may_be_durable = if self.shard.is_sync_deferred() {
+                self.log.defer_commit()
+            } else {
+                self.log.commit(self.messages.len()).await
+            };
+            if !may_be_durable {
                 break;
             }
             now = self.update_clock();

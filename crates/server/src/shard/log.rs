@@ -6,6 +6,7 @@
 //!   records, while no message waits and recent syncs took less than `inline_sync_below`. On a fast disk, passing a sync to
 //!   another thread costs more than the sync. If that commit hangs, the standby thread continues the shard;
 //! - the flusher thread commits everything else, and the shard goes on meanwhile;
+//! - while the shard [defers its sync](quorate_node::internal::Shard::is_sync_deferred), it starts no commit;
 //! - a commit contains the records of all shards. The others are woken when it is durable;
 //! - a full buffer blocks the shard for [`BUFFER_WAIT_MAX`] at most. The records then wait here, and new writes are refused.
 
@@ -156,6 +157,15 @@ impl ShardLog {
             return true;
         }
         self.wait_for_commit() || self.wal_stopped().is_some()
+    }
+
+    /// In place of [`ShardLog::commit`], leaves the outstanding records to a later commit, which may be that of another shard.
+    /// Returns whether more of them may be durable now.
+    pub(crate) fn defer_commit(&self) -> bool {
+        if self.has_overflow() {
+            self.wal.request_commit();
+        }
+        self.wait_for_commit()
     }
 
     fn is_inline(&self, messages: usize) -> bool {

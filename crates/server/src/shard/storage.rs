@@ -31,6 +31,8 @@ pub(crate) struct StoreDriver {
     /// With so many bytes of changes a checkpoint is requested; `None`: it was.
     early_checkpoint_at: Option<usize>,
     has_changes: bool,
+    /// A keyspace that becomes ordered later does not count, because then all nodes index at once.
+    is_indexing_since_start: bool,
     measure_due: Mono,
     /// The memory that was lent to a large run at the last measurement.
     lent_bytes: u64,
@@ -47,6 +49,7 @@ impl StoreDriver {
             checkpoints,
             early_checkpoint_at,
             has_changes: false,
+            is_indexing_since_start: true,
             measure_due: Mono(0),
             lent_bytes: 0,
             other_bytes: 0,
@@ -107,7 +110,7 @@ impl StoreDriver {
         );
     }
 
-    /// At the end of a tick: starts the reads from disk, and requests a checkpoint if much has changed. Shard 0 also tells all
+    /// At the end of a tick: starts the reads from disk, and requests a checkpoint if the store needs one. Shard 0 also tells all
     /// shards what it has lent.
     #[inline]
     pub(crate) fn carry_out(
@@ -124,13 +127,13 @@ impl StoreDriver {
             state.storage.lent_bytes.store(shard.lent_bytes() as u64, Ordering::Relaxed);
             state.wake_all();
         }
-        let changes = shard.store().changes();
-        if self.has_changes == changes.is_empty() {
+        let (store, changes) = (shard.store(), shard.store().changes());
+        if self.has_changes == changes.is_empty() || (self.is_indexing_since_start && !is_indexing(shard)) {
             self.report(state, index, shard);
         }
         if self
             .early_checkpoint_at
-            .take_if(|bytes| changes.bytes() >= *bytes || shard.store().needs_checkpoint())
+            .take_if(|bytes| changes.bytes() >= *bytes || store.needs_checkpoint() || store.awaits_format())
             .is_some()
         {
             self.checkpoints.request_early();
@@ -156,8 +159,11 @@ impl StoreDriver {
     pub(crate) fn report(&mut self, state: &NodeState, index: usize, shard: &Shard) {
         let store = shard.store();
         self.has_changes = !store.changes().is_empty();
+        self.is_indexing_since_start = self.is_indexing_since_start && is_indexing(shard);
         let storage = ShardStorage {
             memory: store.memory(),
+            ordered_index_bytes: store.ordered_index_bytes() as usize,
+            is_indexing_since_start: self.is_indexing_since_start,
             fullness: shard.fullness(),
             log_wait: shard.log_wait(),
             has_changes: self.has_changes,
@@ -169,6 +175,12 @@ impl StoreDriver {
         };
         state.storage.set_shard(index, storage);
     }
+}
+
+/// Whether `shard` can't answer the ranges of some ordered keyspace yet.
+fn is_indexing(shard: &Shard) -> bool {
+    let mut keyspaces = shard.active_topology().topology.keyspaces();
+    keyspaces.any(|keyspace| keyspace.spec().is_ordered() && !shard.store().is_all_indexed(keyspace.id()))
 }
 
 /// Half of the changes at which writes wait.

@@ -38,6 +38,8 @@ pub(crate) struct Storage {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ShardStorage {
     pub(crate) memory: MemoryUse,
+    pub(crate) ordered_index_bytes: usize,
+    pub(crate) is_indexing_since_start: bool,
     pub(crate) fullness: Fullness,
     pub(crate) log_wait: LogWait,
     pub(crate) has_changes: bool,
@@ -67,6 +69,7 @@ pub(crate) struct StorageReport {
     /// The resident memory of the process.
     pub(crate) process_bytes: u64,
     pub(crate) index_bytes: u64,
+    pub(crate) ordered_index_bytes: u64,
     pub(crate) changed_bytes: u64,
     pub(crate) cache_bytes: u64,
     pub(crate) saved_bytes: u64,
@@ -124,6 +127,11 @@ impl Storage {
     pub(crate) fn last_backup_age_seconds(&self) -> Option<u64> {
         let created_ms = self.last_backup_ms.load(Ordering::Relaxed);
         (created_ms > 0).then(|| wall_ms().saturating_sub(created_ms) / 1_000)
+    }
+
+    /// Whether a shard has not yet indexed the keyspaces that were ordered at the start.
+    pub(crate) fn is_indexing_since_start(&self) -> bool {
+        self.shards.iter().any(|shard| shard.lock().is_indexing_since_start)
     }
 
     /// How full each shard is.
@@ -192,6 +200,7 @@ impl Storage {
             memory_bytes_max: self.budget.bytes(),
             process_bytes: resident_bytes().unwrap_or_default(),
             index_bytes: self.sum(|it| it.memory.index_bytes),
+            ordered_index_bytes: self.sum(|it| it.ordered_index_bytes),
             changed_bytes: self.sum(|it| it.memory.changes_bytes),
             cache_bytes: self.sum(|it| it.memory.cache_bytes),
             saved_bytes: self.sum(|it| it.memory.saved_bytes),

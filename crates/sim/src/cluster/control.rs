@@ -195,6 +195,12 @@ impl Cluster {
 
 /// # Faults of the network
 impl Cluster {
+    /// Limits the protocol on the future links of node `k`, as if it ran an older release.
+    #[doc(hidden)]
+    pub fn set_protocol(&mut self, k: usize, protocol: u16) {
+        self.links.protocols.insert(k, protocol);
+    }
+
     /// Sets the conditions of all links.
     pub fn set_all_links(&mut self, faults: LinkFaults) {
         self.links.network.set_all_faults(faults);

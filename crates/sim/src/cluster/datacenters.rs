@@ -91,6 +91,7 @@ impl Datacenters {
             let mut spec = KeyspaceSpec::new(&space.name, space.policy(kind));
             spec.options.cache_bytes_max = kind.is_cache().then_some(super::CACHE_BYTES_MAX);
             spec.options.serial = kind.is_serial();
+            spec.options.ordered = kinds.is_ordered(space);
             if kind.is_notifying() {
                 spec.options.notify_keyspace_events = "EA".parse().expect("the flags are valid");
             }

@@ -12,7 +12,7 @@
 //! | T4 | a step is decided by a majority of the disks that the topology names, or by all members | [`votes`] |
 //! | T5 | an incomplete copy only answers reads that ask every replica | [`requests`] |
 //! | C3 | a promise never falls, and no new write passes below it | [`promises`] |
-//! | C5 | a combined or direct change writes only what a full round could have written | [`single_steps`] |
+//! | C5 | a combined, direct or prepared change writes only what a full round could have written | [`single_steps`], [`journals`] |
 //! | J2 | a committed write of a serial keyspace is in its journal or on a majority; no record has another state | [`journals`] |
 //! | P1 | a bucket is purged only after all its replicas that are not set aside were sealed for `purge_delay`; no pull outlasts that | [`copies`] |
 //! | P2 | no read returns a value whose deletion was purged without a member | [`purged`] |
@@ -285,6 +285,9 @@ impl Invariants {
             self.copies.check_pull(cx, Route { link, shard, peer }, epoch, message);
             self.promises.note_proposal(link, k, message);
             self.single_steps.check_sent(cx, k, message);
+            for journals in self.converted.iter_mut().map(|it| &mut it.journals).chain([&mut self.journals]) {
+                journals.check_sent(cx, k, message);
+            }
             self.votes.check_decision(cx, k, message);
         }
         self.check_log(now, replicas, (shard, epoch), out);

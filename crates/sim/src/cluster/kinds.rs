@@ -1,6 +1,6 @@
-//! Which keyspaces of a simulated cluster are caches, and which one is serial.
+//! Which keyspaces of a simulated cluster are caches or ordered, and which one is serial.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -56,9 +56,12 @@ impl KeyspaceKind {
 ///
 /// A keyspace that is not listed is ordinary, unless it is called `cache`, `serial`, or `serial-N` for pages of N bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
 #[non_exhaustive]
 pub struct Kinds {
+    /// The keyspaces that are ordered at first, whatever their kind.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) ordered: BTreeSet<String>,
+    #[serde(flatten)]
     pub(crate) by_name: BTreeMap<String, KeyspaceKind>,
 }
 
@@ -68,6 +71,17 @@ impl Kinds {
     pub fn with(mut self, name: &str, kind: KeyspaceKind) -> Kinds {
         self.by_name.insert(name.to_owned(), kind);
         self
+    }
+
+    /// Makes the keyspace `name` ordered.
+    #[must_use]
+    pub fn with_order(mut self, name: &str) -> Kinds {
+        self.ordered.insert(name.to_owned());
+        self
+    }
+
+    pub(crate) fn is_ordered(&self, keyspace: &KeyspaceSpec) -> bool {
+        self.ordered.contains(&keyspace.name)
     }
 
     pub(crate) fn of(&self, keyspace: &KeyspaceSpec) -> KeyspaceKind {
@@ -80,13 +94,12 @@ impl Kinds {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.by_name.is_empty()
+        self.by_name.is_empty() && self.ordered.is_empty()
     }
 
     pub(super) fn check(&self, keyspaces: &[KeyspaceSpec]) -> Result<(), String> {
-        if let Some(name) =
-            self.by_name.keys().find(|name| keyspaces.iter().all(|space| space.name != **name))
-        {
+        let mut names = self.by_name.keys().chain(&self.ordered);
+        if let Some(name) = names.find(|name| keyspaces.iter().all(|space| space.name != **name)) {
             return Err(format!("a kind is set for {name:?}, but there is no such keyspace"));
         }
         if keyspaces.iter().filter(|space| self.of(space).is_serial()).count() > 1 {

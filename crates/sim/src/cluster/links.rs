@@ -44,6 +44,8 @@ pub(super) struct Links {
     half_open: BTreeMap<LinkId, (usize, ShardId)>,
     dialled: u64,
     protocol: u16,
+    /// The nodes whose newest protocol is an older one.
+    pub protocols: BTreeMap<usize, u16>,
     pub network: Network,
     pub datacenters: Datacenters,
     pub capacity: Capacity,
@@ -69,6 +71,7 @@ impl Links {
             half_open,
             dialled,
             protocol,
+            protocols: BTreeMap::new(),
             network,
             datacenters,
             capacity: Capacity::default(),
@@ -147,7 +150,8 @@ impl Links {
         self.up.insert(link, (from, to));
         let (dialler, answerer) = (link_peer(replicas, from), link_peer(replicas, to));
         let epoch = LinkEpoch { generation: dialler.generation, connection: link.0 };
-        let protocol = self.protocol;
+        let protocol =
+            [from.0, to.0].iter().filter_map(|k| self.protocols.get(k)).fold(self.protocol, |a, b| a.min(*b));
         let direction = Direction::InboundSpeaking { protocol };
         let inbound = Event::LinkUp { link, peer: dialler, direction };
         replicas[to.0].machine.feed(kernel, to.1, inbound);

@@ -4,6 +4,7 @@
 //!
 //! Invariants:
 //! - a shard learns that a record is durable only after a successful sync, or after its write if the sync policy allows;
+//! - as in a server, records whose sync is deferred start no batch, but join the next one of any shard;
 //! - after a failed write or sync, the log accepts nothing more, and its shards are notified once;
 //! - a process without power has no effects.
 
@@ -25,6 +26,8 @@ pub(crate) struct LogWriter {
     reported: Vec<u64>,
     /// The records that wait for a sync, with their shard. It may have applied them already.
     unsynced: VecDeque<(usize, Appended)>,
+    /// The last record for which a shard has requested a sync.
+    requested: Lsn,
     has_failed: bool,
 }
 
@@ -41,7 +44,15 @@ struct Appended {
 impl LogWriter {
     pub fn new(wal: Wal, shards: usize) -> LogWriter {
         let (outstanding, reported) = (vec![VecDeque::new(); shards], vec![0; shards]);
-        LogWriter { batch: None, wal, outstanding, reported, unsynced: VecDeque::new(), has_failed: false }
+        LogWriter {
+            batch: None,
+            wal,
+            outstanding,
+            reported,
+            unsynced: VecDeque::new(),
+            requested: Lsn::ZERO,
+            has_failed: false,
+        }
     }
 
     pub fn wal(&self) -> &Wal {
@@ -106,7 +117,7 @@ impl LogWriter {
 
     /// Writes the staged records without sync. Whether there is a new batch to sync.
     fn write_batch(&mut self) -> Result<bool, quorate_wal::Error> {
-        if self.has_failed || self.batch.is_some() {
+        if self.has_failed || self.batch.is_some() || self.requested <= self.wal.durable_lsn() {
             return Ok(false);
         }
         let Some(mut batch) = self.wal.begin_batch()? else { return Ok(false) };
@@ -124,13 +135,20 @@ impl LogWriter {
             return;
         }
         host.occupy_disk(out.log.records().map(|record| record.bytes.len()).sum());
-        match self.stage(shard, out) {
-            Ok(()) => self.begin_batch(host),
-            Err(_) => self.fail(host),
+        if self.stage(shard, out).is_err() {
+            self.fail(host);
         }
     }
 
-    /// Writes the staged records, unless a batch is under way. Their sync ends later.
+    /// Has the records of `shard` synced, now or after the batch that is under way.
+    pub fn request_sync(&mut self, host: &mut Host<'_>, shard: usize) {
+        if let Some(newest) = self.outstanding[shard].back().filter(|newest| newest.last > self.requested) {
+            self.requested = newest.last;
+            self.begin_batch(host);
+        }
+    }
+
+    /// Writes the staged records if a sync is requested, unless a batch is under way. Their sync ends later.
     pub fn begin_batch(&mut self, host: &mut Host<'_>) {
         match self.write_batch() {
             Ok(false) => {}

@@ -226,6 +226,14 @@ impl Process {
         Some(out)
     }
 
+    /// Appends the records of a tick, and starts their sync unless the shard defers it.
+    pub fn append_to_log(&mut self, host: &mut Host<'_>, shard: usize, out: &Effects) {
+        self.log.append(host, shard, out);
+        if !self.shards[shard].is_sync_deferred() {
+            self.log.request_sync(host, shard);
+        }
+    }
+
     pub fn run_hint_commands(&mut self, host: &mut Host<'_>, shard: usize, out: &mut Effects) {
         for command in out.hints.drain(..) {
             self.hints.run(host, shard, command);

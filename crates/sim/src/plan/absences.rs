@@ -9,7 +9,7 @@ use super::{
     Action, Change, ClientRequest, Condition, Fault, Plan, RequestKind, Restart, SerialClients, SerialKind,
     SessionRequest, Step, serial,
 };
-use crate::cluster::{KeyspaceKind, KeyspaceSpec, Moment, ReadRepairPolicy};
+use crate::cluster::{KeyspaceKind, KeyspaceSpec, Moment, ReadRepairPolicy, Tuning};
 use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
@@ -100,9 +100,12 @@ pub(super) fn absence(draw: &mut Stream, plan: &mut Plan) {
         plan.add_fault(away.start + 250, stop(draw, member, ms - 250));
     }
     if is_calm {
-        // Rare branches refuse writes of peers all the time. Without hints, the copies of a busy partition are then never equal.
-        let become_equal =
-            !plan.cluster.tuning.rare_branches || plan.cluster.keyspaces.iter().all(|it| it.hinted_handoff);
+        // Rare branches and small links refuse writes of peers all the time. Without hints, the copies of a busy partition are
+        // then never equal.
+        let tuning = &plan.cluster.tuning;
+        let refuses_writes =
+            tuning.rare_branches || tuning.peer_requests_max < Tuning::default().peer_requests_max;
+        let become_equal = !refuses_writes || plan.cluster.keyspaces.iter().all(|it| it.hinted_handoff);
         let purged = become_equal.then_some(Condition::Purged { dead_for_ms: ms - 1_000 });
         for wanted in [Condition::SetAside(vec![member])].into_iter().chain(purged) {
             plan.steps.push(Step { at_ms: away.end - 1, act: Action::Until { wanted, within_ms: 0 } });

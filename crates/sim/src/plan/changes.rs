@@ -52,6 +52,12 @@ pub enum Change {
     },
     /// Makes the ordinary keyspace with this index serial.
     Serial { space: usize },
+    /// Switches the order of the keyspace with this index on or off.
+    Order {
+        #[serde(default)]
+        space: usize,
+        ordered: bool,
+    },
     /// Changes the copies of a keyspace in the named data centres, or its home, which may be `none`.
     Place {
         #[serde(default)]
@@ -84,6 +90,7 @@ impl Change {
             | Change::Alter { .. }
             | Change::PurgeByMajority { .. }
             | Change::Serial { .. }
+            | Change::Order { .. }
             | Change::Place { .. }
             | Change::AddDatacenter { .. }
             | Change::RenameDatacenter { .. }
@@ -100,6 +107,11 @@ impl Change {
         let add = |datacenter, nodes: &[usize]| ClusterChange::AddToDatacenter {
             datacenter: present(datacenter),
             nodes: nodes.iter().copied().map(named).collect(),
+        };
+        let alter = |space: usize, fill: &dyn Fn(&mut KeyspaceEdit)| {
+            let mut edit = KeyspaceEdit::default();
+            fill(&mut edit);
+            ClusterChange::AlterKeyspace { name: plan.cluster.keyspaces[space].name.clone(), edit }
         };
         match *self {
             Change::Add { node } if plan.datacenters.is_default() => Basic::Add(vec![named(node)]).into(),
@@ -118,19 +130,13 @@ impl Change {
                 let settings = KeyspaceSettings { n, sloppy, ..KeyspaceSettings::default() };
                 Basic::AlterKeyspace { name: plan.cluster.keyspaces[space].name.clone(), settings }.into()
             }
-            Change::PurgeByMajority { space } | Change::Serial { space } => {
-                let mut edit = KeyspaceEdit::default();
-                let is_serial = matches!(self, Change::Serial { .. });
-                (edit.serial, edit.purge_by_majority) =
-                    (is_serial.then_some(true), (!is_serial).then_some(true));
-                ClusterChange::AlterKeyspace { name: plan.cluster.keyspaces[space].name.clone(), edit }
-            }
-            Change::Place { space, ref copies, ref home } => {
-                let mut edit = KeyspaceEdit::default();
+            Change::PurgeByMajority { space } => alter(space, &|edit| edit.purge_by_majority = Some(true)),
+            Change::Serial { space } => alter(space, &|edit| edit.serial = Some(true)),
+            Change::Order { space, ordered } => alter(space, &|edit| edit.ordered = Some(ordered)),
+            Change::Place { space, ref copies, ref home } => alter(space, &|edit| {
                 edit.copies = Copies(copies.iter().map(|(name, count)| (present(name), *count)).collect());
                 edit.home = home.as_deref().map(present);
-                ClusterChange::AlterKeyspace { name: plan.cluster.keyspaces[space].name.clone(), edit }
-            }
+            }),
             Change::AddDatacenter { ref name } => add(name, plan.datacenters.nodes_in(name)),
             Change::RenameDatacenter { ref name, ref to } => {
                 ClusterChange::RenameDatacenter { name: present(name), to: to.clone() }

@@ -7,8 +7,8 @@ use quorate_types::Consistency;
 use super::ranges::{FIRST_CACHE_SEED, FIRST_CAPACITY_SEED, SeedRange};
 use super::{
     Action, ClientRequest, Fault, LinkConditions, Plan, RequestKind, Restart, Step, absences, backlogs,
-    bursts, changes, combinations, conversions, crash_points, datacenters, disks, inspections, mixed, relays,
-    serial, watches,
+    bursts, changes, combinations, conversions, crash_points, datacenters, disks, inspections, mixed,
+    ordered, relays, serial, watches,
 };
 use crate::clocks::ClockError;
 use crate::cluster::{ClusterSpec, KeyspaceSpec, ReadRepairPolicy, Tuning};
@@ -192,6 +192,14 @@ const CONVERSION_STAGES: &[(&str, Stage)] = &[
 /// The stage that follows [`STAGES`] in a plan with few partitions.
 const PARTITION_STAGES: &[(&str, Stage)] = &[("plan: few partitions", few_partitions)];
 
+/// The stages that follow all others in a plan with ordered keyspaces.
+const ORDERED_STAGES: &[(&str, Stage)] = &[
+    ("plan: ordered keyspaces", ordered::keyspaces),
+    ("plan: ordered rows", ordered::rows),
+    ("plan: range clients", ordered::clients),
+    ("plan: mixed steps", mixed::reconcile),
+];
+
 impl Plan {
     /// Whether the plan of a seed has data centres, unless the number of nodes is given: every fifth from 100 on.
     pub fn draws_datacenters(seed: u64) -> bool {
@@ -224,7 +232,23 @@ impl Plan {
             SeedRange::Absences => Plan::draw_stages(seed, shape, ABSENCE_STAGES),
             SeedRange::Conversions => Plan::draw_stages(seed, shape, CONVERSION_STAGES),
             SeedRange::FewPartitions => Plan::draw_stages(seed, shape, &[STAGES, PARTITION_STAGES].concat()),
+            SeedRange::Ordered => Plan::draw_ordered(seed, shape),
         }
+    }
+
+    /// The last digit of the seed says which kind of plan gets ordered keyspaces.
+    fn draw_ordered(seed: u64, shape: Shape) -> Plan {
+        let first: &[_] = match seed % 10 {
+            0 | 5 if shape.nodes.is_none() => &[DATACENTER_STAGES],
+            1 | 6 => &[MIXED_STAGES],
+            2 => &[STAGES, WATCH_STAGES],
+            3 => &[SERIAL_STAGES],
+            4 => &[CONVERSION_STAGES],
+            7 => &[ABSENCE_STAGES],
+            8 => &[STAGES, CACHE_STAGES],
+            _ => &[STAGES],
+        };
+        Plan::draw_stages(seed, shape, &[&first.concat(), ORDERED_STAGES].concat())
     }
 
     fn draw_general(seed: u64, shape: Shape) -> Plan {

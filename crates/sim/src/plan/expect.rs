@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Fault;
 use crate::cluster::counter_names;
-use crate::sometimes::{OF_BURSTS, OF_CONVERSIONS, OF_JOBS, OF_REDIS, OF_WATCHERS};
+use crate::sometimes::{OF_BURSTS, OF_CONVERSIONS, OF_JOBS, OF_RANGES, OF_REDIS, OF_WATCHERS};
 
 /// The expected answer to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,8 +162,17 @@ impl Condition {
             Condition::Happened { name, .. } => unknown(
                 "event",
                 name,
-                &[Fault::NAMES, CONSEQUENCES, OF_WATCHERS, OF_BURSTS, OF_REDIS, OF_JOBS, OF_CONVERSIONS]
-                    .concat(),
+                &[
+                    Fault::NAMES,
+                    CONSEQUENCES,
+                    OF_WATCHERS,
+                    OF_BURSTS,
+                    OF_REDIS,
+                    OF_JOBS,
+                    OF_CONVERSIONS,
+                    OF_RANGES,
+                ]
+                .concat(),
             ),
             _ => None,
         }

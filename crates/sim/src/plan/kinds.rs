@@ -7,7 +7,7 @@ impl Plan {
     /// Lets a name that begins with `cache` or `serial` decide the kind, if the plan has such clients and sets no kinds. Release
     /// 0.3.0 had no such clients, so the keyspaces of its plans stay ordinary.
     pub(super) fn infer_kinds(&mut self) {
-        if !self.kinds.is_empty() {
+        if !self.kinds.by_name.is_empty() {
             return;
         }
         let has_cache_clients = self.steps.iter().any(|step| matches!(step.act, Action::Cache(_)));
@@ -68,6 +68,7 @@ mod tests {
     fn a_kind_that_does_not_fit_is_refused() {
         for (rest, why) in [
             ("kinds.job = 'cache'", "a kind is set for \"job\", but there is no such keyspace"),
+            ("kinds.ordered = ['job']", "a kind is set for \"job\", but there is no such keyspace"),
             ("kinds.jobs.serial.page_bytes = 0", "page_bytes = 0 is not within 64 to 65536"),
             (CACHE_CLIENTS, "keyspace 0 is no cache; set its kind in [kinds]"),
         ] {

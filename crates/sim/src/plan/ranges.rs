@@ -32,10 +32,12 @@ pub enum SeedRange {
     FewPartitions,
     /// An ordinary keyspace becomes serial under load.
     Conversions,
+    /// Plans of most other kinds, with ordered keyspaces and clients that read ranges.
+    Ordered,
 }
 
 /// The first seed of each range. A seed keeps its plan, so new kinds of plan get a new range.
-const RANGES: [(u64, SeedRange); 10] = [
+const RANGES: [(u64, SeedRange); 11] = [
     (0, SeedRange::General),
     (FIRST_CAPACITY_SEED, SeedRange::Bursts),
     (FIRST_SERIAL_SEED, SeedRange::Serial),
@@ -46,6 +48,7 @@ const RANGES: [(u64, SeedRange); 10] = [
     (7_000_000_000, SeedRange::FewPartitions),
     (8_000_000_000, SeedRange::Conversions),
     (FIRST_NOTIFYING_SEED, SeedRange::Serial),
+    (10_000_000_000, SeedRange::Ordered),
 ];
 
 impl SeedRange {

@@ -112,7 +112,10 @@ impl EarlierRequests {
             }
             Action::Change {
                 what:
-                    Change::Alter { space, .. } | Change::Place { space, .. } | Change::PurgeByMajority { space },
+                    Change::Alter { space, .. }
+                    | Change::Place { space, .. }
+                    | Change::PurgeByMajority { space }
+                    | Change::Order { space, .. },
                 ..
             } if *space >= cluster.keyspaces.len() => {
                 return Err(format!("there is no keyspace {space}"));
@@ -131,6 +134,7 @@ impl EarlierRequests {
             Action::Redis(clients) => clients.readers.iter().copied().chain([clients.writer]).collect(),
             Action::Cache(clients) => clients.check(plan).map(|()| Vec::new())?,
             Action::Serial(clients) => clients.check(plan)?,
+            Action::Ranges(clients) => clients.check(plan)?,
             Action::Jobs(_) => plan.check_serial_space().map(|()| Vec::new())?,
             Action::Again(_) | Action::Say(_) => Vec::new(),
         };

@@ -13,6 +13,7 @@ use quorate_wire::{Command, ExpiryRequest, Instruction, Writes};
 use self::rules::{Kind, Operation, Seen, Usage};
 use super::context::Context;
 use super::programs::program;
+use super::ranges::Page;
 use super::recorder::Key;
 use super::watches::read_by;
 use crate::cluster::CACHE_BYTES_MAX;
@@ -95,6 +96,21 @@ impl Caches {
         let (_, operations) = self.operations.get_mut(&key).expect("its request was recorded");
         operations[index].seen = answer.response.as_ref().and_then(|response| seen(cx, &response.body));
         true
+    }
+
+    /// K2: each value in a page of a majority is a read. One that is absent may have been evicted.
+    pub fn on_page(&mut self, cx: &mut Context<'_>, page: &Page) {
+        for (key, (_, operations)) in &mut self.operations {
+            let Some(record) = page.record(key).cloned() else { continue };
+            let seen = seen(cx, &ResponseBody::Read(ReadOutcome::Found { record }));
+            operations.push(Operation {
+                kind: Kind::Range,
+                level: Consistency::Quorum,
+                sent: page.sent,
+                seen,
+            });
+            cx.count("cached key in a range checked");
+        }
     }
 
     pub fn check(&self, cx: &mut Context<'_>) {
@@ -203,6 +219,7 @@ fn body(
             }
         }
         Kind::Truncate => RequestBody::Truncate { keyspace, level, version, force: false },
+        Kind::Range => unreachable!("other clients read ranges"),
     }
 }
 

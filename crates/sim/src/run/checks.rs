@@ -14,7 +14,7 @@ use super::liveness::{LAST_KEYS, check_overwrites};
 use super::recorder::Key;
 use super::requests::{Intent, Op, READER, WRITER, value};
 use super::sessions::circumstances;
-use super::{Run, absences, datacenters, full_disks, full_memory, pairs, watches};
+use super::{Run, absences, datacenters, full_disks, full_memory, pairs, ranges, watches};
 use crate::cluster::{Capacity, KeyspaceSpec, ReadRepairPolicy};
 use crate::history::{Event, NodeEventKind, StateTime};
 use crate::plan::{ClientRequest, RequestKind};
@@ -67,6 +67,7 @@ impl Run<'_> {
         self.cx.count("converged after a read at ALL");
         let has_read_repair = |space: &KeyspaceSpec| space.read_repair != ReadRepairPolicy::Off;
         self.check_convergence("a read at ALL", has_read_repair, |_, _| false);
+        ranges::end::check(&mut self.cx);
         if !self.cx.plan.cluster.keyspaces[0].has_siblings() {
             self.check_writes();
         }
@@ -97,6 +98,7 @@ impl Run<'_> {
         self.check_serial();
         self.wait_for_repair();
         self.check_watchers();
+        ranges::end::check(&mut self.cx);
         self.check_idle();
         self.cx.report_cluster_violations();
         count_at_end(&mut self.cx);

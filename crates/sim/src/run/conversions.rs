@@ -16,6 +16,8 @@ use quorate_wire::{Admin, Command, CommandResult, ExpiryRequest, Writes};
 
 use super::context::Context;
 use super::programs::program;
+use super::ranges::Page;
+use super::recorder::Key;
 use super::retry::{is_applied, is_read, repeat};
 use crate::cluster::node_id;
 use crate::cluster::responses::ClientResponse;
@@ -108,6 +110,23 @@ impl Conversions {
         let result = answer.response.as_ref().and_then(|response| result_of(&response.body));
         self.operations[index].ended = result.map(|value| (cx.now(), value));
         true
+    }
+
+    /// K2: a page of a majority reads each register that it covers.
+    pub fn on_page(&mut self, cx: &mut Context<'_>, page: &Page) {
+        // A single replica that is no member any more may answer by itself.
+        let is_judged = |space: usize| page.has_values() && cx.plan.cluster.keyspaces[space].n > 1;
+        let Some(space) = self.groups.first().map(|(clients, ..)| clients.space).filter(|it| is_judged(*it))
+        else {
+            return;
+        };
+        let registers = (0..REGISTERS).map(|number| Key { space, name: format!("key-{number}") });
+        for key in registers.filter(|key| page.covers(key)) {
+            let ended = Some((cx.now(), page.record(&key).and_then(|record| record.value.clone())));
+            let (key, sent) = (key.name, page.sent);
+            self.operations.push(Operation { kind: Kind::Get, key, sent, was_serial: false, ended });
+            cx.count("range around a conversion checked");
+        }
     }
 
     /// Makes the keyspace serial if it is not, reads all its keys, and judges all reads.

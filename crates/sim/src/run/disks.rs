@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_node::internal::Shard;
 use quorate_store::{DiskError, LostValue};
 use quorate_types::NodeId;
 use quorate_wal::TailState;
@@ -312,6 +313,15 @@ pub(super) fn check_slices(cx: &mut Context<'_>, k: usize) {
     let wrong = cx.cluster.invariants().logged().buckets(k).find_map(|(bucket, _)| {
         let why = process.store_of(bucket.partition).check_slices(*bucket).err()?;
         Some(format!("in {bucket:?} of n{k}, {why} (X2)"))
+    });
+    let stores = cx.cluster.replica(k).shards().iter().map(Shard::store);
+    let mut indexes =
+        stores.flat_map(|store| cx.plan.cluster.keyspaces.iter().map(move |space| (store, space)));
+    let wrong = wrong.or_else(|| {
+        indexes.find_map(|(store, space)| {
+            let why = store.check_ordered_index(space.id()).err()?;
+            Some(format!("in {} of n{k}, {why} (X3)", space.name))
+        })
     });
     if let Some(what) = wrong {
         cx.fail(what);

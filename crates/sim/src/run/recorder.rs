@@ -12,7 +12,7 @@ use crate::cluster::responses::ClientResponse;
 use crate::cluster::{Cluster, KeyspaceSpec, aside_in, node_id};
 use crate::history::{
     Complete, CopyEvent, CopyTime, Counter, Duplicate, Event, FORMAT_VERSION, Header, History, Initial,
-    Invoke, Limits, NodeEvent, NodeEventKind, NodeName, Outcome, Promise, StateTime, StoredRecord,
+    Invoke, Limits, NodeEvent, NodeEventKind, NodeName, Outcome, Promise, StateTime, StoredRecord, Value,
 };
 use crate::plan::Plan;
 
@@ -177,6 +177,21 @@ impl Recorder {
         let complete = Complete { at_ns: self.ns(answer.at), id, coordinator: None, outcome };
         self.push(Event::Complete(complete));
         op
+    }
+
+    /// Records an answer of which the run knows more than its response says.
+    pub fn complete_as(&mut self, at: Mono, op: usize, outcome: Outcome) {
+        self.record(at, |at_ns| {
+            Event::Complete(Complete { at_ns, id: op as u64, coordinator: None, outcome })
+        });
+    }
+
+    /// The value of the put of `key` whose answer has named `version`.
+    pub fn value_with(&self, key: &Key, version: Version) -> Option<Value> {
+        self.ops.iter().enumerate().filter(|(_, op)| op.key == *key).find_map(|(id, op)| {
+            let Intent::Put { value, .. } = &op.intent else { return None };
+            (self.outcome(id)?.written_version()? == version).then(|| Value::of(value.as_bytes()))
+        })
     }
 
     pub fn record_node(&mut self, at: Mono, k: usize, what: NodeEventKind) {

@@ -25,6 +25,7 @@ use self::model::describe;
 use self::workers::Workers;
 use self::workload::{Form, Program, STRINGS, draw_program};
 use super::context::{Context, Sent};
+use super::ranges::Page;
 use super::recorder::Key;
 use crate::cluster::responses::ClientResponse;
 use crate::observe::RunEvent;
@@ -163,6 +164,18 @@ impl Serial {
         }
         true
     }
+
+    /// K2: a page of a range reads each string that it covers, though not all at one time.
+    pub fn on_page(&mut self, cx: &mut Context<'_>, page: &Page) {
+        let strings = cx.plan.serial_space().into_iter().flat_map(Serial::strings);
+        for key in strings.filter(|key| page.covers(key) && page.has_values()) {
+            let program = Program { form: Form::Page, ..Program::of([format!("GET {}", key.name)]) };
+            let (id, ended) = (self.requests.next_id(), self.requests.moment(cx));
+            let (by, sent, outcome) = (page.by, (page.sent, 0), read_of(page.record(&key)));
+            self.requests.operations.push(Operation { id, by, program, sent, ended, outcome });
+            cx.count("serial key in a range checked");
+        }
+    }
 }
 
 impl Group {
@@ -265,12 +278,14 @@ impl Outcome {
     }
 }
 
+/// The outcome of a `GET` that has found `record`.
+fn read_of(record: Option<&Record>) -> Outcome {
+    let reply = record.and_then(|record| record.value.clone()).map_or(Reply::Null, Reply::Bulk);
+    Outcome::Ran(vec![describe(&reply)], None)
+}
+
 /// What a response says of `program`, or why it is invalid.
 fn outcome(program: &Program, body: &ResponseBody) -> Result<Outcome, &'static str> {
-    let value = |record: Option<&Record>| {
-        let reply = record.and_then(|record| record.value.clone()).map_or(Reply::Null, Reply::Bulk);
-        Outcome::Ran(vec![describe(&reply)], None)
-    };
     Ok(match body {
         ResponseBody::Executed(executed) => match &executed.output {
             Output::Finished { .. } if program.is_aborted() => return Err("is not aborted"),
@@ -302,13 +317,13 @@ fn outcome(program: &Program, body: &ResponseBody) -> Result<Outcome, &'static s
             return Err("gets a version with which to retry");
         }
         ResponseBody::Write(WriteOutcome::Indeterminate { .. }) if program.may_write() => Outcome::Unknown,
-        ResponseBody::Read(ReadOutcome::Found { record }) => value(Some(record)),
-        ResponseBody::Read(ReadOutcome::NotFound { .. } | ReadOutcome::Deleted { .. }) => value(None),
+        ResponseBody::Read(ReadOutcome::Found { record }) => read_of(Some(record)),
+        ResponseBody::Read(ReadOutcome::NotFound { .. } | ReadOutcome::Deleted { .. }) => read_of(None),
         ResponseBody::Page(PageOutcome::Page { entries, .. }) => {
             if entries.iter().any(|(key, _)| key.starts_with(&RESERVED_KEY_PREFIX)) {
                 return Err("lists a reserved key");
             }
-            value(entries.iter().find(|(key, _)| key == program.words()[1]).map(|(_, record)| record))
+            read_of(entries.iter().find(|(key, _)| key == program.words()[1]).map(|(_, record)| record))
         }
         _ => Outcome::NotRun,
     })

@@ -5,13 +5,14 @@ mod guarantees;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate_types::{CausalContext, Consistency, ReadOutcome, Version, WriteOutcome};
+use quorate_types::{CausalContext, Consistency, Mono, ReadOutcome, Version, WriteOutcome};
 use quorate_wire::ExpiryRequest;
 use quorate_wire::internal::{RequestBody, ResponseBody};
 
 use super::context::Context;
 use super::losses::Losses;
 use super::pairs::OF_PLAIN_KEYS;
+use super::ranges::Page;
 use super::recorder::Key;
 use crate::cluster::node_id;
 use crate::cluster::responses::ClientResponse;
@@ -30,6 +31,8 @@ pub(super) struct Sessions {
     contexts: BTreeMap<(Key, u64), CausalContext>,
     /// The unanswered requests by number, each with its index in `keys`.
     sent: BTreeMap<u64, (Key, usize, RequestBody)>,
+    /// When a majority first acknowledged a put of each key.
+    written: BTreeMap<Key, Mono>,
     /// Orders the beginnings and ends of operations.
     events: u64,
 }
@@ -100,10 +103,13 @@ impl Sessions {
         let Some((key, index, mut request)) = self.sent.remove(&answer.number) else { return false };
         let (Some(body), Some(operations)) = (body, self.keys.get_mut(&key)) else { return true };
         let operation = &mut operations[index];
-        let ClientRequest { id, client, retry_by, time_left_ms, ref what, .. } = operation.request.ask;
+        let ClientRequest { id, client, level, retry_by, time_left_ms, ref what, .. } = operation.request.ask;
         let mut text = format!("#{id} {key}: client {client}: {what:?}: ");
         self.events += 1;
         if let Some((values, context)) = success(body) {
+            if matches!((what, level), (RequestKind::Put { .. }, Consistency::Quorum | Consistency::All)) {
+                self.written.entry(key.clone()).or_insert(cx.now());
+            }
             if *what != RequestKind::Truncate {
                 self.contexts.entry((key, client)).or_default().merge(&context);
             }
@@ -131,6 +137,23 @@ impl Sessions {
         }
         cx.report(RunEvent::Text(&text));
         true
+    }
+
+    /// K2: a page of a majority has each key that was written before, if nothing can have removed all its values.
+    pub fn on_page(&self, cx: &mut Context<'_>, page: &Page) {
+        let may_remove = |one: &Operation| {
+            !matches!(one.request.ask.what, RequestKind::Get | RequestKind::Put { ttl_ms: None, .. })
+        };
+        for (key, _) in self.written.iter().filter(|(key, at)| **at < page.sent && page.covers(key)) {
+            let is_safe = !cx.plan.may_be_sloppy(key.space) && Losses::of_cluster(cx).count() == 0;
+            if !is_safe || cx.plan.truncates(key.space) || self.keys[key].iter().any(may_remove) {
+                continue;
+            }
+            cx.count("key of a session in a range checked");
+            if page.record(key).is_none() {
+                cx.fail_key(key, format!("a range through n{} leaves it out (K2)", page.by));
+            }
+        }
     }
 
     /// Checks all answers for a key.

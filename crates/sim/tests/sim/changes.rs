@@ -1,6 +1,8 @@
 //! Combined and direct changes while requests race for their keys. With the feature `mutants`, each planted bug of
 //! `quorate_types::mutants::changes` must break one of these plans.
 
+mod prepared;
+
 use quorate_sim::plan::Plan;
 use quorate_sim::run::run;
 

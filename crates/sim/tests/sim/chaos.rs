@@ -5,8 +5,8 @@
 //! `CHAOS_DATACENTERS=1` runs only the seeds whose plans have data centres, and `CHAOS_WATCHES=1` those with watchers.
 //! `CHAOS_CAPACITY=1` runs the seeds whose plans have a limited capacity and a burst, `CHAOS_SERIAL=1` those with a serial
 //! keyspace alone, `CHAOS_MIXED=1` those that mix all features, `CHAOS_BACKLOGS=1` those whose workers fall behind,
-//! `CHAOS_ABSENCES=1` those in which a member is set aside, `CHAOS_PARTITIONS=1` those with few partitions, and
-//! `CHAOS_CONVERSIONS=1` those in which a keyspace becomes serial.
+//! `CHAOS_ABSENCES=1` those in which a member is set aside, `CHAOS_PARTITIONS=1` those with few partitions,
+//! `CHAOS_CONVERSIONS=1` those in which a keyspace becomes serial, and `CHAOS_ORDERED=1` those with ranges.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -28,6 +28,8 @@ const SEEDS_FOR_ALL_PAIRS: u64 = 1_000;
 const PURGING_PERCENT_MIN: u64 = 60;
 /// The same for the runs in which a keyspace becomes serial while there are clients and faults. The others convert afterwards.
 const CONVERTING_PERCENT_MIN: u64 = 40;
+/// The least share of the commits of serial keyspaces that skip their first phase. Those of an only copy have none to skip.
+const PREPARED_PERCENT_MIN: u64 = 25;
 
 /// Runs those of `seeds` that no other thread has taken.
 fn sweep_from(next: &AtomicUsize, seeds: &[u64]) -> Sweep {
@@ -58,6 +60,7 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
         ("CHAOS_ABSENCES", SeedRange::Absences),
         ("CHAOS_PARTITIONS", SeedRange::FewPartitions),
         ("CHAOS_CONVERSIONS", SeedRange::Conversions),
+        ("CHAOS_ORDERED", SeedRange::Ordered),
     ];
     let offset =
         ranges.iter().find(|(name, _)| number(name).is_some()).map_or(0, |(_, range)| range.first_seed());
@@ -97,6 +100,15 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
         assert!(
             100 * converted >= CONVERTING_PERCENT_MIN * count,
             "only {converted} runs convert before the faults end"
+        );
+    }
+    if matches!(range, SeedRange::Serial | SeedRange::Backlogs | SeedRange::Conversions)
+        && count >= SEEDS_FOR_ALL_EVENTS
+    {
+        let (prepared, commits) = (sweep.count("change_rounds_prepared"), sweep.count("serial_commits"));
+        assert!(
+            100 * prepared >= PREPARED_PERCENT_MIN * commits,
+            "only {prepared} of {commits} commits are prepared"
         );
     }
     let is_expected = |name: &str| match range {

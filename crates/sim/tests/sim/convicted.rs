@@ -66,6 +66,9 @@ const BUGS: &[(&str, &str)] = &[
     ("ours-duplicated-put", "DuplicateRestamped"),
     ("ours-tombstone-purged-during-a-restore", "PurgedWhileListed"),
     ("overload-and-retries", "RetryRestamped"),
+    ("range-move", "LostInMove"),
+    ("range-stale-replicas", "MergesBeyondPage"),
+    ("range-stale-replicas", "MissesLevel"),
     ("redis-far-message", "MessageNotHeld"),
     ("redis-far-message", "ForwardAckedAlone"),
     ("redis-pipeline", "ReadsOverlap"),
@@ -147,6 +150,8 @@ const SERIAL_BUGS: &[(&str, &[&str])] = &[
         "serial-rivals",
         &["CommitUnconditional", "ReadsUnconfirmed", "ErrorsUnconfirmed", "CacheSurvivesConflict"],
     ),
+    ("serial-prepared", &["NextPromisedOnlyHere", "NextNotLogged", "NextUsedTwice"]),
+    ("serial-rivals", &["ReadFromPrepared"]),
     ("serial-stale-runner", &["KeysReadAtOne"]),
 ];
 const SERIAL_SEEDS_MAX: u64 = 30;

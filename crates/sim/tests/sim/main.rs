@@ -22,6 +22,7 @@ mod partitions;
 mod pauses;
 mod points;
 mod programs;
+mod ranges;
 mod recordings;
 mod released;
 mod reports;

@@ -1,5 +1,7 @@
 //! Whole scans, which must list exactly the live keys. Random plans judge only the records that a scan returns.
 
+mod ranges;
+
 use std::time::Duration;
 
 use quorate_sim::cluster::{Cluster, ClusterSpec, Datacenters, Membership, Storage};

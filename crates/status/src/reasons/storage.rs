@@ -22,6 +22,16 @@ pub(super) const REASONS: &[Reason] = &[
         check: Check::Node(log_stopped),
     },
     Reason {
+        name: "indexing",
+        severity: Severity::Degraded,
+        // Otherwise a rolling restart would stop the next node, and too few would be left for ranges.
+        fails_readiness: true,
+        alert: Alert::warning("QuorateIndexing", "30m"),
+        meaning: "The node has started, and answers no ranges until it has indexed the keys of its ordered keyspaces.",
+        action: "Wait before you restart another node. `kvctl info` shows how many partitions are left to load.",
+        check: Check::Node(indexing),
+    },
+    Reason {
         name: "disk-fills",
         severity: Severity::Warning,
         fails_readiness: false,
@@ -67,6 +77,11 @@ pub(super) const REASONS: &[Reason] = &[
         check: Check::Node(values_lost),
     },
 ];
+
+fn indexing(node: &NodeStatus) -> Option<String> {
+    nonzero(node, Figure::Indexing)?;
+    Some(format!("{} has started, and is still indexing its ordered keyspaces", node.name))
+}
 
 fn log_stopped(node: &NodeStatus) -> Option<String> {
     Some(format!("{} takes no writes: {}", node.name, node.wal.failed.as_ref()?))

@@ -172,6 +172,7 @@ impl Slice {
             }
             self.summary.subtract(shared.summand(key, held));
             shared.counts.subtract(key, held);
+            shared.displaced.add(key, held);
             changes.remove(shared.keyspace, HashedKey { token: Token::of(key, shared.seed), key });
             dead.push(*slot);
             false
@@ -210,6 +211,10 @@ impl Slice {
                 self.summary.subtract(shared.summand(key, held));
                 shared.counts.subtract(key, held);
             }
+            let is_chain_hidden = !held.chain.is_empty() && held.version().timestamp <= mark.0;
+            if is_chain_hidden {
+                shared.displaced.add(key, held);
+            }
             let Some(left) = held.over(Some(mark)) else {
                 unused.push(*slot);
                 return false;
@@ -218,9 +223,10 @@ impl Slice {
             let left = Held { record: siblings.as_ref().map_or(left.record, Record::view), ..left };
             self.summary.add(Summary::of(left, shared.summand(key, left)));
             shared.counts.add(key, left);
-            if left.record != held.record {
-                let (key, record) = (key.to_vec(), left.record.to_record());
-                let left = Held::new(record.view(), left.residency, left.checkpoint);
+            if left.record != held.record || is_chain_hidden {
+                let (key, record, chain) = (key.to_vec(), left.record.to_record(), left.chain.to_vec());
+                let left =
+                    Held { chain: &chain, ..Held::new(record.view(), left.residency, left.checkpoint) };
                 unused.push(std::mem::replace(slot, left.insert(shared.records, &key)));
             }
             true

@@ -49,17 +49,37 @@ pub struct Checkpoints {
     _lock: Arc<dyn LockGuard>,
 }
 
-/// The mark of each keyspace.
-pub(super) type Truncations = BTreeMap<KeyspaceId, Option<TruncationMark>>;
+/// Up to where merges may drop the records of a keyspace.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Droppable {
+    /// Its truncation.
+    pub mark: Option<TruncationMark>,
+    /// The part of it that also holds for records with an embedded vote.
+    pub with_votes: Option<TruncationMark>,
+}
 
-/// The oldest mark of each keyspace.
-fn oldest_marks<'a>(summaries: impl Iterator<Item = &'a KeyspaceSummary>) -> Truncations {
+/// The marks of each keyspace.
+pub(super) type Truncations = BTreeMap<KeyspaceId, Droppable>;
+
+/// The oldest marks of each keyspace among the shards.
+fn oldest_marks(taken: &[Taken]) -> Truncations {
     let mut marks = Truncations::new();
-    for summary in summaries {
-        let mark = marks.entry(summary.id).or_insert(summary.mark);
-        *mark = summary.mark.min(*mark);
+    for Taken { changes, .. } in taken {
+        for &KeyspaceSummary { id, mark, .. } in &changes.keyspaces {
+            let with_votes = changes.hidden_votes.get(&id).copied().unwrap_or(mark);
+            let oldest = marks.entry(id).or_insert(Droppable { mark, with_votes });
+            *oldest =
+                Droppable { mark: mark.min(oldest.mark), with_votes: with_votes.min(oldest.with_votes) };
+        }
     }
     marks
+}
+
+/// The marks at a start. The manifest does not say whether the votes of truncated records have become separate.
+fn marks_at_start(manifest: &Manifest, catalog: &Catalog) -> Truncations {
+    let droppable =
+        |mark: Option<_>| Droppable { mark, with_votes: mark.filter(|_| !manifest.embeds_votes()) };
+    catalog.keyspaces.iter().map(|summary| (summary.id, droppable(summary.mark))).collect()
 }
 
 struct Taken {
@@ -94,8 +114,8 @@ impl Checkpoints {
         Checkpoints {
             io,
             dir: dir.into(),
+            truncations: marks_at_start(&manifest, &catalog),
             manifest,
-            truncations: oldest_marks(catalog.keyspaces.iter()),
             catalog,
             runs,
             options: RunOptions::default(),
@@ -205,6 +225,9 @@ impl Checkpoints {
             checkpoint,
             ..self.manifest.clone()
         };
+        if self.taken.iter().any(|taken| taken.changes.raises_format) {
+            manifest.allow_embedded_votes();
+        }
         mutant!(LogCutTooEarly => manifest.replay_point = wal.durable_lsn());
         if let Err(error) = wal.sync_to(manifest.replay_point) {
             self.discard(run);
@@ -215,7 +238,7 @@ impl Checkpoints {
         self.taken.iter().for_each(|taken| catalog.add(&taken.changes.keyspaces));
         let end = self.runs.all.len();
         self.publish_runs(manifest, catalog, end..end, run)?;
-        self.truncations = oldest_marks(self.taken.iter().flat_map(|taken| &taken.changes.keyspaces));
+        self.truncations = oldest_marks(&self.taken);
         crash_point!("checkpoint.published");
         wal.checkpoint(self.manifest.replay_point);
         crash_point!("checkpoint.log_cut");
@@ -242,7 +265,7 @@ impl Checkpoints {
             self.retired.push(old.path.clone());
             self.unlinked.push(Arc::clone(&old.handle));
         }
-        self.runs = Runs { all: all.into(), checkpoint: manifest.checkpoint, hash_seed: catalog.hash_seed };
+        self.runs = Runs::of(all.into(), &catalog, &manifest);
         self.bytes_written += file.map_or(0, |file| file.bytes);
         (self.manifest, self.catalog) = (manifest, catalog);
         Ok(())

@@ -12,7 +12,7 @@ use std::sync::Mutex;
 use quorate_types::BucketId;
 
 use super::catalog::RunFile;
-use super::checkpoints::Checkpoints;
+use super::checkpoints::{Checkpoints, Truncations};
 use super::merge::{Merger, lock_checkpoints};
 use super::survivors::{Fate, Survivors};
 use crate::entry::Kind;
@@ -23,6 +23,8 @@ use crate::error::DiskError;
 pub struct RunErasure {
     /// The last checkpoint at its beginning.
     through: u64,
+    /// The truncations at its beginning.
+    truncations: Truncations,
     clean_through: u64,
     /// The id of the run that is being searched, and its next section.
     position: Option<(u64, usize)>,
@@ -45,6 +47,7 @@ impl RunErasure {
     pub fn new(checkpoints: &Checkpoints) -> RunErasure {
         RunErasure {
             through: checkpoints.manifest.checkpoint,
+            truncations: checkpoints.truncations.clone(),
             clean_through: 0,
             position: None,
             rewriting: None,
@@ -73,6 +76,14 @@ impl RunErasure {
             }
             (checkpoints.runs.clone(), checkpoints.truncations.clone())
         };
+        // A rewrite would keep truncated records whose votes are not in a later checkpoint yet.
+        if self
+            .truncations
+            .iter()
+            .any(|(id, then)| truncations.get(id).is_some_and(|now| now.with_votes < then.mark))
+        {
+            return Ok(ErasureStep::Waiting);
+        }
         let at = runs.all.partition_point(|run| run.file.last <= self.clean_through);
         let Some(run) = runs.all.get(at).filter(|run| run.file.first <= self.through) else {
             return Ok(ErasureStep::Done);

@@ -28,6 +28,7 @@ pub fn open(io: Arc<dyn Io>, dir: &Path, options: OpenOptions, wall_ms: u64) -> 
     opened.checkpoints.unlinked.clear();
     for store in &mut opened.stores {
         store.finish_fetches()?;
+        store.separate_all_votes();
         // Open runs would keep their space after the next full image.
         (store.changes, store.runs) = (Changes::default(), Runs::default());
         if let Some(lost) = store.lost_values().keys().next() {

@@ -3,7 +3,8 @@
 //! Invariants:
 //! - it is replaced as a whole, after everything it names is durable and before anything it no longer names is removed;
 //! - the log is durable up to the replay point, and the checkpoint holds all up to it;
-//! - generation and clock ceiling never fall.
+//! - generation and clock ceiling never fall;
+//! - it has version 3 before the log or a run has an embedded vote.
 
 use std::path::{Path, PathBuf};
 
@@ -15,9 +16,14 @@ use super::catalog::Catalog;
 use super::envelope::{self, Kind};
 use crate::error::DiskError;
 
-const KIND: Kind = Kind { magic: *b"QRMANIF\n", version: 2, bytes_max: 64 << 20 };
+const KIND: Kind = Kind { magic: *b"QRMANIF\n", version: 3, bytes_max: 64 << 20 };
+/// The same fields as version 3, for a directory without embedded votes.
+const KIND_WITH_SEPARATE_VOTES: Kind = Kind { version: 2, ..KIND };
 /// The manifest of release 0.1.0, which names the parts of an image and has no catalog.
 const KIND_OF_IMAGE: Kind = Kind { version: 1, ..KIND };
+
+/// Stands for version 3 in [`Manifest::parts`], because that released struct can get no further field. No real part is empty.
+const EMBEDDED_VOTES: PartSummary = PartSummary { bytes: 0, records: 0, crc: 0 };
 
 /// The contents of the manifest file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +38,7 @@ pub struct Manifest {
     pub generation: Generation,
     /// The checkpoint's number; 0 before the first.
     pub checkpoint: u64,
-    /// The parts of a full image, by shard; none if the manifest has a [`Catalog`] of runs.
+    /// The parts of a full image, by shard. With a [`Catalog`] of runs there is none in version 2, and one empty part in version 3.
     pub parts: Vec<PartSummary>,
 }
 
@@ -58,13 +64,27 @@ impl Manifest {
         Ok(read(io, dir)?.map(|(manifest, _)| manifest))
     }
 
+    /// Whether the log and the runs may have [embedded votes](crate::memory::votes).
+    pub(crate) fn embeds_votes(&self) -> bool {
+        self.parts == [EMBEDDED_VOTES]
+    }
+
+    /// Makes it a manifest of version 3. It must have a catalog.
+    pub(super) fn allow_embedded_votes(&mut self) {
+        self.parts = vec![EMBEDDED_VOTES];
+    }
+
     pub(crate) fn publish(
         &self,
         io: &dyn Io,
         dir: &Path,
         catalog: Option<&Catalog>,
     ) -> Result<(), DiskError> {
-        let kind = if catalog.is_some() { KIND } else { KIND_OF_IMAGE };
+        let kind = match catalog {
+            Some(_) if self.embeds_votes() => KIND,
+            Some(_) => KIND_WITH_SEPARATE_VOTES,
+            None => KIND_OF_IMAGE,
+        };
         envelope::publish(io, &Manifest::path(dir), kind, &self.encode(catalog))
     }
 
@@ -75,8 +95,9 @@ impl Manifest {
         out.put_u64_le(self.clock_ceiling.0);
         out.put_u64_le(self.generation.0);
         out.put_u64_le(self.checkpoint);
-        out.put_u16_le(self.parts.len() as u16);
-        for part in &self.parts {
+        let parts = if self.embeds_votes() { &[] } else { &self.parts[..] };
+        out.put_u16_le(parts.len() as u16);
+        for part in parts {
             out.put_u64_le(part.bytes);
             out.put_u64_le(part.records);
             out.put_u32_le(part.crc);
@@ -92,8 +113,11 @@ impl Manifest {
         let (generation, checkpoint) = (Generation(number()?), number()?);
         let parts =
             (0..rest.try_get_u16_le().ok()?).map(|_| decode_part(&mut rest)).collect::<Option<_>>()?;
-        let manifest = Manifest { log_id, replay_point, clock_ceiling, generation, checkpoint, parts };
-        let catalog = if version == KIND.version { Some(Catalog::decode(&mut rest)?) } else { None };
+        let mut manifest = Manifest { log_id, replay_point, clock_ceiling, generation, checkpoint, parts };
+        if version == KIND.version {
+            manifest.allow_embedded_votes();
+        }
+        let catalog = if version == KIND_OF_IMAGE.version { None } else { Some(Catalog::decode(&mut rest)?) };
         rest.is_empty().then_some((manifest, catalog))
     }
 }
@@ -135,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn version_2_is_frozen_because_it_is_on_disk() {
+    fn versions_2_and_3_are_frozen_because_they_are_on_disk() {
         let manifest = Manifest {
             log_id: LogId::new(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10),
             replay_point: Lsn::new(77),
@@ -167,7 +191,13 @@ mod tests {
             applied: vec![Lsn::new(77), Lsn::new(80)],
         };
         let payload = manifest.encode(Some(&catalog));
-        assert_eq!(envelope::wrap(KIND, &payload), include_bytes!("../../tests/golden/manifest2.bin"));
+        assert_eq!(
+            envelope::wrap(KIND_WITH_SEPARATE_VOTES, &payload),
+            include_bytes!("../../tests/golden/manifest2.bin")
+        );
+        let (raised, _) = Manifest::decode(3, &payload).unwrap();
+        assert_eq!((manifest.embeds_votes(), raised.embeds_votes()), (false, true));
+        assert_eq!(raised.encode(Some(&catalog)), payload, "version 3 has the same fields");
         assert_eq!(Manifest::decode(2, &payload), Some((manifest, Some(catalog))));
         assert!((0..payload.len()).all(|end| Manifest::decode(2, &payload[..end]).is_none()));
         assert_eq!(run.name(), "0000000004-000000000000abcd.run");

@@ -257,8 +257,7 @@ impl Replay {
         hash_seed: u64,
         shards: usize,
     ) -> Result<Replay, DiskError> {
-        let (checkpoint, ceiling) =
-            manifest.map_or((0, Timestamp(0)), |it| (it.checkpoint, it.clock_ceiling));
+        let ceiling = manifest.map_or(Timestamp(0), |it| it.clock_ceiling);
         let configs = (0..shards).map(|shard| StoreConfig { hash_seed, shard, shards });
         let (stores, runs) = (Vec::new(), Runs::default());
         let mut replay = Replay { stores, runs, hash_seed, ceiling, checkpoint_records: 0, log_records: 0 };
@@ -270,8 +269,9 @@ impl Replay {
                     expected: hash_seed,
                 });
             }
+            let runs = manifest.map(|manifest| Runs::open(io, dir, catalog, manifest)).transpose()?;
             (replay.runs, replay.checkpoint_records) =
-                (Runs::open(io, dir, catalog, checkpoint)?, catalog.records());
+                (runs.unwrap_or(Runs { hash_seed, ..Runs::default() }), catalog.records());
             replay.stores =
                 configs.map(|config| Store::over(config, replay.runs.clone(), &catalog.keyspaces)).collect();
             return Ok(replay);

@@ -15,6 +15,7 @@ use quorate_types::{BucketId, PARTITIONS, mutant, value_hash};
 use quorate_wal::Io;
 
 use super::catalog::Catalog;
+use super::manifest::Manifest;
 use super::run::{BlockReader, ReadAhead, Run, RunDamage, Section};
 use crate::bucket::HashedKey;
 use crate::entry::Entry;
@@ -27,6 +28,7 @@ pub struct Runs {
     pub(super) all: Arc<[Arc<Run>]>,
     pub(super) checkpoint: u64,
     pub(super) hash_seed: u64,
+    pub(super) embeds_votes: bool,
 }
 
 impl fmt::Debug for Runs {
@@ -40,10 +42,25 @@ impl Runs {
         io: &dyn Io,
         dir: &Path,
         catalog: &Catalog,
-        checkpoint: u64,
+        manifest: &Manifest,
     ) -> Result<Runs, DiskError> {
         let all = catalog.runs.iter().map(|file| Run::open(io, dir, *file).map(Arc::new));
-        Ok(Runs { all: all.collect::<Result<_, _>>()?, checkpoint, hash_seed: catalog.hash_seed })
+        Ok(Runs::of(all.collect::<Result<_, _>>()?, catalog, manifest))
+    }
+
+    pub(super) fn of(all: Arc<[Arc<Run>]>, catalog: &Catalog, manifest: &Manifest) -> Runs {
+        Runs {
+            all,
+            checkpoint: manifest.checkpoint,
+            hash_seed: catalog.hash_seed,
+            embeds_votes: manifest.embeds_votes(),
+        }
+    }
+
+    /// As [`Manifest::embeds_votes`].
+    #[inline]
+    pub(crate) fn embeds_votes(&self) -> bool {
+        self.embeds_votes
     }
 
     /// The last checkpoint that they have.

@@ -61,7 +61,7 @@ pub fn for_each_stored(
 ) -> Result<(), DiskError> {
     let missing = || DiskError::io("read", Manifest::path(dir))(std::io::ErrorKind::NotFound.into());
     let (manifest, catalog) = Catalog::read(io, dir)?.ok_or_else(missing)?;
-    let runs = Runs::open(io, dir, &catalog, manifest.checkpoint)?;
+    let runs = Runs::open(io, dir, &catalog, &manifest)?;
     let mut reader = BucketReader::new(&runs, .., Reading::AllValues);
     for bucket in runs.buckets(..) {
         let mark = catalog.truncation(bucket.keyspace);

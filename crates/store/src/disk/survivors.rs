@@ -8,14 +8,15 @@
 
 use std::ops::Range;
 
-use quorate_types::{BucketId, TruncationMark, mutant};
+use quorate_types::{BucketId, mutant};
 
 use super::bucket_reader::{BucketReader, Reading};
-use super::checkpoints::Truncations;
+use super::checkpoints::{Droppable, Truncations};
 use super::run::{Contents, Section};
 use super::runs::Runs;
 use crate::entry::{Entry, Kind};
 use crate::error::DiskError;
+use crate::held::Held;
 
 /// Reads the inputs of a merge, one bucket after the other, and judges each entry.
 pub(super) struct Survivors {
@@ -44,7 +45,7 @@ pub(super) struct OpenBucket {
     pub id: BucketId,
     /// Whether the merged section is a floor.
     pub keeps_floor: bool,
-    mark: Option<TruncationMark>,
+    marks: Droppable,
     /// Whether a newer run has a floor.
     is_hidden: bool,
     /// Decided at the first negative entry; most buckets have none.
@@ -101,7 +102,7 @@ impl Survivors {
         OpenBucket {
             id,
             keeps_floor: is_floor && !is_hidden && runs.sections(id, ..inputs.start).next().is_some(),
-            mark: self.truncations.get(&id.keyspace).copied().flatten(),
+            marks: self.truncations.get(&id.keyspace).copied().unwrap_or_default(),
             is_hidden,
             negatives: is_floor.then_some(Negatives::None),
         }
@@ -144,11 +145,11 @@ impl Survivors {
 impl Judge {
     #[inline]
     fn keeps(&mut self, bucket: &mut OpenBucket, entry: &Entry<'_>) -> Result<bool, DiskError> {
-        let OpenBucket { id, mark, is_hidden, .. } = *bucket;
+        let OpenBucket { id, marks, is_hidden, .. } = *bucket;
         if is_hidden || self.newer.has(entry.hashed, |_| true)? {
             return Ok(false);
         }
-        if !is_negative(entry, mark) {
+        if !is_negative(entry, marks) {
             return Ok(true);
         }
         match bucket.negatives.get_or_insert_with(|| self.open_older(id)) {
@@ -156,7 +157,7 @@ impl Judge {
             Negatives::All => Ok(true),
             Negatives::Needed => {
                 // Damage in an older run must not stop the merges of newer ones, which would keep pausing its rewrite.
-                Ok(self.older.has(entry.hashed, |older| !is_negative(older, mark)).unwrap_or_else(|_| {
+                Ok(self.older.has(entry.hashed, |older| !is_negative(older, marks)).unwrap_or_else(|_| {
                     bucket.negatives = Some(Negatives::All);
                     true
                 }))
@@ -182,7 +183,8 @@ impl Judge {
     }
 }
 
-fn is_negative(entry: &Entry<'_>, mark: Option<TruncationMark>) -> bool {
-    entry.kind == Kind::Removed
-        || (mark.is_some() && entry.held().is_some_and(|held| held.over(mark).is_none()))
+fn is_negative(entry: &Entry<'_>, Droppable { mark, with_votes }: Droppable) -> bool {
+    let is_truncated =
+        |held: Held<'_>| held.over(if held.chain.is_empty() { mark } else { with_votes }).is_none();
+    entry.kind == Kind::Removed || (mark.is_some() && entry.held().is_some_and(is_truncated))
 }

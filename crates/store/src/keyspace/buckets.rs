@@ -4,7 +4,7 @@
 //!
 //! Invariant: that bucket has no record and no seal, and is swept up to the keyspace's mark.
 
-use std::ops::{Index, IndexMut};
+use std::ops::{Index, IndexMut, RangeInclusive};
 
 use quorate_types::{Timestamp, Token, TruncationMark, prefetch};
 
@@ -23,6 +23,8 @@ pub(crate) struct Buckets {
     latest: Vec<Latest>,
     /// The [`filter_bit`] of each key and of some former ones. Unlike the buckets, the filters stay in the processor's cache.
     filters: Vec<u8>,
+    /// In a keyspace of votes, by position: the ballots of those that are embedded in the records. It may be shorter than the others.
+    embedded: Vec<Option<RangeInclusive<Timestamp>>>,
     /// The numbers of those that were allocated since [`Buckets::take_new`].
     new: Vec<u16>,
 }
@@ -51,7 +53,15 @@ pub(super) fn filter_bit(token: Token) -> u8 {
 impl Buckets {
     pub(super) fn new(len: usize) -> Buckets {
         let (allocated, latest) = (vec![Bucket::default()], vec![Latest::default()]);
-        Buckets { len, positions: Vec::new(), allocated, latest, filters: vec![0], new: Vec::new() }
+        Buckets {
+            len,
+            positions: Vec::new(),
+            allocated,
+            latest,
+            filters: vec![0],
+            embedded: Vec::new(),
+            new: Vec::new(),
+        }
     }
 
     /// The number of buckets, used or not.
@@ -83,6 +93,39 @@ impl Buckets {
         size_of_val(&self.positions[..])
             + self.allocated.capacity() * (size_of::<Bucket>() + size_of::<Latest>() + size_of::<u8>())
             + self.allocated().len() * ALLOCATED_BYTES
+            + size_of_val(&self.embedded[..])
+    }
+
+    /// The times of the ballots of a bucket's embedded votes; `None` if it has none. Votes outside of them are purged or dropped.
+    #[inline]
+    pub fn embedded(&self, number: usize) -> Option<RangeInclusive<Timestamp>> {
+        let position = self.position(number);
+        let (ballots, purged) = (self.embedded.get(position)?.as_ref()?, self.allocated[position].purged);
+        (*ballots.end() > purged).then(|| *ballots.start().max(&Timestamp(purged.0 + 1))..=*ballots.end())
+    }
+
+    /// No embedded vote of any bucket is older; `None` if there is none. O(buckets).
+    pub fn oldest_embedded(&self) -> Option<Timestamp> {
+        (0..self.len).filter_map(|number| Some(*self.embedded(number)?.start())).min()
+    }
+
+    /// Extends [`Buckets::embedded`] to `ballot`.
+    #[inline]
+    pub fn add_embedded(&mut self, number: usize, ballot: Timestamp) {
+        let (oldest, newest) = self.embedded(number).map_or((ballot, ballot), RangeInclusive::into_inner);
+        let position = self.position_for_change(number);
+        if position >= self.embedded.len() {
+            self.embedded.resize(position + 1, None);
+        }
+        self.embedded[position] = Some(oldest.min(ballot)..=newest.max(ballot));
+    }
+
+    /// Makes all embedded votes of a bucket count as absent.
+    pub(super) fn drop_embedded(&mut self, number: usize) {
+        let position = self.position(number);
+        if let Some(ballots) = self.embedded.get_mut(position) {
+            *ballots = None;
+        }
     }
 
     /// Makes the unused buckets count as swept up to `mark`.

@@ -15,3 +15,4 @@ mod migration;
 mod model;
 mod node;
 mod space;
+mod votes;

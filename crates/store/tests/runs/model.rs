@@ -111,9 +111,11 @@ impl World {
             3..6 => Write::Seal(mark),
             6..18 => Write::Purge(mark),
             18..22 => Write::Vote(KEYSPACE, key, KeyVote::open(self.version()), None),
-            22..28 => {
-                let chain = EncodedChain { ballot: self.version(), bytes: self.value().into() };
-                let record = Record::put(chain.ballot, self.value(), None);
+            22 => Write::Vote(KEYSPACE, key, KeyVote::closed(self.version(), None), None),
+            23..45 => {
+                // Chains of up to 48 bytes are embedded in their record, once a checkpoint has raised the format.
+                let (record, bytes) = (self.record(KEYSPACE, &key), self.pick(&[0, 1, 6, 6, 48, 49, 900]));
+                let chain = EncodedChain { ballot: record.version, bytes: noise(self.now_ms, bytes).into() };
                 Write::Vote(KEYSPACE, key, KeyVote::closed(chain.ballot, Some(chain)), Some(record))
             }
             _ => Write::Record(keyspace, key.clone(), self.record(keyspace, &key)),
@@ -254,9 +256,18 @@ impl World {
         self.node.stores.iter_mut().for_each(|store| store.set_limits(limits));
     }
 
+    /// Keeps ordered indexes for most of the time. Whatever has happened since, they have the keys of the tables.
+    fn index(&mut self, shard: usize) {
+        let (store, all) = (&mut self.node.stores[shard], [KEYSPACE, WITH_SIBLINGS]);
+        store.set_ordered(if self.now_ms % 100 < 90 { &all } else { &[] });
+        store.continue_indexing();
+        assert_eq!(all.map(|keyspace| store.check_ordered_index(keyspace)), [Ok(()); 2]);
+    }
+
     fn step(&mut self) {
         self.now_ms += self.chance.below(2);
         let shard = self.shard();
+        self.index(shard);
         match self.chance.below(200) {
             0 => self.restart(),
             1 => self.check(),

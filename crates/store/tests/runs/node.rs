@@ -10,8 +10,8 @@ use quorate_store::{
     Access, Changes, DiskError, Fetch, MemoryLimits, Store, StoreConfig, Ticket, Totals, Unreadable,
 };
 use quorate_types::{
-    BucketId, ClusterId, KeyspaceId, NodeId, PageStart, PartitionId, Record, Timestamp, Token,
-    TruncationMark, Version,
+    AsOf, BucketId, ClusterId, KeyspaceId, Merge, NodeId, PageStart, PartitionId, RangeCount, Record,
+    Timestamp, Token, TruncationMark, Version,
 };
 use quorate_wal::testkit::{SimIo, SplitMix};
 use quorate_wal::{Maintenance, Options, Wal};
@@ -115,24 +115,42 @@ impl Write {
         wal.sync_to(wal.stage(kind, &[&out]).unwrap()).unwrap();
     }
 
+    /// [`Write::log`] in the format of `store`.
+    fn log_for(&self, store: &Store, wal: &Wal) {
+        if let Write::Vote(id, key, vote, Some(record)) = self
+            && let Some(chain) = store.chain_to_embed(vote.view(), record.view())
+        {
+            let mut out = Vec::new();
+            log::encode_embedded_vote(&mut out, *id, key, record, chain);
+            return wal.sync_to(wal.stage(log::KIND_EMBEDDED_VOTE, &[&out]).unwrap()).unwrap();
+        }
+        self.log(wal);
+    }
+
     /// Returns a summary of its effect.
     pub fn apply(&self, store: &mut Store) -> Access<usize> {
-        let mut merge = |id, key, record| match store.apply(id, token(key), key, record) {
+        let summary = |access: Access<Merge>| match access {
             Access::Ready(merge) => Access::Ready(merge as usize),
             Access::Pending(ticket) => Access::Pending(ticket),
         };
         match self {
-            Write::Record(id, key, record) => merge(*id, key, record),
-            Write::Vote(id, key, vote, record) => {
-                let merged = record.as_ref().map_or(Access::Ready(0), |record| merge(*id, key, record));
+            Write::Record(id, key, record) => summary(store.apply(*id, token(key), key, record)),
+            Write::Vote(id, key, vote, Some(record)) => {
+                summary(store.apply_accepted(*id, token(key), key, vote.view(), record.view()))
+            }
+            Write::Vote(id, key, vote, None) => {
                 store.apply_vote(*id, token(key), key, vote.view());
-                merged
+                Access::Ready(0)
             }
             Write::Seal(mark) => {
                 store.seal(mark.keyspace, mark.partition, mark.through);
                 Access::Ready(0)
             }
-            Write::Purge(mark) => Access::Ready(store.purge(mark.keyspace, mark.partition, mark.through)),
+            Write::Purge(mark) => {
+                let dropped = store.purge(mark.keyspace, mark.partition, mark.through);
+                // Embedded votes are not counted.
+                Access::Ready(if mark.keyspace == KEYSPACE.for_votes() { 0 } else { dropped })
+            }
             Write::Drop(bucket) => Access::Ready(store.drop_bucket(*bucket)),
             Write::Truncation(id, mark) => Access::Ready(store.truncate(*id, *mark) as usize),
         }
@@ -148,7 +166,7 @@ impl Write {
     }
 }
 
-/// A store in memory that got all writes.
+/// A store in memory that got all writes. All its votes are separate.
 pub struct Oracle {
     pub store: Store,
     buckets: BTreeSet<BucketId>,
@@ -251,8 +269,13 @@ impl Node {
         panic!("a call is still pending after its fetches")
     }
 
+    /// As on a node, a vote makes the next checkpoint raise the format.
     pub fn write(&mut self, oracle: &mut Oracle, write: &Write) {
-        write.log(&self.wal);
+        let shard = write.partition().map_or(0, |partition| partition.shard(self.stores.len()));
+        write.log_for(&self.stores[shard], &self.wal);
+        if matches!(write, Write::Vote(..)) {
+            self.stores[shard].raise_format();
+        }
         let expected = oracle.apply(write);
         match write.partition() {
             Some(partition) => assert_eq!(self.call(partition, |it| write.apply(it)), expected, "{write:?}"),
@@ -324,6 +347,39 @@ impl Node {
     /// Compares one bucket with the oracle's, in pages of `limit` records.
     pub fn check_bucket(&mut self, oracle: &Oracle, bucket: BucketId, limit: usize) {
         let BucketId { keyspace, partition } = bucket;
+        if keyspace == KEYSPACE.for_votes() {
+            self.check_votes(oracle, partition, limit);
+        } else {
+            self.check_pages(oracle, bucket, limit);
+        }
+        let summary = |store: &Store| {
+            let digests = (store.digest(keyspace, partition), store.recomputed_digest(keyspace, partition));
+            (digests, store.sealed(keyspace, partition), store.purged(keyspace, partition))
+        };
+        assert_eq!(summary(&self.stores[partition.shard(self.stores.len())]), summary(&oracle.store));
+    }
+
+    fn check_votes(&mut self, oracle: &Oracle, partition: PartitionId, limit: usize) {
+        self.call(partition, |_| Access::Ready(()));
+        let (store, bucket) =
+            (&self.stores[partition.shard(self.stores.len())], BucketId { keyspace: KEYSPACE, partition });
+        let votes = BucketId { keyspace: KEYSPACE.for_votes(), partition };
+        let as_of = AsOf::stamped(Timestamp(u64::MAX), Timestamp(0));
+        let list = |store: &Store, after| store.listing(votes, as_of, (RangeCount::WHOLE, 0), after, limit);
+        assert_eq!(store.has_votes(bucket), oracle.store.has_votes(bucket));
+        assert_eq!(list(store, None), list(&oracle.store, None));
+        for key in KEYS.iter().filter(|key| token(key).partition() == partition) {
+            let expected = oracle.store.vote(KEYSPACE, token(key), key);
+            assert_eq!(store.vote(KEYSPACE, token(key), key), expected, "{key:?}");
+            assert_eq!(list(store, Some(key)), list(&oracle.store, Some(key)));
+            assert!(
+                expected.and_then(|vote| vote.0.dead_from()).is_none_or(|dead| store.is_due(votes, dead))
+            );
+        }
+    }
+
+    fn check_pages(&mut self, oracle: &Oracle, bucket: BucketId, limit: usize) {
+        let BucketId { keyspace, partition } = bucket;
         let mut found: Vec<(bytes::Bytes, Record)> = Vec::new();
         loop {
             let start = found.last().map_or(PageStart::First, |(key, _)| PageStart::After(&key[..]));
@@ -346,11 +402,6 @@ impl Node {
             brief(&found, &expected),
             brief(&expected, &found)
         );
-        let summary = |store: &Store| {
-            let digests = (store.digest(keyspace, partition), store.recomputed_digest(keyspace, partition));
-            (digests, store.sealed(keyspace, partition), store.purged(keyspace, partition))
-        };
-        assert_eq!(summary(&self.stores[partition.shard(self.stores.len())]), summary(&oracle.store));
     }
 
     /// [`Node::check_records`], and no value is listed as lost.
@@ -373,7 +424,9 @@ impl Node {
                 tombstones: sum.tombstones + totals.tombstones,
                 bytes: sum.bytes + totals.bytes,
             });
-            assert_eq!(totals, expected, "{id:?}");
+            if id != KEYSPACE.for_votes() || !self.stores.iter().any(Store::embeds_votes) {
+                assert_eq!(totals, expected, "{id:?}");
+            }
             let newest = self.stores.iter().map(|store| store.newest_of(id)).max();
             assert_eq!(newest, Some(oracle.store.newest_of(id)), "{id:?}");
             assert!(self.stores.iter().all(|store| store.truncation(id) == oracle.store.truncation(id)));

@@ -9,7 +9,7 @@ use quorate_types::{Expiry, KeyspaceId, PageStart, PartitionId, ReadOutcome, Rec
 use serde::Deserialize;
 use serde_bytes::Bytes as Slice;
 
-use crate::internal::{Kind, Message, Request, RequestBody, Response, ResponseBody};
+use crate::internal::{Kind, Message, RangeAsk, Request, RequestBody, Response, ResponseBody};
 use crate::{
     Acks, BatchRange, ChangesAsk, ChangesReply, CombinedProposal, Compare, CompareSum, ConfirmReads, FullIf,
     Inventory, LinkEpoch, OutlineRequest, PageOutcome, PageResult, PeerMessage, ReadResult, ReplicaWrite,
@@ -67,6 +67,7 @@ impl<'a> Body<'a> {
             Kind::Read => self.read(),
             Kind::ReadReply => self.read_reply(),
             Kind::ReadPage => self.read_page(),
+            Kind::ReadRange => self.read_range(),
             Kind::PageReply => self.page_reply(),
             Kind::Traced => self.traced(),
             Kind::Truncate => Ok(PeerMessage::Truncate {
@@ -97,12 +98,7 @@ impl<'a> Body<'a> {
             Kind::Compared => self.take().map(|(id, result)| PeerMessage::Compared { id, result }),
             Kind::Outline => self.outline(),
             Kind::Outlined => self.take().map(|(id, result)| PeerMessage::Outlined { id, result }),
-            Kind::Propose => Ok(PeerMessage::Propose {
-                id: self.take()?,
-                tag: self.take()?,
-                proposal: self.take()?,
-                time_left_ms: self.take()?,
-            }),
+            Kind::Propose => self.proposal(),
             Kind::ProposeReply => self.take().map(|(id, result)| PeerMessage::ProposeReply { id, result }),
             Kind::ProposeCombined => self.combined_proposals(),
             Kind::Accepted => self.take().map(PeerMessage::Accepted),
@@ -169,6 +165,16 @@ impl<'a> Body<'a> {
         let ReplicaWrite { keyspace, key, version, value, expiry, purpose, time_left_ms } = self.take()?;
         let (key, value) = (self.key(key)?, value.map(|value| self.value(value)).transpose()?);
         Ok(ReplicaWrite { keyspace, key, version, value, expiry, purpose, time_left_ms })
+    }
+
+    fn proposal(&mut self) -> Result<PeerMessage, WireError> {
+        let (id, tag, mut proposal, time_left_ms): (_, _, Box<crate::Proposal>, _) = self.take()?;
+        if !self.rest.is_empty() {
+            let next: quorate_types::Version = self.take()?;
+            self.check_encoding(proposal.accept.is_some() && next.timestamp > proposal.ballot.timestamp)?;
+            proposal.next = Some(next);
+        }
+        Ok(PeerMessage::Propose { id, tag, proposal, time_left_ms })
     }
 
     fn combined_proposals(&mut self) -> Result<PeerMessage, WireError> {
@@ -256,6 +262,12 @@ impl<'a> Body<'a> {
         })
     }
 
+    fn read_range(&mut self) -> Result<PeerMessage, WireError> {
+        let (id, ask): (_, Box<RangeAsk>) = self.take()?;
+        self.check_bounds(&ask.range)?;
+        Ok(PeerMessage::ReadRange { id, ask })
+    }
+
     fn page_reply(&mut self) -> Result<PeerMessage, WireError> {
         let (id, result): (u64, PageResult) = self.take()?;
         match &result {
@@ -264,6 +276,10 @@ impl<'a> Body<'a> {
             }
             PageResult::WithFurther { entries, further } => {
                 further.iter().chain([entries]).try_for_each(|entries| self.check_entries(entries))?;
+            }
+            PageResult::Range(page) => {
+                self.check_entries(&page.entries)?;
+                page.next.iter().try_for_each(|key| self.check_key(key))?;
             }
             PageResult::Refused(_) => {}
         }
@@ -372,6 +388,9 @@ impl<'a> Body<'a> {
             }
             RequestBody::Watch(ref watch) => {
                 self.check_watch(watch).map(|()| RequestBody::Watch(watch.clone()))?
+            }
+            RequestBody::Range(ref it) => {
+                self.check_bounds(&it.range).map(|()| RequestBody::Range(it.clone()))?
             }
             RequestBody::Unwatch { keyspace, id } => RequestBody::Unwatch { keyspace, id },
             RequestBody::Admin(ref admin) => RequestBody::Admin(admin.clone()),

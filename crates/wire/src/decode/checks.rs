@@ -1,6 +1,7 @@
 //! Validation of decoded fields.
 
 use bytes::Bytes;
+use quorate_types::internal::KeyRange;
 use quorate_types::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use quorate_types::{PARTITIONS, PageStart, PartitionId, Record};
 use serde_bytes::Bytes as Slice;
@@ -49,6 +50,11 @@ impl<'a> Body<'a> {
         self.check_encoding(further.len() <= FURTHER_PARTITIONS_MAX && further.is_sorted_by(|a, b| a < b))?;
         further.last().map(|last| self.partition(*last)).transpose()?;
         if prefix.is_empty() { Ok(()) } else { self.check_key(prefix) }
+    }
+
+    pub(super) fn check_bounds(&self, range: &KeyRange) -> Result<(), WireError> {
+        let longest = range.start().len().max(range.end().map_or(0, <[u8]>::len));
+        self.check_encoding(longest <= KeyRange::BOUND_BYTES_MAX)
     }
 
     pub(super) fn check_watch(&self, request: &WatchRequest) -> Result<(), WireError> {

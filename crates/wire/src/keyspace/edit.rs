@@ -37,6 +37,8 @@ pub struct KeyspaceEdit {
     pub purge_by_majority: Option<bool>,
     /// The events that a serial keyspace announces to Redis subscribers.
     pub notify_keyspace_events: Option<Notifications>,
+    /// Whether its keys can be listed in order.
+    pub ordered: Option<bool>,
 }
 
 impl KeyspaceEdit {
@@ -50,6 +52,7 @@ impl KeyspaceEdit {
             "serial",
             "purge_by_majority",
             "notify_keyspace_events",
+            "ordered",
         ])
     }
 
@@ -68,6 +71,7 @@ impl KeyspaceEdit {
             "serial" => self.serial = Some(parse(text)?),
             "purge_by_majority" => self.purge_by_majority = Some(parse(text)?),
             "notify_keyspace_events" => self.notify_keyspace_events = Some(parse(text)?),
+            "ordered" => self.ordered = Some(parse(text)?),
             _ => self.settings.set(key, text)?,
         }
         Ok(())
@@ -88,6 +92,7 @@ impl KeyspaceEdit {
                 "purge_by_majority" => self.purge_by_majority?.to_string(),
                 "notify_keyspace_events" if self.notify_keyspace_events?.is_empty() => "none".to_owned(),
                 "notify_keyspace_events" => self.notify_keyspace_events?.to_string(),
+                "ordered" => self.ordered?.to_string(),
                 _ => self.settings.given().find(|(given, _)| *given == key)?.1,
             };
             Some((key, value))
@@ -117,6 +122,7 @@ impl KeyspaceEdit {
             serial: changed(&false, options.serial),
             purge_by_majority: changed(&false, options.purge_by_majority),
             notify_keyspace_events: changed(&Notifications::default(), options.notify_keyspace_events),
+            ordered: changed(&false, options.ordered),
         }
     }
 
@@ -148,6 +154,7 @@ impl KeyspaceEdit {
                 &old.options.notify_keyspace_events,
                 new.options.notify_keyspace_events,
             ),
+            ordered: changed(&old.options.ordered, new.options.ordered),
         }
     }
 
@@ -169,6 +176,7 @@ impl KeyspaceEdit {
             notify_keyspace_events: self
                 .notify_keyspace_events
                 .filter(|_| others.notify_keyspace_events.is_none()),
+            ordered: self.ordered.filter(|_| others.ordered.is_none()),
         }
     }
 
@@ -192,6 +200,7 @@ impl KeyspaceEdit {
         spec.options.purge_by_majority = self.purge_by_majority.unwrap_or(old.options.purge_by_majority);
         spec.options.notify_keyspace_events =
             self.notify_keyspace_events.unwrap_or(old.options.notify_keyspace_events);
+        spec.options.ordered = self.ordered.unwrap_or(old.options.ordered);
         spec
     }
 
@@ -202,6 +211,11 @@ impl KeyspaceEdit {
             spec.set_copies(self.copies.clone());
         }
         spec
+    }
+
+    /// Whether it has a setting that nodes before protocol 8 can't decode.
+    pub(crate) fn needs_protocol_8(&self) -> bool {
+        self.purge_by_majority.is_some() || self.notify_keyspace_events.is_some() || self.ordered.is_some()
     }
 
     /// The same settings for nodes before protocol 6, if they know all of them.

@@ -18,6 +18,7 @@ enum Last {
     All(LastSettings),
     Notifying(LastSettings, Notifications),
     Converted(LastSettings, Option<Notifications>, Conversion),
+    Ordered(LastSettings, Option<Notifications>, Option<Conversion>, bool),
 }
 
 /// The settings that [`Last`] holds.
@@ -33,11 +34,21 @@ struct LastSettings {
     notify_keyspace_events: Option<Notifications>,
     #[serde(skip)]
     conversion: Option<Conversion>,
+    #[serde(skip)]
+    ordered: Option<bool>,
 }
 
 impl Last {
     fn new(settings: LastSettings) -> Option<Last> {
         let LastSettings { memory_compression, cache_bytes_max, serial, .. } = settings;
+        if let Some(ordered) = settings.ordered {
+            return Some(Last::Ordered(
+                settings,
+                settings.notify_keyspace_events,
+                settings.conversion,
+                ordered,
+            ));
+        }
         if let Some(conversion) = settings.conversion {
             return Some(Last::Converted(settings, settings.notify_keyspace_events, conversion));
         }
@@ -70,6 +81,14 @@ impl Last {
             Last::Converted(settings, notify_keyspace_events, conversion) => {
                 return LastSettings { notify_keyspace_events, conversion: Some(conversion), ..settings };
             }
+            Last::Ordered(settings, notify_keyspace_events, conversion, ordered) => {
+                return LastSettings {
+                    notify_keyspace_events,
+                    conversion,
+                    ordered: Some(ordered),
+                    ..settings
+                };
+            }
             Last::Notifying(settings, flags) => {
                 return LastSettings { notify_keyspace_events: Some(flags), ..settings };
             }
@@ -98,6 +117,7 @@ impl From<KeyspaceOptions> for EncodedOptions {
             is_handed_over: options.is_handed_over,
             conversion: options.conversion,
             notify_keyspace_events: Some(options.notify_keyspace_events).filter(|flags| !flags.is_empty()),
+            ordered: options.ordered.then_some(true),
         });
         let KeyspaceOptions { copies, home, read_level, write_level, .. } = options;
         EncodedOptions {
@@ -124,6 +144,7 @@ impl From<EncodedOptions> for KeyspaceOptions {
             serial: last.serial.unwrap_or_default(),
             purge_by_majority: last.purge_by_majority.unwrap_or_default(),
             notify_keyspace_events: last.notify_keyspace_events.unwrap_or_default(),
+            ordered: last.ordered.unwrap_or_default(),
             aside: last.aside,
             is_handed_over: last.is_handed_over,
             conversion: last.conversion,
@@ -149,6 +170,7 @@ impl From<KeyspaceEdit> for EncodedEdit {
             serial: edit.serial,
             purge_by_majority: edit.purge_by_majority,
             notify_keyspace_events: edit.notify_keyspace_events,
+            ordered: edit.ordered,
             ..LastSettings::default()
         });
         let KeyspaceEdit { settings, copies, home, read_level, write_level, .. } = edit;
@@ -166,6 +188,7 @@ impl From<EncodedEdit> for KeyspaceEdit {
             serial,
             purge_by_majority,
             notify_keyspace_events,
+            ordered,
             ..
         } = last.map(Last::into_settings).unwrap_or_default();
         KeyspaceEdit {
@@ -179,6 +202,22 @@ impl From<EncodedEdit> for KeyspaceEdit {
             serial,
             purge_by_majority,
             notify_keyspace_events,
+            ordered,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ordered_keyspace_has_these_bytes_and_an_edit_can_turn_the_order_off() {
+        let options = KeyspaceOptions { ordered: true, serial: true, ..KeyspaceOptions::default() };
+        let bytes = [0, 0, 0, 0, 7, 1, 0, 0, 1, 1, 0, 0, 0, 0, 0, 1];
+        assert_eq!(postcard::to_stdvec(&options).unwrap(), bytes);
+        assert_eq!(postcard::from_bytes::<KeyspaceOptions>(&bytes).unwrap(), options);
+        let edit = KeyspaceEdit { ordered: Some(false), ..KeyspaceEdit::default() };
+        assert_eq!(postcard::from_bytes::<KeyspaceEdit>(&postcard::to_stdvec(&edit).unwrap()).unwrap(), edit);
     }
 }

@@ -35,6 +35,7 @@ released_kinds! {
     Resume => Truncate, Resumed => Truncated,
     Delegate => Propose, Decided => ProposeReply,
     ValueSizes => Room, Health => Room, Readiness => Reasons,
+    ReadRange => ReadPage,
     Serial => Propose, Conversion => Topology,
     Commands => Request, Replies => Response,
 }

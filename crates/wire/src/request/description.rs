@@ -10,7 +10,7 @@ use quorate_types::{Consistency, KeyspaceId, PARTITIONS, PartitionId, Version};
 use super::ExpiryRequest;
 use super::RequestBody::{
     self, Admin, CausalGet, CausalWrite, Change, Datacenters, Delete, Expire, Explain, Get, Outline, Page,
-    Program, Put, Repair, Ring, Scan, Settle, Status, Truncate, Unwatch, Watch,
+    Program, Put, Range, Repair, Ring, Scan, Settle, Status, Truncate, Unwatch, Watch,
 };
 use crate::{PROTOCOL_CHANGES, PROTOCOL_DATACENTERS, PROTOCOL_MIN, PROTOCOL_REPAIR};
 
@@ -54,6 +54,7 @@ impl<B> RequestBody<B> {
             Page { keyspace, partition, .. } | Scan { keyspace, partition, .. } => {
                 Target::Partition(*keyspace, *partition)
             }
+            Range(range) => Target::Partition(range.keyspace, range.routing_partition()),
             Outline { bucket, .. } => Target::Partition(bucket.keyspace, bucket.partition),
             Truncate { keyspace, .. }
             | Program { keyspace, key: None, .. }
@@ -93,6 +94,7 @@ impl<B> RequestBody<B> {
             }
             Delete { level, .. } | CausalWrite { level, .. } => (Verb::Delete, level.or_else(default)),
             Page { level, .. } | Scan { level, .. } => (Verb::Page, level.or_else(default)),
+            Range(range) => (Verb::Page, range.level.or_else(default)),
             Expire { write, .. } => (Verb::Expire, write.or_else(default)),
             Truncate { level, .. } => (Verb::Truncate, level.or_else(default)),
             Change { .. } | Program { .. } | Settle { .. } => (Verb::Change, None),
@@ -110,6 +112,7 @@ impl<B> RequestBody<B> {
     pub fn protocol_min(&self) -> u16 {
         match self {
             Scan { scope, .. } if scope.content == crate::ScanContent::Keys => crate::PROTOCOL_KEY_SCANS,
+            Range(_) => crate::PROTOCOL_RANGES,
             _ if self.verb_and_level(|| None).1.is_some_and(Consistency::uses_datacenters) => {
                 PROTOCOL_DATACENTERS
             }
@@ -146,7 +149,7 @@ macro_rules! write_fields {
             Put { version, expiry, .. } | CausalWrite { version, expiry, .. } | Expire { version, expiry, .. } => Some((version, Some(expiry))),
             Delete { version, .. } | Truncate { version, .. } | Change { id: version, .. } => Some((version, None)),
             Get { .. } | CausalGet { .. } | Page { .. } | Scan { .. } | Explain { .. } | Outline { .. } => None,
-            Watch(_) | Unwatch { .. } => None,
+            Range(_) | Watch(_) | Unwatch { .. } => None,
             // These are never sent again.
             Program { .. } | Settle { .. } => None,
             // A change of the topology has an id from its first attempt on, by which the nodes recognise a repetition.

@@ -7,7 +7,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_types::KeyspaceId;
 use quorate_wire::internal::{Request, RequestBody, decode};
-use quorate_wire::{Admin, Change, Command, Kind, WireError, frame_of};
+use quorate_wire::{Admin, ChainedRecord, Change, Command, Kind, PeerMessage, Proposal, WireError, frame_of};
 
 use crate::frames::{framed, message};
 use crate::samples;
@@ -100,6 +100,18 @@ fn a_change_of_very_many_commands_is_refused_before_it_is_decoded() {
     assert!(matches!(decode(frame).next(), Some(Err(WireError::Body { .. }))));
 }
 
+/// A replica promises the next ballot without a check of its own.
+#[test]
+fn a_next_ballot_is_refused_unless_it_follows_an_accepted_one() {
+    let accept = Some(ChainedRecord::default());
+    for (accept, next_ms, is_valid) in [(accept.clone(), 6, true), (accept, 5, false), (None, 6, false)] {
+        let (ballot, next) = (samples::version(5), Some(samples::version(next_ms)));
+        let proposal = Box::new(Proposal { keyspace: KeyspaceId(1), key: "k".into(), ballot, accept, next });
+        let frame = frame_of(&PeerMessage::Propose { id: 1, tag: 1, proposal, time_left_ms: 1 }).unwrap();
+        assert_eq!(decode(frame).next().unwrap().is_ok(), is_valid);
+    }
+}
+
 /// A shard trusts the permissions in a program, so no client may be able to send those.
 #[test]
 fn an_ordinary_request_cannot_carry_a_program() {
@@ -110,7 +122,7 @@ fn an_ordinary_request_cannot_carry_a_program() {
     };
     // Request 6 asks for the ring, and 19 would be a program.
     assert!(decoded(&[1, 1, 0, 6]).is_ok());
-    assert!(matches!(decoded(&[1, 1, 0, 19, 1, 0, 0, 0, 0, 1, 1, 0]), Err(WireError::Body { .. })));
+    assert!(matches!(decoded(&[1, 1, 0, 20, 1, 0, 0, 0, 0, 1, 1, 0]), Err(WireError::Body { .. })));
 }
 
 #[test]

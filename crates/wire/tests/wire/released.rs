@@ -8,8 +8,13 @@ use quorate_wire::{
 
 use crate::samples;
 
+/// Without the requests that were added after the released enum was frozen.
+fn released_samples() -> impl Iterator<Item = (String, internal::Message)> {
+    samples::all().into_iter().filter(|(name, _)| !name.starts_with("range."))
+}
+
 fn requests() -> impl Iterator<Item = (internal::RequestBody, RequestBody)> {
-    samples::all().into_iter().filter_map(|(_, message)| {
+    released_samples().filter_map(|(_, message)| {
         let request = internal::Request::try_from(message).ok()?;
         Some((
             request.body.clone(),
@@ -20,7 +25,7 @@ fn requests() -> impl Iterator<Item = (internal::RequestBody, RequestBody)> {
 
 #[test]
 fn a_released_request_or_response_has_the_frozen_bytes() {
-    for (name, message) in samples::all() {
+    for (name, message) in released_samples() {
         let frame = frame_of(&message).unwrap();
         let again = match decode(frame.clone()).next().unwrap().unwrap() {
             Message::Request(request) => frame_of(&request),

@@ -21,6 +21,7 @@ mod confirm;
 mod delegation;
 mod health;
 mod placement;
+mod ranges;
 mod repair;
 mod room;
 mod scans;
@@ -110,6 +111,7 @@ pub fn all() -> Vec<(String, Message)> {
     add("serial", serial::all());
     add("commands", commands());
     add("hot_keys", storage::hot_keys());
+    add("range", ranges::all());
     named
 }
 

@@ -38,11 +38,12 @@ impl Rounds {
         let may_combine = !(self.is_contended || local.is_empty() || others.is_empty())
             && others.iter().all(|other| self.plan.quorum.is_met_by(local.or(ReplicaMask::one(other))))
             && self.batch.iter().all(Waiter::is_new)
-            && step.live.takes_combined_proposals();
+            && step.live.takes_combined_proposals()
+            && !self.prepares_next(step);
         may_combine.then_some(local)
     }
 
-    fn local_replica(&self, step: &Step) -> ReplicaMask {
+    pub(super) fn local_replica(&self, step: &Step) -> ReplicaMask {
         let member = self.plan.quorum.replicas.member(step.context.shared.config.node);
         member.map_or(ReplicaMask::NONE, ReplicaMask::one).and(self.plan.alive)
     }
@@ -55,6 +56,7 @@ impl Rounds {
 
     pub(super) fn proceed_locally(&mut self, step: &mut Step, ballot: Version) {
         if !self.tracker.answered.is_empty() {
+            step.phases.deferral.sync_time = step.context.now.mono.since(self.asked);
             self.combine(step, ballot);
         } else if self.is_outbid() {
             self.retry(step);
@@ -135,7 +137,8 @@ impl Rounds {
         self.phase = Phase::Accepting;
         self.tracker.ask(self.local_replica(step));
         let proposal = self.proposal(ballot, Some(&self.newest.held));
-        self.send_to(step, step.context.shared.config.node, handle.into(), RoundAsk::AcceptLast(proposal));
+        let ask = RoundAsk::AcceptLast(proposal, self.sync_delay(step));
+        self.send_to(step, step.context.shared.config.node, handle.into(), ask);
     }
 }
 

@@ -12,6 +12,7 @@
 
 use bytes::Bytes;
 use quorate_store::{Held, History, Store};
+use quorate_types::internal::KeyRange;
 use quorate_types::{BucketId, PartitionId, Token, mutant};
 use quorate_wire::{
     ChangedKey, ChangedKeys, ChangesRequest, Coverage, NextPage, Position, Since, WatchFilter,
@@ -22,6 +23,9 @@ use super::key_sets::KeySets;
 
 /// The limit on a page if the request allows more.
 const PAGE_BYTES_MAX: usize = 1 << 20;
+
+/// A record with its token and key.
+type Found<'a> = (Token, &'a [u8], Held<'a>);
 
 /// What a page is made from.
 pub(super) struct Pass<'a> {
@@ -84,9 +88,37 @@ impl<'a> Pass<'a> {
         page
     }
 
+    /// As [`Pass::page_of_store`], if the keyspace is ordered and the shard has at most `keys_max` keys with the prefix.
+    ///
+    /// Pages go by tokens, because they vouch for whole partitions. So each would read all these keys again, and a pass over the
+    /// buckets is cheaper if they are many. The keys that it has examined to find that out count as work too.
+    pub(super) fn page_of_index(&self, keys_max: usize) -> (Option<ChangedKeys>, usize) {
+        let ChangesRequest { keyspace, ref filter, since, .. } = *self.request;
+        let WatchFilter::Prefix(prefix) = filter else { return (None, 0) };
+        if since == Since::Now || !self.store.is_all_indexed(keyspace) {
+            return (None, 0);
+        }
+        let (range, mark) = (KeyRange::default().with_prefix(prefix), self.store.truncation(keyspace));
+        let keys = self.store.keys_of_range(keyspace, &range).take(keys_max + 1);
+        let mut found: Vec<_> = keys.collect();
+        let examined = found.len();
+        if examined > keys_max {
+            return (None, examined);
+        }
+        found.retain(|(_, _, held)| mark.is_none_or(|mark| held.newest() > mark.version()));
+        found.sort_unstable_by_key(|&(token, key, _)| (token, key));
+        let (page, work) = self.page(Some(&found), usize::MAX);
+        (Some(page), examined + work)
+    }
+
     /// The next page of the store, and how many buckets and records were examined for it. It ends with the slice in
     /// which that number reaches `work_max`.
     pub(super) fn page_of_store(&self, work_max: usize) -> (ChangedKeys, usize) {
+        self.page(None, work_max)
+    }
+
+    /// `indexed` has all matching records in the order of their tokens. Without it, they are searched in the buckets.
+    fn page(&self, indexed: Option<&[Found<'a>]>, work_max: usize) -> (ChangedKeys, usize) {
         let ((mut page, mut room), start) = (self.empty_page(), self.start());
         let (mut coverage, mut found, mut work) = (Coverage::default(), Vec::new(), 0);
         'page: for (partition, held_since) in self.partitions(start.token) {
@@ -97,9 +129,16 @@ impl<'a> Pass<'a> {
             let history = self.store.history(BucketId { keyspace: self.request.keyspace, partition });
             let (from, checkpoint) =
                 (start.token.max(partition.first_token()), self.reported_after(held_since));
-            let (examined, rest) = history.map_or((0, None), |history| {
-                self.find(history, from, checkpoint, work_max - work, &mut found)
-            });
+            let (examined, rest) = match (indexed, history) {
+                (Some(all), _) => {
+                    let later = all[all.partition_point(|(token, ..)| *token < from)..].iter();
+                    let within = later.take_while(|(token, ..)| token.partition() == partition);
+                    found.extend(within.filter(|(.., held)| held.has_changed_after(checkpoint)));
+                    (0, None)
+                }
+                (None, Some(history)) => self.find(history, from, checkpoint, work_max - work, &mut found),
+                (None, None) => (0, None),
+            };
             work += 1 + examined;
             found.retain(|&(token, key, _)| (token, key) >= (start.token, &start.key[..]));
             found.sort_unstable_by_key(|&(token, key, _)| (token, key));
@@ -160,7 +199,7 @@ impl<'a> Pass<'a> {
         from: Token,
         checkpoint: u64,
         work_max: usize,
-        found: &mut Vec<(Token, &'a [u8], Held<'a>)>,
+        found: &mut Vec<Found<'a>>,
     ) -> (usize, Option<Token>) {
         match &self.request.filter {
             WatchFilter::Key(key) => {

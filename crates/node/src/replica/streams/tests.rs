@@ -461,3 +461,36 @@ fn memory_is_limited_and_is_freed_with_the_link() {
     assert_eq!((replica.streams.bytes(), replica.streams.next_timer()), (0, None));
     assert!(replica.store().journal_mut().is_none());
 }
+
+#[test]
+fn a_pass_in_an_ordered_keyspace_gives_the_same_pages_and_examines_only_keys_near_the_prefix() {
+    let [(plain, examined_plain), (ordered, examined)] = [&[][..], &[KEYSPACE]].map(|ordered| {
+        let mut replica = Replica::new();
+        replica.store().set_ordered(ordered);
+        replica.write("a-early", &put(5));
+        let position = replica.checkpoint();
+        let matching = replica.write_many(60);
+        (0..2_000).for_each(|number| replica.write(&format!("b{number}"), &put(5)));
+        while replica.store().continue_indexing() {}
+        let before = replica.store().records_examined();
+        let pages = replica.resume(position);
+        assert_eq!(keys(&pages), matching);
+        (pages, replica.store().records_examined() - before)
+    });
+    assert!(plain.len() > 1 && ordered == plain);
+    assert!(examined < examined_plain / 4, "{examined} of {examined_plain}");
+}
+
+#[test]
+fn a_search_of_the_index_that_finds_too_many_keys_counts_for_the_work_of_a_tick() {
+    let mut replica = Replica::new();
+    replica.store().set_ordered(&[KEYSPACE]);
+    replica.write_many(TICK_WORK + 1);
+    let request = ChangesRequest { since: Since::Beginning, ..replica.request.clone() };
+    let pages = replica.tick(|streams, cx| {
+        for stream in 10..12 + TURN_TICKS as u64 {
+            streams.on_request(cx, (Requester::Link(LINK), stream), request.clone());
+        }
+    });
+    assert_eq!(pages.len(), 1);
+}

@@ -135,7 +135,7 @@ impl Acceptor<'_> {
     }
 
     fn promise_and_accept(&mut self, cx: &mut Context, token: Token, proposal: Proposal, waiter: VoteWaiter) {
-        let Proposal { keyspace, key, ballot, accept } = proposal;
+        let Proposal { keyspace, key, ballot, accept, .. } = proposal;
         let ChainedRecord { record, chain } = accept.unwrap_or_default();
         let vote = KeyedRecord { keyspace, token, key, record: KeyVote::closed(ballot, chain) };
         self.votes.recent.insert(&vote, cx.now.mono);

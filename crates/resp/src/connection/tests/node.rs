@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_commands::{KeyState, run_program};
-use quorate_types::internal::Limit;
+use quorate_types::internal::{Direction, Limit};
 use quorate_types::{
     ClusterId, Consistency, Expiry, Generation, KeyspaceId, NodeId, Now, PageStart, PartitionId, ReadOutcome,
-    Receipt, Record, Timestamp, Token, Version, WriteOutcome,
+    Receipt, Record, Refusal, Timestamp, Token, Version, WriteOutcome,
 };
-use quorate_wire::internal::{Request, RequestBody, Response, ResponseBody};
+use quorate_wire::internal::{RangeRequest, Request, RequestBody, Response, ResponseBody};
 use quorate_wire::{
     Changed, CopyView, Executed, ExpiryRequest, Explanation, KeyspaceStatus, NodeStatus, PageOutcome,
     Program, ReplicaView, WalStatus,
@@ -55,6 +55,8 @@ pub struct TestClient {
     pub passed: Duration,
     /// The receipt of the next response.
     pub receipt: Option<Box<Receipt>>,
+    /// The answer to each request for a range.
+    pub refusal_of_ranges: Option<Refusal>,
 }
 
 pub fn now() -> Now {
@@ -95,6 +97,12 @@ impl TestClient {
         settings.limits.value_bytes_max = value_bytes_max;
         settings.limits.argument_bytes_max = 2 * value_bytes_max as u32;
         settings.about.cache_bytes_max = Some(1 << 20);
+        TestClient::of(settings)
+    }
+
+    pub fn of_ordered() -> TestClient {
+        let mut settings = (*TestClient::new().settings).clone();
+        settings.about.is_ordered = true;
         TestClient::of(settings)
     }
 
@@ -145,6 +153,7 @@ impl TestClient {
             down: Vec::new(),
             passed: Duration::ZERO,
             receipt: None,
+            refusal_of_ranges: None,
         }
     }
 
@@ -263,6 +272,7 @@ impl TestClient {
         self.asked += effects.asks.len() as u64;
         self.waiting.extend(effects.asks);
         self.counts.splits += effects.counts.splits;
+        self.counts.errors += effects.counts.errors;
         self.counts.refused += effects.counts.refused;
         self.counts.limits.extend_from_slice(&effects.counts.limits);
         self.counts.cross_protocol += effects.counts.cross_protocol;
@@ -326,6 +336,7 @@ impl TestClient {
             RequestBody::Scan { partition, start, limit, scope, .. } => {
                 ResponseBody::Page(self.scan(partition, &start, limit, &scope.further))
             }
+            RequestBody::Range(request) => ResponseBody::Page(self.range(&request)),
             RequestBody::Explain { key, .. } => ResponseBody::Explain(Box::new(self.explained(&key))),
             RequestBody::Status => ResponseBody::Status(Box::new(self.status())),
             RequestBody::Program { key, program, .. } => self.run(key.as_ref(), &program),
@@ -364,6 +375,24 @@ impl TestClient {
         });
         let further: Box<[_]> = further.collect();
         PageOutcome::WithFurther { entries, is_cut: further.len() < offered.len(), further }
+    }
+
+    /// A page that examines at most 100 keys.
+    fn range(&self, request: &RangeRequest) -> PageOutcome {
+        if let Some(reason) = self.refusal_of_ranges.clone() {
+            return PageOutcome::Rejected { reason };
+        }
+        let mut all: Vec<_> = self.records.iter().filter(|(key, _)| request.range.contains(key)).collect();
+        if request.range.direction() == Direction::Descending {
+            all.reverse();
+        }
+        let examined = &all[..all.len().min(100).min(request.limit as usize)];
+        let live = examined.iter().filter(|(_, record)| record.value.is_some());
+        let next = examined.last().filter(|_| examined.len() < all.len()).map(|(key, _)| (*key).clone());
+        PageOutcome::Page {
+            entries: live.map(|&(key, record)| (key.clone(), record.clone())).collect(),
+            next,
+        }
     }
 
     /// Runs a program, whatever it watches.

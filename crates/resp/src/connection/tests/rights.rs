@@ -9,7 +9,7 @@ use crate::handlers::table::COMMANDS;
 use crate::internal::Effects;
 
 const READ: &str = "bitcount bitfield_ro bitpos dbsize dump eval eval_ro evalsha evalsha_ro exists expiretime get getbit \
-    getrange hexists hget hgetall hkeys hlen hmget hrandfield hscan hstrlen hvals keys kv.explain kv.get kv.range lcs \
+    getrange hexists hget hgetall hkeys hlen hmget hrandfield hscan hstrlen hvals keys kv.explain kv.get kv.range kv.scan lcs \
     lindex llen lpos lrange memory|usage mget object pexpiretime psubscribe pttl pubsub|channels pubsub|numpat \
     pubsub|numsub pubsub|shardchannels pubsub|shardnumsub scan scard script|exists script|load sdiff sinter sintercard \
     sismember smembers smismember sort_ro srandmember sscan ssubscribe strlen subscribe substr sunion touch ttl type watch \

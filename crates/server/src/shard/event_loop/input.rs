@@ -123,7 +123,7 @@ impl ShardLoop {
                 taken.messages += requests.len();
                 self.state.inboxes[self.index].batch_handled();
                 for (origin, request) in requests {
-                    self.event(now, Event::Request { origin, request });
+                    self.shard.on_request(now, origin, request, &mut self.effects);
                 }
             }
             ShardMessage::CrossShardResponses(finished) => {
@@ -344,13 +344,12 @@ impl ShardLoop {
     #[expect(clippy::inline_always, reason = "a call copies the request once more")]
     fn start(&mut self, now: Now, origin: Origin, request: Request, trace: Option<Trace>) {
         match owner(&request.body, &self.state) {
-            Some(shard) if shard == self.index => {
-                let event = match trace {
-                    None => Event::Request { origin, request },
-                    Some(trace) => Event::TracedRequest(Box::new(TracedRequest { origin, request, trace })),
-                };
-                self.event(now, event);
-            }
+            Some(shard) if shard == self.index => match trace {
+                None => self.shard.on_request(now, origin, request, &mut self.effects),
+                Some(trace) => {
+                    self.event(now, Event::TracedRequest(Box::new(TracedRequest { origin, request, trace })));
+                }
+            },
             Some(shard) => {
                 if let Err(refused) = self.cross_shard.request(shard, origin, request) {
                     self.start_queue.finish(&refused);
@@ -438,6 +437,7 @@ pub(crate) fn shard_for(body: &RequestBody, state: &NodeState) -> usize {
 }
 
 /// The shard that answers a request; `None` if the driver answers for the whole node.
+#[inline]
 fn owner(body: &RequestBody, state: &NodeState) -> Option<usize> {
     let partition = match body.target() {
         Target::Key(..) if state.inboxes.len() == 1 => return Some(0),

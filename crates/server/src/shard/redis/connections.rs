@@ -270,6 +270,7 @@ impl RedisConnections {
         self.carry_out(id);
     }
 
+    #[inline]
     pub(crate) fn on_response(&mut self, id: ConnectionId, mut response: Response) {
         if !self.key_reports.is_empty() {
             self.key_reports.on_response(id, &mut response, &self.state);
@@ -315,11 +316,9 @@ impl RedisConnections {
             self.report_access(id);
         }
         let requested = self.effects.asks.len();
-        for request in self.effects.asks.drain(..) {
-            let (session, tag) = (SessionId::NONE, Tag::default());
-            let origin = Origin { connection: id.0, session, number: request.number, tag };
-            self.requests.push((origin, request));
-        }
+        let origin =
+            |number| Origin { connection: id.0, session: SessionId::NONE, number, tag: Tag::default() };
+        self.requests.extend(self.effects.asks.drain(..).map(|request| (origin(request.number), request)));
         let Some(client) = self.open.get_mut(&id.0) else { return };
         client.pipeline.on_requests(requested);
         if std::mem::take(&mut self.effects.client_info_changed) {

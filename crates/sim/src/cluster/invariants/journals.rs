@@ -4,6 +4,8 @@
 //! A journal may be committed once a majority of each replica set has logged it under one version, in any topology so far. It is
 //! surely committed if they are a majority in the newest topology, and none of them stops before it is durable.
 
+mod prepared;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::identity;
 use std::sync::Arc;
@@ -16,8 +18,9 @@ use quorate_types::{
     BucketId, Consistency, KeyspaceId, Mono, NodeId, RecordRef, Timestamp, Version, value_hash,
 };
 use quorate_wire::internal::{KeyEvent, KeyEvents};
-use quorate_wire::{Aside, WorkResult};
+use quorate_wire::{Aside, PeerMessage, WorkResult};
 
+use self::prepared::PreparedBallots;
 use super::{Context, counted_groups};
 use crate::cluster::{aside_in, node_id};
 
@@ -39,7 +42,8 @@ pub(crate) struct Journals {
     requests: BTreeMap<(Timestamp, usize), (usize, Mono)>,
     /// When the first journal that stores a time was surely committed.
     has_time_since: Option<Mono>,
-    /// What has happened to the parts of large runs, by the names of [`crate::sometimes`].
+    prepared: PreparedBallots,
+    /// What has happened to the parts of large runs and in prepared commits, by the names of [`crate::sometimes`].
     events: BTreeMap<&'static str, u64>,
     /// The keyspace notifications of all runners, in their order.
     notifications: Vec<KeyEvent>,
@@ -90,9 +94,19 @@ impl Journals {
         });
     }
 
+    /// Checks a message that node `k` sends.
+    pub fn check_sent(&mut self, cx: &mut Context<'_>, k: usize, message: &PeerMessage) {
+        if let (Some((serial, _)), PeerMessage::Propose { proposal, .. }) = (&self.keyspace, message)
+            && proposal.keyspace == *serial
+        {
+            self.prepared.check_sent(cx, k, proposal);
+        }
+    }
+
     /// Checks an entry that node `k` logs.
     pub fn check_entry(&mut self, cx: &mut Context<'_>, k: usize, entry: &LogEntry<'_>) {
         let Some((serial, journal)) = &self.keyspace else { return };
+        self.prepared.on_entry(cx, k, (*serial, journal), entry);
         match *entry {
             LogEntry::Mutation { keyspace, key, record }
             | LogEntry::Vote { keyspace, key, record: Some(record), .. }
@@ -215,7 +229,8 @@ impl Journals {
         }
         if let Some((last_ballot, before)) = &self.newest {
             check_new_writes(cx, before, &journal);
-            if let Some(event) = event_of_parts((*last_ballot, before), (ballot, &journal)) {
+            let of_parts = event_of_parts((*last_ballot, before), (ballot, &journal));
+            for event in self.prepared.on_commit(cx, (keyspace, ballot), before, &journal).chain(of_parts) {
                 *self.events.entry(event).or_default() += 1;
             }
         }

@@ -40,7 +40,8 @@ impl Promises {
         let Promises { sent, answered, .. } = self;
         match message {
             PeerMessage::Propose { id, proposal, .. } => {
-                sent.insert((link, *id), ((proposal.keyspace, proposal.key.clone()), proposal.ballot));
+                let promise = proposal.next.unwrap_or(proposal.ballot);
+                sent.insert((link, *id), ((proposal.keyspace, proposal.key.clone()), promise));
             }
             PeerMessage::ProposeReply { id, result } => {
                 answered.entry(k).or_default().extend(sent.remove(&(link, *id)).filter(|_| result.is_ok()));

@@ -36,6 +36,8 @@ pub(super) enum Usage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Get,
+    /// An entry in a page of a range, which repairs nothing.
+    Range,
     Put(ExpiryRequest),
     Delete,
     Expire,
@@ -84,7 +86,7 @@ pub(super) fn check_replies(cx: &mut Context<'_>, key: &Key, usage: Usage, opera
         cx.must_judge(Rule::E3, [(Excuse::Settings, !is_monotonic), (Excuse::LostDisks, !has_all_disks)]);
     // Whether every later read of a majority must find its version or a newer one.
     let is_binding = |operation: &&Operation| match (operation.kind, operation.level) {
-        (Kind::Expire | Kind::Truncate, _) | (_, Consistency::One) => false,
+        (Kind::Range | Kind::Expire | Kind::Truncate, _) | (_, Consistency::One) => false,
         (Kind::Get, _) => are_reads_binding,
         (_, Consistency::Quorum) => has_all_disks,
         _ => has_enough_disks,
@@ -135,7 +137,7 @@ fn outdated(
     binding: &[&Operation],
 ) -> Option<String> {
     let seen = reader.seen.filter(|_| reader.level != Consistency::One)?;
-    let read = if reader.kind == Kind::Get { seen.version } else { seen.based_on? };
+    let read = if matches!(reader.kind, Kind::Get | Kind::Range) { seen.version } else { seen.based_on? };
     let mut earlier = binding.iter().filter_map(|it| Some((it, it.seen_before(reader)?)));
     // A purged key has no version, or that of an older mark.
     let has_version = seen.is_found || usage != Usage::Deleted;

@@ -15,6 +15,7 @@ use crate::cluster::{Cluster, node_id, put_body};
 use crate::pairs::Feature;
 use crate::random::{Stream, Streams, pick};
 use crate::run::context::Context;
+use crate::run::ranges;
 use crate::run::recorder::Key;
 use crate::run::retry::{is_applied, is_written, repeat};
 use crate::run::watches::{Watchers, read_by};
@@ -94,6 +95,7 @@ fn back_up_and_restore(
     start(&mut cx.cluster, &late, &mut draw);
     cx.cluster.run_for(Duration::from_secs(2));
     check_values(cx, &members, expected)?;
+    ranges::end::check_through(cx, &members)?;
     watchers.check_after_restore(cx, members[0]);
     cx.count("backup restored");
     cx.add("backup without a member restored", skipped.is_some().into());

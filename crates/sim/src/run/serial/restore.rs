@@ -11,6 +11,7 @@ use crate::cluster::{Cluster, node_id};
 use crate::plan::SerialKind;
 use crate::random::Streams;
 use crate::run::context::Context;
+use crate::run::ranges;
 use crate::run::retry::{is_written, repeat};
 
 /// The time between two attempts of a request.
@@ -55,7 +56,7 @@ pub(super) fn back_up_and_restore(cx: &mut Context<'_>) -> Result<(), String> {
         cluster.restart(k);
     }
     match &call(cluster, by, &Program::of(["GET s0".to_owned()]))?[..] {
-        [Reply::Bulk(value)] if value == "restored" => Ok(()),
+        [Reply::Bulk(value)] if value == "restored" => ranges::end::check_through(cx, &members),
         other => Err(format!("a later write is lost: {other:?}")),
     }
 }

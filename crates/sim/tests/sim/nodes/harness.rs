@@ -47,6 +47,8 @@ pub struct Plan {
     pub slow_after: Duration,
     /// A record may take an eighth of this.
     pub segment_bytes: u64,
+    /// How long each sync takes; `None`: that varies.
+    pub sync_time: Option<Duration>,
 }
 
 impl Plan {
@@ -60,6 +62,7 @@ impl Plan {
             protocol: PROTOCOL_MAX,
             slow_after,
             segment_bytes: 1 << 20,
+            sync_time: None,
         }
     }
 }
@@ -85,9 +88,14 @@ pub struct Cluster {
 
 /// # Nodes, links and time
 impl Cluster {
-    pub fn new(Plan { seed, shards, policy, tune, protocol, slow_after, segment_bytes }: Plan) -> Cluster {
+    pub fn new(
+        Plan { seed, shards, policy, tune, protocol, slow_after, segment_bytes, sync_time }: Plan,
+    ) -> Cluster {
         let mut spec = ClusterSpec::default().with_shards(shards);
         (spec.tuning.protocol, spec.tuning.wal_segment_bytes) = (protocol, segment_bytes);
+        if let Some(us) = sync_time.map(|time| time.as_micros() as u64) {
+            (spec.tuning.sync_us_least, spec.tuning.sync_us_most) = (us, us);
+        }
         let sim =
             cluster::Cluster::start_probed(seed, spec, Setup { hash_seed: 7, policy, slow_after, tune });
         let (ring, draw) = (Arc::clone(sim.topology().ring()), Stream::new(seed));

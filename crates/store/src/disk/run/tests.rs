@@ -90,7 +90,7 @@ fn keys_with_one_token_are_found_across_blocks() {
     let run = write(&SimIo::new(0), &[(BUCKET, false, &entries)]);
     let (section, token) = (&run.sections[0], Token(3 << 52 | 9 << 20));
     assert_eq!(run.blocks(section).unwrap().candidates(section, token).count(), 5);
-    let runs = Runs { all: [Arc::new(run)].into(), checkpoint: 4, hash_seed: 0 };
+    let runs = Runs { all: [Arc::new(run)].into(), checkpoint: 4, ..Runs::default() };
     let mut reader = ValueReader::new(&runs, BUCKET, 1);
     for key in 0..10 {
         let value = vec![key; 1_500];

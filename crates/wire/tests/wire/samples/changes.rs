@@ -82,15 +82,15 @@ pub fn of_peers() -> Vec<PeerMessage> {
         bases: Bases::unlisted(Some(version(5))),
     };
     let held = ChainedRecord { record: Some(record()), chain: Some(chain.encode(ballot)) };
-    let propose = |accept| {
-        let proposal = Box::new(Proposal { keyspace: KS, key: "k".into(), ballot, accept });
+    let propose = |accept, next| {
+        let proposal = Box::new(Proposal { keyspace: KS, key: "k".into(), ballot, accept, next });
         PeerMessage::Propose { id: 5, tag: 0x77, proposal, time_left_ms: 900 }
     };
     let page =
         PageResult::WithChanges { entries: vec![("k".into(), record())], done: true, changed: [0].into() };
     vec![
-        propose(None),
-        propose(Some(held.clone())),
+        propose(None, None),
+        propose(Some(held.clone()), None),
         PeerMessage::ProposeReply { id: 5, result: Box::new(Ok(Promise { held: held.clone(), purged })) },
         PeerMessage::ProposeReply { id: 5, result: Box::new(Err(Refusal::Promised { version: ballot })) },
         PeerMessage::ReadReply { id: 5, result: ReadResult::Chained(Box::new(held)) },
@@ -99,6 +99,7 @@ pub fn of_peers() -> Vec<PeerMessage> {
             id: 8,
             result: Outlined::RangesWithVotes { digests: vec![1], sealed: purged },
         },
+        propose(Some(ChainedRecord::default()), Some(version(1001))),
     ]
 }
 

@@ -1,0 +1,46 @@
+//! Whether the local replica may defer the sync of a combined proposal.
+//!
+//! It accepts after one other replica has. A third one usually answers soon after that and decides the round, so nobody waits
+//! for the local sync, and the promise of the next round would only queue behind it. Deferring pays as long as the third
+//! replica answers sooner than that sync would have ended.
+
+use std::time::Duration;
+
+use quorate_types::Mono;
+
+use super::{Rounds, Step};
+
+/// The shortest delay. A driver's timers are not more precise.
+const DELAY_MIN: Duration = Duration::from_millis(1);
+/// After a third replica was late, no sync is deferred for this long or for this many syncs, whichever is longer. One that is
+/// always late thus delays few rounds.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_SYNCS: u32 = 16;
+
+/// What the rounds of all keys have measured.
+#[derive(Debug, Default)]
+pub(in crate::change) struct Deferral {
+    /// How long the last local promise took, which is about the time of a sync.
+    pub(super) sync_time: Duration,
+    paused_until: Mono,
+}
+
+impl Rounds {
+    /// How long the sync of the local acceptance may wait.
+    pub(super) fn sync_delay(&mut self, step: &Step) -> Duration {
+        let (deferral, now) = (&step.phases.deferral, step.context.now.mono);
+        if self.tracker.waiting.without(self.local_replica(step)).is_empty() || now < deferral.paused_until {
+            return Duration::ZERO;
+        }
+        self.decision_due = Some(now + deferral.sync_time);
+        deferral.sync_time.max(DELAY_MIN)
+    }
+
+    /// The round is decided. Pauses deferring if the local sync would have decided it sooner.
+    pub(super) fn judge_deferral(&mut self, step: &mut Step) {
+        let (deferral, now) = (&mut step.phases.deferral, step.context.now.mono);
+        if self.decision_due.take().is_some_and(|due| due < now) {
+            deferral.paused_until = now + PAUSE_MIN.max(PAUSE_SYNCS * deferral.sync_time);
+        }
+    }
+}
