@@ -73,13 +73,6 @@ impl Kinds {
         self
     }
 
-    /// Makes the keyspace `name` ordered.
-    #[must_use]
-    pub fn with_order(mut self, name: &str) -> Kinds {
-        self.ordered.insert(name.to_owned());
-        self
-    }
-
     pub(crate) fn is_ordered(&self, keyspace: &KeyspaceSpec) -> bool {
         self.ordered.contains(&keyspace.name)
     }
