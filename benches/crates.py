@@ -40,7 +40,7 @@ def log(rounds: int) -> None:
         if name not in table or table[name][0] == "none":
             return ""
         rate, _, p99_us, *_ = table[name]
-        return f"{rate} ({float(p99_us) / 1000:.1f})"
+        return f"{rate} ({float(p99_us) / 1000:.2f})"
 
     rows = ([name, version, *(cell(name, table) for table in tables)] for name, (version, *_) in rows_after("| version |", output).items())
     head = ["", "version", *(f"{writers} thread{'s' * (writers > 1)}" for writers in WRITERS)]

@@ -329,6 +329,6 @@ def check(options: Options) -> None:
 
 
 if __name__ == "__main__":
-    counts = {"jobs": 100_000, "fault_seconds": 4, "backlog": 1_000_000, "rounds": 5, "seconds": 4}
+    counts = {"jobs": 100_000, "fault_seconds": 4, "backlog": 1_000_000, "rounds": 5, "seconds": 4.0}
     choices = {"libraries": list(LIBRARIES), "stores": ["quorate", "sentinel"], "redis": "redis-server", "installed": None}
     run(__doc__, [rates, faults], None, **choices, **counts)

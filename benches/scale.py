@@ -27,6 +27,8 @@ FILL_KEYS, FILL_AHEAD = 1000, 4
 TICKS_PER_SECOND = 10
 # After this time the first expired keys have been purged, with the default settings.
 PURGE_SECONDS = 45
+# Restarts are repeated until they have taken this long together, at most --rounds times.
+RESTARTS_SECONDS = 5
 # The node that stops, restarts or is down. Clients use the first.
 LAST = 2
 
@@ -186,7 +188,8 @@ class GrowingStore:
             "p99 of GET during it, ms": sorted(latencies)[len(latencies) * 99 // 100] * 1000,
         }
 
-    def restart(self) -> dict[str, float]:
+    def restart_once(self) -> tuple[float, float, int, float]:
+        """The seconds until all keys are loaded, the writes a second meanwhile, the failed writes, and the most memory in MiB."""
         cluster, failed = self.cluster, list[int]()
 
         def write(connection: Connection) -> None:
@@ -202,13 +205,20 @@ class GrowingStore:
             seconds, batches = time.monotonic() - began, len(failed) - batches
             # The hints arrive now.
             time.sleep(5)
-        peak_mib = cluster.resident_bytes("VmHWM")[-1] / 2**20
+        return seconds, batches * 200 / seconds, sum(failed), cluster.resident_bytes("VmHWM")[-1] / 2**20
+
+    def restart(self) -> dict[str, float]:
+        runs = [self.restart_once()]
+        while len(runs) < self.options.rounds and sum(seconds for seconds, *_ in runs) < RESTARTS_SECONDS:
+            wait_until_healthy(self.cluster)
+            runs.append(self.restart_once())
+        times, rates, failed, peaks_mib = zip(*runs)
         return {
-            "restart under load, seconds until all keys are loaded": seconds,
-            "thousand writes a second meanwhile": batches * 200 / seconds / 1000,
-            "writes that failed": sum(failed),
-            "most memory of the restarted node, MiB": peak_mib,
-            "the same as a share of its budget": peak_mib / self.options.memory_mib,
+            "restart under load, seconds until all keys are loaded": median(times),
+            "thousand writes a second meanwhile": median(rates) / 1000,
+            "most writes that failed in a restart": max(failed),
+            "most memory of the restarted node, MiB": max(peaks_mib),
+            "the same as a share of its budget": max(peaks_mib) / self.options.memory_mib,
         }
 
     def measure(self, keys: int) -> dict[str, float]:
