@@ -140,6 +140,7 @@ impl Rounds {
 
     pub(super) fn push(&mut self, waiter: Waiter) {
         self.queue.push_back(waiter);
+        // Its deadline may have passed already, and its timer would then find the check done.
         self.checked = Mono(0);
     }
 

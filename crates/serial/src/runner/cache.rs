@@ -21,7 +21,7 @@ const TABLES: usize = 64;
 pub(super) const PREFETCHED_KEYS: usize = 16;
 /// The processor prefetches the rest of a larger value by itself when it is read.
 const PREFETCHED_BYTES_MAX: usize = 128;
-/// A smaller cache stays in that of the processor anyway.
+/// A smaller cache is not prefetched, because it fits into the processor's cache.
 const PREFETCH_BYTES_MIN: usize = 2 << 20;
 
 #[derive(Debug)]
@@ -91,7 +91,7 @@ impl Cache {
         let values = || entries().filter_map(|entry| entry.value.state.value.as_ref());
         entries().filter_map(|entry| entry.key.first()).for_each(prefetch);
         values().for_each(|value| prefetch(&value[..value.len().min(PREFETCHED_BYTES_MAX)]));
-        // This loads the reference counts, whose addresses are private.
+        // `Bytes` does not expose the address of its reference count, so the count is loaded by reading it.
         black_box(values().map(Bytes::is_unique).map(usize::from).sum::<usize>());
     }
 

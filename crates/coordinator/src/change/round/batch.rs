@@ -31,6 +31,7 @@ impl Rounds {
         }
     }
 
+    /// Fails the requests of the batch and of the queue whose deadlines have passed.
     pub(super) fn fail_overdue(&mut self, step: &mut Step) {
         let now = step.context.now.mono;
         let is_late = |waiter: &mut Waiter| waiter.change.head.deadline <= now;

@@ -56,7 +56,7 @@ impl Rounds {
 
     pub(super) fn proceed_locally(&mut self, step: &mut Step, ballot: Version) {
         if !self.tracker.answered.is_empty() {
-            step.phases.deferral.sync_time = step.context.now.mono.since(self.asked);
+            step.phases.deferral.on_promised(step.context.now.mono.since(self.asked));
             self.combine(step, ballot);
         } else if self.is_outbid() {
             self.retry(step);

@@ -12,6 +12,9 @@ use super::{Rounds, Step};
 
 /// The shortest delay. A driver's timers are not more precise.
 const DELAY_MIN: Duration = Duration::from_millis(1);
+/// A promise that took longer has probably met a pause of the process. A record that waited as long again could make the replica
+/// take its disk for stalled, and refuse the writes that would start the sync.
+const SYNC_TIME_MAX: Duration = Duration::from_millis(250);
 /// After a third replica was late, no sync is deferred for this long or for this many syncs, whichever is longer. One that is
 /// always late thus delays few rounds.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -21,8 +24,15 @@ const PAUSE_SYNCS: u32 = 16;
 #[derive(Debug, Default)]
 pub(in crate::change) struct Deferral {
     /// How long the last local promise took, which is about the time of a sync.
-    pub(super) sync_time: Duration,
+    sync_time: Duration,
     paused_until: Mono,
+}
+
+impl Deferral {
+    /// The local replica has answered a promise, for which it `took` this long.
+    pub(super) fn on_promised(&mut self, took: Duration) {
+        self.sync_time = took.min(SYNC_TIME_MAX);
+    }
 }
 
 impl Rounds {

@@ -28,7 +28,7 @@ use crate::change::direct::has_only_copy;
 use crate::change::proposal::Draft;
 use crate::effect::Effect;
 
-/// A second later, the replicas take the promise for abandoned, and close it with a higher ballot.
+/// How long a prepared ballot is used. After twice this time, the replicas close its promise with a higher ballot.
 const KEPT_FOR: Duration = Duration::from_secs(1);
 
 /// A ballot that a majority has promised while it held one record.
