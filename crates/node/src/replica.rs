@@ -42,7 +42,7 @@ use self::damage::Damage;
 use self::deferred_sync::DeferredSync;
 use self::dots::Dots;
 use self::incoming::Incoming;
-use self::log_queue::{Entry, LogQueue, PendingVote};
+use self::log_queue::{Entry, LogQueue};
 use self::log_waits::LogWaits;
 use self::memory::Memory;
 use self::reads::{Reader, Reads, Waiting};
@@ -219,7 +219,10 @@ impl LocalReplica {
                         .votes_ahead(READ_AHEAD)
                         .map(|pending| (pending.vote.keyspace, pending.vote.token)),
                 );
-                self.storage.log.votes_ahead(READ_AHEAD).for_each(PendingVote::prefetch_bytes);
+                for pending in self.storage.log.votes_ahead(READ_AHEAD) {
+                    pending.prefetch_bytes();
+                    self.votes.recent().prefetch(pending.vote.token);
+                }
             }
         }
         may_apply
@@ -228,7 +231,7 @@ impl LocalReplica {
     /// Prefetches the records and the votes of up to [`READ_AHEAD`] keys.
     pub(crate) fn prefetch_with_votes(&self, places: impl Iterator<Item = (KeyspaceId, Token)> + Clone) {
         self.store().prefetch_for_writes(places.clone());
-        self.store().prefetch_for_writes(places.map(|(keyspace, token)| (keyspace.for_votes(), token)));
+        self.store().prefetch_votes(places);
     }
 
     /// Ends the wait for a checkpoint, so that applying is tried again. Returns whether there was such a wait.

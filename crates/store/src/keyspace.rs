@@ -160,6 +160,9 @@ impl Keyspace {
         self.count_slice(at, hashed.token);
         let (bucket, mut shared) = self.split(at);
         if let Some(slot) = bucket.remove(hashed, &mut shared) {
+            if bucket.len() == 0 {
+                *self.buckets.filter_mut(at) = 0;
+            }
             self.unindex_removed_keys(&[slot]);
             self.free(slot);
         }

@@ -79,6 +79,7 @@ pub(super) fn check_order(
 }
 
 /// The record or truncation that is newer than a part which `write` changes.
+#[inline(never)]
 fn newer_than(store: &Store, KeyedRecord { keyspace, token, key, record }: &KeyedRecord) -> Option<Newer> {
     let stamp = record.newest();
     if !record.kind().merges_by_version() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
-use quorate_types::{KeyedRecord, KeyspaceId, Mono, Timestamp, Token, Version};
+use quorate_types::{KeyedRecord, KeyspaceId, Mono, Timestamp, Token, Version, prefetch};
 
 const KEPT_FOR: Duration = Duration::from_millis(250);
 
@@ -57,6 +57,12 @@ impl RecentPromises {
     #[inline]
     pub(super) fn get(&self, keyspace: KeyspaceId, token: Token, key: &[u8]) -> Option<&OpenPromise> {
         self.table.find(token.0, |promise| promise.is_for(keyspace, token, key))
+    }
+
+    /// Prefetches the promise that is probably that of `token`.
+    #[inline]
+    pub(super) fn prefetch(&self, token: Token) {
+        self.table.iter_hash(token.0).next().into_iter().for_each(prefetch);
     }
 
     /// Whether a client of this node may have the answer to a change of the key that still waits for the local log.

@@ -488,6 +488,8 @@ fn check_complete(topology: &ShardTopology, bucket: BucketId) -> Result<(), Refu
     if topology.is_complete(bucket) { Ok(()) } else { Err(Refusal::CatchingUp) }
 }
 
+// Not inlined, so that a write above all promises stays cheap.
+#[inline(never)]
 fn check_votes(
     store: &Store,
     recent: Option<Version>,

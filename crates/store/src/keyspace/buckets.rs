@@ -164,6 +164,14 @@ impl Buckets {
         &self.allocated[position]
     }
 
+    /// Prefetches all that is read of a bucket of votes if the key has no separate one.
+    #[inline]
+    pub fn prefetch_embedded(&self, number: usize) {
+        let position = self.position(number);
+        prefetch(&self.allocated[position]);
+        self.embedded.get(position).into_iter().for_each(prefetch);
+    }
+
     #[inline]
     fn position(&self, number: usize) -> usize {
         self.positions.get(number).copied().unwrap_or(0).into()

@@ -23,6 +23,7 @@ use crate::disk::SpaceLevel;
 use crate::due::Notes;
 use crate::held::{Held, Residency, closed_vote};
 use crate::keyspace::Keyspace;
+use crate::prefetch;
 
 /// A chain stays in its record until the next write, so only short ones are embedded. This is enough for three coordinators.
 const EMBEDDED_BYTES_MAX: usize = 48;
@@ -61,6 +62,18 @@ impl Store {
         let ballots = votes.buckets.embedded(slot)?;
         let vote = self.keyspaces.get(&keyspace)?.stored(slot, hashed)?.vote()?;
         ballots.contains(&vote.version.timestamp).then_some(vote)
+    }
+
+    /// Prefetches what [`Store::vote`] reads besides the records of the keys at `places`.
+    #[doc(hidden)]
+    pub fn prefetch_votes(&self, places: impl Iterator<Item = (KeyspaceId, Token)>) {
+        let lookups = places.filter_map(|(keyspace, token)| {
+            let votes = self.keyspaces.get(&keyspace.for_votes())?;
+            let slot = votes.bucket_of(token.partition());
+            votes.buckets.prefetch_embedded(slot);
+            votes.may_contain(slot, token).then(|| votes.lookup_for_write(token))
+        });
+        prefetch::records(&prefetch::tables(lookups));
     }
 
     /// No promise of a keyspace is later, and no purge of its votes.
