@@ -5,6 +5,7 @@ The count does not depend on other load on the machine, but leaves out backgroun
 """
 
 import re
+import time
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -76,6 +77,9 @@ def profile(options: Options, stack: ExitStack) -> Iterator[tuple[str, int, Coun
         for process in server.processes:
             output_of("vgdb", f"--pid={process.pid}", *words)
 
+    # The DEL of the readiness check is the node's first change. Within half of `ping_every`, the node therefore raises its
+    # format with a checkpoint, which must not be counted.
+    time.sleep(5)
     clients = [stack.enter_context(server.connect()) for _ in range(options.connections)]
     send_requests(clients[:1], "SET", KEYS, 256)
     for dump, command in enumerate(options.commands, start=1):
