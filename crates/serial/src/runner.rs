@@ -448,7 +448,8 @@ impl Runner {
         }
         self.reads.on_new_run(run.allowance());
         let view = exclusive(&mut self.view);
-        (view.hash_seed, view.is_protected) = (cx.hash_seed, cx.is_protected);
+        view.set_hash_seed(cx.hash_seed);
+        view.is_protected = cx.is_protected;
         self.execute(cx, run, out);
     }
 

@@ -74,8 +74,8 @@ impl Cache {
     }
 
     /// Loads a state for each of the first [`PREFETCHED_KEYS`] of `works` into the processor's cache.
-    pub(super) fn prefetch(&self, works: &[Work]) {
-        self.prefetch_hashes(works.iter().map(|work| Some(Hashed::of(probable_key(work)?).hash)));
+    pub(super) fn prefetch(&self, works: &[Work], seed: u64) {
+        self.prefetch_hashes(works.iter().map(|work| Some(Hashed::of(probable_key(work)?, seed).hash)));
     }
 
     /// A lookup is five dependent cache misses. Those of different keys overlap only if each step has a short loop of its own.
@@ -141,10 +141,10 @@ mod tests {
     fn a_key_that_is_used_outlasts_any_number_of_others() {
         let (mut cache, state) = (Cache::default(), Stored::default());
         let entry_bytes = cached_bytes(b"0000", &state);
-        cache.insert(Entry::new("busy".into(), state.clone()));
+        cache.insert(Entry::new("busy".into(), state.clone(), 0));
         for number in 0..1_000 {
-            cache.insert(Entry::new(format!("{number:04}").into(), state.clone()));
-            assert_eq!(cache.get(Hashed::of(b"busy")), Some(&state), "after {number} others");
+            cache.insert(Entry::new(format!("{number:04}").into(), state.clone(), 0));
+            assert_eq!(cache.get(Hashed::of(b"busy", 0)), Some(&state), "after {number} others");
             cache.shrink_to(10 * entry_bytes);
         }
         assert_eq!(
@@ -152,6 +152,6 @@ mod tests {
             (10, 10 * entry_bytes)
         );
         cache.shrink_to(0);
-        assert_eq!(cache.get(Hashed::of(b"busy")), None);
+        assert_eq!(cache.get(Hashed::of(b"busy", 0)), None);
     }
 }

@@ -15,9 +15,10 @@ pub(super) struct Hashed<'a> {
 }
 
 impl Hashed<'_> {
+    /// Clients don't know `seed`, so they can't choose keys that collide.
     #[inline]
-    pub(super) fn of(key: &[u8]) -> Hashed<'_> {
-        Hashed { hash: Token::of(key, 0).0, key }
+    pub(super) fn of(key: &[u8], seed: u64) -> Hashed<'_> {
+        Hashed { hash: Token::of(key, seed).0, key }
     }
 }
 
@@ -29,8 +30,8 @@ pub(super) struct Entry<V> {
 }
 
 impl<V> Entry<V> {
-    pub(super) fn new(key: Bytes, value: V) -> Entry<V> {
-        Entry { hash: Hashed::of(&key).hash, key, value }
+    pub(super) fn new(key: Bytes, value: V, seed: u64) -> Entry<V> {
+        Entry { hash: Hashed::of(&key, seed).hash, key, value }
     }
 
     pub(super) fn hashed(&self) -> Hashed<'_> {
@@ -126,14 +127,14 @@ mod tests {
             let key = Bytes::from((Token::of(&step.to_le_bytes(), 1).0 % 200).to_string());
             // The map grows and empties in turn.
             if (step / 1_000).is_multiple_of(2) {
-                assert_eq!(map.insert(Entry::new(key.clone(), step)), expected.insert(key, step));
+                assert_eq!(map.insert(Entry::new(key.clone(), step, 0)), expected.insert(key, step));
             } else {
-                let removed = map.position(Hashed::of(&key)).map(|at| map.remove(at).value);
+                let removed = map.position(Hashed::of(&key, 0)).map(|at| map.remove(at).value);
                 assert_eq!(removed, expected.remove(&key));
                 map.shrink();
             }
             assert_eq!(map.entries().len(), expected.len());
         }
-        assert!(expected.iter().all(|(key, value)| map.get(Hashed::of(key)) == Some(value)));
+        assert!(expected.iter().all(|(key, value)| map.get(Hashed::of(key, 0)) == Some(value)));
     }
 }

@@ -143,7 +143,7 @@ impl Puts {
             && let Some(key) = pass.unsent.pop_front()
         {
             // A key that has left the journal meanwhile is stored or flushed.
-            if let Some(state) = view.unstored.get(&key) {
+            if let Some(state) = view.unstored_state(&key) {
                 let ticket = tickets.ask(Access::Put(key.clone(), state.clone()), out);
                 let sent = Sent { ticket, key, version: state.version };
                 pass.sent.insert_unique(hash_of(ticket), sent, |other| hash_of(other.ticket));

@@ -16,7 +16,6 @@ use quorate_wire::internal::ResponseBody;
 
 use super::cache::cached_bytes;
 use super::host::Tickets;
-use super::key_map::Entry;
 use super::listing::Listing;
 use super::view::View;
 use super::{Context, RunnerEffect};
@@ -180,7 +179,7 @@ impl Reads {
                 self.ahead_bytes_left = self.ahead_bytes_left.map(|left| left.saturating_sub(bytes));
                 let mut is_flushed = state.version.is_some_and(|version| version.timestamp <= flushed);
                 mutant!(serial::FlushIgnored => is_flushed &= state.value.is_none());
-                view.cache.insert(Entry::new(key, if is_flushed { Stored::default() } else { state }));
+                view.remember(key, if is_flushed { Stored::default() } else { state });
                 return None;
             }
             // The others might take as long to fail, and the requests would wait for them.

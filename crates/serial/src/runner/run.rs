@@ -190,7 +190,7 @@ impl Run {
                 break;
             }
             if let Some((at, place, _)) = request.filter(|(_, place, _)| place % PREFETCHED_KEYS == 0) {
-                view.cache.prefetch(&batches[at].works[place..]);
+                view.prefetch(&batches[at].works[place..]);
             }
             let conditions = self.conditions(cx);
             let mut step = self.attempt(cx, view, work, conditions);

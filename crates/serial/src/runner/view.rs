@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_commands::{Records, Stored};
 use quorate_types::{Token, Version, mutant};
+use quorate_wire::Work;
 
 use super::cache::Cache;
 use super::key_map::{Entry, Hashed, KeyMap};
@@ -29,10 +30,6 @@ impl States {
         if let Some(old) = self.by_key.insert(entry) {
             self.bytes -= key_bytes + write_bytes(&[], &old);
         }
-    }
-
-    pub(super) fn get(&self, key: &[u8]) -> Option<&Stored> {
-        self.by_key.get(Hashed::of(key))
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Bytes, &Stored)> {
@@ -72,7 +69,7 @@ pub(super) struct View {
     /// The keys that the current run has found in the records, by the token and the prefix that it has looked for.
     pub(super) listings: BTreeMap<Token, Listed>,
     /// These two come from the node at the start of each run.
-    pub(super) hash_seed: u64,
+    hash_seed: u64,
     pub(super) is_protected: bool,
 }
 
@@ -83,7 +80,7 @@ pub(super) fn exclusive(view: &mut Arc<View>) -> &mut View {
 
 impl Records for View {
     fn get(&self, key: &[u8]) -> Option<&Stored> {
-        let key = Hashed::of(key);
+        let key = self.hashed(key);
         self.uncommitted.by_key.get(key).or_else(|| self.committed_state(key))
     }
 
@@ -106,9 +103,38 @@ impl Records for View {
 }
 
 impl View {
+    #[inline]
+    fn hashed<'a>(&self, key: &'a [u8]) -> Hashed<'a> {
+        Hashed::of(key, self.hash_seed)
+    }
+
+    /// It is called between runs. A new runner may have taken a journal before it learns the seed.
+    pub(super) fn set_hash_seed(&mut self, hash_seed: u64) {
+        if hash_seed != self.hash_seed {
+            let unstored = self.unstored.iter().map(|(key, state)| (key.clone(), state.clone())).collect();
+            self.hash_seed = hash_seed;
+            self.replace(unstored);
+        }
+    }
+
+    /// Caches the state that a majority has.
+    pub(super) fn remember(&mut self, key: Bytes, state: Stored) {
+        self.cache.insert(Entry::new(key, state, self.hash_seed));
+    }
+
+    /// Loads the states that the first of `works` probably use into the processor's cache.
+    pub(super) fn prefetch(&self, works: &[Work]) {
+        self.cache.prefetch(works, self.hash_seed);
+    }
+
+    /// The state of `key` in the journal, unless a majority has stored it.
+    pub(super) fn unstored_state(&self, key: &[u8]) -> Option<&Stored> {
+        self.unstored.by_key.get(self.hashed(key))
+    }
+
     /// The state of `key` before the current run, if it is known.
     pub(super) fn committed(&self, key: &[u8]) -> Option<&Stored> {
-        self.committed_state(Hashed::of(key))
+        self.committed_state(self.hashed(key))
     }
 
     #[inline]
@@ -133,17 +159,17 @@ impl View {
     /// Adds writes to the commit of the current run.
     pub(super) fn write<'a>(&mut self, writes: impl IntoIterator<Item = &'a (Bytes, Stored)>) {
         for (key, state) in writes {
-            self.uncommitted.insert(Entry::new(key.clone(), state.clone()));
+            self.uncommitted.insert(Entry::new(key.clone(), state.clone(), self.hash_seed));
         }
     }
 
     /// Takes the writes of a journal that another runner has committed, and forgets all else.
     pub(super) fn replace(&mut self, writes: BTreeMap<Bytes, Stored>) {
-        let mut view = View::default();
+        let mut view = View { hash_seed: self.hash_seed, ..View::default() };
         mutant!(serial::CacheSurvivesConflict => view.cache = std::mem::take(&mut self.cache));
         for (key, state) in writes {
-            mutant!(serial::TakeoverDropsWrites => { view.cache.insert(Entry::new(key, state)); continue });
-            view.unstored.insert(Entry::new(key, state));
+            mutant!(serial::TakeoverDropsWrites => { view.remember(key, state); continue });
+            view.unstored.insert(Entry::new(key, state, view.hash_seed));
         }
         *self = view;
     }
@@ -165,7 +191,7 @@ impl View {
 
     /// A majority has acknowledged `version` of `key`. Returns whether that is its newest state, which may now leave the journal.
     pub(super) fn on_stored(&mut self, key: &[u8], version: Option<Version>) -> bool {
-        let Some(at) = self.unstored.by_key.position(Hashed::of(key)) else { return false };
+        let Some(at) = self.unstored.by_key.position(self.hashed(key)) else { return false };
         // The acknowledgement of an older state says nothing about a write that was committed while the put was under way.
         let mut is_newest = self.unstored.by_key.entries()[at].value.version == version;
         mutant!(serial::OlderAckCounts => is_newest = true);
@@ -205,12 +231,20 @@ mod tests {
         let [old, new] =
             ["old", "new"].map(|value| Stored { value: Some(value.into()), ..Stored::default() });
         let mut view = View::default();
-        view.cache.insert(Entry::new("k".into(), old));
+        view.remember("k".into(), old);
         view.write(&[("k".into(), new.clone())]);
         view.commit();
         assert!(view.on_stored(b"k", None));
         assert_eq!(view.committed(b"k"), Some(&new));
         view.evict(usize::MAX);
-        assert_eq!(view.cache.get(Hashed::of(b"k")), Some(&new));
+        assert_eq!(view.cache.get(view.hashed(b"k")), Some(&new));
+    }
+
+    #[test]
+    fn the_writes_of_a_journal_are_found_after_the_seed_is_set() {
+        let (mut view, state) = (View::default(), Stored { value: Some("v".into()), ..Stored::default() });
+        view.replace([("k".into(), state.clone())].into());
+        view.set_hash_seed(7);
+        assert_eq!(view.committed(b"k"), Some(&state));
     }
 }
