@@ -31,6 +31,8 @@ pub(super) struct Cluster {
     pub(super) extra: String,
     /// Whether nodes that start from now on have a `sentinel_addr`.
     pub(super) has_sentinels: bool,
+    /// `liveness.silent_after` of the nodes that start from now on.
+    pub(super) silent_after: &'static str,
     wal: String,
     dir: tempfile::TempDir,
     replicas: BTreeMap<String, Replica>,
@@ -50,6 +52,7 @@ impl Cluster {
             nodes,
             extra: extra.to_owned(),
             has_sentinels: false,
+            silent_after: "500ms",
             wal: wal.to_owned(),
             ports: ReservedPorts::new(NODES_MAX * LISTENERS).unwrap(),
             dir: tempfile::tempdir().unwrap(),
@@ -104,8 +107,8 @@ impl Cluster {
     pub(super) fn config(&self) -> Config {
         let mut text = format!(
             "[cluster]\nname = \"in-process\"\n[wal]\nsegment_bytes = \"4MiB\"\n{}\n\
-             [liveness]\nping_every = \"50ms\"\nsilent_after = \"500ms\"\n",
-            self.wal
+             [liveness]\nping_every = \"50ms\"\nsilent_after = \"{}\"\n",
+            self.wal, self.silent_after
         );
         for node in self.names() {
             let (addr, resp) = (self.addr(&node), self.resp_addr(&node));

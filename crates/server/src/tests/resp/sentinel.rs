@@ -12,8 +12,12 @@ const NODES: [&str; 3] = ["n1", "n2", "n3"];
 const ONE_SHARD: &str = "[server]\nshards = 1\n";
 
 fn with_sentinels(nodes: usize, extra: &str) -> Cluster {
+    with_sentinels_silent_after(nodes, "500ms", extra)
+}
+
+fn with_sentinels_silent_after(nodes: usize, silent_after: &'static str, extra: &str) -> Cluster {
     let mut cluster = Cluster::start(0, &format!("{ONE_SHARD}{extra}"));
-    (cluster.nodes, cluster.has_sentinels) = (nodes, true);
+    (cluster.nodes, cluster.has_sentinels, cluster.silent_after) = (nodes, true, silent_after);
     NODES[..nodes].iter().for_each(|node| cluster.restart(node));
     cluster
 }
@@ -68,7 +72,11 @@ fn has_metric(cluster: &Cluster, node: &str, line: &str) -> bool {
 
 #[test]
 fn all_nodes_lead_clients_past_a_dead_node_and_a_drained_one_and_a_return_moves_nobody() {
-    let mut cluster = with_sentinels(3, "");
+    // A node closes its subscribers while it knows no ready node. So all must be ready, and stay so on a busy machine.
+    let mut cluster = with_sentinels_silent_after(3, "20s", "");
+    let is_ranked =
+        |node: &&str| cluster.replica(node).state.referrals.ranking.lock().own_report().since_ms.is_some();
+    poll("all are ready", || NODES.iter().all(is_ranked));
     let first = agreed(&cluster, &NODES, &NODES);
     assert_eq!(replies(cluster.resp_addr(first), "ROLE"), "*3 master :0 *0");
     let (rest, old) = (others(first), announced(&cluster, first));
