@@ -133,7 +133,7 @@ impl AntiEntropy {
         if let Some(batches) = self.rounds.begin(now, self.config.interval, self.node, replica) {
             self.compare_sums(batches, replica, out);
         }
-        let written = Timestamp::from_parts(before(now, self.config.settle), u16::MAX);
+        let written = self.rounds.written(before(now, self.config.settle));
         let purges = &self.purges;
         let batches =
             self.rounds.compare_settled(now.mono, written, replica, |bucket| purges.proven(replica, bucket));
@@ -452,6 +452,9 @@ impl AntiEntropy {
                 self.rounds.on_unequal(now.wall_ms, replica, bucket, from);
             }
             let Some(purged) = purged else { continue };
+            if matches!(stage, Stage::Written(_)) {
+                self.rounds.on_missed_write(bucket);
+            }
             self.on_proven(now, bucket, purged, replica);
             self.pulls.want(bucket, from, PullScope::Settled);
         }

@@ -4,8 +4,12 @@
 //! - records are read only for buckets whose digests differ, at most [`RECORDS_PER_STEP`] per step;
 //! - a bucket counts as identical when every other replica confirmed it since the last pull changed it;
 //! - a round starts only after the last one has ended.
+//!
+//! A replica that misses some write in every interval differs in every round, although it has pulled all earlier ones. Its bucket
+//! would never be found identical, and so never be purged. Such a bucket is therefore compared once more just before the next
+//! round, as of the same time as before.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_types::{
@@ -42,6 +46,8 @@ pub(crate) struct LedBucket {
     identical_ms: Option<u64>,
     /// The wall time since which `differing` has not been empty.
     unequal_since_ms: Option<u64>,
+    /// The last round in which it has differed even without recent writes.
+    differed_in: Option<u32>,
 }
 
 impl LedBucket {
@@ -93,6 +99,10 @@ pub(crate) struct Rounds {
     pub(crate) led: BTreeMap<BucketId, LedBucket>,
     /// Buckets to compare again without recent writes, with the replicas whose digests differed.
     differing_buckets: BTreeMap<BucketId, Vec<NodeId>>,
+    /// Buckets that have differed in this round and the one before, and were not found identical since.
+    lagging: BTreeSet<BucketId>,
+    /// While these are compared once more: the time that their earlier comparisons referred to.
+    repeated_as_of_ms: Option<u64>,
     /// Unanswered comparisons.
     open: usize,
     /// Those of them that leave out recent writes.
@@ -167,6 +177,10 @@ impl Rounds {
         let mut next = match self.next_partition {
             Some(next) if now.mono >= self.step_due => next,
             None if now.mono >= due && self.differing_buckets.is_empty() => {
+                self.repeat_lagging(replica, node);
+                if !self.differing_buckets.is_empty() {
+                    return None;
+                }
                 (self.due, self.round) = (Some(now.mono + interval), self.round.wrapping_add(1));
                 self.began_ms = Some(now.wall_ms);
                 0
@@ -186,6 +200,17 @@ impl Rounds {
         }
         self.next_partition = Some(next);
         Some(batches)
+    }
+
+    /// Compares the lagging buckets again. Equality as of an earlier time is safe to report, because it is reported with that time.
+    fn repeat_lagging(&mut self, replica: &dyn Replica, node: NodeId) {
+        let mut lagging = std::mem::take(&mut self.lagging);
+        lagging.retain(|bucket| !replica.is_behind(*bucket));
+        self.repeated_as_of_ms =
+            lagging.iter().filter_map(|bucket| Some(self.led.get(bucket)?.as_of_ms)).min();
+        for bucket in lagging {
+            self.compare_again(replica, node, bucket);
+        }
     }
 
     /// Compares a bucket in this round if `node` is its first live replica.
@@ -247,6 +272,11 @@ impl Rounds {
         }
     }
 
+    /// Up to when writes are compared, if those up to `settled_ms` can't be in flight any more.
+    pub(crate) fn written(&self, settled_ms: u64) -> Timestamp {
+        Timestamp::from_parts(settled_ms.min(self.repeated_as_of_ms.unwrap_or(u64::MAX)), u16::MAX)
+    }
+
     /// Compares buckets again whose digests differed, for records written up to `written`.
     pub(crate) fn compare_settled(
         &mut self,
@@ -289,15 +319,26 @@ impl Rounds {
         let replicas = replica.replicas(bucket);
         led.equal |= replica_bit(replicas, from) | replica_bit(replicas, node);
         led.differing &= !led.equal;
-        if led.equal.count_ones() as usize != replicas.len() {
-            // A proof may begin without a replica that is left out, but the reports still show it as different.
-            let is_known = |other: &NodeId| {
-                led.equal & replica_bit(replicas, *other) != 0 || replica.is_left_out(bucket, *other)
-            };
-            return replicas.iter().all(is_known).then_some(led.as_of_ms);
+        // A proof may begin without a replica that is left out, but the reports still show it as different.
+        let is_known = |other: &NodeId| {
+            led.equal & replica_bit(replicas, *other) != 0 || replica.is_left_out(bucket, *other)
+        };
+        if led.equal.count_ones() as usize == replicas.len() {
+            (led.identical_ms, led.unequal_since_ms, led.differing) = (Some(led.as_of_ms), None, 0);
+        } else if !replicas.iter().all(is_known) {
+            return None;
         }
-        (led.identical_ms, led.unequal_since_ms, led.differing) = (Some(led.as_of_ms), None, 0);
-        led.identical_ms
+        self.lagging.remove(&bucket);
+        Some(led.as_of_ms)
+    }
+
+    /// A bucket differs even without recent writes, so some replica has missed one.
+    pub(crate) fn on_missed_write(&mut self, bucket: BucketId) {
+        if let Some(led) = self.led.get_mut(&bucket)
+            && led.differed_in.replace(self.round) == Some(self.round.wrapping_sub(1))
+        {
+            self.lagging.insert(bucket);
+        }
     }
 
     /// `from` has other content in a bucket, or could not compare it.

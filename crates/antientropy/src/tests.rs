@@ -231,3 +231,33 @@ fn a_replica_that_is_sweeping_compares_only_a_few_buckets_in_one_step() {
     let [Effect::Reply { result: Ok(differences), .. }] = &effects[..] else { panic!("{effects:?}") };
     assert_eq!(differences[..], [2, 3].map(|index| Difference { index, kind: DifferenceKind::Refused }));
 }
+
+#[test]
+fn a_bucket_is_found_identical_although_a_replica_misses_a_write_in_every_round() {
+    let mut leader = machine(REMOTE);
+    leader.start_round_now();
+    let mut identical = Vec::new();
+    for second in 0..=30 {
+        // The others have pulled what was settled in the last round, and have missed a write since.
+        let pulled_ms = at(second / 10 * 10).wall_ms - 12_000;
+        let mut asked = poll(&mut leader, second);
+        while let Some(one) = asked.pop() {
+            let differs = match &one.2 {
+                Request::Compare { stage: Stage::Written(written), .. } => written.wall_ms() > pulled_ms,
+                Request::Compare { buckets, .. } => buckets[0].bucket == bucket(0),
+                _ => true,
+            };
+            let difference = Difference { index: 0, kind: DifferenceKind::Digest { purged: Timestamp(0) } };
+            let reply = match one.2 {
+                Request::Compare { .. } | Request::CompareSum { .. } => {
+                    Answer::Compared(Ok(differs.then_some(difference).into_iter().collect()))
+                }
+                _ => digest(0),
+            };
+            asked.extend(answer(&mut leader, second, &vec![one], &reply));
+        }
+        identical.extend(leader.buckets().next().unwrap().identical_ms);
+    }
+    identical.dedup();
+    assert_eq!(identical, [at(7).wall_ms, at(18).wall_ms]);
+}

@@ -9,7 +9,7 @@ use super::{
     Action, Change, ClientRequest, Condition, Fault, Plan, RequestKind, Restart, SerialClients, SerialKind,
     SessionRequest, Step, serial,
 };
-use crate::cluster::{KeyspaceKind, KeyspaceSpec, Moment, ReadRepairPolicy, Tuning};
+use crate::cluster::{KeyspaceKind, KeyspaceSpec, Moment, ReadRepairPolicy};
 use crate::cuts::Cut;
 use crate::random::{Stream, pick};
 
@@ -20,6 +20,8 @@ const LEAVES_MS: u64 = 1_000;
 /// Without other faults, it is set aside within this time, and what was deleted when it left is purged. The rounds of
 /// repair wait for a silent member until its links are closed, which takes ten seconds.
 const AWAY_MS_MIN: u64 = 14_000;
+/// Rare branches close links several times a second, so that about every other round fails to prove anything.
+const RARE_BRANCHES_EXTRA_MS: u64 = 8_000;
 /// How long a run goes on after its return.
 const AFTER_MS: u64 = 3_000;
 const PUT: RequestKind = RequestKind::Put { ttl_ms: None, bytes: 0 };
@@ -42,6 +44,9 @@ pub(super) fn keyspaces(draw: &mut Stream, plan: &mut Plan) {
     let first = KeyspaceSpec { n, ..plan.cluster.keyspaces[0].clone() };
     plan.cluster.keyspaces = vec![first.clone(), KeyspaceSpec { name: "kept".to_owned(), ..first }];
     serial::settings(draw, plan);
+    if plan.cluster.tuning.rare_branches {
+        plan.run_ms += RARE_BRANCHES_EXTRA_MS;
+    }
     let tuning = &mut plan.cluster.tuning;
     (tuning.repair_interval_ms, tuning.clock_skew_max_ms, tuning.purge_delay_ms) = (1_000, 100, 1_000);
     (plan.storage.syncs_every_write, plan.storage.set_aside_after_ms) = (true, Some(1_000));
@@ -100,14 +105,7 @@ pub(super) fn absence(draw: &mut Stream, plan: &mut Plan) {
         plan.add_fault(away.start + 250, stop(draw, member, ms - 250));
     }
     if is_calm {
-        // Rare branches and small links refuse writes of peers all the time. Without hints, the copies of a busy partition are
-        // then never equal.
-        let tuning = &plan.cluster.tuning;
-        let refuses_writes =
-            tuning.rare_branches || tuning.peer_requests_max < Tuning::default().peer_requests_max;
-        let become_equal = !refuses_writes || plan.cluster.keyspaces.iter().all(|it| it.hinted_handoff);
-        let purged = become_equal.then_some(Condition::Purged { dead_for_ms: ms - 1_000 });
-        for wanted in [Condition::SetAside(vec![member])].into_iter().chain(purged) {
+        for wanted in [Condition::SetAside(vec![member]), Condition::Purged { dead_for_ms: ms - 1_000 }] {
             plan.steps.push(Step { at_ms: away.end - 1, act: Action::Until { wanted, within_ms: 0 } });
         }
     }
