@@ -81,7 +81,7 @@ pub const REGRESSIONS: &[Scenario] = &files!("../regressions/", true:
     "ours-cancelled-move-drops-a-write", "ours-ceiling-outrun", "ours-delivered-hints-come-back",
     "ours-duplicated-put", "ours-empty-node-ends-a-watch",
     "ours-expiry-without-its-value", "ours-flush-ahead-of-the-clocks", "ours-forwards-of-a-lost-link",
-    "ours-full-stand-in-leaves-a-hint",
+    "ours-full-replica-hides-the-lag", "ours-full-stand-in-leaves-a-hint",
     "ours-hints-behind-a-failed-page", "ours-last-disk-of-an-epoch", "ours-level-gone-during-a-write",
     "ours-left-out-node-loses-its-tail",
     "ours-local-read-at-a-removed-node", "ours-lost-proposal-without-lag",
