@@ -242,7 +242,7 @@ const CLIENT: &[Command] = commands! {
         "Returns the connections of this node, a line each.";
     "no-evict" 3 None LOGIN NONE Connection "7.0.0" Handler(client::ignore_switch);
         "CLIENT NO-EVICT ON|OFF"
-        "Accepted without effect: no connection is evicted.";
+        "Accepted without effect: it protects no connection.";
     "no-touch" 3 None LOGIN NONE Connection "7.2.0" Handler(client::ignore_switch);
         "CLIENT NO-TOUCH ON|OFF"
         "Accepted without effect: reads are not recorded.";
