@@ -144,6 +144,15 @@ pub enum Output {
     Aborted(String),
 }
 
+impl Output {
+    /// The memory that its replies and messages take.
+    pub fn bytes(&self) -> usize {
+        let Output::Finished { replies, publications } = self else { return 0 };
+        let published = publications.iter().map(|one| one.channel.len() + one.message.len());
+        replies.iter().map(Reply::bytes).chain(published).sum()
+    }
+}
+
 /// The answer to a program that was decided. One that was not is answered as a write.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Executed {
@@ -178,7 +187,6 @@ impl Executed {
 
     /// The memory that its replies and messages take.
     pub fn bytes(&self) -> usize {
-        let published = self.publications().iter().map(|one| one.channel.len() + one.message.len());
-        self.replies().iter().map(Reply::bytes).chain(published).sum()
+        self.output.bytes()
     }
 }

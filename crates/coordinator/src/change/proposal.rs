@@ -21,7 +21,7 @@ pub(super) const LISTED_MAX: usize = CHANGES_MAX / 2;
 /// The puts that a chain lists.
 const BASES_MAX: usize = 8;
 /// Each request may copy the value, and its result may keep that copy. A round with [`REQUESTS_MIN`] requests therefore takes
-/// no more once the values that they have left add up to this size.
+/// no more once the values that they have left and the outputs of their programs add up to this size.
 const COPIED_BYTES_MAX: usize = 16 << 20;
 const REQUESTS_MIN: usize = 16;
 
@@ -124,6 +124,9 @@ impl Draft {
                 Earlier::Unknown => None,
             };
             copied_bytes += draft.state.value.as_ref().map_or(0, Bytes::len);
+            if let Some(Ok(output)) = waiter.output.as_deref() {
+                copied_bytes += output.bytes();
+            }
         }
         draft
     }

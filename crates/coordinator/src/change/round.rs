@@ -215,7 +215,7 @@ impl Rounds {
 
     fn end_phase(&mut self, step: &mut Step) {
         self.handle.take().into_iter().for_each(|handle| step.phases.handles.end(handle));
-        (self.phase, self.waiting_draft, self.next) = (Phase::Waiting, None, None);
+        (self.phase, self.waiting_draft, self.next, self.decision_due) = (Phase::Waiting, None, None, None);
     }
 
     fn begin_phase(&mut self, step: &mut Step, phase: Phase) -> Slot {

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use quorate_commands::OwnedArgs;
 use quorate_types::{Level, Version};
 use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Changed, Command, CommandResult, Condition, ExpiryRequest, SENT_ONCE};
+use quorate_wire::{Changed, Command, CommandResult, Condition, ExpiryRequest, Program, SENT_ONCE, Writes};
 
 use super::harness::{Asked, Cluster, MS, Plan, SECOND, get_body, keyspace};
 
@@ -89,6 +90,23 @@ fn a_round_takes_fewer_changes_of_a_large_value() {
 }
 
 #[test]
+fn a_round_takes_fewer_programs_with_large_replies() {
+    let (mut cluster, replicas) = cluster(1);
+    // Each leaves a value of 32 KiB, and returns it seven times.
+    let lines = ["SETRANGE k 32767 v"].into_iter().chain(["GET k"; 7]);
+    let instructions = lines.map(|line| line.split(' ').collect::<OwnedArgs>().args().to_instruction());
+    let program =
+        Program { instructions: instructions.collect(), writes: Writes::Usually, ..Program::default() };
+    let body =
+        RequestBody::Program { keyspace: keyspace(), key: Some("k".into()), program: Box::new(program) };
+    let before = cluster.all_counters("change_rounds");
+    for asked in [(); 100].map(|()| cluster.ask(replicas[0], body.clone())) {
+        assert!(matches!(cluster.answer(asked).body, ResponseBody::Executed(it) if it.replies().len() == 8));
+    }
+    assert_eq!(cluster.all_counters("change_rounds") - before, 3);
+}
+
+#[test]
 fn increments_in_a_row_wait_for_two_syncs_each_in_any_shard() {
     let (mut cluster, replicas) = cluster(2);
     let keys = (0..).map(|number| format!("k{number}"));
@@ -117,6 +135,20 @@ fn a_deferred_sync_starts_by_itself_or_for_a_read_through_any_node() {
         assert_eq!(cluster.copies("k")[0].as_deref(), Some(value));
     }
     assert_eq!(cluster.all_counters("reads_as_changes"), 0);
+}
+
+#[test]
+fn a_pause_during_the_promise_does_not_defer_the_next_sync_for_as_long() {
+    let (mut cluster, replicas) = cluster(1);
+    let asked = cluster.ask(replicas[0], increment("k"));
+    cluster.run(SYNC / 2);
+    cluster.pause(replicas[0]);
+    cluster.run(SECOND * 3 / 4);
+    cluster.resume(replicas[0]);
+    assert!(changed(&mut cluster, asked).is_written);
+    assert_ne!(cluster.copies("k")[0].as_deref(), Some("1"));
+    cluster.run(SECOND / 4 + 2 * SYNC);
+    assert_eq!(cluster.copies("k")[0].as_deref(), Some("1"));
 }
 
 #[test]
