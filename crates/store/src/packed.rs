@@ -21,7 +21,7 @@ const TOMBSTONE: u8 = 1;
 const EXPIRY_VERSION: u8 = 2;
 const EXPIRES: u8 = 4;
 const CHAIN: u8 = 8;
-const FLAGS_WITHOUT_CHAIN: u8 = TOMBSTONE | EXPIRY_VERSION | EXPIRES;
+const FLAGS_KNOWN: u8 = TOMBSTONE | EXPIRY_VERSION | EXPIRES | CHAIN;
 const VERSION_BYTES: usize = 12;
 
 /// The bytes that [`write`] will write for `key` and `record`.
@@ -89,7 +89,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<(&[u8], RecordRef<'_>), EntryInvalid
 #[expect(clippy::inline_always, reason = "most callers need only a part of the result")]
 pub(crate) fn parse_with_chain(bytes: &[u8]) -> Result<(&[u8], RecordRef<'_>, &[u8]), EntryInvalid> {
     let (&flags, _) = bytes.split_first().ok_or(EntryInvalid::TooShort)?;
-    if flags & !(FLAGS_WITHOUT_CHAIN | CHAIN) != 0 {
+    if flags & !FLAGS_KNOWN != 0 {
         return Err(EntryInvalid::UnknownFlags { flags });
     }
     let (head, rest) = bytes.split_at_checked(head_len(flags)).ok_or(EntryInvalid::TooShort)?;

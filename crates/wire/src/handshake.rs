@@ -67,7 +67,9 @@ pub const PROTOCOL_SET_ASIDE: u16 = 8;
 pub const PROTOCOL_KEY_SCANS: u16 = 8;
 /// The first protocol with ordered keyspaces and their ranges.
 pub const PROTOCOL_RANGES: u16 = 8;
-/// The bit of its topology tag that such a read inverts.
+/// The first protocol in which an accept can name the next ballot, and a vote can be embedded in its record.
+pub const PROTOCOL_FEWER_SYNCS: u16 = 8;
+/// The bit of its topology tag that a [local read](PROTOCOL_LOCAL_READS) inverts.
 pub const LOCAL_READ_MARK: u64 = 1 << 63;
 /// A bit of [`Hello::protocol_max`]: the caller's cluster is founded, so the topology decides and not the configured ring.
 /// Older nodes ignore it, since they take the smaller of the two protocol numbers.

@@ -117,7 +117,7 @@ impl PeerMessage {
             }
             M::Truncate { .. } | M::Truncated { .. } => handshake::PROTOCOL_REPAIR,
             M::Gossip(_) | M::Topology(_) | M::Vote(_) => handshake::PROTOCOL_TOPOLOGY,
-            M::Propose { proposal, .. } if proposal.next.is_some() => handshake::PROTOCOL_BACKLOGS,
+            M::Propose { proposal, .. } if proposal.next.is_some() => handshake::PROTOCOL_FEWER_SYNCS,
             M::Propose { .. } | M::ProposeReply { .. } => handshake::PROTOCOL_CHANGES,
             M::IssueDot { .. } | M::DotIssued { .. } => handshake::PROTOCOL_CHANGES,
             M::AskNewest { .. } | M::Newest { .. } | M::LatestSeal { .. } => handshake::PROTOCOL_ORDER,

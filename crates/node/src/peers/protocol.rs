@@ -77,9 +77,8 @@ impl Protocol {
             Feature::LocalReads => wire::PROTOCOL_LOCAL_READS,
             Feature::Caches => wire::PROTOCOL_CACHES,
             Feature::RunnerPauses => wire::PROTOCOL_RUNNER_PAUSES,
-            Feature::Backlogs | Feature::NewerCommands | Feature::NextBallots | Feature::CompactVotes => {
-                wire::PROTOCOL_BACKLOGS
-            }
+            Feature::Backlogs | Feature::NewerCommands => wire::PROTOCOL_BACKLOGS,
+            Feature::NextBallots | Feature::CompactVotes => wire::PROTOCOL_FEWER_SYNCS,
             Feature::SetAside => wire::PROTOCOL_SET_ASIDE,
             Feature::KeyScans => wire::PROTOCOL_KEY_SCANS,
         };

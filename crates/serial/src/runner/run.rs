@@ -362,7 +362,7 @@ impl Run {
         if !self.is_upgraded
             && let Some(error) = error_of_blocked(&attempt.result)
         {
-            attempt.result = error;
+            (attempt.result_bytes, attempt.result) = (error.bytes(), error);
         }
         attempt
     }
