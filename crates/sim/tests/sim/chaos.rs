@@ -115,6 +115,8 @@ fn whatever_fails_nothing_acknowledged_is_lost_and_every_promise_of_the_levels_h
         _ if sometimes::names().all(|event| event != name) => count >= SEEDS_FOR_ALL_PAIRS && !is_filtered,
         SeedRange::General => count >= SEEDS_FOR_ALL_EVENTS && is_in_general_sweep(name, &seeds),
         SeedRange::Mixed => count >= SEEDS_FOR_ALL_PAIRS,
+        // Only one plan in sixteen ends with such a restore.
+        _ if name == "backup without a member restored" => count >= 3 * SEEDS_FOR_ALL_EVENTS,
         _ => count >= SEEDS_FOR_ALL_EVENTS,
     };
     let missing: Vec<_> = sweep.missed_in(range).into_iter().filter(|name| is_expected(name)).collect();
