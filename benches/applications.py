@@ -12,6 +12,7 @@ It needs root, curl, and redis-server and redis-cli with TLS in PATH. --installe
 import os
 import signal
 import subprocess
+import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Sequence
@@ -67,9 +68,21 @@ class Application:
         # When each number was acknowledged, and when its job first ran.
         self.acknowledged: dict[int, float] = {}
         self.ran: dict[int, float] = {}
-        self.failed, self.worker_exits, self.is_producing = 0, 0, True
+        self.numbers, self.is_producing = count(), True
+        self.failed, self.worker_exits, self.stuck = 0, 0, 0
+        self.start_all()
+
+    def start_all(self) -> None:
         self.producer = self.start("produce", self.feed)
-        self.worker = self.start("work", self.note_runs) if library in QUEUES else None
+        self.worker = self.start("work", self.note_runs) if self.library in QUEUES else None
+
+    def restart(self) -> None:
+        """A library that has stopped reconnecting is started again, as after a failed liveness probe."""
+        print(self.failure("it is stuck, and is started again"), file=sys.stderr)
+        self.stuck += 1
+        for process in filter(None, (self.producer, self.worker)):
+            kill_with_children(process)
+        self.start_all()
 
     def start(self, role: str, talk: Callable[[subprocess.Popen[bytes]], None]) -> subprocess.Popen[bytes]:
         pipe = subprocess.PIPE
@@ -84,10 +97,12 @@ class Application:
         assert producer.stdin and producer.stdout
         # The pipes are closed at the end.
         with suppress(OSError, ValueError):
-            for number in takewhile(lambda _: self.is_producing, count()):
+            for number in takewhile(lambda _: self.is_producing, self.numbers):
                 producer.stdin.write(b"%d\n" % number)
                 if (answer := producer.stdout.readline()) == b"ok\n":
                     self.acknowledged[number] = time.monotonic()
+                elif not answer:
+                    return
                 self.failed += answer == b"failed\n"
                 time.sleep(PAUSE_SECONDS)
 
@@ -174,6 +189,9 @@ class Trial:
         # An application can also pause because a node has returned.
         self.wait(STEADY_SECONDS)
         for application in self.applications:
+            if self.wait(TIMEOUT_SECONDS, application.is_steady):
+                continue
+            application.restart()
             if not self.wait(TIMEOUT_SECONDS, application.is_steady):
                 raise application.failure("it does not recover")
 
@@ -205,7 +223,8 @@ class Trial:
             waits = [application.wait_in(period) for period in periods]
             cells += [f"{median(waits):.1f} ({max(waits):.1f})", sum(it.start <= at < it.end for it in periods for at in lost)]
         exits = application.worker_exits if application.worker else ""
-        return [application.library, application.hosts.name, *cells, f"{len(application.acknowledged):,}", application.failed, exits]
+        counts = [f"{len(application.acknowledged):,}", application.failed, exits, application.stuck]
+        return [application.library, application.hosts.name, *cells, *counts]
 
     def run(self, title: str) -> None:
         self.await_recovery()
@@ -215,7 +234,8 @@ class Trial:
         self.finish_jobs()
         title += f": the longest wait in seconds, as the median (and the worst) of {self.options.rounds} faults, and the writes lost in all"
         figures = (f"{fault}: {figure}" for fault in self.periods for figure in ("wait", "lost"))
-        print_table(title, ["", "", *figures, "acknowledged", "errors", "worker exits"], [self.row(it) for it in self.applications])
+        head = ["", "", *figures, "acknowledged", "errors", "worker exits", "stuck"]
+        print_table(title, head, [self.row(it) for it in self.applications])
 
 
 def plain(options: Options, stack: ExitStack) -> None:
