@@ -18,8 +18,13 @@ use quorate_sim::run::{run, silence_panics};
 /// The default number of ranges.
 const RANGES: u64 = 5;
 
-/// It needs a backup, a purge and a restore in a row, which takes longer than a random plan: see tests/sim/convicted.rs.
-const FOUND_BY_REGRESSION: Mutant = Mutant::Cluster(quorate_types::mutants::Mutant::PurgedSiblingsRestored);
+/// Random plans don't find these reliably. Their scenarios do: see tests/sim/convicted.rs.
+const FOUND_BY_SCENARIO: [Mutant; 2] = [
+    // It needs a backup, a purge and a restore in a row, which takes longer than a random plan.
+    Mutant::Cluster(quorate_types::mutants::Mutant::PurgedSiblingsRestored),
+    // A round must read its key just while the mark is on its way, and no other fault may disturb the round or the truncation.
+    Mutant::Programs(quorate_types::mutants::programs::Mutant::MarkIgnoresRounds),
+];
 
 /// The arguments.
 struct Args {
@@ -51,7 +56,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
     }
     if args.mutants.is_empty() && args.plan.is_none() {
         args.mutants = Mutant::all();
-        args.mutants.retain(|mutant| *mutant != FOUND_BY_REGRESSION && !mutant.needs_scenario());
+        args.mutants.retain(|mutant| !FOUND_BY_SCENARIO.contains(mutant) && !mutant.needs_scenario());
     }
     Ok(args)
 }
