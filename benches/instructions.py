@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Counts the instructions that all threads of all nodes execute for one Redis request. Needs valgrind.
 
-The count does not depend on other load on the machine, but leaves out background work, the kernel and the cost of cache misses.
+The count leaves out background work, the kernel and the cost of cache misses. It varies by about 5 %, because the share of requests that
+wait in the start queue depends on timing.
 """
 
 import re
