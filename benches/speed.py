@@ -142,15 +142,17 @@ def shards(options: Options, stack: ExitStack) -> None:
 
 
 def memory(options: Options, stack: ExitStack) -> None:
-    """memory per key"""
+    """memory per key; for Quorate, the median of three nodes that are filled in turn"""
     keys, own_bytes = 1_000_000, 16 + len(VALUE)
-    servers = [*start_peers(options, stack), *start_builds(options, stack, 1)]
+    servers = [*start_peers(options, stack), *(build for _ in range(3) for build in start_builds(options, stack, 1))]
+    sizes: dict[str, list[float]] = {server.name: [] for server in servers}
     for server in servers:
         server.fill("key", [VALUE] * keys)
-    time.sleep(SETTLE_SECONDS)
+        time.sleep(SETTLE_SECONDS)
+        sizes[server.name].append(server.resident_bytes()[0] / keys)
     title = f"Resident bytes of the process per key, for {keys:,} keys and values of {own_bytes} bytes together"
-    row = with_ratios([server.resident_bytes()[0] / keys for server in servers], 1)
-    print_table(f"{title} (ratio to {servers[0].name})", [server.name for server in servers], [row])
+    row = with_ratios([median(of_server) for of_server in sizes.values()], 1)
+    print_table(f"{title} (ratio to {servers[0].name})", list(sizes), [row])
 
 
 def list_by_scan(server: Quorate, prefix: str) -> int:
