@@ -10,7 +10,7 @@ use quorate_wire::{ExpiryRequest, Output, PROTOCOL_BACKLOGS, PROTOCOL_CHANGES, P
 
 use super::harness::{Cluster, Plan, expire_body, keyspace};
 
-fn program(line: &str) -> Program {
+pub fn program(line: &str) -> Program {
     let instructions = vec![line.split(' ').collect::<OwnedArgs>().args().to_instruction()];
     Program { instructions, writes: Writes::Usually, ..Program::default() }
 }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use quorate_commands::OwnedArgs;
 use quorate_types::{Level, Version};
 use quorate_wire::internal::{RequestBody, ResponseBody};
-use quorate_wire::{Changed, Command, CommandResult, Condition, ExpiryRequest, Program, SENT_ONCE, Writes};
+use quorate_wire::{Changed, Command, CommandResult, Condition, ExpiryRequest, SENT_ONCE};
 
 use super::harness::{Asked, Cluster, MS, Plan, SECOND, get_body, keyspace};
+use super::programs::program;
 
 /// Messages take a two-hundredth of this.
 const SYNC: Duration = Duration::from_millis(20);
@@ -93,12 +93,10 @@ fn a_round_takes_fewer_changes_of_a_large_value() {
 fn a_round_takes_fewer_programs_with_large_replies() {
     let (mut cluster, replicas) = cluster(1);
     // Each leaves a value of 32 KiB, and returns it seven times.
-    let lines = ["SETRANGE k 32767 v"].into_iter().chain(["GET k"; 7]);
-    let instructions = lines.map(|line| line.split(' ').collect::<OwnedArgs>().args().to_instruction());
-    let program =
-        Program { instructions: instructions.collect(), writes: Writes::Usually, ..Program::default() };
+    let mut transaction = program("SETRANGE k 32767 v");
+    transaction.instructions.extend((0..7).flat_map(|_| program("GET k").instructions));
     let body =
-        RequestBody::Program { keyspace: keyspace(), key: Some("k".into()), program: Box::new(program) };
+        RequestBody::Program { keyspace: keyspace(), key: Some("k".into()), program: Box::new(transaction) };
     let before = cluster.all_counters("change_rounds");
     for asked in [(); 100].map(|()| cluster.ask(replicas[0], body.clone())) {
         assert!(matches!(cluster.answer(asked).body, ResponseBody::Executed(it) if it.replies().len() == 8));
