@@ -149,16 +149,6 @@ class Server:
         process.wait(TIMEOUT_SECONDS)
         self.processes.remove(process)
 
-    def crash(self) -> float:
-        """Kills the only process and starts it again. Returns the time of the start."""
-        (process,) = self.processes
-        process.kill()
-        self.stop(process)
-        began = time.monotonic()
-        assert isinstance(process.args, list)
-        self.start(*process.args)
-        return began
-
     def connect(self, port: int | None = None) -> closing[Connection]:
         return closing(Connection(socket.create_connection((HOST, port or self.port), TIMEOUT_SECONDS)))
 

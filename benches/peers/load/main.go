@@ -1,7 +1,6 @@
 // Puts, gets or increments of random keys on etcd, Cassandra or a Redis port, each client waiting for its answer before it asks again:
 // what `redis-benchmark -P 1` does with replicas. One line: operations per second, median and 99 % in ms, failed.
 // With -ycsb, the requests are those of go-ycsb.
-// With -watchers, these figures describe the events of watches instead.
 package main
 
 import (
@@ -25,9 +24,6 @@ var (
 	size      = flag.Int("size", 100, "bytes of a value")
 	load      = flag.String("load", "put", "put, incr, get (etcd: linearizable, Cassandra: QUORUM), get-serializable (etcd) or put-get (redis)")
 	duration  = flag.Duration("duration", 8*time.Second, "how long")
-
-	watchers       = flag.Int("watchers", 0, "watchers of each key, each with a connection of its own")
-	watchEndpoints = flag.String("watch-endpoints", "127.0.0.1:2379", "addresses for the watchers; with -store redis, the HTTP addresses of Quorate")
 )
 
 // What one client saw.
@@ -56,10 +52,6 @@ func main() {
 			log.Fatalf("cannot connect: %v", err)
 		}
 		connections[i] = connection
-	}
-	if *watchers > 0 {
-		timeEvents(connections)
-		return
 	}
 	results := make([]seen, *clients)
 	ctx, cancel := context.WithTimeout(context.Background(), *duration)
